@@ -1,7 +1,7 @@
 //! The accounted memory of items, which `-m` limits on all replicas alike.
 
-use crate::batch::VERSION_4;
-use crate::queue::Segment;
+use crate::batch::{VERSION_4, VERSION_5};
+use crate::order::Segment;
 use crate::slot::Slot;
 
 /// How items are counted and chosen for eviction. All replicas must do it in the same way.
@@ -10,14 +10,20 @@ pub(crate) enum MemoryRules {
     /// Up to state version 3: the item goes that was written or touched longest ago, and each counts as much as
     /// one with a deadline took then.
     First,
-    /// From state version 4 on: items that were used stay longer, and each counts what it takes.
+    /// State version 4: items that were used stay longer.
     ByUse,
+    /// From state version 5 on: as `ByUse`, and each item counts [`COMPACT_SAVING`] bytes less.
+    Compact,
 }
 
 impl MemoryRules {
     /// The rules of a state of this version.
     pub(crate) fn of_state(version: u8) -> Self {
-        if version < VERSION_4 { Self::First } else { Self::ByUse }
+        match version {
+            ..VERSION_4 => Self::First,
+            VERSION_4 => Self::ByUse,
+            VERSION_5.. => Self::Compact,
+        }
     }
 
     /// Bytes accounted for an item whose key and value have this length together.
@@ -33,6 +39,7 @@ impl MemoryRules {
                 let allocated = data_len + HEADER_LEN;
                 first.min(allocated + rounding(allocated) + ITEM_OVERHEAD)
             }
+            Self::Compact => Self::ByUse.item_bytes(data_len) - COMPACT_SAVING,
         }
     }
 }
@@ -58,6 +65,7 @@ pub(crate) struct Totals {
     bytes_by_use: u64,
     /// The part of `bytes_by_use` that is on probation.
     bytes_on_probation: u64,
+    items_on_probation: u64,
     /// Sum of [`Slot::digest`].
     pub(crate) digest: u64,
 }
@@ -65,11 +73,13 @@ pub(crate) struct Totals {
 impl Totals {
     pub(crate) fn of(slot: &Slot) -> Self {
         let bytes_by_use = MemoryRules::ByUse.item_bytes(slot.data.len());
+        let items_on_probation = u64::from(slot.bits.segment() == Segment::Probation);
         Self {
             items: 1,
             bytes_first: MemoryRules::First.item_bytes(slot.data.len()),
             bytes_by_use,
-            bytes_on_probation: if slot.segment == Segment::Probation { bytes_by_use } else { 0 },
+            bytes_on_probation: items_on_probation * bytes_by_use,
+            items_on_probation,
             digest: slot.digest(),
         }
     }
@@ -81,6 +91,7 @@ impl Totals {
         change(&mut self.bytes_first, old.bytes_first, new.bytes_first);
         change(&mut self.bytes_by_use, old.bytes_by_use, new.bytes_by_use);
         change(&mut self.bytes_on_probation, old.bytes_on_probation, new.bytes_on_probation);
+        change(&mut self.items_on_probation, old.items_on_probation, new.items_on_probation);
         change(&mut self.digest, old.digest, new.digest);
     }
 
@@ -89,21 +100,23 @@ impl Totals {
         match rules {
             MemoryRules::First => self.bytes_first,
             MemoryRules::ByUse => self.bytes_by_use,
+            MemoryRules::Compact => self.bytes_by_use - self.items * COMPACT_SAVING,
         }
     }
 
     /// Whether new items have their share of the memory. A smaller share keeps more of the old ones, and a
     /// larger one gives new items more time to be used.
-    pub(crate) fn is_probation_full(&self) -> bool {
-        self.bytes_by_use < self.bytes_on_probation * PROBATION_PART
+    pub(crate) fn is_probation_full(&self, rules: MemoryRules) -> bool {
+        let saving = if rules == MemoryRules::Compact { COMPACT_SAVING } else { 0 };
+        let on_probation = self.bytes_on_probation - self.items_on_probation * saving;
+        self.bytes(rules) < on_probation * PROBATION_PART
     }
 }
 
-/// Bytes accounted for an item besides its key and its value.
-///
-/// Covers the slot in its hash table, the node of the eviction order, and what small allocations are
-/// rounded up to.
-pub(crate) const ITEM_OVERHEAD: u64 = 96;
+/// Bytes that state version 4 accounts for an item besides the allocation of its key and value.
+const ITEM_OVERHEAD: u64 = 96;
+/// Leaves 52 bytes of the overhead: 40 for the slot, and 12 for the item's share of its bucket.
+const COMPACT_SAVING: u64 = 44;
 /// Counters and hash in front of the shared key and value, and the length of the key.
 const HEADER_LEN: u64 = 25;
 /// As [`ITEM_OVERHEAD`], with the header and a deadline.
@@ -129,6 +142,7 @@ mod tests {
         for (data_len, class) in [(132, 160), (999, 1024), (1030, 1280)] {
             assert_eq!(MemoryRules::ByUse.item_bytes(data_len), class + ITEM_OVERHEAD);
         }
+        assert_eq!(MemoryRules::Compact.item_bytes(132), 212);
         for data_len in 0..100_000 {
             let [first, exact] =
                 [MemoryRules::First, MemoryRules::ByUse].map(|it| it.item_bytes(data_len));

@@ -1,6 +1,6 @@
 //! The body of one raft entry: who sends it, and its commands.
 //!
-//! # Format, versions 1 to 4
+//! # Format, versions 1 to 5
 //!
 //! Numbers are little-endian. The commands stand one after the other, without padding; nothing
 //! follows the last one.
@@ -38,6 +38,7 @@
 //!  13 AssignKeys      whole u64, number u16, count u16: more than number
 //! and in version 4:
 //!  14 Protect         placed_at u64, key
+//! Version 5 has no new command; its items count fewer bytes.
 //!
 //! mode       0 Set, 1 Add, 2 Replace, 3 Append, 4 Prepend
 //! direction  0 Increment, 1 Decrement
@@ -236,6 +237,8 @@ const VERSION_2: u8 = 2;
 const VERSION_3: u8 = 3;
 /// The first that knows which items were read.
 pub(crate) const VERSION_4: u8 = 4;
+/// The first that counts items as `MemoryRules::Compact` does.
+pub(crate) const VERSION_5: u8 = 5;
 const HEADER_LEN: usize = 37;
 
 #[cfg(test)]

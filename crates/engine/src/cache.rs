@@ -6,8 +6,8 @@ mod meta;
 use crate::hash::hash;
 use crate::ids::LogPosition;
 use crate::item::{Data, Deadline, Marks};
+use crate::order::Segment;
 use crate::outcome::mix;
-use crate::queue::Segment;
 use crate::shared::Times;
 use crate::store::{Found, Items, Version, is_drawn};
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
 
 /// The items, the times and limits they live under, and what has been counted.
 ///
-/// All of it is replicated but for `position`; `may_hold_flushed` and `buffer` only save work.
+/// All of it is replicated but for `position` and `buffer`.
 #[derive(Debug)]
 pub(crate) struct Cache {
     pub(crate) store: Items,
@@ -30,8 +30,6 @@ pub(crate) struct Cache {
     pub(crate) counters: Counters,
     /// Log position of the command that is being executed.
     position: LogPosition,
-    /// False once the oldest items are known not to have been flushed.
-    may_hold_flushed: bool,
     buffer: Vec<u8>,
 }
 
@@ -79,7 +77,6 @@ impl Cache {
             part: None,
             counters: Counters::default(),
             position: LogPosition::default(),
-            may_hold_flushed: true,
             buffer: Vec::new(),
         }
     }
@@ -91,7 +88,6 @@ impl Cache {
         if self.times.flush_at.passed(self.times.now) {
             self.times.watermark = LogPosition::new(index, 0);
             self.times.flush_at = Deadline::NEVER;
-            self.may_hold_flushed = true;
         }
         self.store.shared.set_times(&self.times);
         self.reclaim(RECLAIM_MIN + RECLAIM_PER_COMMAND * commands);
@@ -224,7 +220,7 @@ impl Cache {
             _ => self.deadline(expiry),
         };
         let Some(deadline) = deadline else {
-            old.iter().for_each(|old| drop(self.store.remove(old.hash, old.node)));
+            old.iter().for_each(|old| drop(self.store.remove(old)));
             self.counters.total_items += 1;
             return Outcome::Stored(made.cas);
         };
@@ -232,7 +228,7 @@ impl Cache {
             return Outcome::Stored(made.cas);
         }
         if drops_old {
-            old.iter().for_each(|old| drop(self.store.remove(old.hash, old.node)));
+            old.iter().for_each(|old| drop(self.store.remove(old)));
         }
         Outcome::OutOfMemory
     }
@@ -335,7 +331,7 @@ impl Cache {
     /// The item's new deadline; that of what is gone at once is now.
     fn touch(&mut self, found: &Found, expiry: Expiry, position: LogPosition) -> Deadline {
         let Some(deadline) = self.deadline(expiry) else {
-            self.store.remove(found.hash, found.node);
+            self.store.remove(found);
             return Deadline(self.times.now.0);
         };
         self.store.touch(found, deadline, position);
@@ -348,7 +344,6 @@ impl Cache {
         if after_ms == 0 {
             self.times.watermark = position;
             self.times.flush_at = Deadline::NEVER;
-            self.may_hold_flushed = true;
         } else {
             // The largest delay leads to `Deadline::NEVER`, and then no flush is pending.
             self.times.flush_at = Deadline(at);
@@ -379,7 +374,7 @@ impl Cache {
 
     fn refuse_too_large(&mut self, key: &[u8], drops_old: bool) -> Outcome {
         if drops_old && let Some(old) = self.live(key) {
-            self.store.remove(old.hash, old.node);
+            self.store.remove(&old);
         }
         Outcome::TooLarge
     }
@@ -397,7 +392,8 @@ impl Cache {
     /// Stores a version in place of `old`; false, and nothing changed, if there is no room.
     fn write(&mut self, key: &[u8], value: [&[u8]; 2], old: Option<&Found>, made: &Made) -> bool {
         let value_len = value.iter().map(|piece| piece.len()).sum::<usize>();
-        if !self.make_room(old, (key.len() + value_len) as u64) {
+        let mut old = old.copied();
+        if !self.make_room(old.as_mut(), (key.len() + value_len) as u64) {
             self.counters.out_of_memory += 1;
             return false;
         }
@@ -409,7 +405,7 @@ impl Cache {
         let version = Version { data, flags, deadline, cas, marks, order, segment, written_at };
         match old {
             None => self.store.insert(hash(key), version),
-            Some(old) => self.store.replace(old, version),
+            Some(old) => self.store.replace(&old, version),
         }
         self.counters.total_items += 1;
         true

@@ -29,7 +29,7 @@
 //!    gives the first answer, or says that it is forgotten.
 //! 8. *Bytes from elsewhere.* A corrupt body, snapshot or outcome is refused as a whole, without
 //!    a panic and without any change.
-//! 9. *Formats.* What versions 1 to 4 wrote stays readable, and what an older version can say is
+//! 9. *Formats.* What versions 1 to 5 wrote stays readable, and what an older version can say is
 //!    written as it says it; see [`BatchBuilder`] and [`Frozen`]. A newer one than the state's
 //!    is not written before all members can read it; see [`STATE_VERSION`].
 //! 10. *Readers.* A reader never sees an item that is dead at the later of its own time and
@@ -43,7 +43,6 @@
 //! memcached `doc/protocol.txt` and `items.c`, `memcached.c` (`do_store_item`, `do_add_delta`);
 //! Raft dissertation, sections 5 and 6.3.
 
-mod access;
 mod accounting;
 mod backend;
 mod batch;
@@ -62,13 +61,14 @@ mod lookup;
 #[allow(clippy::indexing_slicing, clippy::unwrap_used, reason = "for tests alone")]
 mod model;
 mod number;
+mod order;
 mod origins;
 mod outcome;
 mod part;
-mod queue;
 mod reader;
 mod shared;
 mod slot;
+mod slot_bits;
 mod snapshot;
 mod state_machine;
 mod stats;

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::accounting::{MemoryRules, PROBATION_PART};
+use crate::batch::{VERSION_4, version_of};
 use crate::ids::LogPosition;
 use crate::item::{Data, Deadline, Marks};
 use crate::store::is_drawn;
@@ -27,8 +28,8 @@ pub(crate) struct Model {
     /// Instead of that of `settings`.
     limit: Option<u64>,
     part: Option<Part>,
-    /// Whether items that are used are protected from eviction: from state version 4 on.
-    protects: bool,
+    /// The state version; 0 stands for the first ones.
+    version: u8,
     /// The log position of the command.
     at: u64,
     items: BTreeMap<Vec<u8>, ModelItem>,
@@ -74,7 +75,7 @@ impl Model {
         (origin, seq, acked): Header,
         commands: &[Command<'_>],
     ) -> ModelApplied {
-        self.protects |= commands.iter().any(|it| matches!(it, Command::Protect { .. }));
+        self.version = commands.iter().map(version_of).fold(self.version, u8::max);
         let before = self.now;
         self.now = self.now.max(stamp);
         let now = self.now;
@@ -119,7 +120,7 @@ impl Model {
     }
 
     fn cost(&self, key: &[u8], value: &[u8]) -> u64 {
-        let rules = if self.protects { MemoryRules::ByUse } else { MemoryRules::First };
+        let rules = MemoryRules::of_state(self.version);
         rules.item_bytes((key.len() + value.len()) as u64)
     }
 
@@ -343,7 +344,7 @@ impl Model {
             }
         }
         let is_drawn = is_drawn(LogPosition(item.order));
-        let protected = self.protects && (is_drawn || self.items.contains_key(key));
+        let protected = VERSION_4 <= self.version && (is_drawn || self.items.contains_key(key));
         self.items.insert(key.to_vec(), ModelItem { protected, ..item });
         true
     }
@@ -351,7 +352,7 @@ impl Model {
     /// The item has been used.
     fn renew(&mut self, key: &[u8], at: u64) {
         if let Some(item) = self.items.get_mut(key) {
-            (item.order, item.protected) = (at, self.protects);
+            (item.order, item.protected) = (at, VERSION_4 <= self.version);
         }
     }
 

@@ -34,8 +34,8 @@ impl Reader {
     /// use only if `is_use` says so.
     pub fn look(&self, key: &[u8], at: UnixMillis, is_use: bool) -> Lookup {
         let found = self.shared.get(key, at, |slot| {
-            let usage = slot.usage(at);
-            let is_new_use = is_use && slot.access.fetch(at);
+            let usage = slot.bits.usage(at);
+            let is_new_use = is_use && slot.bits.fetch(at);
             let to_tell = is_new_use.then(|| self.shared.uses.of(slot)).flatten();
             (Lookup::Hit(slot.item(), usage), to_tell)
         });
@@ -102,7 +102,7 @@ impl Reader {
         let stripe = self.shared.stripe_at(stripe)?;
         let times = self.shared.times();
         let live = |slot: &&Slot| times.live(slot.order, slot.deadline, at);
-        let usage = |slot: &Slot| (slot.item(), slot.usage(at));
+        let usage = |slot: &Slot| (slot.item(), slot.bits.usage(at));
         let items = stripe.read().iter().filter(live).map(usage).collect();
         Some(items)
     }

@@ -93,7 +93,7 @@ impl Stripes {
     /// Shows an evicted item to the callback, if there is one.
     pub(crate) fn show_evicted(&self, slot: &Slot, now: UnixMillis) {
         if let Some(show) = self.on_eviction.get() {
-            show(&slot.item(), slot.usage(now), now);
+            show(&slot.item(), slot.bits.usage(now), now);
         }
     }
 
@@ -148,7 +148,7 @@ impl Stripes {
     /// The stripe that holds the keys of this hash.
     #[expect(clippy::indexing_slicing, reason = "the mask keeps the index below the length")]
     pub(crate) fn stripe(&self, hash: u64) -> &RwLock<Arc<Stripe>> {
-        &self.stripes[(hash >> STRIPE_SHIFT) as usize & (STRIPE_COUNT - 1)]
+        &self.stripes[stripe_of(hash)]
     }
 
     /// One of the stripes by its place.
@@ -156,9 +156,14 @@ impl Stripes {
         self.stripes.get(place)
     }
 
-    pub(crate) fn stripes(&self) -> impl Iterator<Item = &RwLock<Arc<Stripe>>> {
+    pub(crate) fn stripes(&self) -> impl ExactSizeIterator<Item = &RwLock<Arc<Stripe>>> {
         self.stripes.iter()
     }
+}
+
+/// The number of the stripe that holds the keys of this hash.
+pub(crate) fn stripe_of(hash: u64) -> usize {
+    (hash >> STRIPE_SHIFT) as usize & (STRIPE_COUNT - 1)
 }
 
 /// Enough that a reader seldom meets the writer.
@@ -166,6 +171,6 @@ impl Stripes {
 /// The unit tests make thousands of caches with a few items each.
 const STRIPE_COUNT: usize = if cfg!(any(test, fuzzing)) { 16 } else { 4096 };
 
-/// A part takes the top 8 bits for its tags, and a stripe's table 16 others for its parts: a stripe
+/// A bucket takes the top 8 bits for its tags, and a stripe's table 16 others for its buckets: a stripe
 /// chosen by any of them would hold keys that all look alike.
 const STRIPE_SHIFT: u32 = 44;

@@ -1,6 +1,6 @@
 //! Snapshots: the whole replicated state, in chunks that can be checked one by one.
 //!
-//! # Format, versions 1 to 4
+//! # Format, versions 1 to 5
 //!
 //! Numbers are little-endian. A snapshot is a sequence of chunks, a chunk is a header and whole
 //! records. Equal states give equal bytes.
@@ -31,6 +31,7 @@
 //!   9 Part      whole u64, number u16, count u16
 //! and in version 4:
 //!  10 Item      as 7, protected from eviction
+//! Version 5 has no new record.
 //! ```
 //!
 //! The order of records: one State; a Limit and a Part, if there are; the Items by `order`, oldest first;

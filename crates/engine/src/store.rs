@@ -4,21 +4,22 @@ use std::fmt;
 use std::hint::black_box;
 use std::sync::Arc;
 
-use crate::access::Access;
 use crate::accounting::{MemoryRules, Totals};
 use crate::hash::hash;
 use crate::ids::LogPosition;
 use crate::item::{Data, Deadline, Marks};
+use crate::order::{Fronts, Segment, Tournament};
 use crate::outcome::mix;
-use crate::queue::{NodeIndex, Queue, Segment};
-use crate::shared::{Stripe, Stripes};
+use crate::shared::{Stripe, Stripes, stripe_of};
 use crate::slot::Slot;
+use crate::slot_bits::SlotBits;
 use crate::{CasUnique, UnixMillis};
 
 /// The writer's side of the items: every change goes through here.
 pub(crate) struct Items {
     pub(crate) shared: Arc<Stripes>,
-    queue: Queue,
+    /// One leaf for each stripe.
+    fronts: Tournament,
     totals: Totals,
     pub(crate) rules: MemoryRules,
 }
@@ -33,7 +34,6 @@ impl fmt::Debug for Items {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Found {
     pub(crate) hash: u64,
-    pub(crate) node: NodeIndex,
     pub(crate) cas: CasUnique,
     pub(crate) deadline: Deadline,
     pub(crate) flags: u32,
@@ -46,8 +46,9 @@ pub(crate) struct Found {
 
 impl Found {
     fn new(hash: u64, slot: &Slot) -> Self {
-        let Slot { node, cas, deadline, flags, marks, order, .. } = *slot;
-        Self { hash, node, cas, deadline, flags, marks, order, data_len: slot.data.len() }
+        let Slot { cas, deadline, flags, order, .. } = *slot;
+        let (marks, data_len) = (slot.bits.marks(), slot.data.len());
+        Self { hash, cas, deadline, flags, marks, order, data_len }
     }
 }
 
@@ -67,12 +68,9 @@ pub(crate) struct Version {
 
 impl Items {
     pub(crate) fn new() -> Self {
-        Self {
-            shared: Arc::new(Stripes::new()),
-            queue: Queue::new(),
-            totals: Totals::default(),
-            rules: MemoryRules::First,
-        }
+        let shared = Arc::new(Stripes::new());
+        let fronts = Tournament::new(shared.stripes().map(|_| Fronts::EMPTY));
+        Self { shared, fronts, totals: Totals::default(), rules: MemoryRules::First }
     }
 
     pub(crate) fn totals(&self) -> Totals {
@@ -88,7 +86,7 @@ impl Items {
     pub(crate) fn segment_of_used(&self) -> Segment {
         match self.rules {
             MemoryRules::First => Segment::Probation,
-            MemoryRules::ByUse => Segment::Protected,
+            MemoryRules::ByUse | MemoryRules::Compact => Segment::Protected,
         }
     }
 
@@ -104,62 +102,61 @@ impl Items {
         let hashes = keys.map(hash);
         let stripes: Vec<_> =
             hashes.map(|hash| (hash, self.shared.stripe(hash).read_recursive())).collect();
-        let parts = stripes.iter().filter_map(|(hash, stripe)| Some((*hash, stripe.part(*hash)?)));
-        let parts: Vec<_> = parts.collect();
-        let slots = parts.iter().filter_map(|(hash, part)| part.find(*hash, |_| true));
-        let slots: Vec<_> = slots.map(|slot| (&slot.data, slot.node)).collect();
-        let read =
-            |sum, (data, node): &(&Data, _)| sum ^ data.content_hash() ^ self.queue.load(*node);
-        black_box(slots.iter().fold(0, read));
+        let buckets =
+            stripes.iter().filter_map(|(hash, stripe)| Some((*hash, stripe.bucket(*hash)?)));
+        let buckets: Vec<_> = buckets.collect();
+        let slots = buckets.iter().filter_map(|(hash, bucket)| bucket.find(*hash, |_| true));
+        let slots: Vec<_> = slots.collect();
+        black_box(slots.iter().fold(0, |sum, slot| sum ^ slot.data.content_hash()));
     }
 
-    /// The oldest item of a segment, live or dead, but for `spared`.
-    pub(crate) fn oldest(&self, segment: Segment, spared: Option<NodeIndex>) -> Option<Found> {
-        let (node, hash) = self.queue.front(segment, spared)?;
-        let stripe = self.shared.stripe(hash).read();
-        stripe.find(hash, |slot| slot.node == node).map(|slot| Found::new(hash, slot))
+    /// The first items of all orders, live or dead.
+    pub(crate) fn fronts(&self) -> Fronts {
+        self.fronts.root()
     }
 
-    /// The item that is evicted next, but for `spared`, at this position of the log.
-    pub(crate) fn victim(&self, spared: Option<NodeIndex>, now: LogPosition) -> Option<Found> {
-        let new = self.oldest(Segment::Probation, spared);
-        let Some(protected) = self.oldest(Segment::Protected, spared) else { return new };
-        let is_kept = |new: &Found| {
-            self.totals.is_probation_full() && !is_stale(protected.order, new.order, now)
+    /// An item that [`Items::fronts`] contains.
+    pub(crate) fn front(&self, order: LogPosition) -> Option<Found> {
+        let stripe = self.shared.stripe_at(self.fronts.leaf_of(order)?)?.read();
+        stripe.front(order).map(|slot| Found::new(hash(slot.data.key()), slot))
+    }
+
+    /// The item that the command at `now` evicts next; never one that the command has spared.
+    pub(crate) fn victim(&self, now: LogPosition) -> Option<Found> {
+        let oldest = |segment| self.fronts().oldest(segment).filter(|order| *order != now);
+        let order = match (oldest(Segment::Probation), oldest(Segment::Protected)) {
+            (Some(new), Some(protected)) => {
+                let is_full = self.totals.is_probation_full(self.rules);
+                if is_full && !is_stale(protected, new, now) { new } else { protected }
+            }
+            (new, protected) => new.or(protected)?,
         };
-        Some(new.filter(is_kept).unwrap_or(protected))
+        self.front(order)
     }
 
-    /// The item with the first deadline: the deadline, its node and the hash of its key.
-    pub(crate) fn first_deadline(&self) -> Option<(Deadline, NodeIndex, u64)> {
-        let (deadline, node) = self.queue.first_deadline()?;
-        Some((deadline, node, self.queue.hash(node)))
+    /// Keeps the command at `now` from evicting the item that it is about to overwrite.
+    pub(crate) fn spare(&mut self, found: &mut Found, now: LogPosition) {
+        self.change(found, |slot| slot.order = now);
+        found.order = now;
     }
 
     /// A copy of the slot; its value is shared.
     pub(crate) fn slot(&self, found: &Found) -> Option<Slot> {
         let stripe = self.shared.stripe(found.hash).read();
-        stripe.find(found.hash, |slot| slot.node == found.node).cloned()
+        stripe.find(found.hash, |slot| slot.order == found.order).cloned()
     }
 
     /// Stores an item whose key is not there.
     pub(crate) fn insert(&mut self, hash: u64, version: Version) {
-        let node = self.queue.push_back(version.segment, hash);
-        let slot = new_slot(version, node);
-        self.queue.set_deadline(slot.node, Deadline::NEVER, slot.deadline);
+        let slot = new_slot(version);
         self.totals.replace(&Totals::default(), &Totals::of(&slot));
         self.with_stripe(hash, |stripe| stripe.insert(hash, slot));
     }
 
     /// Overwrites an item and makes it the newest.
     pub(crate) fn replace(&mut self, found: &Found, version: Version) {
-        let mut slot = new_slot(version, found.node);
-        let (segment, deadline, new) = (slot.segment, slot.deadline, Totals::of(&slot));
-        self.with_slot(found.hash, found.node, |old| std::mem::swap(old, &mut slot));
-        // The old version is dropped only after the lock is.
-        self.totals.replace(&Totals::of(&slot), &new);
-        self.queue.set_deadline(found.node, slot.deadline, deadline);
-        self.queue.move_to_back(segment, found.node);
+        // The old version is returned, so that its memory is freed outside of the lock.
+        self.change(found, |slot| std::mem::replace(slot, new_slot(version)));
     }
 
     /// Changes the item's deadline and makes it the newest.
@@ -197,22 +194,20 @@ impl Items {
     ) {
         self.update(found, |slot| {
             (slot.cas, slot.order) = (cas, order);
-            (slot.deadline, slot.marks) = (deadline, marks);
+            slot.deadline = deadline;
+            slot.bits.set_marks(marks);
         });
     }
 
     /// Changes the item's marks, and nothing else.
     pub(crate) fn mark(&mut self, found: &Found, marks: Marks) {
-        self.change(found, |slot| slot.marks = marks);
+        self.change(found, |slot| slot.bits.set_marks(marks));
     }
 
     /// Removes an item, and gives it away, if it is there.
-    pub(crate) fn remove(&mut self, hash: u64, node: NodeIndex) -> Option<Slot> {
-        let slot =
-            self.with_stripe(hash, |stripe| stripe.remove(hash, |slot| slot.node == node))?;
+    pub(crate) fn remove(&mut self, found: &Found) -> Option<Slot> {
+        let slot = self.with_stripe(found.hash, |stripe| stripe.remove(found.hash, found.order))?;
         self.totals.replace(&Totals::of(&slot), &Totals::default());
-        self.queue.set_deadline(node, slot.deadline, Deadline::NEVER);
-        self.queue.remove(node);
         Some(slot)
     }
 
@@ -235,37 +230,26 @@ impl Items {
     /// Changes an item, which counts as a use, and makes the item the newest.
     fn update(&mut self, found: &Found, change: impl FnOnce(&mut Slot)) {
         let segment = self.segment_of_used();
-        let deadline = self.change(found, |slot| {
+        self.change(found, |slot| {
             change(slot);
-            slot.segment = segment;
-            slot.deadline
+            slot.bits.set_segment(segment);
         });
-        self.queue.set_deadline(found.node, found.deadline, deadline.unwrap_or(found.deadline));
-        self.queue.move_to_back(segment, found.node);
     }
 
     fn change<R>(&mut self, found: &Found, change: impl FnOnce(&mut Slot) -> R) -> Option<R> {
-        let (old, result, new) = self.with_slot(found.hash, found.node, |slot| {
-            let old = Totals::of(slot);
-            let result = change(slot);
-            (old, result, Totals::of(slot))
-        })?;
+        let counted = |slot: &mut Slot| (Totals::of(slot), change(slot), Totals::of(slot));
+        let (old, result, new) =
+            self.with_stripe(found.hash, |stripe| stripe.change(found.hash, found.order, counted))?;
         self.totals.replace(&old, &new);
         Some(result)
     }
 
-    fn with_slot<R>(
-        &self,
-        hash: u64,
-        node: NodeIndex,
-        change: impl FnOnce(&mut Slot) -> R,
-    ) -> Option<R> {
-        self.with_stripe(hash, |stripe| stripe.find_mut(hash, |slot| slot.node == node).map(change))
-    }
-
     /// The one place that writes: copies what is written to first if a frozen view holds it.
-    fn with_stripe<R>(&self, hash: u64, change: impl FnOnce(&mut Stripe) -> R) -> R {
-        change(Arc::make_mut(&mut *self.shared.stripe(hash).write()))
+    fn with_stripe<R>(&mut self, hash: u64, change: impl FnOnce(&mut Stripe) -> R) -> R {
+        let mut stripe = self.shared.stripe(hash).write();
+        let result = change(Arc::make_mut(&mut *stripe));
+        self.fronts.set(stripe_of(hash), stripe.fronts());
+        result
     }
 }
 
@@ -288,29 +272,23 @@ pub(crate) fn is_drawn(position: LogPosition) -> bool {
 /// One new item in 40 is protected.
 const DRAWN_PART: u64 = 40;
 
-fn new_slot(version: Version, node: NodeIndex) -> Slot {
+fn new_slot(version: Version) -> Slot {
     let Version { data, flags, deadline, cas, marks, order, segment, written_at } = version;
-    let access = Access::written(written_at);
-    Slot { data, deadline, cas, order, flags, node, marks, segment, access }
+    let bits = SlotBits::new(marks, segment, written_at);
+    Slot { data, deadline, cas, order, flags, bits }
 }
 
 #[cfg(any(test, fuzzing))]
 impl Items {
-    /// Recounts everything and follows every index to its item.
+    /// Compares the totals and the fronts with a scan of all items.
     pub(crate) fn check(&self) {
-        let (mut totals, mut deadlines) = (Totals::default(), Vec::new());
+        let (mut totals, mut fronts) = (Totals::default(), Fronts::EMPTY);
         for stripe in self.shared.stripes() {
             for slot in stripe.read().iter() {
                 totals.replace(&Totals::default(), &Totals::of(slot));
-                assert_eq!(self.queue.hash(slot.node), crate::table::rehash(slot));
-                if slot.deadline != Deadline::NEVER {
-                    deadlines.push((slot.deadline, slot.order, slot.node));
-                }
+                fronts = fronts.merge(slot.fronts());
             }
         }
-        assert_eq!(totals, self.totals);
-        deadlines.sort_unstable();
-        let nodes = deadlines.into_iter().map(|(deadline, _, node)| (deadline, node));
-        assert_eq!(nodes.collect::<Vec<_>>(), self.queue.by_deadline());
+        assert_eq!((totals, fronts), (self.totals, self.fronts()));
     }
 }

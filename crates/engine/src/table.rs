@@ -3,126 +3,146 @@
 //! The first write after a freeze copies the table first, with a reference count in every value to
 //! raise, each a miss of the processor's cache. In a table of two thousand items that takes as long
 //! as a hundred writes, and a batch may meet as many tables as it has commands. So a table is made
-//! of parts with some twenty items each, and one write copies one of them.
+//! of buckets with some forty items each, and one write copies one of them.
 
 use std::sync::Arc;
 
 use crate::hash::hash;
+use crate::ids::LogPosition;
+use crate::order::{Fronts, Tournament};
 use crate::slot::Slot;
 
-mod part;
+mod bucket;
 
-pub(crate) use part::Part;
+pub(crate) use bucket::Bucket;
 
-/// Items by the hash of their keys. A clone shares the parts.
+/// Items by the hash of their keys. A clone shares the buckets.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Table {
-    /// The parts: no part, or a power of two of them.
-    parts: Vec<Arc<Part>>,
+    /// The buckets: no bucket, or a power of two of them.
+    buckets: Vec<Arc<Bucket>>,
+    /// One leaf for each bucket.
+    fronts: Tournament,
     len: usize,
 }
 
 impl Table {
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Slot> {
-        self.parts.iter().flat_map(|part| part.iter())
+        self.buckets.iter().flat_map(|bucket| bucket.iter())
     }
 
     /// Where the item is, if it is there.
-    pub(crate) fn part(&self, hash: u64) -> Option<&Part> {
-        self.parts.get(part_of(hash, self.parts.len())).map(AsRef::as_ref)
+    pub(crate) fn bucket(&self, hash: u64) -> Option<&Bucket> {
+        self.buckets.get(bucket_of(hash, self.buckets.len())).map(AsRef::as_ref)
     }
 
     pub(crate) fn find(&self, hash: u64, is_it: impl FnMut(&Slot) -> bool) -> Option<&Slot> {
-        self.part(hash)?.find(hash, is_it)
+        self.bucket(hash)?.find(hash, is_it)
     }
 
-    /// Copies the part that the item is in if a clone shares it.
-    pub(crate) fn find_mut(
+    pub(crate) fn fronts(&self) -> Fronts {
+        self.fronts.root()
+    }
+
+    /// The slot of an item that [`Table::fronts`] contains.
+    pub(crate) fn front(&self, order: LogPosition) -> Option<&Slot> {
+        self.buckets.get(self.fronts.leaf_of(order)?)?.iter().find(|slot| slot.order == order)
+    }
+
+    /// Changes an item. Copies its bucket first if a clone shares the bucket.
+    pub(crate) fn change<R>(
         &mut self,
         hash: u64,
-        is_it: impl FnMut(&Slot) -> bool,
-    ) -> Option<&mut Slot> {
-        let part = part_of(hash, self.parts.len());
-        Arc::make_mut(self.parts.get_mut(part)?).find_mut(hash, is_it)
+        order: LogPosition,
+        change: impl FnOnce(&mut Slot) -> R,
+    ) -> Option<R> {
+        let index = bucket_of(hash, self.buckets.len());
+        let bucket = Arc::make_mut(self.buckets.get_mut(index)?);
+        let slot = bucket.find_mut(hash, |slot| slot.order == order)?;
+        let result = change(slot);
+        let old = self.fronts.leaf(index);
+        let new = if old.contains(order) { bucket.fronts() } else { old.merge(slot.fronts()) };
+        self.fronts.set(index, new);
+        Some(result)
     }
 
     /// Adds an item whose key is not there.
     pub(crate) fn insert(&mut self, hash: u64, slot: Slot) {
-        if self.parts.len() * PART_LEN <= self.len {
-            self.rebuild((2 * self.parts.len()).clamp(1, PARTS_MAX));
+        if self.buckets.len() * BUCKET_LEN <= self.len {
+            self.rebuild((2 * self.buckets.len()).clamp(1, BUCKETS_MAX));
         }
-        let part = part_of(hash, self.parts.len());
-        if let Some(part) = self.parts.get_mut(part) {
-            Arc::make_mut(part).insert(hash, slot);
+        let index = bucket_of(hash, self.buckets.len());
+        if let Some(bucket) = self.buckets.get_mut(index) {
+            self.fronts.set(index, self.fronts.leaf(index).merge(slot.fronts()));
+            Arc::make_mut(bucket).insert(hash, slot);
             self.len += 1;
         }
     }
 
-    pub(crate) fn remove(&mut self, hash: u64, is_it: impl FnMut(&Slot) -> bool) -> Option<Slot> {
-        let part = part_of(hash, self.parts.len());
-        let slot = Arc::make_mut(self.parts.get_mut(part)?).remove(hash, is_it)?;
+    pub(crate) fn remove(&mut self, hash: u64, order: LogPosition) -> Option<Slot> {
+        let index = bucket_of(hash, self.buckets.len());
+        let bucket = Arc::make_mut(self.buckets.get_mut(index)?);
+        let slot = bucket.remove(hash, |slot| slot.order == order)?;
+        if self.fronts.leaf(index).contains(order) {
+            self.fronts.set(index, bucket.fronts());
+        }
         self.len -= 1;
         // Half as many would be a quarter full: the next items do not undo it.
-        if 1 < self.parts.len() && self.len * 8 < self.parts.len() * PART_LEN {
-            self.rebuild(self.parts.len() / 2);
+        if 1 < self.buckets.len() && self.len * 8 < self.buckets.len() * BUCKET_LEN {
+            self.rebuild(self.buckets.len() / 2);
         }
         Some(slot)
     }
 
-    /// Spreads the items over `count` parts.
+    /// Spreads the items over `count` buckets.
     fn rebuild(&mut self, count: usize) {
-        if count == self.parts.len() {
+        if count == self.buckets.len() {
             return;
         }
-        let mut parts = vec![Part::default(); count];
-        for old in std::mem::take(&mut self.parts) {
+        let mut buckets = vec![Bucket::default(); count];
+        for old in std::mem::take(&mut self.buckets) {
             for slot in Arc::unwrap_or_clone(old) {
-                let hash = rehash(&slot);
-                if let Some(part) = parts.get_mut(part_of(hash, count)) {
-                    part.insert(hash, slot);
+                let hash = hash(slot.data.key());
+                if let Some(bucket) = buckets.get_mut(bucket_of(hash, count)) {
+                    bucket.insert(hash, slot);
                 }
             }
         }
-        self.parts = parts.into_iter().map(Arc::new).collect();
+        self.fronts = Tournament::new(buckets.iter().map(Bucket::fronts));
+        self.buckets = buckets.into_iter().map(Arc::new).collect();
     }
 }
 
-/// Which of `count` parts, a power of two of them; any number if there are none.
-fn part_of(hash: u64, count: usize) -> usize {
-    (hash >> PART_SHIFT) as usize & count.wrapping_sub(1)
+/// Which of `count` buckets, a power of two of them; any number if there are none.
+fn bucket_of(hash: u64, count: usize) -> usize {
+    (hash >> BUCKET_SHIFT) as usize & count.wrapping_sub(1)
 }
 
-pub(crate) fn rehash(slot: &Slot) -> u64 {
-    hash(slot.data.key())
-}
-
-/// Items in a part on average at most.
-const PART_LEN: usize = 24;
-/// As many as there are bits for between those that choose a stripe and those that a part uses.
-const PARTS_MAX: usize = 1 << 16;
-const PART_SHIFT: u32 = 28;
+/// Items in a bucket on average at most.
+const BUCKET_LEN: usize = 42;
+/// As many as there are bits for between those that choose a stripe and those that a bucket uses.
+const BUCKETS_MAX: usize = 1 << 16;
+const BUCKET_SHIFT: u32 = 28;
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::LogPosition;
 
     use std::collections::BTreeMap;
 
     use proptest::prelude::*;
 
-    use crate::access::Access;
     use crate::item::{Data, Deadline, Marks};
-    use crate::queue::Segment;
+    use crate::order::Segment;
+    use crate::slot_bits::SlotBits;
     use crate::{CasUnique, UnixMillis};
 
     fn slot(key: u16, order: u64) -> Slot {
-        let (node, segment) = (7, Segment::Probation);
         let data = Data::new(&mut Vec::new(), &key.to_le_bytes(), [&[], &[]]);
         let (deadline, cas) = (Deadline::NEVER, CasUnique(order));
-        let (marks, access) = (Marks::NONE, Access::written(UnixMillis(0)));
+        let bits = SlotBits::new(Marks::NONE, Segment::Probation, UnixMillis(0));
         let order = LogPosition(order);
-        Slot { data, deadline, cas, order, flags: 0, node, marks, segment, access }
+        Slot { data, deadline, cas, order, flags: 0, bits }
     }
 
     fn hash_of(key: u16) -> u64 {
@@ -144,18 +164,18 @@ mod tests {
             for (step, (what, key)) in steps.into_iter().enumerate() {
                 let (order, bytes) = (step as u64, key.to_le_bytes());
                 let is_it = |slot: &Slot| slot.data.key() == bytes;
+                let old = LogPosition(model.get(bytes.as_slice()).copied().unwrap_or(order));
                 match (what, model.contains_key(bytes.as_slice())) {
                     (0 | 1, false) => {
                         table.insert(hash_of(key), slot(key, order));
                         model.insert(bytes.to_vec(), order);
                     }
                     (0 | 1, true) => {
-                        let found = table.find_mut(hash_of(key), is_it);
-                        found.expect("it is there").order = LogPosition(order);
+                        table.change(hash_of(key), old, |slot| slot.order = LogPosition(order));
                         model.insert(bytes.to_vec(), order);
                     }
                     (_, _) => {
-                        let removed = table.remove(hash_of(key), is_it);
+                        let removed = table.remove(hash_of(key), old);
                         prop_assert_eq!(removed.map(|slot| slot.order.0), model.remove(bytes.as_slice()));
                     }
                 }
@@ -169,30 +189,32 @@ mod tests {
             frozen.push((table, model));
             for (table, model) in &frozen {
                 prop_assert_eq!(&orders(table), model);
+                let oldest = table.fronts().oldest(Segment::Probation).and_then(|it| table.front(it));
+                prop_assert_eq!(oldest.map(|slot| slot.order.0), model.values().min().copied());
             }
         }
     }
 
     #[test]
-    fn a_write_beside_a_clone_copies_one_part() {
+    fn a_write_beside_a_clone_copies_one_bucket() {
         let mut table = Table::default();
-        (0..2_000).for_each(|key| table.insert(hash_of(key), slot(key, 0)));
+        (0..2_000).for_each(|key| table.insert(hash_of(key), slot(key, key.into())));
         let frozen = table.clone();
-        table.find_mut(hash_of(7), |slot| slot.data.key() == 7_u16.to_le_bytes()).unwrap().order =
-            LogPosition(1);
-        let same = table.parts.iter().zip(&frozen.parts).filter(|(a, b)| Arc::ptr_eq(a, b)).count();
-        assert_eq!(same + 1, table.parts.len());
-        assert!(table.parts.iter().all(|part| part.len() < 3 * PART_LEN));
+        table.change(hash_of(7), LogPosition(7), |slot| slot.flags = 1).unwrap();
+        let same =
+            table.buckets.iter().zip(&frozen.buckets).filter(|(a, b)| Arc::ptr_eq(a, b)).count();
+        assert_eq!(same + 1, table.buckets.len());
+        assert!(table.buckets.iter().all(|bucket| bucket.len() < 3 * BUCKET_LEN));
     }
 
     #[test]
-    fn parts_go_with_their_items() {
+    fn buckets_go_with_their_items() {
         let mut table = Table::default();
-        (0..2_000).for_each(|key| table.insert(hash_of(key), slot(key, 0)));
-        assert_eq!(table.parts.len(), 128);
+        (0..2_000).for_each(|key| table.insert(hash_of(key), slot(key, key.into())));
+        assert_eq!(table.buckets.len(), 64);
         for key in 0..2_000_u16 {
-            table.remove(hash_of(key), |slot| slot.data.key() == key.to_le_bytes()).unwrap();
+            table.remove(hash_of(key), LogPosition(key.into())).unwrap();
         }
-        assert_eq!(table.parts.len(), 1);
+        assert_eq!(table.buckets.len(), 1);
     }
 }

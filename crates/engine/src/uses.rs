@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use crate::ids::LogPosition;
-use crate::queue::Segment;
+use crate::order::Segment;
 use crate::slot::Slot;
 use crate::{BATCH_COMMANDS_MAX, Command};
 
@@ -61,7 +61,7 @@ impl Uses {
     /// The use of an item that has just been read, if it counts.
     pub(crate) fn of(&self, slot: &Slot) -> Option<Use> {
         let [probation, protected] = &self.wanted;
-        let wanted = match slot.segment {
+        let wanted = match slot.bits.segment() {
             Segment::Probation => probation,
             Segment::Protected => protected,
         };

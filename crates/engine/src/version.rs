@@ -9,7 +9,7 @@
 //! clients can send the command, the release also has `Unavailable::TooNew` without its `cfg`.
 
 /// The newest state version that this program reads.
-pub const STATE_VERSION: u8 = if cfg!(newer) { 5 } else { 4 };
+pub const STATE_VERSION: u8 = if cfg!(newer) { 6 } else { 5 };
 
 /// The state version of the first release, which every cluster may use.
 pub const STATE_VERSION_FIRST: u8 = 3;

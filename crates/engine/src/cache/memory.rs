@@ -7,7 +7,7 @@ use crate::LogIndex;
 use crate::accounting::MemoryRules;
 use crate::ids::LogPosition;
 use crate::item::Deadline;
-use crate::queue::{NodeIndex, Segment};
+use crate::order::Segment;
 use crate::store::Found;
 
 impl Cache {
@@ -24,10 +24,10 @@ impl Cache {
     /// Makes room for an item in place of `old`, which is not evicted for it.
     ///
     /// Invariant 5: afterwards the item fits, or the answer is false.
-    pub(super) fn make_room(&mut self, old: Option<&Found>, data_len: u64) -> bool {
+    pub(super) fn make_room(&mut self, old: Option<&mut Found>, data_len: u64) -> bool {
         let item_bytes = |data_len| self.store.rules.item_bytes(data_len);
         let (wanted, replaced) =
-            (item_bytes(data_len), old.map_or(0, |old| item_bytes(old.data_len)));
+            (item_bytes(data_len), old.as_ref().map_or(0, |old| item_bytes(old.data_len)));
         let limit = self.memory_limit();
         if wanted <= replaced {
             // Asks for no memory: not refused even where the limit has been lowered since.
@@ -41,8 +41,10 @@ impl Cache {
             return true;
         }
         while !fits(self) && self.reclaim_one() {}
-        let spared = old.map(|old| old.node);
-        while !fits(self) && self.settings.evict && self.evict_one(spared) {}
+        if self.settings.evict {
+            old.into_iter().for_each(|old| self.store.spare(old, self.position));
+            while !fits(self) && self.evict_one() {}
+        }
         fits(self)
     }
 
@@ -55,7 +57,7 @@ impl Cache {
     pub(super) fn fit(&mut self) {
         let over = |cache: &Self| cache.memory_limit() < cache.store.bytes();
         while over(self) && self.reclaim_one() {}
-        while over(self) && self.settings.evict && self.evict_one(None) {}
+        while over(self) && self.settings.evict && self.evict_one() {}
     }
 
     /// A read is reported if its item was placed before this log position, which differs between the segments:
@@ -67,8 +69,8 @@ impl Cache {
             return Default::default();
         }
         let newest = LogPosition::new(applied, 0).0;
-        let oldest = self.store.oldest(Segment::Protected, None);
-        let oldest = oldest.map_or(newest, |oldest| oldest.order.0);
+        let oldest = self.store.fronts().oldest(Segment::Protected);
+        let oldest = oldest.map_or(newest, |oldest| oldest.0);
         [LogPosition(u64::MAX), LogPosition(oldest.midpoint(newest))]
     }
 
@@ -79,44 +81,36 @@ impl Cache {
         } else {
             self.counters.flushed += 1;
         }
-        self.store.remove(found.hash, found.node);
+        self.store.remove(found);
     }
 
     /// Takes back the item that expired first, or else the oldest flushed one.
     ///
     /// The flushed ones stand in front: nothing can touch them any more.
     fn reclaim_one(&mut self) -> bool {
-        if let Some((deadline, node, hash)) = self.store.first_deadline()
-            && deadline.passed(self.times.now)
-        {
-            self.counters.reclaimed += 1;
-            self.store.remove(hash, node);
-            return true;
-        }
-        if !self.may_hold_flushed {
-            return false;
-        }
-        let segments = [Segment::Probation, Segment::Protected].into_iter();
-        let mut oldest = segments.filter_map(|segment| self.store.oldest(segment, None));
-        let flushed = oldest.find(|found| found.order < self.times.watermark);
-        flushed.iter().for_each(|found| self.take_back(found));
-        self.may_hold_flushed = flushed.is_some();
-        self.may_hold_flushed
+        let fronts = self.store.fronts();
+        let (deadline, expiring) = fronts.expiring();
+        let flushed = |segment| fronts.oldest(segment).filter(|it| *it < self.times.watermark);
+        let expired = deadline.passed(self.times.now).then_some(expiring);
+        let dead = expired.or(flushed(Segment::Probation)).or(flushed(Segment::Protected));
+        let Some(found) = dead.and_then(|order| self.store.front(order)) else { return false };
+        self.take_back(&found);
+        true
     }
 
-    /// Evicts one item other than `spared`. Called when nothing dead is left.
-    fn evict_one(&mut self, spared: Option<NodeIndex>) -> bool {
-        let Some(found) = self.store.victim(spared, self.position) else { return false };
+    /// Evicts one item. Called when nothing dead is left.
+    fn evict_one(&mut self) -> bool {
+        let Some(found) = self.store.victim(self.position) else { return false };
         debug_assert!(!found.deadline.passed(self.times.now) || found.deadline == Deadline::NEVER);
         self.counters.evicted_unexpired += 1;
-        if let Some(slot) = self.store.remove(found.hash, found.node) {
+        if let Some(slot) = self.store.remove(&found) {
             self.store.shared.show_evicted(&slot, self.times.now);
         }
         if Canary::LocalEviction.is_planted()
             && canary::count().is_multiple_of(3)
-            && let Some(next) = self.store.victim(spared, self.position)
+            && let Some(next) = self.store.victim(self.position)
         {
-            self.store.remove(next.hash, next.node);
+            self.store.remove(&next);
         }
         true
     }

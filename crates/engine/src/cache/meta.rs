@@ -41,7 +41,7 @@ impl Cache {
             None => Some(found.deadline),
         };
         let Some(deadline) = deadline.filter(|_| mark_stale || drop_value) else {
-            self.store.remove(found.hash, found.node);
+            self.store.remove(&found);
             return Outcome::Deleted;
         };
         // The next client that asks wins.
@@ -105,7 +105,7 @@ impl Cache {
         let Some(found) = self.store.find(hash(get.key), get.key) else { return Outcome::NotFound };
         let Some(slot) = self.store.slot(&found) else { return Outcome::NotFound };
         if deadline.is_none() {
-            self.store.remove(found.hash, found.node);
+            self.store.remove(&found);
         }
         self.meta_outcome(Item { marks: base64, ..slot.item() }, true, Deadline::NEVER)
     }

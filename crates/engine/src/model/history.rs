@@ -5,8 +5,8 @@ use crate::hash::hash;
 use crate::testing::{Rng, body};
 use crate::{
     Applied, Arithmetic, CasUnique, Command, Delete, Direction, Expiry, Initial, LogIndex,
-    LogPosition, MetaGet, Origin, Part, Restorer, Settings, StateMachine, Store, StoreMode,
-    UnixMillis,
+    LogPosition, MetaGet, Origin, Part, Restorer, STATE_VERSION, Settings, StateMachine, Store,
+    StoreMode, UnixMillis,
 };
 
 /// Invariants 1, 3, 4, 5, 7 and 10.
@@ -67,6 +67,11 @@ fn run(seed: u64) {
         }
         let stamp = clock - rng.below(60);
         let who = rng.index(3);
+        if seed.is_multiple_of(4) && step == 100 {
+            model.version = STATE_VERSION;
+            steady.raise_version(STATE_VERSION);
+            restarted.raise_version(STATE_VERSION);
+        }
         // Half of the runs stay in the first state version.
         let protects = seed.is_multiple_of(2).then_some(&steady);
         let (seq, acked, commands) = batch(&mut rng, &mut senders[who], index, protects);

@@ -120,7 +120,7 @@ fn items_by_age(stripes: Vec<Arc<Stripe>>) -> impl Iterator<Item = Record> + Sen
     ages.into_iter().filter_map(move |(order, number, hash)| {
         let stripe = stripes.get(number)?;
         let slot = stripe.find(hash, |slot| slot.order == order)?;
-        Some(Record::Item { order, segment: slot.segment, item: slot.item() })
+        Some(Record::Item { order, segment: slot.bits.segment(), item: slot.item() })
     })
 }
 

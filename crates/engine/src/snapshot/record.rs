@@ -6,8 +6,8 @@ use crate::cache::Counters;
 use crate::codec::{Cursor, Put};
 use crate::ids::LogPosition;
 use crate::item::{Deadline, Marks};
+use crate::order::Segment;
 use crate::outcome::{decode_item, encode_item};
-use crate::queue::Segment;
 use crate::shared::Times;
 use crate::{Item, LogIndex, Origin, Outcome, Part, Settings, UnixMillis};
 

@@ -11,8 +11,8 @@ use crate::codec::Cursor;
 use crate::hash::hash;
 use crate::ids::LogPosition;
 use crate::item::{Data, Deadline};
+use crate::order::Segment;
 use crate::origins::OriginState;
-use crate::queue::Segment;
 use crate::store::{Items, Version};
 use crate::{
     BATCH_COMMANDS_MAX, Item, LogIndex, Origin, Outcome, Outcomes, Reader, STATE_VERSION,

@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::queue::Segment;
+use crate::order::Segment;
 use crate::testing::{Rng, body};
 use crate::{
     Command, Delete, Expiry, LogIndex, LogPosition, Marks, MetaGet, Origin, Outcome, Part,
@@ -186,9 +186,21 @@ fn version_4_is_what_the_fixture_says() {
     assert_eq!(chunks(&state).concat(), fixture);
     let restored = restore(&[fixture]).unwrap();
     assert_eq!(restored.digest(), state.digest());
-    let oldest = |segment| restored.state.cache.store.oldest(segment, None).unwrap().order;
+    let oldest = |segment| restored.state.cache.store.fronts().oldest(segment).unwrap();
     assert_eq!(oldest(Segment::Probation), LogPosition(3 << 12 | 2));
     assert_eq!(oldest(Segment::Protected), LogPosition(3 << 12 | 3));
+}
+
+/// Invariant 9: the same items count fewer bytes in version 5, also after a restart.
+#[test]
+fn version_5_is_what_the_fixture_says() {
+    let mut state = restore(&[include_bytes!("../../fixtures/snapshot-v4.bin")]).unwrap().state;
+    assert_eq!(state.stats().bytes, 3 * 123);
+    state.apply(LogIndex(4), START, include_bytes!("../../fixtures/batch-v5.bin")).unwrap();
+
+    let fixture = include_bytes!("../../fixtures/snapshot-v5.bin");
+    assert_eq!(chunks(&state).concat(), fixture);
+    assert_eq!(restore(&[fixture]).unwrap().state.stats().bytes, 3 * 79);
 }
 
 /// The view is of one moment, whatever is written afterwards and while it is encoded.

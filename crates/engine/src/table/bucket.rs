@@ -1,4 +1,4 @@
-//! Some twenty items, one behind the other, with a byte of each one's hash in front.
+//! Some forty items, one behind the other, with a byte of each one's hash in front.
 //!
 //! A hash table doubles, and is half empty on average. This takes as many places as it needs but for three, and
 //! to look through the bytes of all hashes costs no more than a miss of the processor's cache.
@@ -6,24 +6,29 @@
 use memchr::memchr_iter;
 use smallvec::SmallVec;
 
+use crate::order::Fronts;
 use crate::slot::Slot;
 
 /// Items in the order in which they came, but for gaps that were filled.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Part {
+pub(crate) struct Bucket {
     /// A byte of the hash of each item's key.
-    tags: SmallVec<[u8; ITEMS_INSIDE]>,
+    tags: SmallVec<[u8; ITEMS_INSIDE.next_power_of_two()]>,
     /// All are full but the last one. A new item moves no other one, and leaves no block of a size that no
-    /// other part needs.
+    /// other bucket needs.
     blocks: SmallVec<[Box<Block>; ITEMS_INSIDE / BLOCK_LEN]>,
 }
 
-/// Takes as much as the allocator has for it: 192 bytes.
+/// Takes as much as the allocator has for it: 160 bytes.
 type Block = [Option<Slot>; BLOCK_LEN];
 
-impl Part {
+impl Bucket {
     pub(super) fn iter(&self) -> impl Iterator<Item = &Slot> {
         self.blocks.iter().flat_map(|block| block.iter()).flatten()
+    }
+
+    pub(super) fn fronts(&self) -> Fronts {
+        self.iter().map(Slot::fronts).fold(Fronts::EMPTY, Fronts::merge)
     }
 
     fn slot(&self, place: usize) -> Option<&Slot> {
@@ -84,7 +89,7 @@ impl Part {
     }
 }
 
-impl IntoIterator for Part {
+impl IntoIterator for Bucket {
     type Item = Slot;
     type IntoIter = std::iter::Flatten<std::vec::IntoIter<Option<Slot>>>;
 
@@ -94,12 +99,12 @@ impl IntoIterator for Part {
     }
 }
 
-/// The bits of the hash that choose neither the stripe nor the part.
+/// The bits of the hash that choose neither the stripe nor the bucket.
 fn tag(hash: u64) -> u8 {
     hash.to_be_bytes()[0]
 }
 
-/// More than most parts have.
-const ITEMS_INSIDE: usize = 32;
+/// More than most buckets have.
+const ITEMS_INSIDE: usize = 48;
 const BLOCK_LEN: usize = 4;
-const _: () = assert!(size_of::<Block>() == 192);
+const _: () = assert!(size_of::<Block>() == 160);
