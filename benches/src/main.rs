@@ -30,6 +30,7 @@ mod hits;
 mod hosts;
 mod interrupt;
 mod java;
+mod memory;
 mod network;
 mod node_process;
 mod options;
@@ -102,6 +103,9 @@ fn run(options: &Options) -> anyhow::Result<bool> {
     }
     if options.has(Part::Hits) {
         show("hits", &hits::run(options)?)?;
+    }
+    if options.has(Part::Memory) {
+        show("memory", &memory::run(options)?)?;
     }
     if options.has(Part::Network) {
         for table in network::run(options)? {

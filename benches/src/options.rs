@@ -26,6 +26,8 @@ pub(crate) enum Part {
     Network,
     /// Reads that a full cache answers, beside a memcached with the same memory
     Hits,
+    /// Resident memory of a small item, beside memcached; needs 5 GiB
+    Memory,
     /// Sets and gets of memcached, Redis, etcd and raftcached in one table
     Compare,
 }

@@ -150,14 +150,25 @@ impl Process {
     ///
     /// When the process is gone.
     pub fn resources(&self) -> Result<Resources> {
-        let path = format!("/proc/{}/status", self.id());
+        Resources::of(self.id())
+    }
+}
+
+impl Resources {
+    /// The resources of any process of this machine.
+    ///
+    /// # Errors
+    ///
+    /// When the process is gone.
+    pub fn of(pid: u32) -> Result<Self> {
+        let path = format!("/proc/{pid}/status");
         let text = fs::read_to_string(&path).with_context(|| path.clone())?;
         let bytes = |field: &str| -> Result<u64> {
             let line = text.lines().find_map(|line| line.strip_prefix(field));
             let kib = line.and_then(|rest| rest.split_whitespace().next()).context("no VmRSS")?;
             Ok(kib.parse::<u64>()? * 1024)
         };
-        Ok(Resources { resident: bytes("VmRSS:")?, resident_max: bytes("VmHWM:")? })
+        Ok(Self { resident: bytes("VmRSS:")?, resident_max: bytes("VmHWM:")? })
     }
 }
 
