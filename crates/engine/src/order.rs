@@ -66,6 +66,11 @@ impl Fronts {
         self.probation == order || self.protected == order || self.expiring.1 == order
     }
 
+    fn overlaps(&self, other: &Self) -> bool {
+        let items = [other.probation, other.protected, other.expiring.1];
+        items.into_iter().any(|order| order != NO_ITEM && self.contains(order))
+    }
+
     pub(crate) fn oldest(&self, segment: Segment) -> Option<LogPosition> {
         let order = match segment {
             Segment::Probation => self.probation,
@@ -109,12 +114,16 @@ impl Tournament {
     pub(crate) fn set(&mut self, leaf: usize, mut fronts: Fronts) {
         let mut index = self.first_leaf + leaf;
         while let Some(node) = self.nodes.get_mut(index).filter(|node| **node != fronts) {
-            *node = fronts;
+            let old = std::mem::replace(node, fronts);
             if index == 0 {
                 return;
             }
             index = (index - 1) / FAN_OUT;
-            fronts = self.children(index).copied().fold(Fronts::EMPTY, Fronts::merge);
+            // The siblings are read only if they may take over, because each costs a cache miss.
+            fronts = match self.nodes.get(index) {
+                Some(parent) if !parent.overlaps(&old) => parent.merge(fronts),
+                _ => self.children(index).copied().fold(Fronts::EMPTY, Fronts::merge),
+            };
         }
     }
 

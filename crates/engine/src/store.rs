@@ -105,6 +105,9 @@ impl Items {
         let buckets =
             stripes.iter().filter_map(|(hash, stripe)| Some((*hash, stripe.bucket(*hash)?)));
         let buckets: Vec<_> = buckets.collect();
+        for (hash, stripe) in &stripes {
+            black_box((stripe.fronts(), self.fronts.leaf(stripe_of(*hash))));
+        }
         let slots = buckets.iter().filter_map(|(hash, bucket)| bucket.find(*hash, |_| true));
         let slots: Vec<_> = slots.collect();
         black_box(slots.iter().fold(0, |sum, slot| sum ^ slot.data.content_hash()));
