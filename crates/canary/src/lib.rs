@@ -87,11 +87,39 @@ pub enum Canary {
     /// A node that begins a new cluster with what it holds gives up its old replica before the new one has
     /// all of that.
     RenewedTooSoon,
+    /// A giver executes commands for the keys of a closed slice.
+    ClosedSliceWritten,
+    /// A receiver keeps the copies of an earlier attempt, so that a deleted item comes back.
+    EarlierCopiesKept,
+    /// A receiver stores the copies of an attempt that is over.
+    LateCopyAccepted,
+    /// A moved item gets a new cas unique.
+    CopyGetsNewCas,
+    /// A slice is given away although some of its copies were not confirmed.
+    GivenBeforeCopied,
+    /// A giver still answers reads with the items that it has given away.
+    GivenSliceServed,
+    /// Slices move while a `flush_all` goes from cluster to cluster.
+    SliceSlipsPastFlush,
+    /// A recovered cluster serves the keys of its own map without asking the other clusters.
+    RecoveredMapTrusted,
 }
 
 impl Canary {
-    /// Every bug of this list.
-    pub const ALL: [Self; 37] = [
+    /// The bugs that only a move of keys between clusters can show.
+    pub const OF_MOVES: [Self; 8] = [
+        Self::ClosedSliceWritten,
+        Self::EarlierCopiesKept,
+        Self::LateCopyAccepted,
+        Self::CopyGetsNewCas,
+        Self::GivenBeforeCopied,
+        Self::GivenSliceServed,
+        Self::SliceSlipsPastFlush,
+        Self::RecoveredMapTrusted,
+    ];
+
+    /// All other bugs.
+    pub const OF_ONE_CLUSTER: [Self; 37] = [
         Self::AckBeforeQuorum,
         Self::AckBeforeFsync,
         Self::VoteNotPersisted,

@@ -1,6 +1,5 @@
 //! The replicated cache, as the clients of an agent see it.
 
-use std::collections::VecDeque;
 use std::fmt::Display;
 use std::sync::Arc;
 
@@ -8,8 +7,7 @@ use engine::{
     Backend, Command, EngineStats, Full, Item, Lookup, OnEviction, Unavailable, UnixMillis, Usage,
     Wanted,
 };
-use parking_lot::Mutex;
-use replication::{Agent, Proposal};
+use replication::{Agent, Fetched, Prefetched, RoutedProposal};
 
 use crate::moving::{Mover, Moving};
 
@@ -17,13 +15,13 @@ use crate::moving::{Mover, Moving};
 pub(crate) struct AgentBackend {
     agent: Agent,
     mover: Option<Mover>,
-    fetched: Mutex<VecDeque<(Box<[u8]>, Lookup)>>,
+    fetched: Prefetched,
 }
 
 impl AgentBackend {
     /// With the old servers, if items are moved out of some.
     pub(crate) fn new(agent: Agent, old: Option<Arc<Moving>>) -> Self {
-        Self { agent, mover: old.map(Mover::new), fetched: Mutex::default() }
+        Self { agent, mover: old.map(Mover::new), fetched: Prefetched::default() }
     }
 }
 
@@ -34,9 +32,9 @@ impl Clone for AgentBackend {
 }
 
 impl Backend for AgentBackend {
-    const FETCHES: bool = true;
+    const IS_AGENT: bool = true;
 
-    type Proposal = Proposal;
+    type Proposal = RoutedProposal;
 
     fn read_now(&self) -> Option<UnixMillis> {
         None
@@ -47,25 +45,24 @@ impl Backend for AgentBackend {
         if let Some(mover) = &self.mover {
             mover.complete(&self.agent, &mut fetched).await;
         }
-        *self.fetched.lock() = fetched.known;
-        Ok(fetched.at)
+        let at = fetched.at;
+        self.fetched.set(fetched);
+        Ok(at)
     }
 
-    /// Each fetched reply is given out once, so that nothing is kept for a client that does not come back.
     fn look(&self, key: &[u8], _at: UnixMillis, _is_use: bool) -> Option<Lookup> {
-        let (next, known) = self.fetched.lock().pop_front()?;
-        (*next == *key).then_some(known)
+        self.fetched.take(key)
     }
 
     fn forget(&self) {
-        self.fetched.lock().clear();
+        self.fetched.set(Fetched::default());
     }
 
-    fn propose(&self, command: &Command<'_>) -> Result<Proposal, Full> {
+    fn propose(&self, command: &Command<'_>) -> Result<RoutedProposal, Full> {
         match self.mover.as_ref().map(|mover| mover.is_settled(command)) {
             None | Some(Ok(true)) => self.agent.propose(command),
             Some(Ok(false)) => Err(Full),
-            Some(Err(error)) => Ok(Proposal::refused(error)),
+            Some(Err(error)) => Ok(RoutedProposal::refused(error)),
         }
     }
 

@@ -9,30 +9,35 @@ use crate::{
 
 /// The replicated cache, as a connection sees it.
 ///
-/// A clone is a handle and is cheap; every I/O thread holds one. All methods may be called from
+/// A clone is a handle and is cheap; every connection holds one. All methods may be called from
 /// any thread at the same time, and none of them blocks.
 ///
 /// For a read, a connection asks [`Backend::read_now`] and, where that is `None`, awaits
 /// [`Backend::read_barrier`]; then it calls [`Backend::look`] for each key. For a write it lowers
 /// the request, calls [`Backend::propose`], and awaits the proposal.
 pub trait Backend: Clone + Send + Sync + 'static {
-    /// Whether there is no copy of the items here: a barrier then brings those that are asked for, for
-    /// this handle alone.
-    const FETCHES: bool = false;
+    /// Whether this endpoint has no copy of any items.
+    const IS_AGENT: bool = false;
 
     /// The outcome of one proposed command, to come.
     ///
-    /// Proposals of one task for the same key become ready in the order in which they were made. A
+    /// The proposals of one handle must be awaited in the order in which they were made. A
     /// proposal carries the operation budget itself: it is ready in bounded time whatever happens to the
     /// cluster, so that a connection needs no timer of its own.
     type Proposal: Future<Output = Result<Outcome, Unavailable>> + Send + Unpin;
+
+    /// Whether the next barrier brings the items that are asked for, for this handle alone, because they
+    /// may be in another process.
+    fn fetches(&self) -> bool {
+        Self::IS_AGENT
+    }
 
     /// The time at which expiry is judged if reads may be answered at once (valid lease), else
     /// `None`. One atomic load.
     fn read_now(&self) -> Option<UnixMillis>;
 
     /// Waits until a linearizable read that starts now may be answered, and says at which time expiry
-    /// is to be judged. `wanted` will be read next, in this order; empty unless [`Backend::FETCHES`].
+    /// is to be judged. `wanted` will be read next, in this order; empty unless [`Backend::fetches`].
     ///
     /// Ready in bounded time, like a proposal.
     fn read_barrier(
@@ -55,7 +60,8 @@ pub trait Backend: Clone + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// [`Full`] when too much is queued already: await [`Backend::ready`] and try again.
+    /// [`Full`] when the command has to wait: await the oldest proposal of this handle, or
+    /// [`Backend::ready`] if there is none, and try again.
     fn propose(&self, command: &Command<'_>) -> Result<Self::Proposal, Full>;
 
     /// Waits until [`Backend::propose`] has room again. Ready in bounded time, like a proposal.

@@ -1,6 +1,6 @@
 //! The body of one raft entry: who sends it, and its commands.
 //!
-//! # Format, versions 1 to 5
+//! # Format, versions 1 to 6
 //!
 //! Numbers are little-endian. The commands stand one after the other, without padding; nothing
 //! follows the last one.
@@ -38,7 +38,8 @@
 //!  13 AssignKeys      whole u64, number u16, count u16: more than number
 //! and in version 4:
 //!  14 Protect         placed_at u64, key
-//! Version 5 has no new command; its items count fewer bytes.
+//! Version 5 has no new command; its items count fewer bytes. In version 6:
+//!  15 Map             see `map`
 //!
 //! mode       0 Set, 1 Add, 2 Replace, 3 Append, 4 Prepend
 //! direction  0 Increment, 1 Decrement
@@ -49,6 +50,7 @@
 //! ```
 
 mod command;
+mod map;
 mod meta;
 
 pub(crate) use command::{decode_part, encode_part, version_of};
@@ -199,6 +201,12 @@ impl<'a> Batch<'a> {
         std::iter::from_fn(move || command::decode(&mut self.commands, self.header.version).ok())
             .take(self.header.command_count as usize)
     }
+}
+
+/// The command at `position` of a batch, for a sender that has to send it to another cluster.
+pub fn command_at(body: &[u8], position: usize) -> Option<Command<'_>> {
+    let (header, commands) = decode_header(body).ok()?;
+    Batch { header, commands }.commands().nth(position)
 }
 
 fn decode_header(body: &[u8]) -> Result<(BatchHeader, Cursor<'_>), CorruptBatch> {

@@ -1,7 +1,12 @@
 //! Executes commands on the items.
 
+mod map;
 mod memory;
 mod meta;
+
+use std::sync::Arc;
+
+use canary::Canary;
 
 use crate::hash::hash;
 use crate::ids::LogPosition;
@@ -11,8 +16,8 @@ use crate::outcome::mix;
 use crate::shared::Times;
 use crate::store::{Found, Items, Version, is_drawn};
 use crate::{
-    CasUnique, Command, Direction, Expiry, Initial, Item, LogIndex, Outcome, Part, Settings, Store,
-    StoreMode, UnixMillis, item_len, number,
+    CasUnique, Command, Direction, Expiry, Initial, Item, LogIndex, Outcome, Part, Settings, Share,
+    Store, StoreMode, UnixMillis, item_len, number,
 };
 
 /// The items, the times and limits they live under, and what has been counted.
@@ -27,6 +32,9 @@ pub(crate) struct Cache {
     pub(crate) limit: Option<u64>,
     /// The only keys that are held, if other clusters hold the others.
     pub(crate) part: Option<Part>,
+    /// Takes the place of `part`. Only `set_share` changes it, together with its digest.
+    pub(crate) share: Option<Arc<Share>>,
+    share_digest: u64,
     pub(crate) counters: Counters,
     /// Log position of the command that is being executed.
     position: LogPosition,
@@ -75,6 +83,8 @@ impl Cache {
             settings: Settings::default(),
             limit: None,
             part: None,
+            share: None,
+            share_digest: 0,
             counters: Counters::default(),
             position: LogPosition::default(),
             buffer: Vec::new(),
@@ -96,8 +106,7 @@ impl Cache {
     /// Executes one command; `position` is the version of whatever it writes.
     pub(crate) fn execute(&mut self, command: &Command<'_>, position: LogPosition) -> Outcome {
         self.position = position;
-        let key = command.key();
-        if !key.is_empty() && self.part.is_some_and(|part| !part.holds(key)) {
+        if !self.serves(command) {
             return Outcome::Elsewhere;
         }
         match *command {
@@ -135,8 +144,24 @@ impl Cache {
                 }
                 Outcome::Done
             }
+            Command::Map(ref command) => self.execute_map(command).unwrap_or(Outcome::NotStored),
             Command::Tick => Outcome::Done,
         }
+    }
+
+    fn serves(&self, command: &Command<'_>) -> bool {
+        match (&self.share, command.key()) {
+            // The sender does not know that it has to flush other clusters, too.
+            (Some(_), []) => !matches!(command, Command::FlushAll { .. }),
+            (Some(share), key) if Canary::ClosedSliceWritten.is_planted() => share.holds(key),
+            (Some(share), key) => share.serves(key),
+            (None, key) => key.is_empty() || self.part.is_none_or(|part| part.holds(key)),
+        }
+    }
+
+    /// The cas unique of an item that is written at `position`.
+    fn cas_at(&self, position: LogPosition) -> CasUnique {
+        CasUnique(position.0.wrapping_add(self.share.as_ref().map_or(0, |share| share.cas_offset)))
     }
 
     /// The digest of items, times, settings and counters.
@@ -150,6 +175,7 @@ impl Cache {
         let limits = mix([memory_limit, u64::from(evict), item_len_max]);
         let limits = self.limit.map_or(limits, |limit| mix([limits, limit]));
         let digest = mix([sums, limits, mix(self.counters.words())]);
+        let digest = self.share.as_ref().map_or(digest, |_| mix([digest, self.share_digest]));
         self.part.map_or(digest, |part| mix([digest, mix(part.words())]))
     }
 
@@ -157,8 +183,8 @@ impl Cache {
     fn hold(&mut self, part: Part) -> Outcome {
         match self.part {
             Some(held) if held == part => return Outcome::Done,
-            Some(_) => return Outcome::Exists,
-            None => {}
+            None if self.share.is_none() => {}
+            _ => return Outcome::Exists,
         }
         self.reclaim(u32::MAX);
         if self.store.totals().items != 0 {
@@ -210,7 +236,7 @@ impl Cache {
             (StoreMode::Replace, None) => return Outcome::NotStored,
             _ => {}
         }
-        let mut made = Made { flags, ..Self::made_of(store, position) };
+        let mut made = Made { flags, ..self.made_of(store, position) };
         let deadline = match &old {
             Some(old) if is_stale => {
                 let token = old.marks.only(Marks::TOKEN_SENT);
@@ -259,7 +285,7 @@ impl Cache {
         }
         let before = mode == StoreMode::Prepend;
         let value = if before { [piece, old_value] } else { [old_value, piece] };
-        let made = Self::made_of(store, position);
+        let made = self.made_of(store, position);
         let marks = made.marks.with(old.marks.only(Marks::BASE64));
         let made = Made { flags: old.flags, deadline: old.deadline, marks, ..made };
         if self.write(key, value, Some(&old), &made) {
@@ -380,20 +406,20 @@ impl Cache {
     }
 
     /// A version without flags and deadline.
-    fn made(marks: Marks, cas: Option<CasUnique>, position: LogPosition) -> Made {
-        let cas = cas.unwrap_or(position.into());
+    fn made(&self, marks: Marks, cas: Option<CasUnique>, position: LogPosition) -> Made {
+        let cas = cas.unwrap_or(self.cas_at(position));
         Made { flags: 0, deadline: Deadline::NEVER, marks, cas, position }
     }
 
-    fn made_of(store: &Store<'_>, position: LogPosition) -> Made {
-        Self::made(Marks::when(store.base64, Marks::BASE64), store.new_cas, position)
+    fn made_of(&self, store: &Store<'_>, position: LogPosition) -> Made {
+        self.made(Marks::when(store.base64, Marks::BASE64), store.new_cas, position)
     }
 
     /// Stores a version in place of `old`; false, and nothing changed, if there is no room.
     fn write(&mut self, key: &[u8], value: [&[u8]; 2], old: Option<&Found>, made: &Made) -> bool {
         let value_len = value.iter().map(|piece| piece.len()).sum::<usize>();
         let mut old = old.copied();
-        if !self.make_room(old.as_mut(), (key.len() + value_len) as u64) {
+        if !self.make_room(old.as_mut(), (key.len() + value_len) as u64, self.settings.evict) {
             self.counters.out_of_memory += 1;
             return false;
         }

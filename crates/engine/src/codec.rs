@@ -17,6 +17,24 @@ impl<'a> Cursor<'a> {
         Some(*first)
     }
 
+    pub(crate) fn bool(&mut self) -> Option<bool> {
+        self.u8().filter(|byte| *byte < 2).map(|byte| byte == 1)
+    }
+
+    /// Elements with their count in front.
+    pub(crate) fn list<T, List: FromIterator<T>>(
+        &mut self,
+        element: impl Fn(&mut Self) -> Option<T>,
+    ) -> Option<List> {
+        (0..self.u32()?).map(|_| element(self)).collect()
+    }
+
+    /// Bytes with their length in front.
+    pub(crate) fn sized(&mut self) -> Option<&'a [u8]> {
+        let len = self.u32()?;
+        self.bytes(len as usize)
+    }
+
     pub(crate) fn u16(&mut self) -> Option<u16> {
         self.array().map(u16::from_le_bytes)
     }
@@ -49,9 +67,22 @@ pub(crate) trait Put {
     fn put_u16(&mut self, number: u16);
     fn put_u32(&mut self, number: u32);
     fn put_u64(&mut self, number: u64);
+    /// Appends a length as a `u32`. Panics if the length is greater, which no format allows.
+    fn put_len(&mut self, len: usize);
+    fn put_sized(&mut self, bytes: &[u8]);
 }
 
 impl Put for Vec<u8> {
+    fn put_len(&mut self, len: usize) {
+        assert!(u32::try_from(len).is_ok(), "a length of {len}");
+        self.put_u32(u32::try_from(len).unwrap_or(u32::MAX));
+    }
+
+    fn put_sized(&mut self, bytes: &[u8]) {
+        self.put_len(bytes.len());
+        self.extend_from_slice(bytes);
+    }
+
     fn put_u16(&mut self, number: u16) {
         self.extend_from_slice(&number.to_le_bytes());
     }

@@ -2,7 +2,7 @@
 
 use operation::{Arithmetic, Delete, Expiry, MetaGet, Store};
 
-use crate::{LogPosition, Part};
+use crate::{LogPosition, MapCommand, Part};
 
 /// One replicated operation; borrows from the caller's buffer and is encoded straight into a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +51,8 @@ pub enum Command<'a> {
         /// The last use that the log knew of when the item was read.
         placed_at: LogPosition,
     },
+    /// Keeps the map of the keys, or moves keys between clusters.
+    Map(MapCommand<'a>),
     /// Carries time only.
     Tick,
 }
@@ -70,6 +72,7 @@ impl<'a> Command<'a> {
             | Self::Configure(_)
             | Self::AssignKeys(_)
             | Self::LimitMemory { .. }
+            | Self::Map(_)
             | Self::Tick => &[],
         }
     }

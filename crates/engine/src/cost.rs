@@ -3,7 +3,7 @@
 use crate::accounting::MemoryRules;
 use crate::batch::Batch;
 use crate::hash::hash;
-use crate::{Arithmetic, Command, Reader, Settings, StateMachine, Store};
+use crate::{Arithmetic, Command, LANES, MapCommand, Reader, Settings, StateMachine, Store};
 
 impl Command<'_> {
     /// The key of the item whose whole value is written anew, whatever the command adds to it.
@@ -19,6 +19,7 @@ impl Command<'_> {
             | Command::LimitMemory { .. }
             | Command::MetaGet(_)
             | Command::Protect { .. }
+            | Command::Map(_)
             | Command::Tick
             | Command::Touch { .. } => None,
         }
@@ -37,6 +38,7 @@ impl Command<'_> {
             | Command::LimitMemory { .. }
             | Command::Protect { .. }
             | Command::Store(_)
+            | Command::Map(_)
             | Command::Tick
             | Command::Touch { .. } => None,
         }
@@ -59,10 +61,23 @@ impl StateMachine {
                 // Takes back whatever is dead.
                 return self.cost_of_limit(0);
             }
+            if let Command::Map(command) = command {
+                return self.cost_of_map(&command);
+            }
             let found = command.rewrites().and_then(|key| self.cache.store.find(hash(key), key));
             found.map_or(0, |found| MemoryRules::First.item_bytes(found.data_len))
         };
         body.len() as u64 + batch.commands().map(cost).sum::<u64>()
+    }
+
+    /// The work of looking through the lanes from which the command may drop items.
+    fn cost_of_map(&self, command: &MapCommand<'_>) -> u64 {
+        let lanes = match (command, &self.cache.share) {
+            (MapCommand::Copy(_), _) => 0,
+            (MapCommand::Resume { .. }, _) | (_, None) => u64::from(LANES),
+            (_, Some(share)) => share.lanes().len() as u64,
+        };
+        self.cache.store.totals().items * lanes / u64::from(LANES) * SCAN
     }
 
     /// Bytes that a lower limit evicts.
@@ -84,3 +99,5 @@ impl Reader {
 
 /// To evict a small item takes as long as to copy this many times its bytes.
 const EVICTION: u64 = 16;
+/// To look at an item and perhaps drop it takes as long as to copy this many bytes.
+const SCAN: u64 = 256;

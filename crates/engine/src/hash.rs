@@ -4,13 +4,17 @@ use std::sync::OnceLock;
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_secret};
 
-/// Decides the stripe and the place in it; on this replica alone: neither snapshots nor digests
-/// depend on it.
+use crate::key_map::{LANES, lane_of};
+use crate::map_hash;
+
+/// The low bits are the key's lane, which decides the stripe. The other bits are secret, and decide the
+/// place in the stripe, on which neither snapshots nor digests depend.
 pub(crate) fn hash(key: &[u8]) -> u64 {
-    match SECRET.get() {
+    let secret = match SECRET.get() {
         Some(secret) => xxh3_64_with_secret(key, secret),
         None => xxh3_64(key),
-    }
+    };
+    secret & !u64::from(LANES - 1) | u64::from(lane_of(map_hash(key)))
 }
 
 /// Makes it impossible to guess which keys lie at the same place: a client that stores thousands of

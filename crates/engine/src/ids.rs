@@ -1,7 +1,5 @@
 //! Newtypes for the numbers that must not be mixed up.
 
-use operation::CasUnique;
-
 /// Index of a raft entry; the first one is 1, and 0 means "nothing applied yet".
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogIndex(pub u64);
@@ -28,12 +26,6 @@ impl LogPosition {
     /// The position of the command at `place` of the entry at `index`.
     pub fn new(index: LogIndex, place: u64) -> Self {
         Self((index.0 << POSITION_BITS) | place)
-    }
-}
-
-impl From<LogPosition> for CasUnique {
-    fn from(position: LogPosition) -> Self {
-        Self(position.0)
     }
 }
 

@@ -48,6 +48,13 @@ impl Item {
         self.marks
     }
 
+    /// Gives the item as much lifetime at `to` as it has at `from`, which is another cluster's time.
+    pub fn shift_deadline(&mut self, from: UnixMillis, to: UnixMillis) {
+        if let Some(UnixMillis(deadline)) = self.deadline() {
+            self.deadline = Deadline(to.0.saturating_add(deadline.saturating_sub(from.0)));
+        }
+    }
+
     /// Whether `get` changes this item, found so at `at`: then the log has to decide.
     pub fn is_changed_by(&self, get: &MetaGet<'_>, at: UnixMillis) -> bool {
         get.touch.is_some() || wins(get, self.marks, self.deadline, at)

@@ -17,23 +17,25 @@
 //! 3. *Time.* `now` never goes back, even when a new leader's clock is behind the old one's. What
 //!    has expired stays gone.
 //! 4. *CAS.* An item's `cas_unique` is the log position that wrote it: never 0, unique for ever,
-//!    the same on every replica. A touch does not change it. (One exception: a number that a client
-//!    chose itself by a meta command.)
+//!    the same on every replica. A touch does not change it. (Exceptions: a client may choose a
+//!    number by a meta command, a moved item keeps its own, and a receiver adds an offset.)
 //! 5. *Memory.* The accounted bytes of the items held, dead ones included, never exceed the limit,
 //!    at no moment between two commands. (One exception: a limit lowered while eviction is
 //!    forbidden; the bytes then only fall.) What is dead goes before anything alive, then what was
 //!    not used since it was stored, and then the item whose last use is longest ago.
-//! 6. *Bounded work.* Apart from making room for what it stores, and from `AssignKeys`, an entry takes
-//!    back at most 64 dead items and two for each of its commands.
+//! 6. *Bounded work.* Apart from making room for what it stores, from `AssignKeys` and from `Map`, an
+//!    entry takes back at most 64 dead items and two for each of its commands.
 //! 7. *Exactly once.* A batch is executed once, directly after its predecessor; sent again, it
 //!    gives the first answer, or says that it is forgotten.
 //! 8. *Bytes from elsewhere.* A corrupt body, snapshot or outcome is refused as a whole, without
 //!    a panic and without any change.
-//! 9. *Formats.* What versions 1 to 5 wrote stays readable, and what an older version can say is
+//! 9. *Formats.* What versions 1 to 6 wrote stays readable, and what an older version can say is
 //!    written as it says it; see [`BatchBuilder`] and [`Frozen`]. A newer one than the state's
 //!    is not written before all members can read it; see [`STATE_VERSION`].
 //! 10. *Readers.* A reader never sees an item that is dead at the later of its own time and
 //!     cluster time, and keeps the bytes it was given, whatever happens to the item.
+//! 11. *One holder.* A key that the cluster's [`Share`] does not serve is neither read nor written,
+//!     and is never called missing.
 //!
 //! Not here: sockets, disks, consensus, metrics, the wire. Eviction is here, because its
 //! decision is carried by the log: a local decision may not change replicated state.
@@ -48,6 +50,7 @@ mod backend;
 mod batch;
 mod cache;
 mod canaries;
+mod closed_slice;
 mod codec;
 mod command;
 mod cost;
@@ -56,7 +59,9 @@ pub mod fuzzing;
 mod hash;
 mod ids;
 mod item;
+mod key_map;
 mod lookup;
+mod map_command;
 #[cfg(any(test, fuzzing))]
 #[allow(clippy::indexing_slicing, clippy::unwrap_used, reason = "for tests alone")]
 mod model;
@@ -66,6 +71,7 @@ mod origins;
 mod outcome;
 mod part;
 mod reader;
+mod share;
 mod shared;
 mod slot;
 mod slot_bits;
@@ -81,27 +87,31 @@ mod uses;
 mod version;
 
 pub use backend::Backend;
-pub use batch::{BatchBuilder, BatchHeader, CorruptBatch};
+pub use batch::{BatchBuilder, BatchHeader, CorruptBatch, command_at};
 #[doc(hidden)]
 pub use canaries::assumed_outcomes;
+pub use closed_slice::ClosedSlice;
 pub use command::{Command, Settings};
 pub use hash::{HashSecret, set_hash_secret};
 pub use ids::{LogIndex, LogPosition, Origin};
 pub use item::{Item, Marks};
+pub use key_map::{ALL_PPM, Holder, HolderId, KeyMap, LANES, MapVersion, MoveLimits};
 pub use lookup::{Lookup, Missing, Usage, Wanted, decode_lookups, encode_lookup};
+pub use map_command::{ItemCopy, JoinAs, MapCommand};
 pub use operation::{
     Arithmetic, CasUnique, Delete, Direction, Expiry, Initial, KEY_LEN_MAX, MetaGet, Store,
     StoreMode, UnixMillis, item_len,
 };
 pub use outcome::{Applied, CorruptOutcomes, MetaOutcome, Outcome, Outcomes, SharedOutcomes};
-pub use part::Part;
+pub use part::{Part, map_hash};
 pub use reader::Reader;
+pub use share::{Share, Slice};
 pub use snapshot::{CorruptSnapshot, Frozen, Restored, Restorer};
 pub use state_machine::StateMachine;
 pub use stats::{EngineStats, OnEviction};
 pub use unavailable::{Full, Unavailable};
-pub use uses::{OnUse, Use};
-pub use version::{STATE_VERSION, STATE_VERSION_FIRST};
+pub use uses::{Use, Wake};
+pub use version::{STATE_VERSION, STATE_VERSION_FIRST, STATE_VERSION_OF_MAPS};
 
 /// The most commands one batch may carry: a position takes the low 12 bits of a [`CasUnique`].
 pub const BATCH_COMMANDS_MAX: usize = 1 << ids::POSITION_BITS;

@@ -177,6 +177,8 @@ impl Model {
                 self.part = Some(part);
                 Outcome::Done
             }
+            // The model is one cluster without a map.
+            Command::Map(_) => Outcome::NotStored,
             Command::Tick => Outcome::Done,
         }
     }

@@ -4,8 +4,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// The keys that one of several clusters holds.
 ///
-/// A client must know which cluster holds its key, for as long as there are items. So the
-/// function from keys to numbers never changes, and a cluster never gets another part.
+/// Agents give parts to empty clusters. A [`KeyMap`](crate::KeyMap) takes their place when keys move.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Part {
     /// The same for all clusters that share the keys, and for no others.
@@ -24,9 +23,7 @@ impl Part {
 
     /// The part that a key belongs to, from 0.
     pub fn number_of(key: &[u8], count: u16) -> u16 {
-        // Not the hash that finds the item: the keys of one cluster would crowd into a few places there.
-        let hash = xxh3_64_with_seed(key, SEED);
-        let number = (u128::from(hash) * u128::from(count)) >> u64::BITS;
+        let number = (u128::from(map_hash(key)) * u128::from(count)) >> u64::BITS;
         u16::try_from(number).unwrap_or(u16::MAX)
     }
 
@@ -38,6 +35,11 @@ impl Part {
     pub(crate) fn words(&self) -> [u64; 2] {
         [self.whole, u64::from(self.number) << 16 | u64::from(self.count)]
     }
+}
+
+/// The hash by which clusters share the keys; the same in all processes and releases.
+pub fn map_hash(key: &[u8]) -> u64 {
+    xxh3_64_with_seed(key, SEED)
 }
 
 /// Drawn once, and fixed for ever.

@@ -7,8 +7,8 @@ use crate::batch::version_of;
 use crate::shared::Stripes;
 use crate::slot::Slot;
 use crate::{
-    Command, EngineStats, Item, Lookup, OnEviction, OnUse, Part, Settings, Unavailable, UnixMillis,
-    Usage, Use,
+    Command, EngineStats, Item, Lookup, OnEviction, Part, Settings, Share, UnixMillis, Usage, Use,
+    Wake,
 };
 
 /// Looks items up while the state machine applies entries; a cheap clone, one per thread.
@@ -44,11 +44,7 @@ impl Reader {
                 to_tell.into_iter().for_each(|one| self.shared.uses.gather(one));
                 hit
             }
-            // Only the cluster that holds the key can tell whether the item is missing.
-            Err(_) if self.part().is_some_and(|part| !part.holds(key)) => {
-                Lookup::Unknown(Unavailable::Elsewhere)
-            }
-            Err(why) => Lookup::Miss(why),
+            Err(no_hit) => no_hit,
         }
     }
 
@@ -59,13 +55,23 @@ impl Reader {
 
     /// From now on `call` is called when there is something for [`Reader::take_uses`]. Only the first call
     /// counts.
-    pub fn on_use(&self, call: OnUse) {
+    pub fn on_use(&self, call: Wake) {
         let _ = self.shared.uses.on_use.set(call);
     }
 
     /// The only keys that are here, if other clusters hold the others.
     pub fn part(&self) -> Option<Part> {
         self.shared.part.get().copied()
+    }
+
+    /// This cluster's copy of the map of the keys, if it has one.
+    pub fn share(&self) -> Option<Arc<Share>> {
+        self.shared.share()
+    }
+
+    /// From now on `call` is called when [`Reader::share`] has changed. Only the first call counts.
+    pub fn on_share(&self, call: Wake) {
+        let _ = self.shared.on_share.set(call);
     }
 
     /// The state version that may be used: whatever is written can be read by all members.
@@ -100,8 +106,11 @@ impl Reader {
     /// held when this returns.
     pub fn stripe(&self, stripe: usize, at: UnixMillis) -> Option<Vec<(Item, Usage)>> {
         let stripe = self.shared.stripe_at(stripe)?;
-        let times = self.shared.times();
-        let live = |slot: &&Slot| times.live(slot.order, slot.deadline, at);
+        let (times, share) = (self.shared.times(), self.share());
+        let live = |slot: &&Slot| {
+            times.live(slot.order, slot.deadline, at)
+                && share.as_ref().is_none_or(|share| share.holds(slot.data.key()))
+        };
         let usage = |slot: &Slot| (slot.item(), slot.bits.usage(at));
         let items = stripe.read().iter().filter(live).map(usage).collect();
         Some(items)

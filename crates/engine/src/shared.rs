@@ -7,20 +7,30 @@
 //! slot by a new time: an item touched in between would look expired. A flush stores the watermark
 //! before it clears the pending flush, and a reader loads them the other way round, so that it
 //! sees at least one of the two. An installed snapshot brings its slots first, then its times.
+//!
+//! A reader loads the share while it holds the lock of the stripe. The writer shows a share after the
+//! items that it gains have arrived, and before those that it loses are dropped. So a stripe has all items
+//! of the keys that the reader's share serves.
 
 use std::fmt;
+use std::ops::Range;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use canary::Canary;
 use parking_lot::{Mutex, RwLock};
 
 use crate::hash::hash;
 use crate::ids::LogPosition;
 use crate::item::{Data, Deadline};
+use crate::key_map::{LANES, lane_of};
 use crate::slot::Slot;
 use crate::table::Table;
 use crate::uses::Uses;
-use crate::{EngineStats, Missing, OnEviction, Part, STATE_VERSION_FIRST, Settings, UnixMillis};
+use crate::{
+    EngineStats, Lookup, Missing, OnEviction, Part, STATE_VERSION_FIRST, Settings, Share,
+    Unavailable, UnixMillis, Wake,
+};
 
 /// Read by many threads, written by the state machine alone.
 pub(crate) struct Stripes {
@@ -34,6 +44,9 @@ pub(crate) struct Stripes {
     pub(crate) version: AtomicU8,
     /// The only keys that are held, if other clusters hold the others; never changes.
     pub(crate) part: OnceLock<Part>,
+    /// Takes the place of `part`. A cluster without a map needs no lock for it.
+    share: OnceLock<RwLock<Arc<Share>>>,
+    pub(crate) on_share: OnceLock<Wake>,
     pub(crate) on_eviction: OnceLock<OnEviction>,
     pub(crate) uses: Uses,
 }
@@ -85,6 +98,8 @@ impl Stripes {
             published: Mutex::default(),
             version: AtomicU8::new(STATE_VERSION_FIRST),
             part: OnceLock::new(),
+            share: OnceLock::new(),
+            on_share: OnceLock::new(),
             on_eviction: OnceLock::new(),
             uses: Uses::default(),
         }
@@ -103,18 +118,40 @@ impl Stripes {
         key: &[u8],
         at: UnixMillis,
         look: impl FnOnce(&Slot) -> R,
-    ) -> Result<R, Missing> {
+    ) -> Result<R, Lookup> {
         let hash = hash(key);
         let times = self.times();
         let stripe = self.stripe(hash).read();
-        let slot = stripe.find(hash, |slot| slot.data.key() == key).ok_or(Missing::Absent)?;
+        let slot = stripe.find(hash, |slot| slot.data.key() == key);
+        let is_trusted = Canary::GivenSliceServed.is_planted() && slot.is_some();
+        if !self.serves(key) && !is_trusted {
+            return Err(Lookup::Unknown(Unavailable::Elsewhere));
+        }
+        let slot = slot.ok_or(Lookup::Miss(Missing::Absent))?;
         if times.live(slot.order, slot.deadline, at) {
             Ok(look(slot))
         } else if slot.deadline.passed(at.max(times.now)) {
-            Err(Missing::Expired)
+            Err(Lookup::Miss(Missing::Expired))
         } else {
-            Err(Missing::Flushed)
+            Err(Lookup::Miss(Missing::Flushed))
         }
+    }
+
+    fn serves(&self, key: &[u8]) -> bool {
+        match self.share.get() {
+            Some(share) => share.read().serves(key),
+            None => self.part.get().is_none_or(|part| part.holds(key)),
+        }
+    }
+
+    pub(crate) fn share(&self) -> Option<Arc<Share>> {
+        self.share.get().map(|share| Arc::clone(&share.read()))
+    }
+
+    pub(crate) fn show_share(&self, share: Arc<Share>) {
+        let shown = self.share.get_or_init(|| RwLock::new(Arc::clone(&share)));
+        *shown.write() = share;
+        self.on_share.get().into_iter().for_each(|call| call());
     }
 
     /// The same key and value, if they are here.
@@ -146,7 +183,7 @@ impl Stripes {
     }
 
     /// The stripe that holds the keys of this hash.
-    #[expect(clippy::indexing_slicing, reason = "the mask keeps the index below the length")]
+    #[expect(clippy::indexing_slicing, reason = "each lane has a stripe")]
     pub(crate) fn stripe(&self, hash: u64) -> &RwLock<Arc<Stripe>> {
         &self.stripes[stripe_of(hash)]
     }
@@ -163,14 +200,16 @@ impl Stripes {
 
 /// The number of the stripe that holds the keys of this hash.
 pub(crate) fn stripe_of(hash: u64) -> usize {
-    (hash >> STRIPE_SHIFT) as usize & (STRIPE_COUNT - 1)
+    lane_of(hash) as usize / STRIPE_LANES
+}
+
+/// The numbers of the stripes that hold the keys of these lanes.
+pub(crate) fn stripes_of(lanes: Range<u32>) -> Range<usize> {
+    lanes.start as usize / STRIPE_LANES..(lanes.end.min(LANES) as usize).div_ceil(STRIPE_LANES)
 }
 
 /// Enough that a reader seldom meets the writer.
 ///
 /// The unit tests make thousands of caches with a few items each.
 const STRIPE_COUNT: usize = if cfg!(any(test, fuzzing)) { 16 } else { 4096 };
-
-/// A bucket takes the top 8 bits for its tags, and a stripe's table 16 others for its buckets: a stripe
-/// chosen by any of them would hold keys that all look alike.
-const STRIPE_SHIFT: u32 = 44;
+const STRIPE_LANES: usize = LANES as usize / STRIPE_COUNT;

@@ -1,6 +1,6 @@
 //! Snapshots: the whole replicated state, in chunks that can be checked one by one.
 //!
-//! # Format, versions 1 to 5
+//! # Format, versions 1 to 6
 //!
 //! Numbers are little-endian. A snapshot is a sequence of chunks, a chunk is a header and whole
 //! records. Equal states give equal bytes.
@@ -31,10 +31,12 @@
 //!   9 Part      whole u64, number u16, count u16
 //! and in version 4:
 //!  10 Item      as 7, protected from eviction
-//! Version 5 has no new record.
+//! Version 5 has no new record. In version 6:
+//!  11 Share     len u32, then as in `share`
 //! ```
 //!
-//! The order of records: one State; a Limit and a Part, if there are; the Items by `order`, oldest first;
+//! The order of records: one State; a Limit, a Part and a Share, if there are;
+//! the Items by `order`, oldest first;
 //! the Origins by node and epoch, each with its Batches, each with its Outcomes; one End, and nothing after
 //! it. A chunk ends as soon as its payload reaches 256 KiB, so it is that long and one record more at most.
 

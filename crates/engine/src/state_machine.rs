@@ -15,7 +15,7 @@ use crate::outcome::mix;
 use crate::store::Items;
 use crate::{
     Applied, CorruptBatch, EngineStats, Frozen, LogIndex, Outcomes, Reader, Restored,
-    STATE_VERSION_FIRST, Settings, UnixMillis,
+    STATE_VERSION_FIRST, Settings, Share, UnixMillis,
 };
 
 /// One replica's copy of the cache.
@@ -154,11 +154,18 @@ impl StateMachine {
     pub fn install(&mut self, restored: Restored) {
         let Self { mut cache, origins, applied, version } = restored.state;
         assert!(self.applied <= applied, "applied {:?}, then installed {applied:?}", self.applied);
+        if let Some(share) = cache.share.as_deref() {
+            // While stripes are swapped, some fit the old map and some the new one.
+            self.cache.set_share(Share { is_fenced: true, ..share.clone() });
+        }
         // The items before the times: see `shared`.
         cache.store = Items::installed(&self.cache.store, cache.store);
         self.cache = cache;
         if !Canary::FlushForgotten.is_planted() {
             self.cache.store.shared.set_times(&self.cache.times);
+        }
+        if let Some(share) = self.cache.share.clone() {
+            self.cache.store.shared.show_share(share);
         }
         self.origins = origins;
         if Canary::SnapshotWithoutOrigins.is_planted() {
@@ -166,6 +173,16 @@ impl StateMachine {
         }
         (self.applied, self.version) = (applied, version);
         self.publish();
+    }
+
+    /// Stops serving keys until the clusters of the map have agreed on it anew. For the state with which
+    /// a recovered cluster begins, because entries that gave keys away may be lost.
+    pub fn fence(&mut self) {
+        if let Some(share) = self.cache.share.as_deref() {
+            let is_fenced = !Canary::RecoveredMapTrusted.is_planted();
+            self.cache.set_share(Share { is_fenced, ..share.clone() });
+            self.publish();
+        }
     }
 
     /// An empty state that has published nothing.

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::hint::black_box;
+use std::ops::Range;
 use std::sync::Arc;
 
 use crate::accounting::{MemoryRules, Totals};
@@ -10,7 +11,7 @@ use crate::ids::LogPosition;
 use crate::item::{Data, Deadline, Marks};
 use crate::order::{Fronts, Segment, Tournament};
 use crate::outcome::mix;
-use crate::shared::{Stripe, Stripes, stripe_of};
+use crate::shared::{Stripe, Stripes, stripe_of, stripes_of};
 use crate::slot::Slot;
 use crate::slot_bits::SlotBits;
 use crate::{CasUnique, UnixMillis};
@@ -212,6 +213,18 @@ impl Items {
         let slot = self.with_stripe(found.hash, |stripe| stripe.remove(found.hash, found.order))?;
         self.totals.replace(&Totals::of(&slot), &Totals::default());
         Some(slot)
+    }
+
+    /// Removes the items whose key `goes` from the stripes of these lanes.
+    pub(crate) fn remove_in(&mut self, lanes: Range<u32>, goes: impl Fn(&[u8]) -> bool) {
+        let shared = Arc::clone(&self.shared);
+        for stripe in stripes_of(lanes).filter_map(|number| shared.stripe_at(number)) {
+            let find = |slot: &Slot| {
+                goes(slot.data.key()).then(|| Found::new(hash(slot.data.key()), slot))
+            };
+            let going: Vec<_> = stripe.read().iter().filter_map(find).collect();
+            going.iter().for_each(|found| drop(self.remove(found)));
+        }
     }
 
     /// The stripes as they are now, for a frozen view.

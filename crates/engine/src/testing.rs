@@ -1,6 +1,6 @@
 //! Helpers of the tests.
 
-use crate::{BatchBuilder, Command, Origin};
+use crate::{BatchBuilder, Command, Holder, Origin};
 
 /// SplitMix64: same seed, same sequence, on every machine and in every release.
 pub(crate) struct Rng(pub(crate) u64);
@@ -31,4 +31,9 @@ pub(crate) fn body(origin: Origin, seq: u64, acked: u64, commands: &[Command<'_>
         builder.push(command);
     }
     builder.finish(origin, seq, acked)
+}
+
+/// A cluster of one node.
+pub(crate) fn holder(id: u64) -> Holder {
+    Holder { id, peers: vec![format!("n{id}:21211")], leaves: false }
 }

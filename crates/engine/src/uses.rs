@@ -32,8 +32,8 @@ impl Use {
     }
 }
 
-/// Called when there are uses to take. It must not block.
-pub type OnUse = Box<dyn Fn() + Send + Sync>;
+/// A callback that wakes a task. It must not block.
+pub type Wake = Box<dyn Fn() + Send + Sync>;
 
 /// The uses that were gathered and not taken yet.
 #[derive(Default)]
@@ -41,7 +41,7 @@ pub(crate) struct Uses {
     /// For each [`Segment`], reads of items that were placed before this log position count.
     wanted: [AtomicU64; 2],
     gathered: Mutex<Vec<Use>>,
-    pub(crate) on_use: OnceLock<OnUse>,
+    pub(crate) on_use: OnceLock<Wake>,
 }
 
 impl fmt::Debug for Uses {

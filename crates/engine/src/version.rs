@@ -9,10 +9,13 @@
 //! clients can send the command, the release also has `Unavailable::TooNew` without its `cfg`.
 
 /// The newest state version that this program reads.
-pub const STATE_VERSION: u8 = if cfg!(newer) { 6 } else { 5 };
+pub const STATE_VERSION: u8 = if cfg!(newer) { 7 } else { 6 };
 
 /// The state version of the first release, which every cluster may use.
 pub const STATE_VERSION_FIRST: u8 = 3;
+
+/// The first state version in which keys can move between clusters.
+pub const STATE_VERSION_OF_MAPS: u8 = 6;
 
 #[cfg(test)]
 mod tests {

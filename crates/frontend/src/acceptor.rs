@@ -70,7 +70,7 @@ impl<B: Backend> ClientAcceptor<B> {
                     more.set(standstills.more_than(past));
                 }
                 // An endpoint without a copy takes clients at any time.
-                _ = poll.tick(), if !B::FETCHES => {}
+                _ = poll.tick(), if !B::IS_AGENT => {}
             }
             if !self.backend.accepting() && self.listener.can_suspend() {
                 return Ok(());

@@ -106,6 +106,7 @@ impl Kind {
             | Command::AssignKeys(_)
             | Command::LimitMemory { .. }
             | Command::MetaGet(_)
+            | Command::Map(_)
             | Command::Protect { .. }
             | Command::Tick => Self::Other,
         }

@@ -489,6 +489,7 @@ fn changes_what_is_there(command: &Command<'_>) -> bool {
         | Command::AssignKeys(_)
         | Command::LimitMemory { .. }
         | Command::MetaGet(_)
+        | Command::Map(_)
         | Command::Protect { .. }
         | Command::Store(_)
         | Command::Tick => false,

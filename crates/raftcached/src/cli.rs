@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Arg, Parser, Subcommand, ValueEnum};
 
 use crate::bench::BenchOptions;
+use crate::member::resize::ResizeOptions;
 use crate::options::Options;
 use crate::output::Output;
 use crate::status::StatusOptions;
@@ -59,6 +60,16 @@ pub(crate) enum CliCommand {
     /// Any node of the cluster can be asked. Exit status: 0 done, 1 not done yet or unknown, 2
     /// usage, 3 no quorum, 4 refused as unsafe, with the reason.
     Member(MemberOptions),
+    /// Move a share of the keys to a new, empty cluster
+    ///
+    /// Clients go on meanwhile, and no item is lost. The move continues when this command or any node
+    /// ends. Repeat the command to change --rate. Exit status: 0 done, 1 not done yet or unknown, 2 usage,
+    /// 3 no quorum, 4 refused as unsafe, with the reason.
+    Grow(ResizeOptions),
+    /// Move all keys of one cluster to the other clusters
+    ///
+    /// The opposite of `grow`, with the same options and exit statuses.
+    Shrink(ResizeOptions),
     /// Drain a node, then stop it
     ///
     /// Does the same as SIGTERM: health checks fail, leadership is transferred, requests are
@@ -492,7 +503,6 @@ pub(crate) struct How {
 
 const ONE_SCREEN: &str = "\
 {about}
-
 {usage-heading} {usage}
 
 Commands:

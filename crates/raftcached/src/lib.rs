@@ -84,6 +84,10 @@ pub fn main() -> ExitCode {
         CliCommand::Status(options) => status::run(&options).map_err(Failure::from),
         CliCommand::Top(options) => top::run(&options).map_err(Failure::from),
         CliCommand::Member(options) => member::run(&options).map_err(Failure::from),
+        CliCommand::Grow(options) => member::resize::run("grow", &options).map_err(Failure::from),
+        CliCommand::Shrink(options) => {
+            member::resize::run("shrink", &options).map_err(Failure::from)
+        }
         CliCommand::Drain(options) => drain::run(&options).map_err(Failure::from),
         CliCommand::Cert(command) => cert::run(&command).map_err(Failure::from),
         CliCommand::Config(command) => convert::run(&command).map_err(Failure::from),

@@ -2,6 +2,7 @@
 
 mod list;
 mod recover;
+pub(crate) mod resize;
 
 use std::time::{Duration, Instant};
 
@@ -80,7 +81,7 @@ impl Tool<'_> {
         let Some(address) = self.living().await else {
             return Ok(self.end(Exit::NotDone, &json!({ "error": "no node responds" })));
         };
-        let witnesses = self.witnesses(change).await;
+        let witnesses = self.witnesses(change.leaves).await;
         let path = format!("/v1/members/{}", change.path);
         let reply = http::post(address, &path, &request.to_string(), CHANGE_LIMIT).await;
         let (exit, answer) = match reply {
@@ -165,10 +166,10 @@ impl Tool<'_> {
 
     /// The nodes that can be asked how the change goes on: those that were named, then the other
     /// members. The node that leaves may be the only one that was.
-    async fn witnesses(&self, change: &Change<'_>) -> Vec<HostPort> {
+    async fn witnesses(&self, leaves: Option<&str>) -> Vec<HostPort> {
         let mut witnesses = self.cluster.to_vec();
         if let Ok(status) = status::ask(self.cluster).await {
-            let stays = |node: &&NodeStatus| change.leaves != Some(node.name.as_str());
+            let stays = |node: &&NodeStatus| leaves != Some(node.name.as_str());
             let others = status.nodes.iter().filter(stays);
             witnesses.extend(others.filter_map(|node| node.admin.parse().ok()));
         }

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use replication::status::{ClusterStatus, NodeStatus, ShardStatus};
+use replication::status::{ClusterStatus, HolderStatus, NodeStatus, ShardStatus, percent};
 
 use crate::http;
 use crate::output::Output;
@@ -89,6 +89,7 @@ impl Health {
         if !status.quorum {
             Self::NoQuorum
         } else if status.nodes.iter().all(serving)
+            && status.keys.iter().flat_map(|keys| &keys.clusters).all(|it| it.problem.is_none())
             && status.shards.iter().all(led)
             && status.shards.iter().all(|shard| shard.diverged().is_none())
         {
@@ -114,6 +115,12 @@ fn text(status: &ClusterStatus) -> String {
     }
     line(&mut out, format_args!("{}", status.verdict));
     status.notes.iter().for_each(|note| line(&mut out, format_args!("{note}")));
+    if let Some(keys) = &status.keys {
+        line(&mut out, format_args!(""));
+        let head = ["keys", "items", "bytes", "limit", "cluster"];
+        let rows = keys.clusters.iter().map(cluster_row);
+        table(&mut out, &[vec![head.map(str::to_owned)], rows.collect()].concat());
+    }
     if !status.nodes.is_empty() {
         line(&mut out, format_args!(""));
         let head = ["node", "state", "serving", "client", "items", "bytes", "version", "id"];
@@ -141,6 +148,16 @@ fn text(status: &ClusterStatus) -> String {
         table(&mut out, &[vec![head.map(str::to_owned)], rows.collect()].concat());
     }
     out
+}
+
+fn cluster_row(cluster: &HolderStatus) -> [String; 5] {
+    [
+        percent(cluster.share_ppm),
+        cluster.items.to_string(),
+        cluster.bytes.to_string(),
+        cluster.memory_limit.to_string(),
+        cluster.peers.join(",") + if cluster.is_own { " (this one)" } else { "" },
+    ]
 }
 
 fn node_row(node: &NodeStatus) -> [String; 8] {
@@ -208,6 +225,7 @@ mod tests {
             digest_at: applied,
         };
         ClusterStatus {
+            keys: None,
             verdict: "OK: 2 voters, tolerates 1 failure".to_owned(),
             notes: vec!["There is something to do.".to_owned()],
             quorum: true,

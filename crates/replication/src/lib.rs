@@ -23,6 +23,8 @@
 //! 6. *No stranger.* No message is decoded before its caller has passed `Gate`; with TLS, a node has
 //!    a certificate and speaks for itself alone; without, callers of this machine are its own user's.
 //! 7. *Time.* Cluster time follows the leader, and does not jump when a wall clock does.
+//! 8. *One holder.* No two clusters serve a key at the same time, and a key changes its holder only
+//!    together with its item.
 //!
 //! Not here: client protocols, items, a command beyond `engine::Command`. Only this crate names
 //! openraft or tonic.
@@ -37,12 +39,15 @@
 //! | `node` | one node: its start, its life, and the handles to it |
 //! | `service` | the calls that peers may make |
 //! | `duties` | standing work: the lease, the log's length, time and settings |
+//! | `resize` | moves of keys between clusters |
 //! | `recover` | a new cluster from one survivor |
 //! | `status` | what `status` shows, gathered from all members |
 //! | `members` | how nodes join, are promoted, replaced and removed |
 //! | `lead` | a leader's work on batches |
 //! | `read` | linearizable reads of this node's copy |
 //! | `agent` | an endpoint without a copy: what it reads is fetched |
+//! | `route` | requests on their way to the cluster that holds the key |
+//! | `link` | the way to a cluster from outside |
 //! | `write` | commands, gathered into batches |
 //! | `forward` | batches and barriers on their way to the leader |
 //! | `raft` | openraft: its types, network, storage and state machine |
@@ -64,8 +69,11 @@ mod forward;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 mod lead;
+mod link;
 mod members;
 mod node;
+mod resize;
+mod route;
 #[rustfmt::skip]
 mod pb;
 mod peer;
@@ -77,10 +85,12 @@ pub mod status;
 mod time;
 mod write;
 
-pub use agent::{Agent, AgentConfig, Fetched, NoStatus};
+pub use agent::{Agent, AgentConfig};
 pub use env::fatal::Fatal;
 pub use env::random::seed_thread;
 pub use env::world;
+pub use link::NoStatus;
+pub use link::fetcher::Fetched;
 pub use members::error::MemberError;
 pub use members::plan::MemberChange;
 pub use node::{Addresses, Client, LogLimits, Node, NodeConfig, start, start_here};
@@ -90,7 +100,9 @@ pub use raft::StartError;
 pub use raft::storage::data_dir::{DataDir, DataDirError, Durability};
 pub use recover::image::{RecoveryImage, RecoveryImageError};
 pub use recover::survivor::{Living, Survivor};
+pub use resize::plan::{Resize, ResizePlan};
+pub use route::reads::Prefetched;
+pub use route::writes::RoutedProposal;
 pub use status::view::View;
 pub use time::timing::Timing;
 pub use wal::SEGMENT_LEN_DEFAULT;
-pub use write::batcher::Proposal;

@@ -28,6 +28,8 @@ use crate::peer::leader::Leader;
 use crate::peer::tls::PeerTls;
 use crate::raft::storage::Storage;
 use crate::recover::survivor::{self, Survivor};
+use crate::resize::keeper::MapKeeper;
+use crate::resize::plan::{Resize, ResizePlan};
 use crate::status::collect::no_status;
 use crate::status::view::View;
 use crate::status::{ClientFigures, ClusterStatus, Reporter};
@@ -145,6 +147,28 @@ impl Node {
         changed.await.unwrap_or(Err(MemberError::NoLeader))
     }
 
+    /// Plans a move of keys to a new cluster or out of an old one, and begins it; from any node.
+    ///
+    /// # Errors
+    ///
+    /// [`MemberError`]; only after `Undecided` may something have happened, and the request can be repeated.
+    pub async fn resize(&self, request: Resize) -> Result<ResizePlan, MemberError> {
+        let keeper = self.map_keeper();
+        let planned = self.on_raft_thread(async move { keeper.resize(&request).await }.boxed());
+        planned.await.unwrap_or(Err(MemberError::NoLeader))
+    }
+
+    /// This replica's copy of the map of the keys, if it has one.
+    pub fn share(&self) -> Option<Arc<engine::Share>> {
+        self.members.replica.reader.share()
+    }
+
+    fn map_keeper(&self) -> MapKeeper {
+        let (home, router) =
+            (Arc::clone(&self.client.parts), Arc::clone(self.client.writes.router()));
+        MapKeeper { home, router, reporter: Arc::clone(self.reporter()) }
+    }
+
     /// Lets other machines join a node that is alone: listens for them at `listen`, which others reach as
     /// `peer`, and demands certificates if there is `tls`.
     ///
@@ -249,13 +273,13 @@ impl Node {
     fn forward(&self) -> Forward {
         let replica = &self.members.replica;
         let (channels, leader) = (Arc::clone(&replica.channels), replica.leader.clone());
-        let lead = self.client.0.lead.clone();
+        let lead = self.client.parts.lead.clone();
         let serve_here = Arc::new(move |end| lead.clone().serve(end).boxed());
         Forward { channels, leader, serve_here }
     }
 
     fn reporter(&self) -> &Arc<Reporter> {
-        &self.client.0.reporter
+        &self.client.parts.reporter
     }
 
     /// Whether nothing survives the end of this process.
@@ -276,7 +300,7 @@ impl Node {
         {
             tracing::info!(%error, "leadership not transferred");
         }
-        self.client.0.writer.batcher.drain();
+        self.client.parts.writer.batcher.drain();
         self.leave().await;
         let replica = Arc::clone(&self.members.replica);
         let stop = Arc::clone(&self.stop);

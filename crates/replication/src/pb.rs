@@ -663,6 +663,21 @@ pub struct StatusReply {
     /// The cluster as this node sees it, in the JSON of GET /v1/status; empty unless the request asked for it.
     #[prost(string, tag = "24")]
     pub cluster: ::prost::alloc::string::String,
+    /// The cluster's copy of the map of the keys, see crate `engine`, module `share`; empty if it has none.
+    #[prost(bytes = "bytes", tag = "25")]
+    pub share: ::prost::bytes::Bytes,
+    /// The state version that the cluster may write; 0: the node does not say.
+    #[prost(uint32, tag = "26")]
+    pub state_in_use: u32,
+    /// Whether the node has a data directory.
+    #[prost(bool, tag = "27")]
+    pub on_disk: bool,
+    /// IP addresses of agents that have called lately and cannot follow a map of the keys.
+    #[prost(string, repeated, tag = "28")]
+    pub old_agents: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The reason why this leader cannot give the next slice of keys away; else empty.
+    #[prost(string, tag = "29")]
+    pub move_obstacle: ::prost::alloc::string::String,
 }
 /// Crate `engine`, `Settings`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

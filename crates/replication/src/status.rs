@@ -3,6 +3,7 @@
 pub(crate) mod collect;
 pub(crate) mod copies;
 pub(crate) mod heard;
+pub(crate) mod keys;
 pub(crate) mod options;
 pub(crate) mod own;
 pub(crate) mod report;
@@ -14,6 +15,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use keys::{HolderStatus, KeysStatus, MoveStatus, percent};
 pub(crate) use own::Reporter;
 
 /// The cluster as one node sees it, gathered from every member that answered in time.
@@ -32,6 +34,9 @@ pub struct ClusterStatus {
     pub nodes: Vec<NodeStatus>,
     /// Every shard, ordered by number.
     pub shards: Vec<ShardStatus>,
+    /// The clusters that share the keys, from the first `raftcached grow` on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keys: Option<KeysStatus>,
 }
 
 /// One node.

@@ -8,16 +8,16 @@ use std::io;
 use std::path::Path;
 
 /// From the top down. `src/lib.rs` describes each of them.
-const LAYERS: [&str; 16] = [
-    "node", "service", "duties", "recover", "status", "members", "lead", "read", "agent", "write",
-    "forward", "raft", "apply", "peer", "time", "env",
+const LAYERS: [&str; 19] = [
+    "node", "service", "duties", "resize", "recover", "status", "members", "lead", "read", "agent",
+    "route", "link", "write", "forward", "raft", "apply", "peer", "time", "env",
 ];
 
 /// The only folder that may name openraft: whoever upgrades it reads this one.
 const OPENRAFT: &str = "raft";
 
 /// These know nothing of Raft, so that a process without a copy of the items can use them.
-const APART: [&str; 3] = ["agent", "write", "forward"];
+const APART: [&str; 5] = ["agent", "route", "link", "write", "forward"];
 const NOT_BY_THEM: [&str; 2] = ["raft", "lead"];
 
 /// A source file, as `folder/file.rs`, and what it says without comments and tests.

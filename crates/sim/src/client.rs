@@ -40,6 +40,8 @@ pub struct Client {
     /// Whether it asks in meta commands.
     meta: bool,
     drill: Option<Drill>,
+    /// Whether the keys may be in different clusters.
+    are_keys_apart: bool,
 }
 
 /// Reads a list of keys through one node, and nothing else.
@@ -102,6 +104,7 @@ impl Client {
             has_flushed: false,
             meta: Draw::new(seed, 0x6d65_0000 + u64::from(id)).once_in(3),
             drill: setup.drill,
+            are_keys_apart: setup.moves.is_some(),
         }
     }
 
@@ -169,7 +172,7 @@ impl Client {
             };
             match reply {
                 Reply::Answered(output) => {
-                    self.settle(waiting.asked, now_us, history);
+                    self.settle(waiting.asked, &operation.key, now_us, history);
                     if let Output::Value { cas: Some(cas), .. } = &output {
                         self.tokens.insert(operation.key.clone(), *cas);
                     }
@@ -192,8 +195,11 @@ impl Client {
 
     /// The endpoint has answered a later request: what it could not tell before took effect by now, or
     /// never will.
-    fn settle(&mut self, asked: Asked, now_us: u64, history: &mut Vec<Operation>) {
-        for (_, mut operation) in self.unsettled.extract_if(.., |(of, _)| *of == asked) {
+    fn settle(&mut self, asked: Asked, key: &str, now_us: u64, history: &mut Vec<Operation>) {
+        let is_settled = |(of, earlier): &mut (Asked, Operation)| {
+            *of == asked && (!self.are_keys_apart || earlier.key == key)
+        };
+        for (_, mut operation) in self.unsettled.extract_if(.., is_settled) {
             operation.return_us = Some(now_us);
             note(operation, history);
         }
@@ -496,10 +502,13 @@ fn note(operation: Operation, history: &mut Vec<Operation>) {
     if operation.key != EVERY_KEY {
         return history.push(operation);
     }
-    let names = [("counter", 2), ("text", 2), ("key", 6)];
-    let keys =
-        names.iter().flat_map(|(name, count)| (0..*count).map(move |at| format!("{name}{at}")));
-    history.extend(keys.map(|key| Operation { key, ..operation.clone() }));
+    history.extend(keys().map(|key| Operation { key, ..operation.clone() }));
+}
+
+/// The keys of [`Load::Mixed`].
+pub fn keys() -> impl Iterator<Item = String> {
+    let names = [("counter", 2), ("text", 2), ("key", 6)].into_iter();
+    names.flat_map(|(name, count)| (0..count).map(move |at| format!("{name}{at}")))
 }
 
 fn number(item: &engine::Item) -> Output {
@@ -555,6 +564,7 @@ fn in_meta(command: Command<'_>) -> Command<'_> {
         | Command::AssignKeys(_)
         | Command::LimitMemory { .. }
         | Command::MetaGet(_)
+        | Command::Map(_)
         | Command::Protect { .. }
         | Command::Tick) => other,
     }

@@ -48,9 +48,7 @@ impl Cluster {
     /// # Errors
     ///
     /// If a process cannot have a runtime.
-    pub fn start(setup: Setup) -> std::io::Result<Self> {
-        let network =
-            Network::new(setup.seed ^ 0x006e_6574, setup.nodes + usize::from(setup.agent));
+    pub fn start(setup: Setup, network: Network) -> std::io::Result<Self> {
         network.set_weather(calm(setup.far));
         let mut draw = Draw::new(setup.seed, 0x636c);
         let mut hosts: Vec<_> =

@@ -197,8 +197,10 @@ impl Drawn {
             kinds.extend([Kind::Grow, Kind::Grow]);
         }
         // Where all begin together, no client has had a reply before there is a cluster.
-        let is_early =
-            lists_all && setup.drill.is_none() && Draw::new(setup.seed, 0x6561).once_in(4);
+        let is_early = lists_all
+            && setup.drill.is_none()
+            && setup.moves.is_none()
+            && Draw::new(setup.seed, 0x6561).once_in(4);
         let next_at_us = if is_early {
             draw.between(0, EARLY_US / 4)
         } else {

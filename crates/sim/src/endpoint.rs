@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use engine::{Backend as _, Command, Full, Item, Lookup, Unavailable, Wanted};
-use replication::{Agent, AgentConfig, Proposal};
+use replication::{Agent, AgentConfig, RoutedProposal};
 use tokio::task::JoinHandle;
 
 use crate::network::Network;
@@ -35,19 +35,22 @@ impl Endpoint {
     pub async fn read(&self, keys: &[&str]) -> Result<Vec<Option<Item>>, Unavailable> {
         match self {
             Self::Node(client) => {
-                let at = match client.read_now() {
-                    Some(at) => at,
-                    None => client.read_barrier(Vec::new()).await?,
-                };
-                let look = |key: &&str| client.look(key.as_bytes(), at, true);
-                keys.iter().filter_map(look).map(found).collect()
+                let (mut items, mut at) = (Vec::new(), client.read_now());
+                while let Some(rest @ [key, ..]) = keys.get(items.len()..) {
+                    match at.and_then(|at| client.look(key.as_bytes(), at, true)) {
+                        Some(lookup) => items.push(found(lookup)?),
+                        None if client.fetches() => {
+                            at = Some(client.read_barrier(wanted(rest)).await?)
+                        }
+                        None => at = Some(client.read_barrier(Vec::new()).await?),
+                    }
+                }
+                Ok(items)
             }
             Self::Agent(agent) => {
                 let mut items = Vec::new();
                 while let Some(rest) = keys.get(items.len()..).filter(|rest| !rest.is_empty()) {
-                    let wanted = |key: &&str| Wanted { key: key.as_bytes().into(), is_use: true };
-                    let rest = rest.iter().map(wanted).collect();
-                    for (_, known) in agent.fetch(rest).await?.known {
+                    for (_, known) in agent.fetch(wanted(rest)).await?.known {
                         items.push(found(known)?);
                     }
                 }
@@ -57,7 +60,7 @@ impl Endpoint {
     }
 
     /// Hands over a command as soon as there is room for it.
-    pub async fn propose(&self, command: &Command<'_>) -> Proposal {
+    pub async fn propose(&self, command: &Command<'_>) -> RoutedProposal {
         loop {
             let proposed = match self {
                 Self::Node(client) => client.propose(command),
@@ -70,6 +73,10 @@ impl Endpoint {
             }
         }
     }
+}
+
+fn wanted(keys: &[&str]) -> Vec<Wanted> {
+    keys.iter().map(|key| Wanted { key: key.as_bytes().into(), is_use: true }).collect()
 }
 
 /// The item of a lookup, if there is one.

@@ -108,6 +108,11 @@ impl Faults {
         self.log.push((cluster.now_ms(), what));
     }
 
+    /// Adds a fault, which is left out if the cluster cannot bear it at its time.
+    pub fn plan(&mut self, ms: u64, fault: Fault) {
+        self.planned.push(Planned { ms, fault });
+    }
+
     /// Plans the start of a node that is down, whatever ended it.
     pub fn restart_soon(&mut self, cluster: &Cluster, node: Name) {
         if cluster.is_away(node.0) {
@@ -224,6 +229,10 @@ impl Faults {
     fn strike(&mut self, cluster: &mut Cluster, survivor: Name) -> Result<()> {
         repair(cluster);
         for id in (0..cluster.hosts.len()).filter(|id| *id != survivor.0) {
+            if cluster.setup.loses_writes() {
+                // Its packets are lost with its connections, so that the survivor stays behind.
+                host(cluster, Name(id))?.crash(false);
+            }
             host(cluster, Name(id))?.crash(true);
             cluster.forget(id);
             if cluster.forgets_on(id, true) {
@@ -270,7 +279,9 @@ impl Fault {
             Self::StopTogether { .. } => return cluster.is_whole(),
             // One disk is left, at least.
             Self::Disaster { survivor } => {
-                return cluster.is_whole_under(survivor.0) && !cluster.is_excused(survivor.0);
+                let may_lag = cluster.setup.loses_writes() && cluster.is_whole();
+                return (may_lag || cluster.is_whole_under(survivor.0))
+                    && !cluster.is_excused(survivor.0);
             }
             Self::Start { .. }
             | Self::TakeImage { .. }

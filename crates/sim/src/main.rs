@@ -41,6 +41,9 @@ struct Options {
     /// Let all clients of the seeds ask an agent.
     #[arg(long)]
     agents: bool,
+    /// Give each seed two or three clusters, between which an operator moves keys.
+    #[arg(long, conflicts_with_all = ["agents", "drill", "save"])]
+    moves: bool,
     /// Run the faults that a file lists, or each file of a folder.
     #[arg(long, value_name = "PATH")]
     replay: Vec<PathBuf>,
@@ -102,7 +105,8 @@ fn main() -> Result<ExitCode> {
     }
     let scenarios = scenarios(&options)?;
     if options.canaries {
-        Ok(find_canaries(&scenarios, jobs(&options)))
+        let canaries = if options.moves { &Canary::OF_MOVES[..] } else { &Canary::OF_ONE_CLUSTER };
+        Ok(find_canaries(canaries, &scenarios, jobs(&options)))
     } else {
         search(&scenarios, &options)
     }
@@ -117,7 +121,13 @@ fn scenarios(options: &Options) -> Result<Vec<Scenario>> {
         println!("drawn: {drawn:?}");
         seeds.extend(drawn);
     }
-    let of_seed = if options.agents { Scenario::of_seed_through_agent } else { Scenario::of_seed };
+    let of_seed = if options.moves {
+        Scenario::of_seed_with_moves
+    } else if options.agents {
+        Scenario::of_seed_through_agent
+    } else {
+        Scenario::of_seed
+    };
     let mut scenarios: Vec<_> = seeds.into_iter().map(of_seed).collect();
     scenarios.retain(|it| options.drill.is_none() || it.setup.drill == options.drill);
     for path in &options.replay {
@@ -305,14 +315,17 @@ fn judge(histories: &BTreeMap<String, (Vec<Operation>, u64)>) -> Result<usize> {
 }
 
 fn canary_named(name: &str) -> Result<Canary> {
-    let found = Canary::ALL.into_iter().find(|canary| format!("{canary:?}") == name);
+    let found = Canary::OF_ONE_CLUSTER
+        .into_iter()
+        .chain(Canary::OF_MOVES)
+        .find(|canary| format!("{canary:?}") == name);
     found.with_context(|| format!("there is no canary `{name}`"))
 }
 
 /// Each bug must be found by one of the scenarios.
-fn find_canaries(scenarios: &[Scenario], jobs: usize) -> ExitCode {
+fn find_canaries(canaries: &[Canary], scenarios: &[Scenario], jobs: usize) -> ExitCode {
     let mut missed = 0;
-    for canary in Canary::ALL {
+    for &canary in canaries {
         let begun = Instant::now();
         let (mut tried, mut found) = (0, None);
         run_all(
@@ -332,7 +345,7 @@ fn find_canaries(scenarios: &[Scenario], jobs: usize) -> ExitCode {
         let seconds = begun.elapsed().as_secs_f64();
         println!("{canary:?}: {tried} tried, {seconds:.0} s, {found}");
     }
-    println!("{} passed, {missed} failed", Canary::ALL.len() - missed);
+    println!("{} passed, {missed} failed", canaries.len() - missed);
     if missed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 

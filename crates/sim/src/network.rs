@@ -14,6 +14,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
@@ -29,6 +30,8 @@ pub type HostId = usize;
 #[derive(Clone)]
 pub struct Network {
     pub(crate) state: Arc<Mutex<State>>,
+    /// The hosts that this handle numbers from 0: all of them, or those of one cluster.
+    pub(crate) hosts: Range<HostId>,
 }
 
 pub(crate) struct State {
@@ -127,12 +130,23 @@ impl Network {
             weather: Weather { latency_us: (1000, 1000), loss_per_mille: 0 },
             digest: 0,
         };
-        Self { state: Arc::new(Mutex::new(state)) }
+        Self { state: Arc::new(Mutex::new(state)), hosts: 0..hosts }
+    }
+
+    /// A handle for the hosts of one cluster.
+    #[must_use]
+    pub fn of_hosts(&self, hosts: Range<HostId>) -> Self {
+        Self { state: Arc::clone(&self.state), hosts }
+    }
+
+    /// The number of a host in the whole network.
+    pub fn global(&self, host: HostId) -> HostId {
+        self.hosts.start + host
     }
 
     /// How many hosts there are.
     pub fn hosts(&self) -> usize {
-        self.state.lock().hosts.len()
+        self.hosts.len()
     }
 
     /// Changes all links.
@@ -142,27 +156,31 @@ impl Network {
 
     /// Cuts the way from one host to another; not the way back.
     pub fn cut(&self, from: HostId, to: HostId) {
-        self.state.lock().cuts.insert((from, to));
+        self.state.lock().cuts.insert((self.global(from), self.global(to)));
     }
 
-    /// Ends all cuts.
+    /// Ends all cuts between the hosts of this handle.
     pub fn heal(&self) {
-        self.state.lock().cuts.clear();
+        self.state
+            .lock()
+            .cuts
+            .retain(|(from, to)| !self.hosts.contains(from) || !self.hosts.contains(to));
     }
 
     /// The host's kernel runs: it answers, with a reset if nothing else.
     pub fn power_on(&self, host: HostId) {
-        self.state.lock().host(host).powered = true;
+        self.state.lock().host(self.global(host)).powered = true;
     }
 
     /// The host has its address number `place` from now on.
     pub fn move_host(&self, host: HostId, place: u32) {
-        self.state.lock().host(host).place = place;
+        self.state.lock().host(self.global(host)).place = place;
     }
 
     /// The host's processes have died; with `power`, its kernel has too and says nothing to anybody.
     pub fn crash(&self, host: HostId, power: bool) {
         let mut state = self.state.lock();
+        let host = self.global(host);
         state.host(host).powered = !power;
         state.host(host).backlog = None;
         state.host(host).acceptor = None;
@@ -180,8 +198,15 @@ impl Network {
     /// Delivers what has arrived by `now_us`.
     pub fn advance(&self, now_us: u64) {
         let mut state = self.state.lock();
-        state.now_us = now_us;
-        let ids: Vec<_> = state.connections.keys().copied().collect();
+        if std::mem::replace(&mut state.now_us, now_us) == now_us {
+            // Another cluster has advanced the network in this tick.
+            return;
+        }
+        let busy = state
+            .connections
+            .iter()
+            .filter(|(_, it)| it.ways.iter().any(|way| !way.packets.is_empty()));
+        let ids: Vec<_> = busy.map(|(id, _)| *id).collect();
         let mut wakers = Vec::new();
         for id in ids {
             for side in [0, 1] {

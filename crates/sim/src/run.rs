@@ -1,22 +1,20 @@
-//! One run: a cluster under faults, then healed, and what must be true of it.
+//! One run: clusters under faults, then healed, and what must be true of them.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::panic::AssertUnwindSafe;
 
 use anyhow::{Result, anyhow};
 use canary::Canary;
 use oracle::{Input, Limits, Operation, Verdict};
-use replication::View;
 
-use crate::client::{self, Asking, Client};
-use crate::cluster::{Cluster, TICK_US};
-use crate::drawn::Drawn;
-use crate::faults::Faults;
-use crate::invariants::Invariants;
+use crate::client::Client;
+use crate::cluster::TICK_US;
+use crate::network::Network;
 use crate::panics;
-use crate::plan::{Name, Planned};
-use crate::scenario::{Drill, Load, Scenario, Setup};
+use crate::plan::Planned;
+use crate::resizer::Resizer;
+use crate::scenario::{Load, Scenario, Setup};
+use crate::site::{Site, fold};
 
 /// The result of a run.
 #[derive(Debug, Default)]
@@ -39,25 +37,13 @@ pub struct Report {
 }
 
 struct Run {
-    cluster: Cluster,
-    faults: Faults,
-    clients: Vec<Client>,
-    invariants: Invariants,
-    history: Vec<Operation>,
     setup: Setup,
-    /// By host: how often its process had been started, to notice the next time.
-    starts: Vec<u64>,
-    /// When there will be small items again, in microseconds.
-    fill_at_us: u64,
-    /// When hundreds of clients fetch one value together, in microseconds.
-    fetch_at_us: u64,
-    /// How many operations of the history have been looked at.
-    checked: usize,
-    roles: String,
-    /// How long cluster time has stood still, because there was no leader for longer than an election takes.
-    still_us: u64,
-    /// The newest entry that was applied anywhere, and since when it is that one.
-    newest: (u64, u64),
+    network: Network,
+    sites: Vec<Site>,
+    resizer: Option<Resizer>,
+    /// The last reads, and in the end all operations.
+    history: Vec<Operation>,
+    now_us: u64,
 }
 
 /// Runs a scenario from beginning to end, with a bug on purpose if there is one to be found.
@@ -80,339 +66,122 @@ pub fn run(scenario: &Scenario, canary: Option<Canary>) -> Report {
 fn run_whole(scenario: &Scenario) -> Result<Report> {
     let setup = scenario.setup.clone();
     replication::seed_thread(setup.seed ^ 0x7261_6674);
-    let mut cluster = Cluster::start(setup.clone())?;
-    for (host, drift_ppm) in cluster.hosts.iter_mut().zip(&setup.drift_ppm) {
-        host.drift_ppm = *drift_ppm;
+    let clusters = setup.moves.map_or(1, |moves| moves.clusters);
+    let hosts = setup.nodes + usize::from(setup.agent);
+    let network = Network::new(setup.seed ^ 0x006e_6574, clusters * hosts);
+    let networks = (0..clusters).map(|at| network.of_hosts(at * hosts..(at + 1) * hosts));
+    let sites = (0..).zip(networks).map(|(number, hosts)| Site::start(scenario, number, hosts));
+    let sites = sites.collect::<Result<_, _>>()?;
+    let resizer = setup.moves.map(|_| Resizer::new(&setup, network.clone()));
+    let mut run = Run { setup, network, sites, resizer, history: Vec::new(), now_us: 0 };
+    let lived = run.live();
+    let (mut faults, mut log) = (Vec::new(), Vec::new());
+    for (name, site) in ('A'..).zip(&mut run.sites) {
+        site.clients.iter_mut().for_each(|client| client.finish(&mut site.history));
+        run.history.append(&mut site.history);
+        let most = site.cluster.hosts.iter().map(|host| host.most_taken).max().unwrap_or(0);
+        site.faults.note(&site.cluster, format!("at most {most} bytes of memory in one tick"));
+        faults.append(&mut site.faults.done);
+        let named = |what| if clusters == 1 { what } else { format!("{name}: {what}") };
+        log.extend(site.faults.log.drain(..).map(|(ms, what)| (ms, named(what))));
     }
-    let mut run = Run {
-        faults: match &scenario.faults {
-            Some(planned) => Faults::planned(planned.clone()),
-            None => Faults::drawn(Drawn::new(&setup)),
-        },
-        starts: vec![1; cluster.hosts.len()],
-        fill_at_us: if setup.flushes && setup.load == Load::Mixed { 0 } else { u64::MAX },
-        fetch_at_us: if setup.fetches { 0 } else { u64::MAX },
-        cluster,
-        clients: (0..setup.clients).map(|id| Client::new(id, &setup)).collect(),
-        invariants: Invariants::default(),
-        history: Vec::new(),
-        setup,
-        checked: 0,
-        roles: String::new(),
-        still_us: 0,
-        newest: (0, 0),
-    };
-    let lived = run.live()?;
-    run.clients.iter_mut().for_each(|client| client.finish(&mut run.history));
-    let violation = lived.err().or_else(|| run.judge());
-    let digest = run.digest();
-    let clock_slack_us = run.clock_slack_us();
-    let mut history = run.history;
-    history.sort_by_key(|operation| operation.call_us);
-    let most = run.cluster.hosts.iter().map(|host| host.most_taken).max().unwrap_or(0);
-    run.faults.note(&run.cluster, format!("at most {most} bytes of memory in one tick"));
-    let Faults { done: faults, log, .. } = run.faults;
+    log.sort_by_key(|(ms, _)| *ms);
+    run.history.sort_by_key(|operation| operation.call_us);
     Ok(Report {
-        operations: history.len(),
-        digest,
+        operations: run.history.len(),
+        digest: run.digest(),
         faults,
         log,
-        history,
-        clock_slack_us,
-        violation,
+        clock_slack_us: run.clock_slack_us(),
+        violation: lived.err().or_else(|| run.judge()),
+        history: run.history,
     })
 }
 
 impl Run {
-    /// Both phases; the inner error is a violation.
-    fn live(&mut self) -> Result<Result<(), String>> {
-        while self.cluster.now_ms() < self.setup.end_ms || self.faults.operator.is_recovering() {
-            if let Err(why) = self.faults.run(&mut self.cluster) {
-                return Ok(Err(format!("{why:#}")));
-            }
-            if let Err(why) = self.step(true) {
-                return Ok(Err(why));
-            }
+    /// Both phases; an error is a violation.
+    fn live(&mut self) -> Result<(), String> {
+        let is_recovering = |site: &Site| site.faults.operator.is_recovering();
+        while self.now_us < self.setup.end_ms * 1000 || self.sites.iter().any(is_recovering) {
+            self.step(true)?;
         }
-        self.faults.heal(&mut self.cluster)?;
-        let give_up = self.cluster.now_us + self.heal_us();
-        while let Some(missing) = self.what_is_missing() {
-            self.faults.run(&mut self.cluster)?;
-            if give_up < self.cluster.now_us {
-                let nodes = self.describe();
-                let seconds = self.heal_us() / 1_000_000;
-                return Ok(Err(format!("not healed after {seconds} s: {missing}\n{nodes}")));
-            }
-            if let Err(why) = self.step(true) {
-                return Ok(Err(why));
-            }
+        self.network.heal();
+        for site in &mut self.sites {
+            site.faults.heal(&mut site.cluster).map_err(|why| format!("{why:#}"))?;
         }
-        // Pending requests come to an end.
-        let give_up = self.cluster.now_us + self.heal_us();
-        while self.clients.iter().any(Client::is_waiting) {
-            self.faults.run(&mut self.cluster)?;
-            if give_up < self.cluster.now_us {
-                return Ok(Err("a request is never answered".to_owned()));
-            }
-            if let Err(why) = self.step(false) {
-                return Ok(Err(why));
-            }
+        self.step_until(true, |run| {
+            let missing =
+                |site: &Site| Some(format!("{}\n{}", site.what_is_missing()?, site.describe()));
+            let moving = || run.resizer.as_ref()?.what_is_missing();
+            run.sites.iter().find_map(missing).or_else(moving)
+        })?;
+        self.step_until(false, |run| {
+            let mut clients = run.sites.iter().flat_map(|site| &site.clients);
+            clients.any(Client::is_waiting).then(|| "a request is never answered".to_owned())
+        })?;
+        self.read_all()?;
+        self.step_until(false, |run| run.sites.iter().find_map(difference))
+    }
+
+    fn step(&mut self, asking: bool) -> Result<(), String> {
+        self.now_us += TICK_US;
+        for site in &mut self.sites {
+            site.faults.run(&mut site.cluster).map_err(|why| format!("{why:#}"))?;
+            site.step(asking)?;
         }
-        Ok(self.read_all())
+        self.resizer.as_mut().map_or(Ok(()), |it| it.step(&mut self.sites, self.now_us / 1000))
+    }
+
+    /// Goes on until nothing is `missing`, for as long as healed clusters may take.
+    fn step_until(
+        &mut self,
+        asking: bool,
+        mut missing: impl FnMut(&mut Self) -> Option<String>,
+    ) -> Result<(), String> {
+        let give_up = self.now_us + self.heal_us();
+        while let Some(missing) = missing(self) {
+            if give_up < self.now_us {
+                return Err(format!(
+                    "not healed after {} s: {missing}",
+                    self.heal_us() / 1_000_000
+                ));
+            }
+            self.step(asking)?;
+        }
+        Ok(())
     }
 
     fn heal_us(&self) -> u64 {
         if self.setup.far { 3 * HEAL_US } else { HEAL_US }
     }
 
-    fn step(&mut self, asking: bool) -> Result<(), String> {
-        let began_us = self.cluster.now_us;
-        self.cluster.tick();
-        if self.fill_at_us <= self.cluster.now_us
-            && let Some(host) = self.cluster.hosts.iter().find(|host| host.is_serving())
-        {
-            drop(self.cluster.ask(host.id, client::fill));
-            self.fill_at_us = self.cluster.now_us + FILL_EVERY_US;
-        }
-        if self.fetch_at_us <= self.cluster.now_us
-            && let Some(host) = self.cluster.hosts.iter().rev().find(|host| host.is_serving())
-        {
-            drop(self.cluster.ask(host.id, client::fetch_together));
-            self.fetch_at_us = self.cluster.now_us + FETCH_EVERY_US;
-        }
-        let asking = match asking {
-            false => Asking::Nothing,
-            true if self.setup.flushes && self.cluster.now_ms() % 1000 < REST_MS => {
-                Asking::AfterFlush
-            }
-            true if self.setup.hurry && self.faults.are_fresh(&self.cluster) => Asking::InAHurry,
-            true => Asking::Calmly,
-        };
-        for client in &mut self.clients {
-            client.run(&self.cluster, began_us, TICK_US, asking, &mut self.history);
-        }
-        self.watch_processes()?;
-        if self.faults.operator.take_beginning() {
-            self.invariants.begin_anew();
-        }
-        if self.cluster.now_us.is_multiple_of(CHECK_US) {
-            let views = self.cluster.views();
-            let hosts = &self.cluster.hosts;
-            let is_full = |host: usize| hosts.get(host).is_some_and(|host| host.files.is_full());
-            self.invariants.check(&views, is_full)?;
-            self.watch_time(&views);
-            self.check_service()?;
-            self.check_reads()?;
-            self.note_roles(&views);
-            self.cluster.remember();
-        }
-        Ok(())
-    }
-
-    /// A node that ends by itself has a reason, or it is a violation.
-    fn watch_processes(&mut self) -> Result<(), String> {
-        for id in 0..self.cluster.hosts.len() {
-            let Some(host) = self.cluster.hosts.get_mut(id) else { continue };
-            if let Some(why) = host.take_end() {
-                self.faults.note(&self.cluster, format!("{:?} {why}", Name(id)));
-                let was_given_up = why.contains("gone on without it");
-                let was_removed =
-                    (why == "removed" || was_given_up) && self.cluster.take_removed(id);
-                // Its program starts again by itself, with nothing.
-                let has_voted = why.contains("came to nothing");
-                let is_known = was_removed || has_voted || was_given_up;
-                if !is_known && !self.cluster.is_excused(id) {
-                    return Err(format!("n{} ended by itself: {why}", id + 1));
-                }
-                let is_copy = self.cluster.hosts.get(id).is_some_and(|host| host.copy_of.is_some());
-                let is_damaged = why.starts_with("did not start") && self.cluster.is_forgotten(id);
-                let is_succeeded =
-                    why.contains("has taken the place") || why.contains("does not fit its cluster");
-                let forgets = self.cluster.forgets(false);
-                if was_removed || has_voted || is_copy || is_damaged || is_succeeded || forgets {
-                    // As the messages say: remove the data directory, come back as a new replica.
-                    if let Some(host) = self.cluster.hosts.get_mut(id) {
-                        host.wipe();
-                    }
-                    self.cluster.lose(id);
-                }
-                if was_removed && self.cluster.leave(id) {
-                    continue;
-                }
-                self.faults.restart_soon(&self.cluster, Name(id));
-            }
-            let host = self.cluster.hosts.get(id);
-            let taken = host.map_or(0, |host| host.most_taken);
-            if MEMORY_MAX < taken {
-                return Err(format!("n{} took {taken} bytes of memory at once", id + 1));
-            }
-            let starts = host.map_or(0, |host| host.starts);
-            if let Some(known) = self.starts.get_mut(id).filter(|known| **known != starts) {
-                *known = starts;
-                self.invariants.started(id);
-            }
-        }
-        for host in self.cluster.take_lost() {
-            self.invariants.lost(host);
-        }
-        Ok(())
-    }
-
-    fn watch_time(&mut self, views: &[(usize, View)]) {
-        let newest = views.iter().map(|(_, view)| view.applied).max().unwrap_or(0);
-        if newest != self.newest.0 {
-            self.newest = (newest, self.cluster.now_us);
-        } else if self.newest.1 + ELECTION_US < self.cluster.now_us {
-            self.still_us += CHECK_US;
-        }
-    }
-
-    /// No read waits for a disk, however slow that is, while nothing else is wrong.
-    fn check_reads(&mut self) -> Result<(), String> {
-        let calm_us = self.faults.done.last().map_or(0, |last| last.ms * 1000) + CALM_US;
-        let checked = std::mem::replace(&mut self.checked, self.history.len());
-        let slow = self.history.iter().skip(checked).find(|operation| {
-            let took_us = operation.return_us.map_or(0, |at| at - operation.call_us);
-            let reads = matches!(operation.input, Input::Get | Input::Gets);
-            // The last reads ask each node, also one that has just come back.
-            let is_client = operation.client != u32::MAX;
-            reads && is_client && calm_us < operation.call_us && READ_US < took_us
-        });
-        match slow {
-            Some(read) if self.setup.drill == Some(Drill::SlowDisks) => {
-                Err(format!("a read waits for the disks: {read:?}"))
-            }
-            Some(_) | None => Ok(()),
-        }
-    }
-
-    /// A majority that is whole goes on after a while.
-    fn check_service(&self) -> Result<(), String> {
-        let gap_us = match self.setup.drill {
-            Some(Drill::PartialLinks) => 2_000_000,
-            // Two votes and an entry are synced, each behind one sync that is under way.
-            Some(Drill::SlowDisks) => 1_000_000 + 6000 * self.setup.disk_ms,
-            Some(Drill::Standstill) => 1_000_000,
-            Some(
-                Drill::Heir
-                | Drill::Removal
-                | Drill::Power
-                | Drill::Transfer
-                | Drill::LatePackets
-                | Drill::WrongDates
-                | Drill::Disks
-                | Drill::Stops
-                | Drill::Recovery,
-            )
-            | None => return Ok(()),
-        };
-        let last_us = self.faults.done.last().map_or(self.cluster.now_us, |last| last.ms * 1000);
-        if self.setup.drill == Some(Drill::Standstill) && last_us + gap_us < self.cluster.now_us {
-            self.check_doors()?;
-        }
-        let since_us = last_us.max(self.newest.1);
-        // A leader without requests writes an entry each second.
-        if self.cluster.now_us <= since_us + gap_us + 1_000_000 {
-            return Ok(());
-        }
-        let (ms, nodes) = (gap_us / 1000, self.describe());
-        Err(format!("nothing was written for {ms} ms, although a majority is whole\n{nodes}"))
-    }
-
-    /// No node turns clients away.
-    fn check_doors(&self) -> Result<(), String> {
-        let closed = self.cluster.hosts.iter().find(|host| host.turns_away());
-        closed.map_or(Ok(()), |host| {
-            Err(format!("{} turns clients away, although all nodes are up", host.name()))
-        })
-    }
-
-    fn note_roles(&mut self, views: &[(usize, View)]) {
-        for (host, view) in views {
-            let _ = write!(self.roles, "{host}:{}:{}:{} ", view.term, view.leads, view.applied);
-        }
-        // Folded, or it would grow without end.
-        if self.roles.len() > 64 * 1024 {
-            let digest = fold(0, self.roles.as_bytes());
-            self.roles = format!("{digest:016x} ");
-        }
-    }
-
-    /// The reason why the cluster is not whole.
-    fn what_is_missing(&self) -> Option<String> {
-        let views = self.cluster.views();
-        if views.len() < self.cluster.size() {
-            return Some(format!("{} nodes are up", views.len()));
-        }
-        let replicas = views.iter().map(|(_, view)| view.replica).collect();
-        for (host, view) in &views {
-            let name = host + 1;
-            if !view.serving {
-                return Some(format!("n{name} does not serve: {view:?}"));
-            }
-            if !view.settled || view.voters != replicas {
-                return Some(format!("n{name} sees the voters {:?} of {replicas:?}", view.voters));
-            }
-        }
-        self.faults.operator.unfinished(&self.cluster)
-    }
-
-    /// One line for each node.
-    fn describe(&self) -> String {
-        let views = self.cluster.views().into_iter();
-        let lines = views.map(|(host, view)| {
-            let View { replica, term, leads, leader, last_index, applied, serving, .. } = view;
-            let name = host + 1;
-            format!(
-                "n{name}: replica {replica}, term {term}, leads {leads}, leader {leader:?}, last \
-                 {last_index}, applied {applied}, serving {serving}"
-            )
-        });
-        lines.collect::<Vec<_>>().join("\n")
-    }
-
     /// Reads every key through every node, when there are no other requests.
     fn read_all(&mut self) -> Result<(), String> {
-        let mut keys: Vec<_> = self.history.iter().map(|operation| operation.key.clone()).collect();
+        let mut keys: Vec<_> = self
+            .sites
+            .iter()
+            .flat_map(|site| &site.history)
+            .map(|operation| operation.key.clone())
+            .collect();
         keys.sort_unstable();
         keys.dedup();
         if self.setup.load == Load::Flood {
             // The oracle does not judge evictions, and the digests cover everything else.
             keys.clear();
         }
-        for host in 0..self.cluster.network.hosts() {
-            if self.cluster.is_away(host) {
-                continue;
-            }
-            let mut reader = Client::reader(host, &keys);
-            let give_up = self.cluster.now_us + self.heal_us();
-            while !reader.is_done() {
-                if give_up < self.cluster.now_us {
-                    return Err(format!("n{} does not answer reads", host + 1));
-                }
-                let began_us = self.cluster.now_us;
-                self.step(false)?;
-                reader.run(&self.cluster, began_us, TICK_US, &mut self.history);
-            }
+        let mut readers = Vec::new();
+        for (place, site) in self.sites.iter().enumerate().filter(|(_, site)| site.is_in_use) {
+            let hosts = (0..site.cluster.network.hosts()).filter(|it| !site.cluster.is_away(*it));
+            readers.extend(hosts.map(|host| (place, host, Client::reader(host, &keys))));
         }
-        self.check_equal()
-    }
-
-    fn check_equal(&mut self) -> Result<(), String> {
-        let give_up = self.cluster.now_us + self.heal_us();
-        loop {
-            let views = self.cluster.views();
-            let last = views.iter().map(|(_, view)| (view.applied, view.digests.last().copied()));
-            let mut last: Vec<_> = last.collect();
-            last.dedup();
-            if last.len() == 1 {
-                return Ok(());
+        self.step_until(false, |run| {
+            for (place, _, reader) in &mut readers {
+                let cluster = &run.sites.get(*place)?.cluster;
+                reader.run(cluster, run.now_us - TICK_US, TICK_US, &mut run.history);
             }
-            if give_up < self.cluster.now_us {
-                return Err(format!("the replicas do not become equal: {last:?}"));
-            }
-            self.step(false)?;
-        }
+            let (place, host, _) = readers.iter().find(|(.., reader)| !reader.is_done())?;
+            Some(format!("n{} of cluster {} does not answer reads", host + 1, place + 1))
+        })
     }
 
     /// Whether there is an order that explains what clients were told.
@@ -428,17 +197,30 @@ impl Run {
     /// How far off cluster time may be; none if the history is not for the oracle.
     fn clock_slack_us(&self) -> Option<u64> {
         let suspended_us = if self.setup.quorum_reads { SUSPENDED_US } else { 0 };
-        (self.setup.load == Load::Mixed).then_some(CLOCK_SLACK_US + suspended_us + self.still_us)
+        let still_us: u64 = self.sites.iter().map(|site| site.still_us).sum();
+        let moving_us = self.resizer.as_ref().map_or(0, Resizer::longest_transit_us);
+        let is_judged = self.setup.load == Load::Mixed && !self.setup.loses_writes();
+        is_judged.then_some(CLOCK_SLACK_US + suspended_us + still_us + moving_us)
     }
 
     /// Folds what nodes and clients did, and no text for people: that may change.
     fn digest(&self) -> u64 {
-        let mut digest = fold(self.cluster.network.digest(), self.roles.as_bytes());
+        let mut digest =
+            self.sites.iter().map(|site| site.roles.as_bytes()).fold(self.network.digest(), fold);
         for operation in &self.history {
             digest = fold(digest, format!("{operation:?}").as_bytes());
         }
         digest
     }
+}
+
+/// The states of a cluster's replicas, unless all are equal.
+fn difference(site: &Site) -> Option<String> {
+    let views = site.cluster.views();
+    let last = views.iter().map(|(_, view)| (view.applied, view.digests.last().copied()));
+    let mut last: Vec<_> = last.collect();
+    last.dedup();
+    (last.len() != 1).then(|| format!("the replicas do not become equal: {last:?}"))
 }
 
 /// How a history came out, for summaries.
@@ -457,29 +239,10 @@ pub fn count_answers(history: &[Operation]) -> BTreeMap<&'static str, usize> {
     counts
 }
 
-fn fold(digest: u64, bytes: &[u8]) -> u64 {
-    bytes.iter().fold(digest ^ 0xcbf2_9ce4_8422_2325, |digest, byte| {
-        (digest ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
-    })
-}
-
-/// The pause of all writers in every second, after a flush.
-const REST_MS: u64 = 150;
-const FILL_EVERY_US: u64 = 700_000;
-const FETCH_EVERY_US: u64 = 2_500_000;
-/// Memory that a node may take in one tick: hundreds of replies with a large value would need more.
-const MEMORY_MAX: u64 = 80_000_000;
 /// How long a healed cluster may take to be whole.
 const HEAL_US: u64 = 20_000_000;
-/// After a fault, elections and all that follows are over by then.
-const CALM_US: u64 = 2_500_000;
-/// Longer than a leader is asked for a proof, and shorter than a slow sync.
-const READ_US: u64 = 15_000;
-const CHECK_US: u64 = 10_000;
 /// Cluster time goes with the leader's clock, which may be wrong by two percent, and stands still
 /// for as long as there is no leader.
 const CLOCK_SLACK_US: u64 = 400_000;
-/// Part of the slack above.
-const ELECTION_US: u64 = 200_000;
 /// A leader whose monotonic clock stands still or jumps takes cluster time with it.
 const SUSPENDED_US: u64 = 2_000_000;

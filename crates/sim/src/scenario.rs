@@ -116,6 +116,19 @@ pub struct Setup {
     /// The only thing that happens, if there is one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub drill: Option<Drill>,
+    /// Set if there are several clusters, between which keys move.
+    #[serde(skip)]
+    pub moves: Option<Moves>,
+}
+
+/// Several clusters with the same setup, and an operator who moves keys between them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Moves {
+    /// How many clusters there are.
+    pub clusters: usize,
+    /// Whether a cluster is recovered from a node that lags behind. Acknowledged writes are lost then, so
+    /// the oracle cannot judge the history.
+    pub loses_writes: bool,
 }
 
 /// A dangerous moment that is seldom met by chance: a run that consists of it meets it often enough.
@@ -283,6 +296,33 @@ impl Setup {
         }
     }
 
+    fn with_moves(self) -> Self {
+        let mut draw = Draw::new(self.seed, 0x6d76);
+        let clusters = if draw.once_in(4) { 3 } else { 2 };
+        Self {
+            moves: Some(Moves { clusters, loses_writes: draw.once_in(10) }),
+            nodes: 3,
+            clients: 2,
+            load: Load::Mixed,
+            joins: Joins::All,
+            end_ms: draw.between(2000, 3500),
+            disk_ms: self.disk_ms / 10,
+            election_ms: Vec::new(),
+            agent: true,
+            hurry: false,
+            grows: false,
+            far: false,
+            fetches: false,
+            nanos_per_byte: 0,
+            ..self
+        }
+    }
+
+    /// Whether acknowledged writes may be lost.
+    pub fn loses_writes(&self) -> bool {
+        self.moves.is_some_and(|moves| moves.loses_writes)
+    }
+
     /// How long nodes wait for each other.
     pub fn timing(&self) -> Timing {
         let mut timing = Timing::default();
@@ -358,6 +398,7 @@ impl Setup {
             far,
             nanos_per_byte,
             drill: None,
+            moves: None,
             quiet_ms: draw_quiet_ms(seed),
             // Nodes that join one by one would not have done so when the first fault comes.
             disk_ms: if joins == Joins::All { draw_disk_ms(seed) } else { 0 },
@@ -412,6 +453,12 @@ impl Scenario {
         let Self { options, mut setup, faults } = Self::of_seed(seed);
         (setup.agent, setup.only_agent) = (true, true);
         Self { options: format!("{options} --agents"), setup, faults }
+    }
+
+    /// Several clusters of one seed, between which keys move.
+    pub fn of_seed_with_moves(seed: u64) -> Self {
+        let setup = Setup::draw_any(seed).with_moves();
+        Self { options: format!("--seed {seed} --moves"), setup, faults: None }
     }
 
     /// The scenario of a [`Regression`].

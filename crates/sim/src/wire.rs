@@ -25,6 +25,7 @@ pub(crate) const PEER_PORT: u16 = 21211;
 impl Network {
     /// The peer address that a host has now.
     pub(crate) fn address(&self, host: HostId) -> String {
+        let host = self.global(host);
         let place = self.state.lock().place(host);
         format!("n{}.{place}:{PEER_PORT}", host + 1)
     }
@@ -44,7 +45,7 @@ impl Net for HostNet {
     }
 
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Wire>> {
-        let (network, from) = (self.network.clone(), self.host);
+        let (network, from) = (self.network.clone(), self.network.global(self.host));
         let to = network.host_at(address);
         Box::pin(async move {
             let to = to.ok_or(io::ErrorKind::ConnectionRefused)?;
@@ -71,8 +72,8 @@ pub(crate) const ALL_HOSTS: &str = "nodes:21211";
 impl HostNet {
     /// Listens for peers from now on.
     pub(crate) fn listen(&self) -> Listener {
-        self.network.state.lock().listen(self.host);
-        let (network, host) = (self.network.clone(), self.host);
+        let (network, host) = (self.network.clone(), self.network.global(self.host));
+        network.state.lock().listen(host);
         Listener::Other(Box::new(Backlog { network, host }))
     }
 }

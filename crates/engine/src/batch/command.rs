@@ -1,10 +1,10 @@
 //! One command within a batch; the table is in the parent's doc.
 
-use super::{VERSION, VERSION_2, VERSION_3, VERSION_4, meta};
+use super::{VERSION, VERSION_2, VERSION_3, VERSION_4, map, meta};
 use crate::codec::{Cursor, Put};
 use crate::{
     Arithmetic, CasUnique, Command, Delete, Direction, Expiry, Initial, KEY_LEN_MAX, LogPosition,
-    Part, STATE_VERSION, Settings, Store, StoreMode, UnixMillis,
+    Part, STATE_VERSION, STATE_VERSION_OF_MAPS, Settings, Store, StoreMode, UnixMillis,
 };
 
 /// The first version that can say it.
@@ -12,6 +12,7 @@ pub(crate) fn version_of(command: &Command<'_>) -> u8 {
     match command {
         // As if this release had brought it.
         Command::GetAndTouch { .. } if cfg!(newer) => STATE_VERSION,
+        Command::Map(_) => STATE_VERSION_OF_MAPS,
         Command::Protect { .. } => VERSION_4,
         Command::AssignKeys(_) => VERSION_3,
         Command::LimitMemory { .. }
@@ -38,6 +39,10 @@ pub(super) fn encode(command: &Command<'_>, body: &mut Vec<u8>) {
         Command::Delete(ref delete) if delete.meta => meta::encode_delete(delete, body),
         Command::MetaGet(ref get) => meta::encode_get(get, body),
         Command::Store(ref store) if store.meta => meta::encode_store(store, body),
+        Command::Map(ref command) => {
+            body.push(MAP);
+            map::encode(command, body);
+        }
         Command::Tick => body.push(TICK),
         Command::Store(Store { mode, key, flags, expiry, value, cas, .. }) => {
             body.extend_from_slice(&[STORE, mode_byte(mode)]);
@@ -45,7 +50,7 @@ pub(super) fn encode(command: &Command<'_>, body: &mut Vec<u8>) {
             encode_expiry(expiry, body);
             encode_cas(cas, body);
             encode_key(key, body);
-            encode_value(value, body);
+            body.put_sized(value);
         }
         Command::Delete(Delete { key, cas, .. }) => {
             body.push(DELETE);
@@ -55,13 +60,8 @@ pub(super) fn encode(command: &Command<'_>, body: &mut Vec<u8>) {
         Command::Arithmetic(Arithmetic { direction, key, delta, initial, cas, .. }) => {
             body.extend_from_slice(&[ARITHMETIC, direction_byte(direction)]);
             body.put_u64(delta);
-            match initial {
-                None => body.push(0),
-                Some(initial) => {
-                    body.push(1);
-                    encode_initial(initial, body);
-                }
-            }
+            body.push(u8::from(initial.is_some()));
+            initial.into_iter().for_each(|initial| encode_initial(initial, body));
             encode_cas(cas, body);
             encode_key(key, body);
         }
@@ -106,6 +106,9 @@ pub(super) fn decode<'a>(
     version: u8,
 ) -> Result<Command<'a>, &'static str> {
     match cursor.u8().ok_or(CUT)? {
+        MAP if STATE_VERSION_OF_MAPS <= version => {
+            map::decode(cursor).map(Command::Map).ok_or("unknown or cut command about the map")
+        }
         PROTECT if VERSION_4 <= version => {
             let placed_at = LogPosition(cursor.u64().ok_or(CUT)?);
             Ok(Command::Protect { key: decode_key(cursor)?, placed_at })
@@ -155,7 +158,7 @@ fn decode_store<'a>(cursor: &mut Cursor<'a>) -> Result<Command<'a>, &'static str
     let expiry = decode_expiry(cursor)?;
     let cas = decode_cas(cursor)?;
     let key = decode_key(cursor)?;
-    let value = decode_value(cursor)?;
+    let value = cursor.sized().ok_or(CUT)?;
     Ok(Command::Store(Store { mode, key, flags, expiry, value, cas, ..Store::default() }))
 }
 
@@ -176,18 +179,6 @@ pub(super) fn encode_initial(initial: Initial, body: &mut Vec<u8>) {
 
 pub(super) fn decode_initial(cursor: &mut Cursor<'_>) -> Result<Initial, &'static str> {
     Ok(Initial { value: cursor.u64().ok_or(CUT)?, expiry: decode_expiry(cursor)? })
-}
-
-pub(super) fn encode_value(value: &[u8], body: &mut Vec<u8>) {
-    let value_len = u32::try_from(value.len());
-    assert!(value_len.is_ok(), "a value of {} bytes", value.len());
-    body.put_u32(value_len.unwrap_or(u32::MAX));
-    body.extend_from_slice(value);
-}
-
-pub(super) fn decode_value<'a>(cursor: &mut Cursor<'a>) -> Result<&'a [u8], &'static str> {
-    let value_len = cursor.u32().ok_or(CUT)?;
-    cursor.bytes(value_len as usize).ok_or(CUT)
 }
 
 pub(super) fn decode_mode(cursor: &mut Cursor<'_>) -> Result<StoreMode, &'static str> {
@@ -293,3 +284,4 @@ const CONFIGURE: u8 = 7;
 const LIMIT_MEMORY: u8 = 12;
 const HOLD: u8 = 13;
 const PROTECT: u8 = 14;
+const MAP: u8 = 15;

@@ -1,8 +1,8 @@
 //! The meta commands within a batch; the table is in the parent's doc.
 
 use super::command::{
-    CUT, decode_direction, decode_expiry, decode_initial, decode_key, decode_mode, decode_value,
-    direction_byte, encode_expiry, encode_initial, encode_key, encode_value, mode_byte,
+    CUT, decode_direction, decode_expiry, decode_initial, decode_key, decode_mode, direction_byte,
+    encode_expiry, encode_initial, encode_key, mode_byte,
 };
 use crate::codec::{Cursor, Put};
 use crate::{Arithmetic, CasUnique, Command, Delete, MetaGet, Store};
@@ -28,7 +28,7 @@ pub(super) fn encode_store(store: &Store<'_>, body: &mut Vec<u8>) {
     body.put_u32(store.flags);
     encode_expiry(store.expiry, body);
     encode_key(store.key, body);
-    encode_value(store.value, body);
+    body.put_sized(store.value);
 }
 
 pub(super) fn encode_delete(delete: &Delete<'_>, body: &mut Vec<u8>) {
@@ -78,7 +78,7 @@ pub(super) fn decode<'a>(tag: u8, cursor: &mut Cursor<'a>) -> Result<Command<'a>
             flags: cursor.u32().ok_or(CUT)?,
             expiry: decode_expiry(cursor)?,
             key: decode_key(cursor)?,
-            value: decode_value(cursor)?,
+            value: cursor.sized().ok_or(CUT)?,
         })),
         DELETE => Ok(Command::Delete(Delete {
             meta: true,

@@ -24,7 +24,12 @@ impl Cache {
     /// Makes room for an item in place of `old`, which is not evicted for it.
     ///
     /// Invariant 5: afterwards the item fits, or the answer is false.
-    pub(super) fn make_room(&mut self, old: Option<&mut Found>, data_len: u64) -> bool {
+    pub(super) fn make_room(
+        &mut self,
+        old: Option<&mut Found>,
+        data_len: u64,
+        may_evict: bool,
+    ) -> bool {
         let item_bytes = |data_len| self.store.rules.item_bytes(data_len);
         let (wanted, replaced) =
             (item_bytes(data_len), old.as_ref().map_or(0, |old| item_bytes(old.data_len)));
@@ -41,7 +46,7 @@ impl Cache {
             return true;
         }
         while !fits(self) && self.reclaim_one() {}
-        if self.settings.evict {
+        if may_evict {
             old.into_iter().for_each(|old| self.store.spare(old, self.position));
             while !fits(self) && self.evict_one() {}
         }

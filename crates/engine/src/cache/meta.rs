@@ -47,7 +47,7 @@ impl Cache {
         // The next client that asks wins.
         let stale = Marks::when(mark_stale, Marks::STALE);
         let marks = found.marks.only(Marks::BASE64).with(stale);
-        let cas = new_cas.unwrap_or(position.into());
+        let cas = new_cas.unwrap_or(self.cas_at(position));
         if !drop_value {
             self.store.revise(&found, (cas, position), deadline, marks);
             return Outcome::Deleted;
@@ -68,14 +68,14 @@ impl Cache {
     ) -> Outcome {
         let Arithmetic { meta, direction, key, base64, delta, initial, touch, cas, new_cas } =
             *arithmetic;
-        let new_cas = new_cas.unwrap_or(position.into());
+        let new_cas = new_cas.unwrap_or(self.cas_at(position));
         let mut made = false;
         let counted = match (self.matching(key, cas), initial) {
             (Ok(found), _) => self.count(direction, delta, &found, (new_cas, position)),
             (Err(Outcome::NotFound), Some(initial)) if meta || cas.is_none() => {
                 made = true;
                 let marks = Marks::when(base64, Marks::BASE64);
-                self.count_from(key, initial, Self::made(marks, Some(new_cas), position))
+                self.count_from(key, initial, self.made(marks, Some(new_cas), position))
             }
             (Err(refusal), _) => refusal,
         };
@@ -96,7 +96,7 @@ impl Cache {
     /// Creates an empty item, which the client that asked is to fill.
     fn vivify(&mut self, get: &MetaGet<'_>, expiry: Expiry, position: LogPosition) -> Outcome {
         let base64 = Marks::when(get.base64, Marks::BASE64);
-        let made = Self::made(base64.with(Marks::TOKEN_SENT), get.new_cas, position);
+        let made = self.made(base64.with(Marks::TOKEN_SENT), get.new_cas, position);
         let deadline = self.deadline(expiry);
         let made = Made { deadline: deadline.unwrap_or(Deadline(self.times.now.0)), ..made };
         if !self.write(get.key, [&[], &[]], None, &made) {

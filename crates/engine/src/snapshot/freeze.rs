@@ -10,7 +10,9 @@ use super::{CHECKSUM_LEN, HEADER_LEN, MAGIC, PAYLOAD_LEN, VERSION};
 use crate::codec::Put;
 use crate::hash::hash;
 use crate::shared::Stripe;
-use crate::{LogIndex, Origin, Outcomes, Part, STATE_VERSION_FIRST, StateMachine, UnixMillis};
+use crate::{
+    LogIndex, Origin, Outcomes, Part, STATE_VERSION_FIRST, Share, StateMachine, UnixMillis,
+};
 
 /// A view of the state at one index; writes go on beside it. Clones share what they show.
 #[derive(Clone)]
@@ -18,6 +20,7 @@ pub struct Frozen {
     scalars: Scalars,
     limit: Option<u64>,
     part: Option<Part>,
+    share: Option<Share>,
     stripes: Vec<Arc<Stripe>>,
     origins: Vec<FrozenOrigin>,
     items: u64,
@@ -58,6 +61,7 @@ impl Frozen {
             },
             limit: cache.limit,
             part: cache.part,
+            share: cache.share.as_deref().cloned(),
             stripes: cache.store.stripes(),
             origins: origins.collect(),
             items: cache.store.totals().items,
@@ -100,10 +104,12 @@ impl Frozen {
     }
 
     fn records(self) -> impl Iterator<Item = Record> + Send {
-        let Self { scalars, limit, part, stripes, origins, items, digest, .. } = self;
+        let Self { scalars, limit, part, share, stripes, origins, items, digest, .. } = self;
         let limit = limit.map(|memory_limit| Record::Limit { memory_limit });
-        let state =
-            std::iter::once(Record::State(scalars)).chain(limit).chain(part.map(Record::Part));
+        let state = std::iter::once(Record::State(scalars))
+            .chain(limit)
+            .chain(part.map(Record::Part))
+            .chain(share.map(Record::Share));
         let end = std::iter::once(Record::End { items, digest });
         // Sorted when the first item is asked for, and not before.
         let items = std::iter::once(stripes).flat_map(items_by_age);

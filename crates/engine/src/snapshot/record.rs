@@ -9,7 +9,9 @@ use crate::item::{Deadline, Marks};
 use crate::order::Segment;
 use crate::outcome::{decode_item, encode_item};
 use crate::shared::Times;
-use crate::{Item, LogIndex, Origin, Outcome, Part, Settings, UnixMillis};
+use crate::{
+    Item, LogIndex, Origin, Outcome, Part, STATE_VERSION_OF_MAPS, Settings, Share, UnixMillis,
+};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Record {
@@ -20,6 +22,8 @@ pub(super) enum Record {
     },
     /// From version 3 on.
     Part(Part),
+    /// From version 6 on.
+    Share(Share),
     /// With marks from version 2 on, and protected from version 4 on.
     Item {
         order: LogPosition,
@@ -62,6 +66,10 @@ impl Record {
             Self::Limit { memory_limit } => {
                 output.push(LIMIT);
                 output.put_u64(*memory_limit);
+            }
+            Self::Share(share) => {
+                output.push(SHARE);
+                output.put_sized(&share.encode());
             }
             Self::Part(part) => {
                 output.push(PART);
@@ -107,6 +115,7 @@ impl Record {
     /// The first version that can say it.
     pub(super) fn version(&self) -> u16 {
         match self {
+            Self::Share(_) => STATE_VERSION_OF_MAPS.into(),
             Self::Part(_) => VERSION_3,
             Self::Limit { .. } => VERSION_2,
             Self::Item { segment: Segment::Protected, .. } => VERSION_4,
@@ -124,6 +133,7 @@ impl Record {
         Some(match cursor.u8()? {
             STATE => Self::State(Scalars::decode(cursor)?),
             LIMIT => Self::Limit { memory_limit: cursor.u64()? },
+            SHARE => Self::Share(Share::decode(cursor.sized()?)?),
             PART => Self::Part(decode_part(cursor).ok()?),
             tag @ (ITEM | MARKED_ITEM | PROTECTED_ITEM) => {
                 let marks = if tag == ITEM { Marks::NONE } else { Marks::from_byte(cursor.u8()?)? };
@@ -193,3 +203,4 @@ const MARKED_ITEM: u8 = 7;
 const LIMIT: u8 = 8;
 const PART: u8 = 9;
 const PROTECTED_ITEM: u8 = 10;
+const SHARE: u8 = 11;

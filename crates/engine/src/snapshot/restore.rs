@@ -151,6 +151,10 @@ impl Restorer {
                 self.state.cache.part = Some(part);
                 Ok(())
             }
+            (Stage::Items, Record::Share(share)) if self.state.cache.share.is_none() => {
+                self.state.cache.set_share(share);
+                Ok(())
+            }
             (Stage::Items, Record::Item { order, segment, item }) => {
                 self.push_item(order, segment, item)
             }

@@ -125,7 +125,7 @@ impl<B: Backend> Session<B> {
     /// a backend that has a copy of the items.
     pub(crate) fn wanted_next(&self, input: &[u8]) -> Vec<Wanted> {
         let (mut wanted, mut rest) = (Vec::new(), input);
-        if !B::FETCHES {
+        if !self.backend.fetches() {
             return wanted;
         }
         if let Partial::Get { rest_len, line_len, .. } = self.partial {

@@ -22,7 +22,7 @@ impl<B: Backend> Session<B> {
         let Some(reply) = self.meta_reply(reply_to) else { return Ok(()) };
         let key = get.key;
         let touches = get.touch.is_some();
-        let usage = if touches && !B::FETCHES {
+        let usage = if touches && !self.backend.fetches() {
             // The log decides in any case; nothing that a read could prove is asked for.
             match self.find(key, wall_clock(), !no_bump) {
                 Ok(Ok((_, usage))) => usage,

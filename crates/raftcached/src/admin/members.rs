@@ -10,10 +10,14 @@
 //! open                               200 {"steps": [...]}   see `opening`
 //! finish-upgrade                     200 {"steps": [...]}   see `Node::finish_upgrade`
 //! ```
+//!
+//! `POST /v1/grow` and `/v1/shrink` take `{"clusters": [[peer, ...], ...], "rate_mib",
+//! "allow_eviction", "dry_run"}`, and reply `{"steps", "bytes", "seconds"}`.
 
 #[cfg(fuzzing)]
 pub(crate) mod fuzzing;
 
+use std::num::NonZeroU16;
 use std::path::PathBuf;
 
 use axum::body::Bytes;
@@ -22,7 +26,8 @@ use axum::extract::rejection::BytesRejection;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Json, Router};
-use replication::{MemberChange, MemberError};
+use engine::MoveLimits;
+use replication::{MemberChange, MemberError, Resize};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -42,6 +47,8 @@ pub(super) fn routes() -> Router<Admin> {
         .route("/v1/members/recover", post(recover))
         .route("/v1/members/open", post(open))
         .route("/v1/members/finish-upgrade", post(finish_upgrade))
+        .route("/v1/grow", post(|admin, body| resize(admin, body, true)))
+        .route("/v1/shrink", post(|admin, body| resize(admin, body, false)))
 }
 
 #[derive(Debug, Deserialize)]
@@ -84,6 +91,18 @@ struct Recover {
     discard: Vec<String>,
 }
 
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct MoveKeys {
+    /// The last one joins or leaves.
+    clusters: Vec<Vec<HostPort>>,
+    rate_mib: NonZeroU16,
+    #[serde(default)]
+    allow_eviction: bool,
+    #[serde(default)]
+    dry_run: bool,
+}
+
 /// Why a request is not granted.
 struct Refusal(StatusCode, String);
 
@@ -119,6 +138,21 @@ async fn change_members(admin: &Admin, change: MemberChange, dry_run: bool) -> R
         Ok(steps) => Json(json!({ "steps": steps })).into_response(),
         Err(error) => refusal(&error).into_response(),
     }
+}
+
+async fn resize(State(admin): State<Admin>, body: Body, grows: bool) -> Result<Response, Refusal> {
+    let MoveKeys { clusters, rate_mib, allow_eviction: may_evict, dry_run } = parse(body)?;
+    let clusters = clusters.iter().map(|peers| peers.iter().map(reachable).collect());
+    let mut others: Vec<Vec<_>> = clusters.collect::<Result<_, _>>()?;
+    let Some(cluster) = others.pop().filter(|peers| !peers.is_empty()) else {
+        return Err(Refusal(
+            StatusCode::BAD_REQUEST,
+            "clusters: expected a peer address".to_owned(),
+        ));
+    };
+    let limits = MoveLimits { bytes_per_second: u64::from(rate_mib.get()) << 20, may_evict };
+    let plan = admin.node.resize(Resize { grows, cluster, others, limits, dry_run }).await;
+    Ok(Json(plan.map_err(|error| refusal(&error))?).into_response())
 }
 
 async fn recover(State(admin): State<Admin>, body: Body) -> Result<Response, Refusal> {

@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use frontend::Awaited;
-use replication::status::ShardStatus;
+use replication::status::{KeysStatus, ShardStatus};
 
 use super::Metrics;
 use super::families::Families;
@@ -19,7 +19,40 @@ pub(super) fn encode(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Res
     )?;
     node(metrics, families)?;
     members(metrics, families)?;
+    metrics.cluster.keys.iter().try_for_each(|status| keys(status, families))?;
     shards(metrics, families)
+}
+
+fn keys(keys: &KeysStatus, families: &mut Families<'_>) -> fmt::Result {
+    let own = keys.clusters.iter().find(|cluster| cluster.is_own);
+    let failing = keys.clusters.iter().filter(|cluster| cluster.problem.is_some());
+    let moving = keys.moving.as_ref();
+    families.gauge("raftcached_clusters", "Clusters that share the keys.", keys.clusters.len())?;
+    families.gauge(
+        "raftcached_clusters_failing",
+        "Clusters that do not serve their keys, as seen from this node.",
+        failing.count(),
+    )?;
+    families.gauge(
+        "raftcached_key_share_ratio",
+        "The share of all keys that the cluster of this node holds.",
+        own.map_or(0, |own| own.share_ppm) as f64 / engine::ALL_PPM as f64,
+    )?;
+    families.gauge(
+        "raftcached_move_running",
+        "Whether keys move between clusters.",
+        u64::from(moving.is_some()),
+    )?;
+    families.gauge(
+        "raftcached_move_waiting",
+        "Whether the move waits for a cluster that is full or away.",
+        u64::from(moving.is_some_and(|it| it.obstacle.is_some())),
+    )?;
+    families.gauge(
+        "raftcached_move_remaining_bytes",
+        "Estimated memory of the items that are still to move.",
+        moving.map_or(0, |it| it.bytes_left),
+    )
 }
 
 fn node(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Result {

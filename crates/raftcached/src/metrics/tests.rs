@@ -81,6 +81,7 @@ fn leader() -> Metrics {
 
 fn cluster() -> ClusterStatus {
     ClusterStatus {
+        keys: None,
         verdict: "DEGRADED: n3 is down, tolerates no further failure".to_owned(),
         notes: Vec::new(),
         quorum: true,

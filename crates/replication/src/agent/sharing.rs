@@ -1,4 +1,4 @@
-//! Several clusters share the keys: each holds a part of them, for as long as it lives.
+//! The clusters of an agent's list share the keys by parts, until one of them has a map of the keys.
 //!
 //! ```text
 //!  Lookout of each cluster ──what it hears──▶ Sharing ──what may be used──▶ Proposer, FetchKeeper
@@ -12,27 +12,24 @@
 //! new cluster belongs to the others, so it waits. All agents go on with the other clusters.
 
 use std::collections::BTreeSet;
-use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::{Command, Outcome, Part, Unavailable};
-use futures_util::future::{BoxFuture, select_all};
+use engine::{Command, KeyMap, Outcome, Part};
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 
-use super::link::propose_to;
-use super::lookout::ClusterView;
-use crate::peer::channels::Channels;
-use crate::peer::leader::{Leader, LeaderWatch};
-use crate::write::batcher::Batcher;
+use crate::link::lookout::ClusterView;
+use crate::link::{Dialer, Link};
 
 /// The task that decides which clusters are used.
 pub(super) struct Sharing {
     /// In the order of the operator's list.
-    clusters: Vec<Sharer>,
+    clusters: Vec<Arc<Link>>,
+    dialer: Dialer,
     /// The number `whole` of their parts, once this agent knows that they belong together.
     whole: Option<u64>,
     /// Why they cannot be used together, once that is known.
@@ -41,36 +38,28 @@ pub(super) struct Sharing {
     told: u64,
 }
 
-/// One of the clusters.
-pub(super) struct Sharer {
-    /// As its nodes describe it.
-    pub(super) heard: watch::Receiver<ClusterView>,
-    /// The same while it may be used, otherwise empty.
-    pub(super) usable: watch::Sender<ClusterView>,
-    /// The cluster's leader; none while the cluster may not be used.
-    pub(super) leader: watch::Sender<Leader>,
-    /// Makes the lookout ask again.
-    pub(super) watch: LeaderWatch,
-    /// Makes channels for a caller of its own.
-    pub(super) connect: Box<dyn Fn() -> Channels + Send + Sync>,
-}
-
 impl Sharing {
-    pub(super) fn new(clusters: Vec<Sharer>, mismatch: watch::Sender<Option<String>>) -> Self {
-        Self { clusters, whole: None, mismatch, told: 0 }
+    pub(super) fn new(
+        clusters: Vec<Arc<Link>>,
+        dialer: Dialer,
+        mismatch: watch::Sender<Option<String>>,
+    ) -> Self {
+        Self { clusters, dialer, whole: None, mismatch, told: 0 }
     }
 
-    /// Runs until the clusters turn out not to belong together.
-    pub(super) async fn run(mut self) {
-        if let [cluster] = &mut self.clusters[..] {
-            return cluster.use_alone(&self.mismatch).await;
+    /// Runs until a cluster has a map, and returns the map. `None`: the clusters do not belong together.
+    pub(super) async fn run(mut self, news: &Notify) -> Option<Arc<KeyMap>> {
+        if let [cluster] = &self.clusters[..] {
+            return Some(self.use_alone(cluster, news).await);
         }
         // At most one at a time, so that two agents with different lists meet at the first.
         let mut holding = FuturesUnordered::<BoxFuture<'static, Result<(), String>>>::new();
         let mut looks_since = None;
         loop {
-            let heard = self.clusters.iter_mut().map(|it| it.heard.borrow_and_update().clone());
-            let views: Vec<_> = heard.collect();
+            let views: Vec<_> = self.clusters.iter().map(|it| it.heard.borrow().clone()).collect();
+            if let Some(share) = views.iter().find_map(|view| view.share.as_ref()) {
+                return Some(Arc::clone(&share.map));
+            }
             let whole = whole_of(&views, self.whole);
             if let Ok(whole) = whole {
                 self.whole = whole.or(self.whole);
@@ -86,27 +75,23 @@ impl Sharing {
             match step {
                 Ok(None) => looks_since = None,
                 Ok(Some((place, part))) if is_sure => {
-                    holding.extend(self.clusters.get(place).map(|it| it.hold(part).boxed()));
+                    holding.extend(self.clusters.get(place).map(|it| self.hold(it, part).boxed()));
                 }
                 Err(why) if is_sure => {
                     self.mismatch.send_replace(Some(why));
-                    return;
+                    return None;
                 }
                 _ => {}
             }
             let stale =
                 self.clusters.iter().zip(&views).filter(|(_, view)| looks && !is_fresh(view));
             stale.for_each(|(cluster, _)| cluster.watch.doubt());
-            let changes = self.clusters.iter_mut().map(|it| it.heard.changed().boxed());
             tokio::select! {
-                (changed, ..) = select_all(changes) => if changed.is_err() {
-                    // The process ends.
-                    pending::<()>().await;
-                },
+                () = news.notified() => {}
                 Some(held) = holding.next() => if let Err(why) = held {
                     if self.whole == new_whole(&views) {
                         self.mismatch.send_replace(Some(why));
-                        return;
+                        return None;
                     }
                     // The cluster had been lost, and clients have written to its new nodes since.
                     tracing::warn!("{why}");
@@ -136,57 +121,38 @@ impl Sharing {
             }
         }
     }
-}
 
-impl Sharer {
     /// Uses the only cluster, whatever it holds: clients can be told of each key that is not here, as by a
     /// node.
-    async fn use_alone(&mut self, mismatch: &watch::Sender<Option<String>>) {
+    async fn use_alone(&self, cluster: &Link, news: &Notify) -> Arc<KeyMap> {
         loop {
-            let view = self.heard.borrow_and_update().clone();
-            self.use_if(true, &view);
+            let view = cluster.heard.borrow().clone();
+            if let Some(share) = &view.share {
+                return Arc::clone(&share.map);
+            }
+            cluster.use_if(true, &view);
             if let Err(why) = whole_of(&[view], None) {
-                mismatch.send_replace(Some(why));
+                self.mismatch.send_replace(Some(why));
             }
-            if self.heard.changed().await.is_err() {
-                // The process ends.
-                pending::<()>().await;
-            }
+            news.notified().await;
         }
     }
 
-    fn use_if(&self, is_usable: bool, view: &ClusterView) {
-        let view = if is_usable { view.clone() } else { ClusterView::default() };
-        let leader = view.leader();
-        self.leader.send_if_modified(|known| {
-            let is_new = *known != leader;
-            if is_new && let Leader::Peer(peer) = &leader {
-                tracing::info!("{} leads (term {})", peer.member.name, view.term);
-            }
-            *known = leader;
-            is_new
-        });
-        self.usable.send_replace(view);
-    }
-
     /// Has the cluster hold `part` and no other keys; an error if it never will.
-    fn hold(&self, part: Part) -> impl Future<Output = Result<(), String>> + Send + use<> {
-        let (view, watch) = (self.heard.borrow().clone(), self.watch.clone());
-        let channels = (self.connect)();
+    fn hold(
+        &self,
+        cluster: &Link,
+        part: Part,
+    ) -> impl Future<Output = Result<(), String>> + Send + use<> {
+        let (view, watch) = (cluster.heard.borrow().clone(), cluster.watch.clone());
+        let dialer = self.dialer.clone();
         async move {
-            channels.identity.enter(view.cluster);
-            let batcher = Arc::<Batcher>::default();
-            let (_leader, leader) = LeaderWatch::new(view.leader());
-            let proposer = propose_to(Arc::new(channels), leader, Arc::clone(&batcher));
-            let proposal = batcher.propose(&Command::AssignKeys(part), 0);
-            let outcome = tokio::select! {
-                () = proposer.run() => Err(Unavailable::Draining),
-                outcome = async { proposal.map_err(|_| Unavailable::NoQuorum)?.await } => outcome,
-            };
+            let outcome =
+                dialer.propose_once(view.cluster, view.leader(), &Command::AssignKeys(part)).await;
             if outcome == Ok(Outcome::NotStored) {
                 return Err(format!(
                     "the cluster at {} has items: clusters can begin to share the keys only while \
-                     all of them are empty",
+                     all of them are empty; raftcached grow adds a cluster to one that has items",
                     view.addresses()
                 ));
             }

@@ -21,7 +21,7 @@ pub(crate) async fn tell_uses(writer: Arc<Writer>) {
         let commands = uses.iter().map(Use::command);
         let commands = commands.filter(|command| writer.reader.takes(command));
         // When the queue is full, uses are dropped, because clients' commands need the room.
-        let last = commands.map_while(|command| writer.propose(&command).ok()).last();
+        let last = commands.map_while(|command| writer.propose(&command, None).ok()).last();
         if let Some(last) = last {
             // One batch of uses is under way at a time, also while the leader does not answer.
             let _ = last.await;

@@ -2,23 +2,38 @@
 
 use std::fmt::Display;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use canary::Canary;
 use engine::{
-    Backend, Command, EngineStats, Full, Item, Lookup, OnEviction, Settings, Unavailable,
-    UnixMillis, Usage, Wanted,
+    Backend, Command, EngineStats, Full, Item, Lookup, OnEviction, Part, Settings, Share,
+    Unavailable, UnixMillis, Usage, Wanted,
 };
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use tokio::time::Instant;
 
 use crate::lead::Lead;
+use crate::link::fetcher::Fetched;
 use crate::members::Members;
+use crate::peer::member::peers_of;
 use crate::read::barrier::Barrier;
+use crate::route::reads::{Prefetched, is_elsewhere};
+use crate::route::router::Router;
+use crate::route::target::Target;
+use crate::route::writes::{RoutedProposal, Writes};
 use crate::status::Reporter;
 use crate::write::batcher::Proposal;
 use crate::write::writer::Writer;
 
-/// The replicated cache for client connections; cheap to clone, for any thread.
-#[derive(Clone)]
-pub struct Client(pub(super) Arc<Parts>);
+/// The replicated cache for client connections; each has a clone.
+pub struct Client {
+    pub(super) parts: Arc<Parts>,
+    pub(super) writes: Writes,
+    /// Set when this connection has asked for a key of another cluster. It then reads as an agent does.
+    fetches: AtomicBool,
+    fetched: Prefetched,
+}
 
 /// The parts that reads and writes go through.
 pub(super) struct Parts {
@@ -37,67 +52,157 @@ impl Client {
             reader: replica.reader.clone(),
             timing: replica.timing,
         };
-        Self(Arc::new(Parts {
+        let parts = Arc::new(Parts {
             barrier: Arc::default(),
             lead: Lead::new(Arc::clone(replica)),
             reporter: Arc::new(Reporter::new(Arc::clone(members), started_with, named)),
             writer: Arc::new(writer),
-        }))
+        });
+        let home = Some(Arc::clone(&parts) as _);
+        Self::of(
+            parts,
+            Writes::new(Router::new(home, Vec::new(), Arc::default(), replica.timing.budget)),
+        )
+    }
+
+    fn of(parts: Arc<Parts>, writes: Writes) -> Self {
+        Self { parts, writes, fetches: AtomicBool::new(false), fetched: Prefetched::default() }
     }
 }
 
-impl Backend for Client {
-    type Proposal = Proposal;
+impl Clone for Client {
+    fn clone(&self) -> Self {
+        Self::of(Arc::clone(&self.parts), self.writes.clone())
+    }
+}
 
+impl Parts {
     fn read_now(&self) -> Option<UnixMillis> {
-        let at = self.0.lead.read_now()?;
-        (!self.0.writer.batcher.is_unsettled()).then_some(at)
+        let at = self.lead.read_now()?;
+        (!self.writer.batcher.is_unsettled()).then_some(at)
     }
 
-    async fn read_barrier(&self, _wanted: Vec<Wanted>) -> Result<UnixMillis, Unavailable> {
+    async fn read_barrier(&self) -> Result<UnixMillis, Unavailable> {
         if Canary::LocalRead.is_planted() {
-            return Ok(self.0.lead.replica.clock.now());
+            return Ok(self.lead.replica.clock.now());
         }
-        self.0.writer.batcher.read(self.0.writer.timing.budget, self.0.barrier.pass()).await
+        self.writer.batcher.read(self.writer.timing.budget, self.barrier.pass()).await
     }
+}
 
-    fn look(&self, key: &[u8], at: UnixMillis, is_use: bool) -> Option<Lookup> {
-        Some(self.0.lead.replica.reader.look(key, at, is_use))
-    }
-
-    fn propose(&self, command: &Command<'_>) -> Result<Proposal, Full> {
-        let signals = &self.0.lead.replica.signals;
+impl Target for Parts {
+    fn propose(&self, command: &Command<'_>, since: Option<Instant>) -> Result<Proposal, Full> {
+        let signals = &self.lead.replica.signals;
         signals.quiet.end();
         if signals.disk_space.is_closed() {
             return Ok(Proposal::refused(Unavailable::NoSpace));
         }
-        if let Some(refusal) = self.0.reporter.refuse(command) {
+        if let Some(refusal) = self.reporter.refuse(command) {
             return Ok(Proposal::refused(refusal));
         }
-        self.0.writer.propose(command)
+        self.writer.propose(command, since)
+    }
+
+    fn ready(&self) -> BoxFuture<'_, ()> {
+        self.writer.batcher.ready().boxed()
+    }
+
+    fn fetch(&self, wanted: Vec<Wanted>) -> BoxFuture<'_, Result<Fetched, Unavailable>> {
+        Box::pin(async {
+            let at = match self.read_now() {
+                Some(at) => at,
+                None => self.read_barrier().await?,
+            };
+            let known = wanted.into_iter().map(|Wanted { key, is_use }| {
+                let lookup = self.writer.reader.look(&key, at, is_use);
+                (key, lookup)
+            });
+            Ok(Fetched { at, known: known.collect() })
+        })
+    }
+
+    fn part(&self) -> Option<Part> {
+        self.writer.reader.part()
+    }
+
+    fn share(&self) -> Option<Arc<Share>> {
+        self.writer.reader.share()
+    }
+
+    fn peers(&self) -> Vec<String> {
+        peers_of(self.lead.replica.view().members().map(|(_, member)| member))
+    }
+}
+
+impl Backend for Client {
+    type Proposal = RoutedProposal;
+
+    fn fetches(&self) -> bool {
+        self.fetches.load(Ordering::Relaxed)
+    }
+
+    fn read_now(&self) -> Option<UnixMillis> {
+        if self.fetches() { None } else { self.parts.read_now() }
+    }
+
+    async fn read_barrier(&self, wanted: Vec<Wanted>) -> Result<UnixMillis, Unavailable> {
+        // A request without keys, such as a dump, is about this node's copy.
+        if wanted.is_empty() {
+            self.forget();
+            return self.parts.read_barrier().await;
+        }
+        // Boxed, because every connection would otherwise have room for this future.
+        let fetched = self.writes.router().fetch(wanted).boxed().await?;
+        let at = fetched.at;
+        self.fetched.set(fetched);
+        Ok(at)
+    }
+
+    fn look(&self, key: &[u8], at: UnixMillis, is_use: bool) -> Option<Lookup> {
+        if self.fetches() {
+            return self.fetched.take(key);
+        }
+        let lookup = self.parts.lead.replica.reader.look(key, at, is_use);
+        if is_elsewhere(&lookup) && self.parts.share().is_some() {
+            self.fetches.store(true, Ordering::Relaxed);
+            return None;
+        }
+        Some(lookup)
+    }
+
+    fn forget(&self) {
+        self.fetched.set(Fetched::default());
+    }
+
+    fn propose(&self, command: &Command<'_>) -> Result<RoutedProposal, Full> {
+        if let Command::LimitMemory { .. } = command {
+            // Each cluster has a limit of its own.
+            return self.parts.propose(command, None).map(RoutedProposal::direct);
+        }
+        self.writes.propose(command)
     }
 
     async fn ready(&self) {
-        self.0.writer.batcher.ready().await;
+        self.writes.router().ready().boxed().await;
     }
 
     fn accepting(&self) -> bool {
-        !self.0.writer.contact.is_isolated(&self.0.writer.timing)
+        !self.parts.writer.contact.is_isolated(&self.parts.writer.timing)
     }
 
     fn engine_stats(&self) -> EngineStats {
-        self.0.lead.replica.reader.stats()
+        self.parts.lead.replica.reader.stats()
     }
 
     fn stripe(&self, stripe: usize) -> Option<Vec<(Item, Usage)>> {
-        self.0.lead.replica.reader.stripe(stripe, self.0.lead.replica.clock.now())
+        self.parts.lead.replica.reader.stripe(stripe, self.parts.lead.replica.clock.now())
     }
 
     fn on_eviction(&self, show: OnEviction) {
-        self.0.lead.replica.reader.on_eviction(show);
+        self.parts.lead.replica.reader.on_eviction(show);
     }
 
     fn cluster_stats(&self, stat: &mut dyn FnMut(&str, &dyn Display)) {
-        self.0.reporter.cluster_stats(stat);
+        self.parts.reporter.cluster_stats(stat);
     }
 }

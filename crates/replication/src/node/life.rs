@@ -90,7 +90,7 @@ pub(super) async fn watch_life(node: Node, formation: Formation, state: watch::S
 
 /// Waits until a read barrier has passed; a leader also until the cluster has its limits.
 async fn catch_up(node: &Node) {
-    let Parts { barrier, reporter, .. } = &*node.client.0;
+    let Parts { barrier, reporter, .. } = &*node.client.parts;
     let is_settled = async || {
         reporter.members.replica.leader.current() != Leader::Me
             || reporter.members.replica.reader.settings()

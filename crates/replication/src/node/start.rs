@@ -196,7 +196,8 @@ fn open_state(
 ) -> Result<StateMachine, StartError> {
     let (engine, begins) = match begin_from {
         Some(image) => {
-            let (engine, succeeds, ahead_ms) = image.into_parts();
+            let (mut engine, succeeds, ahead_ms) = image.into_parts();
+            engine.fence();
             (engine, Some((succeeds, ahead_ms)))
         }
         None => (engine::StateMachine::new(), None),
@@ -242,7 +243,7 @@ async fn recall_cluster(members: &Members, storage: &Storage, join: &[String]) {
 ///
 /// The tasks are boxed: tokio's code for them is compiled once then, and not for each.
 fn spawn_duties(tasks: &mut JoinSet<()>, node: &Node, config: &NodeConfig) {
-    let Parts { barrier, lead, reporter, writer } = &*node.client.0;
+    let Parts { barrier, lead, reporter, writer } = &*node.client.parts;
     let (members, forward) = (&node.members, node.forward());
     let (batcher, applied) = (Arc::clone(&writer.batcher), &members.replica.applied);
     let (copy, barrier) = (Some(Arc::clone(applied)), Arc::clone(barrier));
@@ -271,6 +272,7 @@ fn spawn_duties(tasks: &mut JoinSet<()>, node: &Node, config: &NodeConfig) {
     tasks.spawn(report_isolation(Arc::clone(reporter)).boxed());
     tasks.spawn(compare_copies(Arc::clone(reporter)).boxed());
     tasks.spawn(Duties { members: Arc::clone(members) }.run().boxed());
+    tasks.spawn(node.map_keeper().run(node.offload.clone()).boxed());
     tasks.spawn(call_back(Arc::clone(members)).boxed());
     tasks.spawn(watch_silence(Arc::clone(members)).boxed());
     tasks.spawn(tell_moves(Arc::clone(members), config.join.clone()).boxed());
@@ -284,7 +286,7 @@ fn spawn_peers(
     openings: mpsc::Receiver<Opening>,
     tls: Option<Arc<PeerTls>>,
 ) -> Result<(), StartError> {
-    let (members, Parts { barrier, lead, reporter, .. }) = (&node.members, &*node.client.0);
+    let (members, Parts { barrier, lead, reporter, .. }) = (&node.members, &*node.client.parts);
     let refusals = Arc::clone(&members.replica.channels.refusals);
     let accepting = PeerAcceptor::new(listener, openings, tls, refusals, &node.offload);
     let (acceptor, accepted) = accepting.map_err(StartError::PeerListener)?;

@@ -33,7 +33,7 @@ impl Node {
 
     /// Writes empty batches of `version` until this node has applied one.
     async fn raise_state_version(&self, version: u8) -> Result<(), MemberError> {
-        let writer = &self.client.0.writer;
+        let writer = &self.client.parts.writer;
         let raised = timeout(RAISE_TIMEOUT, async {
             while writer.reader.state_version() < version {
                 let _ = writer.batcher.raise_version(version).wait().await;

@@ -29,7 +29,7 @@ use crate::env::world::{Listen, Listener, Offload, Wire, prepare};
 use crate::peer::dial::tls_cause;
 use crate::peer::local_user::LocalUser;
 use crate::peer::refusals::{RefusalKind, Refusals};
-use crate::peer::stream::{Caller, PeerStream};
+use crate::peer::stream::PeerStream;
 use crate::peer::tls::{PeerTls, keep_fresh, reason};
 
 /// The one that listens.
@@ -200,7 +200,7 @@ impl PeerAcceptor {
             let shaken = shake_hands(tls.as_deref(), stream, address, permit, &agents.runtime);
             match timeout(HANDSHAKE_TIMEOUT, shaken).await {
                 // The server is gone only when the node is.
-                Ok(Ok(stream)) if stream.caller() == Caller::Agent => {
+                Ok(Ok(stream)) if stream.caller().is_agent() => {
                     drop(agents.ready.send(stream).await);
                 }
                 Ok(Ok(stream)) => drop(ready.send(stream).await),
@@ -279,7 +279,7 @@ async fn shake_hands(
         }
     };
     stream.look().await?;
-    Ok(if is_agent { stream.of_agent() } else { stream })
+    Ok(if is_agent { stream.of_agent(address.ip()) } else { stream })
 }
 
 /// Without certificates, every caller from another machine is believed; but not another user of this

@@ -1,6 +1,6 @@
 //! Connections to peers: kept, shared, and opened again when they break.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,13 +32,14 @@ pub(crate) struct Channels {
     pub(crate) net: Arc<dyn Net>,
     tls: Mutex<Option<Arc<PeerTls>>>,
     pub(crate) refusals: Arc<Refusals>,
-    channels: Mutex<HashMap<Target, Channel>>,
+    /// Ordered, so that a simulation closes them in the same order in each run.
+    channels: Mutex<BTreeMap<Target, Channel>>,
     /// How long a connection may take to open, and a sign of life to be answered.
     patience: Duration,
 }
 
 /// The destination of a channel.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Target {
     address: String,
     /// The node that must answer there, if it is known.
@@ -47,7 +48,7 @@ struct Target {
 }
 
 /// A snapshot must not stand in a heartbeat's way.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Traffic {
     /// Appends, heartbeats, votes.
     Urgent,
@@ -80,9 +81,18 @@ impl Channels {
         if self.net.is_simulated() { Alarm::coarse() } else { Alarm::precise() }
     }
 
+    pub(crate) fn tls(&self) -> Option<Arc<PeerTls>> {
+        self.tls.lock().clone()
+    }
+
     /// Calls peers with `tls` from now on.
     pub(crate) fn set_tls(&self, tls: Option<Arc<PeerTls>>) {
         *self.tls.lock() = tls;
+        self.forget_all();
+    }
+
+    /// Closes all connections that no call uses.
+    pub(crate) fn forget_all(&self) {
         self.channels.lock().clear();
     }
 
@@ -107,7 +117,7 @@ impl Channels {
     }
 
     fn dial(&self, address: String, name: Option<String>) -> Dial {
-        let (tls, refusals) = (self.tls.lock().clone(), Arc::clone(&self.refusals));
+        let (tls, refusals) = (self.tls(), Arc::clone(&self.refusals));
         Dial { address, name, tls, refusals, net: Arc::clone(&self.net) }
     }
 

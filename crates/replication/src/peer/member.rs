@@ -128,3 +128,11 @@ pub(crate) fn required<T>(field: Option<T>, name: &'static str) -> Result<T, Inv
 pub(crate) fn unshare(received: &Bytes) -> Bytes {
     Bytes::copy_from_slice(received)
 }
+
+/// The peer addresses of the members, sorted, and each once.
+pub(crate) fn peers_of<'a>(members: impl Iterator<Item = &'a Member>) -> Vec<String> {
+    let mut peers: Vec<_> = members.map(|member| member.peer.clone()).collect();
+    peers.sort_unstable();
+    peers.dedup();
+    peers
+}

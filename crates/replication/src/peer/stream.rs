@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::io;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -30,8 +31,8 @@ pub(crate) enum Caller {
     Certified(String),
     /// Unknown: there is no TLS.
     Anybody,
-    /// An agent: a process without a copy of the items, which has few rights.
-    Agent,
+    /// An agent, or a node of another cluster, with its address if that is known. It has few rights.
+    Agent(Option<IpAddr>),
 }
 
 impl fmt::Display for Caller {
@@ -39,18 +40,22 @@ impl fmt::Display for Caller {
         match self {
             Self::Certified(name) => write!(f, "node `{name}`"),
             Self::Anybody => f.write_str("an unknown node"),
-            Self::Agent => f.write_str("an agent"),
+            Self::Agent(_) => f.write_str("an agent"),
         }
     }
 }
 
 impl Caller {
+    pub(crate) fn is_agent(&self) -> bool {
+        matches!(self, Self::Agent(_))
+    }
+
     /// Whether the caller may be the node called `name`.
     pub(crate) fn may_be(&self, name: &str) -> bool {
         match self {
             Self::Certified(certified) => certified == name,
             Self::Anybody => true,
-            Self::Agent => false,
+            Self::Agent(_) => false,
         }
     }
 }
@@ -67,7 +72,7 @@ impl PeerStream {
         let stream = stream.into();
         let certificate = stream.get_ref().1.peer_certificates().unwrap_or_default().first();
         let caller = if certificate.and_then(agent_name).is_some() {
-            Caller::Agent
+            Caller::Agent(None)
         } else {
             // The handshake took no certificate without a name; no node has the empty one.
             Caller::Certified(certificate.and_then(node_name).unwrap_or_default())
@@ -76,8 +81,8 @@ impl PeerStream {
     }
 
     /// The same connection, opened by an agent.
-    pub(crate) fn of_agent(self) -> Self {
-        Self { caller: Caller::Agent, ..self }
+    pub(crate) fn of_agent(self, address: IpAddr) -> Self {
+        Self { caller: Caller::Agent(Some(address)), ..self }
     }
 
     /// Waits for the first byte, which stays where it is.

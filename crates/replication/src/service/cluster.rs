@@ -116,7 +116,7 @@ impl ClusterService {
 }
 
 fn is_agent<T>(request: &Request<T>) -> bool {
-    request.extensions().get::<Caller>() == Some(&Caller::Agent)
+    request.extensions().get::<Caller>().is_some_and(Caller::is_agent)
 }
 
 impl ClusterService {
@@ -296,6 +296,11 @@ impl ClusterService {
         &self,
         request: Request<pb::StatusRequest>,
     ) -> Result<pb::StatusReply, Status> {
+        if let Some(Caller::Agent(Some(address))) = request.extensions().get()
+            && versions(request.metadata().as_ref()).is_some_and(|theirs| theirs.max < 3)
+        {
+            self.reporter.note_old_agent(*address);
+        }
         let mut reply = self.reporter.own();
         if request.into_inner().wants_cluster {
             let status = serde_json::to_string(&self.reporter.gather().await);

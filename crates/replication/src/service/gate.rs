@@ -100,12 +100,12 @@ impl Gate {
             return Err((RefusalKind::Name, why));
         };
         let path = request.uri().path();
-        if *caller == Caller::Agent && !AGENTS.contains(&path) {
+        if caller.is_agent() && !AGENTS.contains(&path) {
             let why = Status::permission_denied("the call is not for agents");
             return Err((RefusalKind::Name, why));
         }
         // Agents ask for the status to learn the members of the cluster, so they have no envelope yet.
-        if OPEN.contains(&path) || *caller == Caller::Agent && path == pb::STATUS.path {
+        if OPEN.contains(&path) || caller.is_agent() && path == pb::STATUS.path {
             return Ok(());
         }
         let envelope = self.check_envelope(headers)?;

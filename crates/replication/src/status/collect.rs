@@ -19,14 +19,16 @@ use crate::status::{
 impl Reporter {
     /// The cluster as this node sees it.
     pub(crate) async fn gather(&self) -> ClusterStatus {
-        let mut answers = self.ask_members().await;
+        let (mut answers, keys) = tokio::join!(self.ask_members(), Box::pin(self.gather_keys()));
         answers.extend(self.absent(&answers));
         sort_by_name(&mut answers);
         let mut notes = self.unreachable(&answers);
         notes.extend(differences(self.members.replica.reader.settings(), &answers));
         notes.extend(self.upgrade_step().map(|step| step.note()));
         notes.extend(self.members.waiting.missed());
-        ClusterStatus { notes, ..summarize(&answers, &self.members) }
+        let mut status = ClusterStatus { notes, ..summarize(&answers, &self.members) };
+        keys.into_iter().for_each(|keys| status.add_keys(keys));
+        status
     }
 
     /// The members that have left and are expected back, if fewer nodes vote than `--join` names.
@@ -178,6 +180,7 @@ fn summarize(answers: &[MemberStatus], here: &Members) -> ClusterStatus {
         can_lose,
         nodes: answers.iter().map(|answer| node_status(answer, leader_id, quorum)).collect(),
         shards: vec![shard],
+        keys: None,
     }
 }
 

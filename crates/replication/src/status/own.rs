@@ -12,6 +12,7 @@ use crate::peer::member::ReplicaId;
 use crate::raft::replica::Replica;
 use crate::raft::view::RaftView;
 use crate::status::ClientFigures;
+use crate::status::keys::MoveFacts;
 use crate::status::upgrade::UpgradeStep;
 
 /// Knows how this node is, and asks the others how they are.
@@ -23,6 +24,7 @@ pub(crate) struct Reporter {
     pub(super) named: usize,
     /// The next step of an upgrade, by the last replies of the members.
     pub(super) upgrade: Mutex<Option<UpgradeStep>>,
+    pub(super) moves: MoveFacts,
     /// Whether this replica has caught up and answers clients.
     serving: AtomicBool,
     /// Counts the clients of this node, because this crate does not know them.
@@ -31,8 +33,8 @@ pub(crate) struct Reporter {
 
 impl Reporter {
     pub(crate) fn new(members: Arc<Members>, started_with: Settings, named: usize) -> Self {
-        let (upgrade, serving, clients) = Default::default();
-        Self { members, started_with, named, upgrade, serving, clients }
+        let (upgrade, moves, serving, clients) = Default::default();
+        Self { members, started_with, named, upgrade, moves, serving, clients }
     }
 
     /// Whether this replica has caught up and answers clients, for which it needs the leader.
@@ -93,6 +95,11 @@ impl Reporter {
             answered: self.answered(&view),
             absent: self.members.absent.list(&view).iter().map(Into::into).collect(),
             cluster: String::new(),
+            share: reader.share().map(|share| share.encode()).unwrap_or_default().into(),
+            state_in_use: reader.state_version().into(),
+            on_disk: identity.on_disk,
+            old_agents: self.moves.old_agents(),
+            move_obstacle: self.moves.obstacle.lock().unwrap_or_default().to_owned(),
         }
     }
 }

@@ -13,8 +13,9 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
+use bytes::Bytes;
 use engine::{BatchBuilder, Command, Full, Outcome, SharedOutcomes, Unavailable};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -26,7 +27,22 @@ use crate::env::rounds::Shares;
 use crate::env::shared_result::Cell;
 
 /// The result that all commands of a batch wait for.
-pub(crate) type BatchCell = Cell<Result<SharedOutcomes, Unavailable>>;
+pub(crate) type BatchCell = Cell<Result<Answer, Unavailable>>;
+
+/// The outcomes of a batch.
+#[derive(Debug, Clone)]
+pub(crate) struct Answer {
+    pub(crate) outcomes: SharedOutcomes,
+    /// Set if one of the outcomes is `Elsewhere`. So a command needs no copy for the case that its key moves.
+    pub(crate) returned: Option<Box<Returned>>,
+}
+
+/// A batch with commands that are to be sent to another cluster.
+#[derive(Debug, Clone)]
+pub(crate) struct Returned {
+    pub(crate) body: Bytes,
+    pub(crate) born: Instant,
+}
 
 /// The queue between connections and the proposer.
 #[derive(Debug, Default)]
@@ -49,7 +65,7 @@ struct Queue {
     /// Bytes in `closed`.
     closed_bytes: usize,
     draining: bool,
-    pace: Pace<Result<SharedOutcomes, Unavailable>>,
+    pace: Pace<Result<Answer, Unavailable>>,
 }
 
 /// The batches that were sent to the leader and have no answer.
@@ -69,7 +85,7 @@ pub(crate) struct OpenBatch {
     pub(crate) cost: u64,
     /// When its first command came.
     pub(crate) born: Instant,
-    shares: Shares<Result<SharedOutcomes, Unavailable>>,
+    shares: Shares<Result<Answer, Unavailable>>,
 }
 
 impl OpenBatch {
@@ -126,6 +142,16 @@ impl Batcher {
         command: &Command<'_>,
         cost: u64,
     ) -> Result<Proposal, Full> {
+        self.propose_since(command, cost, None)
+    }
+
+    /// As [`Batcher::propose`], for a command whose budget may have begun earlier, at `since`.
+    pub(crate) fn propose_since(
+        self: &Arc<Self>,
+        command: &Command<'_>,
+        cost: u64,
+        since: Option<Instant>,
+    ) -> Result<Proposal, Full> {
         let mut queue = self.queue.lock();
         if queue.draining {
             return Ok(Proposal::refused(Unavailable::Draining));
@@ -146,6 +172,7 @@ impl Batcher {
         let open = queue.open.get_or_insert_with(OpenBatch::new);
         let position = open.builder.push(command);
         open.cost = open.cost.saturating_add(cost);
+        open.born = since.map_or(open.born, |since| since.min(open.born));
         let cell = self.share(open);
         let is_awaited = queue.pace.ask();
         drop(queue);
@@ -315,8 +342,8 @@ impl Batcher {
 }
 
 /// A command on its way; resolves to its outcome within the operation budget.
-#[derive(Debug)]
-pub struct Proposal {
+#[derive(Debug, Clone)]
+pub(crate) struct Proposal {
     cell: Arc<BatchCell>,
     position: usize,
     place: Option<usize>,
@@ -324,7 +351,7 @@ pub struct Proposal {
 
 impl Proposal {
     /// Returns an already failed proposal, for a command that was not queued.
-    pub fn refused(why: Unavailable) -> Self {
+    pub(crate) fn refused(why: Unavailable) -> Self {
         let cell = Cell::new();
         cell.complete(Err(why));
         Self { cell, position: 0, place: None }
@@ -339,32 +366,36 @@ impl Proposal {
         let (cell, position, count) = (Cell::new(), self.position, others.len() + 1);
         let joint = Arc::clone(&cell);
         tokio::spawn(async move {
-            let (last, others) = tokio::join!(self.cell.wait(), join_all(others));
-            let failures = others.into_iter().filter_map(Result::err).chain(last.clone().err());
-            let failures: Vec<_> = failures.collect();
+            let first = Arc::clone(&self.cell);
+            let all = join_all([self].into_iter().chain(others)).await;
+            let is_same = all.iter().all(|outcome| Some(outcome) == all.first());
+            let failures: Vec<_> = all.into_iter().filter_map(Result::err).collect();
             let none_did = !failures.contains(&Unavailable::OutcomeUnknown);
             joint.complete(match failures.first() {
-                None => last,
+                None if is_same => first.wait().await,
                 Some(first) if none_did && failures.len() == count => Err(*first),
-                Some(_) => Err(Unavailable::OutcomeUnknown),
+                _ => Err(Unavailable::OutcomeUnknown),
             });
         });
         Self { cell, position, place: None }
     }
+
+    /// The outcome; with the batch and the command's position in it, if the batch was returned.
+    pub(crate) fn poll_outcome(&mut self, cx: &Context<'_>) -> Poll<Result<Polled, Unavailable>> {
+        let Answer { outcomes, returned } = ready!(self.cell.poll(cx, &mut self.place))?;
+        // Only a bug of another version could leave an outcome out. The write may have happened.
+        let outcome = outcomes.as_slice().get(self.position).ok_or(Unavailable::OutcomeUnknown)?;
+        Poll::Ready(Ok((outcome.clone(), returned.map(|batch| (*batch, self.position)))))
+    }
 }
+
+type Polled = (Outcome, Option<(Returned, usize)>);
 
 impl Future for Proposal {
     type Output = Result<Outcome, Unavailable>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let this = &mut *self;
-        let Poll::Ready(result) = this.cell.poll(cx, &mut this.place) else {
-            return Poll::Pending;
-        };
-        let outcomes = result?;
-        let outcome = outcomes.as_slice().get(this.position).cloned();
-        // Only a bug of another version could leave an outcome out. The write may have happened.
-        Poll::Ready(outcome.ok_or(Unavailable::OutcomeUnknown))
+        self.poll_outcome(cx).map_ok(|(outcome, _)| outcome)
     }
 }
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use canary::Canary;
-use engine::{Origin, Unavailable};
+use engine::{Origin, Outcome, Unavailable};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -28,7 +28,7 @@ use crate::forward::message::{Reply, Request, Verdict};
 use crate::forward::stream::{Forward, Stream};
 use crate::peer::identity::Identity;
 use crate::peer::leader::Leader;
-use crate::write::batcher::{BatchCell, Batcher, OpenBatch, UnderWay};
+use crate::write::batcher::{Answer, BatchCell, Batcher, OpenBatch, Returned, UnderWay};
 
 /// The task that owns everything in flight.
 pub(crate) struct Proposer {
@@ -223,7 +223,7 @@ impl Proposer {
             if Canary::AckBeforeQuorum.is_planted()
                 && let Some(outcomes) = engine::assumed_outcomes(&batch.body)
             {
-                batch.cell.complete(Ok(Arc::new(outcomes)));
+                batch.cell.complete(Ok(Answer { outcomes: Arc::new(outcomes), returned: None }));
             }
             let until = stream.cluster_time(batch.born + budget);
             stream.send(Request::Batch { seq: batch.seq, body: batch.body.clone(), until })
@@ -291,7 +291,12 @@ impl Proposer {
         if let Some(batch) = self.in_flight.iter_mut().find(|batch| batch.seq == seq) {
             batch.done = true;
             self.batcher.answered(batch.sent_at.elapsed(), batch.command_count);
-            batch.cell.complete(result);
+            batch.cell.complete(result.map(|outcomes| {
+                let is_returned =
+                    outcomes.as_slice().iter().any(|it| matches!(it, Outcome::Elsewhere));
+                let returned = || Box::new(Returned { body: batch.body.clone(), born: batch.born });
+                Answer { outcomes, returned: is_returned.then(returned) }
+            }));
         }
         while self.in_flight.front().is_some_and(|batch| batch.done) {
             self.in_flight.pop_front();
@@ -308,7 +313,7 @@ impl Proposer {
         }
         let Some(before) = Instant::now().checked_sub(budget) else { return };
         self.batcher.expire(before);
-        if self.in_flight.front().is_some_and(|batch| batch.born < before) {
+        if self.in_flight.iter().any(|batch| !batch.done && batch.born < before) {
             self.abandon();
         }
     }

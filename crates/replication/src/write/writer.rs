@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use engine::{Command, Full, Settings};
+use tokio::time::Instant;
 
 use crate::peer::contact::LeaderContact;
 use crate::time::timing::Timing;
@@ -18,12 +19,17 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// Hands a command to the log; calls of one task are applied in their order.
+    /// Hands a command to the log; calls of one task are applied in their order. The budget
+    /// counts from `since`, or from now.
     ///
     /// # Errors
     ///
     /// [`Full`]: wait for the batcher, then try again.
-    pub(crate) fn propose(&self, command: &Command<'_>) -> Result<Proposal, Full> {
+    pub(crate) fn propose(
+        &self,
+        command: &Command<'_>,
+        since: Option<Instant>,
+    ) -> Result<Proposal, Full> {
         if let Command::Configure(Settings { memory_limit, .. })
         | Command::LimitMemory { memory_limit } = *command
         {
@@ -32,13 +38,13 @@ impl Writer {
         // The cluster keeps the outcomes of all batches under way, but only some megabytes of items in them.
         let weighty = command.rewrites().or_else(|| command.returns());
         let cost = weighty.map_or(0, |key| self.reader.weigh(key));
-        self.batcher.propose(command, cost)
+        self.batcher.propose_since(command, cost, since)
     }
 
     /// Proposes a command and waits for its end, whatever that is; the caller looks at the state.
     pub(crate) async fn settle(&self, command: &Command<'_>) {
         loop {
-            match self.propose(command) {
+            match self.propose(command, None) {
                 Ok(proposal) => return drop(proposal.await),
                 Err(Full) => self.batcher.ready().await,
             }

@@ -6,57 +6,73 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::Part;
+use engine::{Holder, HolderId, Part, Share};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use tokio::sync::watch;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use crate::pb;
 use crate::peer::channels::Channels;
 use crate::peer::leader::{Leader, LeaderWatch};
-use crate::peer::member::{Member, Peer, ReplicaId, members_from};
+use crate::peer::member::{Member, Peer, ReplicaId, members_from, peers_of};
 use crate::peer::trouble::why;
 
 /// The cluster, as the nodes described it last.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct ClusterView {
+pub(crate) struct ClusterView {
     /// 0: no node has answered yet.
-    pub(super) cluster: u64,
-    pub(super) term: u64,
+    pub(crate) cluster: u64,
+    pub(crate) term: u64,
     /// The leader of this term; 0: not known.
-    pub(super) leader: ReplicaId,
-    pub(super) members: BTreeMap<ReplicaId, Member>,
-    pub(super) items: u64,
-    pub(super) bytes: u64,
-    pub(super) memory_limit: u64,
+    pub(crate) leader: ReplicaId,
+    pub(crate) members: BTreeMap<ReplicaId, Member>,
+    pub(crate) items: u64,
+    pub(crate) bytes: u64,
+    pub(crate) memory_limit: u64,
     /// The only keys that it holds, if others hold the rest.
-    pub(super) part: Option<Part>,
+    pub(crate) part: Option<Part>,
+    /// Its copy of the map of the keys, if it has one, after the log entry `share_at`.
+    pub(crate) share: Option<Arc<Share>>,
+    pub(crate) share_at: u64,
     /// When a node described it so; `None`: no node has answered yet.
-    pub(super) heard_at: Option<Instant>,
+    pub(crate) heard_at: Option<Instant>,
 }
 
 impl ClusterView {
-    pub(super) fn leader(&self) -> Leader {
+    pub(crate) fn leader(&self) -> Leader {
         let leads = |member: &Member| Peer { id: self.leader, member: member.clone() };
         let peer = self.members.get(&self.leader).map(leads);
         peer.map_or(Leader::Nobody, |peer| Leader::Peer(Arc::new(peer)))
     }
 
+    /// The cluster's name in a map of the keys.
+    pub(crate) fn holder_id(&self) -> HolderId {
+        self.share.as_ref().map_or(self.cluster, |share| share.id)
+    }
+
     /// Where its nodes are, for a person.
-    pub(super) fn addresses(&self) -> String {
-        let mut peers: Vec<_> = self.members.values().map(|member| &*member.peer).collect();
-        peers.sort_unstable();
-        peers.join(",")
+    pub(crate) fn addresses(&self) -> String {
+        peers_of(self.members.values()).join(",")
     }
 }
 
-/// The task that asks.
-pub(super) struct Lookout {
-    channels: Arc<Channels>,
+/// The cluster that a lookout looks for.
+pub(crate) struct Sought {
     /// Addresses that the operator gave.
-    given: Vec<String>,
+    pub(crate) given: Vec<String>,
+    /// The cluster's entry in the map of the keys. Other clusters at its addresses are ignored.
+    pub(crate) holder: Option<Holder>,
+    /// Set when a node without a map has replied, which may belong to a cluster that came back empty.
+    pub(crate) is_unmapped: bool,
+}
+
+/// The task that asks.
+pub(crate) struct Lookout {
+    channels: Arc<Channels>,
+    sought: Arc<Mutex<Sought>>,
     watch: LeaderWatch,
     view: watch::Sender<ClusterView>,
     /// When a node of the cluster last answered.
@@ -71,19 +87,19 @@ pub(super) struct Lookout {
 type Contact = (String, Option<String>);
 
 impl Lookout {
-    pub(super) fn new(
+    pub(crate) fn new(
         channels: Arc<Channels>,
-        given: Vec<String>,
+        sought: Arc<Mutex<Sought>>,
         watch: LeaderWatch,
         view: watch::Sender<ClusterView>,
     ) -> Self {
         let heard_at = Instant::now();
         let (answers, silent) = (BTreeMap::new(), Silent::default());
-        Self { channels, given, watch, view, heard_at, answers, silent }
+        Self { channels, sought, watch, view, heard_at, answers, silent }
     }
 
     /// Runs until the task is dropped.
-    pub(super) async fn run(mut self) {
+    pub(crate) async fn run(mut self, news: Arc<Notify>) {
         let mut asked = FuturesUnordered::new();
         let mut under_way: BTreeMap<Contact, ()> = BTreeMap::new();
         let mut pause = Duration::ZERO;
@@ -98,7 +114,10 @@ impl Lookout {
             let Some((contact, reply)) = asked.next().await else { return };
             under_way.remove(&contact);
             match reply {
-                Ok(reply) => self.hear(contact, reply),
+                Ok(reply) => {
+                    self.hear(contact, reply);
+                    news.notify_one();
+                }
                 Err(status) if self.view.borrow().cluster == 0 => {
                     self.silent.note(contact.0, &status, self.heard_at);
                 }
@@ -113,7 +132,14 @@ impl Lookout {
         let view = self.view.borrow();
         let members = view.members.values();
         let is_of_member = |address: &&String| !members.clone().any(|it| it.peer == **address);
-        let given = self.given.iter().filter(is_of_member).map(|address| (address.clone(), None));
+        let sought = self.sought.lock();
+        let mapped = sought.holder.iter().flat_map(|holder| &holder.peers);
+        let given = sought
+            .given
+            .iter()
+            .chain(mapped)
+            .filter(is_of_member)
+            .map(|address| (address.clone(), None));
         let named = |member: &Member| (member.peer.clone(), Some(member.name.clone()));
         given.chain(view.members.values().map(named)).collect()
     }
@@ -122,6 +148,10 @@ impl Lookout {
         let Some(pb::Member { cluster, name, .. }) = reply.member else { return };
         let Ok(members) = members_from(reply.members) else { return };
         if cluster == 0 || members.is_empty() {
+            return;
+        }
+        let share = Share::decode(&reply.share).map(Arc::new);
+        if !self.is_sought(cluster, share.as_deref()) {
             return;
         }
         let known = self.view.borrow().clone();
@@ -148,8 +178,12 @@ impl Lookout {
         self.heard_at = Instant::now();
         let pb::StatusReply { term, leader, items, bytes, memory_limit, .. } = reply;
         let part = reply.part.and_then(|part| part_from(&part));
+        let is_newer = is_other || known.share_at <= reply.applied;
+        let (share, share_at) =
+            if is_newer { (share, reply.applied) } else { (known.share, known.share_at) };
         // A node that knows no leader knows less than one that does.
         if !is_other && (term < known.term || leader == 0) {
+            self.view.send_modify(|view| (view.share, view.share_at) = (share, share_at));
             return;
         }
         self.view.send_replace(ClusterView {
@@ -162,8 +196,18 @@ impl Lookout {
             memory_limit,
             // A node that is behind does not know of it yet.
             part: part.or(known.part.filter(|_| !is_other)),
+            share,
+            share_at,
             heard_at: Some(self.heard_at),
         });
+    }
+
+    fn is_sought(&self, cluster: u64, share: Option<&Share>) -> bool {
+        let Sought { holder: Some(holder), is_unmapped, .. } = &mut *self.sought.lock() else {
+            return true;
+        };
+        *is_unmapped |= share.is_none();
+        holder.id == share.map_or(cluster, |share| share.id)
     }
 
     /// Whether the cluster that a node belongs to is the one that is known, or takes its place: an
@@ -183,7 +227,7 @@ impl Lookout {
     }
 }
 
-fn part_from(part: &pb::Part) -> Option<Part> {
+pub(crate) fn part_from(part: &pb::Part) -> Option<Part> {
     let (number, count) = (part.number.try_into().ok()?, part.count.try_into().ok()?);
     Some(Part { whole: part.whole, number, count })
 }
@@ -241,23 +285,20 @@ const GONE_AFTER: Duration = Duration::from_secs(15);
 
 #[cfg(test)]
 mod tests {
-    use super::super::AgentConfig;
-    use super::super::link::connect;
+    use super::super::Dialer;
     use super::*;
     use crate::env::world::World;
     use crate::time::timing::Timing;
 
     /// A lookout that knows cluster 5, with the nodes n1 and n2 at addresses of the same name.
     fn lookout() -> Lookout {
-        let channels = connect(&AgentConfig {
-            clusters: Vec::new(),
-            tls: None,
-            timing: Timing::default(),
-            net: World::real().net,
-        });
+        let channels =
+            Dialer { tls: None, timing: Timing::default(), net: World::real().net }.channels();
+        let sought = Sought { given: vec!["n1".to_owned()], holder: None, is_unmapped: false };
         let (_, watch) = LeaderWatch::new(Leader::Nobody);
         let (view, _) = watch::channel(ClusterView::default());
-        let mut lookout = Lookout::new(Arc::new(channels), vec!["n1".to_owned()], watch, view);
+        let mut lookout =
+            Lookout::new(Arc::new(channels), Arc::new(Mutex::new(sought)), watch, view);
         lookout.hear(("n1".to_owned(), None), reply("n1", 5, &["n1", "n2"]));
         assert_eq!(lookout.view.borrow().cluster, 5);
         lookout
@@ -272,6 +313,16 @@ mod tests {
         let of = |(id, name): (u64, &&str)| pb::MemberOf { id, member: member(name) };
         let members = (cluster * 10..).zip(members).map(of).collect();
         pb::StatusReply { member: member(name), members, ..pb::StatusReply::default() }
+    }
+
+    #[test]
+    fn a_cluster_of_the_map_is_never_exchanged_for_a_stranger() {
+        let mut lookout = lookout();
+        lookout.sought.lock().holder = Some(Holder { id: 5, peers: Vec::new(), leaves: false });
+        for name in ["n1", "n2"] {
+            lookout.hear((name.to_owned(), Some(name.to_owned())), reply(name, 6, &["n1", "n2"]));
+        }
+        assert_eq!(lookout.view.borrow().cluster, 5);
     }
 
     #[test]

@@ -39,9 +39,20 @@ pub struct Fetched {
     pub known: VecDeque<(Box<[u8]>, Lookup)>,
 }
 
+impl Fetched {
+    /// Takes the first reply, with its deadline as seen from `at`, which may be another cluster's time.
+    pub(crate) fn pop(&mut self, at: UnixMillis) -> Option<(Box<[u8]>, Lookup)> {
+        let mut first = self.known.pop_front()?;
+        if let (_, Lookup::Hit(item, _)) = &mut first {
+            item.shift_deadline(self.at, at);
+        }
+        Some(first)
+    }
+}
+
 /// Where sessions gather.
 #[derive(Debug, Default)]
-pub(super) struct Fetcher {
+pub(crate) struct Fetcher {
     queue: Mutex<Queue>,
     wanted: Notify,
 }
@@ -60,7 +71,7 @@ struct Waiting {
 }
 
 impl Fetcher {
-    pub(super) async fn fetch(&self, wanted: Vec<Wanted>) -> Result<Fetched, Unavailable> {
+    pub(crate) async fn fetch(&self, wanted: Vec<Wanted>) -> Result<Fetched, Unavailable> {
         let (answer, answered) = oneshot::channel();
         self.add(Waiting { wanted, born: Instant::now(), answer });
         // The keeper is gone only when the process ends.
@@ -107,7 +118,7 @@ impl Fetcher {
 }
 
 /// The task that fetches.
-pub(super) struct FetchKeeper {
+pub(crate) struct FetchKeeper {
     fetcher: Arc<Fetcher>,
     replicas: Replicas,
 }
@@ -128,7 +139,7 @@ struct ReadStream {
 }
 
 impl FetchKeeper {
-    pub(super) fn new(
+    pub(crate) fn new(
         fetcher: Arc<Fetcher>,
         channels: Arc<Channels>,
         leader: LeaderWatch,
@@ -138,7 +149,7 @@ impl FetchKeeper {
     }
 
     /// Runs until the task is dropped.
-    pub(super) async fn run(self) {
+    pub(crate) async fn run(self) {
         let mut idle: Vec<Box<ReadStream>> = Vec::new();
         let mut rounds = FuturesUnordered::new();
         let mut alarm = self.replicas.channels.alarm();

@@ -1,0 +1,97 @@
+//! The bytes of a [`MapCommand`] behind its tag. `key_map::codec` has `version`, `limits` and maps.
+//!
+//! ```text
+//!  0 Join     id u64, role u8, map        7 Give     attempt u64
+//!  1 Amend    map                         8 Open     attempt u64
+//!  2 Limit    limits                      9 Pause    for_ms u64
+//!  3 Adopt    map                        10 Flush    version, after_ms u64
+//!  4 Close    version, end u32           11 Promise  generation u64
+//!  5 Expect   version, attempt u64,      12 Resume   map
+//!             end u32
+//!  6 Copy     attempt u64, cas u64, flags u32, marks u8, protected u8, expiry, key, value
+//!
+//! map, value  len u32, bytes
+//! ```
+
+use super::command::{decode_expiry, decode_key, encode_expiry, encode_key};
+use crate::codec::{Cursor, Put};
+use crate::{CasUnique, ItemCopy, JoinAs, MapCommand, MapVersion, Marks, MoveLimits, Slice};
+
+pub(super) fn encode(command: &MapCommand<'_>, body: &mut Vec<u8>) {
+    match *command {
+        MapCommand::Join { id, role, map } => {
+            tagged(0, body).put_u64(id);
+            tagged(role as u8, body).put_sized(map);
+        }
+        MapCommand::Amend { map } => tagged(1, body).put_sized(map),
+        MapCommand::Limit(limits) => limits.encode(tagged(2, body)),
+        MapCommand::Adopt { map } => tagged(3, body).put_sized(map),
+        MapCommand::Close { version, end } => {
+            version.encode(tagged(4, body));
+            body.put_u32(end);
+        }
+        MapCommand::Expect { version, slice } => {
+            version.encode(tagged(5, body));
+            slice.encode(body);
+        }
+        MapCommand::Copy(copy) => {
+            tagged(6, body).put_u64(copy.attempt);
+            body.put_u64(copy.cas.0);
+            body.put_u32(copy.flags);
+            body.extend_from_slice(&[copy.marks.to_byte(), u8::from(copy.is_protected)]);
+            encode_expiry(copy.expiry, body);
+            encode_key(copy.key, body);
+            body.put_sized(copy.value);
+        }
+        MapCommand::Give { attempt } => tagged(7, body).put_u64(attempt),
+        MapCommand::Open { attempt } => tagged(8, body).put_u64(attempt),
+        MapCommand::Pause { for_ms } => tagged(9, body).put_u64(for_ms),
+        MapCommand::Flush { version, after_ms } => {
+            version.encode(tagged(10, body));
+            body.put_u64(after_ms);
+        }
+        MapCommand::Promise { generation } => tagged(11, body).put_u64(generation),
+        MapCommand::Resume { map } => tagged(12, body).put_sized(map),
+    }
+}
+
+fn tagged(tag: u8, body: &mut Vec<u8>) -> &mut Vec<u8> {
+    body.push(tag);
+    body
+}
+
+pub(super) fn decode<'a>(cursor: &mut Cursor<'a>) -> Option<MapCommand<'a>> {
+    const ROLES: [JoinAs; 3] = [JoinAs::Founder, JoinAs::Newcomer, JoinAs::Replacement];
+    Some(match cursor.u8()? {
+        0 => MapCommand::Join {
+            id: cursor.u64()?,
+            role: *ROLES.get(usize::from(cursor.u8()?))?,
+            map: cursor.sized()?,
+        },
+        1 => MapCommand::Amend { map: cursor.sized()? },
+        2 => MapCommand::Limit(MoveLimits::decode(cursor)?),
+        3 => MapCommand::Adopt { map: cursor.sized()? },
+        4 => MapCommand::Close { version: MapVersion::decode(cursor)?, end: cursor.u32()? },
+        5 => MapCommand::Expect {
+            version: MapVersion::decode(cursor)?,
+            slice: Slice::decode(cursor)?,
+        },
+        6 => MapCommand::Copy(ItemCopy {
+            attempt: cursor.u64()?,
+            cas: CasUnique(cursor.u64()?),
+            flags: cursor.u32()?,
+            marks: Marks::from_byte(cursor.u8()?)?,
+            is_protected: cursor.bool()?,
+            expiry: decode_expiry(cursor).ok()?,
+            key: decode_key(cursor).ok()?,
+            value: cursor.sized()?,
+        }),
+        7 => MapCommand::Give { attempt: cursor.u64()? },
+        8 => MapCommand::Open { attempt: cursor.u64()? },
+        9 => MapCommand::Pause { for_ms: cursor.u64()? },
+        10 => MapCommand::Flush { version: MapVersion::decode(cursor)?, after_ms: cursor.u64()? },
+        11 => MapCommand::Promise { generation: cursor.u64()? },
+        12 => MapCommand::Resume { map: cursor.sized()? },
+        _ => return None,
+    })
+}

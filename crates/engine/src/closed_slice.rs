@@ -1,0 +1,67 @@
+//! The items of a closed slice, as the giver's leader reads them.
+
+use crate::accounting::MemoryRules;
+use crate::item::Deadline;
+use crate::order::Segment;
+use crate::shared::{Times, stripes_of};
+use crate::slot::Slot;
+use crate::{Expiry, ItemCopy, MapCommand, Reader};
+
+/// The live items of a slice, oldest first. Their values are shared with the replica.
+#[derive(Debug)]
+pub struct ClosedSlice {
+    attempt: u64,
+    times: Times,
+    slots: Vec<Slot>,
+    /// The number of items that were looked at. Each replica looks at as many to drop the slice.
+    pub scanned: u64,
+}
+
+impl Reader {
+    /// The items of the slice that is closed in this attempt; `None` if this replica has no such slice.
+    ///
+    /// The slice may be opened during the scan. That does no harm, because it cannot be given then.
+    pub fn closed_slice(&self, attempt: u64) -> Option<ClosedSlice> {
+        let share = self.share().filter(|share| !share.is_fenced)?;
+        share.slice.filter(|slice| slice.attempt == attempt)?;
+        let (times, mut slots, mut scanned) = (self.shared.times(), Vec::new(), 0);
+        let moves = |slot: &&Slot| {
+            times.live(slot.order, slot.deadline, times.now) && share.is_in_slice(slot.data.key())
+        };
+        for stripe in stripes_of(share.lanes()).filter_map(|number| self.shared.stripe_at(number)) {
+            // A clone, so that the writer does not wait for the scan.
+            let stripe = stripe.read().clone();
+            slots.extend(stripe.iter().inspect(|_| scanned += 1).filter(moves).cloned());
+        }
+        slots.sort_unstable_by_key(|slot| slot.order);
+        Some(ClosedSlice { attempt, times, slots, scanned })
+    }
+}
+
+impl ClosedSlice {
+    /// The accounted bytes of the items.
+    pub fn bytes(&self) -> u64 {
+        self.slots.iter().map(|slot| MemoryRules::Compact.item_bytes(slot.data.len())).sum()
+    }
+
+    /// One command for each item.
+    pub fn copies(&self) -> impl Iterator<Item = MapCommand<'_>> {
+        self.slots.iter().map(|slot| {
+            // The receiver may have joined after a delayed `flush_all`.
+            let expiry = match slot.deadline.min(self.times.flush_at) {
+                Deadline::NEVER => Expiry::Never,
+                Deadline(at) => Expiry::AfterMillis(at.saturating_sub(self.times.now.0)),
+            };
+            MapCommand::Copy(ItemCopy {
+                attempt: self.attempt,
+                key: slot.data.key(),
+                value: slot.data.value(),
+                flags: slot.flags,
+                expiry,
+                cas: slot.cas,
+                marks: slot.bits.marks(),
+                is_protected: slot.bits.segment() == Segment::Protected,
+            })
+        })
+    }
+}

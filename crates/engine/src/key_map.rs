@@ -1,0 +1,188 @@
+//! The map of the keys: which cluster holds a key, and which keys are to move.
+//!
+//! ```text
+//!   hash  0 ─────────────── ranges ───────────────▶ 2^64
+//!         ┌────────────┬──────────┬──────────────┐
+//!   lanes │            │ moved: B │              │   A transfer gives one range to another
+//!     │   │ cluster A  ├──────────┤  cluster C   │   cluster, a few lanes at a time.
+//!     ▼   │            │ still: A │              │
+//!         └────────────┴──────────┴──────────────┘
+//! ```
+//!
+//! The high bits of a key's hash choose its range, and the low 16 bits are its lane. Replicas store
+//! their items by lane, so that the items of a few lanes can be found without a scan of all.
+//!
+//! Each version of the map names one cluster, its [author](KeyMap::author), whose log alone decides
+//! the next version. So of two maps, the one with the higher version is right.
+
+mod codec;
+mod plan;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::part::map_hash;
+
+/// Names a cluster in a map, also after the cluster was recovered or has lost its items.
+pub type HolderId = u64;
+
+/// The clusters that share the keys, and the keys of each.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeyMap {
+    /// The same in all versions of this map, and in no other map.
+    pub whole: u64,
+    /// Rises with every change.
+    pub version: MapVersion,
+    /// The clusters, in the order in which they joined.
+    pub holders: Vec<Holder>,
+    /// The holder of each range, by the range's first hash. The first range begins at 0.
+    ranges: BTreeMap<u64, HolderId>,
+    /// The transfers that are left; the first one is under way.
+    transfers: VecDeque<Transfer>,
+    /// The lanes below this number of the first transfer have moved.
+    lanes_moved: u32,
+    /// The share of all keys that the whole move concerns, in millionths.
+    planned_ppm: u64,
+    /// The accounted bytes that the whole move was estimated to carry.
+    pub planned_bytes: u64,
+    /// The operator's limits for the move.
+    pub limits: MoveLimits,
+}
+
+/// The version of a [`KeyMap`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct MapVersion {
+    /// Rises when the clusters agree on the map anew, because one of them may have lost entries.
+    pub generation: u64,
+    /// Counts the changes.
+    pub step: u64,
+}
+
+/// One cluster of a [`KeyMap`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Holder {
+    /// The id that the cluster had when it joined.
+    pub id: HolderId,
+    /// The peer addresses of its nodes, sorted.
+    pub peers: Vec<String>,
+    /// Whether the cluster is taken off the map when the move has ended.
+    pub leaves: bool,
+}
+
+/// The operator's limits for a move.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct MoveLimits {
+    /// Accounted bytes that move in a second at most.
+    pub bytes_per_second: u64,
+    /// Whether a full receiver evicts items. Otherwise the move waits for room.
+    pub may_evict: bool,
+}
+
+/// The hashes from `first` to `last`, which lie in one range, are to move to another cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Transfer {
+    first: u64,
+    last: u64,
+    to: HolderId,
+}
+
+impl KeyMap {
+    /// The first map of one cluster, or of clusters that each hold a [`Part`](crate::Part), in the
+    /// order of their parts.
+    pub fn new(whole: u64, holders: Vec<Holder>) -> Self {
+        let count = holders.len() as u128;
+        let first = |number: u128| u64::try_from((number << 64).div_ceil(count)).unwrap_or(0);
+        Self {
+            whole,
+            version: MapVersion::default(),
+            ranges: (0..).zip(&holders).map(|(number, it)| (first(number), it.id)).collect(),
+            holders,
+            transfers: VecDeque::new(),
+            lanes_moved: 0,
+            planned_ppm: 0,
+            planned_bytes: 0,
+            limits: MoveLimits::default(),
+        }
+    }
+
+    /// The cluster that holds `key`.
+    pub fn holder_of(&self, key: &[u8]) -> HolderId {
+        let hash = map_hash(key);
+        match self.transfer_of(hash) {
+            Some(transfer) if lane_of(hash) < self.lanes_moved => transfer.to,
+            _ => self.holder_of_range(hash),
+        }
+    }
+
+    /// The cluster with this id, if it is on the map.
+    pub fn holder(&self, id: HolderId) -> Option<&Holder> {
+        self.holders.iter().find(|holder| holder.id == id)
+    }
+
+    /// The cluster that decides the next version: the giver during a move, and otherwise the holder
+    /// of the first range.
+    pub fn author(&self) -> HolderId {
+        self.holder_of_range(self.transfers.front().map_or(0, |transfer| transfer.first))
+    }
+
+    /// The cluster that gets the next slice; `None` if no move is under way.
+    pub fn receiver(&self) -> Option<HolderId> {
+        self.transfers.front().map(|transfer| transfer.to)
+    }
+
+    /// The first lane of the next slice.
+    pub fn next_lane(&self) -> u32 {
+        self.lanes_moved
+    }
+
+    /// A copy with the next version.
+    #[must_use]
+    pub fn successor(&self) -> Self {
+        let version = MapVersion { step: self.version.step.saturating_add(1), ..self.version };
+        Self { version, ..self.clone() }
+    }
+
+    /// Whether `key` is in the next slice, if that ends before the lane `end`.
+    pub(crate) fn is_in_slice(&self, key: &[u8], end: u32) -> bool {
+        let hash = map_hash(key);
+        (self.lanes_moved..end).contains(&lane_of(hash)) && self.transfer_of(hash).is_some()
+    }
+
+    /// Whether both maps give each key to the same cluster.
+    pub(crate) fn places_keys_as(&self, other: &Self) -> bool {
+        let moved = |map: &Self| map.transfers.front().copied().filter(|_| map.lanes_moved != 0);
+        (&self.ranges, self.lanes_moved, moved(self))
+            == (&other.ranges, other.lanes_moved, moved(other))
+    }
+
+    /// Gives the next slice, which ends before the lane `end`, to the receiver.
+    pub(crate) fn give(&mut self, end: u32) {
+        self.lanes_moved = end % LANES;
+        let Some(Transfer { first, last, to }) = self.transfers.pop_front_if(|_| end == LANES)
+        else {
+            return;
+        };
+        if let Some(behind) = last.checked_add(1) {
+            self.ranges.insert(behind, self.holder_of_range(behind));
+        }
+        self.ranges.insert(first, to);
+        let mut before = None;
+        self.ranges.retain(|_, holder| before.replace(*holder) != Some(*holder));
+    }
+
+    fn transfer_of(&self, hash: u64) -> Option<&Transfer> {
+        self.transfers.front().filter(|transfer| (transfer.first..=transfer.last).contains(&hash))
+    }
+
+    fn holder_of_range(&self, hash: u64) -> HolderId {
+        self.ranges.range(..=hash).next_back().map_or(0, |(_, holder)| *holder)
+    }
+}
+
+pub(crate) fn lane_of(hash: u64) -> u32 {
+    u32::try_from(hash % u64::from(LANES)).unwrap_or_default()
+}
+
+/// The number of lanes. A lane of a cluster with 64 GiB of items has 1 MiB.
+pub const LANES: u32 = 1 << 16;
+/// All keys, in millionths.
+pub const ALL_PPM: u64 = 1_000_000;

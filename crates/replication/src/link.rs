@@ -1,0 +1,204 @@
+//! The way to a cluster from outside: for agents, and for nodes of other clusters.
+//!
+//! ```text
+//!  commands ──▶ Batcher ──▶ Proposer ──▶ leader
+//!  reads ─────▶ Fetcher ───────────────▶ leader, or another replica
+//!                           Lookout ───▶ all nodes: members, leader, map of the keys
+//! ```
+
+pub(crate) mod fetcher;
+pub(crate) mod lookout;
+pub(crate) mod survey;
+
+use std::io;
+use std::sync::Arc;
+
+use engine::{Command, Holder, Outcome, Unavailable};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::io::AsyncWriteExt;
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
+
+use self::fetcher::{FetchKeeper, Fetcher};
+use self::lookout::{ClusterView, Lookout, Sought};
+use crate::env::random;
+use crate::env::world::{Net, Wire};
+use crate::forward::stream::Forward;
+use crate::peer::accept::AGENT;
+use crate::peer::channels::Channels;
+use crate::peer::identity::Identity;
+use crate::peer::leader::{Leader, LeaderWatch};
+use crate::peer::member::Member;
+use crate::peer::tls::PeerTls;
+use crate::time::timing::Timing;
+use crate::write::batcher::Batcher;
+use crate::write::proposer::Proposer;
+
+/// The queues and tasks for one cluster. Requests wait until [`Link::use_if`] allows them.
+pub(crate) struct Link {
+    pub(crate) batcher: Arc<Batcher>,
+    pub(crate) fetcher: Arc<Fetcher>,
+    /// The cluster as its nodes describe it.
+    pub(crate) heard: watch::Receiver<ClusterView>,
+    pub(crate) sought: Arc<Mutex<Sought>>,
+    /// A doubt makes the lookout ask again.
+    pub(crate) watch: LeaderWatch,
+    pub(crate) channels: Arc<Channels>,
+    /// The same as `heard` while the cluster may be used, otherwise empty.
+    usable: watch::Sender<ClusterView>,
+    leader: watch::Sender<Leader>,
+    tasks: Mutex<JoinSet<()>>,
+}
+
+impl Link {
+    /// Looks for a cluster at the `given` addresses, or for the cluster of a map that `holder` describes.
+    /// `news` is notified whenever a node has replied.
+    pub(crate) fn open(
+        dialer: &Dialer,
+        given: &[String],
+        holder: Option<Holder>,
+        news: &Arc<Notify>,
+    ) -> Arc<Self> {
+        let channels = Arc::new(dialer.channels());
+        let (leader, watch) = LeaderWatch::new(Leader::Nobody);
+        let (hear, heard) = watch::channel(ClusterView::default());
+        let (usable, view) = watch::channel(ClusterView::default());
+        let (batcher, fetcher) = (Arc::<Batcher>::default(), Arc::<Fetcher>::default());
+        let sought =
+            Arc::new(Mutex::new(Sought { given: given.to_vec(), holder, is_unmapped: false }));
+
+        let lookout = Lookout::new(Arc::clone(&channels), Arc::clone(&sought), watch.clone(), hear);
+        let keeper =
+            FetchKeeper::new(Arc::clone(&fetcher), Arc::clone(&channels), watch.clone(), view);
+        let proposer = propose_to(Arc::clone(&channels), watch.clone(), Arc::clone(&batcher));
+        let tasks =
+            [lookout.run(Arc::clone(news)).boxed(), keeper.run().boxed(), proposer.run().boxed()];
+        let tasks = Mutex::new(tasks.into_iter().collect());
+        Arc::new(Self { batcher, fetcher, heard, sought, watch, channels, usable, leader, tasks })
+    }
+
+    /// Ends the link's tasks. A request that still waits is never answered.
+    pub(crate) fn close(&self) {
+        self.batcher.drain();
+        self.tasks.lock().abort_all();
+        self.channels.forget_all();
+    }
+
+    /// Lets requests go to the cluster that `view` describes, or to no cluster.
+    pub(crate) fn use_if(&self, is_usable: bool, view: &ClusterView) {
+        let view = if is_usable { view.clone() } else { ClusterView::default() };
+        let leader = view.leader();
+        self.leader.send_if_modified(|known| {
+            let is_new = *known != leader;
+            if is_new && let Leader::Peer(peer) = &leader {
+                tracing::info!(
+                    at = peer.member.peer,
+                    "{} leads (term {})",
+                    peer.member.name,
+                    view.term
+                );
+            }
+            *known = leader;
+            is_new
+        });
+        self.usable.send_replace(view);
+    }
+
+    /// The cluster as its leader sees it, or another node if that does not reply; in JSON.
+    pub(crate) async fn status(&self) -> Result<String, NoStatus> {
+        let view = self.heard.borrow().clone();
+        let mut members: Vec<_> = view.members.iter().collect();
+        members.sort_by_key(|(id, _)| **id != view.leader);
+        let mut why = NoStatus::Silent;
+        for (_, member) in members {
+            let Ok(status) = self.channels.cluster_status(member).await else { continue };
+            if !status.is_empty() {
+                return Ok(status);
+            }
+            why = NoStatus::Old;
+        }
+        Err(why)
+    }
+}
+
+/// Why an agent cannot say how its cluster is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum NoStatus {
+    /// No node replies.
+    #[error("no node of the cluster responds")]
+    Silent,
+    /// The nodes that respond are too old to report the status of the cluster.
+    #[error("the nodes run an older version: ask one of them with --cluster HOST:PORT")]
+    Old,
+    /// There is one status for each cluster.
+    #[error("this agent has several clusters: ask a node of each with --cluster HOST:PORT")]
+    Several,
+}
+
+/// Opens connections that nodes take for those of an agent.
+#[derive(Clone)]
+pub(crate) struct Dialer {
+    pub(crate) tls: Option<Arc<PeerTls>>,
+    pub(crate) timing: Timing,
+    pub(crate) net: Arc<dyn Net>,
+}
+
+impl Dialer {
+    /// Dials with the certificate of the node that has these channels.
+    pub(crate) fn of_node(channels: &Channels) -> Self {
+        Self { tls: channels.tls(), timing: channels.timing, net: Arc::clone(&channels.net) }
+    }
+
+    /// Channels with an identity of their own.
+    pub(crate) fn channels(&self) -> Channels {
+        let identity = Arc::new(Identity::new(random::id(), Member::default(), String::new()));
+        let net = Arc::new(AgentNet(Arc::clone(&self.net)));
+        Channels::new(identity, self.timing, net, self.tls.clone(), Arc::default())
+    }
+
+    /// Sends one command to a cluster that clients may not use yet.
+    pub(crate) async fn propose_once(
+        &self,
+        cluster: u64,
+        leader: Leader,
+        command: &Command<'_>,
+    ) -> Result<Outcome, Unavailable> {
+        let (channels, batcher) = (self.channels(), Arc::<Batcher>::default());
+        channels.identity.enter(cluster);
+        let (_leader, leader) = LeaderWatch::new(leader);
+        let proposer = propose_to(Arc::new(channels), leader, Arc::clone(&batcher));
+        let proposal = batcher.propose(command, 0).map_err(|_| Unavailable::NoQuorum)?;
+        tokio::select! {
+            () = proposer.run() => Err(Unavailable::Draining),
+            outcome = proposal => outcome,
+        }
+    }
+}
+
+/// Sends the batches of `batcher` to the leader. An agent never leads, and has no copy in which to
+/// find outcomes: all of them are sent.
+fn propose_to(channels: Arc<Channels>, leader: LeaderWatch, batcher: Arc<Batcher>) -> Proposer {
+    let forward =
+        Forward { channels, leader, serve_here: Arc::new(|_| Box::pin(std::future::ready(()))) };
+    Proposer::new(batcher, forward, None)
+}
+
+/// Says at the beginning of each connection that an agent calls.
+struct AgentNet(Arc<dyn Net>);
+
+impl Net for AgentNet {
+    fn is_simulated(&self) -> bool {
+        self.0.is_simulated()
+    }
+
+    fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Wire>> {
+        let connecting = self.0.connect(address);
+        Box::pin(async move {
+            let mut stream = connecting.await?;
+            stream.write_all(&[AGENT]).await?;
+            Ok(stream)
+        })
+    }
+}

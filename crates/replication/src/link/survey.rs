@@ -1,0 +1,103 @@
+//! Asks all nodes of a cluster once, from outside.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use engine::{Command, HolderId, JoinAs, KeyMap, MapCommand, Outcome, Share, Unavailable};
+use futures_util::future::join_all;
+
+use super::Dialer;
+use crate::pb;
+use crate::peer::channels::Channels;
+use crate::peer::leader::Leader;
+use crate::peer::member::{Member, Peer, ReplicaId, members_from, peers_of};
+use crate::peer::trouble::why;
+
+/// A cluster whose leader has replied.
+pub(crate) struct Survey {
+    pub(crate) leader: pb::StatusReply,
+    pub(crate) members: BTreeMap<ReplicaId, Member>,
+    /// The leader's copy of the map.
+    pub(crate) share: Option<Share>,
+    /// By address: the node's reply, or the reason why there is none.
+    replies: BTreeMap<String, Result<pb::StatusReply, String>>,
+}
+
+impl Survey {
+    /// Asks the nodes at `addresses`, and then the other members that they name.
+    ///
+    /// # Errors
+    ///
+    /// For an operator: why no leader has replied.
+    pub(crate) async fn of(channels: &Channels, addresses: &[String]) -> Result<Self, String> {
+        let ask = async |address: String| {
+            let reply = channels.status_at(&address, None).await;
+            (address, reply.map_err(|status| why(&status)))
+        };
+        let mut replies = BTreeMap::from_iter(join_all(addresses.iter().cloned().map(ask)).await);
+        let newest = replies.values().flatten().max_by_key(|reply| (reply.term, reply.applied));
+        let named = newest.into_iter().flat_map(|reply| &reply.members);
+        let named = named.filter_map(|of| Some(of.member.as_ref()?.peer.clone()));
+        let others: Vec<_> = named.filter(|address| !replies.contains_key(address)).collect();
+        replies.extend(join_all(others.into_iter().map(ask)).await);
+
+        let leaders = replies.values().flatten().filter(|it| it.id == it.leader && it.serving);
+        let Some(leader) = leaders.max_by_key(|reply| reply.term).cloned() else {
+            let reasons = replies.iter().map(|(address, reply)| {
+                format!(
+                    "{address}: {}",
+                    reply.as_ref().err().map_or("does not lead", String::as_str)
+                )
+            });
+            return Err(format!("no leader replies ({})", reasons.collect::<Vec<_>>().join("; ")));
+        };
+        let members = members_from(leader.members.clone()).unwrap_or_default();
+        Ok(Self { share: Share::decode(&leader.share), leader, members, replies })
+    }
+
+    /// The cluster's name in a map of the keys.
+    pub(crate) fn holder_id(&self) -> HolderId {
+        self.share.as_ref().map_or(cluster_of(&self.leader), |share| share.id)
+    }
+
+    pub(crate) fn peers(&self) -> Vec<String> {
+        peers_of(self.members.values())
+    }
+
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = &pb::StatusReply> {
+        self.replies.values().flatten()
+    }
+
+    /// Checks that a serving node of this cluster is at each address that was asked.
+    ///
+    /// # Errors
+    ///
+    /// For an operator: the first address at which there is none.
+    pub(crate) fn check_whole(&self) -> Result<(), String> {
+        self.replies.iter().try_for_each(|(address, reply)| match reply {
+            Err(why) => Err(format!("{address} does not respond ({why})")),
+            Ok(reply) if !reply.serving => Err(format!("{address} does not serve clients yet")),
+            Ok(reply) if cluster_of(reply) != cluster_of(&self.leader) => {
+                Err(format!("{address} is not in the cluster of {}", self.peers().join(",")))
+            }
+            Ok(_) => Ok(()),
+        })
+    }
+
+    /// Gives the cluster its first map. False if it refuses, because it has items or a map.
+    pub(crate) async fn join(
+        &self,
+        dialer: &Dialer,
+        (id, role): (HolderId, JoinAs),
+        map: &KeyMap,
+    ) -> Result<bool, Unavailable> {
+        let member = self.members.get(&self.leader.id).cloned().ok_or(Unavailable::NoQuorum)?;
+        let leader = Leader::Peer(Arc::new(Peer { id: self.leader.id, member }));
+        let join = Command::Map(MapCommand::Join { id, role, map: &map.encode() });
+        Ok(dialer.propose_once(cluster_of(&self.leader), leader, &join).await? == Outcome::Done)
+    }
+}
+
+fn cluster_of(reply: &pb::StatusReply) -> u64 {
+    reply.member.as_ref().map_or(0, |member| member.cluster)
+}

@@ -1,0 +1,166 @@
+//! The giver's leader moves one slice after the other.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use canary::Canary;
+use engine::{
+    CasUnique, ClosedSlice, Command, LANES, MapCommand, MapVersion, Outcome, Share, Slice,
+};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::keeper::MapKeeper;
+use crate::route::target::Target;
+
+/// The size and the pace of slices. Nothing here has to survive a change of the leader.
+pub(super) struct Mover {
+    /// The width of the next slice.
+    lanes: u32,
+    /// How often in a row even a single lane took too long.
+    slow_count: u32,
+    /// The map that the receiver has just confirmed.
+    confirmed: Option<MapVersion>,
+    /// When the rate allows the next slice.
+    due: Instant,
+}
+
+/// The reason why a slice has not moved.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Obstacle {
+    /// A flush or another change came between.
+    Interrupted,
+    Silent,
+    Slow,
+    Full,
+}
+
+impl Mover {
+    pub(super) fn new() -> Self {
+        Self { lanes: LANES_FIRST, slow_count: 0, confirmed: None, due: Instant::now() }
+    }
+
+    /// Moves the next slice, and waits until another one is due. A slice that fails is opened again.
+    pub(super) async fn step(
+        &mut self,
+        keeper: &MapKeeper,
+        share: &Share,
+        receiver: &Arc<dyn Target>,
+    ) {
+        let moved = match share.slice {
+            Some(_) => Err(Obstacle::Interrupted),
+            None => self.move_slice(keeper, share, receiver).await,
+        };
+        if let Some(Slice { attempt, .. }) = keeper.home.share().and_then(|share| share.slice) {
+            keeper.home.confirms(MapCommand::Open { attempt }).await;
+        }
+        let obstacle = moved.err().and_then(|obstacle| match obstacle {
+            Obstacle::Interrupted => None,
+            Obstacle::Silent => Some("the receiving cluster does not respond"),
+            Obstacle::Slow => Some("the receiving cluster is slow: trying a smaller slice"),
+            Obstacle::Full => Some(
+                "the receiving cluster is full: give it more memory, or repeat the command with \
+                 --allow-eviction",
+            ),
+        });
+        keeper.reporter.set_move_obstacle(obstacle);
+        match moved {
+            Ok(()) => sleep_until(self.due).await,
+            Err(Obstacle::Full) => sleep(FULL_PAUSE).await,
+            Err(_) => sleep(FAILURE_PAUSE).await,
+        }
+    }
+
+    async fn move_slice(
+        &mut self,
+        keeper: &MapKeeper,
+        share: &Share,
+        receiver: &Arc<dyn Target>,
+    ) -> Result<(), Obstacle> {
+        let (map, version, begun) = (&share.map, share.map.version, Instant::now());
+        // No slice is closed for a receiver that is away.
+        if self.confirmed.take() != Some(version)
+            && !receiver.confirms(MapCommand::Adopt { map: &map.encode() }).await
+        {
+            return Err(Obstacle::Silent);
+        }
+        let end = LANES.min(map.next_lane() + self.lanes);
+        let closed = keeper.home.execute(MapCommand::Close { version, end }).await;
+        let Ok(Outcome::Stored(CasUnique(attempt))) = closed else {
+            return Err(Obstacle::Interrupted);
+        };
+        let items = keeper.replica().reader.closed_slice(attempt).ok_or(Obstacle::Interrupted)?;
+        let expect = MapCommand::Expect { version, slice: Slice { attempt, end } };
+        // Requests that wait for the slice have time left when it is opened again.
+        let patience = keeper.replica().timing.budget / 2 * (1 + self.slow_count);
+        match timeout(patience, copy(receiver, expect, &items)).await {
+            _ if Canary::GivenBeforeCopied.is_planted() => {}
+            Ok(copied) => copied?,
+            Err(_) => {
+                self.slow_count += u32::from(self.lanes == 1);
+                self.lanes = self.lanes.div_ceil(4);
+                return Err(Obstacle::Slow);
+            }
+        }
+        if !keeper.home.confirms(MapCommand::Give { attempt }).await {
+            return Err(Obstacle::Interrupted);
+        }
+        self.pace(&items, map.limits.bytes_per_second, begun);
+        let given = keeper.home.share().ok_or(Obstacle::Interrupted)?;
+        let is_adopted = receiver.confirms(MapCommand::Adopt { map: &given.map.encode() }).await;
+        if end == LANES {
+            // The next transfer may have another receiver, and more items in a lane.
+            self.lanes = LANES_FIRST;
+            tracing::info!(to = receiver.peers().join(","), "a range of keys has moved");
+        } else if is_adopted {
+            self.confirmed = Some(given.map.version);
+        }
+        Ok(())
+    }
+
+    /// Chooses the width and the time of the next slice by the one that has moved.
+    fn pace(&mut self, items: &ClosedSlice, bytes_per_second: u64, begun: Instant) {
+        let (lanes, bytes) = (u64::from(self.lanes), items.bytes());
+        let by_bytes =
+            lanes * SLICE_BYTES.min(bytes_per_second / SLICES_PER_SECOND_MIN) / bytes.max(1);
+        let by_scan = lanes * SCANNED_MAX / items.scanned.max(1);
+        let next = u32::try_from(by_bytes.min(by_scan).min(4 * lanes)).unwrap_or(LANES_MAX);
+        (self.lanes, self.slow_count) = (next.clamp(1, LANES_MAX), 0);
+        let takes = Duration::from_micros(bytes * 1_000_000 / bytes_per_second.max(1));
+        // A slice that was a little late shortens the next pause, and a long stop causes no burst.
+        self.due = (self.due + takes).max(begun);
+    }
+}
+
+/// Returns when the receiver's log has all items.
+async fn copy(
+    receiver: &Arc<dyn Target>,
+    expect: MapCommand<'_>,
+    items: &ClosedSlice,
+) -> Result<(), Obstacle> {
+    let mut sent = vec![receiver.enqueue(&Command::Map(expect), None).await];
+    for copy in items.copies() {
+        sent.push(receiver.enqueue(&Command::Map(copy), None).await);
+    }
+    for proposal in sent {
+        match proposal.await {
+            Ok(Outcome::Done) => {}
+            Ok(Outcome::OutOfMemory) => return Err(Obstacle::Full),
+            Ok(_) => return Err(Obstacle::Interrupted),
+            Err(_) => return Err(Obstacle::Silent),
+        }
+    }
+    Ok(())
+}
+
+/// The accounted bytes of a slice, which is then closed for some ten milliseconds.
+const SLICE_BYTES: u64 = 2 * 1024 * 1024;
+/// A low rate makes slices smaller, because it may be all that the network has to spare.
+const SLICES_PER_SECOND_MIN: u64 = 10;
+/// A replica looks through this many items in a few milliseconds, while other entries wait.
+const SCANNED_MAX: u64 = 30_000;
+const LANES_FIRST: u32 = 16;
+/// Even a small cluster closes no more than a sixteenth of a range at a time.
+const LANES_MAX: u32 = LANES / 16;
+/// The requests that have waited for a slice are served before it is closed again.
+const FAILURE_PAUSE: Duration = Duration::from_millis(200);
+const FULL_PAUSE: Duration = Duration::from_secs(1);

@@ -1,0 +1,82 @@
+//! The conditions under which a move begins. Each error is a sentence for the operator.
+
+use engine::{Holder, KeyMap, STATE_VERSION_OF_MAPS};
+
+use super::keeper::MEMBERS_MIN;
+use crate::link::lookout::part_from;
+use crate::link::survey::Survey;
+
+/// Checks that all nodes and agents of a cluster can follow a map.
+pub(super) fn check_versions(cluster: &Survey) -> Result<(), String> {
+    if cluster.leader.state_in_use < STATE_VERSION_OF_MAPS.into() {
+        return Err(format!(
+            "the cluster at {} cannot move keys yet: upgrade its nodes, and then run raftcached \
+             member finish-upgrade there",
+            cluster.peers().join(",")
+        ));
+    }
+    let mut old: Vec<_> = cluster.nodes().flat_map(|node| node.old_agents.clone()).collect();
+    old.sort_unstable();
+    old.dedup();
+    if old.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "agents of an earlier version cannot follow keys that move: upgrade the agents at {}, and \
+         try again 15 s later",
+        old.join(", ")
+    ))
+}
+
+/// Checks that `new` can take keys from the clusters of `map`, of which `own` is one.
+pub(super) fn check_newcomer(new: &Survey, own: &Survey, map: &KeyMap) -> Result<(), String> {
+    let item_len_max = |cluster: &Survey| {
+        cluster.nodes().filter_map(|node| Some(node.started_with?.item_len_max)).max()
+    };
+    let whole = new.share.as_ref().map(|it| it.map.whole).or(new.leader.part.map(|it| it.whole));
+    let problem = if whole.is_some_and(|whole| whole != map.whole) {
+        "shares the keys with other clusters: start its nodes with empty data directories"
+            .to_owned()
+    } else if new.leader.items != 0 {
+        format!(
+            "has {} items, and a new cluster must be empty: run the command on a machine of the \
+             cluster that is in use, and name the new one",
+            new.leader.items
+        )
+    } else if new.members.len() < MEMBERS_MIN {
+        format!("tolerates no failure: give it {MEMBERS_MIN} nodes")
+    } else if item_len_max(new) < item_len_max(own) {
+        "would refuse items that are stored today: give its nodes the same -I".to_owned()
+    } else if KeyMap::HOLDERS_MAX <= map.holders.len() {
+        format!("is one too many: at most {} clusters can share the keys", KeyMap::HOLDERS_MAX)
+    } else {
+        return Ok(());
+    };
+    Err(format!("the cluster at {} {problem}", new.peers().join(",")))
+}
+
+/// The first map of `own`. If it holds a part of the keys, the other parts must be among `named`, because
+/// only agents know where those are.
+pub(super) fn first_map(own: &Survey, named: &[Survey]) -> Result<KeyMap, String> {
+    let part_of = |cluster: &Survey| cluster.leader.part.as_ref().and_then(part_from);
+    let Some(part) = part_of(own) else {
+        return Ok(KeyMap::new(own.holder_id(), vec![holder(own)]));
+    };
+    let holders = (0..part.count).map(|number| {
+        let wanted = Some(engine::Part { number, ..part });
+        named.iter().chain([own]).find(|cluster| part_of(cluster) == wanted).map(holder)
+    });
+    let missing = || {
+        format!(
+            "this cluster is one of {} that agents have shared the keys among: name each of them \
+             with --cluster, as for an agent, and last the one that joins or leaves",
+            part.count
+        )
+    };
+    Ok(KeyMap::new(part.whole, holders.collect::<Option<_>>().ok_or_else(missing)?))
+}
+
+/// The cluster's entry in a map.
+pub(super) fn holder(cluster: &Survey) -> Holder {
+    Holder { id: cluster.holder_id(), peers: cluster.peers(), leaves: false }
+}

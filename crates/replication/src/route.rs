@@ -1,0 +1,18 @@
+//! Sends each request to the cluster that holds its key, in nodes and agents alike.
+//!
+//! ```text
+//!   Writes, Router::fetch ──▶ Routes ──▶ Target: this node's cluster, or a Link
+//!            ▲                  ▲           │
+//!            │              Directory ◀─────┤ newer map
+//!            └──────────────────────────────┘ `Elsewhere`
+//! ```
+//!
+//! An endpoint's map is only a hint. A cluster replies `Elsewhere` for each key that it does not serve,
+//! which means that nothing was done, and the request is sent again within its first budget.
+
+pub(crate) mod directory;
+mod flush;
+pub(crate) mod reads;
+pub(crate) mod router;
+pub(crate) mod target;
+pub(crate) mod writes;

@@ -1,0 +1,141 @@
+//! Follows the newest map of the keys, and keeps a link to each of its clusters.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::{Holder, HolderId, JoinAs, KeyMap, STATE_VERSION_OF_MAPS};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::router::{Router, Routes};
+use super::target::Target;
+use crate::link::survey::Survey;
+use crate::link::{Dialer, Link};
+
+/// The task that sets an endpoint's routes, from its first map on.
+pub(crate) struct Directory {
+    router: Arc<Router>,
+    dialer: Dialer,
+    /// A node's own cluster, which needs no link.
+    home: Option<Arc<dyn Target>>,
+    map: Arc<KeyMap>,
+    links: BTreeMap<HolderId, Arc<Link>>,
+    /// Links that get no new requests, each with the time at which its last request is over.
+    spare: Vec<(Arc<Link>, Instant)>,
+}
+
+impl Directory {
+    pub(crate) fn new(
+        router: Arc<Router>,
+        dialer: Dialer,
+        home: Option<Arc<dyn Target>>,
+        map: Arc<KeyMap>,
+    ) -> Self {
+        let until = Instant::now() + SPARE_BUDGETS * router.budget;
+        let spare = router.routes().links.iter().map(|link| (Arc::clone(link), until)).collect();
+        Self { router, dialer, home, map, links: BTreeMap::new(), spare }
+    }
+
+    /// Runs until the task is dropped.
+    pub(crate) async fn run(mut self) {
+        let restoring = restore_lost_clusters(Arc::clone(&self.router), self.dialer.clone());
+        let following = async {
+            loop {
+                self.learn_map();
+                self.keep_links();
+                self.publish();
+                let _ = timeout(self.router.budget, self.router.news.notified()).await;
+            }
+        };
+        tokio::join!(following, restoring);
+    }
+
+    fn learn_map(&mut self) {
+        let shares = self.links.values().map(|link| link.share());
+        for share in shares.chain(self.home.as_ref().map(|home| home.share())).flatten() {
+            if share.map.whole == self.map.whole && self.map.version < share.map.version {
+                self.map = Arc::clone(&share.map);
+            }
+        }
+    }
+
+    fn keep_links(&mut self) {
+        let until = Instant::now() + SPARE_BUDGETS * self.router.budget;
+        let gone = self.links.extract_if(.., |id, _| self.map.holder(*id).is_none());
+        self.spare.extend(gone.map(|(_, link)| (link, until)));
+        let home = self.home.as_ref().and_then(|home| home.share()).map(|share| share.id);
+        for holder in self.map.holders.iter().filter(|holder| Some(holder.id) != home) {
+            let link = self.links.entry(holder.id).or_insert_with(|| {
+                // A second link would not wait for the writes that the first one has given up.
+                let mut same =
+                    self.spare.extract_if(.., |(it, _)| it.heard.borrow().holder_id() == holder.id);
+                let open =
+                    || Link::open(&self.dialer, &[], Some(holder.clone()), &self.router.news);
+                same.next().map_or_else(open, |(link, _)| link)
+            });
+            link.sought.lock().holder = Some(holder.clone());
+            link.use_if(true, &link.heard.borrow());
+        }
+        let unused = self.spare.extract_if(.., |(_, until)| *until <= Instant::now());
+        unused.for_each(|(link, _)| link.close());
+        for (link, _) in &self.spare {
+            let is_mapped = link.share().is_some_and(|share| share.map.whole == self.map.whole);
+            link.use_if(is_mapped, &link.heard.borrow());
+        }
+    }
+
+    fn publish(&self) {
+        let links = self.map.holders.iter().map(|holder| self.links.get(&holder.id).cloned());
+        let target = |link: Option<Arc<Link>>| link.map(|link| link as _).or(self.home.clone());
+        let targets: Vec<Arc<dyn Target>> = links.clone().filter_map(target).collect();
+        let has_map = |target: &Arc<dyn Target>| {
+            target.share().is_some_and(|it| it.is_settled() && it.map.version == self.map.version)
+        };
+        let is_calm = self.map.receiver().is_none() && targets.iter().all(has_map);
+        let (known, map) = (self.router.routes(), Some(Arc::clone(&self.map)));
+        if (&known.map, known.is_calm) != (&map, is_calm) {
+            self.router.set_routes(Routes {
+                map,
+                targets,
+                links: links.flatten().collect(),
+                is_calm,
+            });
+        }
+    }
+}
+
+/// Gives the map to each cluster that has all the addresses of a holder, and no map.
+async fn restore_lost_clusters(router: Arc<Router>, dialer: Dialer) {
+    loop {
+        sleep(RESTORE_EVERY).await;
+        let routes = router.routes();
+        for link in &routes.links {
+            let unmapped = {
+                let mut sought = link.sought.lock();
+                std::mem::take(&mut sought.is_unmapped).then(|| sought.holder.clone()).flatten()
+            };
+            if let Some((holder, map)) = unmapped.zip(routes.map.as_ref()) {
+                restore(link, &dialer, &holder, map).await;
+            }
+        }
+    }
+}
+
+async fn restore(link: &Link, dialer: &Dialer, holder: &Holder, map: &KeyMap) {
+    let Ok(found) = Survey::of(&link.channels, &holder.peers).await else { return };
+    let takes_maps = u32::from(STATE_VERSION_OF_MAPS) <= found.leader.state_in_use;
+    // Behind an address that is silent, the old cluster may still serve its keys.
+    if found.share.is_some() || !takes_maps || found.check_whole().is_err() {
+        return;
+    }
+    let role = if found.holder_id() == holder.id { JoinAs::Founder } else { JoinAs::Replacement };
+    if found.join(dialer, (holder.id, role), map).await == Ok(true) && role == JoinAs::Replacement {
+        let nodes = holder.peers.join(",");
+        tracing::warn!(nodes, "a cluster has come back without its items, and gets its keys again");
+    }
+    link.refresh();
+}
+
+const RESTORE_EVERY: Duration = Duration::from_millis(500);
+/// A link is closed this many operation budgets after it got its last request.
+const SPARE_BUDGETS: u32 = 3;

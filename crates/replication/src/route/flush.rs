@@ -1,0 +1,59 @@
+//! `flush_all` for the clusters of a map.
+//!
+//! The map stands still meanwhile. Otherwise a slice could move from a cluster that is not flushed yet to
+//! one that is, and keep its items; or the other way, and lose items that were stored in between.
+
+use std::sync::Arc;
+
+use engine::{CasUnique, Command, KeyMap, MapCommand, MapVersion, Outcome, Unavailable};
+use futures_util::future::join_all;
+use tokio::time::Instant;
+
+use super::router::{Router, Routes};
+use super::target::Target;
+
+impl Router {
+    /// Flushes all clusters, within the budget that began at `since`.
+    pub(super) async fn flush(
+        self: Arc<Self>,
+        after_ms: u64,
+        since: Instant,
+    ) -> Result<Outcome, Unavailable> {
+        let (routes, map) = self.pause(since).await.ok_or(Unavailable::NoQuorum)?;
+        let author = routes.holder(map.author()).ok_or(Unavailable::NoQuorum)?;
+        let others = routes.targets.iter().filter(|target| !Arc::ptr_eq(target, author));
+        let flush = |target| flush_one(target, &map, after_ms, since);
+        let others: Vec<_> = others.map(flush).collect();
+        let are_flushed = !join_all(others).await.contains(&false);
+        // The author comes last, because its flush ends the pause.
+        if are_flushed && Instant::now() < self.last_try(since) && flush(author).await {
+            return Ok(Outcome::Done);
+        }
+        Err(Unavailable::OutcomeUnknown)
+    }
+
+    /// Stops all changes of the map, and returns the map.
+    async fn pause(&self, since: Instant) -> Option<(Arc<Routes>, Arc<KeyMap>)> {
+        let for_ms = u64::try_from(self.budget.as_millis()).ok()?;
+        let (pause, until) = (Command::Map(MapCommand::Pause { for_ms }), self.last_try(since));
+        loop {
+            let (routes, map) = self.learn(until, |_, _| true).await?;
+            let author = routes.holder(map.author())?;
+            let outcome = author.enqueue(&pause, Some(since)).await.await.ok()?;
+            if let Outcome::Number { value: step, cas: CasUnique(generation) } = outcome {
+                return self
+                    .learn(until, |_, map| map.version == MapVersion { generation, step })
+                    .await;
+            }
+            author.refresh();
+            self.await_retry(&[], since).await;
+        }
+    }
+}
+
+async fn flush_one(target: &Arc<dyn Target>, map: &KeyMap, after_ms: u64, since: Instant) -> bool {
+    let adopt = Command::Map(MapCommand::Adopt { map: &map.encode() });
+    drop(target.enqueue(&adopt, Some(since)).await);
+    let flush = Command::Map(MapCommand::Flush { version: map.version, after_ms });
+    target.enqueue(&flush, Some(since)).await.await == Ok(Outcome::Done)
+}

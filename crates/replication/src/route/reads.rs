@@ -1,0 +1,90 @@
+//! Reads of keys that may be in several clusters.
+
+use std::collections::VecDeque;
+
+use engine::{Lookup, Unavailable, Wanted};
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout_at};
+
+use super::router::{Router, Routes};
+use crate::link::fetcher::Fetched;
+
+impl Router {
+    /// Fetches keys for a linearizable read that starts now: the first one at least, and as many others as
+    /// fit into a message.
+    pub(crate) async fn fetch(&self, wanted: Vec<Wanted>) -> Result<Fetched, Unavailable> {
+        let since = Instant::now();
+        let looks: Vec<_> =
+            wanted.iter().filter(|it| !it.is_use).map(|it| it.key.clone()).collect();
+        let mut fetched = self.routes().fetch(wanted).await?;
+        loop {
+            let moved = fetched.known.iter().filter(|(_, lookup)| is_elsewhere(lookup));
+            let again =
+                moved.map(|(key, _)| Wanted { key: key.clone(), is_use: !looks.contains(key) });
+            let again: Vec<_> = again.collect();
+            let Some(first) = again.first() else { return Ok(fetched) };
+            if !self.await_retry(&first.key, since).await {
+                return Ok(fetched);
+            }
+            let routes = self.routes();
+            let Ok(Ok(mut more)) = timeout_at(since + self.budget, routes.fetch(again)).await
+            else {
+                return Ok(fetched);
+            };
+            let renew = |known: (_, _)| {
+                if is_elsewhere(&known.1) { more.pop(fetched.at) } else { Some(known) }
+            };
+            fetched.known = fetched.known.into_iter().map_while(renew).collect();
+        }
+    }
+}
+
+impl Routes {
+    /// Asks each cluster for its keys, all at the same time.
+    async fn fetch(&self, wanted: Vec<Wanted>) -> Result<Fetched, Unavailable> {
+        if let [target] = &self.targets[..] {
+            return target.fetch(wanted).await;
+        }
+        let places: Vec<_> = wanted.iter().map(|one| self.place_of(&one.key)).collect();
+        let mut asked = Vec::new();
+        for (place, target) in self.targets.iter().enumerate() {
+            let share = wanted.iter().zip(&places).filter(|(_, of)| **of == Some(place));
+            let share: Vec<_> = share.map(|(one, _)| one.clone()).collect();
+            asked.push(async move {
+                if share.is_empty() { Ok(Fetched::default()) } else { target.fetch(share).await }
+            });
+        }
+        let mut replies = join_all(asked).await;
+        let at = replies.iter().flatten().map(|reply| reply.at).max().unwrap_or_default();
+        let known = wanted.into_iter().zip(places).map_while(|(one, place)| {
+            match replies.get_mut(place?)? {
+                Ok(reply) => reply.pop(at),
+                Err(error) => Some((one.key, Lookup::Unknown(*error))),
+            }
+        });
+        Ok(Fetched { at, known: known.collect() })
+    }
+}
+
+/// Whether the cluster that was asked does not serve the key.
+pub(crate) fn is_elsewhere(lookup: &Lookup) -> bool {
+    matches!(lookup, Lookup::Unknown(Unavailable::Elsewhere))
+}
+
+/// The lookups that were fetched for one connection, until its requests take them.
+#[derive(Debug, Default)]
+pub struct Prefetched(Mutex<VecDeque<(Box<[u8]>, Lookup)>>);
+
+impl Prefetched {
+    /// Replaces all lookups.
+    pub fn set(&self, fetched: Fetched) {
+        *self.0.lock() = fetched.known;
+    }
+
+    /// The next lookup, if it is of `key`. Each is given out once, so that no later read sees it.
+    pub fn take(&self, key: &[u8]) -> Option<Lookup> {
+        let (next, lookup) = self.0.lock().pop_front()?;
+        (*next == *key).then_some(lookup)
+    }
+}

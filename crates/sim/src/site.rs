@@ -1,0 +1,320 @@
+//! One cluster of a run, with its faults, its clients, and the checks of each step.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+
+use oracle::{Input, Operation};
+use replication::View;
+
+use crate::client::{self, Asking, Client};
+use crate::cluster::{Cluster, TICK_US};
+use crate::drawn::Drawn;
+use crate::faults::Faults;
+use crate::invariants::Invariants;
+use crate::network::Network;
+use crate::plan::Name;
+use crate::scenario::{Drill, Load, Scenario, Setup};
+
+pub(crate) struct Site {
+    /// Whether clients use this cluster. They use a new one only when it has joined the first.
+    pub(crate) is_in_use: bool,
+    /// How often the cluster was recovered.
+    pub(crate) recoveries: u64,
+    /// The replicas of this cluster, and those of its predecessors whose last entries were given up.
+    replicas: BTreeSet<u64>,
+    given_up: BTreeSet<u64>,
+    pub(crate) cluster: Cluster,
+    pub(crate) faults: Faults,
+    pub(crate) clients: Vec<Client>,
+    invariants: Invariants,
+    pub(crate) history: Vec<Operation>,
+    setup: Setup,
+    /// By host: how often its process had been started, to notice the next time.
+    starts: Vec<u64>,
+    /// When there will be small items again, in microseconds.
+    fill_at_us: u64,
+    /// When hundreds of clients fetch one value together, in microseconds.
+    fetch_at_us: u64,
+    /// How many operations of the history have been looked at.
+    checked: usize,
+    pub(crate) roles: String,
+    /// How long cluster time has stood still, because there was no leader for longer than an election takes.
+    pub(crate) still_us: u64,
+    /// The newest entry that was applied anywhere, and since when it is that one.
+    newest: (u64, u64),
+}
+
+impl Site {
+    /// Starts the cluster with this number, from 0.
+    pub(crate) fn start(
+        scenario: &Scenario,
+        number: u32,
+        network: Network,
+    ) -> std::io::Result<Self> {
+        let seed = scenario.setup.seed ^ u64::from(number) << 48;
+        let setup = Setup { seed, ..scenario.setup.clone() };
+        let mut cluster = Cluster::start(setup.clone(), network)?;
+        for (host, drift_ppm) in cluster.hosts.iter_mut().zip(&setup.drift_ppm) {
+            host.drift_ppm = *drift_ppm;
+            // Each cluster has a time of its own.
+            host.jump_wall(i64::from(number) * CLOCKS_APART_MS);
+        }
+        let fills = setup.flushes && setup.load == Load::Mixed && setup.moves.is_none();
+        let client = |id| Client::new(number * setup.clients + id, &setup);
+        Ok(Self {
+            is_in_use: number == 0,
+            recoveries: 0,
+            replicas: BTreeSet::new(),
+            given_up: BTreeSet::new(),
+            faults: match &scenario.faults {
+                Some(planned) => Faults::planned(planned.clone()),
+                None => Faults::drawn(Drawn::new(&setup)),
+            },
+            starts: vec![1; cluster.hosts.len()],
+            fill_at_us: if fills { 0 } else { u64::MAX },
+            fetch_at_us: if setup.fetches { 0 } else { u64::MAX },
+            cluster,
+            clients: (0..setup.clients).map(client).collect(),
+            invariants: Invariants::default(),
+            history: Vec::new(),
+            setup,
+            checked: 0,
+            roles: String::new(),
+            still_us: 0,
+            newest: (0, 0),
+        })
+    }
+
+    pub(crate) fn step(&mut self, asking: bool) -> Result<(), String> {
+        let began_us = self.cluster.now_us;
+        self.cluster.tick();
+        if self.fill_at_us <= self.cluster.now_us
+            && let Some(host) = self.cluster.hosts.iter().find(|host| host.is_serving())
+        {
+            drop(self.cluster.ask(host.id, client::fill));
+            self.fill_at_us = self.cluster.now_us + FILL_EVERY_US;
+        }
+        if self.fetch_at_us <= self.cluster.now_us
+            && let Some(host) = self.cluster.hosts.iter().rev().find(|host| host.is_serving())
+        {
+            drop(self.cluster.ask(host.id, client::fetch_together));
+            self.fetch_at_us = self.cluster.now_us + FETCH_EVERY_US;
+        }
+        let asking = match asking && self.is_in_use {
+            false => Asking::Nothing,
+            true if self.setup.flushes && self.cluster.now_ms() % 1000 < REST_MS => {
+                Asking::AfterFlush
+            }
+            true if self.setup.hurry && self.faults.are_fresh(&self.cluster) => Asking::InAHurry,
+            true => Asking::Calmly,
+        };
+        for client in &mut self.clients {
+            client.run(&self.cluster, began_us, TICK_US, asking, &mut self.history);
+        }
+        self.watch_processes()?;
+        if self.faults.operator.take_beginning() {
+            self.invariants.begin_anew();
+            self.recoveries += 1;
+            if self.setup.loses_writes() {
+                self.given_up.append(&mut self.replicas);
+            }
+        }
+        if self.cluster.now_us.is_multiple_of(CHECK_US) {
+            let mut views = self.cluster.views();
+            views.retain(|(_, view)| !self.given_up.contains(&view.replica));
+            self.replicas.extend(views.iter().map(|(_, view)| view.replica));
+            let hosts = &self.cluster.hosts;
+            let is_full = |host: usize| hosts.get(host).is_some_and(|host| host.files.is_full());
+            self.invariants.check(&views, is_full)?;
+            self.watch_time(&views);
+            self.check_service()?;
+            self.check_reads()?;
+            self.note_roles(&views);
+            self.cluster.remember();
+        }
+        Ok(())
+    }
+
+    /// A node that ends by itself has a reason, or it is a violation.
+    fn watch_processes(&mut self) -> Result<(), String> {
+        for id in 0..self.cluster.hosts.len() {
+            let Some(host) = self.cluster.hosts.get_mut(id) else { continue };
+            if let Some(why) = host.take_end() {
+                self.faults.note(&self.cluster, format!("{:?} {why}", Name(id)));
+                let was_given_up = why.contains("gone on without it");
+                let was_removed =
+                    (why == "removed" || was_given_up) && self.cluster.take_removed(id);
+                // Its program starts again by itself, with nothing.
+                let has_voted = why.contains("came to nothing");
+                let is_known = was_removed || has_voted || was_given_up;
+                if !is_known && !self.cluster.is_excused(id) {
+                    return Err(format!("n{} ended by itself: {why}", id + 1));
+                }
+                let is_copy = self.cluster.hosts.get(id).is_some_and(|host| host.copy_of.is_some());
+                let is_damaged = why.starts_with("did not start") && self.cluster.is_forgotten(id);
+                let is_succeeded =
+                    why.contains("has taken the place") || why.contains("does not fit its cluster");
+                let forgets = self.cluster.forgets(false);
+                if was_removed || has_voted || is_copy || is_damaged || is_succeeded || forgets {
+                    // As the messages say: remove the data directory, come back as a new replica.
+                    if let Some(host) = self.cluster.hosts.get_mut(id) {
+                        host.wipe();
+                    }
+                    self.cluster.lose(id);
+                }
+                if was_removed && self.cluster.leave(id) {
+                    continue;
+                }
+                self.faults.restart_soon(&self.cluster, Name(id));
+            }
+            let host = self.cluster.hosts.get(id);
+            let taken = host.map_or(0, |host| host.most_taken);
+            if MEMORY_MAX < taken {
+                return Err(format!("n{} took {taken} bytes of memory at once", id + 1));
+            }
+            let starts = host.map_or(0, |host| host.starts);
+            if let Some(known) = self.starts.get_mut(id).filter(|known| **known != starts) {
+                *known = starts;
+                self.invariants.started(id);
+            }
+        }
+        for host in self.cluster.take_lost() {
+            self.invariants.lost(host);
+        }
+        Ok(())
+    }
+
+    fn watch_time(&mut self, views: &[(usize, View)]) {
+        let newest = views.iter().map(|(_, view)| view.applied).max().unwrap_or(0);
+        if newest != self.newest.0 {
+            self.newest = (newest, self.cluster.now_us);
+        } else if self.newest.1 + ELECTION_US < self.cluster.now_us {
+            self.still_us += CHECK_US;
+        }
+    }
+
+    /// No read waits for a disk, however slow that is, while nothing else is wrong.
+    fn check_reads(&mut self) -> Result<(), String> {
+        let calm_us = self.faults.done.last().map_or(0, |last| last.ms * 1000) + CALM_US;
+        let checked = std::mem::replace(&mut self.checked, self.history.len());
+        let slow = self.history.iter().skip(checked).find(|operation| {
+            let took_us = operation.return_us.map_or(0, |at| at - operation.call_us);
+            let reads = matches!(operation.input, Input::Get | Input::Gets);
+            // The last reads ask each node, also one that has just come back.
+            let is_client = operation.client != u32::MAX;
+            reads && is_client && calm_us < operation.call_us && READ_US < took_us
+        });
+        match slow {
+            Some(read) if self.setup.drill == Some(Drill::SlowDisks) => {
+                Err(format!("a read waits for the disks: {read:?}"))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// A majority that is whole goes on after a while.
+    fn check_service(&self) -> Result<(), String> {
+        let gap_us = match self.setup.drill {
+            Some(Drill::PartialLinks) => 2_000_000,
+            // Two votes and an entry are synced, each behind one sync that is under way.
+            Some(Drill::SlowDisks) => 1_000_000 + 6000 * self.setup.disk_ms,
+            Some(Drill::Standstill) => 1_000_000,
+            Some(
+                Drill::Heir
+                | Drill::Removal
+                | Drill::Power
+                | Drill::Transfer
+                | Drill::LatePackets
+                | Drill::WrongDates
+                | Drill::Disks
+                | Drill::Stops
+                | Drill::Recovery,
+            )
+            | None => return Ok(()),
+        };
+        let last_us = self.faults.done.last().map_or(self.cluster.now_us, |last| last.ms * 1000);
+        if self.setup.drill == Some(Drill::Standstill) && last_us + gap_us < self.cluster.now_us {
+            self.check_doors()?;
+        }
+        let since_us = last_us.max(self.newest.1);
+        // A leader without requests writes an entry each second.
+        if self.cluster.now_us <= since_us + gap_us + 1_000_000 {
+            return Ok(());
+        }
+        let (ms, nodes) = (gap_us / 1000, self.describe());
+        Err(format!("nothing was written for {ms} ms, although a majority is whole\n{nodes}"))
+    }
+
+    /// No node turns clients away.
+    fn check_doors(&self) -> Result<(), String> {
+        let closed = self.cluster.hosts.iter().find(|host| host.turns_away());
+        closed.map_or(Ok(()), |host| {
+            Err(format!("{} turns clients away, although all nodes are up", host.name()))
+        })
+    }
+
+    fn note_roles(&mut self, views: &[(usize, View)]) {
+        for (host, view) in views {
+            let _ = write!(self.roles, "{host}:{}:{}:{} ", view.term, view.leads, view.applied);
+        }
+        // Folded, or it would grow without end.
+        if self.roles.len() > 64 * 1024 {
+            let digest = fold(0, self.roles.as_bytes());
+            self.roles = format!("{digest:016x} ");
+        }
+    }
+
+    /// The reason why the cluster is not whole.
+    pub(crate) fn what_is_missing(&self) -> Option<String> {
+        let views = self.cluster.views();
+        if views.len() < self.cluster.size() {
+            return Some(format!("{} nodes are up", views.len()));
+        }
+        let replicas = views.iter().map(|(_, view)| view.replica).collect();
+        for (host, view) in &views {
+            let name = host + 1;
+            if !view.serving {
+                return Some(format!("n{name} does not serve: {view:?}"));
+            }
+            if !view.settled || view.voters != replicas {
+                return Some(format!("n{name} sees the voters {:?} of {replicas:?}", view.voters));
+            }
+        }
+        self.faults.operator.unfinished(&self.cluster)
+    }
+
+    /// One line for each node.
+    pub(crate) fn describe(&self) -> String {
+        let views = self.cluster.views().into_iter();
+        let lines = views.map(|(host, view)| {
+            let View { replica, term, leads, leader, last_index, applied, serving, .. } = view;
+            let name = host + 1;
+            format!(
+                "n{name}: replica {replica}, term {term}, leads {leads}, leader {leader:?}, last \
+                 {last_index}, applied {applied}, serving {serving}"
+            )
+        });
+        lines.collect::<Vec<_>>().join("\n")
+    }
+}
+
+pub(crate) fn fold(digest: u64, bytes: &[u8]) -> u64 {
+    bytes.iter().fold(digest ^ 0xcbf2_9ce4_8422_2325, |digest, byte| {
+        (digest ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
+    })
+}
+
+/// The pause of all writers in every second, after a flush.
+const REST_MS: u64 = 150;
+const FILL_EVERY_US: u64 = 700_000;
+const FETCH_EVERY_US: u64 = 2_500_000;
+/// Memory that a node may take in one tick: hundreds of replies with a large value would need more.
+const MEMORY_MAX: u64 = 80_000_000;
+/// After a fault, elections and all that follows are over by then.
+const CALM_US: u64 = 2_500_000;
+/// Longer than a leader is asked for a proof, and shorter than a slow sync.
+const READ_US: u64 = 15_000;
+const CHECK_US: u64 = 10_000;
+/// The oracle allows for cluster time that stands still for so long in any case.
+const ELECTION_US: u64 = 200_000;
+const CLOCKS_APART_MS: i64 = 600_000;
