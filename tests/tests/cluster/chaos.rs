@@ -8,7 +8,7 @@ mod ground;
 mod judge;
 mod requests;
 mod round;
-mod wire;
+pub(crate) mod wire;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

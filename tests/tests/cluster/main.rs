@@ -18,6 +18,7 @@ mod exactly_once;
 mod failover;
 mod first_hour;
 mod follower_snapshot;
+mod growth;
 mod headline;
 mod hostile_clients;
 mod idle_connections;

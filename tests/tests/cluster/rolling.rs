@@ -27,6 +27,29 @@ fn a_rolling_restart_goes_unnoticed_in_memory() -> Result<()> {
     roll(None, &same, &rounds(|_| same.clone()))
 }
 
+#[test]
+fn no_keys_move_while_a_node_or_an_agent_is_too_old() -> Result<()> {
+    let _alone = alone();
+    let Some(released) = previous_binary("90777c0")? else {
+        println!("\nSKIPPED, NOTHING WAS PROVED: 90777c0 is not in this checkout");
+        return Ok(());
+    };
+    let old = Cluster::start_with(ClusterOptions {
+        binary: Some(released.clone()),
+        ..ClusterOptions::default()
+    })?;
+    let (first, second) = (Cluster::start(3)?, Cluster::start(3)?);
+    let admin = first.admin_port(0);
+    let grow = |to: &Cluster| {
+        first.run(&format!("grow --admin 127.0.0.1:{admin} --cluster {}", to.peers(3)))
+    };
+    grow(&old)?.check(4, "member finish-upgrade")?;
+    let agent = Agent::start_as(&released, &first.peers(3), first.dir(), "")?;
+    TextClient::connect(agent.port())?.set("k", 0, 0, b"v")?;
+    grow(&second)?.check(4, "upgrade the agents at 127.0.0.1")?;
+    [old, first, second].into_iter().try_for_each(Cluster::finish)
+}
+
 /// Method: an earlier version of the program begins; it is replaced node by node by this one, then
 /// this one by the earlier one. Data directories stay; without them, each start is a new replica.
 #[test]
