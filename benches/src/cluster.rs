@@ -275,6 +275,11 @@ impl Cluster {
         Ok(peers.context("memcached has no peers")?.join(","))
     }
 
+    /// The admin address of the first node.
+    pub(crate) fn admin(&self) -> anyhow::Result<SocketAddr> {
+        self.nodes.first().and_then(|node| node.admin).context("an admin address")
+    }
+
     /// The client addresses that must lead to all items, each on the machine of the same number. Other systems
     /// than raftcached are asked at the first node alone.
     pub(crate) fn holders(&self) -> Vec<SocketAddr> {

@@ -26,6 +26,7 @@ mod contest;
 mod cpu;
 mod durable;
 mod etcd;
+mod growth;
 mod hits;
 mod hosts;
 mod interrupt;
@@ -106,6 +107,9 @@ fn run(options: &Options) -> anyhow::Result<bool> {
     }
     if options.has(Part::Memory) {
         show("memory", &memory::run(options)?)?;
+    }
+    if options.has(Part::Growth) {
+        show("growth", &growth::run(options)?)?;
     }
     if options.has(Part::Network) {
         for table in network::run(options)? {

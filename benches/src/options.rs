@@ -28,6 +28,8 @@ pub(crate) enum Part {
     Hits,
     /// Resident memory of a small item, beside memcached; needs 5 GiB
     Memory,
+    /// Keys that move to a second cluster and back, beside clients of other keys
+    Growth,
     /// Sets and gets of memcached, Redis, etcd and raftcached in one table
     Compare,
 }

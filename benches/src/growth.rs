@@ -1,0 +1,121 @@
+//! Part `growth`: how fast keys move, and what that costs the clients of other keys.
+
+use std::fmt;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread;
+use std::time::Instant;
+
+use anyhow::{Context, anyhow, ensure};
+use cluster_tests::TextClient;
+use engine::Part;
+use serde::Serialize;
+
+use crate::agents;
+use crate::cluster::{Cluster, Setup};
+use crate::hosts::Hosts;
+use crate::node_process::free_addresses;
+use crate::options::Options;
+
+/// The figures of each move.
+#[derive(Debug, Serialize)]
+pub(crate) struct Growth(Vec<Move>);
+
+#[derive(Debug, Serialize)]
+struct Move {
+    command: &'static str,
+    /// Megabytes of keys and values per second, over the whole run of the command.
+    megabytes_per_second: f64,
+    /// Requests per second; the mean of the rests before and after the move.
+    at_rest: f64,
+    moving: f64,
+}
+
+/// Moves half of the sessions to a second cluster and back, once for each round.
+///
+/// # Errors
+///
+/// If a process does not start, a move fails, or a reply is wrong.
+pub(crate) fn run(options: &Options) -> anyhow::Result<Growth> {
+    let (program, here, there) =
+        (options.raftcached_path()?, tempfile::tempdir()?, tempfile::tempdir()?);
+    let first = Cluster::start_raftcached(&Hosts::Here, &program, here.path(), Setup::CACHE)?;
+    let second = Cluster::start_raftcached(&Hosts::Here, &program, there.path(), Setup::CACHE)?;
+    let agent = free_addresses(1)?.pop().context("an address")?;
+    let _agent = agents::start(&Hosts::Here, &program, here.path(), 0, agent, &first.peers()?)?;
+    let keys = fill(agent.port(), if options.quick { SESSIONS / 10 } else { SESSIONS })?;
+    let (staying, moving): (Vec<_>, Vec<_>) =
+        keys.into_iter().partition(|key| Part::number_of(key.as_bytes(), 2) == 0);
+    let megabytes = moving.iter().map(|key| key.len() + VALUE_LEN).sum::<usize>() as f64 / 1e6;
+
+    let (replies, stop) = (AtomicU64::new(0), AtomicBool::new(false));
+    let take_rate =
+        |since: Instant| replies.swap(0, Ordering::Relaxed) as f64 / since.elapsed().as_secs_f64();
+    let rest = || {
+        let begun = Instant::now();
+        thread::sleep(options.measured());
+        take_rate(begun)
+    };
+    let measure = |command| {
+        let (before, begun) = (rest(), Instant::now());
+        let (admin, peers) = (first.admin()?.to_string(), second.peers()?);
+        let output = Command::new(&program)
+            .args([command, "--admin", &admin, "--cluster", &peers])
+            .output()?;
+        ensure!(output.status.success(), "{output:?}");
+        let (megabytes_per_second, moving) =
+            (megabytes / begun.elapsed().as_secs_f64(), take_rate(begun));
+        Ok(Move { command, megabytes_per_second, at_rest: before.midpoint(rest()), moving })
+    };
+    thread::scope(|scope| {
+        let shares = staying.chunks(staying.len().div_ceil(CLIENTS));
+        let clients: Vec<_> =
+            shares.map(|keys| scope.spawn(|| ask(agent.port(), keys, &replies, &stop))).collect();
+        let moves: anyhow::Result<_> =
+            (0..options.rounds).flat_map(|_| ["grow", "shrink"]).map(measure).collect();
+        stop.store(true, Ordering::Relaxed);
+        for client in clients {
+            client.join().map_err(|_| anyhow!("a client panicked"))??;
+        }
+        moves.map(Growth)
+    })
+}
+
+impl fmt::Display for Growth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "\nmoves of keys\n         MB/s  ops/s at rest  ops/s moving  ratio")?;
+        for Move { command, megabytes_per_second: rate, at_rest, moving } in &self.0 {
+            let ratio = moving / at_rest;
+            writeln!(f, "{command:<6} {rate:>6.1} {at_rest:>14.0} {moving:>13.0} {ratio:>6.2}")?;
+        }
+        Ok(())
+    }
+}
+
+fn fill(port: u16, count: usize) -> anyhow::Result<Vec<String>> {
+    let mut client = TextClient::connect(port)?;
+    let keys: Vec<_> = (0..count).map(|number| format!("session:{number}")).collect();
+    for chunk in keys.chunks(100) {
+        let sets =
+            chunk.iter().map(|key| format!("set {key} 0 0 {VALUE_LEN}\r\n{key:VALUE_LEN$}\r\n"));
+        client.send(sets.collect::<Vec<_>>().concat().as_bytes())?;
+        client.all_stored(chunk.len())?;
+    }
+    Ok(keys)
+}
+
+/// Reads each session and writes it back, as an application does.
+fn ask(port: u16, keys: &[String], replies: &AtomicU64, stop: &AtomicBool) -> anyhow::Result<()> {
+    let mut client = TextClient::connect(port)?;
+    for key in keys.iter().cycle().take_while(|_| !stop.load(Ordering::Relaxed)) {
+        let value = client.get(key)?.context("a session is missing")?.value;
+        ensure!(value.len() == VALUE_LEN && value.trim_ascii() == key.as_bytes(), "a wrong value");
+        client.set(key, 0, 0, &value)?;
+        replies.fetch_add(2, Ordering::Relaxed);
+    }
+    Ok(())
+}
+
+const SESSIONS: usize = 400_000;
+const VALUE_LEN: usize = 1000;
+const CLIENTS: usize = 50;
