@@ -31,7 +31,7 @@ impl Reader {
         for stripe in stripes_of(share.lanes()).filter_map(|number| self.shared.stripe_at(number)) {
             // A clone, so that the writer does not wait for the scan.
             let stripe = stripe.read().clone();
-            slots.extend(stripe.iter().inspect(|_| scanned += 1).filter(moves).cloned());
+            slots.extend(stripe.scan().inspect(|_| scanned += 1).filter(moves).cloned());
         }
         slots.sort_unstable_by_key(|slot| slot.order);
         Some(ClosedSlice { attempt, times, slots, scanned })

@@ -181,7 +181,9 @@ pub fn mend_chunk(chunk: &mut [u8], number: u32) {
     let Some((header, rest)) = chunk.split_first_chunk_mut::<14>() else { return };
     let Some((checksum, payload)) = rest.split_first_chunk_mut::<8>() else { return };
     let len = u32::try_from(payload.len()).unwrap_or(u32::MAX);
-    let fields = [&b"RCSN"[..], &[1, 0], &number.to_le_bytes(), &len.to_le_bytes()].concat();
+    let fields =
+        [&b"RCSN"[..], &[crate::STATE_VERSION, 0], &number.to_le_bytes(), &len.to_le_bytes()]
+            .concat();
     header.copy_from_slice(&fields);
     *checksum = xxh3_64_with_seed(payload, xxh3_64(header)).to_le_bytes();
 }

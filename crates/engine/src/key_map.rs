@@ -154,8 +154,14 @@ impl KeyMap {
             == (&other.ranges, other.lanes_moved, moved(other))
     }
 
-    /// Gives the next slice, which ends before the lane `end`, to the receiver.
-    pub(crate) fn give(&mut self, end: u32) {
+    /// The next version, in which the receiver has the slice that ends before the lane `end`.
+    pub(crate) fn given(&self, end: u32) -> Self {
+        let mut map = self.successor();
+        map.give(end);
+        map
+    }
+
+    fn give(&mut self, end: u32) {
         self.lanes_moved = end % LANES;
         let Some(Transfer { first, last, to }) = self.transfers.pop_front_if(|_| end == LANES)
         else {

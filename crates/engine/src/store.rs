@@ -222,7 +222,7 @@ impl Items {
             let find = |slot: &Slot| {
                 goes(slot.data.key()).then(|| Found::new(hash(slot.data.key()), slot))
             };
-            let going: Vec<_> = stripe.read().iter().filter_map(find).collect();
+            let going: Vec<_> = stripe.read().scan().filter_map(find).collect();
             going.iter().for_each(|found| drop(self.remove(found)));
         }
     }

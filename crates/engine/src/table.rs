@@ -31,6 +31,12 @@ impl Table {
         self.buckets.iter().flat_map(|bucket| bucket.iter())
     }
 
+    /// As [`Table::iter`], for a caller that reads every key: the processor fetches them side by side first.
+    pub(crate) fn scan(&self) -> impl Iterator<Item = &Slot> {
+        std::hint::black_box(self.iter().fold(0, |sum, slot| sum ^ slot.data.content_hash()));
+        self.iter()
+    }
+
     /// Where the item is, if it is there.
     pub(crate) fn bucket(&self, hash: u64) -> Option<&Bucket> {
         self.buckets.get(bucket_of(hash, self.buckets.len())).map(AsRef::as_ref)

@@ -134,8 +134,7 @@ impl Cache {
     }
 
     fn give(&mut self, share: Share, attempt: u64) -> Option<Outcome> {
-        let mut map = share.map.successor();
-        map.give(closed(&share, attempt)?.end);
+        let map = share.map.given(closed(&share, attempt)?.end);
         Some(self.set_map(share, map))
     }
 
@@ -175,6 +174,8 @@ impl Cache {
 
     /// Goes on to a newer map. The items of the slice stay only if that map gives them to this cluster.
     fn set_map(&mut self, share: Share, map: KeyMap) -> Outcome {
+        let is_receiver = share.map.receiver() == Some(share.id);
+        let is_taken = is_receiver && share.slice.is_some_and(|it| share.map.given(it.end) == map);
         let (lanes, promised) = (share.lanes(), map.version.generation);
         self.set_share(Share {
             map: Arc::new(map),
@@ -183,7 +184,7 @@ impl Cache {
             pauses: Vec::new(),
             ..share
         });
-        if !Canary::GivenSliceServed.is_planted() {
+        if !is_taken && !Canary::GivenSliceServed.is_planted() {
             self.drop_foreign(lanes);
         }
         Outcome::Done
