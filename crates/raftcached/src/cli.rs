@@ -124,10 +124,10 @@ pub(crate) enum CliCommand {
 pub(crate) struct AgentOptions {
     /// Peer addresses of some nodes of the cluster
     ///
-    /// The agent learns the others from them. Given several times, or with `;` between the addresses of one
-    /// cluster and the next, the clusters share the keys: together they hold more items and take more
-    /// writes. They must be empty when that begins, and every agent must name the same clusters in the same
-    /// order from then on.
+    /// The agent learns the other nodes from them, and the clusters that `raftcached grow` has added.
+    ///
+    /// Given several times, or with `;` between the addresses of one cluster and the next, empty clusters
+    /// begin to share the keys. Every agent must then name them in the same order.
     #[arg(long = "cluster", value_name = "HOST:PORT,...", value_delimiter = ';', required = true)]
     #[arg(env = "RAFTCACHED_AGENT_CLUSTER", hide_env_values = true)]
     pub(crate) clusters: Vec<HostPorts>,

@@ -8,6 +8,7 @@
 //!
 //! All state is in the clusters' logs, so a new leader goes on where the old one has stopped.
 
+mod begin;
 pub(crate) mod keeper;
 mod mover;
 pub(crate) mod plan;

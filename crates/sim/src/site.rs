@@ -20,7 +20,7 @@ pub(crate) struct Site {
     pub(crate) is_in_use: bool,
     /// How often the cluster was recovered.
     pub(crate) recoveries: u64,
-    /// The replicas of this cluster, and those of its predecessors whose last entries were given up.
+    /// The replicas of this cluster, and those of its predecessors, whose states differ by the fence.
     replicas: BTreeSet<u64>,
     given_up: BTreeSet<u64>,
     pub(crate) cluster: Cluster,
@@ -115,7 +115,7 @@ impl Site {
         if self.faults.operator.take_beginning() {
             self.invariants.begin_anew();
             self.recoveries += 1;
-            if self.setup.loses_writes() {
+            if self.setup.moves.is_some() {
                 self.given_up.append(&mut self.replicas);
             }
         }

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use replication::status::ClusterStatus;
 use serde_json::json;
 
 use super::{Exit, Tool, read, steps_of};
@@ -97,15 +98,14 @@ async fn follow(tool: &Tool<'_>, witnesses: &[HostPort]) -> bool {
     while !is_interrupted() && answered.elapsed() < SILENCE_MAX {
         // A node that has just restarted may not have the map yet.
         let status = status::ask(witnesses).await.ok().filter(|status| status.quorum);
-        if let Some(keys) = status.and_then(|status| status.keys) {
+        if let Some(ClusterStatus { keys: Some(keys), verdict, .. }) = status {
             answered = Instant::now();
-            match keys.moving {
-                None if keys.clusters.iter().all(|it| it.problem.is_none()) => return true,
-                Some(moving) if SHOW_EVERY <= shown.elapsed() => {
-                    tool.tell(&moving.to_string());
-                    shown = Instant::now();
-                }
-                _ => {}
+            if keys.moving.is_none() && keys.clusters.iter().all(|it| it.problem.is_none()) {
+                return true;
+            }
+            if SHOW_EVERY <= shown.elapsed() {
+                tool.tell(&keys.moving.map_or(verdict, |moving| moving.to_string()));
+                shown = Instant::now();
             }
         }
         tokio::time::sleep(LOOK_EVERY).await;

@@ -1,17 +1,12 @@
-//! Plans a move as an operator has asked, and writes the plan into the map.
+//! Plans a move as an operator has asked.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use engine::{HolderId, JoinAs, KeyMap, MapCommand, MoveLimits, Share};
+use engine::{HolderId, KeyMap, MoveLimits};
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
 
-use super::keeper::MapKeeper;
-use super::preconditions::{check_newcomer, check_versions, first_map, holder};
+use super::preconditions::{check_newcomer, check_versions, holder};
 use crate::link::survey::Survey;
-use crate::members::error::MemberError::{self, Refused, Undecided};
-use crate::peer::channels::Channels;
 use crate::status::keys::{mebibytes, part_of, percent};
 
 /// An operator's request. It can be repeated: during its move that sets the limits, and afterwards it
@@ -42,148 +37,18 @@ pub struct ResizePlan {
 }
 
 /// The clusters at the moment of a request.
-struct Situation {
-    map: KeyMap,
+pub(super) struct Situation {
+    pub(super) map: KeyMap,
     /// Each cluster of the map that replies, and the one that joins.
-    clusters: BTreeMap<HolderId, Survey>,
-    own: HolderId,
+    pub(super) clusters: BTreeMap<HolderId, Survey>,
+    pub(super) own: HolderId,
     /// The cluster that joins or leaves.
-    party: HolderId,
-}
-
-impl MapKeeper {
-    pub(crate) async fn resize(&self, request: &Resize) -> Result<ResizePlan, MemberError> {
-        let channels = self.dialer().channels();
-        let situation = self.look_around(&channels, request).await?;
-        let Situation { map, clusters, party, own } = &situation;
-        let mut planned = situation.plan(request).map_err(Refused)?;
-        let shown = situation.describe(&planned);
-        if request.dry_run || planned == *map {
-            return Ok(shown);
-        }
-        if map.receiver().is_some() {
-            self.at_author(map, MapCommand::Limit(request.limits)).await?;
-            return Ok(shown);
-        }
-        // This cluster first, because the others follow it.
-        let unmapped =
-            clusters.get_key_value(own).into_iter().chain(clusters.iter().filter(|it| it.0 != own));
-        for (id, cluster) in unmapped.filter(|(_, cluster)| cluster.share.is_none()) {
-            let role = if map.holder(*id).is_some() { JoinAs::Founder } else { JoinAs::Newcomer };
-            let has_joined = cluster.join(&self.dialer(), (*id, role), map).await;
-            // A founder refuses only if it has got the map from a node meanwhile.
-            if !has_joined.map_err(|_| interrupted())? && role == JoinAs::Newcomer {
-                return Err(interrupted());
-            }
-        }
-        let mut listed = map.clone();
-        if let Some(new) = clusters.get(party).filter(|_| map.holder(*party).is_none()) {
-            listed = map.successor();
-            listed.holders.push(holder(new));
-            self.at_author(map, MapCommand::Amend { map: &listed.encode() }).await?;
-        }
-        if situation.needs_all_nodes(request) {
-            self.tell_all_nodes(&channels, &listed).await?;
-        }
-        planned.version = listed.successor().version;
-        self.at_author(&listed, MapCommand::Amend { map: &planned.encode() }).await?;
-        tracing::info!(bytes = shown.bytes, "a move of keys between clusters begins");
-        Ok(shown)
-    }
-
-    async fn look_around(
-        &self,
-        channels: &Channels,
-        request: &Resize,
-    ) -> Result<Situation, MemberError> {
-        let own =
-            Survey::of(channels, &self.home.peers()).await.map_err(|_| MemberError::NoLeader)?;
-        let mut named = Vec::new();
-        for addresses in &request.others {
-            named.push(Survey::of(channels, addresses).await.map_err(Refused)?);
-        }
-        let party = Survey::of(channels, &request.cluster).await.map(|cluster| {
-            let id = cluster.holder_id();
-            named.push(cluster);
-            id
-        });
-        let mut map = match &own.share {
-            Some(share) => (*share.map).clone(),
-            None => first_map(&own, &named).map_err(Refused)?,
-        };
-        // A cluster without keys can leave although it is gone.
-        let mut gone = map.holders.iter().filter(|it| !request.grows && map.share_ppm(it.id) == 0);
-        let gone = gone.find(|holder| request.cluster.iter().any(|it| holder.peers.contains(it)));
-        let party = party.or_else(|why| gone.map(|holder| holder.id).ok_or(Refused(why)))?;
-        if named.iter().map(Survey::holder_id).any(|id| id != party && map.holder(id).is_none()) {
-            return Err(Refused("clusters join one at a time: name one new cluster".to_owned()));
-        }
-        let own_id = own.holder_id();
-        let mut clusters: BTreeMap<_, _> =
-            named.into_iter().chain([own]).map(|it| (it.holder_id(), it)).collect();
-        while let Some(next) =
-            map.holders.iter().find(|it| it.id != party && !clusters.contains_key(&it.id))
-        {
-            let cluster = Survey::of(channels, &next.peers).await.map_err(Refused)?;
-            if cluster.holder_id() != next.id {
-                let peers = next.peers.join(",");
-                return Err(Refused(format!(
-                    "the cluster at {peers} has lost its keys: see raftcached status"
-                )));
-            }
-            clusters.insert(next.id, cluster);
-        }
-        for share in clusters.values().filter_map(|cluster| cluster.share.as_ref()) {
-            if share.map.whole == map.whole && map.version < share.map.version {
-                map = (*share.map).clone();
-            }
-        }
-        if map.holders.iter().any(|it| it.id != party && !clusters.contains_key(&it.id)) {
-            return Err(interrupted());
-        }
-        Ok(Situation { map, clusters, own: own_id, party })
-    }
-
-    /// Has the author of `map` execute a command that makes a newer map, and gives that to this cluster.
-    async fn at_author(&self, map: &KeyMap, command: MapCommand<'_>) -> Result<(), MemberError> {
-        let until = || Instant::now() + self.replica().timing.budget;
-        let done = async {
-            let (routes, _) =
-                self.router.learn(until(), |_, known| map.version <= known.version).await?;
-            let author = routes.holder(map.author())?;
-            author.confirms(MapCommand::Adopt { map: &map.encode() }).await;
-            author.confirms(command).await.then_some(())?;
-            let (_, newer) =
-                self.router.learn(until(), |_, known| map.version < known.version).await?;
-            self.home.confirms(MapCommand::Adopt { map: &newer.encode() }).await.then_some(())
-        };
-        done.await.ok_or_else(interrupted)
-    }
-
-    /// Waits until every node has `map`. Any node may be the survivor that its cluster is recovered from,
-    /// and must know then which other clusters to ask.
-    async fn tell_all_nodes(&self, channels: &Channels, map: &KeyMap) -> Result<(), MemberError> {
-        let until = Instant::now() + 2 * self.replica().timing.budget;
-        let is_told = |cluster: Survey| {
-            let mut shares = cluster.nodes().map(|node| Share::decode(&node.share));
-            cluster.check_whole().is_ok()
-                && shares.all(|share| share.is_some_and(|it| map.version <= it.map.version))
-        };
-        for holder in &map.holders {
-            while !Survey::of(channels, &holder.peers).await.is_ok_and(is_told) {
-                if until < Instant::now() {
-                    return Err(interrupted());
-                }
-                sleep(ASK_EVERY).await;
-            }
-        }
-        Ok(())
-    }
+    pub(super) party: HolderId,
 }
 
 impl Situation {
     /// The map with the plan in it; the same map if there is nothing to do.
-    fn plan(&self, request: &Resize) -> Result<KeyMap, String> {
+    pub(super) fn plan(&self, request: &Resize) -> Result<KeyMap, String> {
         let (mut map, party) = (self.map.clone(), self.party);
         let (now, then) = (map.share_ppm(party), map.after_move().share_ppm(party));
         let leaves = |id| self.map.holder(id).is_some_and(|holder| holder.leaves);
@@ -237,8 +102,8 @@ impl Situation {
         Ok(map)
     }
 
-    /// Whether some node may not know all clusters yet: see [`MapKeeper::tell_all_nodes`].
-    fn needs_all_nodes(&self, request: &Resize) -> bool {
+    /// Whether some node may not know all clusters yet: see `tell_all_nodes`.
+    pub(super) fn needs_all_nodes(&self, request: &Resize) -> bool {
         request.grows || self.map.version.step == 0
     }
 
@@ -260,7 +125,7 @@ impl Situation {
         Ok(())
     }
 
-    fn describe(&self, planned: &KeyMap) -> ResizePlan {
+    pub(super) fn describe(&self, planned: &KeyMap) -> ResizePlan {
         let (after, mut steps) = (planned.after_move(), Vec::new());
         let is_on_disk = |id| self.clusters.get(&id).is_some_and(|it| it.leader.on_disk);
         let has_disks = self.map.holders.iter().any(|holder| is_on_disk(holder.id));
@@ -295,9 +160,3 @@ impl Situation {
         part_of(self.clusters.values().map(|cluster| cluster.leader.bytes).sum(), ppm)
     }
 }
-
-fn interrupted() -> MemberError {
-    Undecided("a failure or another change came between: repeat the command".to_owned())
-}
-
-const ASK_EVERY: Duration = Duration::from_millis(20);

@@ -39,8 +39,8 @@ pub(super) fn check_newcomer(new: &Survey, own: &Survey, map: &KeyMap) -> Result
             .to_owned()
     } else if new.leader.items != 0 {
         format!(
-            "has {} items, and a new cluster must be empty: run the command on a machine of the \
-             cluster that is in use, and name the new one",
+            "has {} items, and a new cluster must be empty: if it is the one in use, run the command \
+             there and name the new one; otherwise start its nodes without their items",
             new.leader.items
         )
     } else if new.members.len() < MEMBERS_MIN {
