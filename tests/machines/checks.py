@@ -17,6 +17,7 @@ from machine import CLOCK, HOME, WORK, Machine, connect
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 NODES = ("n1", "n2", "n3")
+NEW_CLUSTERS = (("n4", "n5", "n6"), ("n7", "n8", "n9"))
 START_S = 30
 CUT_S = 2.3
 PROGRESS = 100
@@ -25,18 +26,18 @@ LINES_SHOWN = 12
 REPORT = Report()
 
 
-def commands(heading: str) -> list[str]:
-    """The shell commands of one chapter of README.md."""
-    chapter = (ROOT / "README.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+def commands(heading: str, page: str = "README.md") -> list[str]:
+    """The shell commands of one chapter of a page."""
+    chapter = (ROOT / page).read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
     blocks = re.findall(r"```sh\n(.*?)```", chapter, re.DOTALL)
     return "".join(blocks).replace("\\\n", " ").splitlines()
 
 
 class Site:
-    """Three nodes, the machine of a shop, and the one where certificates are made."""
+    """Machines for nine nodes, the machine of a shop, and the one where certificates are made."""
 
     def __init__(self) -> None:
-        addresses = connect([*NODES, "shop", "office"])
+        addresses = connect([*NODES, "shop", "office", *NEW_CLUSTERS[0], *NEW_CLUSTERS[1]])
         self.machines = {name: Machine(name, addresses) for name in addresses}
         self.running: dict[str, subprocess.Popen[bytes]] = {}
         self.lines: dict[str, str] = {}
@@ -137,8 +138,44 @@ class Site:
             self.running[name].terminate()
             self.running[name].wait()
             self.start(name, surroundings.get(name, ""))
-            wait = "until raftcached health; do sleep 0.1; done"
-            self.machines[name].type(f"timeout {START_S} bash -c {wait!r}")
+            self.wait_healthy(name)
+
+    def wait_healthy(self, name: str) -> None:
+        wait = "until raftcached health; do sleep 0.1; done"
+        self.machines[name].type(f"timeout {START_S} bash -c {wait!r}")
+
+    def grow(self) -> None:
+        """Adds a cluster whose clocks are a day ahead, and one with slow disks."""
+        office = self.machines["office"]
+        for names in NEW_CLUSTERS:
+            line = self.lines["n1"]
+            for old, new in zip(NODES, names, strict=True):
+                line = line.replace(f"{old}.example", f"{new}.example")
+            for name in names:
+                machine = self.machines[name]
+                office.type(f"raftcached cert issue {name} --dir certs --host {name}.example")
+                machine.take(office, "certs/ca.crt", f"certs/{name}.crt", f"certs/{name}.key")
+                self.lines[name] = line.replace("n1", name)
+                ahead = f"LD_PRELOAD={CLOCK} FAKETIME=+1d"
+                self.start(name, ahead if names == NEW_CLUSTERS[0] else slow_syncs(machine))
+        for name in (*NODES, *NEW_CLUSTERS[0], *NEW_CLUSTERS[1]):
+            self.wait_healthy(name)
+        for line in commands("From three machines to six and nine", "docs/growing.md"):
+            self.machines["n2"].type(line)
+
+    def shrink(self) -> None:
+        """Takes the last cluster away, while its packets to the receiver's leader are late."""
+        (line,) = commands("And back", "docs/growing.md")
+        leader = self.machines[self.leader()]
+        self.machines["n5"].type(f"{line} --no-wait")
+        self.wait_progress()
+        for drops in (True, False):
+            for name in NEW_CLUSTERS[1]:
+                leader.drop_from(self.machines[name], drops)
+            time.sleep(CUT_S if drops else 0)
+        self.machines["n5"].type(line)
+        for name in NEW_CLUSTERS[1]:
+            self.kill(name)
 
     def kill_leader(self) -> None:
         name = self.leader()
@@ -164,7 +201,7 @@ class Site:
             with ThreadPoolExecutor() as machine:
                 machine.submit(read, name).result()
         found = self.client.lost[:3] or f"{len(self.client.acknowledged)} items"
-        REPORT.check("each node has all items", not self.client.lost, found)
+        REPORT.check("each node finds all items", not self.client.lost, found)
 
 
 def slow_syncs(machine: Machine) -> str:
@@ -193,6 +230,8 @@ def main() -> int:
         )
         site.during("the leader dies", site.kill_leader)
         site.during("all nodes lose power", site.cut_power)
+        site.during("three machines become nine: wrong clocks, slow disks", site.grow)
+        site.during("nine machines become six: late packets", site.shrink)
         site.read_all()
     except Exception:
         REPORT.check("the test goes on", False, traceback.format_exc())
