@@ -4,7 +4,7 @@ use std::fmt;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, ensure};
 use cluster_tests::TextClient;
@@ -24,6 +24,8 @@ pub(crate) struct Growth(Vec<Move>);
 #[derive(Debug, Serialize)]
 struct Move {
     command: &'static str,
+    /// The pause of each client between two sessions. Without one, the processors are never idle.
+    pause_ms: u64,
     /// Megabytes of keys and values per second, over the whole run of the command.
     megabytes_per_second: f64,
     /// Requests per second; the mean of the rests before and after the move.
@@ -31,7 +33,7 @@ struct Move {
     moving: f64,
 }
 
-/// Moves half of the sessions to a second cluster and back, once for each round.
+/// Moves half of the sessions to a second cluster and back, twice in each round.
 ///
 /// # Errors
 ///
@@ -49,14 +51,17 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Growth> {
     let megabytes = moving.iter().map(|key| key.len() + VALUE_LEN).sum::<usize>() as f64 / 1e6;
 
     let (replies, stop) = (AtomicU64::new(0), AtomicBool::new(false));
+    let pause = AtomicU64::new(0);
     let take_rate =
         |since: Instant| replies.swap(0, Ordering::Relaxed) as f64 / since.elapsed().as_secs_f64();
     let rest = || {
+        replies.store(0, Ordering::Relaxed);
         let begun = Instant::now();
         thread::sleep(options.measured());
         take_rate(begun)
     };
-    let measure = |command| {
+    let measure = |(pause_ms, command)| {
+        pause.store(pause_ms, Ordering::Relaxed);
         let (before, begun) = (rest(), Instant::now());
         let (admin, peers) = (first.admin()?.to_string(), second.peers()?);
         let output = Command::new(&program)
@@ -65,14 +70,21 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Growth> {
         ensure!(output.status.success(), "{output:?}");
         let (megabytes_per_second, moving) =
             (megabytes / begun.elapsed().as_secs_f64(), take_rate(begun));
-        Ok(Move { command, megabytes_per_second, at_rest: before.midpoint(rest()), moving })
+        Ok(Move {
+            command,
+            pause_ms,
+            megabytes_per_second,
+            at_rest: before.midpoint(rest()),
+            moving,
+        })
     };
     thread::scope(|scope| {
         let shares = staying.chunks(staying.len().div_ceil(CLIENTS));
-        let clients: Vec<_> =
-            shares.map(|keys| scope.spawn(|| ask(agent.port(), keys, &replies, &stop))).collect();
+        let clients: Vec<_> = shares
+            .map(|keys| scope.spawn(|| ask(agent.port(), keys, &replies, &pause, &stop)))
+            .collect();
         let moves: anyhow::Result<_> =
-            (0..options.rounds).flat_map(|_| ["grow", "shrink"]).map(measure).collect();
+            (0..options.rounds).flat_map(|_| ROUND).map(measure).collect();
         stop.store(true, Ordering::Relaxed);
         for client in clients {
             client.join().map_err(|_| anyhow!("a client panicked"))??;
@@ -83,10 +95,13 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Growth> {
 
 impl fmt::Display for Growth {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "\nmoves of keys\n         MB/s  ops/s at rest  ops/s moving  ratio")?;
-        for Move { command, megabytes_per_second: rate, at_rest, moving } in &self.0 {
+        writeln!(f, "\nmoves of keys\n       pause ms   MB/s  ops/s at rest  ops/s moving  ratio")?;
+        for Move { command, pause_ms, megabytes_per_second: rate, at_rest, moving } in &self.0 {
             let ratio = moving / at_rest;
-            writeln!(f, "{command:<6} {rate:>6.1} {at_rest:>14.0} {moving:>13.0} {ratio:>6.2}")?;
+            writeln!(
+                f,
+                "{command:<6} {pause_ms:>8} {rate:>6.1} {at_rest:>14.0} {moving:>13.0} {ratio:>6.2}"
+            )?;
         }
         Ok(())
     }
@@ -105,17 +120,25 @@ fn fill(port: u16, count: usize) -> anyhow::Result<Vec<String>> {
 }
 
 /// Reads each session and writes it back, as an application does.
-fn ask(port: u16, keys: &[String], replies: &AtomicU64, stop: &AtomicBool) -> anyhow::Result<()> {
+fn ask(
+    port: u16,
+    keys: &[String],
+    replies: &AtomicU64,
+    pause_ms: &AtomicU64,
+    stop: &AtomicBool,
+) -> anyhow::Result<()> {
     let mut client = TextClient::connect(port)?;
     for key in keys.iter().cycle().take_while(|_| !stop.load(Ordering::Relaxed)) {
         let value = client.get(key)?.context("a session is missing")?.value;
         ensure!(value.len() == VALUE_LEN && value.trim_ascii() == key.as_bytes(), "a wrong value");
         client.set(key, 0, 0, &value)?;
         replies.fetch_add(2, Ordering::Relaxed);
+        thread::sleep(Duration::from_millis(pause_ms.load(Ordering::Relaxed)));
     }
     Ok(())
 }
 
+const ROUND: [(u64, &str); 4] = [(20, "grow"), (20, "shrink"), (0, "grow"), (0, "shrink")];
 const SESSIONS: usize = 400_000;
 const VALUE_LEN: usize = 1000;
 const CLIENTS: usize = 50;
