@@ -24,6 +24,7 @@ pub(crate) struct Growth(Vec<Move>);
 #[derive(Debug, Serialize)]
 struct Move {
     command: &'static str,
+    value_len: usize,
     /// The pause of each client between two sessions. Without one, the processors are never idle.
     pause_ms: u64,
     /// Megabytes of keys and values per second, over the whole run of the command.
@@ -39,16 +40,22 @@ struct Move {
 ///
 /// If a process does not start, a move fails, or a reply is wrong.
 pub(crate) fn run(options: &Options) -> anyhow::Result<Growth> {
+    let mut moves = measure_moves(options, 1000)?;
+    moves.extend(measure_moves(options, 20_000)?);
+    Ok(Growth(moves))
+}
+
+fn measure_moves(options: &Options, len: usize) -> anyhow::Result<Vec<Move>> {
     let (program, here, there) =
         (options.raftcached_path()?, tempfile::tempdir()?, tempfile::tempdir()?);
     let first = Cluster::start_raftcached(&Hosts::Here, &program, here.path(), Setup::CACHE)?;
     let second = Cluster::start_raftcached(&Hosts::Here, &program, there.path(), Setup::CACHE)?;
     let agent = free_addresses(1)?.pop().context("an address")?;
     let _agent = agents::start(&Hosts::Here, &program, here.path(), 0, agent, &first.peers()?)?;
-    let keys = fill(agent.port(), if options.quick { SESSIONS / 10 } else { SESSIONS })?;
+    let keys = fill(agent.port(), if options.quick { BYTES / 10 } else { BYTES } / len, len)?;
     let (staying, moving): (Vec<_>, Vec<_>) =
         keys.into_iter().partition(|key| Part::number_of(key.as_bytes(), 2) == 0);
-    let megabytes = moving.iter().map(|key| key.len() + VALUE_LEN).sum::<usize>() as f64 / 1e6;
+    let megabytes = moving.iter().map(|key| key.len() + len).sum::<usize>() as f64 / 1e6;
 
     let (replies, stop) = (AtomicU64::new(0), AtomicBool::new(false));
     let pause = AtomicU64::new(0);
@@ -71,6 +78,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Growth> {
         let (megabytes_per_second, moving) =
             (megabytes / begun.elapsed().as_secs_f64(), take_rate(begun));
         Ok(Move {
+            value_len: len,
             command,
             pause_ms,
             megabytes_per_second,
@@ -89,30 +97,34 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Growth> {
         for client in clients {
             client.join().map_err(|_| anyhow!("a client panicked"))??;
         }
-        moves.map(Growth)
+        moves
     })
 }
 
 impl fmt::Display for Growth {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "\nmoves of keys\n       pause ms   MB/s  ops/s at rest  ops/s moving  ratio")?;
-        for Move { command, pause_ms, megabytes_per_second: rate, at_rest, moving } in &self.0 {
+        writeln!(
+            f,
+            "\nmoves of keys\n        value pause ms   MB/s  ops/s at rest  ops/s moving  ratio"
+        )?;
+        for Move { command, value_len, pause_ms, megabytes_per_second: rate, at_rest, moving } in
+            &self.0
+        {
             let ratio = moving / at_rest;
             writeln!(
                 f,
-                "{command:<6} {pause_ms:>8} {rate:>6.1} {at_rest:>14.0} {moving:>13.0} {ratio:>6.2}"
+                "{command:<6} {value_len:>6} {pause_ms:>8} {rate:>6.1} {at_rest:>14.0} {moving:>13.0} {ratio:>6.2}"
             )?;
         }
         Ok(())
     }
 }
 
-fn fill(port: u16, count: usize) -> anyhow::Result<Vec<String>> {
+fn fill(port: u16, count: usize, len: usize) -> anyhow::Result<Vec<String>> {
     let mut client = TextClient::connect(port)?;
     let keys: Vec<_> = (0..count).map(|number| format!("session:{number}")).collect();
     for chunk in keys.chunks(100) {
-        let sets =
-            chunk.iter().map(|key| format!("set {key} 0 0 {VALUE_LEN}\r\n{key:VALUE_LEN$}\r\n"));
+        let sets = chunk.iter().map(|key| format!("set {key} 0 0 {len}\r\n{key:len$}\r\n"));
         client.send(sets.collect::<Vec<_>>().concat().as_bytes())?;
         client.all_stored(chunk.len())?;
     }
@@ -130,7 +142,7 @@ fn ask(
     let mut client = TextClient::connect(port)?;
     for key in keys.iter().cycle().take_while(|_| !stop.load(Ordering::Relaxed)) {
         let value = client.get(key)?.context("a session is missing")?.value;
-        ensure!(value.len() == VALUE_LEN && value.trim_ascii() == key.as_bytes(), "a wrong value");
+        ensure!(value.split(|byte| *byte == b' ').next() == Some(key.as_bytes()), "a wrong value");
         client.set(key, 0, 0, &value)?;
         replies.fetch_add(2, Ordering::Relaxed);
         thread::sleep(Duration::from_millis(pause_ms.load(Ordering::Relaxed)));
@@ -139,6 +151,6 @@ fn ask(
 }
 
 const ROUND: [(u64, &str); 4] = [(20, "grow"), (20, "shrink"), (0, "grow"), (0, "shrink")];
-const SESSIONS: usize = 400_000;
-const VALUE_LEN: usize = 1000;
+/// The values of all sessions together.
+const BYTES: usize = 400_000_000;
 const CLIENTS: usize = 50;
