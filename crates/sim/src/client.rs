@@ -1,4 +1,4 @@
-//! One client: asks, waits, notes what it was told, and goes elsewhere when its node fails it.
+//! A simulated client: sends requests, records the replies, and changes node after a failure.
 
 use std::collections::BTreeMap;
 
@@ -22,22 +22,22 @@ pub struct Client {
     id: u32,
     draw: Draw,
     at: HostId,
-    /// Whether it has an agent beside it, and asks no node.
+    /// Whether the client sends all requests to the agent instead of a node.
     has_agent: bool,
     waiting: Option<Waiting>,
     idle_until_us: u64,
-    /// Makes values that no other client writes.
+    /// A counter that makes each written value unique.
     written: u64,
-    /// The token that this client saw last under a key.
+    /// The cas unique that this client saw last for each key.
     tokens: BTreeMap<String, u64>,
-    /// Operations whose endpoint could not say what became of them.
+    /// Operations for which the endpoint replied that the outcome is unknown.
     unsettled: Vec<(Asked, Operation)>,
     load: Load,
     flushes: bool,
     hurries: bool,
-    /// Whether it has sent the `flush_all` of [`Asking::AfterFlush`].
+    /// Whether the client has sent the `flush_all` of [`Asking::AfterFlush`].
     has_flushed: bool,
-    /// Whether it asks in meta commands.
+    /// Whether the client uses meta commands.
     meta: bool,
     drill: Option<Drill>,
     /// Whether the keys may be in different clusters.
@@ -51,41 +51,41 @@ pub struct Reader {
     waiting: Option<Waiting>,
 }
 
-/// Whether clients ask something new.
+/// Whether and how clients send new requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Asking {
-    /// They wait for their last replies.
+    /// Clients only wait for outstanding replies.
     Nothing,
-    /// After a pause.
+    /// Clients pause between requests.
     Calmly,
-    /// Without a pause, about a few keys.
+    /// Clients send requests for a few keys, without a pause.
     InAHurry,
-    /// Clients only read. Before that, one of them sends a `flush_all`.
+    /// The first client sends one `flush_all`; all other requests are reads.
     AfterFlush,
 }
 
-/// An endpoint from one start to the next: its host, and how often that was started.
+/// One run of an endpoint's process: the host and its start count.
 type Asked = (HostId, u64);
 
-/// For the answers to one request.
+/// A request in flight.
 struct Waiting {
     asked: Asked,
-    /// One for each key.
+    /// One operation for each key of the request.
     operations: Vec<Operation>,
     task: JoinHandle<Vec<Reply>>,
 }
 
-/// The fate of a request.
+/// The result of a request, as the client sees it.
 enum Reply {
     Answered(Output),
-    /// It may have been done.
+    /// The request may or may not have taken effect.
     Unknown,
-    /// It was not done, and never will be.
+    /// The request has not taken effect, and never will.
     NotDone,
 }
 
 impl Client {
-    /// A client that begins at some node.
+    /// Creates a client whose requests follow from `id` and the seed of `setup`.
     pub fn new(id: u32, setup: &Setup) -> Self {
         let &Setup { seed, load, flushes, agent, only_agent, .. } = setup;
         Self {
@@ -113,13 +113,13 @@ impl Client {
         Reader { at, keys: keys.to_vec(), waiting: None }
     }
 
-    /// Whether it waits for a reply.
+    /// Whether the client waits for a reply.
     pub fn is_waiting(&self) -> bool {
         self.waiting.is_some()
     }
 
-    /// Takes what has been answered, and asks the next thing if `asking`. Finished operations go
-    /// to `history`.
+    /// Collects replies, and sends the next request if `asking` allows. Finished operations go to
+    /// `history`.
     pub fn run(
         &mut self,
         cluster: &Cluster,
@@ -138,7 +138,7 @@ impl Client {
                     return;
                 }
             };
-            // They came at some moment of the tick that has just ended.
+            // The replies came at some moment of the last tick, so record the end of that tick.
             self.take(waiting, replies, now_us + tick_us - 1, history);
         }
         self.hurries = asking == Asking::InAHurry;
@@ -148,7 +148,7 @@ impl Client {
         }
     }
 
-    /// Takes what is still open into the history, after the last request.
+    /// Adds the unsettled operations to the history, at the end of a run.
     pub fn finish(&mut self, history: &mut Vec<Operation>) {
         self.unsettled.drain(..).for_each(|(_, operation)| note(operation, history));
     }
@@ -165,7 +165,7 @@ impl Client {
         let mut all_answered = true;
         for mut operation in waiting.operations {
             let Some(reply) = replies.next() else {
-                // The endpoint has died, or says nothing.
+                // The endpoint has died, or the request has timed out.
                 all_answered = false;
                 note(operation, history);
                 continue;
@@ -187,14 +187,14 @@ impl Client {
                 Reply::NotDone => all_answered = false,
             }
         }
-        // Another node may do better.
+        // Pick a node anew for the next request: after a failure, and now and then without one.
         if !all_answered || self.draw.once_in(20) {
             self.at = usize::MAX;
         }
     }
 
-    /// The endpoint has answered a later request: what it could not tell before took effect by now, or
-    /// never will.
+    /// Gives unsettled operations a return time. Once an endpoint has replied to a later request,
+    /// its earlier writes with unknown outcome have taken effect, or never will.
     fn settle(&mut self, asked: Asked, key: &str, now_us: u64, history: &mut Vec<Operation>) {
         let is_settled = |(of, earlier): &mut (Asked, Operation)| {
             *of == asked && (!self.are_keys_apart || earlier.key == key)
@@ -287,7 +287,7 @@ impl Client {
             }
             _ => {
                 let key = format!("key{}", self.draw.between(0, 5));
-                // More than the log in memory may hold.
+                // A large value exceeds the limit of the log in memory.
                 let large = if self.draw.once_in(40) { LARGE_LEN } else { 0 };
                 let input = self.use_key(&key, format!("{value}{}", "x".repeat(large)));
                 (key, input)
@@ -295,7 +295,7 @@ impl Client {
         }
     }
 
-    /// About two keys, of which one never lives for long, unless a client prolongs it.
+    /// Draws a request for one of two keys. `key1` expires soon unless a client touches it.
     fn hurry(&mut self, value: String) -> (String, Input) {
         if self.draw.once_in(2) {
             // Late packets are harmless unless there is a write in them.
@@ -333,7 +333,7 @@ impl Reader {
         self.keys.is_empty() && self.waiting.is_none()
     }
 
-    /// As [`Client::run`].
+    /// Collects the last reply and reads the next key. Failed reads are retried.
     pub fn run(
         &mut self,
         cluster: &Cluster,
@@ -370,7 +370,8 @@ impl Reader {
     }
 }
 
-/// As a connection does: reads under a lease or behind a barrier, writes through the log.
+/// Executes a request as a connection does: reads under a lease or after a barrier, writes through
+/// the log.
 async fn perform(
     endpoint: Endpoint,
     requests: Vec<(String, Input)>,
@@ -413,8 +414,8 @@ async fn write(
     }
 }
 
-/// Fetches and touches one large value, as hundreds of clients do at the same moment: no node may need
-/// memory for each of them.
+/// Fetches and touches one large value hundreds of times at once, to check that no node allocates a
+/// copy for each request.
 pub async fn fetch_together(endpoint: Endpoint) {
     let input = Input::Set { value: "x".repeat(FETCHED_LEN), ttl: Ttl::Never };
     let Some(store) = command(b"fetched", &input, None) else { return };
@@ -429,8 +430,7 @@ pub async fn fetch_together(endpoint: Endpoint) {
     }
 }
 
-/// Stores many small items, so that to flush them takes some time. Their replies
-/// are not checked.
+/// Stores many small items, so that a flush takes some time. The replies are not checked.
 pub async fn fill(endpoint: Endpoint) {
     for number in 0..FILLED {
         let key = format!("small{number}");
@@ -460,7 +460,7 @@ fn answered(input: &Input, outcome: &Outcome) -> Reply {
         Outcome::NotStored => Output::NotStored,
         Outcome::Exists => Output::Exists,
         Outcome::NotFound if reads => Output::Miss,
-        // A text connection replies so to an append that finds nothing.
+        // The text protocol replies `NOT_STORED` to an append or prepend that finds no item.
         Outcome::NotFound if matches!(input, Input::Append { .. } | Input::Prepend { .. }) => {
             Output::NotStored
         }
@@ -485,19 +485,20 @@ fn answered(input: &Input, outcome: &Outcome) -> Reply {
             | Input::Cas { .. } => value(&seen.item, false),
         },
         Outcome::NonNumeric => Output::NotANumber,
-        // No room: nothing was done.
+        // The command was refused and has changed no item.
         Outcome::TooLarge | Outcome::OutOfMemory | Outcome::Done | Outcome::Elsewhere => {
             return Reply::NotDone;
         }
     })
 }
 
-/// Whether this is how a `flush_all` stands in a history.
+/// Whether `input` is the form that a `flush_all` has in a history.
 fn is_flush(input: &Input) -> bool {
     matches!(input, Input::Set { value, ttl: Ttl::Past } if value.is_empty())
 }
 
-/// Takes an operation into the history: a `flush_all` as one that leaves nothing, for each key.
+/// Adds an operation to the history. A `flush_all` becomes, for each key, a `set` that expires at
+/// once.
 fn note(operation: Operation, history: &mut Vec<Operation>) {
     if operation.key != EVERY_KEY {
         return history.push(operation);
@@ -548,7 +549,7 @@ fn command<'a>(key: &'a [u8], input: &'a Input, dates: Option<Dates>) -> Option<
     })
 }
 
-/// The meta command that does the same.
+/// Converts a classic command to the equivalent meta command.
 fn in_meta(command: Command<'_>) -> Command<'_> {
     match command {
         Command::Store(store) => Command::Store(Store { meta: true, ..store }),
@@ -570,7 +571,8 @@ fn in_meta(command: Command<'_>) -> Command<'_> {
     }
 }
 
-/// With `dates`, a lifetime as the endpoint understands the date that the client sends.
+/// Converts `ttl` to an expiry. With `dates`, the client sends an absolute time, which the endpoint
+/// interprets by its own clock.
 fn expiry(ttl: Ttl, dates: Option<Dates>) -> Expiry {
     if let (Ttl::Millis(ms), Some(Dates { client, endpoint })) = (ttl, dates) {
         return Expiry::At(UnixMillis(client + ms)).remaining(|| UnixMillis(endpoint));
@@ -582,7 +584,7 @@ fn expiry(ttl: Ttl, dates: Option<Dates>) -> Expiry {
     }
 }
 
-/// In place of a key: the command is a `flush_all`.
+/// The pseudo key that marks an operation as a `flush_all`.
 const EVERY_KEY: &str = "*";
 
 const FILLED: u32 = 3000;
@@ -590,7 +592,7 @@ const LARGE_LEN: usize = 20_000;
 const FETCHED: usize = 250;
 const FETCHED_LEN: usize = 400_000;
 
-/// Longer than any budget of a node that runs.
+/// The client's timeout, longer than the operation budget of any node.
 const PATIENCE_US: u64 = 12_000_000;
-/// Between a reply and the next request.
+/// The longest pause between a reply and the next request.
 const IDLE_MAX_US: u64 = 60_000;

@@ -1,4 +1,4 @@
-//! All hosts, and what may be done to them without breaking the promise by design.
+//! The hosts of a cluster, and the bookkeeping that keeps faults within what Raft tolerates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,21 +13,21 @@ use crate::scenario::{Drill, Setup, Storage};
 
 /// The hosts of a cluster and the network between them.
 pub struct Cluster {
-    /// By number.
+    /// The hosts of the nodes, indexed by [`HostId`].
     pub hosts: Vec<Host>,
     /// The machine of an application, if it has an agent.
     agent: Option<AgentHost>,
-    /// Between them.
+    /// The network between the hosts.
     pub network: Network,
-    /// As it was in the beginning.
+    /// The setup with which the cluster started.
     pub setup: Setup,
     /// Microseconds since the run began.
     pub now_us: u64,
     /// Hosts whose replica has lost what it had acknowledged and is not yet replaced.
     forgotten: BTreeSet<HostId>,
-    /// Hosts that are about to forget.
+    /// Hosts whose replica is about to lose its state.
     doomed: BTreeSet<HostId>,
-    /// Removed nodes that have not been reported yet.
+    /// Hosts that have lost their state since the last call of `take_lost`.
     lost: Vec<HostId>,
     /// Hosts whose node an operator may have removed, and how often.
     removed: BTreeMap<HostId, u32>,
@@ -43,7 +43,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Switches all hosts on.
+    /// Creates all hosts and starts their nodes; only the first node if the cluster is to grow.
     ///
     /// # Errors
     ///
@@ -84,7 +84,7 @@ impl Cluster {
         self.now_us / 1000
     }
 
-    /// One step of time for all hosts, in an order that is drawn.
+    /// Advances all hosts by one tick, in random order.
     pub fn tick(&mut self) {
         self.now_us += TICK_US;
         if self.setup.drill == Some(Drill::WrongDates) && self.now_us == CLOCKS_SET_US {
@@ -115,8 +115,8 @@ impl Cluster {
         }
     }
 
-    /// The clocks of a client and of the machine that serves it, if clients send dates: once the clocks
-    /// are right.
+    /// The wall clocks of a client and its endpoint, if clients send absolute exptimes: in
+    /// [`Drill::WrongDates`], after the clocks have been corrected.
     pub fn dates(&self, host: HostId) -> Option<Dates> {
         if self.setup.drill != Some(Drill::WrongDates) || self.now_us <= CLOCKS_SET_US {
             return None;
@@ -126,7 +126,7 @@ impl Cluster {
         Some(Dates { client, endpoint })
     }
 
-    /// The views of all nodes that run. A node that has a copy of another one's disk is none of them, until
+    /// The views of all running nodes. A node with a copy of another node's disk is left out unless
     /// it serves or leads.
     pub fn views(&self) -> Vec<(HostId, View)> {
         let view = |host: &Host| {
@@ -152,10 +152,10 @@ impl Cluster {
         });
     }
 
-    /// Whether `hosts` may lose what they hold: a minority at most has then.
+    /// Whether at most a minority will have lost its state if `hosts` lose theirs.
     pub fn may_forget(&self, hosts: &[HostId]) -> bool {
         let by_voters = self.may_voters_forget(hosts);
-        // Far apart, they may still be joining.
+        // Nodes that are far apart may still be joining, so only the voters count.
         if self.setup.grows || self.setup.far {
             return by_voters == Some(true);
         }
@@ -163,8 +163,8 @@ impl Cluster {
         lost.len() * 2 < self.setup.nodes && by_voters != Some(false)
     }
 
-    /// As [`Cluster::may_forget`] where not every host votes: the leader knows who does, unless that
-    /// changes.
+    /// Like [`Cluster::may_forget`], but counts the leader's voters. `None` if there is no leader,
+    /// or a membership change leaves the answer open.
     fn may_voters_forget(&self, hosts: &[HostId]) -> Option<bool> {
         let views = self.views();
         let leaders = views.iter().filter(|(_, view)| view.leads);
@@ -174,12 +174,12 @@ impl Cluster {
             host.is_none_or(|host| self.forgotten.contains(host) || hosts.contains(host))
         };
         let lost = view.voters.iter().filter(is_lost).count();
-        // While they change, there are two sets of them.
+        // During a membership change there are two sets of voters.
         if view.settled { Some(lost * 2 < view.voters.len()) } else { (lost == 0).then_some(true) }
     }
 
-    /// Whether the replica on `host` has all that the only voter holds, and so gets a vote in this very
-    /// moment: without it, there would be no quorum.
+    /// Whether the learner on `host` has caught up with the only voter and is being promoted, so
+    /// that losing the learner would lose the quorum.
     pub fn is_second_voter(&self, host: HostId) -> bool {
         let views = self.views();
         let view_of = |wanted| views.iter().find(|(host, _)| *host == wanted).map(|(_, view)| view);
@@ -197,40 +197,41 @@ impl Cluster {
         self.forgotten.insert(host);
     }
 
-    /// Notes that a host will lose what its replica holds, until it does.
+    /// Notes that a host will lose its state. The host counts as forgotten at least until `lose` or
+    /// `spare` is called.
     pub fn doom(&mut self, host: HostId) {
         self.forgotten.insert(host);
         self.doomed.insert(host);
     }
 
-    /// Notes that what the host's replica held is gone: its id must not come back.
+    /// Notes that a host has lost its state, so that its replica id must not be used again.
     pub fn lose(&mut self, host: HostId) {
         self.doomed.remove(&host);
         self.lost.push(host);
     }
 
-    /// Cancels the end that a host was doomed to.
+    /// Cancels [`Cluster::doom`].
     pub fn spare(&mut self, host: HostId) {
         self.doomed.remove(&host);
     }
 
-    /// From now on the node of `host` may end once more as one that was removed.
+    /// Allows the node of `host` one more exit because it was removed.
     pub fn may_be_removed(&mut self, host: HostId) {
         *self.removed.entry(host).or_default() += 1;
     }
 
-    /// Whether the node of `host` may have ended as one that was removed.
+    /// Uses up one exit allowed by [`Cluster::may_be_removed`]; `false` if none is left.
     pub fn take_removed(&mut self, host: HostId) -> bool {
         let left = self.removed.get_mut(&host).filter(|left| **left != 0);
         left.map(|left| *left -= 1).is_some()
     }
 
-    /// When the node of `host` has been removed, the machine goes away.
+    /// Marks `host` to stay off once its node has been removed.
     pub fn retire(&mut self, host: HostId) {
         self.retiring.insert(host);
     }
 
-    /// Whether the machine of a node that was removed goes away, which it does then.
+    /// Takes `host` out of the cluster if it was marked by [`Cluster::retire`], and says so.
     pub fn leave(&mut self, host: HostId) -> bool {
         self.retiring.remove(&host) && self.away.insert(host)
     }
@@ -245,7 +246,7 @@ impl Cluster {
             && views.iter().all(|(_, view)| is_part(view))
     }
 
-    /// Whether all nodes are there, and `host` leads them: then it holds all that was acknowledged.
+    /// Whether all nodes run and `host` leads them, and therefore has every acknowledged write.
     pub fn is_whole_under(&self, host: HostId) -> bool {
         let views = self.views();
         let newest = views.iter().map(|(_, view)| view.term).max();
@@ -265,7 +266,7 @@ impl Cluster {
         self.hosts.len() - self.away.len()
     }
 
-    /// Whether a host has lost what its replica held, and that is not replaced.
+    /// Whether a host's replica has lost its state and has not been replaced yet.
     pub fn is_forgotten(&self, host: HostId) -> bool {
         self.forgotten.contains(&host)
     }
@@ -275,7 +276,7 @@ impl Cluster {
         std::mem::take(&mut self.lost)
     }
 
-    /// Whether a crash of that kind makes a replica forget.
+    /// Whether a crash, or with `power` a power loss, makes a replica lose acknowledged state.
     pub fn forgets(&self, power: bool) -> bool {
         match self.setup.storage {
             Storage::Memory => true,
@@ -284,25 +285,25 @@ impl Cluster {
         }
     }
 
-    /// As [`Cluster::forgets`], for a host whose node may have ended before.
+    /// Like [`Cluster::forgets`], but a node with a disk loses nothing after a clean shutdown.
     pub fn forgets_on(&self, host: HostId, power: bool) -> bool {
         let rests = self.hosts.get(host).is_some_and(|host| host.rests);
         self.forgets(power) && !(rests && self.setup.storage != Storage::Memory)
     }
 
-    /// From now on and for `us` the node of `host` may end by itself.
+    /// Allows the node of `host` to exit by itself during the next `us` microseconds.
     pub fn excuse(&mut self, host: HostId, us: u64) {
         if let Some(excused) = self.excused.get_mut(host) {
             *excused = Some(excused.unwrap_or(0).max(self.now_us + us));
         }
     }
 
-    /// Whether the node of `host` may have ended by itself.
+    /// Whether the node of `host` is allowed to exit by itself at this time.
     pub fn is_excused(&self, host: HostId) -> bool {
         self.excused.get(host).copied().flatten().is_some_and(|until| self.now_us <= until)
     }
 
-    /// The host whose node leads, in its own eyes and the newest term.
+    /// The host with the highest term among those whose node considers itself the leader.
     pub fn leader(&self) -> Option<HostId> {
         let leaders = self.views().into_iter().filter(|(_, view)| view.leads);
         leaders.max_by_key(|(_, view)| view.term).map(|(host, _)| host)
@@ -324,16 +325,16 @@ impl Cluster {
     }
 }
 
-/// What two wall clocks show at the same moment, in milliseconds since 1970.
+/// Readings of two wall clocks at the same moment, in milliseconds since 1970.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Dates {
-    /// The client's, which is right.
+    /// The client's clock, which is correct.
     pub client: u64,
-    /// The endpoint's.
+    /// The endpoint's clock.
     pub endpoint: u64,
 }
 
-/// The links when nothing is wrong with them: of one switch, or between distant machines.
+/// The quality of healthy links: within one switch, or with `far` between distant machines.
 pub fn calm(far: bool) -> Weather {
     let latency_us = if far { (100_000, 150_000) } else { (200, 1500) };
     Weather { latency_us, loss_per_mille: 0 }
@@ -342,7 +343,7 @@ pub fn calm(far: bool) -> Weather {
 /// The step of the simulation.
 pub const TICK_US: u64 = 1000;
 
-/// How far all clocks are ahead when a cluster begins, in milliseconds, and when they are set right.
+/// How far all wall clocks are ahead in [`Drill::WrongDates`], until `CLOCKS_SET_US`.
 const CLOCKS_OFF_MS: i64 = 3_600_000;
 const CLOCKS_SET_US: u64 = 900_000;
 

@@ -1,4 +1,4 @@
-//! Which faults come next, as a seed decides: the only place that knows kinds of faults.
+//! Draws faults from a seed. No other module knows the kinds of faults.
 
 use std::iter;
 
@@ -13,7 +13,7 @@ use crate::plan::{Fault, Name, Planned};
 use crate::rng::Draw;
 use crate::scenario::{Drill, Joins, Setup, Storage};
 
-/// Draws faults one after the other, each with its end.
+/// Draws faults one after the other, each with the step that ends it.
 pub struct Drawn {
     draw: Draw,
     kinds: Vec<Kind>,
@@ -22,7 +22,7 @@ pub struct Drawn {
     end_ms: u64,
     /// The node whose wall clock may be an hour off.
     hour_off: Option<Name>,
-    /// Whether there is one kind of fault only, which must not disturb itself.
+    /// Whether the run is a drill, whose faults are further apart so that they do not interfere.
     is_drill: bool,
     /// The machine that is about to get the vote of another one.
     heir: Option<Name>,
@@ -121,12 +121,12 @@ impl Kind {
         )
     }
 
-    /// Whether it is about machines that are no part of the cluster yet, or will not be any more.
+    /// Whether this kind adds machines to the cluster or takes them away.
     fn resizes(self) -> bool {
         matches!(self, Self::Grow | Self::Replace | Self::Shrink)
     }
 
-    /// Whether it is borne only while nothing else is wrong.
+    /// Whether a cluster tolerates this kind only in the absence of other faults.
     fn is_for_drills(self) -> bool {
         matches!(self, Self::SetBack | Self::CutShort | Self::CopyDisk | Self::StopTogether)
     }
@@ -144,18 +144,19 @@ impl Kind {
     }
 }
 
-/// Faults that break the promise of nodes whose leaders trust their clocks.
+/// Whether `kind` disturbs monotonic clocks, which makes reads under a lease unsafe.
 fn needs_quorum_reads(kind: Kind) -> bool {
     matches!(kind, Kind::Suspend | Kind::SuspendMost | Kind::JumpAhead)
 }
 
 impl Drawn {
-    /// Some kinds, for one seed: fewer at a time find other things than all at once.
+    /// Picks a few kinds for the seed, because subsets find other bugs than all kinds together.
     pub fn new(setup: &Setup) -> Self {
         let has_disk = setup.storage.durability().is_some();
         let mut draw = Draw::new(setup.seed, 0x6661);
-        // A first node that lists itself alone, forgets, and that no peer misses or reaches when it
-        // comes back, must take itself for new. So no disk is lost then: others may be down.
+        // A first node that lists only itself, loses its state and is contacted by no peer after
+        // the restart must found a new cluster. Such setups therefore get no disk faults, because
+        // the peers may be down.
         let lists_all = !matches!(setup.joins, Joins::First | Joins::OneMissing);
         let fits = |kind: &Kind| {
             (has_disk && lists_all || !kind.needs_disk())
@@ -165,7 +166,7 @@ impl Drawn {
                 && (!has_disk || *kind != Kind::Rename)
                 // No peer would find a first node that has forgotten everything and lists itself alone.
                 && (lists_all || setup.storage == Storage::Fsync || *kind != Kind::Move)
-                // To replace what was lost takes longer there than these faults are apart.
+                // Distant nodes take longer to replace a replica than these faults are apart.
                 && (!setup.far
                     || !kind.needs_disk() && !matches!(kind, Kind::RemoveMember | Kind::Disaster))
                 && (setup.grows || !kind.resizes())
@@ -176,7 +177,7 @@ impl Drawn {
         let count = usize::try_from(draw.between(2, 6)).unwrap_or(2);
         kinds.truncate(count);
         if kinds.contains(&Kind::Move) {
-            // A node with another name at another address is a stranger to the others.
+            // Peers cannot recognize a node that has changed both name and address.
             kinds.retain(|kind| *kind != Kind::Rename);
         }
         if let Some(drill) = setup.drill {
@@ -196,7 +197,8 @@ impl Drawn {
         } else if setup.grows {
             kinds.extend([Kind::Grow, Kind::Grow]);
         }
-        // Where all begin together, no client has had a reply before there is a cluster.
+        // Faults may hit the bootstrap if all nodes found the cluster together, because no client
+        // gets a reply before the cluster exists.
         let is_early = lists_all
             && setup.drill.is_none()
             && setup.moves.is_none()
@@ -224,7 +226,7 @@ impl Drawn {
         self.ms(DOWN_MS / 20, DOWN_MS)
     }
 
-    /// The next faults, if it is time for them: some for now, and some for later that end them.
+    /// Draws the next faults if they are due, with the later steps that end them.
     pub fn next(&mut self, cluster: &Cluster) -> Vec<Planned> {
         if let Some((left, right)) = self.sides_of_change(cluster) {
             let cuts = self.cut_between(&left, &right).into_iter();
@@ -233,8 +235,8 @@ impl Drawn {
         if cluster.now_us < self.next_at_us {
             return Vec::new();
         }
-        // The node whose list lacks one must not begin another cluster, because the first one was killed while
-        // no other node knew of it.
+        // Wait for the cluster to form. If the first node were killed before any peer knew of it,
+        // the node whose `--join` lacks it would found another cluster.
         self.has_served |= cluster.hosts.iter().any(Host::is_serving);
         if cluster.setup.joins == Joins::OneMissing && !self.has_served {
             return Vec::new();
@@ -256,8 +258,8 @@ impl Drawn {
         faults.map(|(ms, fault)| Planned { ms: cluster.now_ms() + ms, fault }).collect()
     }
 
-    /// At the moment when the heir gets its vote: the leader and the heir, and all other machines. The
-    /// others have not heard of the change yet.
+    /// The two sides of a partition at the moment when the heir gets its vote: leader and heir, and
+    /// all other machines, which have not heard of the change yet.
     fn sides_of_change(&mut self, cluster: &Cluster) -> Option<(Vec<Name>, Vec<Name>)> {
         let heir = self.heir?;
         let views = cluster.views();
@@ -276,7 +278,7 @@ impl Drawn {
         leader.or_else(|| self.draw.pick(&up)).map(Name)
     }
 
-    /// From `least` to `most` milliseconds.
+    /// Draws a duration from `least` to `most` milliseconds.
     fn ms(&mut self, least: u64, most: u64) -> u64 {
         self.draw.between(least * 1000, most * 1000).div_ceil(1000)
     }
@@ -324,7 +326,7 @@ impl Drawn {
                 vec![(0, Fault::Rename { node, to })]
             }
             Kind::Move if can_be_found(cluster, node) => {
-                // Few, so that it comes back to an old one.
+                // There are few addresses, so that nodes also return to earlier ones.
                 let place = u32::try_from(self.draw.between(0, 2)).unwrap_or(0);
                 vec![(0, Fault::Move { node, place })]
             }
@@ -351,7 +353,7 @@ impl Drawn {
         }
     }
 
-    /// A node comes back with a disk that is not what it was.
+    /// Restarts a node with an older image of its disk, a truncated file or another node's disk.
     fn exchange_disk(
         &mut self,
         cluster: &Cluster,
@@ -360,7 +362,7 @@ impl Drawn {
         mut others: Vec<Name>,
     ) -> Vec<(u64, Fault)> {
         if kind == Kind::SetBack {
-            // Before the next one: each has an image of its own.
+            // Restore the image before the next fault is drawn, which may take another image.
             return vec![
                 (0, Fault::TakeImage { node }),
                 (self.ms(300, 700), Fault::SetBack { node }),
@@ -388,7 +390,7 @@ impl Drawn {
         vec![(0, Fault::StopTogether { nodes })]
     }
 
-    /// A machine that is no part of the cluster becomes one, if there is any.
+    /// Adds a spare machine to the cluster, or replaces a member by it, if there is a spare.
     fn call_machine(
         &mut self,
         cluster: &Cluster,
@@ -401,18 +403,18 @@ impl Drawn {
         let (Some(new), Some(old)) = (self.draw.pick(&away), self.draw.pick(&here)) else {
             return Vec::new();
         };
-        // To three nodes, of which one is replaced then.
+        // The cluster grows to three nodes before a member is replaced.
         if kind == Kind::Replace && 3 <= here.len() {
             self.heir = Some(new).filter(|_| self.draw.once_in(2));
             return vec![(0, Fault::ReplaceMember { asked, old, new })];
         }
-        // The first one lists itself alone, and would begin a cluster.
+        // The first node lists only itself, so without `member add` it would found a cluster.
         let is_added = new == Name(0) || kind == Kind::Replace || self.draw.once_in(2);
         let start = Fault::Start { node: new };
         vec![(0, if is_added { Fault::AddMember { asked, node: new } } else { start })]
     }
 
-    /// Again and again, or once by a leader that does not hear of its successor.
+    /// Transfers leadership repeatedly, or once from a leader that does not hear of its successor.
     fn move_leader(
         &mut self,
         cluster: &Cluster,
@@ -431,7 +433,7 @@ impl Drawn {
         (0..count).map(|turn| (turn * 40, Fault::MoveLeader { asked: node })).collect()
     }
 
-    /// In both directions or one.
+    /// Cuts `node` off from `others`, in one direction or both.
     fn isolate(&mut self, node: Name, others: Vec<Name>) -> Vec<(u64, Fault)> {
         let cut_out = Fault::Cut { from: vec![node], to: others.clone() };
         let cut_in = Fault::Cut { from: others, to: vec![node] };
@@ -442,7 +444,7 @@ impl Drawn {
         }
     }
 
-    /// A node or the agent, until it has told its clients of an error.
+    /// Cuts off a node or the agent for longer than the operation budget, so that requests fail.
     fn cut_off(&mut self, cluster: &Cluster, node: Name) -> Vec<(u64, Fault)> {
         let agent = Name(cluster.setup.nodes);
         let endpoint = if cluster.setup.agent && !self.draw.once_in(3) { agent } else { node };
@@ -459,7 +461,8 @@ impl Drawn {
         let majority = all.len() / 2 + 1;
         self.draw.shuffle(&mut all);
         all.sort_by_key(|node| Some(node.0) != cluster.leader());
-        // `Resume` must come before the end of all faults, which resumes nodes without noting the time.
+        // `Resume` must come before the end of all faults, which resumes nodes without noting the
+        // time.
         let until = self.ms(1000, 2000).min(self.end_ms.saturating_sub(cluster.now_ms()));
         let most = all.into_iter().take(majority);
         most.flat_map(|node| [(0, Fault::Suspend { node }), (until, Fault::Resume { node })])
@@ -488,8 +491,8 @@ impl Drawn {
         iter::once((0, Fault::Kill { node })).chain(flips).collect()
     }
 
-    /// The leader removes one of four members while another one is paused. It waits for the paused one,
-    /// and meanwhile a fifth machine gets a vote.
+    /// The leader removes one of four members while another member is paused. While the leader
+    /// waits for the paused member, a fifth machine gets a vote.
     fn remove_amid_growth(&mut self, cluster: &Cluster, asked: Name) -> Vec<(u64, Fault)> {
         let hosts = (0..cluster.hosts.len()).map(Name);
         let (away, mut here): (Vec<_>, Vec<_>) = hosts.partition(|name| cluster.is_away(name.0));
@@ -534,8 +537,8 @@ impl Drawn {
         vec![(0, Fault::PowerLoss { node: removed }), (asked, removal), (asked + back, start)]
     }
 
-    /// The leader removes `still`, which is paused. It waits for that node, and meanwhile `dead` comes
-    /// back, so that the removal was decided for members that have changed.
+    /// The leader removes `still`, which is paused. While the leader waits for `still`, `dead`
+    /// comes back, so that the removal was decided on an outdated membership.
     fn remove_amid_return(&mut self, asked: Name, dead: Name, still: Name) -> Vec<(u64, Fault)> {
         let at = self.ms(100, 400);
         let back = at + self.ms(1, 100);
@@ -560,7 +563,7 @@ impl Drawn {
         let normal = all.iter().map(|node| (at, pace(*node, usual)));
         let mut faults: Vec<_> = slow.chain(loss(at)).chain(normal).collect();
         if self.is_drill || self.draw.once_in(2) {
-            // It goes again when they have hardly written anything.
+            // The power fails again when the restarted nodes have hardly written anything.
             let back = at + self.ms(1, 10);
             // A first node that was removed would begin another cluster.
             let there = all.iter().filter(|node| !cluster.is_away(node.0));
@@ -602,7 +605,7 @@ impl Drawn {
     fn jump(&mut self, node: Name) -> Fault {
         let hour: i64 = 3_600_000;
         let mut by_ms = self.draw.pick(&[-hour, -200, 200, hour]).unwrap_or(hour);
-        // One clock that is wrong is borne, not two.
+        // The cluster tolerates one wall clock that is far off, but not two.
         if hour == by_ms.abs() && *self.hour_off.get_or_insert(node) != node {
             by_ms = by_ms.signum() * 200;
         }
@@ -615,22 +618,23 @@ fn kinds_take_long(kinds: &[Kind]) -> bool {
     matches!(kinds, [Kind::CutOff | Kind::CutLinks | Kind::SuspendMost])
 }
 
-/// A machine that was away joins. The first one lists itself alone, and would begin a cluster.
+/// Lets a spare machine join. The first node needs `member add`, because it lists only itself and
+/// would found a cluster.
 fn join(asked: Name, node: Name) -> Fault {
     if node == Name(0) { Fault::AddMember { asked, node } } else { Fault::Start { node } }
 }
 
-/// Whether others hear of it when this node comes back at another address.
+/// Whether the peers will learn the new address if `node` moves.
 fn can_be_found(cluster: &Cluster, node: Name) -> bool {
     let (setup, views) = (&cluster.setup, cluster.views());
     let serving = views.iter().filter(|(_, view)| view.serving).count();
-    // A member knows the others and their newest addresses, and a node that starts has them in its list. One
-    // that runs and is no member yet has its list alone, which grows old.
+    // Members know the newest addresses, and a starting node gets them with `--join`. A running
+    // node that is not a member yet has only its `--join` list, which goes stale.
     let lists_all = matches!(setup.joins, Joins::All | Joins::OneName);
     let are_members = views.iter().all(|(_, view)| !view.voters.is_empty());
     let has_disk = setup.storage.durability().is_some();
     let is_findable = lists_all && has_disk && are_members && 0 < serving;
-    // An agent is told of this node only.
+    // The agent is configured with the address of the first node only.
     !(setup.agent && node == Name(0)) && (is_findable || serving == cluster.size())
 }
 
@@ -644,9 +648,9 @@ fn weather(Weather { latency_us: (least_us, most_us), loss_per_mille }: Weather)
 
 /// The pace of a disk that is about to die, or that many machines share.
 const SLOW: DiskPace = DiskPace { least_us: 100_000, most_us: 300_000 };
-/// The cluster has formed by then.
+/// The earliest time of the first fault, unless faults are to hit the bootstrap.
 const FIRST_US: u64 = 1_000_000;
-/// The cluster is being formed, and faults come one after the other.
+/// Until this time the cluster is forming, and faults follow each other quickly.
 const EARLY_US: u64 = 400_000;
-/// Between two faults, at most.
+/// The longest pause between two faults; slow drills use a multiple.
 const PAUSE_US: u64 = 1_500_000;

@@ -11,16 +11,16 @@ use crate::process::Process;
 use crate::scenario::Setup;
 use crate::wire::HostNet;
 
-/// A node or an agent; a clone is the same.
+/// A handle to a node or an agent. Clones refer to the same endpoint.
 #[derive(Clone)]
 pub enum Endpoint {
-    /// A copy of the items.
+    /// A node, which has a copy of the items.
     Node(replication::Client),
     /// A process that forwards to the nodes.
     Agent(Agent),
 }
 
-/// A machine with an agent and no node, which never fails. It has the number behind those of the nodes.
+/// A machine that runs an agent and never fails. Its host number follows those of the nodes.
 pub struct AgentHost {
     process: Process,
     agent: Agent,
@@ -31,7 +31,7 @@ impl Endpoint {
     ///
     /// # Errors
     ///
-    /// If nothing can be proven in time.
+    /// If the read cannot be proven current within the operation budget.
     pub async fn read(&self, keys: &[&str]) -> Result<Vec<Option<Item>>, Unavailable> {
         match self {
             Self::Node(client) => {
@@ -59,7 +59,7 @@ impl Endpoint {
         }
     }
 
-    /// Hands over a command as soon as there is room for it.
+    /// Proposes a command, waiting while the endpoint's queue is full.
     pub async fn propose(&self, command: &Command<'_>) -> RoutedProposal {
         loop {
             let proposed = match self {
@@ -79,7 +79,6 @@ fn wanted(keys: &[&str]) -> Vec<Wanted> {
     keys.iter().map(|key| Wanted { key: key.as_bytes().into(), is_use: true }).collect()
 }
 
-/// The item of a lookup, if there is one.
 fn found(lookup: Lookup) -> Result<Option<Item>, Unavailable> {
     match lookup {
         Lookup::Hit(item, _) => Ok(Some(item)),
@@ -93,13 +92,13 @@ impl AgentHost {
     ///
     /// # Errors
     ///
-    /// If there is no runtime.
+    /// If the runtime cannot be built.
     pub fn start(seed: u64, setup: &Setup, network: &Network) -> std::io::Result<Self> {
         let host = setup.nodes;
         network.power_on(host);
         let process = Process::start(seed)?;
         let config = AgentConfig {
-            // It learns the others from one of them.
+            // The agent learns the other nodes from the first node.
             clusters: vec![vec![network.address(0)]],
             tls: None,
             timing: setup.timing(),
@@ -115,7 +114,7 @@ impl AgentHost {
         self.process.run(now_us / 1000);
     }
 
-    /// Has the agent do something.
+    /// Spawns `work` in the agent's process.
     pub fn ask<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &self,
         work: impl FnOnce(Endpoint) -> F,

@@ -21,15 +21,15 @@ use crate::plan::{Fault, Name, Planned};
 
 /// Carries out faults, each at its time.
 pub struct Faults {
-    /// Plans more of them; `None` if a file has planned all.
+    /// The source of further faults; `None` if all faults come from a file.
     drawn: Option<Drawn>,
     planned: Vec<Planned>,
     are_over: bool,
-    /// While it brings back a cluster, all faults wait.
+    /// The simulated operator. All faults wait while the operator recovers the cluster.
     pub operator: Operator,
     /// The faults that were carried out until all of them ended.
     pub done: Vec<Planned>,
-    /// The faults that were carried out, for people, with the time in milliseconds.
+    /// A readable log of faults and other events, with the time in milliseconds.
     pub log: Vec<(u64, String)>,
 }
 
@@ -39,13 +39,13 @@ impl Faults {
         Self { drawn: Some(drawn), ..Self::planned(Vec::new()) }
     }
 
-    /// These faults.
+    /// Faults from a fixed list.
     pub fn planned(planned: Vec<Planned>) -> Self {
         let (drawn, are_over, operator) = (None, false, Operator::default());
         Self { drawn, planned, are_over, operator, done: Vec::new(), log: Vec::new() }
     }
 
-    /// Does what is due.
+    /// Runs the operator, and carries out the faults that are due.
     ///
     /// # Errors
     ///
@@ -70,7 +70,7 @@ impl Faults {
     fn run_planned(&mut self, cluster: &mut Cluster) -> Result<()> {
         while let Some(due) = self.planned.iter().position(|next| next.ms <= cluster.now_ms()) {
             let Planned { fault, .. } = self.planned.remove(due);
-            // A file has only what was bearable when it happened.
+            // A file lists only faults that were tolerable when they were recorded.
             if fault.is_bearable(cluster, self.drawn.is_some()) {
                 self.carry_out(cluster, &fault).with_context(|| format!("{fault:?}"))?;
             }
@@ -97,18 +97,18 @@ impl Faults {
         Ok(())
     }
 
-    /// Whether something has just been done to the cluster.
+    /// Whether the last fault is so recent that the cluster may still be reacting.
     pub fn are_fresh(&self, cluster: &Cluster) -> bool {
         let last = self.done.last().filter(|_| !self.are_over);
         last.is_some_and(|last| cluster.now_ms() < last.ms + FRESH_MS)
     }
 
-    /// Notes what happened to the cluster.
+    /// Adds an event to the log.
     pub fn note(&mut self, cluster: &Cluster, what: String) {
         self.log.push((cluster.now_ms(), what));
     }
 
-    /// Adds a fault, which is left out if the cluster cannot bear it at its time.
+    /// Schedules a fault, which is skipped if the cluster cannot tolerate it when it is due.
     pub fn plan(&mut self, ms: u64, fault: Fault) {
         self.planned.push(Planned { ms, fault });
     }
@@ -121,7 +121,7 @@ impl Faults {
         let down_ms = match &mut self.drawn {
             _ if self.are_over => DOWN_MS / 2,
             Some(drawn) => drawn.down_ms(),
-            // The file has a line for it.
+            // A replayed file lists the restart itself.
             None => return,
         };
         let start = Fault::Start { node };
@@ -225,12 +225,13 @@ impl Faults {
         Ok(())
     }
 
-    /// The survivor must hold all that was ever acknowledged: it leads.
+    /// Cuts the power of all hosts but `survivor`, and starts the recovery. Unless the setup allows
+    /// lost writes, the survivor is the leader and has every acknowledged write.
     fn strike(&mut self, cluster: &mut Cluster, survivor: Name) -> Result<()> {
         repair(cluster);
         for id in (0..cluster.hosts.len()).filter(|id| *id != survivor.0) {
             if cluster.setup.loses_writes() {
-                // Its packets are lost with its connections, so that the survivor stays behind.
+                // Killing the process first drops its packets in flight, so that the survivor lags.
                 host(cluster, Name(id))?.crash(false);
             }
             host(cluster, Name(id))?.crash(true);
@@ -238,7 +239,7 @@ impl Faults {
             if cluster.forgets_on(id, true) {
                 cluster.lose(id);
             }
-            // It finds out that there is another cluster, and begins anew.
+            // The node exits when it learns of the new cluster, and then starts afresh.
             cluster.excuse(id, DISASTER_EXCUSE_US);
         }
         self.operator.recover(cluster, survivor.0)
@@ -256,8 +257,8 @@ impl Faults {
 }
 
 impl Fault {
-    /// Whether no more than a minority will have lost what it held: more is not promised. For a fault that
-    /// `is_new`, neither may it hit who gets a vote in the same moment.
+    /// Whether at most a minority will have lost its state after this fault. A newly drawn fault
+    /// (`is_new`) must also spare a learner that is just becoming the second voter.
     fn is_bearable(&self, cluster: &Cluster, is_new: bool) -> bool {
         let (node, forgets) = match self {
             Self::Kill { node } | Self::Rename { node, .. } | Self::Move { node, .. } => {
@@ -275,9 +276,9 @@ impl Fault {
             | Self::RemoveMember { node, .. }
             | Self::RetireMember { node, .. }
             | Self::ReplaceMember { old: node, .. } => (node, true),
-            // They give their votes back.
+            // Nodes that stop cleanly give up their votes first.
             Self::StopTogether { .. } => return cluster.is_whole(),
-            // One disk is left, at least.
+            // At least the survivor's disk must be intact.
             Self::Disaster { survivor } => {
                 let may_lag = cluster.setup.loses_writes() && cluster.is_whole();
                 return (may_lag || cluster.is_whole_under(survivor.0))
@@ -317,7 +318,7 @@ fn wipe(cluster: &mut Cluster, node: Name) -> Result<()> {
     Ok(())
 }
 
-/// Two nodes are called `of` then, and have one replica id.
+/// Restarts `node` with the disk of `of`, so that two nodes share one name and replica id.
 fn copy_disk(cluster: &mut Cluster, node: Name, of: Name) -> Result<()> {
     let original = host(cluster, of)?;
     let (files, name) = (original.files.clone(), original.name());
@@ -329,7 +330,7 @@ fn copy_disk(cluster: &mut Cluster, node: Name, of: Name) -> Result<()> {
     Ok(cluster.start_host(node.0)?)
 }
 
-/// The replica on this machine must not come back: its files are not what they were.
+/// Notes that the files of `node` have lost state, so that its replica id must not be used again.
 fn lose(cluster: &mut Cluster, node: Name) {
     cluster.forget(node.0);
     cluster.lose(node.0);
@@ -345,7 +346,7 @@ fn tear(cluster: &mut Cluster, node: Name, change: u64) -> Result<()> {
     Ok(())
 }
 
-/// Ends all that is wrong but for processes that do not run.
+/// Ends all faults of links and disks, and resumes paused hosts. Starts no process.
 fn repair(cluster: &mut Cluster) {
     cluster.network.heal();
     cluster.network.set_weather(calm(cluster.setup.far));
@@ -358,7 +359,7 @@ fn repair(cluster: &mut Cluster) {
     }
 }
 
-/// As SIGTERM does.
+/// Shuts a node down, as SIGTERM does.
 fn stop(cluster: &mut Cluster, name: Name) {
     let host = cluster.hosts.get(name.0);
     let told = host.and_then(|host| host.ask(|node| async move { node.shutdown().await }));
@@ -374,13 +375,13 @@ fn host(cluster: &mut Cluster, node: Name) -> Result<&mut Host> {
     cluster.hosts.get_mut(node.0).context("there is no such node")
 }
 
-/// Elections and changes of members are over by then, and a slow sync, too.
+/// The time after a fault within which elections, membership changes and a slow sync finish.
 const FRESH_MS: u64 = 300;
 /// How long a node is down at most.
 pub const DOWN_MS: u64 = 2000;
-/// A torn power loss is a whole one after this time at the latest.
+/// The longest time from `TornPowerLoss` to the `PowerLoss` that completes it.
 pub const TORN_WITHIN_MS: u64 = 300;
-/// A node that is told to end may take this long, if the others are far away and cannot be reached.
+/// The longest time that a shutdown may take, when the peers are distant and unreachable.
 const STOP_EXCUSE_US: u64 = 20_000_000;
 const DISASTER_EXCUSE_US: u64 = 60_000_000;
 /// How long after a fault of its disk a node may still end because of it.

@@ -1,4 +1,4 @@
-//! The directories of one host, each on a disk in memory that loses power by the sector.
+//! The directories of one host, each on a simulated disk whose power losses tear writes by sector.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,7 +10,7 @@ use replication::world::Files;
 use wal::testing::SimDisk;
 use wal::{Disk, Error, Steps, Work};
 
-/// All directories of a host. A clone is the same.
+/// All directories of a host. Clones share the files.
 #[derive(Clone)]
 pub struct HostFiles {
     state: Arc<Mutex<State>>,
@@ -38,14 +38,14 @@ impl HostFiles {
         Self { state: Arc::new(Mutex::new(state)) }
     }
 
-    /// A process begins: it gets steps of its own for its log.
+    /// Creates the steps that drive the log of a newly started process.
     pub fn begin(&self) -> Steps {
         let mut state = self.state.lock();
         state.steps = Steps::default();
         state.steps.clone()
     }
 
-    /// The power is lost: what was not synced may be gone, and the system starts anew.
+    /// Simulates a power loss: unsynced data may be gone, and the boot id changes.
     pub fn lose_power(&self) {
         let mut state = self.state.lock();
         state.boots += 1;
@@ -53,14 +53,14 @@ impl HostFiles {
         state.dirs.values().for_each(SimDisk::crash);
     }
 
-    /// The power is lost at the `changes`-th change of each directory from now on, also of a new one.
+    /// Makes each directory, existing or new, lose power at its `changes`-th change from now.
     pub fn lose_power_after(&self, changes: u64) {
         let mut state = self.state.lock();
         state.dirs.values().for_each(|disk| disk.crash_after(changes));
         state.torn_at = Some(changes);
     }
 
-    /// Everything is gone.
+    /// Removes all directories.
     pub fn wipe(&self) {
         self.state.lock().dirs.clear();
     }
@@ -71,20 +71,19 @@ impl HostFiles {
         self.state.lock().image = image;
     }
 
-    /// All files become what they were in the image.
+    /// Restores all files from the image.
     pub fn set_back(&self) {
         let image = self.state.lock().image.clone();
         self.replace_all(image);
     }
 
-    /// All files become those of another host.
+    /// Replaces all files by copies of those of `other`.
     pub fn copy_from(&self, other: &Self) {
         let copy = other.read_all();
         self.replace_all(copy);
     }
 
-    /// The second half of a file that is not empty is lost. Returns the file's name. The number wraps
-    /// around.
+    /// Truncates a non-empty file to half, and returns its name. The index `file` wraps around.
     pub fn cut_short(&self, file: u64) -> Option<String> {
         let mut dirs = self.read_all();
         let files = self.used_files();
@@ -112,14 +111,14 @@ impl HostFiles {
         state.dirs = restored.collect();
     }
 
-    /// Limits each directory's bytes, or no longer.
+    /// Limits the size of each directory; `None` lifts the limit.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         let mut state = self.state.lock();
         state.capacity = bytes;
         state.dirs.values().for_each(|disk| disk.set_capacity(bytes));
     }
 
-    /// Whether there is a limit.
+    /// Whether a capacity limit is set.
     pub fn is_full(&self) -> bool {
         self.state.lock().capacity.is_some()
     }
@@ -131,12 +130,12 @@ impl HostFiles {
         state.dirs.values().map(len).max().unwrap_or(0)
     }
 
-    /// The next sync of a log fails.
+    /// Makes the next sync in each directory fail.
     pub fn fail_sync(&self) {
         self.state.lock().dirs.values().for_each(|disk| disk.fail_sync(0));
     }
 
-    /// No sync fails that has not failed yet.
+    /// Cancels sync failures that are still pending.
     pub fn repair_sync(&self) {
         self.state.lock().dirs.values().for_each(SimDisk::repair_sync);
     }
@@ -159,8 +158,8 @@ impl HostFiles {
             for (name, bytes) in disk.files() {
                 // A new segment is all zeros behind what was written.
                 let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |at| at as u64 + 1);
-                // The very end of a log looks like a torn write when it is damaged, and so does all
-                // of one that has just begun.
+                // Spare the tail of a segment, and all of a short segment, because damage there
+                // cannot be told from a torn write.
                 let used = match name.starts_with("wal-") {
                     true if used < LOG_BEGINS => 0,
                     true => used * 3 / 4,
@@ -223,5 +222,5 @@ impl Files for HostFiles {
     }
 }
 
-/// Shorter logs may consist of one write.
+/// Segments with fewer used bytes may consist of a single write.
 const LOG_BEGINS: u64 = 4096;

@@ -21,25 +21,25 @@ use crate::wire::{ALL_HOSTS, HostNet};
 
 /// A machine and the node on it.
 pub struct Host {
-    /// Its number.
+    /// The host's number within its cluster.
     pub id: HostId,
-    /// Its files.
+    /// The host's directories.
     pub files: HostFiles,
-    /// Whether it is stopped, with SIGSTOP for example.
+    /// Whether the process is paused, as by SIGSTOP.
     pub paused: bool,
-    /// How its disk is.
+    /// The current speed of the disk.
     pub disk: DiskPace,
-    /// How fast its clock goes, in parts of a million more than it should.
+    /// How much too fast the monotonic clock runs, in parts per million.
     pub drift_ppm: i64,
-    /// The name of its node from the next start on, if it was renamed.
+    /// The node's name from the next start on, if the node was renamed.
     pub renamed: Option<String>,
-    /// The node of whose disk this one has a copy, if an operator has made one by mistake.
+    /// The name of the node whose disk an operator has copied to this host by mistake.
     pub copy_of: Option<String>,
-    /// Whether its node knows no other, and waits for an operator's `member add`.
+    /// Whether the node starts without `--join`, and waits for an operator's `member add`.
     pub waits: bool,
-    /// Whether its process has ended in order, and holds on disk all that it ever held.
+    /// Whether the process has shut down cleanly, so that all its files are synced.
     pub rests: bool,
-    /// The most memory that its process has taken in one tick, in bytes.
+    /// The most memory that the process has allocated in one tick, in bytes.
     pub most_taken: u64,
     network: Network,
     rng: StdRng,
@@ -57,7 +57,7 @@ pub struct Host {
     effort: Effort,
     /// Until when the process's thread is at work.
     busy_until_us: u64,
-    /// When what the log's writer has written is on the disk, if it waits for that.
+    /// When the log's sync in progress completes.
     sync_at_us: Option<u64>,
     prepare_at_us: u64,
 }
@@ -65,9 +65,9 @@ pub struct Host {
 /// How long syncs take, in microseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DiskPace {
-    /// At least.
+    /// The shortest sync.
     pub least_us: u64,
-    /// At most.
+    /// The longest sync.
     pub most_us: u64,
 }
 
@@ -112,7 +112,7 @@ impl Host {
         }
     }
 
-    /// The name of its node.
+    /// The name of the host's node.
     pub fn name(&self) -> String {
         let given = self.copy_of.clone().or_else(|| self.renamed.clone());
         given.unwrap_or_else(|| format!("n{}", self.id + 1))
@@ -124,11 +124,12 @@ impl Host {
         self.copy_of = None;
     }
 
-    /// Starts the node, as a new process; with `begin_from`, it begins a cluster with that state.
+    /// Starts the node as a new process. With `begin_from`, the node founds a cluster from that
+    /// state.
     ///
     /// # Errors
     ///
-    /// If there is no runtime.
+    /// If the runtime cannot be built.
     pub fn start(
         &mut self,
         setup: &Setup,
@@ -172,7 +173,7 @@ impl Host {
             quorum_reads: setup.quorum_reads,
             settings: engine::Settings {
                 memory_limit: match setup.load {
-                    // No item may be evicted, under any leader.
+                    // One node's tiny limit must not cause evictions when that node leads.
                     _ if setup.drill == Some(Drill::Transfer) && self.id == 1 => 500,
                     Load::Mixed => 64 * 1024 * 1024,
                     Load::Flood => 200_000,
@@ -194,7 +195,7 @@ impl Host {
         Ok(())
     }
 
-    /// With another election timeout at each start, if there are several.
+    /// The node's timing. Each start takes the next of the setup's election timeouts.
     fn timing(&self, setup: &Setup) -> Timing {
         let mut timing = setup.timing();
         let starts = usize::try_from(self.starts).unwrap_or(0);
@@ -221,7 +222,7 @@ impl Host {
         }
     }
 
-    /// The process dies; with `power`, the machine with it.
+    /// Kills the process. With `power`, the machine loses power too.
     pub fn crash(&mut self, power: bool) {
         self.network.crash(self.id, power);
         self.steps.abandon();
@@ -248,12 +249,12 @@ impl Host {
         self.process.is_some()
     }
 
-    /// Whether its process was started at least so long ago.
+    /// Whether the process was started at least `us` microseconds ago.
     pub fn is_older_than(&self, us: u64, now_us: u64) -> bool {
         self.started_us + us <= now_us
     }
 
-    /// Has the node do something, if there is one; it dies with the process.
+    /// Spawns `work` in the node's process; `None` if no node runs. The task dies with the process.
     pub fn ask<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &self,
         work: impl FnOnce(Node) -> F,
@@ -271,20 +272,20 @@ impl Host {
         self.node().is_some_and(|node| node.view().serving)
     }
 
-    /// Whether the node refuses new clients, because it takes itself for cut off.
+    /// Whether the node refuses new clients because it considers itself isolated.
     pub fn turns_away(&self) -> bool {
         let Some(NodeProcess { process, .. }) = &self.process else { return false };
-        // It measures time by its own clock.
+        // `accepting` reads the clock of the process's runtime.
         process.within(|| self.node().is_some_and(|node| !node.client().accepting()))
     }
 
-    /// Whether its node votes, as far as the node knows.
+    /// Whether the node is a voter in its own view.
     pub fn is_voter(&self) -> bool {
         let view = self.node().map(|node| node.view());
         view.is_some_and(|view| view.voters.contains(&view.replica))
     }
 
-    /// Why the process has ended by itself, if it has; it is gone then.
+    /// Removes a process that has exited by itself, and returns the reason for the exit.
     pub fn take_end(&mut self) -> Option<String> {
         let why = self.process.as_ref()?.ended()?;
         self.crash(false);
@@ -295,7 +296,7 @@ impl Host {
     /// One step of the simulation, up to `now_us`.
     pub fn run(&mut self, now_us: u64, tick_us: u64) {
         let wall = self.wall_ms.load(Ordering::Relaxed);
-        // The wall clock has the same quartz.
+        // The wall clock does not drift, and advances during a pause too.
         self.wall_ms.store(wall + tick_us / 1000, Ordering::Relaxed);
         if self.paused {
             return;
@@ -317,14 +318,14 @@ impl Host {
         self.busy_until_us = if worked_us < tick_us { 0 } else { now_us + worked_us };
     }
 
-    /// The machine stands still, and so does the clock by which its processes measure time.
+    /// Suspends the machine, including its monotonic clock.
     pub fn suspend(&mut self, now_us: u64) {
         if !self.paused && self.process.is_some() {
             (self.paused, self.suspended_us) = (true, Some(now_us));
         }
     }
 
-    /// The clock by which the process measures time jumps ahead; that of a stopped process when it goes on.
+    /// Moves the monotonic clock ahead. A paused process sees the jump when it resumes.
     pub fn jump_ahead(&mut self, now_us: u64, by_ms: u32) {
         self.ahead_us += i64::from(by_ms) * 1000;
         if self.paused {
@@ -336,7 +337,7 @@ impl Host {
         }
     }
 
-    /// Goes on, if it was stopped.
+    /// Resumes a paused or suspended process.
     pub fn resume(&mut self, now_us: u64) {
         if !std::mem::take(&mut self.paused) {
             return;
@@ -376,9 +377,9 @@ impl Host {
     }
 }
 
-/// 2026, roughly.
+/// The wall clock at the start of a run, a date in 2026.
 pub const WALL_BEGINS_MS: u64 = 1_780_000_000_000;
-/// Short, so that segments end often.
+/// Segments are short, so that the log changes segment often.
 const SEGMENT_LEN: u64 = 16 * 1024;
-/// More than any run has, so that every node that joins gets a copy.
+/// The limit exceeds the nodes of any run, so that every node that joins gets a replica.
 const VOTERS_MAX: usize = 9;

@@ -23,7 +23,7 @@ pub struct Invariants {
 }
 
 impl Invariants {
-    /// Looks at the nodes. What one shows whose disk `is_full` may not be on it yet.
+    /// Checks all invariants. The term of a node whose disk `is_full` may not be persisted yet.
     ///
     /// # Errors
     ///
@@ -45,18 +45,18 @@ impl Invariants {
         Ok(())
     }
 
-    /// The host has lost what its replica held: that replica's id must not come back.
+    /// Notes that `host` has lost its state, so that its replica id must not be used again.
     pub fn lost(&mut self, host: HostId) {
         self.identity.lost(host);
     }
 
-    /// An operator has begun another cluster: its terms begin anew, too.
+    /// Forgets all but the replica ids, because a recovered cluster starts its terms anew.
     pub fn begin_anew(&mut self) {
         let identity = std::mem::take(&mut self.identity);
         *self = Self { identity, ..Self::default() };
     }
 
-    /// A new process begins at the host.
+    /// Notes that a new process has started on `host`.
     pub fn started(&mut self, host: HostId) {
         self.progress.started(host);
     }

@@ -7,16 +7,16 @@
 //!                              Client ──history──▶ oracle          Invariants
 //! ```
 //!
-//! The nodes are the real crates: engine, wal, replication with its gRPC, read path included. What
-//! is simulated is what [`replication::world::World`] names, and time.
+//! The nodes run the real crates: engine, wal, and replication with its gRPC and read path. Only
+//! time and the parts of [`replication::world::World`] are simulated.
 //!
 //! # Invariants
 //!
 //! 1. *One seed, one history*, byte for byte: one thread, no clock, no random number and no hash
 //!    order but the seed's. The digest of a run shows it. One exception is known: the h2 crate
 //!    forgets reset streams by the real clock, so a run may differ if the machine stands still.
-//! 2. *Only what the promise allows.* Faults never take more memories than a minority at a time,
-//!    so whatever is lost or stale is the nodes' fault.
+//! 2. *Only tolerable faults.* At most a minority of the replicas has lost its state at a time, so
+//!    a lost write or a stale read is a bug in the nodes.
 //!
 //! Not here: client protocols (the frontend has its own tests), TLS.
 //!

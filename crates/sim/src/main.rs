@@ -79,7 +79,7 @@ fn parse_range(text: &str) -> Result<Range<u64>, String> {
     parsed.ok_or_else(|| format!("`{text}` is not A..B with A less than B"))
 }
 
-/// This build, by the checks that it has, and the command that runs it: a seed that fails in one build
+/// The profile of this build and the command that runs it, because a seed that fails in one profile
 /// may pass in another.
 const BUILD: (&str, &str) = if cfg!(debug_assertions) {
     ("checked", "cargo sim")
@@ -112,7 +112,6 @@ fn main() -> Result<ExitCode> {
     }
 }
 
-/// Everything that is to be run.
 fn scenarios(options: &Options) -> Result<Vec<Scenario>> {
     let mut seeds: Vec<_> = options.seed.into_iter().collect();
     seeds.extend(options.seeds.clone().into_iter().flatten());
@@ -139,7 +138,7 @@ fn scenarios(options: &Options) -> Result<Vec<Scenario>> {
     Ok(scenarios)
 }
 
-/// The file itself, or those of a folder.
+/// Lists the files in `path` if it is a folder, or else `path` itself.
 fn files(path: &Path) -> Result<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
@@ -194,8 +193,8 @@ fn search(scenarios: &[Scenario], options: &Options) -> Result<ExitCode> {
     Ok(if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Examines scenarios on `jobs` threads, and hands each report to `take` on this one, until `take`
-/// has enough. Prints now and then how many are done.
+/// Examines scenarios on `jobs` threads, and passes each report to `take` on the calling thread,
+/// until `take` breaks. Prints the progress periodically.
 fn run_all(
     scenarios: &[Scenario],
     jobs: usize,
@@ -242,8 +241,8 @@ fn examine(scenario: &Scenario, canary: Option<Canary>, twice: bool) -> Report {
     if !twice || report.violation.is_some() {
         return report;
     }
-    // On the side of a server, the h2 crate forgets a reset stream after a second of real time, so a run
-    // during which the machine stood still may differ from all others.
+    // An h2 server forgets a reset stream after a second of real time, so a run during which the
+    // machine stalled may differ from all others.
     for _ in 0..REPEATS_MAX {
         let again = run(scenario, canary);
         if again.digest == report.digest {
@@ -265,7 +264,7 @@ fn print_report(scenario: &Scenario, report: &Report) {
     println!("{operations} operations, {answers:?}; digest {:016x}", report.digest);
 }
 
-/// Prints what is wrong, and how to see it again.
+/// Prints a violation and the command that replays it.
 fn print_violation(scenario: &Scenario, violation: &str) {
     let Scenario { options, setup, .. } = scenario;
     let commit = commit().map(|commit| format!("commit {commit}, ")).unwrap_or_default();
@@ -273,7 +272,7 @@ fn print_violation(scenario: &Scenario, violation: &str) {
     println!("replay: {} {options}\n", BUILD.1);
 }
 
-/// The commit that is checked out, if git is there to tell.
+/// The commit that is checked out, if git is available.
 fn commit() -> Option<String> {
     let mut git = Command::new("git");
     git.args(["describe", "--always", "--dirty"]).current_dir(env!("CARGO_MANIFEST_DIR"));
@@ -298,7 +297,7 @@ fn save(scenario: &Scenario, report: &Report, file: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The judge of record: how many histories it does not call linearizable.
+/// Runs porcupine, and returns how many histories it does not find linearizable.
 fn judge(histories: &BTreeMap<String, (Vec<Operation>, u64)>) -> Result<usize> {
     let dir = tempfile::tempdir()?;
     let porcupine = Porcupine::build(dir.path())?;
@@ -322,7 +321,7 @@ fn canary_named(name: &str) -> Result<Canary> {
     found.with_context(|| format!("there is no canary `{name}`"))
 }
 
-/// Each bug must be found by one of the scenarios.
+/// Plants each canary in turn, and fails unless some scenario finds it.
 fn find_canaries(canaries: &[Canary], scenarios: &[Scenario], jobs: usize) -> ExitCode {
     let mut missed = 0;
     for &canary in canaries {
@@ -351,5 +350,5 @@ fn find_canaries(canaries: &[Canary], scenarios: &[Scenario], jobs: usize) -> Ex
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 const REPEATS_MAX: usize = 4;
-/// For one history.
+/// Porcupine's timeout for each key of a history.
 const PORCUPINE_MS: u64 = 60_000;

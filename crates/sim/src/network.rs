@@ -7,10 +7,9 @@
 //!   write ──Data──▶  buffer ──▶ read             is tried again until the way is free
 //! ```
 //!
-//! A cut link loses nothing that TCP would not repeat: it arrives when the cut is healed and the
-//! sender tries again, later the longer it lasted. Loss of packets is delay. So reordering and
-//! duplicates are what the nodes themselves make of it: several connections between two hosts,
-//! and requests sent again on a new one.
+//! A cut link loses no data, because TCP retransmits with exponential backoff until the cut is
+//! healed. Packet loss is modelled as delay. Reordering and duplicates therefore come only from the
+//! nodes: several connections between two hosts, and requests retried on a new connection.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -42,7 +41,7 @@ pub(crate) struct State {
     next_connection: u64,
     cuts: BTreeSet<(HostId, HostId)>,
     weather: Weather,
-    /// Folds everything that arrives: equal for equal runs.
+    /// A hash of the time and receiver of all delivered data, equal for equal runs.
     digest: u64,
 }
 
@@ -58,17 +57,17 @@ pub struct Weather {
 #[derive(Default)]
 struct Host {
     powered: bool,
-    /// Which of its addresses it has.
+    /// The number of the host's current address.
     place: u32,
-    /// Connections to accept; none: no process listens.
+    /// Connections to accept; `None` if no process listens.
     backlog: Option<VecDeque<u64>>,
     acceptor: Option<Waker>,
 }
 
 struct Connection {
-    /// The one that connected, and the one that accepts.
+    /// The connecting end and the accepting end.
     ends: [End; 2],
-    /// Bytes on their way to the end of that number.
+    /// `ways[i]` holds the packets in flight to `ends[i]`.
     ways: [Way; 2],
     opened: Opened,
     connector: Option<Waker>,
@@ -83,7 +82,7 @@ enum Opened {
 
 struct End {
     host: HostId,
-    /// A process has it open.
+    /// Whether a process has this end open.
     held: bool,
     received: BytesMut,
     finished: bool,
@@ -97,7 +96,7 @@ struct Way {
     packets: VecDeque<(u64, Packet)>,
     /// Bytes in `packets`.
     len: usize,
-    /// How often the first packet has been tried in vain.
+    /// How often delivery of the first packet has failed.
     tries: u32,
 }
 
@@ -113,7 +112,7 @@ enum Packet {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct EndId {
     connection: u64,
-    /// 0: the one that connected.
+    /// 0 for the connecting end, 1 for the accepting end.
     side: usize,
 }
 
@@ -154,7 +153,7 @@ impl Network {
         self.state.lock().weather = weather;
     }
 
-    /// Cuts the way from one host to another; not the way back.
+    /// Cuts the link from one host to another, in that direction only.
     pub fn cut(&self, from: HostId, to: HostId) {
         self.state.lock().cuts.insert((self.global(from), self.global(to)));
     }
@@ -167,17 +166,18 @@ impl Network {
             .retain(|(from, to)| !self.hosts.contains(from) || !self.hosts.contains(to));
     }
 
-    /// The host's kernel runs: it answers, with a reset if nothing else.
+    /// Powers a host on. Its kernel resets new connections until a process listens.
     pub fn power_on(&self, host: HostId) {
         self.state.lock().host(self.global(host)).powered = true;
     }
 
-    /// The host has its address number `place` from now on.
+    /// Moves a host to its address number `place`.
     pub fn move_host(&self, host: HostId, place: u32) {
         self.state.lock().host(self.global(host)).place = place;
     }
 
-    /// The host's processes have died; with `power`, its kernel has too and says nothing to anybody.
+    /// Resets the connections of a host whose process has died. With `power`, the host falls silent
+    /// instead.
     pub fn crash(&self, host: HostId, power: bool) {
         let mut state = self.state.lock();
         let host = self.global(host);
@@ -195,7 +195,7 @@ impl Network {
         }
     }
 
-    /// Delivers what has arrived by `now_us`.
+    /// Delivers the packets that are due by `now_us`.
     pub fn advance(&self, now_us: u64) {
         let mut state = self.state.lock();
         if std::mem::replace(&mut state.now_us, now_us) == now_us {
@@ -240,7 +240,7 @@ impl State {
         self.connections.get_mut(&id.connection)?.ends.get_mut(id.side)
     }
 
-    /// The way that leads to the end.
+    /// The queue of packets in flight to the end `id`.
     fn way(&mut self, id: EndId) -> Option<&mut Way> {
         self.connections.get_mut(&id.connection)?.ways.get_mut(id.side)
     }
@@ -250,7 +250,7 @@ impl State {
         self.digest = mixed ^ (mixed >> 29);
     }
 
-    /// Puts a packet on its way to the end.
+    /// Queues a packet for the end `to`, with random latency and retransmissions.
     fn send(&mut self, to: EndId, packet: Packet) {
         let Weather { latency_us: (least, most), loss_per_mille } = self.weather;
         let mut at = self.now_us + self.rng.random_range(least..=most.max(least));
@@ -267,7 +267,7 @@ impl State {
         way.packets.push_back((at.max(behind), packet));
     }
 
-    /// Delivers the packet that is next to arrive at an end, if it is there.
+    /// Delivers the next packet for `to` if it is due and the link works; `false` otherwise.
     fn deliver_next(&mut self, to: EndId, wakers: &mut Vec<Waker>) -> bool {
         let now = self.now_us;
         let due =
@@ -294,7 +294,7 @@ impl State {
         let Some((_, packet)) = way.packets.pop_front() else { return false };
         if let Packet::Data(bytes) = &packet {
             way.len -= bytes.len();
-            // Not its length: HTTP has the date of the real clock in it, packed as it comes.
+            // The digest omits the length, which varies with HTTP's compressed `date` header.
             self.note(now ^ (to.connection << 32) ^ ((to.side as u64) << 63));
             wakers.extend(self.end(other).and_then(|end| end.writer.take()));
         }
@@ -417,7 +417,7 @@ impl State {
         }
     }
 
-    /// Moves bytes that have arrived into `buffer`; 0 at the end.
+    /// Moves received bytes into `buffer`; no bytes mean the end of the stream.
     pub(crate) fn poll_read(
         &mut self,
         id: EndId,
@@ -466,16 +466,16 @@ impl State {
         Poll::Ready(Ok(len))
     }
 
-    /// Set when nothing more will be written.
+    /// Shuts down the writing half of an end.
     pub(crate) fn finish(&mut self, id: EndId) {
         self.send(id.other(), Packet::Fin);
     }
 
-    /// The end has been closed.
+    /// Closes an end.
     pub(crate) fn drop_end(&mut self, id: EndId) {
         let Some(end) = self.end(id) else { return };
         if end.held {
-            // As a kernel does when there are bytes that the process has not read.
+            // A kernel sends a reset if a socket is closed with unread bytes.
             let rude = !end.received.is_empty();
             self.let_go(id, Some(if rude { Packet::Reset } else { Packet::Fin }));
         }
@@ -506,11 +506,11 @@ impl EndId {
     }
 }
 
-/// The time after which Linux sends a lost packet again, for the first time.
+/// Linux's minimum retransmission timeout.
 const RETRY_US: u64 = 200_000;
-/// How often that is doubled: a packet may arrive seconds after its link works again, on a connection that
-/// its sender has given up.
+/// How often the retransmission timeout doubles. A packet may thus arrive seconds after its link is
+/// healed, on a connection that the sender has abandoned.
 const TRIES_COUNTED: u32 = 4;
 const LOSSES_MAX: u32 = 4;
-/// Bytes under way in one direction.
+/// The most bytes in flight in one direction.
 const WINDOW_LEN: usize = 256 * 1024;

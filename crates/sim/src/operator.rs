@@ -19,11 +19,11 @@ use crate::scenario::{Joins, Storage};
 #[derive(Default)]
 pub struct Operator {
     removals: Vec<Removal>,
-    /// Those that were accepted.
+    /// The replacements that the cluster has accepted.
     replacements: Vec<Replacement>,
-    /// Whose removal may have begun, once.
+    /// Hosts whose removal may have begun at some time.
     removing: BTreeSet<HostId>,
-    /// When nodes that wait are looked for again.
+    /// When to look again for nodes that wait for `member add`.
     look_at_us: u64,
     recovery: Option<Recovery>,
     has_begun_anew: bool,
@@ -39,32 +39,32 @@ struct Removal {
 /// One node is to take the place of another one.
 #[derive(Clone, Copy)]
 struct Replacement {
-    /// Each host with the number of its process: a later one knows nothing of this.
+    /// The host and its start count, because a restarted process knows nothing of the replacement.
     old: (HostId, u64),
     new: (HostId, u64),
 }
 
-/// A request, and its answer.
+/// A membership request in flight.
 type Command = JoinHandle<Result<Vec<String>, MemberError>>;
 
-/// The way back after a majority is lost for good.
+/// A recovery after the permanent loss of the quorum.
 struct Recovery {
     survivor: HostId,
     begun_us: u64,
-    /// At which change of its disk the machine loses its power while the new cluster begins, if it does.
+    /// The disk change at which the survivor loses power while founding the new cluster, if any.
     torn_at: Option<u64>,
     step: Step,
 }
 
 enum Step {
-    /// The survivor finds out that it is alone, and writes down what it holds; unless it says `false`: it has
-    /// begun a new cluster already.
+    /// The survivor notices that it is alone, and saves its state to the file. The task returns
+    /// `false` if the survivor has already founded a new cluster.
     Saves(JoinHandle<bool>, NamedTempFile),
-    /// It begins a cluster with that, since a time in microseconds.
+    /// The survivor is founding a cluster from the file, since the given time in microseconds.
     Begins(NamedTempFile, u64),
-    /// It was interrupted, and its supervisor has started it as before.
+    /// The survivor was interrupted, and its supervisor has restarted it without the file.
     Returns,
-    /// The others come back, with the disks that they had.
+    /// The other nodes come back with their old disks.
     Gathers,
 }
 
@@ -75,7 +75,7 @@ impl Operator {
         self.take_away(cluster, asked, removed, MemberChange::Remove { name }, None);
     }
 
-    /// As [`Self::remove`], and the machine goes away.
+    /// Like [`Self::remove`], but the machine stays off afterwards.
     pub fn retire(&mut self, cluster: &mut Cluster, asked: HostId, removed: HostId) {
         cluster.retire(removed);
         self.remove(cluster, asked, removed);
@@ -85,7 +85,7 @@ impl Operator {
     ///
     /// # Errors
     ///
-    /// If there is no runtime.
+    /// If the runtime cannot be built.
     pub fn replace(
         &mut self,
         cluster: &mut Cluster,
@@ -104,18 +104,18 @@ impl Operator {
         cluster.retire(old);
         let process = |id: HostId| (id, cluster.hosts.get(id).map_or(0, |host| host.starts));
         let replacement = Replacement { old: process(old), new: process(new) };
-        // One that has just been started, and has forgotten its vote, is a new member: the dead one
-        // is replaced.
+        // An old node that has just restarted without its state is a new member and may stay: the
+        // command replaces its dead replica.
         let is_voter = cluster.hosts.get(old).is_some_and(Host::is_voter);
         self.take_away(cluster, asked, old, change, is_voter.then_some(replacement));
         Ok(())
     }
 
-    /// Starts a node that waits, and adds it.
+    /// Starts the node on `new` without `--join`, and sends `member add` to `asked`.
     ///
     /// # Errors
     ///
-    /// If there is no runtime.
+    /// If the runtime cannot be built.
     pub fn add(&mut self, cluster: &mut Cluster, asked: HostId, new: HostId) -> Result<()> {
         start_waiting(cluster, new)?;
         if let Some(asked) = cluster.hosts.get(asked) {
@@ -124,7 +124,7 @@ impl Operator {
         Ok(())
     }
 
-    /// All but the survivor are lost for good, as the operator believes.
+    /// Starts a recovery from `survivor`, on the assumption that all other nodes are lost for good.
     pub fn recover(&mut self, cluster: &Cluster, survivor: HostId) -> Result<()> {
         let host = cluster.hosts.get(survivor).context("no survivor")?;
         let step = Step::save(host)?.context("the survivor is dead")?;
@@ -136,7 +136,7 @@ impl Operator {
         Ok(())
     }
 
-    /// A replacement that was accepted, and in which the old node stayed.
+    /// Describes an accepted replacement after which both nodes still run, if there is one.
     pub fn unfinished(&self, cluster: &Cluster) -> Option<String> {
         let runs = |(id, starts): (HostId, u64)| {
             cluster.hosts.get(id).is_some_and(|host| host.is_up() && host.starts == starts)
@@ -146,7 +146,7 @@ impl Operator {
         Some(format!("n{new} was to replace n{old}, and both are there"))
     }
 
-    /// Whether there is nothing else to be done to the cluster for now.
+    /// Whether a recovery is in progress, during which no faults are carried out.
     pub fn is_recovering(&self) -> bool {
         self.recovery.is_some()
     }
@@ -156,7 +156,7 @@ impl Operator {
         std::mem::take(&mut self.has_begun_anew)
     }
 
-    /// Sees what has become of all that is under way; what there is to tell.
+    /// Advances all commands in progress, and returns lines for the log.
     ///
     /// # Errors
     ///
@@ -210,7 +210,7 @@ impl Operator {
                 None => true,
                 Some(result) => matches!(result, Ok(_) | Err(MemberError::Undecided(_))),
             };
-            // A second request is refused because the first was not.
+            // A refusal does not spare the host if an earlier request may still remove it.
             if may_happen {
                 self.removing.insert(*gone);
             } else if !self.removing.contains(gone) {
@@ -232,7 +232,7 @@ impl Step {
         }
     }
 
-    /// The survivor writes down what it holds, if it has started.
+    /// Asks the survivor to save its state; `None` if its node has not started.
     fn save(survivor: &Host) -> Result<Option<Self>> {
         let file = NamedTempFile::new()?;
         let path = file.path().to_owned();
@@ -255,7 +255,7 @@ impl Step {
 }
 
 impl Recovery {
-    /// The next step, if it is time for it; `Some(None)`: there is none.
+    /// The next step if it is due; `Some(None)` when the recovery is complete.
     fn next(&mut self, cluster: &mut Cluster) -> Result<Option<Option<Step>>> {
         let Self { survivor, torn_at, step, .. } = self;
         let survivor = *survivor;
@@ -279,7 +279,8 @@ impl Recovery {
                 let host = cluster.hosts.get_mut(survivor).context("no survivor")?;
                 if *since_us + TORN_FOR_US <= cluster.now_us && torn_at.take().is_some() {
                     host.crash(true);
-                    // Its supervisor knows nothing of the file. What else has lost its memory needs that.
+                    // A supervisor restarts the node without the file. Only `Fsync` keeps the state
+                    // through a power loss; other storage needs the file again.
                     if cluster.setup.storage == Storage::Fsync {
                         cluster.start_host(survivor)?;
                         return Ok(Some(Some(Step::Returns)));
@@ -289,7 +290,7 @@ impl Recovery {
                     return Ok(Some(Some(Step::Gathers)));
                 }
                 if !host.is_up() {
-                    // It was interrupted, or its disk had failed: the operator says it again.
+                    // The survivor was interrupted or its disk failed, so the operator retries.
                     begin(cluster, survivor, file)?;
                 }
                 Ok(None)
@@ -312,13 +313,13 @@ impl Recovery {
     }
 }
 
-/// Starts the survivor with what it has written down.
+/// Starts the survivor from its saved state.
 fn begin(cluster: &mut Cluster, survivor: HostId, file: &NamedTempFile) -> Result<()> {
     let host = cluster.hosts.get_mut(survivor).context("no survivor")?;
     Ok(host.start(&cluster.setup, cluster.now_us, Some(RecoveryImage::read(file.path())?))?)
 }
 
-/// Says it again until it is taken, as people do.
+/// Retries a refused membership change, as an operator would.
 async fn insist(node: Node, change: MemberChange) -> Result<Vec<String>, MemberError> {
     let mut tries = 0;
     loop {
@@ -341,13 +342,13 @@ fn start_waiting(cluster: &mut Cluster, host: HostId) -> Result<()> {
 fn ask_to_add(cluster: &Cluster, asked: &Host, new: HostId) {
     if let Some(name) = cluster.hosts.get(new).map(Host::name) {
         let change = MemberChange::Add { name, peer: cluster.network.address(new) };
-        // Whether it works shows in the end: all nodes must serve.
+        // The result is ignored, because the run checks at its end that all nodes serve.
         drop(asked.ask(|node| insist(node, change)));
     }
 }
 
-/// Adds nodes that have been waiting for long: their operator has been told to say it again, or which
-/// address does not answer.
+/// Adds nodes that have waited long to join, as an operator would who is told to retry or that an
+/// address is unreachable.
 fn add_who_waits(cluster: &Cluster) {
     let Some(asked) = cluster.leader().and_then(|leader| cluster.hosts.get(leader)) else { return };
     let has_nobody = cluster.setup.joins == Joins::First && cluster.is_away(0);
@@ -364,7 +365,7 @@ fn add_who_waits(cluster: &Cluster) {
 const TRIES_EVERY: Duration = Duration::from_millis(10);
 /// More changes than a new cluster of one node makes before it serves.
 const TORN_WITHIN_CHANGES: u64 = 60;
-/// The power is gone everywhere after this time.
+/// The time after which a torn power loss becomes a complete one.
 const TORN_FOR_US: u64 = 30_000;
 const TRIES_MAX: u32 = 100;
 const LOOKS_EVERY_US: u64 = 1_000_000;

@@ -1,5 +1,4 @@
-//! Panics during a run: those of tasks, which a runtime would keep to itself, and those of the
-//! simulation.
+//! Records the panics of a run, including those of tasks, which a runtime would swallow.
 
 use std::cell::RefCell;
 use std::panic;
@@ -21,12 +20,12 @@ pub fn watch() {
     }));
 }
 
-/// A run begins on this thread; `options` are those that run it again.
+/// Begins a run on this thread. `options` are the command line options that replay the run.
 pub fn begin(options: &str) {
     RUN.set(Some(Run { options: options.to_owned(), panic: None }));
 }
 
-/// The run is over. Returns its first panic.
+/// Ends the run on this thread, and returns its first panic.
 pub fn end() -> Option<String> {
     RUN.take()?.panic
 }

@@ -31,18 +31,18 @@ pub enum Fault {
     SetBack { node: Name },
     /// The process is killed, and the second half of a file is lost; the number wraps around.
     CutShort { node: Name, file: u64 },
-    /// The process is killed, and the machine starts with a copy of the disk and the name of another one,
-    /// which runs.
+    /// The process is killed, and restarts with the name and a copy of the disk of the running node
+    /// `of`.
     CopyDisk { node: Name, of: Name },
     /// One bit of a file changes; both numbers wrap around.
     FlipBit { node: Name, file: u64, bit: u64 },
-    /// Packets from these nodes to those wait.
+    /// Packets from the nodes in `from` to the nodes in `to` are held back.
     Cut { from: Vec<Name>, to: Vec<Name> },
     /// All cuts end.
     HealLinks,
-    /// The process is stopped.
+    /// The process is paused, as by SIGSTOP.
     Pause { node: Name },
-    /// A stopped process goes on.
+    /// A paused or suspended process resumes.
     Resume { node: Name },
     /// The machine is suspended, and its monotonic clock stands still; `Resume` ends it.
     Suspend { node: Name },
@@ -62,26 +62,26 @@ pub enum Fault {
     FreeDisk { node: Name },
     /// The next sync of the log fails.
     SyncFailure { node: Name },
-    /// All links are like this from now on.
+    /// All links have this latency and packet loss from now on.
     Weather { least_us: u64, most_us: u64, loss_per_mille: u32 },
     /// An operator asks this node to transfer leadership.
     MoveLeader { asked: Name },
     /// An operator asks a node to remove a member, which ends and comes back as a new one.
     RemoveMember { asked: Name, node: Name },
-    /// As above, and the machine goes away.
+    /// An operator asks a node to remove a member, whose machine then stays off.
     RetireMember { asked: Name, node: Name },
     /// A machine that was away is started, and an operator asks a node to take it in.
     AddMember { asked: Name, node: Name },
     /// A machine that was away is started, and takes the place of another one.
     ReplaceMember { asked: Name, old: Name, new: Name },
-    /// All others lose their power, and the operator gives them up; then they come back.
+    /// All other machines lose power, and return after the operator has recovered from `survivor`.
     Disaster { survivor: Name },
 }
 
 /// A fault and its time, in milliseconds since the cluster was started.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Planned {
-    /// When.
+    /// The time of the fault.
     pub ms: u64,
     /// The fault.
     #[serde(flatten)]

@@ -1,4 +1,4 @@
-//! Processes: each has a runtime whose clock stands still unless it is told to go on.
+//! Simulated processes: each has a runtime whose clock advances only when the simulation says so.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -11,12 +11,12 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, advance, sleep_until};
 
-/// A process, whatever it runs.
+/// A runtime with a paused clock, for a node or an agent.
 pub struct Process {
     /// The runtime; `None` only while it is dropped.
     runtime: Option<Runtime>,
     begun: Instant,
-    /// Milliseconds that its clock has gone.
+    /// Milliseconds on the process's clock since its start.
     elapsed_ms: u64,
 }
 
@@ -37,7 +37,7 @@ impl NodeProcess {
     ///
     /// # Errors
     ///
-    /// If there is no runtime.
+    /// If the runtime cannot be built.
     pub fn start(seed: u64, config: NodeConfig) -> std::io::Result<Self> {
         let process = Process::start(seed)?;
         let outcome = Arc::new(Mutex::new(Outcome::default()));
@@ -61,7 +61,7 @@ impl Process {
     ///
     /// # Errors
     ///
-    /// If there is no runtime.
+    /// If the runtime cannot be built.
     pub fn start(seed: u64) -> std::io::Result<Self> {
         let mut builder = Builder::new_current_thread();
         builder.enable_time().start_paused(true);
@@ -82,7 +82,7 @@ impl Process {
         }
     }
 
-    /// The clock goes on to `until_ms` and nothing runs: the process has been stopped meanwhile.
+    /// Moves the clock to `until_ms` in one jump, as a process sees it after a pause.
     pub fn skip(&mut self, until_ms: u64) {
         if let Some(runtime) = &self.runtime
             && self.elapsed_ms < until_ms
@@ -93,13 +93,13 @@ impl Process {
         }
     }
 
-    /// Begins something that needs the process's runtime.
+    /// Calls `begin` in the context of the process's runtime.
     pub fn within<T>(&self, begin: impl FnOnce() -> T) -> T {
         let _runtime = self.runtime.as_ref().map(Runtime::enter);
         begin()
     }
 
-    /// Runs `work` in the process; it dies with it.
+    /// Spawns `work` as a task that dies with the process.
     pub fn spawn<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
@@ -110,7 +110,7 @@ impl Process {
 
 impl Drop for NodeProcess {
     fn drop(&mut self) {
-        // Handles to the node keep its log open, and what they wait for will not come.
+        // A remaining handle would keep the node's log open, and its waits would never end.
         self.outcome.lock().node = None;
     }
 }
@@ -171,6 +171,6 @@ fn seeded(builder: &mut Builder, seed: u64) {
     builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
 }
 
-/// Without `--cfg tokio_unstable` tokio draws from its own: runs are not repeatable.
+/// Without `--cfg tokio_unstable` tokio cannot be seeded, and runs are not repeatable.
 #[cfg(not(tokio_unstable))]
 fn seeded(_builder: &mut Builder, _seed: u64) {}

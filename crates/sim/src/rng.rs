@@ -3,8 +3,8 @@
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-/// Draws from a seed. Parts of a run have generators of their own, so that one more draw in one
-/// leaves the others as they are.
+/// A seeded random generator. Each part of a run has its own, so that an additional draw in one
+/// part does not change the other parts.
 #[derive(Debug)]
 pub struct Draw(StdRng);
 
@@ -14,12 +14,12 @@ impl Draw {
         Self(StdRng::seed_from_u64(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ part))
     }
 
-    /// `least..=most`.
+    /// Draws a number in `least..=most`.
     pub fn between(&mut self, least: u64, most: u64) -> u64 {
         self.0.random_range(least..=most.max(least))
     }
 
-    /// True once in `times`.
+    /// Returns `true` with a probability of 1 in `times`.
     pub fn once_in(&mut self, times: u64) -> bool {
         self.between(1, times) == 1
     }
@@ -30,12 +30,12 @@ impl Draw {
         choices.get(usize::try_from(self.between(0, last)).unwrap_or(0)).copied()
     }
 
-    /// Any number.
+    /// Draws 64 random bits.
     pub fn bits(&mut self) -> u64 {
         self.0.random()
     }
 
-    /// Puts `items` in some order.
+    /// Puts `items` in random order.
     pub fn shuffle<T>(&mut self, items: &mut [T]) {
         for last in (1..items.len()).rev() {
             let other = usize::try_from(self.between(0, last as u64)).unwrap_or(0);

@@ -21,7 +21,7 @@ use crate::site::{Site, fold};
 pub struct Report {
     /// Operations in the history.
     pub operations: usize,
-    /// Equal for two runs of one scenario.
+    /// A hash of the run, equal for two runs of one scenario.
     pub digest: u64,
     /// The faults that were carried out.
     pub faults: Vec<Planned>,
@@ -29,8 +29,8 @@ pub struct Report {
     pub log: Vec<(u64, String)>,
     /// All operations.
     pub history: Vec<Operation>,
-    /// How far off the clock of expiry may be for the oracle; none if the history is not for it, because
-    /// something was evicted.
+    /// The error in expiry times that the oracle allows; `None` if the oracle cannot judge the
+    /// history, because items may be evicted or writes lost.
     pub clock_slack_us: Option<u64>,
     /// The invariant that does not hold, if there is one.
     pub violation: Option<String>,
@@ -46,8 +46,8 @@ struct Run {
     now_us: u64,
 }
 
-/// Runs a scenario from beginning to end, with a bug on purpose if there is one to be found.
-/// Whatever goes wrong is a violation in the report, a panic of the simulation itself included.
+/// Runs a scenario, with the bug `canary` planted if given. Every failure becomes a violation in
+/// the report, including a panic of the simulation itself.
 pub fn run(scenario: &Scenario, canary: Option<Canary>) -> Report {
     canary::plant(canary);
     panics::begin(&scenario.options);
@@ -99,7 +99,7 @@ fn run_whole(scenario: &Scenario) -> Result<Report> {
 }
 
 impl Run {
-    /// Both phases; an error is a violation.
+    /// Runs the fault phase and then the healing phase. An error is a violation.
     fn live(&mut self) -> Result<(), String> {
         let is_recovering = |site: &Site| site.faults.operator.is_recovering();
         while self.now_us < self.setup.end_ms * 1000 || self.sites.iter().any(is_recovering) {
@@ -132,7 +132,7 @@ impl Run {
         self.resizer.as_mut().map_or(Ok(()), |it| it.step(&mut self.sites, self.now_us / 1000))
     }
 
-    /// Goes on until nothing is `missing`, for as long as healed clusters may take.
+    /// Steps until `missing` returns `None`, and fails after the time limit for healing.
     fn step_until(
         &mut self,
         asking: bool,
@@ -184,7 +184,7 @@ impl Run {
         })
     }
 
-    /// Whether there is an order that explains what clients were told.
+    /// Checks that the history is linearizable, and returns the violation otherwise.
     fn judge(&self) -> Option<String> {
         let limits = Limits { clock_slack_us: self.clock_slack_us()?, ..Limits::default() };
         match oracle::check(&self.history, limits) {
@@ -194,7 +194,7 @@ impl Run {
         }
     }
 
-    /// How far off cluster time may be; none if the history is not for the oracle.
+    /// How far off cluster time may be; `None` if the oracle cannot judge the history.
     fn clock_slack_us(&self) -> Option<u64> {
         let suspended_us = if self.setup.quorum_reads { SUSPENDED_US } else { 0 };
         let still_us: u64 = self.sites.iter().map(|site| site.still_us).sum();
@@ -203,7 +203,7 @@ impl Run {
         is_judged.then_some(CLOCK_SLACK_US + suspended_us + still_us + moving_us)
     }
 
-    /// Folds what nodes and clients did, and no text for people: that may change.
+    /// Hashes traffic, roles and operations. The log is left out, because its wording may change.
     fn digest(&self) -> u64 {
         let mut digest =
             self.sites.iter().map(|site| site.roles.as_bytes()).fold(self.network.digest(), fold);
@@ -223,7 +223,7 @@ fn difference(site: &Site) -> Option<String> {
     (last.len() != 1).then(|| format!("the replicas do not become equal: {last:?}"))
 }
 
-/// How a history came out, for summaries.
+/// Counts reads, writes and unknown outcomes, for summaries.
 pub fn count_answers(history: &[Operation]) -> BTreeMap<&'static str, usize> {
     let mut counts = BTreeMap::new();
     for operation in history {
@@ -244,5 +244,5 @@ const HEAL_US: u64 = 20_000_000;
 /// Cluster time goes with the leader's clock, which may be wrong by two percent, and stands still
 /// for as long as there is no leader.
 const CLOCK_SLACK_US: u64 = 400_000;
-/// A leader whose monotonic clock stands still or jumps takes cluster time with it.
+/// Additional slack, because cluster time follows a leader's monotonic clock that stops or jumps.
 const SUSPENDED_US: u64 = 2_000_000;

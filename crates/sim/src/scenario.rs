@@ -14,9 +14,9 @@
 //! ]
 //! ```
 //!
-//! The faults are those of [`Fault`](crate::faults::Fault). What clients ask, how long packets and
-//! syncs take and the like still follows from the seed in `setup`. Most bugs need both, so a file may
-//! lose its bug when nodes send other messages, and does not replace a unit test.
+//! The faults are those of [`Fault`](crate::faults::Fault). Requests, latencies and sync times
+//! still follow from the seed in `setup`. Most bugs depend on faults and timing, so a file may stop
+//! reproducing its bug when nodes send other messages, and does not replace a unit test.
 
 use std::fmt;
 use std::fs;
@@ -35,7 +35,7 @@ use crate::rng::Draw;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Load {
-    /// Everything, on a few keys.
+    /// All kinds of requests, on a few keys.
     Mixed,
     /// Large values under ever new keys, more than there is memory for.
     Flood,
@@ -44,7 +44,7 @@ pub enum Load {
 /// A setup and its faults.
 #[derive(Debug, Clone)]
 pub struct Scenario {
-    /// The options of `sim` that run it again.
+    /// The options of `sim` that replay the scenario.
     pub options: String,
     /// The cluster before anything happens.
     pub setup: Setup,
@@ -76,20 +76,20 @@ pub struct Setup {
     /// Whether the first node begins alone, and others come, go and are replaced while it serves.
     #[serde(default, skip_serializing_if = "is_default")]
     pub grows: bool,
-    /// Shortest and longest election timeout in milliseconds: each node begins with its own, and takes the
-    /// next one at each start. The default if it is empty.
+    /// Pairs of shortest and longest election timeout in milliseconds. Each node begins with its
+    /// own pair, and takes the next pair at each start. An empty list means the default timeouts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub election_ms: Vec<(u64, u64)>,
-    /// Whether clients hurry while something happens to the cluster, on a few keys.
+    /// Whether clients send requests for a few keys without a pause right after each fault.
     #[serde(default, skip_serializing_if = "is_default")]
     pub hurry: bool,
     /// Whether clients send `flush_all` now and then.
     #[serde(default, skip_serializing_if = "is_default")]
     pub flushes: bool,
-    /// Whether leaders ask the others before they answer reads, so that clocks may stand still.
+    /// Whether leaders confirm reads with a quorum instead of a lease, so that clocks may stop.
     #[serde(default, skip_serializing_if = "is_default")]
     pub quorum_reads: bool,
-    /// Whether the machines are far apart, and the nodes are told so.
+    /// Whether the machines are far apart, with timeouts to match.
     #[serde(default, skip_serializing_if = "is_default")]
     pub far: bool,
     /// Whether hundreds of clients fetch one large value together now and then.
@@ -98,7 +98,7 @@ pub struct Setup {
     /// Whether half of the clients ask an agent.
     #[serde(default, skip_serializing_if = "is_default")]
     pub agent: bool,
-    /// Whether all clients do.
+    /// Whether all clients ask the agent, if `agent` is set.
     #[serde(default, skip_serializing_if = "is_default")]
     pub only_agent: bool,
     /// Whether the others go on without a node that has no disk and is silent for a second.
@@ -110,10 +110,10 @@ pub struct Setup {
     /// How many milliseconds each disk takes for a sync at most, if that is more than usual.
     #[serde(default, skip_serializing_if = "is_default")]
     pub disk_ms: u64,
-    /// How many milliseconds without a request make the cluster quiet, if it is not the usual time.
+    /// Milliseconds without a request after which the cluster goes quiet; 0 for the default.
     #[serde(default, skip_serializing_if = "is_default")]
     pub quiet_ms: u64,
-    /// The only thing that happens, if there is one.
+    /// The drill, if the run consists of one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub drill: Option<Drill>,
     /// Set if there are several clusters, between which keys move.
@@ -126,12 +126,12 @@ pub struct Setup {
 pub struct Moves {
     /// How many clusters there are.
     pub clusters: usize,
-    /// Whether a cluster is recovered from a node that lags behind. Acknowledged writes are lost then, so
-    /// the oracle cannot judge the history.
+    /// Whether a cluster is recovered from a node that lags behind. Acknowledged writes are lost
+    /// then, so the oracle cannot judge the history.
     pub loses_writes: bool,
 }
 
-/// A dangerous moment that is seldom met by chance: a run that consists of it meets it often enough.
+/// A dangerous situation that random faults seldom produce, and that a run therefore repeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "snake_case")]
 pub enum Drill {
@@ -184,16 +184,16 @@ impl Drill {
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Joins {
-    /// All nodes, everywhere.
+    /// Every node lists all nodes.
     #[default]
     All,
-    /// The first node, everywhere.
+    /// Every node lists only the first node.
     First,
-    /// All other nodes.
+    /// Every node lists all nodes but itself.
     Others,
-    /// All nodes, but the second node's list lacks the first one.
+    /// Every node lists all nodes, except that the second node omits the first.
     OneMissing,
-    /// One name that stands for all, and `--bootstrap-expect` with their number.
+    /// Every node lists one name that resolves to all nodes, and has `--bootstrap-expect`.
     OneName,
 }
 
@@ -214,7 +214,7 @@ pub enum Storage {
 }
 
 impl Storage {
-    /// The same, as nodes are told.
+    /// The durability setting of the nodes; `None` without a data directory.
     pub fn durability(self) -> Option<Durability> {
         match self {
             Self::Memory => None,
@@ -252,7 +252,8 @@ impl Setup {
         };
         Self {
             drill: Some(drill),
-            // The links that are left are a majority of all nodes, and not of those that are left.
+            // The intact links connect a quorum of all nodes, but maybe not of a smaller
+            // membership.
             gives_up: self.gives_up && drill != Drill::PartialLinks,
             nodes,
             storage,
@@ -279,7 +280,7 @@ impl Setup {
                 0
             },
             drift_ppm: vec![0; nodes],
-            // A lease that outlives what a leader waits for its successor.
+            // This lease lasts longer than a leader waits for its successor.
             election_ms: if drill == Drill::Transfer && self.seed.is_multiple_of(2) {
                 vec![(1000, 1900)]
             } else {
@@ -367,7 +368,7 @@ impl Setup {
         };
         let mut election_ms = Vec::new();
         if draw.once_in(5) {
-            // As while an operator changes the option on one node after the other.
+            // Timeouts differ as they do during a rolling change of the option.
             let periods = [(50, 75), (100, 150), (300, 450), (1000, 1900)];
             election_ms.extend((0..nodes).filter_map(|_| draw.pick(&periods)));
         }
@@ -376,7 +377,7 @@ impl Setup {
         // A command of a few hundred bytes then takes a millisecond, as one of a megabyte does.
         let nanos_per_byte = if draw.once_in(4) { 3000 } else { 0 };
         let far = Draw::new(seed, 0x6672).once_in(10);
-        // Everything takes ten times as long there.
+        // Everything takes ten times as long between distant machines.
         let end_ms = if far { 5 * end_ms } else { end_ms };
         let grows = !far && joins == Joins::First && Draw::new(seed, 0x6772).once_in(2);
         let (nodes, end_ms) = if grows { (5, 2 * end_ms) } else { (nodes, end_ms) };
@@ -400,24 +401,24 @@ impl Setup {
             drill: None,
             moves: None,
             quiet_ms: draw_quiet_ms(seed),
-            // Nodes that join one by one would not have done so when the first fault comes.
+            // With slow disks, nodes that join one by one would not be done by the first fault.
             disk_ms: if joins == Joins::All { draw_disk_ms(seed) } else { 0 },
             gives_up: !far && Draw::new(seed, 0x6775).once_in(3),
             only_agent: Draw::new(seed, 0x6f61).once_in(4),
             agent: Draw::new(seed, 0x6167).once_in(2),
-            // Where a byte takes so long, they would have to wait for a minute.
+            // With a cost for each byte, the fetches would take a minute.
             fetches: nanos_per_byte == 0 && Draw::new(seed, 0x6665).once_in(4),
         }
     }
 }
 
-/// Clients seldom rest for a second.
+/// Draws a short time until the cluster goes quiet, because clients seldom pause for a second.
 fn draw_quiet_ms(seed: u64) -> u64 {
     let mut draw = Draw::new(seed, 0x7175);
     if draw.once_in(2) { draw.between(5, 200) } else { 0 }
 }
 
-/// Mostly disks are as fast as they should be; those that many machines share are not.
+/// Draws slow syncs, like those of shared disks, for a quarter of the seeds.
 fn draw_disk_ms(seed: u64) -> u64 {
     let mut draw = Draw::new(seed, 0x6469);
     if draw.once_in(4) { draw.between(2, 200) } else { 0 }
@@ -436,19 +437,19 @@ pub struct Regression {
     pub commit: String,
     /// The build in which the bug was found: `release`, or `checked`.
     pub profile: String,
-    /// As in [`Scenario`].
+    /// The setup of the failed run.
     pub setup: Setup,
-    /// As in [`Scenario`].
+    /// The faults of the failed run.
     pub faults: Vec<Planned>,
 }
 
 impl Scenario {
-    /// All that one seed decides.
+    /// The scenario that `seed` draws.
     pub fn of_seed(seed: u64) -> Self {
         Self { options: format!("--seed {seed}"), setup: Setup::draw(seed), faults: None }
     }
 
-    /// The same, but that all clients ask an agent.
+    /// Like [`Self::of_seed`], but all clients ask an agent.
     pub fn of_seed_through_agent(seed: u64) -> Self {
         let Self { options, mut setup, faults } = Self::of_seed(seed);
         (setup.agent, setup.only_agent) = (true, true);
@@ -476,7 +477,7 @@ impl Scenario {
 }
 
 impl fmt::Display for Regression {
-    /// One line for each field and each fault, as people edit it.
+    /// Writes one line for each field and each fault, so that the file is easy to edit.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "story = {}", in_line(&self.story)?)?;
         writeln!(f, "commit = {}", in_line(&self.commit)?)?;

@@ -1,4 +1,4 @@
-//! The nodes' side of the network: what a socket and a listener are to them.
+//! Sockets and listeners on the simulated network.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -15,7 +15,7 @@ use crate::network::{EndId, HostId, Network};
 pub(crate) struct HostNet {
     pub(crate) network: Network,
     pub(crate) host: HostId,
-    /// How many hosts there are nodes on: those with the first numbers.
+    /// The number of nodes, which run on the hosts `0..nodes`.
     pub(crate) nodes: usize,
 }
 
@@ -50,7 +50,7 @@ impl Net for HostNet {
         Box::pin(async move {
             let to = to.ok_or(io::ErrorKind::ConnectionRefused)?;
             let id = network.state.lock().connect(from, to);
-            // Owned from here on: dropped, it is hung up.
+            // Create the stream before waiting, so that a cancelled connect closes the connection.
             let stream = Stream { network, id };
             std::future::poll_fn(|cx| stream.network.state.lock().poll_opened(id, cx)).await?;
             Ok(Wire::Other(Box::new(stream)))

@@ -11,7 +11,7 @@ use replication::View;
 
 use crate::network::HostId;
 
-/// By term: the last entry that was known to be committed in it, and by whom.
+/// For each term, the highest index seen committed, and the host that reported it.
 #[derive(Default)]
 pub(crate) struct Completeness(BTreeMap<u64, (u64, HostId)>);
 

@@ -11,11 +11,11 @@ use replication::View;
 
 use crate::network::HostId;
 
-/// The digest at each index, and who had it first.
+/// The digest at each index, and the host that reported it first.
 #[derive(Default)]
 pub(crate) struct Digests {
     by_index: BTreeMap<u64, (u64, HostId)>,
-    /// By replica: indices up to here have been compared.
+    /// For each replica, the last index that has been compared.
     seen: BTreeMap<u64, u64>,
 }
 
@@ -35,7 +35,7 @@ impl Digests {
                 ));
             }
         }
-        // A replica that starts anew applies again: those must be equal too.
+        // A restarted replica applies entries again, and those digests are compared too.
         *seen = view.applied;
         Ok(())
     }

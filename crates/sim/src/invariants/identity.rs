@@ -1,5 +1,5 @@
-//! A replica id belongs to one life of one memory: a node that has forgotten what it acknowledged comes
-//! back under another id.
+//! A replica id is never reused: a node that has lost acknowledged state comes back under another
+//! id.
 //!
 //! Source: openraft `docs::faq`, "reuse of a node id".
 
@@ -9,7 +9,7 @@ use replication::View;
 
 use crate::network::HostId;
 
-/// The host and the start to which each replica id belongs.
+/// The owner of each replica id: a host, and how often that host had lost its state.
 #[derive(Default)]
 pub(crate) struct Identity {
     lives: BTreeMap<HostId, u64>,

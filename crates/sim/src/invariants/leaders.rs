@@ -1,9 +1,10 @@
 //! Election safety: leaders come in the order of their ids, each of which is a term and a replica.
 //!
-//! A leader needs votes of a majority, no voter votes for less than it has voted for, and any two
-//! majorities share a voter: so no leader is elected after a greater one. A replica that hears late of its
-//! election, because it or its messages were stopped, had stood for it before the greater one led.
-//! (Raft has one leader in a term; openraft orders two of the same term by their replica ids.)
+//! A leader needs the votes of a quorum, no voter votes for a lower id than before, and any two
+//! quorums share a voter: so no leader is elected after one with a greater id. A replica may learn
+//! of its election late, after a pause or delayed messages, but must then have been a candidate
+//! before the greater id led. (Raft has one leader in a term; openraft orders two of the same term
+//! by their replica ids.)
 //!
 //! Source: Raft paper, figure 3; openraft `docs::data::leader_id`, "adv".
 
@@ -13,7 +14,7 @@ use replication::View;
 
 use crate::network::HostId;
 
-/// All who ever led, and when they were first seen to.
+/// Every leader so far, and the round of checks in which it was first seen leading.
 #[derive(Default)]
 pub(crate) struct Leaders {
     seen: BTreeMap<(u64, u64), u64>,
@@ -23,7 +24,7 @@ pub(crate) struct Leaders {
 }
 
 impl Leaders {
-    /// Each view is from a later moment than the one before.
+    /// Begins the next round of checks, whose views are later than all views before.
     pub(crate) fn look_again(&mut self) {
         self.look += 1;
     }

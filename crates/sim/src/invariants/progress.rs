@@ -9,7 +9,7 @@ use replication::View;
 
 use crate::network::HostId;
 
-/// The latest of each.
+/// The latest term of each replica, and the latest applied index of each host.
 #[derive(Default)]
 pub(crate) struct Progress {
     terms: BTreeMap<u64, u64>,
@@ -24,7 +24,8 @@ impl Progress {
             let (replica, now) = (view.replica, view.term);
             return Err(format!("n{name}, replica {replica}, went back from term {term} to {now}"));
         }
-        // A replica tells no other of a term before it is on the disk.
+        // On a full disk the term may not be persisted. Losing such a term is safe, because a
+        // replica sends no term before persisting it.
         if !is_full {
             *term = view.term;
         }

@@ -1,5 +1,5 @@
-//! A node that begins to answer clients has its vote: an operator who restarts one node after the other
-//! waits for that alone.
+//! A node is a voter by the time it serves clients, because a rolling restart waits only for the
+//! node to serve.
 
 use std::collections::BTreeSet;
 
