@@ -24,7 +24,7 @@ const (
 type item struct {
 	present bool
 	value   string
-	// token is 0 while no reply has shown that of this version.
+	// token is the cas unique of this version, or 0 until a reply has shown it.
 	token uint64
 	// deadlineMin and deadlineMax bound the moment of expiry; both are never for none.
 	deadlineMin, deadlineMax int64
@@ -91,7 +91,7 @@ func (it item) absent() item {
 	return item{spent: it.spent}
 }
 
-// version is the item with a new value, whose token nobody has seen.
+// version is the item with a new value, whose token no reply has shown.
 func (it item) version(value string) item {
 	it.present, it.value, it.token = true, value, 0
 	return it
@@ -119,7 +119,7 @@ func (it item) isSpent(token uint64, req *request) bool {
 	return found && len(it.spent) > index/8 && it.spent[index/8]&(1<<(index%8)) != 0
 }
 
-// owning is the item once it is known that its token is this one, if it can be.
+// owning is the item with the given token; false if the item cannot have that token.
 func (it item) owning(token uint64, req *request) (item, bool) {
 	if it.token != 0 {
 		return it, it.token == token
@@ -135,7 +135,7 @@ func (it item) owning(token uint64, req *request) (item, bool) {
 	return it, true
 }
 
-// count is the item after an incr or decr, and the number; false if it is none.
+// count is the item after an incr or decr, and the result; false if the value is not a number.
 func (it item) count(input variant) (item, uint64, bool) {
 	number, ok := parseNumber(it.value)
 	if !ok {
@@ -174,7 +174,7 @@ func parseNumber(text string) (uint64, bool) {
 	return number, err == nil
 }
 
-// byKey parts a history and brings it into the form that porcupine takes.
+// byKey splits a history by key and converts it to porcupine's operations.
 func byKey(history []operation) [][]porcupine.Operation {
 	parts := map[string][]porcupine.Operation{}
 	tokens := map[string]map[uint64]int{}

@@ -1,7 +1,7 @@
 package main
 
-// effects are the states in which an operation with an unknown outcome took effect. That it did
-// not is for the caller to add.
+// effects are the states after an operation with an unknown outcome has taken effect. The caller
+// adds the state in which the operation had no effect.
 func effects(it item, req *request, slackUs int64) []item {
 	in := req.input
 	there, gone := it.canBeThere(req), it.canBeGone(req)
@@ -10,7 +10,7 @@ func effects(it item, req *request, slackUs int64) []item {
 		removes = in.name != "add" && in.name != "cas"
 	}
 	if removes {
-		// If it came after the expiry the item is gone as well.
+		// A removal that comes after the expiry leaves no item either.
 		return []item{it.absent()}
 	}
 	switch in.name {

@@ -1,21 +1,21 @@
-//! An operation with its reply, as a condition on the state before and what it makes of it.
+//! An operation with its reply, as a precondition on the state of a key and an effect on it.
 
 use crate::history::{Input, Ttl};
 use crate::values::ValueId;
 
-/// A token's number within its key; 0 where the token is not known.
+/// The number of a token (a cas unique) within its key; 0 if the token is not known.
 pub(crate) type TokenId = u32;
 
 /// An operation of one key.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Op {
-    /// Its place in the history.
+    /// The index among the operations of the key.
     pub(crate) index: u32,
     pub(crate) call: u64,
     /// `UNKNOWN_RETURN` for an unknown outcome.
     pub(crate) ret: u64,
     pub(crate) unknown: bool,
-    /// Its outcome is unknown, but it takes effect before `ret` or never.
+    /// Whether the outcome is unknown, but the operation takes effect before `ret` or never.
     pub(crate) settled: bool,
     pub(crate) action: Action,
 }
@@ -29,19 +29,19 @@ pub(crate) enum Action {
     ReadRenew { value: ValueId, token: TokenId, ttl: Ttl },
     /// The key has no item from now on.
     Gone,
-    /// Something is there and stays.
+    /// An item exists and is unchanged.
     Stays,
-    /// Something with another token is there and stays.
+    /// An item with another token exists and is unchanged.
     Differs { token: TokenId },
-    /// Something that is no number is there and stays.
+    /// An item with a non-numeric value exists and is unchanged.
     NotANumber,
     /// The item is stored.
     Put { value: ValueId, ttl: Ttl, when: When },
-    /// Something is there and grows.
+    /// An item exists, and `piece` is appended or prepended.
     Extend { piece: ValueId, front: bool },
-    /// Something is there and is deleted.
+    /// An item exists and is deleted.
     Remove,
-    /// Something is there and gets another expiry.
+    /// An item exists and gets another expiry.
     Renew { ttl: Ttl },
     /// A number is there and changes, to `number` if that is known.
     Count { by: u64, up: bool, number: Option<u64> },
@@ -98,7 +98,7 @@ impl Action {
         }
     }
 
-    /// When the state it leaves expires, where it decides on that.
+    /// The ttl that the action sets, if any.
     pub(crate) fn ttl(&self) -> Option<Ttl> {
         match *self {
             Self::ReadRenew { ttl, .. } | Self::Put { ttl, .. } | Self::Renew { ttl } => Some(ttl),

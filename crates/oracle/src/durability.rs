@@ -10,8 +10,8 @@ pub const FINAL_CLIENT: u32 = u32::MAX;
 
 /// The last read of each key as an operation: value or miss, asked and answered at `at_us`.
 ///
-/// `at_us` is when they were read, in microseconds since the history began. Where it is before a
-/// return in the history, the two overlap, and the read proves less.
+/// `at_us` is in microseconds since the history began. If an operation of the history returns
+/// later, it overlaps the read, and the read proves less.
 pub fn final_reads(final_values: &BTreeMap<String, Option<String>>, at_us: u64) -> Vec<Operation> {
     let read = |(key, value): (&String, &Option<String>)| Operation {
         client: FINAL_CLIENT,
@@ -30,7 +30,8 @@ pub fn final_reads(final_values: &BTreeMap<String, Option<String>>, at_us: u64) 
 /// Checks that each key's final value follows from the history: what was acknowledged is there or
 /// was overwritten, deleted or expired, and nothing came back.
 ///
-/// Call it once all faults are healed and all clients have stopped, with one read per key.
+/// Call this function after all faults are healed and all clients have stopped, with one read per
+/// key.
 pub fn survived(
     operations: &[Operation],
     final_values: &BTreeMap<String, Option<String>>,

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// One request of one client and its reply.
 #[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// The client. Only shown: two operations of one client may overlap.
+    /// The client, for display only: two operations of one client may overlap.
     pub client: u32,
     /// The key asked for.
     pub key: String,
@@ -22,7 +22,7 @@ pub struct Operation {
 }
 
 impl Operation {
-    /// Whether it may or may not have taken effect: it never returned, or its output is unknown.
+    /// Whether the operation may or may not have taken effect: it has no return or no known output.
     pub fn is_unknown(&self) -> bool {
         self.return_us.is_none() || self.output == Output::Unknown
     }

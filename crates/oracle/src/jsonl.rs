@@ -12,7 +12,7 @@ pub enum HistoryError {
     Io {
         /// The last line that was whole, from 1; 0 before the first.
         line: usize,
-        /// The step that failed.
+        /// The underlying error.
         source: io::Error,
     },
     /// A line is no operation.

@@ -11,23 +11,25 @@
 //!
 //! # Invariants
 //!
-//! 1. *Sound.* A violation is one: no order of the recorded operations, with any choice of which
-//!    unknown ones took effect and when, and any clock within the slack, gives the replies.
-//! 2. *Complete.* What is called linearizable has an order under the model's rules (below).
+//! 1. *Sound.* A reported violation is real: no order of the recorded operations, with any choice
+//!    of which unknown ones took effect and when, and any clock within the slack, gives the
+//!    replies.
+//! 2. *Complete.* A history that is judged linearizable has an order under the rules below.
 //! 3. *Never silent.* Where steps run out the verdict is `Undecided`.
 //! 4. *Second opinion.* `porcupine` holds the same rules, written anew in Go, over a checker that
 //!    others wrote; the two agree on every history.
 //!
 //! # The rules for one key
 //!
-//! - An unknown operation may take effect at any time after its call, or never; one with a return,
-//!   not after that. If it deletes, it finds an item that has expired as well.
+//! - An operation with an unknown outcome may take effect at any time after its call, or never, but
+//!   not after its return if it has one. An unknown delete also removes an expired item.
 //! - An item stored with a ttl by an operation called at `c` that returned at `r` may be seen by
 //!   operations called before `r + ttl + slack`, and be found missing by those that return at or
 //!   after `c + ttl - slack`. Once found missing it stays missing.
 //! - append, prepend, incr and decr keep the expiry; gat and touch replace it, set, add, replace
-//!   and cas set it. A negative exptime is at once.
-//! - A token belongs to one version of the item, for ever. gat and touch make no new version.
+//!   and cas set it. A negative exptime expires the item at once.
+//! - A token (a cas unique) belongs to one version of the item, for ever. gat and touch make no new
+//!   version.
 //! - incr wraps at 2^64, decr stops at 0; a number shorter than the text it replaces is filled up
 //!   with blanks.
 //!

@@ -13,7 +13,7 @@ use crate::values::{ABSENT, UNREAD, ValueId, Values};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct State {
     pub(crate) value: ValueId,
-    /// Known once a reply showed it, until the next change of the value.
+    /// The item's token, known from the reply that shows it until the value changes.
     token: TokenId,
     /// The item may be gone for operations that return at or after this.
     lo: u64,
@@ -28,18 +28,18 @@ impl State {
         self.token == token
     }
 
-    /// The item is there for `op`.
+    /// Whether `op` may find the item.
     fn alive(&self, op: &Op) -> bool {
         self.value != ABSENT && op.call < self.hi
     }
 
-    /// The item is not there for `op`.
+    /// Whether `op` may find no item.
     fn gone(&self, op: &Op) -> bool {
         self.value == ABSENT || self.lo <= op.ret
     }
 }
 
-/// Later than every return, earlier than never.
+/// The return time of an unknown outcome: after every real return, and before `NEVER`.
 const UNKNOWN_RETURN: u64 = u64::MAX - 1;
 /// The expiry of an item that has none.
 const NEVER: u64 = u64::MAX;
@@ -51,7 +51,7 @@ pub(crate) struct Model {
     /// Some item of the key may expire.
     pub(crate) expires: bool,
     tokens: BTreeMap<u64, TokenId>,
-    /// By token, what is still to come of it.
+    /// The uses of each token, indexed by `TokenId`.
     uses: Vec<Uses>,
     /// Some cas names a token that no reply before it had shown.
     guesses: bool,
@@ -61,11 +61,11 @@ pub(crate) struct Model {
 /// The last events that have to do with a token.
 #[derive(Clone, Copy, Default)]
 struct Uses {
-    /// Replies that say that the item has another cas unique.
+    /// The last event whose reply says that the item has another token.
     differs: u32,
-    /// Replies that say that the item has this cas unique, or may have it.
+    /// The last event at which a cas with this token succeeds, or may succeed.
     owns: u32,
-    /// The first return of a reply that showed it, in microseconds, plus one.
+    /// The first return that showed the token, in microseconds, plus one; 0 if there is none.
     shown: u64,
 }
 
@@ -74,7 +74,7 @@ impl Model {
         Self { slack: clock_slack_us, ..Self::default() }
     }
 
-    /// The operation in the model's terms; `None` if it tells nothing.
+    /// Converts an operation to the model's terms; `None` if it neither shows nor changes state.
     pub(crate) fn op(&mut self, index: u32, operation: &Operation) -> Option<Op> {
         let call = operation.call_us;
         self.expires |= expires(&operation.input);
@@ -91,7 +91,7 @@ impl Model {
         Some(Op { index, call, ret, unknown: false, settled: false, action })
     }
 
-    /// Takes in all operations, each with the number of its return among the events.
+    /// Records the uses of all tokens. Each operation comes with the event number of its return.
     pub(crate) fn note_tokens(&mut self, ops: &[(Op, u32)]) {
         self.uses = vec![Uses::default(); self.tokens.len() + 1];
         for (op, event) in ops {
@@ -122,7 +122,7 @@ impl Model {
         self.uses.get(token as usize).copied().unwrap_or_default()
     }
 
-    /// The state, less what makes no difference from `event` on.
+    /// Normalizes `state` by erasing a value and a token that cannot matter from `event` on.
     pub(crate) fn settled(&mut self, state: State, event: u32) -> State {
         let value = self.values.settled(state.value, event);
         let uses = self.uses(state.token);
@@ -138,7 +138,7 @@ impl Model {
             return a.value == ABSENT || a.lo <= now;
         }
         let item = (a.value, a.token) == (b.value, b.token)
-            // No operation reads b, and a counts as little.
+            // No operation reads the value of `b`, and neither value can become a number.
             || (b.value, b.token) == (UNREAD, 0)
                 && self.values.never_counts(a.value)
                 && (a.token == 0 || self.uses(a.token).differs < event && !self.guesses);
@@ -158,7 +158,7 @@ impl Model {
     /// The visible effect of a request, if it took effect.
     fn effect(&mut self, input: &Input) -> Option<Action> {
         Some(match input {
-            // An item that is gone at once takes its place where nothing is.
+            // Reads change nothing, and neither does an `add` whose item expires at once.
             Input::Get | Input::Gets | Input::Add { ttl: Ttl::Past, .. } => return None,
             Input::Set { ttl: Ttl::Past, .. }
             | Input::Replace { ttl: Ttl::Past, .. }
@@ -233,7 +233,8 @@ impl Model {
         op: &Op,
         shown: impl Fn(TokenId) -> bool,
     ) -> Option<State> {
-        // A token proves to be the item's: as known, or new.
+        // The item can have `token` if that is its known token, or if its token is not known and no
+        // earlier version had `token`.
         let owns = |token| token == 0 || state.is_token(token) || state.token == 0 && !shown(token);
         let alive = state.alive(op);
         match op.action {
@@ -266,7 +267,7 @@ impl Model {
                 let value = self.values.joined(state.value, piece, front);
                 State { value, token: 0, ..state }
             }),
-            // If one of unknown outcome comes after the expiry, the item is gone as well.
+            // A removal with an unknown outcome that comes after the expiry leaves no item either.
             Action::Remove => (alive || (op.unknown || op.settled) && state.value != ABSENT)
                 .then_some(State::ABSENT),
             Action::Renew { ttl } => alive.then(|| self.expiring(state, op, ttl)),
@@ -292,7 +293,7 @@ impl Model {
                 let ttl = ms.saturating_mul(1000);
                 let lo = op.call.saturating_add(ttl).saturating_sub(self.slack);
                 let hi = op.ret.saturating_add(ttl).saturating_add(self.slack);
-                // An item that expires has a deadline before the end of time.
+                // Clamp `lo`, so that a saturated deadline is not mistaken for `NEVER`.
                 State { lo: lo.min(UNKNOWN_RETURN), hi, ..item }
             }
         }

@@ -1,4 +1,4 @@
-//! The judge of record: porcupine, a checker in Go that others wrote, with our model in Go.
+//! Runs the reference checker: the third-party Go library porcupine, with the model written in Go.
 //!
 //! Needs a Go toolchain and, the first time, its module proxy. The program is in the directory
 //! `porcupine` of this crate.
@@ -16,7 +16,7 @@ pub enum PorcupineError {
     /// `go build` failed.
     #[error("go build of the porcupine judge failed: {stderr}")]
     Build {
-        /// The output, or the error, in its own words.
+        /// The standard error of `go build`.
         stderr: String,
     },
     /// There is no `go` command.
@@ -27,7 +27,7 @@ pub enum PorcupineError {
     History {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: HistoryError,
     },
     /// A file or process failed.
@@ -35,15 +35,15 @@ pub enum PorcupineError {
     Io {
         /// The file or program.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         source: io::Error,
     },
     /// The judge ended without a verdict for each history.
     #[error("the porcupine judge said {stdout:?} and {stderr:?}")]
     NoVerdict {
-        /// Its output.
+        /// The judge's standard output.
         stdout: String,
-        /// The complaint, in its own words.
+        /// The judge's standard error.
         stderr: String,
     },
 }
@@ -51,15 +51,15 @@ pub enum PorcupineError {
 /// The verdict of porcupine about a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Judgement {
-    /// There is an order.
+    /// The history is linearizable.
     Ok,
-    /// Its time ran out.
+    /// The check timed out.
     Undecided,
-    /// There is none.
+    /// The history is not linearizable.
     Violation,
 }
 
-/// The judge, built.
+/// The compiled judge program.
 #[derive(Debug)]
 pub struct Porcupine {
     program: PathBuf,
@@ -70,7 +70,7 @@ impl Porcupine {
     ///
     /// # Errors
     ///
-    /// If there is no Go, or what `go build` complains about.
+    /// If Go is not installed, or `go build` fails.
     pub fn build(dir: &Path) -> Result<Self, PorcupineError> {
         let program = dir.join("porcupine-judge");
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("porcupine");
@@ -92,11 +92,11 @@ impl Porcupine {
 
     /// Judges files of JSON lines, in their order.
     ///
-    /// `clock_slack_us` is that of [`Limits`](crate::Limits); `timeout_ms` is per history.
+    /// `clock_slack_us` is that of [`Limits`](crate::Limits); `timeout_ms` applies to each key.
     ///
     /// # Errors
     ///
-    /// If it cannot be run or does not give a verdict for each file.
+    /// If the judge cannot be run or does not give a verdict for each file.
     pub fn judge_files(
         &self,
         files: &[PathBuf],
@@ -138,7 +138,7 @@ impl Porcupine {
     }
 }
 
-/// Lines of `FILE verdict`, one for each file in their order.
+/// Parses lines of `FILE verdict`, one for each file in order.
 fn judgements(files: &[PathBuf], output: &Output) -> Result<Vec<Judgement>, PorcupineError> {
     let text = String::from_utf8_lossy(&output.stdout);
     let judgement = |(line, file): (&str, &PathBuf)| {

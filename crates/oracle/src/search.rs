@@ -1,25 +1,27 @@
 //! The search for an order, one key at a time.
 //!
-//! The events, calls and returns, are walked in the order of time with the set of all `Config`s
-//! that are possible so far. An operation takes effect as late as can be: only when a return asks
-//! for it, just before the returning one ("just-in-time linearization"). So the set stays small,
-//! and an empty set names the reply that has no place.
+//! The search walks the events, calls and returns, in time order, and keeps the set of all
+//! `Config`s that are possible so far. An operation takes effect as late as possible: only when a
+//! return requires it ("just-in-time linearization"). So the set stays small, and an empty set
+//! identifies the reply that no order explains. Operations are called known or unknown after their
+//! outcome.
 //!
-//! Three rules keep the set small, without losing an answer:
+//! Six rules keep the set small without changing the verdict:
 //!
-//! 1. *Only where needed.* An unknown operation takes effect directly before a known one that has
-//!    no place without it or leaves another state with it, not where it can as well follow.
-//! 2. *Reads at once.* A known operation that has a place and changes nothing, in whatever state
-//!    it has one, takes effect at once.
-//! 3. *As much can follow.* A config is dropped for one that used a part of its unknown operations
-//!    and whose state allows what its state allows (`Model::covers`).
-//! 4. *Later is as good.* A config is dropped for one that leads to it by one open operation.
-//! 5. *Alike is the same.* Of unknown operations with equal effects the earliest is used first.
-//! 6. *Unread is unread.* Values that nothing still to come reads are one value (`Values`), and
-//!    counting that leads to no number that matters is not tried (`Numbers`).
+//! 1. *Only where needed.* An unknown operation takes effect only directly before a known operation
+//!    that is illegal without it or leaves another state with it, and not if it could as well
+//!    follow.
+//! 2. *Reads at once.* A known operation that never changes the state takes effect as soon as it is
+//!    legal.
+//! 3. *Subsumption.* A config is dropped if another config has used a subset of its unknown
+//!    operations and has a state that allows at least as much (`Model::covers`).
+//! 4. *Later is as good.* A config is dropped if another config leads to it by one open operation.
+//! 5. *Symmetry.* Among unknown operations with equal effects, the earliest is used first.
+//! 6. *Unread values.* Values that no later operation reads count as one value (`Values`), and an
+//!    incr or decr that cannot lead to a relevant number is not tried (`Numbers`).
 //!
-//! Rules 1 and 2 hold because of the valid orders, one has the fewest unknown operations, and of
-//! those one has them latest and reads earliest; this one is never excluded.
+//! Rules 1 and 2 are safe because they never exclude the valid order that has the fewest unknown
+//! operations, places them latest, and places reads earliest.
 //!
 //! # Source
 //!
@@ -96,16 +98,16 @@ fn events(operations: &[&Operation]) -> Vec<Event> {
 enum Failure {
     /// The steps ran out.
     Steps,
-    /// No config has a place for the operation; the one that got furthest.
+    /// The operation is legal in no config. Holds the config that got furthest.
     Stuck(Config),
 }
 
-/// Operations around the point where the search got stuck that are reported.
+/// The most operations that a violation reports around the stuck operation.
 const AROUND_MAX: usize = 40;
 
 struct Search {
     model: Model,
-    /// By index; `None` for those that tell nothing.
+    /// The operations by index; `None` for those that neither show nor change state.
     ops: Vec<Option<Op>>,
     pending: Pending,
     configs: Vec<Config>,
@@ -189,7 +191,7 @@ impl Search {
         let ran = closing.run(&self.configs);
         let mut done = closing.done;
         match ran {
-            // It may as well have come to nothing.
+            // A settled operation may also have had no effect.
             Err(Failure::Stuck(_)) | Ok(()) if op.settled => done.extend(&self.configs),
             ran => ran?,
         }
@@ -213,7 +215,7 @@ impl Search {
         let get = |index: &u32| operations.get(*index as usize).map(|found| (*found).clone());
         let stuck = operations.get(op.index as usize).copied();
         let stuck = stuck.cloned().expect("the operation is one of those searched");
-        // Known ones that overlap with the stuck one, and unknown ones called before it returned.
+        // Report known operations that overlap `op`, and unknown ones called before its return.
         let mut around = Vec::new();
         for other in self.ops.iter().flatten() {
             let near = other.call <= op.ret && op.call <= other.ret;
@@ -243,7 +245,7 @@ struct Trail(Vec<(u32, u32)>);
 impl Trail {
     const NONE: u32 = u32::MAX;
 
-    /// One more operation behind a path.
+    /// Extends `path` by one operation, and returns the new path.
     fn push(&mut self, path: u32, index: u32) -> u32 {
         let at = u32::try_from(self.0.len()).unwrap_or(Self::NONE);
         self.0.push((path, index));

@@ -86,7 +86,7 @@ struct World {
     rng: Rng,
     shape: Shape,
     now: u64,
-    /// By time, and then in the order they were asked for.
+    /// Scheduled events, ordered by time and then by insertion.
     events: BTreeMap<(u64, u64), Event>,
     event_count: u64,
     store: Store,
@@ -130,12 +130,12 @@ impl World {
         let slow = if self.rng.below(40) == 0 { 8 } else { 1 };
         let latency = 1 + self.rng.below(self.shape.latency_us_max * slow);
         let known = self.shape.unknown_per_mille <= self.rng.below(1000);
-        // Its client finds out when the operation can no longer take effect.
+        // The client of a settled operation learns when it can no longer take effect.
         let settled = !known && self.rng.below(3) == 0;
         let effect = match known || self.rng.below(3) == 0 {
             true => Some(self.rng.below(latency + 1)),
             false if settled => None,
-            // Later than its client waits for it, or never.
+            // The operation may take effect after its client has timed out, or never.
             false if self.rng.below(2) == 0 => Some(self.rng.below(self.shape.latency_us_max * 50)),
             false => None,
         };
@@ -213,7 +213,7 @@ impl World {
 }
 
 impl Operation {
-    /// An operation of a key, for tests that write histories down.
+    /// Creates an operation of client 0, for handwritten histories.
     pub fn at(key: &str, call_us: u64, return_us: u64, input: Input, output: Output) -> Self {
         let return_us = (output != Output::Unknown).then_some(return_us);
         Self { client: 0, key: key.to_owned(), call_us, return_us, input, output }

@@ -23,16 +23,16 @@ pub(crate) struct Values {
     reads: Reads,
     /// An append or prepend may have taken effect: a value may be read as part of a longer one.
     grows: bool,
-    /// A prepended text with a blank can make a number of anything.
+    /// Whether a prepended text contains a blank, which can make any value numeric.
     any_may_count: bool,
 }
 
 struct Text {
     text: Rc<str>,
     number: Option<u64>,
-    /// Neither a number nor made one by an append or prepend of this key.
+    /// Whether the text is non-numeric, and stays so under every append or prepend of this key.
     never_counts: bool,
-    /// The last event that may read it, once asked for.
+    /// The last event that may read the text, computed on demand.
     last_read: Option<u32>,
 }
 
@@ -40,20 +40,20 @@ struct Text {
 #[derive(Default)]
 struct Reads {
     by_value: BTreeMap<Rc<str>, u32>,
-    /// All of it, with a separator behind each.
+    /// All values concatenated, each followed by a separator.
     joined: String,
-    /// Where each ends in `joined`, and its event.
+    /// The end of each value in `joined`, and the last event that reads the value.
     ends: Vec<(usize, u32)>,
 }
 
 impl Values {
-    /// Takes in an append or prepend, before the first value is numbered.
+    /// Records an append or prepend. Must be called before the first value is numbered.
     pub(crate) fn note_growth(&mut self, prepended: Option<&str>) {
         self.grows = true;
         self.any_may_count |= prepended.is_some_and(|text| text.bytes().any(is_blank));
     }
 
-    /// Takes in that `event` reads `text`. Events ascend.
+    /// Records that `event` reads `text`. Events must ascend.
     pub(crate) fn note_read(&mut self, text: &str, event: u32) {
         match self.reads.by_value.get_mut(text) {
             Some(last) => *last = event,
@@ -78,7 +78,7 @@ impl Values {
         id
     }
 
-    /// The text, if the value is one.
+    /// The text of a value; `None` for `ABSENT` and `UNREAD`.
     pub(crate) fn text(&self, id: ValueId) -> Option<&str> {
         Some(&self.texts.get(id as usize)?.text)
     }
@@ -88,19 +88,19 @@ impl Values {
         self.texts.get(id as usize)?.number
     }
 
-    /// Whether a value is no number, and is made none by what is put behind or before it.
+    /// Whether a value is non-numeric, and stays so under every append or prepend.
     pub(crate) fn never_counts(&self, id: ValueId) -> bool {
         id == UNREAD || self.texts.get(id as usize).is_some_and(|text| text.never_counts)
     }
 
-    /// The value with text behind or before it.
+    /// The value with `piece` appended, or with `front` prepended.
     pub(crate) fn joined(&mut self, id: ValueId, piece: ValueId, front: bool) -> ValueId {
         let (Some(old), Some(piece)) = (self.text(id), self.text(piece)) else { return id };
         let text = if front { format!("{piece}{old}") } else { format!("{old}{piece}") };
         self.id(&text)
     }
 
-    /// The value that `number` leaves where `id` was: memcached writes in place and fills up.
+    /// The value after an incr or decr to `number`. memcached writes in place and pads with blanks.
     pub(crate) fn counted(&mut self, id: ValueId, number: u64) -> ValueId {
         let width = self.text(id).map_or(0, str::len);
         self.id(&format!("{number:<width$}"))
@@ -163,8 +163,8 @@ pub(crate) fn parse(text: &str) -> Option<u64> {
     if rest.bytes().next().is_some_and(|byte| !is_blank(byte)) { None } else { digits.parse().ok() }
 }
 
-/// Digits, if any, and then something that is neither digit nor blank. Text before or behind it
-/// makes no number of it, unless that text is one itself and has a blank.
+/// Whether the first non-digit of `text` is neither a blank nor a plus. Such a text becomes numeric
+/// only if a number and a blank are prepended.
 fn never_counts(text: &str) -> bool {
     let next = text.bytes().find(|byte| !byte.is_ascii_digit());
     next.is_some_and(|byte| !is_blank(byte) && byte != b'+')
@@ -200,7 +200,7 @@ mod tests {
         }
     }
 
-    /// Whatever is called never to count is no number, with any text before or behind it.
+    /// A text that `never_counts` stays non-numeric after appends, and prepends without a blank.
     #[test]
     fn what_never_counts_is_never_made_a_number() {
         let pieces = ["", "1", "12", "+", "a", "0x", " ", "1 ", " 1", "a ", "-"];

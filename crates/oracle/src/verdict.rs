@@ -15,7 +15,7 @@ pub struct Limits {
 }
 
 impl Default for Limits {
-    /// A second of granularity and half a second of skew; steps for some seconds.
+    /// Allows a second of granularity, half a second of skew, and a few seconds of search.
     fn default() -> Self {
         Self { clock_slack_us: 1_500_000, steps_max: 10_000_000 }
     }
@@ -28,7 +28,7 @@ pub enum Verdict {
     Linearizable,
     /// No order explains the replies for one key.
     Violation(Box<Violation>),
-    /// The check gave up: neither of the two. Says where and why.
+    /// The check gave up. The text says where and why.
     Undecided(String),
 }
 
@@ -64,11 +64,11 @@ pub struct Violation {
     /// The longest run of operations that replies and real time allow, in the order they would
     /// have taken effect. Unknown ones are in it only where they are needed.
     pub prefix: Vec<Operation>,
-    /// The possible states of the key after the prefix.
+    /// The state of the key after the prefix, in words.
     pub item: String,
-    /// The operation whose reply came without there being a place for it.
+    /// The operation whose reply no order explains.
     pub stuck: Operation,
-    /// Operations around that point that are not in the prefix, by call time, `stuck` among them.
+    /// Operations that overlap `stuck` and are not in the prefix, by call time, including `stuck`.
     pub around: Vec<Operation>,
 }
 

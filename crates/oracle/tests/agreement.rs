@@ -1,4 +1,4 @@
-//! Two judges who know nothing of each other's code agree on every history.
+//! This crate and porcupine, which share no code, agree on every history.
 
 use std::io::{Write as _, stderr};
 use std::process::Command;
@@ -9,7 +9,7 @@ use oracle::testing::{Bug, Episode, Rng, Shape, disturb, generate, plant};
 use oracle::{Limits, Operation, Verdict, check};
 
 const SLACK_US: u64 = 2000;
-/// How many are judged unless the environment says otherwise.
+/// The default number of histories.
 const HISTORIES: u64 = 400;
 
 /// Method: histories of a right store, of stores with each bug, of episodes planted behind them,
@@ -56,7 +56,7 @@ fn agrees_with_porcupine() -> Result<()> {
     Ok(())
 }
 
-/// Whether there is no Go to compile porcupine with; says so past cargo's capture, for `tests/run`.
+/// Whether Go is missing. Reports the skip past cargo's output capture, for `tests/run`.
 fn lacks_go() -> bool {
     let is_missing = Command::new("go").arg("version").output().is_err();
     if is_missing {
@@ -75,8 +75,8 @@ fn history(seed: u64) -> Vec<Operation> {
     history
 }
 
-/// Records by a clock that ticks every quarter of a millisecond, so that operations meet each other and
-/// the ends of windows exactly. Intervals only grow: what was right stays right.
+/// Rounds times to 250 us, so that operations coincide with each other and with the ends of expiry
+/// windows. Intervals only grow, so a linearizable history stays linearizable.
 fn coarsen(history: &mut [Operation]) {
     for operation in history {
         operation.call_us -= operation.call_us % 250;

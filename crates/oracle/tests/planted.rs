@@ -1,4 +1,4 @@
-//! What a right store gives is linearizable, and what no store could give is a violation.
+//! Histories of a correct store are linearizable, and histories with planted bugs are violations.
 
 use oracle::testing::{Bug, Episode, Shape, generate, plant};
 use oracle::{Input, Limits, Operation, Output, Ttl, Verdict, check};
@@ -23,8 +23,8 @@ fn right_stores_are_linearizable() {
     }
 }
 
-/// Method: each bug in a store, over many seeds. A bug may leave no trace in one history, and most
-/// leave one in most.
+/// Method: each bug in a store, over many seeds. A bug may leave no trace in a history, so it has
+/// to be found in only half of them.
 #[test]
 fn wrong_stores_are_found() {
     let shape = Shape { operations: 400, keys: 4, unknown_per_mille: 5, ..Shape::default() };
@@ -62,7 +62,7 @@ fn planted_episodes_are_violations() {
     }
 }
 
-/// Method: an unknown set, delete, touch or incr is put where it explains an episode, and must.
+/// Method: adding a suitable operation with an unknown outcome must make an episode linearizable.
 #[test]
 fn unknown_operations_explain() {
     let shape = Shape { operations: 0, ..Shape::default() };
@@ -108,7 +108,7 @@ no place for the one marked, whatever else took effect:
     assert_eq!(check(&history, limits(&shape)).to_string(), want);
 }
 
-/// Steps that run out are never taken for an answer.
+/// A check that runs out of steps is undecided.
 #[test]
 fn no_steps_no_verdict() {
     let shape = Shape { operations: 300, ..Shape::default() };

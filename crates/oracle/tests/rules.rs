@@ -293,8 +293,8 @@ fn final_values_must_follow() {
     assert_eq!(final_reads(&values(None, None), 5000).len(), 2);
 }
 
-/// A client was told of an error, and then that its next write is stored: from then on the first one
-/// cannot take effect any more.
+/// A write with an unknown outcome cannot take effect after the client's next write is
+/// acknowledged.
 #[test]
 fn what_was_settled_takes_effect_in_time_or_never() {
     let writes = |settled| {

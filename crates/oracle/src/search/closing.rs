@@ -1,4 +1,4 @@
-//! One return: everything that may take effect before it, and what of that must be kept.
+//! Processes one return: tries the operations that may take effect before it, and prunes configs.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::model::{Model, State};
 pub(super) struct Closing<'a> {
     pub(super) op: Op,
     pub(super) slot: Slot,
-    /// The number of the event: values that are not read from it on are alike.
+    /// The event number of the return. Values that are not read from this event on count as equal.
     pub(super) event: u32,
     /// The other open operations.
     pub(super) others: Vec<Open>,
@@ -25,7 +25,7 @@ pub(super) struct Closing<'a> {
 }
 
 impl Closing<'_> {
-    /// Fills `done` with what must be kept.
+    /// Fills `done` with the configs that must be kept after the return.
     pub(super) fn run(&mut self, configs: &[Config]) -> Result<(), Failure> {
         let mut levels = Levels::default();
         for config in configs {
@@ -48,7 +48,7 @@ impl Closing<'_> {
         }
     }
 
-    /// Takes a config in, after what has a place there and changes nothing took effect.
+    /// Applies the legal reads to `config`, and adds the result to `done` or `levels`.
     fn arrive(&mut self, config: Config, levels: &mut Levels) -> Result<(), Failure> {
         let config = self.absorbing(config)?;
         if config.has(self.slot) {
@@ -59,7 +59,7 @@ impl Closing<'_> {
         Ok(())
     }
 
-    /// The config after all known operations that have a place in it and change nothing in any.
+    /// Applies all open known operations that are legal in `config` and never change the state.
     fn absorbing(&mut self, config: Config) -> Result<Config, Failure> {
         let mut config = config;
         config.state = self.settled(config.state, self.event);
@@ -74,7 +74,7 @@ impl Closing<'_> {
         Ok(config)
     }
 
-    /// Lets each known operation take effect, and each behind unknown ones that it needs.
+    /// Tries each open known operation, directly and after chains of unknown operations.
     fn expand(&mut self, config: &Config, levels: &mut Levels) -> Result<(), Failure> {
         let mut next = self.known();
         next.retain(|open| !config.has(open.slot));
@@ -126,8 +126,8 @@ impl Closing<'_> {
         Ok(())
     }
 
-    /// Lets each of `wanting` take effect behind `link`, which is `chain` and one more unknown
-    /// operation, `last`; not where `last` can as well take effect after it.
+    /// Tries each operation of `wanting` after `link`, which is `chain` plus the unknown operation
+    /// `last`. Skips an operation if `last` could as well follow it or be left out.
     fn behind(
         &mut self,
         chain: &Config,
@@ -159,8 +159,8 @@ impl Closing<'_> {
         Ok(())
     }
 
-    /// Drops of `done` what follows from the rest: by fewer unknown operations, or by letting one
-    /// of the open ones take effect later.
+    /// Drops each config of `done` that another config covers, with fewer unknown operations or by
+    /// applying an open operation later.
     fn reduce(&mut self) -> Result<(), Failure> {
         if self.done.len() < 2 {
             return Ok(());
@@ -218,7 +218,7 @@ impl Closing<'_> {
         Ok(self.model.step(config.state, op, |token| self.pending.shown(config, token)))
     }
 
-    /// Values only multiply with unknown operations, so that only then it pays to settle them.
+    /// Normalizes `state` if unknown operations are open, because only those multiply the values.
     fn settled(&mut self, state: State, event: u32) -> State {
         if self.others.iter().any(|other| other.op.unknown) {
             self.model.settled(state, event)
@@ -234,7 +234,7 @@ impl Closing<'_> {
         for open in wanting {
             let number = match open.op.action {
                 Action::Count { by, up: true, number } => number?.wrapping_sub(by),
-                // From anything up to `by` to 0.
+                // A decr to 0 may start from any number up to `by`.
                 Action::Count { by, up: false, number: Some(0) } => {
                     numbers.min = 0;
                     by
@@ -251,7 +251,7 @@ impl Closing<'_> {
                     texts = true;
                     continue;
                 }
-                // A number or another: all the same to them.
+                // These actions do not depend on the number.
                 Action::Gone
                 | Action::Stays
                 | Action::Remove
@@ -275,7 +275,7 @@ impl Closing<'_> {
                         return None;
                     }
                 }
-                // Others store what they store, without what was counted before.
+                // No other action derives a value from the previous number.
                 Action::Put { .. }
                 | Action::Remove
                 | Action::Renew { .. }
@@ -292,7 +292,7 @@ impl Closing<'_> {
     }
 }
 
-/// Numbers that can matter, and what all open unknown operations can make of one.
+/// The range of relevant numbers, and the sums of all open unknown increments and decrements.
 #[derive(Clone, Copy)]
 struct Numbers {
     min: u64,
@@ -302,7 +302,7 @@ struct Numbers {
 }
 
 impl Numbers {
-    /// Whether no counting leads from a number to one that matters.
+    /// Whether no open increments and decrements lead from `number` into the relevant range.
     fn exclude(&self, number: u64) -> bool {
         let wraps = number.checked_add(self.up).is_none();
         let reach = number.saturating_sub(self.down)..=number.saturating_add(self.up);
@@ -337,7 +337,7 @@ struct Seen {
 }
 
 impl Seen {
-    /// Adds a config unless one is there from which as much can follow.
+    /// Adds `config` unless an earlier config covers it, and returns whether it was added.
     fn add(&mut self, config: &Config, model: &Model) -> bool {
         let covered = self.covers(config, model);
         if !covered {
@@ -354,8 +354,8 @@ impl Seen {
     }
 }
 
-/// Whether the operation, if it has a place in this state, changes no state where it has one. Then
-/// it can take effect at once, whatever else is open.
+/// Whether `action`, if legal in `state`, changes no state in which it is legal. Such an action can
+/// take effect at once, whatever else is open.
 fn is_read(action: &Action, state: &State) -> bool {
     match *action {
         Action::Stays | Action::Differs { .. } | Action::NotANumber => true,
@@ -372,7 +372,7 @@ fn is_read(action: &Action, state: &State) -> bool {
     }
 }
 
-/// Whether the operation, where it has a place, leaves a state that depends on itself alone.
+/// Whether the state after a legal `action` is independent of the state before.
 fn leaves_the_same(action: &Action) -> bool {
     match action {
         Action::Gone | Action::Put { .. } | Action::Remove => true,

@@ -1,4 +1,4 @@
-//! One way the past may have gone, as far as the future depends on it.
+//! A config is one possible linearization so far, reduced to what later operations depend on.
 
 use crate::model::State;
 
@@ -52,13 +52,13 @@ impl Slots {
 /// Where an operation that has not returned is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Slot {
-    /// Its outcome is known: it takes effect before it returns.
+    /// The outcome is known: the operation takes effect before its return.
     Known(usize),
-    /// Its outcome is unknown: it may take effect from now on.
+    /// The outcome is unknown: the operation may take effect at any later time.
     Unknown(usize),
 }
 
-/// One way the past may have gone: all that returned has taken effect, and some of the rest.
+/// A possible linearization of all returned operations and some open ones.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Config {
     /// Open operations with known outcomes that have taken effect.
@@ -78,7 +78,7 @@ impl Config {
         }
     }
 
-    /// This one after one more operation took effect.
+    /// The config after the operation in `slot` has taken effect and left `state`.
     pub(crate) fn after(mut self, slot: Slot, state: State) -> Self {
         match slot {
             Slot::Known(slot) => self.known |= 1 << slot,

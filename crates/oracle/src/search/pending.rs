@@ -10,14 +10,14 @@ use crate::model::Model;
 pub(super) struct Open {
     pub(super) op: Op,
     pub(super) slot: Slot,
-    /// Those called earlier with equal effects, to be used first.
+    /// Earlier unknown operations with the same effect, which must be used first.
     alike: Slots,
     /// The effect of the operation; values that are never read count as one.
     effect: Action,
 }
 
 impl Open {
-    /// Whether it may take effect next.
+    /// Whether the operation may take effect next in `config`.
     pub(super) fn is_next(&self, config: &Config) -> bool {
         !config.has(self.slot) && self.alike.minus(&config.unknown).is_empty()
     }
@@ -32,7 +32,7 @@ pub(super) struct Pending {
 }
 
 impl Pending {
-    /// Takes an operation in; `None` if there is no slot left.
+    /// Assigns a slot to a newly called operation; `None` if no slot is left.
     pub(super) fn open(&mut self, op: Op, event: u32, model: &mut Model) -> Option<Slot> {
         let (slots, max) = match op.unknown {
             false => (&mut self.known, KNOWN_MAX),
@@ -48,8 +48,8 @@ impl Pending {
             *value = model.values.settled(*value, event);
         }
         let mut alike = Slots::default();
-        // An expiry depends on the call, so that effects with one are never equal; and what is
-        // there depends on the call where an item expires.
+        // Effects that set an expiry are never equal, because the deadline depends on the call
+        // time. If items of the key expire, finding an item depends on the call time too.
         let always = matches!(
             op.action,
             Action::Put { when: When::Always | When::Gone, .. } | Action::Remove
@@ -76,13 +76,12 @@ impl Pending {
         self.known.iter().flatten().find(|open| open.op.index == op.index).map(|open| open.slot)
     }
 
-    /// The open operations, except one.
+    /// The open operations, except the one in `slot`.
     pub(super) fn others(&self, slot: Slot) -> Vec<Open> {
         let all = self.known.iter().chain(&self.unknown).flatten();
         all.filter(|open| open.slot != slot).copied().collect()
     }
 
-    /// The operation that is open in a slot.
     pub(super) fn get(&self, slot: Slot) -> Option<&Open> {
         match slot {
             Slot::Known(slot) => self.known.get(slot)?.as_ref(),
@@ -90,7 +89,7 @@ impl Pending {
         }
     }
 
-    /// Lets a known operation go that took effect everywhere and showed `token`.
+    /// Frees the slot of a known operation that has returned, and marks `token` as shown.
     pub(super) fn close(&mut self, slot: Slot, token: TokenId) {
         if let Slot::Known(slot) = slot
             && let Some(open) = self.known.get_mut(slot)
@@ -104,7 +103,7 @@ impl Pending {
         }
     }
 
-    /// Lets unknown operations go that took effect everywhere, or will nowhere any more.
+    /// Frees the slots of unknown operations that took effect in all configs, or can in none.
     pub(super) fn close_unknown(&mut self, slots: &Slots) {
         for (slot, open) in self.unknown.iter_mut().enumerate() {
             if slots.has(slot) {
@@ -116,7 +115,7 @@ impl Pending {
         }
     }
 
-    /// Each cas of unknown outcome whose token was that of a version that is gone.
+    /// The slots of unknown cas operations whose token belongs to a version that is gone.
     pub(super) fn hopeless(&self, configs: &[Config]) -> Slots {
         let mut slots = Slots::default();
         for (slot, open) in self.unknown.iter().enumerate() {

@@ -3,8 +3,8 @@
 use super::rng::Rng;
 use crate::history::{Operation, Output};
 
-/// Exchanges a reply or an operation for another one of the history, forgets a reply, or moves an
-/// operation in time. The history may stay right: what it is then is for judges to agree on.
+/// Replaces a reply or an operation by another one of the history, forgets a reply, or moves an
+/// operation in time. The result may still be linearizable; the two checkers only have to agree.
 pub fn disturb(history: &mut [Operation], rng: &mut Rng) {
     let (from, to) = (rng.index(history.len()), rng.index(history.len()));
     let Some(other) = history.get(from).cloned() else { return };

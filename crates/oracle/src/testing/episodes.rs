@@ -9,12 +9,12 @@ pub struct Episode {
     pub name: &'static str,
     /// Requests and replies, one after the other, and a pause before each in milliseconds.
     steps: fn(&str) -> Vec<(u64, Input, Output)>,
-    /// The step that is dropped to make the run right, or replies that would be.
+    /// The same run as a correct store could give it.
     right: fn(&str) -> Vec<(u64, Input, Output)>,
 }
 
 impl Episode {
-    /// One for each known bug.
+    /// One episode for each known bug.
     pub const ALL: [Self; 12] = [
         Self { name: "lost write", steps: |t| lost(t, t, "a"), right: |t| lost(t, t, "b") },
         Self { name: "stale read", steps: |t| stale(t, "a"), right: |t| stale(t, "c") },
@@ -31,10 +31,10 @@ impl Episode {
     ];
 }
 
-/// Puts an episode behind a history, on a key of the history.
+/// Appends an episode on `key` to a history.
 ///
-/// It begins a minute after the last return. `tag` is text that the history does not have, and no
-/// number: values are made of it. With `wrong` false the replies are those of a right store.
+/// The episode begins a minute after the last return. Its values are made of `tag`, which must be
+/// non-numeric and absent from the history. With `wrong` false the replies are correct.
 pub fn plant(
     history: &[Operation],
     key: &str,
@@ -140,5 +140,5 @@ fn dies(tag: &str, ms: u64) -> Steps {
     vec![stored, (ms, Input::Get, Output::Miss), (0, Input::Get, Output::Miss)]
 }
 
-/// Above every token that the generated store gives out.
+/// The base of the episodes' tokens, above every token of the generated store.
 const EPISODE_TOKENS: u64 = 1 << 40;

@@ -1,4 +1,4 @@
-//! Requests that meet on few keys. `below` draws a number below another one.
+//! Random requests that contend for few keys. `below(n)` draws a number in `0..n`.
 
 use crate::history::{Input, Ttl};
 
@@ -22,7 +22,7 @@ pub fn write_text(below: &mut dyn FnMut(u64) -> u64, value: String) -> Input {
     }
 }
 
-/// Any other request; `token` is the last that the client has seen under the key.
+/// A request about a plain item. `token` is the last cas unique that the client saw for the key.
 pub fn use_key(
     below: &mut dyn FnMut(u64) -> u64,
     value: String,

@@ -19,26 +19,26 @@ impl Rng {
         z ^ (z >> 31)
     }
 
-    /// The next number, from 0 and below `bound`; 0 where that is 0.
+    /// Draws a number in `0..bound`; 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         self.bits().checked_rem(bound).unwrap_or(0)
     }
 
-    /// `len` bytes.
+    /// Draws `len` bytes.
     pub fn bytes(&mut self, len: usize) -> Vec<u8> {
         (0..len).map(|_| self.bits().to_le_bytes()[0]).collect()
     }
 
-    /// An index into something of that length; 0 where it is empty.
+    /// Draws an index in `0..len`; 0 if `len` is 0.
     pub fn index(&mut self, len: usize) -> usize {
         usize::try_from(self.below(len as u64)).unwrap_or(0)
     }
 
-    /// One of some things.
+    /// Draws an element of `from`.
     ///
     /// # Panics
     ///
-    /// If there are none.
+    /// If `from` is empty.
     pub fn pick<T: Copy>(&mut self, from: &[T]) -> T {
         *from.get(self.index(from.len())).expect("there is something to pick from")
     }

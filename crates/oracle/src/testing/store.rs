@@ -1,6 +1,6 @@
 //! One memcached in memory with a clock that strays, and the bugs it can be given.
 //!
-//! Written apart from the checker's model, which knows intervals where this knows moments.
+//! The store shares no code with the checker's model, and uses exact times instead of intervals.
 
 use std::collections::BTreeMap;
 
@@ -52,16 +52,16 @@ impl Bug {
 struct Item {
     value: String,
     token: u64,
-    /// By the store's clock, in microseconds.
+    /// The deadline on the store's clock, in microseconds.
     expires: Option<u64>,
 }
 
 pub(super) struct Store {
     items: BTreeMap<String, Item>,
-    /// The state before the last change, for bugs.
+    /// The previous version of each item, which some bugs bring back.
     old: BTreeMap<String, Item>,
     last_token: u64,
-    /// How far the clock is ahead, up to the slack. It never turns back.
+    /// How far the clock is ahead, up to the slack. `clock_us` still never decreases.
     ahead_us: u64,
     slack_us: u64,
     clock_us: u64,
@@ -81,7 +81,7 @@ impl Store {
         }
     }
 
-    /// Does what a request asks at time `now`, which never decreases.
+    /// Executes a request at time `now`, which must never decrease.
     pub(super) fn apply(&mut self, now: u64, key: &str, input: &Input, rng: &mut Rng) -> Output {
         if rng.below(4) == 0 {
             self.ahead_us = rng.below(self.slack_us + 1);
