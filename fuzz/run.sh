@@ -6,7 +6,7 @@
 #        fuzz/run.sh --replay TARGET FILE  one input
 #        fuzz/run.sh --merge [TARGET...]   picks fuzz/corpus anew, out of it and what was found
 #
-# As many run at a time as there are processors. What is found goes to target/fuzz/found/TARGET,
+# One target runs on each processor at a time. New inputs go to target/fuzz/found/TARGET,
 # inputs that crash to target/fuzz/crashes/TARGET. It needs neither a nightly toolchain nor clang:
 # coverage comes from LLVM's own pass, and src/allocations.rs does a sanitizer's part of the work.
 # It ends with "N passed, N failed".
@@ -21,7 +21,7 @@ binaries="$store/$host/release"
 CARGO_FUZZ_VERSION=0.13.2
 # Longer inputs find little that shorter ones do not, and take longer.
 LEN_MAX=4096
-# Of the whole process; what one input may have, src/allocations.rs says.
+# The limit of the whole process; src/allocations.rs limits each input.
 RSS_LIMIT_MB=1024
 # An input that takes this long has found a loop.
 TIMEOUT_SECONDS=20
@@ -62,7 +62,7 @@ fuzz_one() {
         -max_total_time="$seconds" "$found" "$here/corpus/$target" > "$store/logs/$target.log" 2>&1
 }
 
-# One line about a target that has run; what crashed it, if something did.
+# Prints the result of a target, and the crashing input if there is one.
 report() {
     local target=$1 status=$2 log="$store/logs/$1.log" runs coverage artifact
     runs=$(sed -n 's/^stat::number_of_executed_units: *//p' "$log")
@@ -86,7 +86,7 @@ run_all() {
     local target pid passed=0 failed=0
     declare -A running=()
     mkdir -p "$store/logs"
-    # Takes the next target that has ended.
+    # Waits for the next target to end, and reports it.
     reap() {
         local status=0
         wait -n -p pid "${!running[@]}" || status=$?
@@ -107,7 +107,7 @@ run_all() {
     [ "$failed" = 0 ]
 }
 
-# Edges alone decide, and not how often they are taken: a corpus is to be read through by people.
+# Picks a corpus by edges alone, without hit counts, so that it stays small enough to read.
 merge() {
     local target options scratch
     for target in "$@"; do
@@ -119,7 +119,7 @@ merge() {
             -merge_control_file="$scratch/control" "$scratch/all" \
             "$here/corpus/$target" "$store/found/$target" > "$scratch/log" 2>&1
         python3 "$here/pick.py" "$scratch/control" "$scratch/picked"
-        # What people gave a name tells a story and stays.
+        # Inputs that were named by hand document a case, and are kept.
         find "$here/corpus/$target" -type f -regextype posix-extended \
             ! -regex '.*/[0-9a-f]{40}' -exec cp -t "$scratch/picked" {} +
         rm -rf "${here:?}/corpus/$target"

@@ -1,6 +1,6 @@
 //! The admin port, both sides: an operator's requests, and a reply to `status` and `member`.
 //!
-//! Input: a byte for which, then the body, the query, or the reply. HTTP itself is hyper's.
+//! Input: a selector byte, then the body, the query, or the reply. Parsing HTTP is left to hyper.
 #![no_main]
 
 use harness::allocations::{LIMIT, bounded};

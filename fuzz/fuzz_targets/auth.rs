@@ -1,6 +1,6 @@
-//! Clients that have to say who they are, and the file that knows them.
+//! Authentication: by SASL, by the text protocol, and the password file.
 //!
-//! Input: which of the three; then a stream in pieces, or a user, a password and a file.
+//! Input: a selector byte; then a stream in pieces, or a user, a password and a file.
 #![no_main]
 
 use harness::input::Input;
@@ -16,7 +16,7 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     }
 });
 
-/// Who is let in stands in the file, word for word.
+/// Checks that credentials are accepted exactly if the file lists them.
 fn file(input: &mut Input<'_>) {
     let (user_len, password_len) = (input.below(8), input.below(8));
     let (user, password) = (input.bytes(user_len), input.bytes(password_len));

@@ -1,7 +1,7 @@
 //! A configuration file: refused with a reason, or a configuration that keeps what it promises.
 //!
-//! Input: a byte. Is it even, what follows is the file; is it odd, each pair of bytes is a line: an
-//! option and one of the values that options have, since what contradicts each other has to meet.
+//! Input: a byte. If the byte is even, the rest is the file. Otherwise each pair of bytes selects
+//! an option and a typical value, so that conflicting options occur together often.
 #![no_main]
 
 use std::fmt::Write as _;
@@ -15,7 +15,7 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| bounded(LIMIT, || {
     if !input.flag() {
         return config_file(input.rest());
     }
-    // Each option once, as TOML has it.
+    // TOML allows each key only once.
     let mut values = [None; OPTIONS.len()];
     while !input.is_empty() {
         let option = input.below(OPTIONS.len());
@@ -30,7 +30,7 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| bounded(LIMIT, || {
     config_file(text.as_bytes());
 }));
 
-/// Each with values of its type, right and wrong ones, so that few files fail for a type alone.
+/// Options with valid and invalid values of their type, so that few files fail on a type alone.
 const OPTIONS: [(&str, &[&str]); 41] = [
     ("admin-listen", &ADDRESSES),
     ("advertise-admin", &ADDRESSES),

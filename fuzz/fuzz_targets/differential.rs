@@ -23,7 +23,7 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
             Ok(Some(parsed)) => {
                 let is_meta = matches!(parsed.reply_to, protocol::ReplyTo::Meta(_));
                 if is_meta {
-                    // Its key may live no longer than this.
+                    // Propose a meta command alone, because its decoded key borrows `buffer`.
                     node.propose(&mut batch);
                     let mut buffer = [0; KEY_LEN_MAX];
                     let mut alone = Vec::new();
@@ -93,7 +93,7 @@ impl Node {
                 let there = self.oracle.get(key, self.clock).is_some();
                 batch.push(Command::Store(store));
                 let outcome = self.propose(batch);
-                // What is answered like a read is what the command would have said.
+                // An existence probe is served as a read, so the read must agree with the command.
                 let took_place = matches!(outcome[..], [Outcome::Stored(_)]);
                 let refused = matches!(outcome[..], [Outcome::NotStored]);
                 let fits = took_place != there && refused == there;
@@ -127,7 +127,7 @@ impl Node {
         };
         let mut applied = self.oracle.apply(&entry);
         if let engine::Applied::Gap { .. } = applied {
-            // The origin was not heard of for too long: it starts over.
+            // The engine has forgotten the idle origin, which starts a new epoch.
             let origin = Origin { node: 1, epoch: self.index };
             self.index += 1;
             let (index, seq, acked) = (self.index, 1, 0);
@@ -138,7 +138,7 @@ impl Node {
     }
 }
 
-/// 2025, so that absolute exptimes of a few digits more are to come.
+/// The initial clock, in 2025, so that ten-digit absolute exptimes can lie in the future.
 const START: u64 = 1_735_700_000_000;
 const ITEM_LEN_MAX: u64 = 400;
 const LIMITS: Limits = Limits { item_len_max: ITEM_LEN_MAX, compat: Compat::V1_6_18 };

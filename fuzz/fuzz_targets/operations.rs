@@ -1,4 +1,4 @@
-//! Sequences of entries: three replicas agree with the model, and the books are exact.
+//! Sequences of entries: three replicas agree with the model, and their accounting is exact.
 //!
 //! Input: operations. An entry names its origin, how its number relates to the last one's, how
 //! far index and clock go on, and its commands.
@@ -42,10 +42,10 @@ struct Run<'a> {
     clock: u64,
 }
 
-/// Who sends batches.
+/// An origin of batches.
 struct Sender<'a> {
     origin: Origin,
-    /// Of the last batch, from 1; 0: none yet.
+    /// The number of the last batch, from 1; 0 before the first.
     seq: u64,
     acked: u64,
     /// The last batch, to be sent again.
@@ -77,7 +77,7 @@ impl<'a> Run<'a> {
                 sender.seq
             }
         };
-        // Far fewer than are kept are ever open.
+        // Keep far fewer batches unacknowledged than the engine keeps outcomes for.
         let acked = if input.below(3) == 0 || sender.acked + 100 < sender.seq {
             seq.min(sender.seq).saturating_sub(1)
         } else {

@@ -1,6 +1,6 @@
-//! What a replica keeps beside its state: identity, vote, committed index, purge point, entries.
+//! The records beside a replica's state: identity, vote, committed index, purge point, entries.
 //!
-//! Input: a byte for which, then its bytes.
+//! Input: a byte that selects the kind of record, then the record.
 #![no_main]
 
 use harness::allocations::{LIMIT, bounded};

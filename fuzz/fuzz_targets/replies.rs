@@ -1,6 +1,6 @@
 //! Replies of both dialects, several in a row, read back by an independent decoder.
 //!
-//! Input: for each reply a request, what became of it, and the fields of the answer.
+//! Input: for each reply a request, the fields of the reply, and the outcome.
 #![no_main]
 
 use harness::allocations::{LIMIT, bounded};
@@ -39,7 +39,7 @@ fn one(input: &mut Input<'_>, asked: &Asked, reply_to: ReplyTo) {
     let kind = input.below(12);
     encode(kind, reply_to, &fields, &mut out);
     let want = expected(kind, asked, &fields);
-    // Two in a row: a reply ends where the next begins.
+    // Encode a second reply, to check that the first ends exactly where the second begins.
     let len = out.len();
     reply_to.server_error("next", &mut out);
     let mut rest = out.as_slice();
@@ -79,9 +79,9 @@ fn encode(kind: usize, reply_to: ReplyTo, fields: &Fields<'_>, out: &mut Vec<u8>
     }
 }
 
-/// What the answer says.
+/// The expected content of a reply.
 enum Want {
-    /// In binary only the status and the body's parts; in text the line.
+    /// The line of a text reply, and which fields a binary reply has.
     Success {
         line: String,
         flags: bool,
@@ -96,7 +96,7 @@ enum Want {
     Hit,
 }
 
-/// What has to come, which may be nothing.
+/// The expected reply; `None` if the protocol sends none.
 fn expected(kind: usize, asked: &Asked, fields: &Fields<'_>) -> Option<Want> {
     let success = |line: &str, flags, cas, number| {
         let line = line.to_owned();

@@ -22,6 +22,6 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
         chunks.push(chunk);
     }
     let chunks: Vec<&[u8]> = chunks.iter().map(Vec::as_slice).collect();
-    // Three states, each with some hundred KiB of empty tables.
+    // The limit has to cover three states, each with some hundred KiB of empty tables.
     drop(bounded(LIMIT, || restore(&chunks, mended)));
 });

@@ -1,4 +1,4 @@
-//! The snapshot file of a data directory: refused by name, or what was written.
+//! A snapshot file is read as it was written, or refused with an error that names the file.
 //!
 //! Input: a byte: bit 0, whether checksums are put right; then the index that the name says (1
 //! byte), then the file.

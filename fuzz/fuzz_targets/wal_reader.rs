@@ -1,7 +1,7 @@
-//! Arbitrary segments: refused by file, or a log that is found again as it is.
+//! Arbitrary segments are refused with the file's name, or recover to the same log twice.
 //!
-//! Input: a byte whose bit 0 says whether checksums are put right, then each segment: a length in
-//! 8 bytes' steps (2 bytes), its bytes.
+//! Input: a byte whose bit 0 says whether checksums are corrected, then for each segment a length
+//! in units of 8 bytes (2 bytes) and the content.
 #![no_main]
 
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
             u64::from_le_bytes(bytes.unwrap_or_default())
         });
         if mended {
-            // The name and the owner are what they say, so that the rest is looked at.
+            // File name and owner are taken from the header too, so that the records get parsed.
             mend(&mut segment);
         }
         let number = if mended { number } else { files.len() as u64 + 1 };
@@ -35,7 +35,7 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     let files = files.into_iter().map(|(name, (segment, _))| (name, segment)).collect();
     let disk = SimDisk::with_files(1, files);
     match bounded(LIMIT, || recovered(&disk, owner)) {
-        // What was dropped stays dropped, and all else stays.
+        // A second recovery finds the same log, and drops nothing more.
         Ok((found, entries)) => {
             let again = recovered(&disk, owner).expect("a log that was repaired");
             assert_eq!(again, (Recovered { dropped: None, ..found }, entries));
@@ -44,7 +44,7 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     }
 });
 
-/// Whoever reads the message finds the place.
+/// Checks that the error message names the damaged file.
 fn named(error: &Error) {
     let text = error.to_string();
     let place = text.contains("wal-") || matches!(error, Error::NoLog);

@@ -1,4 +1,4 @@
-//! Writes, a power loss or flipped bits, recovery: what was acknowledged is there.
+//! Acknowledged writes survive power losses, and flipped bits are detected or harmless.
 //!
 //! Input: rounds of appends. Each ends with a power loss at any moment; at the end bits flip.
 #![no_main]
@@ -32,8 +32,8 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
             }
         }
         certain |= run.settle();
-        // A power loss by itself, if the count has not come to one. The log's threads end before the
-        // power is back, or they would change names on a disk that is not theirs any more.
+        // Cut the power, in case the countdown has not run out. The log's threads must end before
+        // the power returns, or they would rename files under the next log.
         disk.crash_after(0);
         let Run { wal, states: possible, past: been, .. } = run;
         drop(wal);
@@ -47,7 +47,7 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     }
 });
 
-/// A log, done plainly.
+/// A plain model of the log.
 #[derive(Debug, Clone, Default, PartialEq)]
 struct Model {
     registers: BTreeMap<u8, Vec<u8>>,
@@ -80,7 +80,7 @@ impl Model {
 struct Run {
     wal: Wal,
     states: Vec<Model>,
-    /// Every state that there ever was.
+    /// Every state that the log has ever had.
     past: Vec<Model>,
     fates: Vec<mpsc::Receiver<Result<(), Error>>>,
     step: u64,
@@ -112,7 +112,7 @@ impl Run {
             }
             _ => {
                 let mut body = value;
-                // Most share a segment, some need one of their own.
+                // Most entries share a segment; some need a segment of their own.
                 body.resize(8 + usize::from(input.byte()) * input.pick(&[0, 1, 2, 12]), 0xee);
                 model.entries.insert(last + 1, body.clone());
                 self.record(model, |records| records.entry(last + 1, &[&body]));
@@ -128,8 +128,8 @@ impl Run {
         self.fates.push(fate);
     }
 
-    /// Waits for every fate and forgets the states before the last acknowledged one. Whether there
-    /// was one.
+    /// Waits for all appends, and forgets the states before the last acknowledged append. Returns
+    /// whether any append was acknowledged.
     fn settle(&mut self) -> bool {
         let fates: Vec<_> =
             self.fates.drain(..).map(|fate| fate.recv().expect("a fate").is_ok()).collect();
@@ -143,8 +143,8 @@ impl Run {
     }
 }
 
-/// Opens or creates, however often the power is lost on the way. What is found is one of the states
-/// that are possible, and the only one from then on.
+/// Opens or creates the log, retrying after power losses. The recovered state must be in `states`,
+/// and becomes its only element.
 fn start(disk: &SimDisk, certain: bool, states: &mut Vec<Model>) -> Wal {
     loop {
         let opened = Wal::open(Arc::new(disk.clone()), CONFIG).and_then(|(wal, recovered)| {
@@ -174,8 +174,9 @@ fn start(disk: &SimDisk, certain: bool, states: &mut Vec<Model>) -> Wal {
     }
 }
 
-/// Flips bits of a closed log. One: refused, or all of it is there. Several may hit a record and
-/// the mark that vouches for it, so that it looks torn; what is found is still a log that was.
+/// Flips bits of a closed log. After one flip, the log is refused or complete. Several flips may
+/// hit a record and the mark that vouches for it, so that the record looks torn; the recovered log
+/// must then be an earlier state.
 fn flip(disk: &SimDisk, flips: usize, input: &mut Input<'_>, states: &[Model], past: &[Model]) {
     let names: Vec<_> = disk.files().into_iter().collect();
     for _ in 0..flips {

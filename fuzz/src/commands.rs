@@ -7,10 +7,10 @@ use engine::{
 
 use crate::input::Input;
 
-/// So few that they meet.
+/// The keys are few, so that commands often hit the same item.
 pub const KEYS: [&[u8]; 7] = [b"a", b"b", b"c", b"d", b"e", b"f", &[b'k'; 250]];
 
-/// Any command; `index` is that of the entry it will be in.
+/// Draws a command for the entry at `index`.
 pub fn command<'a>(input: &mut Input<'a>, index: u64) -> Command<'a> {
     let key = input.pick(&KEYS);
     match input.below(26) {
@@ -64,7 +64,7 @@ pub fn command<'a>(input: &mut Input<'a>, index: u64) -> Command<'a> {
             Command::AssignKeys(Part { whole: 7, number, count: 2 })
         }
         _ if input.flag() => {
-            // Most likely what a node says that has read the item in one of the last entries.
+            // A position in one of the last entries is the most likely to match the item's.
             let index = index.saturating_sub(u64::from(input.byte() % 4));
             let placed_at = LogPosition::new(LogIndex(index), 0);
             Command::Protect { key, placed_at }

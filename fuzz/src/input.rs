@@ -1,6 +1,6 @@
 //! Decisions taken from the bytes of an input, front to back.
 
-/// The rest of an input. Where it has ended, everything is 0.
+/// The unread rest of an input. Numbers read past the end are 0.
 #[derive(Debug, Clone)]
 pub struct Input<'a>(pub &'a [u8]);
 
@@ -13,7 +13,7 @@ impl<'a> Input<'a> {
         self.array::<1>()[0]
     }
 
-    /// Below `bound`, which is at most 256 and not 0.
+    /// Reads a number in `0..bound`. `bound` must be from 1 to 256.
     pub fn below(&mut self, bound: usize) -> usize {
         usize::from(self.byte()) % bound
     }
@@ -34,7 +34,7 @@ impl<'a> Input<'a> {
         u64::from_le_bytes(self.array())
     }
 
-    /// At most `len` bytes.
+    /// Reads `len` bytes, or fewer at the end of the input.
     pub fn bytes(&mut self, len: usize) -> &'a [u8] {
         let (bytes, rest) = self.0.split_at(len.min(self.0.len()));
         self.0 = rest;

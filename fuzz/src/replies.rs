@@ -1,5 +1,5 @@
-//! Replies decoded by somebody who has not read the encoder: from `doc/protocol.txt` and
-//! `doc/protocol-binary.xml` of memcached alone.
+//! A decoder of replies that is independent of the encoder: it follows only memcached's
+//! `doc/protocol.txt` and `doc/protocol-binary.xml`.
 
 use crate::input::Input;
 
@@ -7,7 +7,7 @@ use crate::input::Input;
 #[derive(Debug, PartialEq, Eq)]
 pub enum Reply<'a> {
     Frame(Frame<'a>),
-    /// A line that is nothing else.
+    /// A text line other than `VALUE`.
     Line(&'a [u8]),
     Value {
         key: &'a [u8],
@@ -29,11 +29,11 @@ pub struct Frame<'a> {
     pub value: &'a [u8],
 }
 
-/// The first reply in `bytes` and what lies behind it.
+/// Decodes the first reply in `bytes`, and returns it with the remaining bytes.
 ///
 /// # Panics
 ///
-/// If it is none.
+/// If `bytes` does not begin with a valid reply.
 pub fn decode(bytes: &[u8], binary: bool) -> (Reply<'_>, &[u8]) {
     if binary {
         let (frame, rest) = frame(bytes);
@@ -92,9 +92,9 @@ pub struct Asked {
     pub opaque: u32,
     /// Success is not answered.
     pub quiet: bool,
-    /// Failure is not answered either.
+    /// Neither success nor failure is answered.
     pub mute: bool,
-    /// Hits carry the key; in text all do.
+    /// Hits carry the key, as all text hits do.
     pub with_key: bool,
     /// Text hits carry the cas unique.
     pub with_cas: bool,

@@ -5,14 +5,14 @@ use protocol::{Admin, Compat, LINE_LEN_MAX, Limits, Parser, Protocol, ProtocolEr
 use crate::allocations::{LIMIT, bounded};
 use crate::input::Input;
 
-/// Input: how many pieces, a byte each for how long they are, and the stream. Invariants 1, 3 and
-/// 5 of crate `protocol`: read at once, byte by byte and in the pieces, the same comes out.
+/// Checks invariants 1, 3 and 5 of crate `protocol`: a stream parses the same at once, byte by byte
+/// and in pieces. Input: the number of pieces, a length byte for each, and the stream.
 pub fn check(data: &[u8], protocol: Protocol) {
     check_with(data, &|| Parser::with_protocol(protocol));
 }
 
-/// As [`check`], with a parser that may ask clients who they are: they are let in by what cannot
-/// be the wrong password, and nothing comes through before that.
+/// Like [`check`], with a parser that may require authentication. No request that needs
+/// authentication may pass before the client has sent the password `p`.
 pub fn check_with(data: &[u8], parser: &dyn Fn() -> Parser) {
     let mut input = Input(data);
     let count = input.below(8);
@@ -26,7 +26,8 @@ pub fn check_with(data: &[u8], parser: &dyn Fn() -> Parser) {
     }
 }
 
-/// What a shell would see of `stream`, read in pieces of these lengths, over and over.
+/// The requests and refusals parsed from `stream`, which arrives in lengths cycling through
+/// `pieces`.
 fn events(stream: &[u8], pieces: &[usize], mut parser: Parser) -> Vec<String> {
     let mut events = Vec::new();
     let mut is_in = !parser.awaits_authentication();
@@ -34,7 +35,7 @@ fn events(stream: &[u8], pieces: &[usize], mut parser: Parser) -> Vec<String> {
     for piece in pieces.iter().cycle() {
         arrived = (arrived + piece).min(stream.len());
         while let Some(input) = stream.get(front..arrived) {
-            // Invariant 6: it does not allocate.
+            // Invariant 6: the parser does not allocate.
             match bounded(0, || parser.parse(input, &LIMITS)) {
                 Ok(None) => {
                     assert!(input.len() < parser.needed(), "waits for what it has");
@@ -53,7 +54,7 @@ fn events(stream: &[u8], pieces: &[usize], mut parser: Parser) -> Vec<String> {
                     }
                 }
                 Err(refusal) if refusal.close => {
-                    // How much is dropped before closing matters to nobody.
+                    // `consumed` is not compared, because the connection closes anyway.
                     events.push(format!("{:?} {:?}", refusal.error, refusal.reply_to));
                     return events;
                 }
@@ -69,12 +70,12 @@ fn events(stream: &[u8], pieces: &[usize], mut parser: Parser) -> Vec<String> {
             break;
         }
     }
-    // What is left, so that it is compared too.
+    // The unparsed rest is compared too.
     events.push(format!("{:?}", stream.get(front..)));
     events
 }
 
-/// Whether a request that needs nobody to be let in says who the client is, or might.
+/// Whether `request` has the right password; `None` if it is not allowed before authentication.
 fn who(request: &Request<'_>) -> Option<bool> {
     match request {
         Request::Admin(Admin::Authenticate { password, .. }) => Some(*password == b"p"),
@@ -86,5 +87,5 @@ fn who(request: &Request<'_>) -> Option<bool> {
     }
 }
 
-/// So small that some of the values do not fit.
+/// The item limit is so small that some values do not fit.
 const LIMITS: Limits = Limits { item_len_max: 95, compat: Compat::V1_6_18 };
