@@ -16,32 +16,32 @@ use crate::failure::Failure;
 use crate::listen_address::ListenTls;
 use crate::values::HostPort;
 
-/// The listeners of a node beside those for clients, taken before anything else starts, so that an
-/// address in use is the first and only thing the operator reads.
+/// The peer, admin and metrics listeners of a node. They are bound before anything else starts, so
+/// that an address in use is the only error that the operator sees.
 #[derive(Debug)]
 pub(crate) struct Listeners {
     pub(crate) peer: TcpListener,
     pub(crate) admin: TcpListener,
     pub(crate) metrics: Option<TcpListener>,
-    /// Where they really listen, in case a port was 0 or taken.
+    /// The address that was bound, which differs from the option if the port was 0 or in use.
     pub(crate) peer_address: SocketAddr,
     pub(crate) admin_address: SocketAddr,
 }
 
 impl Listeners {
-    /// Takes all addresses.
+    /// Binds the peer, admin and metrics addresses.
     ///
     /// # Errors
     ///
-    /// One that cannot be taken, by name.
+    /// If an address cannot be bound; the error names the address.
     pub(crate) fn bind(listen: &Listen) -> Result<Self, Failure> {
         let (peer, peer_address) = bind_node("peer", &listen.peer).map_err(Failure::system)?;
         let (admin, metrics, admin_address) = bind_http(listen)?;
         Ok(Self { peer, admin, metrics, peer_address, admin_address })
     }
 
-    /// The address to tell others: the operator's word, else the address listened on, else, where
-    /// that is a wildcard, this machine's name in `--join`, its host name or an address of it.
+    /// Chooses the addresses to advertise. An `--advertise-*` option wins over the bound address. A
+    /// wildcard is replaced by this machine's name in `--join`, its host name or its IP address.
     pub(crate) fn advertised(&self, config: &Config, clients: &[Listener]) -> Advertised {
         let own = own_entry(&config.join, &config.name, self.peer_address, resolved);
         let reached = |given, listening| reached(config, own, given, listening);
@@ -59,14 +59,14 @@ impl Listeners {
     }
 }
 
-/// The address to tell other nodes, for a node that will listen for them at `listening`.
+/// The peer address to advertise for a node that will listen at `listening`.
 pub(crate) fn advertised_peer(config: &Config, listening: SocketAddr) -> HostPort {
     let own = own_entry(&config.join, &config.name, listening, resolved);
     reached(config, own, config.advertise_peer.as_ref().or(own), listening)
 }
 
-/// The address `given`, or the one at which others reach what listens at `listening`; `own` is this
-/// node's entry of `--join`.
+/// Returns `given`, or else the address at which other machines reach the listener at `listening`.
+/// `own` is this node's entry of `--join`.
 fn reached(
     config: &Config,
     own: Option<&HostPort>,
@@ -85,8 +85,8 @@ fn resolved(host: &str, port: u16) -> Vec<SocketAddr> {
     resolve(&HostPort::new(host, port)).unwrap_or_default()
 }
 
-/// Where clients of this machine or others connect: the first address that others reach, or the
-/// first of all, which may be a file; `None`: nowhere.
+/// The client address to advertise: the first TCP address that is not loopback, or else the first
+/// TCP address or Unix socket.
 fn client_place(clients: &[Listener]) -> Option<Address> {
     let addresses = clients.iter().map(Listener::address);
     let addresses = addresses.filter(|address| !matches!(address, Address::Udp(_)));
@@ -97,12 +97,11 @@ fn client_place(clients: &[Listener]) -> Option<Address> {
     addresses.clone().find(reached).or_else(|| addresses.clone().next()).cloned()
 }
 
-/// Takes the address for the admin HTTP, and the one for metrics if there is one; and says where the first
-/// really is.
+/// Binds the admin address and the optional metrics address. Also returns the bound admin address.
 ///
 /// # Errors
 ///
-/// One that cannot be taken, by name.
+/// If an address cannot be bound; the error names the address.
 pub(crate) fn bind_http(
     listen: &Listen,
 ) -> Result<(TcpListener, Option<TcpListener>, SocketAddr), Failure> {
@@ -112,7 +111,7 @@ pub(crate) fn bind_http(
     Ok((admin, metrics, admin_address))
 }
 
-/// Under which addresses others reach this node.
+/// The addresses at which clients, peers and operators reach this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Advertised {
     /// A host and a port, or `unix:` and a file, or `none`.
@@ -142,16 +141,16 @@ pub(crate) fn warn_of_unreachable(config: &Config, listening: SocketAddr) {
     }
 }
 
-/// Says which of `wanted` cannot be listened on right now, one line each.
+/// Returns an error line for each address in `wanted` that cannot be bound at the moment.
 pub(crate) fn in_use(wanted: &[(&str, HostPort)]) -> Vec<String> {
     let refusals = wanted.iter().filter_map(|(purpose, address)| bind(purpose, address).err());
     refusals.map(|error| format!("{error:#}")).collect()
 }
 
-/// The entry of `join` that is this node: the one that resolves to where it listens for peers, or
-/// for a node that listens on all addresses, the one with its name, or the only one that resolves
-/// to this machine. The port must be the same each time. A name that other machines have, too, is not this
-/// node's own.
+/// Finds this node's entry of `join`, which has the port of `listening` and resolves to its IP
+/// address. For a wildcard address, takes the entry with the node's name, or else the only entry
+/// that resolves to this machine. A name that also resolves to other machines does not count as
+/// resolving to this node.
 fn own_entry<'a>(
     join: &'a [HostPort],
     name: &str,
@@ -183,9 +182,9 @@ fn is_this_machine(ip: IpAddr) -> bool {
     UdpSocket::bind((ip, 0)).is_ok()
 }
 
-/// The name of this machine for others, where `--join` does not say it. Other machines often do not know its
-/// host name, or it stands for a loopback address: then it is the address from which this machine
-/// reaches them.
+/// The host to advertise if `--join` has no entry for this node. The host name is often unknown to
+/// other machines, or resolves to loopback; the source address of the route to the peers is used
+/// then.
 fn host_for(join: &[HostPort]) -> String {
     let name = host_name();
     let known = resolve(&HostPort::new(&name, 0)).unwrap_or_default();
@@ -195,7 +194,7 @@ fn host_for(join: &[HostPort]) -> String {
     }
 }
 
-/// The address of this machine on the way to `peer`. Nothing is sent.
+/// The source address of the route to `peer`. No packet is sent.
 fn address_towards(peer: &HostPort) -> Option<IpAddr> {
     resolve(peer).unwrap_or_default().into_iter().find_map(|peer| {
         let any: IpAddr = match peer {
@@ -214,11 +213,11 @@ fn host_name() -> String {
     if name.is_empty() { "localhost".to_owned() } else { name.to_owned() }
 }
 
-/// Takes the addresses for clients; `has_tls` says whether they speak TLS where nothing else was said.
+/// Binds the client addresses. With `has_tls`, TCP addresses without `notls:` use TLS.
 ///
 /// # Errors
 ///
-/// One that cannot be taken, by name.
+/// If an address cannot be bound; the error names the address.
 pub(crate) fn bind_clients(listen: &Listen, has_tls: bool) -> anyhow::Result<Vec<Listener>> {
     let mut clients = Vec::new();
     for address in &listen.clients {
@@ -240,8 +239,8 @@ pub(crate) fn bind_clients(listen: &Listen, has_tls: bool) -> anyhow::Result<Vec
     Ok(clients)
 }
 
-/// Takes all addresses that a host has, as memcached does; those of a family that this machine does
-/// not have are left out, as long as there is another.
+/// Binds all addresses of a host, as memcached does. Skips addresses and address families that this
+/// machine does not have, as long as one address can be bound.
 fn bind_all(
     purpose: &str,
     address: &HostAddress,
@@ -262,7 +261,7 @@ fn bind_all(
     };
     let (mut bound, mut missing) = (Vec::<Listener>::new(), None);
     for mut one in addresses {
-        // Any free port is the same one at all addresses.
+        // With port 0, all addresses use the port that the first address got.
         if let Some(Address::Tcp(first) | Address::Udp(first)) =
             bound.first().map(Listener::address)
         {
@@ -270,7 +269,7 @@ fn bind_all(
         }
         match bind(one) {
             Ok(listener) => bound.push(listener),
-            // One of both serves clients of this machine.
+            // One loopback address is enough for local clients.
             Err(error) if !bound.is_empty() && address.host.as_deref() == Some(LOCALHOST) => {
                 tracing::info!(target: "details", "not listening on {one}: {error}");
             }
@@ -298,7 +297,7 @@ fn is_missing(error: &io::Error) -> bool {
     error.kind() == ErrorKind::AddrNotAvailable || error.raw_os_error() == unknown_family
 }
 
-/// Takes an address for peers or the operator. If no other machine was told the port, any free one will do.
+/// Binds a peer, admin or metrics address. With `or_any_port`, falls back to any free port.
 fn bind_node(purpose: &str, node: &NodeAddress) -> anyhow::Result<(TcpListener, SocketAddr)> {
     let NodeAddress { address, or_any_port } = node;
     let taken = match bind(purpose, address) {
@@ -320,7 +319,7 @@ fn bind_node(purpose: &str, node: &NodeAddress) -> anyhow::Result<(TcpListener, 
 ///
 /// # Errors
 ///
-/// If the host name has none.
+/// If the host name does not resolve.
 pub(crate) fn socket_address(address: &HostPort) -> io::Result<SocketAddr> {
     let first = resolve(address)?.first().copied();
     first.ok_or_else(|| io::Error::other("the host name has no address"))
@@ -336,13 +335,13 @@ fn bind(purpose: &str, address: &HostPort) -> anyhow::Result<(TcpListener, Socke
             anyhow::Error::new(error).context(what())
         }
     })?;
-    // Tokio takes over only what does not block.
+    // Tokio requires a non-blocking socket.
     listener.set_nonblocking(true).with_context(what)?;
     let bound = listener.local_addr().with_context(what)?;
     Ok((listener, bound))
 }
 
-/// `[::]` is every address of this machine, with and without IPv6.
+/// Binds `address`. `[::]` includes IPv4, and falls back to `0.0.0.0` on a machine without IPv6.
 fn listen_at(address: SocketAddr) -> io::Result<TcpListener> {
     if address.ip() != IpAddr::from(Ipv6Addr::UNSPECIFIED) {
         return TcpListener::bind(address);
@@ -370,7 +369,7 @@ fn what(purpose: &str, address: &HostPort) -> String {
 ///
 /// # Errors
 ///
-/// If it is not known.
+/// If the host name does not resolve.
 pub(crate) fn resolve(address: &HostPort) -> io::Result<Vec<SocketAddr>> {
     Ok((address.host.as_str(), address.port).to_socket_addrs()?.collect())
 }

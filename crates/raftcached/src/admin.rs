@@ -1,8 +1,8 @@
-//! The admin HTTP of one node: health, status, metrics, leader moves, members, drain, certificates. That of
-//! a node or an agent without a copy of the items is in `without_copy.rs`.
+//! The admin HTTP of one node: health, status, metrics, leadership transfer, members, drain,
+//! certificates. `without_copy.rs` has the routes of an endpoint without a copy of the items.
 //!
-//! Every program that reaches the port may read; `operator.rs` decides which may change something. Not here:
-//! what the metrics are (`metrics.rs`).
+//! Every program that reaches the port may read; `operator.rs` decides which callers may make
+//! changes. The metrics are defined in `metrics.rs`.
 
 mod hosts;
 mod members;
@@ -44,8 +44,8 @@ use crate::certificates::Certificates;
 use crate::ending;
 use crate::metrics::{self, Metrics};
 
-/// Answers on the admin port, and on that of `--metrics-listen` if there is one, by the routers below. After
-/// `end`, the admin port answers what has been asked already.
+/// Serves `router` on the admin port, and `of_monitoring` on the port of `--metrics-listen`, if
+/// any. After `end`, the admin port only finishes the requests in progress.
 pub(crate) fn serve(
     (admin, metrics): (std::net::TcpListener, Option<std::net::TcpListener>),
     router: Router,
@@ -96,7 +96,7 @@ pub(crate) fn of_node(admin: Admin) -> Router {
     guarded(router.with_state(admin))
 }
 
-/// Adds what all processes share: the liveness check, and the refusal of strangers and large bodies.
+/// Adds the liveness check, the access checks and the body size limit, which all routers share.
 fn guarded(router: Router) -> Router {
     router
         .route("/livez", get(async || "ok\n"))
@@ -109,7 +109,8 @@ fn guarded(router: Router) -> Router {
         .layer(DefaultBodyLimit::max(BODY_LEN_MAX))
 }
 
-/// Every browser sends an origin with a POST, and our own page changes nothing.
+/// Refuses requests with an `Origin` header, against cross-site request forgery. Every browser
+/// sends that header with a POST, and the console changes nothing.
 async fn refuse_web_pages(request: Request, next: Next) -> Response {
     if request.headers().contains_key(header::ORIGIN) {
         return failed(StatusCode::FORBIDDEN, "requests from web pages are refused");
@@ -142,7 +143,7 @@ async fn metrics(State(admin): State<Admin>) -> Response {
     reply(&Metrics::gather(admin.name, &admin.node, &admin.clients, is_open).await)
 }
 
-/// The form that Prometheus reads.
+/// Replies with the metrics in the text format of Prometheus.
 fn reply(metrics: &Metrics) -> Response {
     match metrics.text() {
         Ok(text) => ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response(),
@@ -160,7 +161,7 @@ async fn move_leader(State(admin): State<Admin>, uri: Uri) -> Response {
         Err(error) => {
             let status = match error {
                 MemberError::Refused(_) => StatusCode::CONFLICT,
-                // No leader, or the move did not end in time: worth another try.
+                // There is no leader, or the transfer timed out: the caller may retry.
                 MemberError::NoLeader | MemberError::Undecided(_) | MemberError::Unknown(_) => {
                     StatusCode::SERVICE_UNAVAILABLE
                 }
@@ -178,9 +179,9 @@ async fn drain_node(State(admin): State<Admin>, uri: Uri) -> Response {
     if let Some(warning) = &warning {
         tracing::warn!("{warning}: draining all the same, because the items are on disk");
     }
-    // Before the reply, so that a client that has it finds the node not ready.
+    // Change the phase before replying, so that the caller never finds the node ready afterwards.
     admin.phase.enter(Phase::DRAINING);
-    // Void if another one came first.
+    // If the channel is full, an earlier request is already ending the node.
     let _ = admin.requests.try_send(ending::Request::Drain);
     let reply = match warning {
         Some(warning) => json!({ "draining": true, "warning": warning }),
@@ -229,12 +230,12 @@ fn failed(status: StatusCode, why: &str) -> Response {
     (status, Json(json!({ "error": why }))).into_response()
 }
 
-/// Limits the number of open connections, and how long each may live: a client that sends a
-/// header byte by byte, or never reads, is cut off. When there are too many, the oldest one has to go:
-/// connections that say nothing must not keep out a health check.
+/// Limits the number of open connections and their lifetime: a client that sends a header byte by
+/// byte, or never reads, is cut off. At the limit the oldest connection is closed, so that idle
+/// connections cannot lock out a health check.
 struct BoundedListener {
     listener: TcpListener,
-    /// The oldest in front; each connection ends when its sender is dropped.
+    /// One sender for each connection, oldest first. Dropping a sender closes its connection.
     open: VecDeque<oneshot::Sender<Infallible>>,
 }
 
@@ -262,7 +263,7 @@ impl axum::serve::Listener for BoundedListener {
 struct BoundedStream {
     stream: TcpStream,
     end: Pin<Box<Sleep>>,
-    /// Ready when another connection needs the place.
+    /// Resolves when the listener drops this connection to make room for a new one.
     outlived: oneshot::Receiver<Infallible>,
 }
 
@@ -314,15 +315,15 @@ impl AsyncWrite for BoundedStream {
     }
 }
 
-/// The page may use what stands in it, and ask this node.
+/// The console may use inline styles and scripts, and send requests to this node only.
 const CONSOLE_POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; \
     script-src 'unsafe-inline'; connect-src 'self'; img-src data:; frame-ancestors 'none'";
-/// The query of `/v1/drain` that ends a node whatever it costs.
+/// The query of `/v1/drain` that skips the quorum check.
 pub(crate) const FORCE: &str = "force=true";
-/// The query of `/v1/drain` that keeps the quorum also where the items are on disk. A node that does
-/// not know the query keeps it in any case.
+/// The query of `/v1/drain` that refuses to lose the quorum even if the items are on disk. An older
+/// node that does not know the query always refuses to lose the quorum.
 pub(crate) const STRICT: &str = "strict=true";
-/// Far more than any request takes.
+/// The limit of a request body in bytes, far above any valid request.
 const BODY_LEN_MAX: usize = 16 * 1024;
 const CONNECTIONS_MAX: usize = 256;
 /// The longest request saves a few GiB to a slow disk.

@@ -30,18 +30,19 @@ use crate::transfer::access;
 use crate::values::{HostPorts, Millis};
 use crate::{environment, process, runtime_files, service};
 
-/// Runs an agent until it is told to end, and says with which exit status.
+/// Runs an agent until it is told to end, and returns the exit status.
 ///
 /// # Errors
 ///
-/// The error that keeps it from starting or going on, with the exit status.
+/// If the agent cannot start or continue.
 pub(crate) fn run(options: AgentOptions) -> Result<u8, Failure> {
     let old_servers = old_servers(&options).map_err(Failure::bad_option)?;
     let AgentOptions { clusters, options, .. } = options;
     check(&options).map_err(Failure::bad_option)?;
-    // Applications connect again at once, so nothing is gained by letting their connections close in turn.
+    // Applications connect again at once, so nothing is gained by letting their connections close
+    // in turn.
     let drain_time = Some(options.drain_time.unwrap_or(Millis(0)));
-    // One thread serves many clients of one application, and wakes no other.
+    // One thread is enough for the clients of one application, and avoids cross-thread wakeups.
     let threads = Some(options.threads.unwrap_or(1));
     let checks_only = options.check;
     let (config, tuning) = configure(Options { drain_time, threads, ..options })?;
@@ -55,8 +56,8 @@ pub(crate) fn run(options: AgentOptions) -> Result<u8, Failure> {
     run_until_told(&config, tuning, (&clusters, old_servers), tls)
 }
 
-/// Serves clients without a copy of the items; the process is prepared. With the clusters come the old
-/// servers, if items are moved.
+/// Serves clients without a copy of the items. The caller has run `process::prepare`. `old_servers`
+/// are the servers of `--move-from`.
 ///
 /// # Errors
 ///
@@ -91,7 +92,7 @@ pub(crate) fn run_until_told(
         tokio::select! {
             status = serve(config, served, clients, (admin, metrics), certificates) => status,
             () = reloading => Ok(1),
-            // A node without a copy answers for what its own cluster holds.
+            // A node without a copy ignores a mismatch: it serves the keys of its own cluster.
             why = agent.mismatch(), if config.without_copy.is_none() => {
                 Err(anyhow::anyhow!(why).context("--cluster"))
             }
@@ -100,7 +101,7 @@ pub(crate) fn run_until_told(
     Ok(ended?)
 }
 
-/// From the first client to the last.
+/// Serves clients and the admin port until the agent has drained, and returns the exit status.
 async fn serve(
     config: &Config,
     (agent, old_servers): (Agent, Option<OldServers>),
@@ -111,7 +112,7 @@ async fn serve(
     let (mut endings, requests) = Endings::new()?;
     let (tcp, udp) = (clients.tcp(), clients.udp());
     let options = FrontendConfig {
-        // There is nothing here to be dumped, and memory is the nodes' business.
+        // An agent has no items to dump, and the memory limit belongs to the nodes.
         dump_refused: true,
         memory_limit_max: 0,
         sizes_tracked: false,
@@ -167,7 +168,7 @@ async fn serve(
     Ok(0)
 }
 
-/// The servers of `--move-from`, and how they let the agent in.
+/// The servers of `--move-from`, with their login and TLS settings.
 fn old_servers(options: &AgentOptions) -> anyhow::Result<Option<OldServers>> {
     let Some(HostPorts(addresses)) = &options.move_from else { return Ok(None) };
     let (password, ca) = (options.move_from_password.as_deref(), options.move_from_ca.as_deref());

@@ -1,4 +1,4 @@
-//! `raftcached bench`: what a server answers in a second, and whether it forgets anything.
+//! `raftcached bench`: measures throughput and latency of a server, and checks for lost items.
 
 use std::fmt::Write as _;
 use std::io::{IsTerminal as _, Read as _, Write as _};
@@ -145,7 +145,7 @@ struct Latency {
     max_ms: f64,
 }
 
-/// Measures, and shows what came back.
+/// Runs the load, prints the report, and returns the exit status.
 pub(crate) fn run(options: &BenchOptions) -> anyhow::Result<u8> {
     let addresses = options.addresses()?;
     let first = *addresses.first().context("no address")?;
@@ -285,7 +285,7 @@ struct Told {
 }
 
 impl Told {
-    /// One line for each second.
+    /// Prints a progress line, at most once per second.
     fn tell(&mut self, seen: &Seen) {
         let seconds = seen.elapsed.as_secs();
         if seconds == self.seconds {
@@ -299,7 +299,7 @@ impl Told {
     }
 }
 
-/// Items that were acknowledged and are missing, or older than that.
+/// Reads all items back, and counts those that are missing, stale or answered with an error.
 fn verify(addresses: &[SocketAddr], items: &mut Items) -> anyhow::Result<u64> {
     let mut last = None;
     for address in addresses {
@@ -317,7 +317,8 @@ fn verify(addresses: &[SocketAddr], items: &mut Items) -> anyhow::Result<u64> {
     Err(last.context("no address")?).context("cannot read the items back")
 }
 
-/// Kills the leader after a third of the time, on a thread that delays no request. Its name comes back.
+/// Kills the leader after a third of the run, on a separate thread so that no request is delayed.
+/// The channel delivers the name of the killed node.
 fn kill_leader_later(options: &BenchOptions) -> mpsc::Receiver<anyhow::Result<String>> {
     let (done, killed) = mpsc::channel();
     let wait = Duration::from_secs(options.seconds.into()) / 3;

@@ -20,11 +20,11 @@ use yasna::{ASN1Error, ASN1ErrorKind, ASN1Result, BERReader, Tag};
 use crate::cli::{CertCommand, CertInitOptions, CertIssueOptions};
 use crate::config::is_node_name;
 
-/// Makes what is asked for.
+/// Creates a CA or issues a certificate.
 ///
 /// # Errors
 ///
-/// The obstacle; no file is left behind then.
+/// If the files cannot be created. No file is left behind then.
 pub(crate) fn run(command: &CertCommand) -> anyhow::Result<u8> {
     match command {
         CertCommand::Init(options) => init(options)?,
@@ -95,7 +95,7 @@ fn issue(options: &CertIssueOptions) -> anyhow::Result<()> {
         params.subject_alt_names.push(alternative_name(host)?);
     }
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    // A node is at both ends of connections.
+    // A node is both TLS server and TLS client of its peers.
     params.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     params.use_authority_key_identifier_extension = true;
@@ -122,7 +122,7 @@ fn params(name: &str, days: u32) -> CertificateParams {
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
     let now = OffsetDateTime::now_utc();
-    // Clocks of nodes differ.
+    // Backdate the certificate, because the clocks of nodes differ.
     params.not_before = now - Duration::hours(1);
     params.not_after = now + Duration::days(days.into());
     params
@@ -138,7 +138,7 @@ fn alternative_name(host: &str) -> anyhow::Result<SanType> {
     })
 }
 
-/// Reads whom a certificate is for. rcgen could do so, but with ten more crates to compile.
+/// Parses the subject of a certificate. rcgen's parser would add ten crates to the build.
 fn subject(certificate: &CertificateDer<'_>) -> ASN1Result<DistinguishedName> {
     yasna::parse_der(certificate, |reader| {
         reader.read_sequence(|certificate| {
@@ -187,7 +187,7 @@ fn skip(reader: BERReader<'_, '_>) -> ASN1Result<()> {
     reader.read_der().map(drop)
 }
 
-/// Writes a certificate and its key, both or neither, and never over another.
+/// Writes a certificate and its key, both or neither. Never overwrites a file.
 fn write_pair(dir: &Path, name: &str, certificate: &str, key: &str) -> anyhow::Result<()> {
     let write = |extension: &str, mode: u32, pem: &str| {
         let path = dir.join(format!("{name}.{extension}"));
@@ -213,7 +213,7 @@ fn write_pair(dir: &Path, name: &str, certificate: &str, key: &str) -> anyhow::R
         .inspect_err(|_| drop(fs::remove_file(dir.join(format!("{name}.key")))))
 }
 
-/// Reads the files as the node will: better refused here than there.
+/// Loads the new files as the node will, so that errors show early. Deletes unusable files.
 fn check(dir: &Path, node: &str, is_agent: bool) -> anyhow::Result<()> {
     let file = |name: &str, extension: &str| dir.join(format!("{name}.{extension}"));
     let files = PeerTlsFiles {

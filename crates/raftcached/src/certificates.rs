@@ -12,16 +12,16 @@ use tokio::signal::unix::Signal;
 /// The certificate and key of this node.
 #[derive(Debug, Clone)]
 pub(crate) struct Certificates {
-    /// To its peers, if anything.
+    /// The certificate for peers, if they use TLS.
     peers: Arc<Mutex<Option<Arc<PeerTls>>>>,
-    /// To clients, if anything.
+    /// The certificate for clients, if they use TLS.
     clients: Option<Arc<ClientTls>>,
 }
 
 /// The certificates in force now.
 #[derive(Debug, Serialize)]
 pub(crate) struct Loaded {
-    /// Whether it was not before.
+    /// Whether the reload changed the certificates.
     changed: bool,
     ca: String,
     certificate: String,
@@ -42,11 +42,11 @@ impl Certificates {
         self.peers.lock().clone()
     }
 
-    /// Reads the files again, for connections from now on.
+    /// Reloads the certificates for peers. Only new connections use them.
     ///
     /// # Errors
     ///
-    /// Which file cannot be used, and why; what is in force stays as it is.
+    /// If peers use no TLS, or a file cannot be used. The previous certificates stay in force.
     pub(crate) async fn reload(&self) -> anyhow::Result<Loaded> {
         let Some(tls) = self.peers() else {
             anyhow::bail!("this node has no certificates for peers: start it with --peer-ca");
@@ -58,15 +58,15 @@ impl Certificates {
     }
 }
 
-/// Reading a file can take its time.
+/// Runs `read` on a blocking thread, because reading a file can be slow.
 async fn read_again<T: Send + 'static>(
     read: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
     tokio::task::spawn_blocking(read).await?
 }
 
-/// Reloads at each SIGHUP, which never ends the program: certificates, and the users that clients can
-/// be. Never resolves.
+/// Reloads the certificates and the password file at each SIGHUP, which therefore never ends the
+/// program. Never resolves.
 pub(crate) async fn reload_on_hangup(
     mut hangup: Signal,
     certificates: Certificates,
@@ -108,6 +108,6 @@ pub(crate) async fn reload_on_hangup(
             tracing::info!("SIGHUP: this node has no certificates or password file to reload");
         }
     }
-    // The runtime is gone, and this with it.
+    // The signal stream ends only with the runtime, which drops this future.
     std::future::pending().await
 }

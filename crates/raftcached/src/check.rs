@@ -10,11 +10,12 @@ use crate::failure::Failure;
 use crate::setup::{check_peer_address, load_peer_tls};
 use crate::{clients, complain, say};
 
-/// Reads every file that a node or an agent with these options would read; `name` is that of a node.
+/// Reads every file that a node or an agent with these options would read; `name` is that of a
+/// node.
 ///
 /// # Errors
 ///
-/// A file that cannot be used, by name.
+/// If a file cannot be used; the error names the file.
 pub(crate) fn files(config: &Config, name: Option<&str>) -> Result<u8, Failure> {
     clients::load(config)?;
     load_peer_tls(config, name).map_err(Failure::bad_option)?;
@@ -24,7 +25,7 @@ pub(crate) fn files(config: &Config, name: Option<&str>) -> Result<u8, Failure> 
     if let Some(data) = &config.data_dir {
         directory(&data.path).context("--data-dir")?;
     }
-    // A name server that is not there yet is no mistake in the options.
+    // A name that does not resolve is only a warning, because DNS may not be ready yet.
     for address in &config.join {
         if let Err(error) = resolve(address) {
             complain(format_args!("warning: --join {address}: {error}"));
@@ -34,7 +35,8 @@ pub(crate) fn files(config: &Config, name: Option<&str>) -> Result<u8, Failure> 
     Ok(0)
 }
 
-/// A directory that is not there is created at the start, if there is one above it.
+/// Checks that `path`, or else its nearest existing ancestor, is a writable directory. A node
+/// creates a missing directory at its start.
 fn directory(path: &Path) -> anyhow::Result<()> {
     let there = path.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
     anyhow::ensure!(there.is_dir(), "{} is not a directory", there.display());

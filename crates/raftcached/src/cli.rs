@@ -156,7 +156,7 @@ pub(crate) struct AgentOptions {
     pub(crate) options: Options,
 }
 
-/// An agent has the options of a node, and its help shows those that mean something to it.
+/// Hides an option from the help of `agent` if the option applies only to nodes.
 fn hide_if_of_nodes(option: Arg) -> Arg {
     let id = option.get_id().as_str();
     let is_of_nodes = matches!(option.get_help_heading(), Some("Cluster" | "Storage"))
@@ -294,7 +294,7 @@ pub(crate) struct PassedOn {
 }
 
 impl PassedOn {
-    /// The same options as words of a command line.
+    /// The options as command-line arguments for `server`.
     pub(crate) fn words(&self) -> Vec<String> {
         let values = [
             ("--memory-limit", &self.memory_limit),

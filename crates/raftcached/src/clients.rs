@@ -12,19 +12,19 @@ use crate::config::{AuthFile, Config};
 use crate::extended::Tuning;
 use crate::failure::Failure;
 
-/// Options, users and certificates as they were read, and addresses that are reserved only: clients are
-/// refused until the node can answer.
+/// The loaded options, users and certificates, and the bound addresses. Connections are refused
+/// until the endpoint can serve them.
 pub(crate) struct Clients {
     pub(crate) options: FrontendConfig,
     pub(crate) listeners: Vec<Listener>,
 }
 
 impl Clients {
-    /// Reads the files that the options name, and takes the addresses.
+    /// Reads the files that the options name, and binds the addresses.
     ///
     /// # Errors
     ///
-    /// A file that cannot be used, or an address that cannot be taken, by name.
+    /// If a file cannot be used or an address cannot be bound; the error names it.
     pub(crate) fn open(config: &Config, tuning: Tuning) -> Result<Self, Failure> {
         let (auth, tls) = load(config)?;
         let listeners = bind_clients(&config.listen, tls.is_some()).map_err(Failure::system)?;
@@ -50,7 +50,7 @@ impl Clients {
         Ok(clients)
     }
 
-    /// The TCP ports, as they were taken.
+    /// The bound TCP addresses.
     pub(crate) fn tcp(&self) -> Vec<SocketAddr> {
         let tcp = |client: &Listener| match client.address() {
             Address::Tcp(address) => Some(*address),
@@ -59,7 +59,7 @@ impl Clients {
         self.listeners.iter().filter_map(tcp).collect()
     }
 
-    /// The UDP ports, as they were taken.
+    /// The bound UDP addresses.
     pub(crate) fn udp(&self) -> Vec<SocketAddr> {
         let udp = |client: &Listener| match client.address() {
             Address::Udp(address) => Some(*address),
@@ -68,7 +68,7 @@ impl Clients {
         self.listeners.iter().filter_map(udp).collect()
     }
 
-    /// The users that may log in, if clients must.
+    /// The users that may log in; `None` without authentication.
     pub(crate) fn users(&self) -> Option<Arc<Credentials>> {
         match &self.options.auth {
             Auth::None => None,
@@ -82,7 +82,7 @@ impl Clients {
         addresses.collect::<Vec<_>>().join(",")
     }
 
-    /// Addresses that others than this machine reach, and nothing keeps them out.
+    /// The addresses that other machines can reach and that have neither TLS nor authentication.
     pub(crate) fn open_to_strangers(&self) -> Vec<(&'static str, SocketAddr)> {
         let is_open = |client: &&Listener| !client.is_tls() && self.users().is_none();
         let tcp =
@@ -123,7 +123,7 @@ impl Clients {
 ///
 /// # Errors
 ///
-/// A file that cannot be used, by name.
+/// If a file cannot be used; the error names the file.
 pub(crate) fn load(config: &Config) -> Result<(Auth, Option<Arc<ClientTls>>), Failure> {
     let auth = load_users(&config.clients.auth)?;
     let tls = config.clients.tls.clone().map(ClientTls::load).transpose();

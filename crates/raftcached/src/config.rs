@@ -37,7 +37,8 @@ pub(crate) struct Config {
     pub(crate) admin_allowed_hosts: Vec<AllowedHost>,
     /// Peer addresses, each once; empty for a node on its own.
     pub(crate) join: Vec<HostPort>,
-    /// A majority of `join`, and at most all of it; 1 for a node on its own; 0: never form one.
+    /// The number of nodes that form a cluster: more than half of `join`, or 0 to only join a
+    /// cluster. `None`: all of `join`, or this node alone.
     pub(crate) bootstrap_expect: Option<usize>,
     /// At least 1.
     pub(crate) voters_max: usize,
@@ -49,7 +50,7 @@ pub(crate) struct Config {
     pub(crate) quorum_reads: bool,
     pub(crate) drain_time_ms: u64,
     pub(crate) begin_from: Option<PathBuf>,
-    /// A member of the cluster whose items this endpoint serves without a copy; none: it is a node.
+    /// If set, the process holds no items and acts as an agent of this member's cluster.
     pub(crate) without_copy: Option<HostPort>,
     pub(crate) memory_limit: u64,
     pub(crate) evict: bool,
@@ -105,11 +106,11 @@ impl TryFrom<Options> for Config {
 /// The protection of the peer address against strangers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum PeerSecurity {
-    /// The operator says that something else does.
+    /// `--insecure-peers`: the operator protects the address by other means.
     Elsewhere,
     /// The peer address has to be a loopback address.
     Loopback,
-    /// Certificates, on both sides.
+    /// Peers authenticate each other by mutual TLS.
     Tls(PeerTlsFiles),
 }
 
@@ -151,7 +152,7 @@ impl PeerSecurity {
 /// Options for the node's process.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Process {
-    /// Whether it has to go into the background first.
+    /// Whether the process still has to daemonize.
     pub(crate) daemon: bool,
     /// The user to become, if started as root.
     pub(crate) user: Option<String>,
@@ -176,7 +177,7 @@ impl Process {
     }
 }
 
-/// Which option cannot be taken, and why.
+/// An invalid option, with its name and the reason.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct OptionError(String);
@@ -185,7 +186,7 @@ fn refuse<T>(option: &str, value: impl fmt::Display, why: &str) -> Result<T, Opt
     Err(OptionError(format!("{option} {value}: {why}")))
 }
 
-/// From a file an option can come empty.
+/// Refuses an empty path, which clap catches on the command line but not in a file.
 fn file_of(option: &str, file: &Path) -> Result<PathBuf, OptionError> {
     if file.as_os_str().is_empty() {
         return Err(OptionError(format!("{option} is empty: give the path of a file")));
@@ -228,7 +229,7 @@ fn data_dir(
     }
 }
 
-/// Whether a node can be called so: 1 to 64 letters, digits or `.-_`.
+/// Whether `name` is a valid node name: 1 to 64 letters, digits or `.-_`.
 pub(crate) fn is_node_name(name: &str) -> bool {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
     (1..=64).contains(&name.len()) && name.bytes().all(plain)
@@ -250,7 +251,7 @@ fn memory(options: &Options) -> Result<(u64, u64), OptionError> {
     } else {
         return Ok((memory_limit, item_len_max));
     };
-    // The default -I does not fit into a tiny -m. Without -I, the largest that fits is taken.
+    // The default -I is too large for a tiny -m, so it is clamped to half of the memory.
     if options.max_item_size.is_none() {
         return Ok((memory_limit, memory_limit / 2));
     }
@@ -312,7 +313,8 @@ fn bootstrap_expect(options: &Options, join_count: usize) -> Result<Option<usize
     Ok(Some(expect))
 }
 
-/// As many as survive the loss of two, or as `--join` names, unless `--voters` is given.
+/// The default of `--voters` is the length of `--join`, clamped to between 5 and 9. Five voters
+/// tolerate two failures.
 fn voters_max(voters: Option<usize>, join_count: usize) -> Result<usize, OptionError> {
     match voters {
         Some(0) => refuse("--voters", 0, "must be at least 1"),
@@ -320,7 +322,7 @@ fn voters_max(voters: Option<usize>, join_count: usize) -> Result<usize, OptionE
     }
 }
 
-/// How long nodes wait for each other.
+/// Validates the periods and timeouts of replication.
 fn timing(options: &Options) -> Result<Timing, OptionError> {
     let heartbeat_ms = options.heartbeat.map_or(20, |period| period.0);
     let default = ElectionTimeout { min_ms: 50, max_ms: 75 };
@@ -360,7 +362,7 @@ fn timing(options: &Options) -> Result<Timing, OptionError> {
     })
 }
 
-/// A machine has started again by then, and one that an autoscaling group starts has not.
+/// Longer than a reboot takes, and shorter than an autoscaling group needs to replace a machine.
 const SILENT_MAX: Duration = Duration::from_secs(60);
 const MIB: u64 = 1024 * 1024;
 const ITEM_LEN_MIN: u64 = 1024;

@@ -1,10 +1,10 @@
-//! `raftcached config convert`: memcached's option file, as Debian has it, as a file of ours.
+//! `raftcached config convert`: converts an option file of memcached to a TOML file for `--config`.
 //!
 //! # Source
 //!
-//! Debian's `/etc/memcached.conf` and the wrapper that reads it: an option on each line, `#` before comments,
-//! `-d` and what does not begin with a dash left to the service manager; the rest is a shell's. Red Hat's
-//! `/etc/sysconfig/memcached`: variables such as `CACHESIZE="64"`.
+//! Debian's `/etc/memcached.conf` and the wrapper that reads it: each line has an option in shell
+//! syntax, and `#` begins a comment. `-d` and lines without a leading dash are for the service
+//! manager. Red Hat's `/etc/sysconfig/memcached` has variables such as `CACHESIZE="64"`.
 
 use std::fmt::Write as _;
 
@@ -50,7 +50,7 @@ pub(crate) fn run(command: &ConfigCommand) -> anyhow::Result<u8> {
 /// A line that cannot be converted.
 #[derive(Debug, PartialEq, Eq)]
 struct Refused {
-    /// From 1; the last one if it is about several.
+    /// The line number, from 1. An error in the options as a whole is reported at the last line.
     line: usize,
     why: String,
 }
@@ -73,14 +73,14 @@ fn convert(text: &str) -> Result<String, Vec<Refused>> {
     }
     let mut toml = String::new();
     for line in &lines {
-        // A string grows.
+        // Writing to a string does not fail.
         let _ = match line {
             Line::Comment(text) => writeln!(toml, "{text}"),
             Line::Option { key, value } => writeln!(toml, "{key} = {value}"),
         };
     }
     if refusals.is_empty() {
-        // Each option for itself is good; together they may contradict each other.
+        // Options that are valid one by one may still contradict each other.
         let options = Options::from_text(toml.as_bytes()).map_err(|error| format!("{error:#}"));
         let checked = options.and_then(|options| {
             Config::try_from(options.with_memcacheds_environment())
@@ -219,7 +219,7 @@ fn extended(words: &[String], lines: &mut Vec<Line>) -> Result<(), String> {
                 None => (suboption.to_owned(), "true".to_owned()),
             },
         };
-        // `no_modern` is several; this is the one that has an effect here.
+        // `no_modern` stands for several options, of which only `maxconns_fast` has an effect here.
         let key = if key == "modern" { "maxconns-fast".to_owned() } else { key.replace('_', "-") };
         let value = typed(&key, value)?;
         set(lines, key, value);
@@ -227,7 +227,7 @@ fn extended(words: &[String], lines: &mut Vec<Line>) -> Result<(), String> {
     Ok(())
 }
 
-/// The TOML type that the option has.
+/// Converts `word` to the TOML type that the option accepts.
 fn typed(key: &str, word: String) -> Result<Value, String> {
     let integer = word.parse().ok().map(Value::Integer);
     let boolean = word.parse().ok().map(Value::Boolean);
@@ -237,7 +237,7 @@ fn typed(key: &str, word: String) -> Result<Value, String> {
     value.ok_or_else(|| format!("--{key} cannot be set in a file"))
 }
 
-/// As on a command line, the last word counts; TOML wants it once.
+/// Replaces an earlier value: the last value wins on a command line, and TOML allows a key once.
 fn set(lines: &mut Vec<Line>, key: String, value: Value) {
     lines.retain(|line| !matches!(line, Line::Option { key: other, .. } if *other == key));
     lines.push(Line::Option { key, value });
@@ -286,7 +286,7 @@ mod tests {
         assert_eq!(sorted(&have), sorted(want), "{have}");
     }
 
-    /// Debian's wrapper and a shell take each of these for what is wanted.
+    /// Debian's wrapper or a shell accepts each of these lines.
     #[test]
     fn lines_as_people_write_them() {
         let cases = [

@@ -96,7 +96,7 @@ struct NodePlan {
     client: HostPort,
     peer: HostPort,
     admin: HostPort,
-    /// Words of its command line, without the program.
+    /// The node's command-line arguments, without the program name.
     words: Vec<String>,
     /// The options with which a user would start the same node by hand.
     by_hand: Vec<String>,
@@ -118,7 +118,7 @@ fn plan(options: &DevOptions) -> Result<Vec<NodePlan>, Failure> {
         let name = format!("n{}", at + 1);
         let (client, peer) = (address(at), address(PEER_PORT_OFFSET + at));
         let admin = address(ADMIN_PORT_OFFSET + at);
-        // All of it is said, so that nothing of it comes from the environment.
+        // Name and addresses are all explicit, so that the environment cannot change them.
         let words = [
             "server".to_owned(),
             "--exit-on-stdin-eof".to_owned(),
@@ -194,7 +194,7 @@ fn directory(options: &DevOptions) -> anyhow::Result<(PathBuf, Option<tempfile::
     Ok((dir.path().to_owned(), Some(dir)))
 }
 
-/// Waits until every node answers clients; says their process ids.
+/// Waits until every node answers clients, and returns their process ids.
 async fn all_ready(
     nodes: &[NodePlan],
     seen: &mut mpsc::Receiver<Event>,
@@ -275,7 +275,7 @@ async fn greet(
     ));
 }
 
-/// A line that sends `request` and shows the reply.
+/// A shell command that sends `request` and shows the reply.
 fn paste(request: &str, to: &HostPort) -> String {
     let HostPort { host, port } = to;
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -286,14 +286,14 @@ fn paste(request: &str, to: &HostPort) -> String {
     }
 }
 
-/// Says what becomes of the nodes, for as long as any of them is looked after.
+/// Prints the events of the nodes until all supervisors have ended.
 async fn report(nodes: &[NodePlan], commands: &Commands, seen: &mut mpsc::Receiver<Event>) {
-    // Whether a node has died since the last word on the leader.
+    // Whether a node has died since the leader was last reported.
     let mut has_lost = false;
     loop {
         let event = tokio::select! {
             event = seen.recv() => event,
-            // Another death begins this anew: only the last one is worth advice.
+            // Each event restarts the search, so that the advice reflects the latest failure.
             leader = who_leads(nodes, commands), if has_lost => {
                 has_lost = false;
                 say(format_args!("{leader}"));

@@ -1,4 +1,4 @@
-//! `raftcached drain`: ends one node in good order, from outside.
+//! `raftcached drain`: stops one node gracefully through its admin port.
 
 use std::time::{Duration, Instant};
 
@@ -47,7 +47,7 @@ async fn drain(options: &DrainOptions) -> anyhow::Result<u8> {
     }
     let deadline = Instant::now() + END_LIMIT;
     while Instant::now() < deadline {
-        // Its address is closed last.
+        // A node closes its admin port last.
         if http::get(admin, "/livez", REPLY_LIMIT).await.is_err() {
             say(format_args!("{admin}: stopped"));
             return Ok(0);
@@ -59,6 +59,6 @@ async fn drain(options: &DrainOptions) -> anyhow::Result<u8> {
 }
 
 const REPLY_LIMIT: Duration = Duration::from_secs(2);
-/// The longest `--drain-time`, and what comes after it.
+/// Covers the longest `--drain-time` and the rest of the shutdown.
 const END_LIMIT: Duration = Duration::from_secs(75);
 const LOOK_EVERY: Duration = Duration::from_millis(50);

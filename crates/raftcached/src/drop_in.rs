@@ -1,4 +1,4 @@
-//! Called as memcached is: options, and no command.
+//! Supports memcached's command line, which has options and no command.
 //!
 //! `raftcached -m 64 -p 11211 -u memcache` is `raftcached server` with the same options, and with
 //! memcached's refusal to stay root unless told to.
@@ -13,11 +13,11 @@ use crate::say;
 /// The meaning of a command line.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Called {
-    /// A command, or what clap refuses: the words as they are.
+    /// The arguments go to clap without an added command, and may be invalid.
     Command(Vec<OsString>),
     /// For memcached's `-h`: all commands, and the options of a node.
     Help,
-    /// As memcached: the words with the command that they mean.
+    /// A command line of memcached, with `server` inserted.
     AsMemcached(Vec<OsString>),
 }
 
@@ -25,7 +25,7 @@ impl Called {
     /// Decides by the first word behind the program's name.
     pub(crate) fn by(words: impl IntoIterator<Item = OsString>) -> Self {
         let mut words: Vec<_> = words.into_iter().collect();
-        // As memcached's own image is called.
+        // Users of memcached's container image pass `memcached` as the first argument.
         let is_named = words.get(1).is_some_and(|word| word == "memcached");
         if is_named {
             words.remove(1);
@@ -44,7 +44,7 @@ impl Called {
     }
 }
 
-/// Prints what `-h` asks for. Scripts look in it for what a memcached can do.
+/// Prints the help for `-h`. Scripts search this text to detect the features of a memcached.
 pub(crate) fn help() {
     let mut cli = Cli::command();
     cli.build();
@@ -54,7 +54,7 @@ pub(crate) fn help() {
     }
 }
 
-/// Prints what `-i` asks for.
+/// Prints the licence for `-i`.
 pub(crate) fn licence() {
     say(format_args!(
         "raftcached {}\n\n{}.\n\
@@ -64,7 +64,7 @@ pub(crate) fn licence() {
     ));
 }
 
-/// Blanks before an option's value are what a unit file or a wrapper left there: `"-p 11211"`.
+/// Removes blanks that a unit file or a wrapper left before a value, as in `"-p 11211"`.
 fn skip_blanks(word: &mut OsString) {
     let Some(text) = word.to_str() else { return };
     let skipped = match text.as_bytes() {

@@ -1,4 +1,4 @@
-//! Why a node ends: signals, what was asked for over the admin HTTP, and clients that may.
+//! The events that end a node: signals, admin requests, and a client's `shutdown`.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 /// An operator's request by HTTP.
 #[derive(Debug)]
 pub(crate) enum Request {
-    /// The same as SIGTERM.
+    /// Drain and stop, as on SIGTERM.
     Drain,
     /// Become a new replica that begins with the state in this file.
     BeginFrom(PathBuf),
@@ -25,38 +25,38 @@ pub(crate) enum Ending {
     Client(Shutdown),
 }
 
-/// All that can end the node from outside.
+/// The sources of all events that end the node from outside.
 #[derive(Debug)]
 pub(crate) struct Endings {
     interrupt: Signal,
     terminate: Signal,
-    /// memcached's graceful end.
+    /// SIGUSR1, memcached's signal for a graceful shutdown.
     user1: Signal,
     requests: mpsc::Receiver<Request>,
     clients: mpsc::UnboundedReceiver<Shutdown>,
-    /// Held, so that there may be no client that can ask.
+    /// Keeps the channel open even if clients may not use `shutdown`.
     from_clients: mpsc::UnboundedSender<Shutdown>,
 }
 
 impl Endings {
-    /// Takes over SIGINT, SIGTERM and SIGUSR1. Also returns where requests are made: the first one
-    /// counts, and takes effect after its answer has gone out.
+    /// Installs handlers for SIGINT, SIGTERM and SIGUSR1. Also returns the sender for admin
+    /// requests: only the first request counts, and is answered before the node ends.
     ///
     /// # Errors
     ///
-    /// If the system refuses.
+    /// If a signal handler cannot be installed.
     pub(crate) fn new() -> anyhow::Result<(Self, mpsc::Sender<Request>)> {
         let (sender, requests) = mpsc::channel(1);
         let interrupt = signal(SignalKind::interrupt()).context("SIGINT")?;
         let terminate = signal(SignalKind::terminate()).context("SIGTERM")?;
         let user1 = signal(SignalKind::user_defined1()).context("SIGUSR1")?;
-        // The first that comes ends the node; no reply waits for what comes behind it.
+        // The first `shutdown` ends the node. The channel is unbounded, so later ones never block.
         let (from_clients, clients) = mpsc::unbounded_channel();
         let endings = Self { interrupt, terminate, user1, requests, clients, from_clients };
         Ok((endings, sender))
     }
 
-    /// Where clients that may end the node say so.
+    /// The sender for the `shutdown` commands of clients.
     pub(crate) fn for_clients(&self) -> mpsc::UnboundedSender<Shutdown> {
         self.from_clients.clone()
     }

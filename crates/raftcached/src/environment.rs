@@ -1,7 +1,8 @@
-//! Variables of the environment that are not what their operator thinks.
+//! Detects environment variables that would set an option in a way the operator did not intend.
 //!
-//! Beside a service or a container called `raftcached`, Kubernetes and `docker --link` give every container
-//! variables such as `RAFTCACHED_PORT=tcp://10.96.12.3:11211`. Two of their names can be those of options.
+//! Beside a service or a container called `raftcached`, Kubernetes and `docker --link` give every
+//! container variables such as `RAFTCACHED_PORT=tcp://10.96.12.3:11211`. Two of their names can be
+//! those of options.
 //!
 //! `docker run --env-file` hands on the quotation marks that people put around values.
 
@@ -14,12 +15,12 @@ use clap::{Arg, Command, CommandFactory as _, FromArgMatches as _};
 use crate::cli::Cli;
 
 impl Cli {
-    /// Reads the words of a command line, and the environment except for service links. Refuses a value in
-    /// quotation marks, which would be part of a file's name.
+    /// Reads the words of a command line, and the environment except for service links. Refuses a
+    /// value in quotation marks, which would be part of a file's name.
     ///
     /// # Errors
     ///
-    /// Help and version, which are asked for, and what clap refuses.
+    /// If the arguments are invalid, or ask for the help or the version.
     pub(crate) fn read(
         words: impl IntoIterator<Item = impl Into<OsString> + Clone>,
     ) -> Result<Self, clap::Error> {
@@ -64,15 +65,15 @@ fn is_quoted(value: &str) -> bool {
         && ['"', '\''].iter().any(|mark| value.starts_with(*mark) && value.ends_with(*mark))
 }
 
-/// Whether a link of this name has such a value. No option does, so that mistakes are still
-/// refused.
+/// Whether the variable has the form of a service link. No valid option has that form, and other
+/// invalid values are still refused.
 fn is_link(name: &str, value: &str) -> bool {
     if name.ends_with("_PORT") {
         value.split_once("://").is_some_and(|(protocol, address)| {
             ["tcp", "udp", "sctp"].contains(&protocol) && address.parse::<SocketAddr>().is_ok()
         })
     } else {
-        // The container that has the link, and its name for the other one.
+        // Docker sets `*_NAME` to `/CONTAINER/ALIAS`.
         let names = value.strip_prefix('/').and_then(|names| names.split_once('/'));
         name.ends_with("_NAME")
             && names.is_some_and(|(own, other)| !own.is_empty() && !other.is_empty())

@@ -1,8 +1,8 @@
 //! The values of `-o`: memcached's further options.
 //!
-//! Some are options of ours, and become those. The others tune what we do not have (slabs, LRU
-//! queues, a hash table that grows); they are checked as memcached checks them, and `stats settings`
-//! shows them.
+//! Some values set options of raftcached. The other values tune parts that only memcached has
+//! (slabs, LRU queues, a hash table that grows); they are checked as memcached checks them, and
+//! `stats settings` shows them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,7 +13,7 @@ use frontend::MEMCACHEDS_SETTINGS;
 use crate::options::{Memcached, Options};
 use crate::values::IdleTimeout;
 
-/// Why a value of `-o` cannot be taken; memcached ends with 1 then, not with 64.
+/// An invalid value of `-o`. The exit status is 1 and not 64, as in memcached.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct BadSuboption(String);
@@ -21,11 +21,11 @@ pub(crate) struct BadSuboption(String);
 /// Settings that memcached shows in `stats settings` and that have no effect here, by name.
 pub(crate) type Tuning = BTreeMap<&'static str, String>;
 
-/// Makes options of what `-o` says; the rest is returned as `stats settings` shows it.
+/// Applies the values of `-o` to `options`, and returns the settings without effect.
 ///
 /// # Errors
 ///
-/// The first name that memcached does not have, or value that it would not take.
+/// At the first name or value that memcached would refuse, or that raftcached does not support.
 pub(crate) fn take(options: &mut Options) -> Result<Tuning, BadSuboption> {
     let default = MEMCACHEDS_SETTINGS.iter().map(|(name, value)| (*name, (*value).to_owned()));
     let mut tuning: Tuning = default.collect();
@@ -166,7 +166,7 @@ impl Suboption<'_> {
         Ok(self.number::<u64>(0..=0xffff_ffff)? * 1024)
     }
 
-    /// More than 0.
+    /// Parses a number above 0 and up to `max`, and formats it with two decimals.
     fn ratio(&self, max: f64) -> Result<String, BadSuboption> {
         let ratio = self.text()?.parse().ok().filter(|ratio| 0.0 < *ratio && *ratio <= max);
         match ratio {

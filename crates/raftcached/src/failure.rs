@@ -10,7 +10,7 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    /// An option that cannot be taken; memcached and `sysexits.h` have the same number.
+    /// An invalid option: exit status 64, as in memcached and `sysexits.h`.
     pub(crate) fn bad_option(error: impl Into<anyhow::Error>) -> Self {
         Self { status: EX_USAGE, error: error.into() }
     }
@@ -37,8 +37,8 @@ impl From<anyhow::Error> for Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // The whole chain of causes on one line, as far as a cause is one line. Some say their cause
-        // themselves.
+        // Join the chain of causes with colons. Skip a cause that the previous error already
+        // includes in its own text.
         let mut shown = String::new();
         for cause in self.error.chain().map(ToString::to_string) {
             if !shown.ends_with(&cause) {

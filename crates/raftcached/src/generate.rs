@@ -1,5 +1,5 @@
-//! `raftcached gen`: configuration for applications of this cluster. The documentation has the same text,
-//! and tests run it.
+//! `raftcached gen`: configuration for applications of this cluster. The documentation has the same
+//! text, and tests run it.
 
 use std::io::Write as _;
 
@@ -13,11 +13,11 @@ use crate::cli::{Cli, GenerateOptions, Generated};
 use crate::values::HostPort;
 use crate::{say, status};
 
-/// Prints what was asked for.
+/// Prints the requested configuration, manual page or completions.
 ///
 /// # Errors
 ///
-/// If the addresses of the nodes are needed, and no node tells them.
+/// If the addresses of the nodes are needed, and no node responds.
 pub(crate) fn run(options: &GenerateOptions) -> anyhow::Result<u8> {
     let text = match options.what {
         Generated::Haproxy => haproxy(&ask(options)?)?,
@@ -57,7 +57,7 @@ pub(crate) fn run(options: &GenerateOptions) -> anyhow::Result<u8> {
     Ok(0)
 }
 
-/// One page with all commands.
+/// Renders one manual page for all commands.
 fn manual() -> anyhow::Result<String> {
     let mut cli = Cli::command();
     cli.build();
@@ -67,7 +67,7 @@ fn manual() -> anyhow::Result<String> {
     man.render_name_section(&mut page)?;
     man.render_synopsis_section(&mut page)?;
     for command in cli.get_subcommands().filter(|command| command.get_name() != "help") {
-        // As a chapter of this page, and not as one of its own.
+        // Each command is a section of this page.
         writeln!(page, ".SH \"RAFTCACHED {}\"", command.get_name().to_uppercase())?;
         let man = Man::new(command.clone());
         man.render_description_section(&mut page)?;
@@ -87,8 +87,8 @@ fn ask(options: &GenerateOptions) -> anyhow::Result<ClusterStatus> {
     runtime.block_on(status::ask(&options.cluster)).context("the nodes' addresses are needed")
 }
 
-/// Some of the code on a store's page, for an application that connects to `address`. The sentence before
-/// each part becomes a comment.
+/// Extracts the code blocks `parts` from the documentation page of a session store, and fills in
+/// `address`. The sentence before each block becomes a comment.
 fn store(page: &str, parts: std::ops::Range<usize>, address: &HostPort) -> String {
     let HostPort { host, port } = address;
     let blocks = blocks(page).into_iter().skip(parts.start).take(parts.len());
@@ -129,9 +129,9 @@ fn systemd(cluster: &ClusterStatus) -> String {
 /// A block of code on a page of the documentation.
 struct Block<'a> {
     language: &'a str,
-    /// The last line of text before it.
+    /// The last line of text before the block.
     sentence: &'a str,
-    /// Each line with its end.
+    /// The lines of the block, each with its newline.
     code: String,
 }
 
@@ -180,7 +180,7 @@ mod tests {
         ] {
             let text = store(page, parts, &address);
             assert!(text.contains(want) && !text.contains("11211"), "{want}: {text}");
-            // Markdown would be noise there.
+            // A Markdown link would be noise in a configuration file.
             let comment = text.lines().next().unwrap_or_default();
             assert!(comment.len() < 100 && !comment.contains("]("), "{comment}");
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::cli::HealthOptions;
 use crate::http;
 
-/// Exit status 0 if the node answers clients, or with `--live` anything at all; else 1 and why.
+/// Returns 0 if the node is ready, or with `--live` alive. Otherwise prints why and returns 1.
 pub(crate) fn run(options: &HealthOptions) -> anyhow::Result<u8> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let admin = &options.admin;

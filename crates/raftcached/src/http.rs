@@ -31,7 +31,7 @@ impl Reply {
     }
 }
 
-/// Asks the admin port at `address` for `path`, within `limit` altogether.
+/// Sends a GET for `path` to the admin port at `address`. The timeout `limit` covers all steps.
 ///
 /// # Errors
 ///
@@ -40,11 +40,11 @@ pub(crate) async fn get(address: &HostPort, path: &str, limit: Duration) -> anyh
     exchange(address, "GET", path, "", limit).await
 }
 
-/// Posts `body`, which is JSON, to `path` at the admin port at `address`; else as [`get`].
+/// Like [`get`], but posts `body`, which is JSON.
 ///
 /// # Errors
 ///
-/// As for [`get`]; what was asked for may have been done.
+/// As for [`get`]. The node may have executed the request despite an error.
 pub(crate) async fn post(
     address: &HostPort,
     path: &str,
@@ -100,7 +100,7 @@ fn parse(bytes: &[u8]) -> anyhow::Result<Reply> {
     Ok(Reply { status, body: body.to_vec() })
 }
 
-/// More than the status of a thousand nodes.
+/// The limit of a reply in bytes, enough for the status of a thousand nodes.
 const REPLY_LEN_MAX: u64 = 4 * 1024 * 1024;
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! memcached that does not forget when a machine dies.
 //!
-//! The program as a library: command line, wiring, signals. What a node does is in the crates below; see
-//! `ARCHITECTURE.md`.
+//! The program as a library: command line, wiring, signals. The logic of a node is in the other
+//! crates; see `ARCHITECTURE.md`.
 
 mod addresses;
 mod admin;
@@ -60,7 +60,7 @@ pub mod fuzzing {
     pub use crate::http::fuzzing::reply as http_reply;
 }
 
-/// Runs the command that the command line names, and says with which exit status.
+/// Runs the command that the command line names, and returns the exit status.
 pub fn main() -> ExitCode {
     process::do_without_huge_pages();
     abort_on_panic();
@@ -119,8 +119,8 @@ fn abort_on_panic() {
     }));
 }
 
-/// Help and version are asked for and succeed; of the rest, nodes end with memcached's status for a
-/// bad option, and the operator's tools with 2, since 64 says nothing to a monitoring system.
+/// Prints clap's message and chooses the exit status: 0 for help and version, memcached's 64 for a
+/// bad option of a node, and 2 for the operator's tools, because monitoring systems do not know 64.
 fn refused(error: &clap::Error) -> ExitCode {
     // Fails only if standard error is closed.
     let _ = error.print();

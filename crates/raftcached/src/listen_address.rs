@@ -2,31 +2,31 @@
 //!
 //! # Source
 //!
-//! memcached's `server_sockets`: `[PREFIX:...]HOST[:PORT]`, where HOST may be `*` or an IPv6 address,
-//! in brackets if a port follows. `unix:PATH` is ours: a socket beside the TCP ports.
+//! memcached's `server_sockets`: `[PREFIX:...]HOST[:PORT]`, where HOST may be `*` or an IPv6
+//! address, in brackets if a port follows. `unix:PATH` is ours: a socket beside the TCP ports.
 
 use std::path::PathBuf;
 use std::str::FromStr;
 
 use crate::values::{BadValue, Dialect, host_name};
 
-/// Where clients may connect, and what is different there.
+/// A client address with its own TLS and protocol settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ListenAddress {
     pub(crate) place: Place,
     pub(crate) tls: ListenTls,
-    /// The protocol on this address (`proto[...]:`); `None`: as everywhere.
+    /// The protocol on this address (`proto[...]:`); `None`: the protocol of `-B`.
     pub(crate) dialect: Option<Dialect>,
 }
 
-/// The address itself.
+/// A client address without its prefixes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Place {
     /// A TCP (and UDP) port of one host.
     Host {
         /// `None`: all addresses of this machine (`*`).
         host: Option<String>,
-        /// `None`: that of `-p` (or `-U`); 0: any free one.
+        /// `None`: the port of `-p` (or `-U`); 0: any free port.
         port: Option<u16>,
     },
     /// The file of a Unix socket, never empty.
@@ -36,13 +36,13 @@ pub(crate) enum Place {
 /// Whether clients speak TLS at one address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ListenTls {
-    /// As `-Z` says.
+    /// TLS if `-Z` is set.
     AsEverywhere,
-    /// Never (`notls:`).
+    /// Plaintext (`notls:`).
     Off,
-    /// Without a certificate of the client's (`btls:`).
+    /// TLS without a client certificate (`btls:`).
     Basic,
-    /// With one (`mtls:`).
+    /// TLS with a client certificate (`mtls:`).
     Mutual,
 }
 
@@ -75,7 +75,7 @@ impl FromStr for ListenAddress {
                 dialect = Some(listed_dialect(name)?);
                 after
             } else if let Some(after) = after_tag(rest)? {
-                // A tag tells connections apart for memcached's proxy, which we are not.
+                // Tags are ignored, because only memcached's proxy uses them.
                 after
             } else {
                 return Ok(Self { place: place(rest)?, tls, dialect });

@@ -17,15 +17,15 @@ pub(crate) fn init(verbosity: u8) {
         .with_writer(std::io::stderr)
         .with_ansi(std::io::stderr().is_terminal());
     let subscriber = tracing_subscriber::registry().with(output).with(filter);
-    // Fails only if logging has been started before, and then it is there already.
+    // Initialization fails only if a subscriber is already installed.
     let _ = subscriber.try_init();
 }
 
 /// Lines with the target `details` help to find the cause of a problem, and are hidden otherwise.
 fn targets(verbosity: u8) -> Targets {
-    // openraft warns of every peer that is away, again and again; we say it once ourselves. Its
-    // `raft_inner` reports calls to a core that has stopped, which is how every node ends; the
-    // reason of a stop that was not asked for is in our own last line.
+    // openraft warns repeatedly of every unreachable peer, which raftcached logs once. Its
+    // `raft_inner` reports calls to a stopped core, which happen at every shutdown. raftcached logs
+    // the reason for an unexpected stop itself.
     let libraries = match verbosity {
         0 => LevelFilter::ERROR,
         1 => LevelFilter::WARN,
@@ -36,7 +36,7 @@ fn targets(verbosity: u8) -> Targets {
         .with_default(LevelFilter::INFO)
         .with_targets(["openraft", "h2", "tonic", "hyper"].map(|name| (name, libraries)))
         .with_target("openraft::raft::raft_inner", hidden(libraries))
-        // Reports changes of the members that came at the wrong moment; they are tried again.
+        // This target reports membership changes that came at the wrong moment and are retried.
         .with_target("openraft::raft::api::management", hidden(libraries))
         .with_target("details", hidden(LevelFilter::INFO))
 }
@@ -48,7 +48,7 @@ mod tests {
 
     use super::*;
 
-    /// If more is asked for than is compiled in, crate tracing says so line by line.
+    /// Crate tracing prints warnings if a filter enables a level that is compiled out.
     #[test]
     fn no_verbosity_asks_for_what_a_release_does_not_have() {
         for verbosity in 0..=3 {

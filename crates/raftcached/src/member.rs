@@ -24,7 +24,7 @@ pub(crate) enum Exit {
     Unsafe = 4,
 }
 
-/// Does what was asked, and waits for its end.
+/// Runs the subcommand, waits until the change is complete, and returns the exit status.
 pub(crate) fn run(options: &MemberOptions) -> anyhow::Result<u8> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let tool = Tool { cluster: &options.cluster, output: options.output };
@@ -63,10 +63,10 @@ struct Tool<'a> {
     output: Output,
 }
 
-/// A change and what shows that it has ended.
+/// A membership change, with the names by which its completion is detected.
 #[derive(Debug, Clone, Copy)]
 struct Change<'a> {
-    /// Behind `/v1/members/`.
+    /// The part of the path after `/v1/members/`.
     path: &'a str,
     joins: Option<&'a str>,
     leaves: Option<&'a str>,
@@ -106,7 +106,7 @@ impl Tool<'_> {
         Ok(self.end(exit, &answer))
     }
 
-    /// Has a node do what needs no more words than `path`, and shows what it did.
+    /// Posts a request without a body to `path`, and prints the steps in the reply.
     async fn post(&self, path: &str) -> anyhow::Result<Exit> {
         let Some(address) = self.living().await else {
             return Ok(self.end(Exit::NotDone, &json!({ "error": "no node responds" })));
@@ -117,7 +117,7 @@ impl Tool<'_> {
         Ok(self.end(exit, &answer))
     }
 
-    /// Shows how the change goes on until it has ended.
+    /// Prints the progress of the change until it is complete or times out.
     async fn follow(
         &self,
         change: &Change<'_>,
@@ -136,7 +136,7 @@ impl Tool<'_> {
                 && LOOK_LIMIT < answered.elapsed()
                 && witnesses.iter().all(HostPort::is_loopback)
             {
-                // No other node is known here.
+                // Only local nodes are known, so silence means that the removed node has stopped.
                 return (Exit::Done, format!("the node on this machine, {name}, has ended"));
             }
             if let Ok(status) = status {
@@ -164,8 +164,8 @@ impl Tool<'_> {
         (Exit::NotDone, why)
     }
 
-    /// The nodes that can be asked how the change goes on: those that were named, then the other
-    /// members. The node that leaves may be the only one that was.
+    /// The admin addresses to poll for progress: those of `--cluster`, then the other members,
+    /// because `--cluster` may name only the node that leaves.
     async fn witnesses(&self, leaves: Option<&str>) -> Vec<HostPort> {
         let mut witnesses = self.cluster.to_vec();
         if let Ok(status) = status::ask(self.cluster).await {
@@ -176,7 +176,7 @@ impl Tool<'_> {
         witnesses
     }
 
-    /// The first address at which a node answers: what is posted is posted once.
+    /// The first address at which a node is alive. Probing first lets a change be posted only once.
     async fn living(&self) -> Option<&HostPort> {
         for address in self.cluster {
             if http::get(address, "/livez", LOOK_LIMIT).await.is_ok() {
@@ -192,7 +192,7 @@ impl Tool<'_> {
         }
     }
 
-    /// The last word: JSON for programs, the error for people.
+    /// Prints the result: all of `answer` as JSON, or only its error as text.
     fn end(&self, exit: Exit, answer: &Value) -> Exit {
         match (self.output, answer.get("error").and_then(Value::as_str)) {
             (Output::Json, _) => say(format_args!("{answer}")),
@@ -203,7 +203,7 @@ impl Tool<'_> {
     }
 }
 
-/// The meaning of a reply, and its JSON.
+/// The exit status for a reply, and the reply's JSON body.
 fn read(reply: &http::Reply) -> (Exit, Value) {
     let exit = match reply.status {
         200 => Exit::Done,
@@ -222,7 +222,7 @@ fn steps_of(answer: &Value) -> impl Iterator<Item = &str> {
     steps.filter_map(Value::as_str)
 }
 
-/// How far a change is.
+/// The progress of a membership change.
 #[derive(Debug, PartialEq, Eq)]
 struct Progress {
     ended: bool,
@@ -262,7 +262,7 @@ fn lag(status: &ClusterStatus, name: &str) -> Option<u64> {
 }
 
 const LOOK_LIMIT: Duration = Duration::from_secs(2);
-/// The nodes give up before.
+/// Longer than the nodes' own timeout for a membership change.
 const CHANGE_LIMIT: Duration = Duration::from_secs(20);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 

@@ -4,9 +4,9 @@
 //!   frontend::Server, replication::Client, Node::status ──gather──▶ Metrics ──text──▶ the answer
 //! ```
 //!
-//! Each scrape reads the figures anew: they are counted already for `stats` and `/v1/status`,
-//! and is asked. `memcached_*` is what memcached's exporter would say of this node (`exporter.rs`),
-//! `raftcached_*` what memcached does not have (`cluster.rs`).
+//! Each scrape reads the figures that are already counted for `stats` and `/v1/status`.
+//! `memcached_*` are the metrics of memcached's exporter (`exporter.rs`), and `raftcached_*` those
+//! that memcached does not have (`cluster.rs`).
 
 mod cluster;
 mod exporter;
@@ -29,16 +29,16 @@ use families::Families;
 
 pub(crate) use prometheus_text::CONTENT_TYPE;
 
-/// All that is shown, at one moment.
+/// The figures of one scrape.
 #[derive(Debug, Clone)]
 pub(crate) struct Metrics {
-    /// This node's.
+    /// The name of this node; empty for an agent.
     name: String,
-    /// Whether it answers clients.
+    /// Whether this endpoint is ready for clients.
     serving: bool,
     /// Whether clients can connect.
     accepting: bool,
-    /// Whether reads are answered at once.
+    /// Whether reads are answered without a barrier.
     lease_valid: bool,
     clients: frontend::Figures,
     /// Settings without effect, by the names of their gauges.
@@ -51,7 +51,7 @@ pub(crate) struct Metrics {
 /// Figures of the system about this process.
 #[derive(Debug, Clone, Copy)]
 struct Process {
-    /// Since 1970, by this machine's clock.
+    /// Seconds since 1970, by this machine's clock.
     unix_s: u64,
     user_s: f64,
     system_s: f64,
@@ -59,8 +59,8 @@ struct Process {
 }
 
 impl Metrics {
-    /// Asks the peers, too, for 500 ms at most. `is_open` is false before clients may connect
-    /// and while they are sent away.
+    /// Gathers the figures of a node, and waits for its peers as `Node::status` does. `is_open` is
+    /// false before clients may connect and during a drain.
     pub(crate) async fn gather(
         name: String,
         node: &Node,
@@ -83,8 +83,8 @@ impl Metrics {
         }
     }
 
-    /// The same for a node or an agent without a copy of the items, which is `serving` if it reaches the
-    /// cluster.
+    /// Gathers the figures of an endpoint without a copy of the items, which is `serving` if it
+    /// reaches the cluster.
     pub(crate) async fn gather_without_copy(
         name: String,
         serving: bool,
@@ -106,7 +106,7 @@ impl Metrics {
         }
     }
 
-    /// The body of the answer.
+    /// Encodes the metrics in the text format of Prometheus.
     ///
     /// # Errors
     ///
@@ -130,7 +130,7 @@ impl Collector for Metrics {
 
 impl Process {
     fn now() -> Self {
-        // This cannot fail for the own process; zero is what a new process has used.
+        // `getrusage` cannot fail for the calling process, so the fallback to zero is harmless.
         let usage = getrusage(UsageWho::RUSAGE_SELF).ok();
         Self {
             unix_s: unix_s(),

@@ -526,18 +526,18 @@ macro_rules! first_said {
 }
 
 impl Options {
-    /// Fills what was not said from where memcached looks.
+    /// Takes the default of `--sasl-pwdb` from memcached's variable `MEMCACHED_SASL_PWDB`.
     pub(crate) fn with_memcacheds_environment(mut self) -> Self {
         let sasl_pwdb = || std::env::var_os("MEMCACHED_SASL_PWDB").map(PathBuf::from);
         self.sasl_pwdb = self.sasl_pwdb.or_else(sasl_pwdb);
         self
     }
 
-    /// Fills what neither flag nor environment said from the file that `--config` names.
+    /// Fills the options that neither a flag nor the environment sets from the file of `--config`.
     ///
     /// # Errors
     ///
-    /// A file that cannot be read, or that says what no option means: file, line and key are named.
+    /// If the file cannot be read or has an invalid option. The error names file, line and key.
     pub(crate) fn with_file(self) -> anyhow::Result<Self> {
         let Some(path) = self.config.clone() else { return Ok(self) };
         let file = Self::from_file(&path)?;
@@ -554,9 +554,9 @@ impl Options {
     ///
     /// # Errors
     ///
-    /// The error for a value that is no text, or that the option does not accept.
+    /// If the bytes are not TOML in UTF-8, or have an unknown key or an invalid value.
     pub(crate) fn from_text(text: &[u8]) -> anyhow::Result<Self> {
-        // A byte order mark is what an editor left behind; UTF-16 is refused by name.
+        // Some editors add a byte order mark. UTF-16 is refused with an error about the encoding.
         let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
         let text = str::from_utf8(text).context("the file is not UTF-8 text")?;
         toml::from_str(text).map_err(|error| match file_mistake::explain(text, &error) {

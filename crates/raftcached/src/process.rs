@@ -2,9 +2,9 @@
 //!
 //! # Source
 //!
-//! memcached's `main`, whose order this is: limits as the user that started it, then the user that
-//! `-u` names, then all files and addresses, so that a directory that this user cannot write is
-//! noticed now and not later.
+//! The order is that of memcached's `main`: raise the limits as the starting user, become the user
+//! of `-u`, then open all files and addresses, so that a directory which that user cannot write is
+//! noticed at the start.
 
 use std::ffi::{CString, OsString};
 use std::os::unix::ffi::OsStrExt as _;
@@ -21,20 +21,20 @@ use crate::config::{Config, Process};
 use crate::failure::Failure;
 use crate::runtime_files::Pidfile;
 
-/// Keeps the system from giving this process pages of 2 MiB. Items come and go in all places, and such a
-/// page stays for as long as one of them does, which makes a difference of a sixth. To be called before
-/// anything else, because a page that is there stays, too.
+/// Disables transparent huge pages. A page of 2 MiB stays resident as long as one item in it lives,
+/// which makes a difference of a sixth in memory. Must be called first, because existing huge pages
+/// stay.
 pub(crate) fn do_without_huge_pages() {
     // An old system has no such switch, and the process only takes more memory.
     let _ = nix::sys::prctl::set_thp_disable(true);
 }
 
-/// Raises the limits and becomes another user, as far as was asked for.
+/// Raises the resource limits, and switches to the user of `-u` if started as root.
 ///
 /// # Errors
 ///
-/// An option that the system refuses; root that was not told whom to become (64), and a user
-/// that there is not (67).
+/// If the system refuses an option, root needs `-u` and has none (exit status 64), or the user does
+/// not exist (67).
 pub(crate) fn prepare(process: &Process, connections_max: usize) -> Result<(), Failure> {
     if process.core_files {
         raise_core_limit().map_err(Failure::system)?;
@@ -43,7 +43,7 @@ pub(crate) fn prepare(process: &Process, connections_max: usize) -> Result<(), F
     if !getuid().is_root() && !geteuid().is_root() {
         return Ok(());
     }
-    // Another user may not raise the priority of the raft thread without it.
+    // An unprivileged user needs this limit to raise the priority of the raft thread.
     if let Err(error) = setrlimit(Resource::RLIMIT_NICE, NICE_LIMIT, NICE_LIMIT) {
         tracing::info!(target: "details", %error, "cannot let this node raise its priority");
     }
@@ -56,20 +56,20 @@ pub(crate) fn prepare(process: &Process, connections_max: usize) -> Result<(), F
     }
 }
 
-/// Goes on in a child, in a session of its own, while the parent ends with 0. Only for a program of one
-/// thread: others would not be in the child.
+/// Daemonizes: a child continues in a new session, and the parent exits with 0. The process must be
+/// single-threaded, because `fork` copies only the calling thread.
 fn into_background(stderr_stays: bool) -> anyhow::Result<()> {
-    // Stays in its directory: paths on the command line may be relative.
+    // Keep the working directory, because paths on the command line may be relative.
     nix::unistd::daemon(true, stderr_stays).context("-d (--daemon)")
 }
 
-/// Becomes the same program, also if its file has been replaced meanwhile, with these words; returns
-/// only why not.
+/// Re-executes the running program with the arguments `words`, even if its file has been replaced.
+/// Returns only on failure.
 pub(crate) fn execute_again(words: impl IntoIterator<Item = OsString>) -> anyhow::Error {
     let own_name = std::env::args_os().next().unwrap_or_else(|| "raftcached".into());
     let words = words.into_iter().filter(|word| word != AGAIN).chain([AGAIN.into()]);
     let words = std::iter::once(own_name).chain(words).map(|word| CString::new(word.as_bytes()));
-    // Not `Command::exec`: it first has SIGPIPE end the process, and the other threads still write to
+    // `Command::exec` would first make SIGPIPE fatal again, while other threads still write to
     // connections that peers have closed.
     let executed = words.collect::<Result<Vec<_>, _>>().map_err(anyhow::Error::from);
     let executed = executed.and_then(|words| Ok(execv(c"/proc/self/exe", &words)?));
@@ -77,18 +77,19 @@ pub(crate) fn execute_again(words: impl IntoIterator<Item = OsString>) -> anyhow
     error.context("cannot execute the program again")
 }
 
-/// Is called what it was started as: after [`execute_again`], the system shows it as `exe`.
+/// Sets the process name from `argv[0]`, because the name is `exe` after [`execute_again`].
 pub(crate) fn take_name() {
     let path = std::env::args_os().next().map(PathBuf::from);
     let name = path.as_deref().and_then(Path::file_name).map(|name| CString::new(name.as_bytes()));
     if let Some(Ok(name)) = name {
-        // A name for people alone.
+        // A failure is harmless, because the name is only for display.
         let _ = nix::sys::prctl::set_name(&name);
     }
 }
 
-/// Takes the last steps before there is a second thread, when all errors in the options have been
-/// reported. The file with the process id lives as long as what is returned.
+/// Daemonizes, locks memory and writes the pidfile, as configured. Must be called after all errors
+/// in the options have been reported, and before a second thread starts. Dropping the result
+/// removes the pidfile.
 ///
 /// # Errors
 ///
@@ -119,11 +120,11 @@ fn exit_on_stdin_eof() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Locks all memory of now and later; memcached, too, goes on without.
+/// Locks all current and future memory. A failure is only a warning, as in memcached.
 fn lock_memory() {
     let all = MlockAllFlags::MCL_CURRENT | MlockAllFlags::MCL_FUTURE;
-    // A page is locked when it is first used. Otherwise the system would fill the whole GiB that the
-    // allocator reserves. `nix` has no name for this flag.
+    // A page is locked when it is first used. Otherwise the system would fill the whole GiB that
+    // the allocator reserves. `nix` has no name for this flag.
     let on_use = MlockAllFlags::from_bits_retain(nix::libc::MCL_ONFAULT);
     // Linux before 4.4 refuses the flag.
     if let Err(error) = mlockall(all | on_use).or_else(|_| mlockall(all)) {
@@ -131,13 +132,13 @@ fn lock_memory() {
     }
 }
 
-/// 20 less the lowest nice value that is allowed, as the system counts: -10.
+/// Allows nice values down to -10: `RLIMIT_NICE` is 20 minus the lowest value.
 const NICE_LIMIT: u64 = 30;
 
 fn become_user(name: &str) -> Result<(), Failure> {
     let user = User::from_name(name).map_err(Failure::system)?;
     let user = user.ok_or_else(|| Failure::no_user(name))?;
-    // A container may have been left without the right to do so, and then there are none.
+    // A container may lack the right to call `setgroups`, and then has no groups to drop.
     match setgroups(&[]) {
         Ok(()) | Err(Errno::EPERM) => {}
         Err(error) => {
@@ -166,7 +167,7 @@ fn raise_descriptor_limit(connections_max: usize) -> anyhow::Result<()> {
     let (soft, hard) =
         getrlimit(Resource::RLIMIT_NOFILE).context("cannot read the limit of open files")?;
     let needed = connections_max as u64 + DESCRIPTORS_BESIDE_CLIENTS;
-    // Root may raise the hard one.
+    // Root may raise the hard limit.
     let raised = || setrlimit(Resource::RLIMIT_NOFILE, needed, hard.max(needed));
     if needed <= soft || (hard < needed && raised().is_ok()) {
         return Ok(());

@@ -38,7 +38,7 @@ impl Progress {
 ///
 /// # Errors
 ///
-/// If the system refuses.
+/// If the signal handler cannot be installed.
 pub(crate) fn catch_interrupt() -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let interrupt = || signal(SignalKind::interrupt());
@@ -59,7 +59,7 @@ pub(crate) fn is_interrupted() -> bool {
     INTERRUPTED.load(Ordering::Relaxed)
 }
 
-/// Waits, but not after Ctrl-C.
+/// Sleeps for `time`, or until Ctrl-C.
 pub(crate) fn sleep_unless_interrupted(time: Duration) {
     let until = Instant::now() + time;
     while !is_interrupted() && Instant::now() < until {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 
-/// The file of `-P`, there for as long as this is.
+/// The file of `-P`, which is removed on drop.
 #[derive(Debug)]
 pub(crate) struct Pidfile {
     path: PathBuf,
@@ -31,7 +31,7 @@ impl Pidfile {
 
 impl Drop for Pidfile {
     fn drop(&mut self) {
-        // A successor may have written its own by now.
+        // A successor may have written its own process id to the file.
         if std::fs::read_to_string(&self.path).is_ok_and(|text| text == self.text) {
             let _ = std::fs::remove_file(&self.path);
         }
@@ -70,7 +70,7 @@ fn ports(tcp: &[SocketAddr], udp: &[SocketAddr]) -> String {
     for (transport, addresses) in [("TCP", tcp), ("UDP", udp)] {
         for address in addresses {
             let family = if address.is_ipv4() { "INET" } else { "INET6" };
-            // A string grows.
+            // Writing to a string does not fail.
             let _ = writeln!(text, "{transport} {family}: {}", address.port());
         }
     }

@@ -6,10 +6,10 @@
 //!   raft:        log, votes, apply, peers (replication)
 //! ```
 //!
-//! Start: all addresses are taken, the node joins and catches up, and then clients may connect.
-//! End: health checks fail, leadership moves away, clients' requests are answered and their
+//! Start: all addresses are bound, the node joins and catches up, and then clients may connect.
+//! End: health checks fail, leadership is transferred, clients' requests are answered and their
 //! connections closed over `--drain-time`, raft stops, exit status 0. A second signal ends the
-//! program at once, with 128 and the signal's number.
+//! program at once, with 128 plus the signal's number.
 
 use std::ffi::OsString;
 use std::net::TcpListener;
@@ -45,7 +45,7 @@ use crate::service;
 use crate::setup::{check_peer_address, configure, load_peer_tls, warn_of_strangers};
 use crate::values::HostPorts;
 
-/// Runs one node until it is told to end, and says with which exit status.
+/// Runs one node until it is told to end, and returns the exit status.
 ///
 /// # Errors
 ///
@@ -83,7 +83,7 @@ pub(crate) fn run(options: Options) -> Result<u8, Failure> {
         .build()
         .context("cannot start the runtime")?;
     let certificates = Certificates::new(peer_tls.clone(), clients.options.tls.clone());
-    // Before the state is read, which can take its time: the signal must not end the program.
+    // Install the handler before the slow loading of the state, so that SIGHUP cannot end the node.
     let hangup = runtime.block_on(async { signal(SignalKind::hangup()) }).context("SIGHUP")?;
     let reloading = reload_on_hangup(hangup, certificates.clone(), clients.users());
     engine::set_hash_secret(rand::random());
@@ -101,7 +101,8 @@ pub(crate) fn run(options: Options) -> Result<u8, Failure> {
     runtime.block_on(both).map_err(|error| start_again(&config, error))
 }
 
-/// Becomes the same program with another role if the cluster asks for that; returns why not.
+/// Re-executes the program without a copy of the items, or as an empty replica, if `error` calls
+/// for that. Returns any other error, or the failure of the restart.
 fn start_again(config: &Config, error: anyhow::Error) -> Failure {
     match error.downcast_ref() {
         Some(fatal @ Fatal::Enough { by, .. }) => {
@@ -188,7 +189,7 @@ async fn serve(
         }
         Ended::AtOnce(signal) => {
             tracing::warn!("second signal received: stopping immediately");
-            // As a shell shows a death by this signal.
+            // A shell reports the same status for a process that this signal has killed.
             Ok(u8::try_from(128 + signal.as_raw_value()).unwrap_or(1))
         }
         Ended::Begin(path) => Err(begin_again(&path)),
@@ -210,13 +211,13 @@ fn client_figures(server: &frontend::Server) -> ClientFigures {
 enum Ended {
     /// Clients are gone; replication is still to be stopped.
     Drained,
-    /// A second signal.
+    /// A second signal cut the shutdown short.
     AtOnce(SignalKind),
     /// The program is to start again with the state in this file.
     Begin(PathBuf),
 }
 
-/// From the first moment to the last client.
+/// Waits until the node has joined, serves clients until the node is told to end, and drains them.
 async fn live(
     config: &Config,
     node: &Node,
@@ -276,7 +277,7 @@ async fn live(
     phase.enter(Phase::DRAINING);
     service::stopping("closing client connections");
     let drained = async {
-        // First, so that clients' last requests find a leader.
+        // Transfer leadership first, so that the clients' last requests find a leader.
         move_leader_away(node).await;
         drop(drain);
         clients.await
@@ -301,7 +302,7 @@ fn removed(config: &Config) {
     }
 }
 
-/// The file of `member recover` is not needed once a node serves what was in it.
+/// Deletes the file of `member recover`, which is not needed once the node serves clients.
 fn forget_beginning(config: &Config) {
     if let Some(path) = &config.begin_from
         && let Err(error) = std::fs::remove_file(path)
@@ -310,7 +311,7 @@ fn forget_beginning(config: &Config) {
     }
 }
 
-/// Becomes the same program with the same options and the state in `path`; returns only why not.
+/// Re-executes the program with the same options and the state in `path`. Returns only on failure.
 fn begin_again(path: &Path) -> anyhow::Error {
     tracing::warn!("restarting with the recovery file {}", path.display());
     let words = words_without_beginning().into_iter().chain([BEGIN_FROM.into(), path.into()]);
@@ -320,7 +321,7 @@ fn begin_again(path: &Path) -> anyhow::Error {
     ))
 }
 
-/// The words of the command line but for an earlier beginning.
+/// The arguments of this process without `--begin-from` and its value.
 fn words_without_beginning() -> Vec<OsString> {
     let (mut words, mut kept) = (std::env::args_os().skip(1), Vec::new());
     while let Some(word) = words.next() {
@@ -350,7 +351,7 @@ async fn move_leader_away(node: &Node) {
     }
 }
 
-/// Stops raft; says which signal ended the wait for it, if one did.
+/// Stops replication. Returns the signal that interrupted the wait, if any.
 async fn stop(node: &Node, endings: &mut Endings) -> Option<SignalKind> {
     tokio::select! {
         () = node.shutdown() => {}
@@ -429,7 +430,7 @@ fn describe(config: &Config, clients: &Clients, listeners: &Listeners, advertise
 }
 
 const MOVE_LIMIT: Duration = Duration::from_secs(1);
-/// Orchestrators wait for ten seconds or more.
+/// Orchestrators wait for ten seconds or more before they kill a process.
 const STOP_LIMIT: Duration = Duration::from_secs(8);
 const ADMIN_END_LIMIT: Duration = Duration::from_millis(500);
 const BEGIN_FROM: &str = "--begin-from";

@@ -7,23 +7,23 @@ use std::time::Duration;
 use replication::Node;
 use sd_notify::NotifyState;
 
-/// Clients can connect.
+/// Reports that clients can connect.
 pub(crate) fn ready() {
     tell(&[NotifyState::Ready, NotifyState::Status("ready for clients")]);
 }
 
-/// The node is about to end; says how.
+/// Reports that the node is stopping, with `how` as the status line.
 pub(crate) fn stopping(how: &str) {
     tell(&[NotifyState::Stopping, NotifyState::Status(how)]);
 }
 
-/// The state of the node.
+/// Sets the status line that `systemctl status` shows.
 pub(crate) fn status(what: &str) {
     tell(&[NotifyState::Status(what)]);
 }
 
-/// Does what keeps this thread busy, such as reading all items from a disk, and shows meanwhile that it is
-/// no hang: the service manager has another limit for the start.
+/// Runs blocking `work`, such as loading all items from disk, while another thread feeds the
+/// watchdog. The service manager has a separate timeout for the start.
 pub(crate) fn busy<T>(work: impl FnOnce() -> T) -> T {
     let Some(period) = sd_notify::watchdog_enabled() else { return work() };
     let (done, ended) = mpsc::channel::<()>();
@@ -39,7 +39,7 @@ pub(crate) fn busy<T>(work: impl FnOnce() -> T) -> T {
     })
 }
 
-/// Shows twice in each period of the watchdog that the raft thread does not hang. Never resolves.
+/// Feeds the watchdog twice per period, as long as the raft thread responds. Never resolves.
 pub(crate) async fn keep_watchdog(node: Node) {
     let Some(period) = sd_notify::watchdog_enabled() else {
         return std::future::pending().await;

@@ -10,7 +10,7 @@ use crate::extended::{self, Tuning};
 use crate::failure::Failure;
 use crate::options::Options;
 
-/// The options from all sources, checked; and the settings as memcached would show them.
+/// Merges and validates the options of all sources. Also returns the settings without effect.
 pub(crate) fn configure(mut options: Options) -> Result<(Config, Tuning), Failure> {
     if let Some(word) = options.ignored.first().filter(|_| !options.as_memcached) {
         return Err(Failure::bad_option(anyhow::anyhow!("unexpected argument '{word}'")));
@@ -22,8 +22,8 @@ pub(crate) fn configure(mut options: Options) -> Result<(Config, Tuning), Failur
     Ok((config, tuning))
 }
 
-/// The certificate of the node called `name`, or of an agent, if it is to have one; checked as its peers
-/// will.
+/// Loads the certificate of the node called `name`, or of an agent, and checks it as peers will.
+/// Returns `None` if peers use no TLS.
 pub(crate) fn load_peer_tls(
     config: &Config,
     name: Option<&str>,
@@ -40,7 +40,8 @@ pub(crate) fn load_peer_tls(
     })?))
 }
 
-/// Without certificates, everyone who reaches the peer address can read and change all items.
+/// Requires TLS or `--insecure-peers` for a peer address that is not loopback, because any program
+/// that reaches a plaintext peer address can read and change all items.
 pub(crate) fn check_peer_address(config: &Config, address: SocketAddr) -> anyhow::Result<()> {
     anyhow::ensure!(
         config.peer_security != PeerSecurity::Loopback || address.ip().is_loopback(),
@@ -52,7 +53,7 @@ pub(crate) fn check_peer_address(config: &Config, address: SocketAddr) -> anyhow
     Ok(())
 }
 
-/// Warns of addresses that others than this machine reach, and nothing keeps them out.
+/// Warns of addresses that other machines can reach without TLS or authentication.
 pub(crate) fn warn_of_strangers(open: Vec<(&'static str, SocketAddr)>) {
     for (purpose, address) in open {
         tracing::warn!(

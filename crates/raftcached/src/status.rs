@@ -1,4 +1,4 @@
-//! `raftcached status`: how the cluster is, for people and for monitoring.
+//! `raftcached status`: shows the state of the cluster, for people and for monitoring.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -51,7 +51,7 @@ pub(crate) fn run(options: &StatusOptions) -> anyhow::Result<u8> {
 ///
 /// # Errors
 ///
-/// If none of them does: what each said instead.
+/// If no node responds. The error lists the failure of each address.
 pub(crate) async fn ask(cluster: &[HostPort]) -> anyhow::Result<ClusterStatus> {
     let mut refusals = Vec::new();
     for address in cluster {
@@ -173,7 +173,7 @@ fn node_row(node: &NodeStatus) -> [String; 8] {
     ]
 }
 
-/// Columns as wide as their widest cell.
+/// Appends a table whose columns are as wide as their widest cell.
 pub(crate) fn table<const N: usize>(out: &mut String, rows: &[[String; N]]) {
     let mut widths = [0; N];
     for row in rows {

@@ -71,7 +71,7 @@ struct Row {
     connections: u64,
     items: u64,
     bytes: u64,
-    /// Log entries that it has not applied; none if it does not reply.
+    /// Committed entries that the node has not applied; `None` if the node does not reply.
     behind: Option<u64>,
 }
 
@@ -104,7 +104,7 @@ pub(crate) fn run(options: &TopOptions) -> anyhow::Result<u8> {
     })
 }
 
-/// The keyboard, whose keys are read one by one while this exists.
+/// Keeps the terminal in non-canonical mode until dropped, so that single keys can be read.
 struct Keys {
     before: Termios,
 }
@@ -114,7 +114,7 @@ impl Keys {
     fn take() -> Option<Self> {
         let before = tcgetattr(stdin()).ok()?;
         let mut single = before.clone();
-        // Ctrl-C is a key, too: a signal would leave the terminal as it is now.
+        // Read Ctrl-C as a key, because SIGINT would exit without restoring the terminal.
         single.local_flags -= LocalFlags::ICANON | LocalFlags::ECHO | LocalFlags::ISIG;
         // A read returns at once.
         for (index, value) in
@@ -218,7 +218,7 @@ impl Row {
 }
 
 const EVERY: Duration = Duration::from_secs(1);
-/// To the first place of a terminal, without what stood there.
+/// Moves the cursor to the top left, and clears the screen.
 const CLEAR: &str = "\x1b[H\x1b[2J";
 
 #[cfg(test)]

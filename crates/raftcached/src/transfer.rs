@@ -1,5 +1,4 @@
-//! `raftcached import`, `backup` and `restore`: items on their way between a server and another one or
-//! a file.
+//! `raftcached import`, `backup` and `restore`: copy items between servers and files.
 //!
 //! ```text
 //!   import   memcached ──▶ cluster
@@ -7,8 +6,8 @@
 //!   restore  file      ──▶ cluster
 //! ```
 //!
-//! All three speak memcached's protocol, as any client does, so that they work with clusters and
-//! memcacheds of other versions, and while others use them.
+//! All three commands are ordinary memcached clients, so that they work with clusters and
+//! memcacheds of other versions, and while other clients use the servers.
 
 pub(crate) mod access;
 mod connection;
@@ -66,10 +65,10 @@ pub(crate) struct RestoreOptions {
 struct Item {
     key: Vec<u8>,
     flags: u32,
-    /// In seconds since 1970, by the clock of [`now`]; `None` is never.
+    /// The deadline in seconds since 1970, by the clock of [`now`]; `None` is never.
     ends_at: Option<u64>,
     value: Vec<u8>,
-    /// The server's number for this version; 0 if it does not tell.
+    /// The cas unique; 0 if the source provides none.
     cas: u64,
 }
 
@@ -103,7 +102,7 @@ pub(crate) fn backup(options: &BackupOptions) -> anyhow::Result<u8> {
 /// Stores the items of a file, except where there is an item already.
 pub(crate) fn restore(options: &RestoreOptions) -> anyhow::Result<u8> {
     let began = Instant::now();
-    // First the whole file: a damaged one changes nothing.
+    // Check the whole file first, so that a damaged file changes nothing.
     let count = file::check(&options.file)?;
     let mut progress = Progress::new(count, "restored");
     catch_interrupt()?;
@@ -158,9 +157,9 @@ struct Tally {
     refused: u64,
     /// The cluster did not answer in time, or had no majority.
     failed: u64,
-    /// One of the refused and failed ones, and why.
+    /// The key and the error of the first refused or failed item.
     example: Option<String>,
-    /// By the cluster, while the items were stored.
+    /// Items that the cluster evicted during the transfer.
     evicted: u64,
 }
 
@@ -218,7 +217,7 @@ fn now() -> u64 {
     STARTED.1 + STARTED.0.elapsed().as_secs()
 }
 
-/// Items that are asked for together: few enough to hold their values in memory.
+/// Splits a listing into batches that are small enough to hold their values in memory.
 fn batches(listed: &[Listed]) -> impl Iterator<Item = &[Listed]> {
     let mut rest = listed;
     std::iter::from_fn(move || {

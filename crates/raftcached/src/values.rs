@@ -36,7 +36,8 @@ impl FromStr for ItemSize {
     }
 }
 
-/// Values with commas between them. Blanks mean nothing, and neither does a comma behind the last value.
+/// Values with commas between them. Blanks mean nothing, and neither does a comma behind the last
+/// value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct List<T>(pub(crate) Vec<T>);
 
@@ -60,7 +61,7 @@ impl<T: FromStr<Err = BadValue>> FromStr for List<T> {
     }
 }
 
-/// Reads a list from a file: one text, with commas, or several.
+/// Deserializes a list from one string with commas, or from an array of strings.
 pub(crate) fn list<'de, D: Deserializer<'de>, T: FromStr<Err = BadValue>>(
     from: D,
 ) -> Result<Option<Vec<List<T>>>, D::Error> {
@@ -122,7 +123,7 @@ impl HostPort {
         Self { host: host.to_owned(), port }
     }
 
-    /// Whether it means another machine on each machine.
+    /// Whether the host is `localhost` or a loopback address. No name is resolved.
     pub(crate) fn is_loopback(&self) -> bool {
         let ip = self.host.parse::<IpAddr>();
         self.host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
@@ -214,7 +215,7 @@ impl FromStr for Respawn {
 #[error("{0}")]
 pub(crate) struct BadValue(pub(crate) &'static str);
 
-/// Reads from a file what is parsed on a command line: there it may be a TOML number, too.
+/// Deserializes a TOML string or number with the parser of the command line.
 pub(crate) fn scalar<'de, D: Deserializer<'de>, T: FromStr<Err = BadValue>>(
     from: D,
 ) -> Result<Option<T>, D::Error> {
@@ -231,7 +232,7 @@ pub(crate) fn scalar<'de, D: Deserializer<'de>, T: FromStr<Err = BadValue>>(
     text.parse().map(Some).map_err(serde::de::Error::custom)
 }
 
-/// A host name or address; nothing of it is looked up.
+/// Checks the syntax of a host name or address, without resolving it.
 pub(crate) fn host_name(text: &str) -> Result<String, BadValue> {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:%".contains(&byte);
     if text.is_empty() {
@@ -267,7 +268,7 @@ fn whole(digits: &str) -> Option<u64> {
     digits.bytes().all(|byte| byte.is_ascii_digit()).then(|| digits.parse().ok())?
 }
 
-/// memcached takes both between addresses.
+/// memcached accepts commas and semicolons between addresses.
 const SEPARATORS: [char; 2] = [',', ';'];
 const MIB: u64 = 1024 * 1024;
 const SIZE_MAX: u64 = 16 * 1024 * 1024 * MIB;

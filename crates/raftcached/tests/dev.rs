@@ -24,7 +24,7 @@ impl Dev {
         let first = u16::try_from(std::process::id() % 1000)?;
         for _ in 0..100 {
             let step = STEP.fetch_add(1, Ordering::Relaxed);
-            // Below the ports that the kernel gives to clients, twenty thousand above included.
+            // All ports, including the admin ports 20,000 higher, are below the ephemeral range.
             let port = 2_048 + (first + step * 17) % 1_000 * 10;
             let mut child = Command::new(env!("CARGO_BIN_EXE_raftcached"))
                 .args(["dev", "--port", &port.to_string(), "--dir"])
@@ -41,7 +41,7 @@ impl Dev {
             if line.starts_with("raftcached: three nodes are ready") {
                 return Ok(dev);
             }
-            // Others on this machine may take a port between the look at it and its use.
+            // Another process may take a port between the check and the bind.
             let mut why = String::new();
             dev.child.stderr.take().context("stderr")?.read_to_string(&mut why)?;
             ensure!(why.contains("already in use"), "dev is not ready: {why}");
@@ -65,7 +65,7 @@ impl Dev {
 
 impl Drop for Dev {
     fn drop(&mut self) {
-        // Fails only if it has ended already.
+        // Killing fails only if the process has ended already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

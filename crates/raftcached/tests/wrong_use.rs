@@ -18,8 +18,7 @@ fn raftcached(words: &[&str], environment: &[(&str, &str)]) -> Result<(Option<i3
     Ok((status.code(), String::from_utf8(text)?))
 }
 
-/// Method: each line of the table is run; all of them must end by themselves, with the status and
-/// with the text.
+/// Method: each command line of the table must exit by itself, with the given status and text.
 #[test]
 fn refusals_have_a_status_and_name_the_option() -> Result<()> {
     let cases: &[(&str, i32, &str)] = &[
@@ -123,7 +122,7 @@ fn links_of_kubernetes_and_docker_are_no_options() -> Result<()> {
     Ok(())
 }
 
-/// Help of a flag that does not exist would be believed by memcached's own test suite.
+/// memcached's own test suite detects features by the help, which must not list a missing flag.
 #[test]
 fn help_lists_only_what_there_is() -> Result<()> {
     let (_, agent) = raftcached(&["agent", "-h"], &[])?;
@@ -162,7 +161,7 @@ fn an_address_in_use_is_named_before_anything_starts() -> Result<()> {
 
 #[test]
 fn status_and_health_of_nobody() -> Result<()> {
-    // Bound and dropped: nobody listens there.
+    // The listener is dropped at once, so the port refuses connections.
     let nobody = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
     let (status, shown) = raftcached(&["status", "--cluster", &nobody], &[])?;
     ensure!(status == Some(1) && shown.starts_with("unhealthy: no node responds"), "{shown}");

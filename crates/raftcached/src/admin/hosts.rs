@@ -1,7 +1,7 @@
 //! The host names under which browsers may ask the admin port.
 //!
-//! Another site can give its own name the address of this node, and then read here what it likes:
-//! browsers take both for one site. The name shows it.
+//! The check defends against DNS rebinding: another site can point its own name at this node, and
+//! browsers then let that site read the replies. The `Host` header reveals the foreign name.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -13,7 +13,8 @@ use axum::response::Response;
 
 use super::failed;
 
-/// Refuses requests for other names than `hosts`. Browsers do not speak HTTP/1.0, as our commands do.
+/// Refuses requests for foreign host names. HTTP/1.0 is exempt, because the commands of this
+/// program use it and browsers do not.
 pub(super) async fn refuse_others(
     State(hosts): State<Arc<[String]>>,
     request: Request,
@@ -30,7 +31,7 @@ pub(super) async fn refuse_others(
     )
 }
 
-/// Whether no other site can have this name: an address, a name of this network, or one of `hosts`.
+/// Whether no other site can own `host`: an IP address, a name without a dot, or one of `hosts`.
 fn is_own_name(host: &str, hosts: &[String]) -> bool {
     let host = match host.rsplit_once(':') {
         Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => host,

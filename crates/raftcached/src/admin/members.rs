@@ -81,9 +81,9 @@ struct Replace {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Recover {
-    /// The node that is asked; another one says that it is not meant.
+    /// The name of the surviving node. Any other node replies with status 421.
     from: String,
-    /// The operator's word that writes may be lost; without it, only says what is there.
+    /// Confirms that writes may be lost. If false, the node only reports its state.
     #[serde(default)]
     lose_writes: bool,
     /// Living nodes of the old cluster whose items are given up.
@@ -94,7 +94,7 @@ struct Recover {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct MoveKeys {
-    /// The last one joins or leaves.
+    /// The peer addresses of each cluster. The last cluster joins or leaves.
     clusters: Vec<Vec<HostPort>>,
     rate_mib: NonZeroU16,
     #[serde(default)]
@@ -185,7 +185,8 @@ async fn finish_upgrade(State(admin): State<Admin>) -> Result<Response, Refusal>
     Ok(Json(json!({ "steps": [done] })).into_response())
 }
 
-/// Saves the state to a file that only this user can read; it is removed once it is in use again.
+/// Saves the state to a file that only this user can read. The restarted node deletes the file once
+/// it serves clients.
 async fn save(admin: &Admin, discard: Vec<String>) -> Result<PathBuf, Refusal> {
     let unsaved = |error: &dyn std::fmt::Display| {
         let why = format!("cannot save the state in {}: {error}", admin.scratch.display());

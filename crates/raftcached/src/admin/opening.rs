@@ -1,7 +1,8 @@
-//! `POST /v1/members/open`: other machines may join a node that was started alone, while its clients go on.
+//! `POST /v1/members/open`: other machines may join a node that was started alone, while its
+//! clients go on.
 //!
-//! The node reads its options again and takes from them what concerns other nodes. So the next start, with
-//! the same options, finds the cluster: that is why they have to stand in the file of `--config`.
+//! The node reads its options again and applies those that concern peers. These options must be in
+//! the file of `--config`, so that the node also finds its cluster after a restart.
 
 use anyhow::Context as _;
 
@@ -12,11 +13,11 @@ use crate::config::Config;
 use crate::drop_in::Called;
 use crate::setup::{check_peer_address, configure, load_peer_tls};
 
-/// Opens the node, and says what comes next, step by step.
+/// Opens the node to peers, and returns lines with the result and the operator's next step.
 ///
 /// # Errors
 ///
-/// A mistake in the options, or the reason why others cannot reach the node, which then stays alone.
+/// If the options are invalid, or the node cannot be opened to peers. The node then stays alone.
 pub(crate) async fn open(admin: Admin) -> anyhow::Result<Vec<String>> {
     let name = admin.name.clone();
     let read = tokio::task::spawn_blocking(move || {
@@ -51,7 +52,7 @@ pub(crate) async fn open(admin: Admin) -> anyhow::Result<Vec<String>> {
     ])
 }
 
-/// The options with which this process was started, as their file says today.
+/// The configuration from this process's command line and the current content of `--config`.
 fn own_config() -> anyhow::Result<Config> {
     let (Called::Command(words) | Called::AsMemcached(words)) = Called::by(std::env::args_os())
     else {

@@ -16,17 +16,17 @@ pub(crate) struct Admin {
     pub(crate) node: Node,
     pub(crate) phase: Phase,
     pub(crate) clients: frontend::Server,
-    /// This node's.
+    /// The name of this node.
     pub(crate) name: String,
-    /// Names under which browsers may ask for it; `.DOMAIN` is all names in a domain.
+    /// Host names that browsers may use for this node; `.DOMAIN` matches all names in a domain.
     pub(crate) hosts: Arc<[String]>,
-    /// Where a file of the size of all items has its place.
+    /// The directory for the recovery file, which is as large as all items.
     pub(crate) scratch: PathBuf,
     pub(crate) requests: mpsc::Sender<ending::Request>,
     pub(crate) certificates: Certificates,
 }
 
-/// How far the node is between start and end.
+/// The phase of the node's life cycle.
 ///
 /// ```text
 ///   JOINING ──address open──▶ OPEN ──told to end──▶ DRAINING
@@ -40,7 +40,7 @@ impl Phase {
     /// Shutdown has begun: health checks fail before clients are turned away.
     pub(crate) const DRAINING: u8 = 2;
 
-    /// Goes on to [`Phase::OPEN`] or [`Phase::DRAINING`]; never back.
+    /// Advances to [`Phase::OPEN`] or [`Phase::DRAINING`]. The phase never goes back.
     pub(crate) fn enter(&self, phase: u8) {
         self.0.fetch_max(phase, Ordering::AcqRel);
     }

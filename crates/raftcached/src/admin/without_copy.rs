@@ -1,5 +1,5 @@
-//! The admin HTTP of a node or an agent that holds no copy of the items: the paths of a node, as far as they
-//! are about clients. The status comes from the nodes.
+//! The admin HTTP of a node or an agent that holds no copy of the items: the paths of a node, as
+//! far as they are about clients. The status comes from the nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub(crate) struct WithoutCopy {
     pub(crate) agent: Agent,
     pub(crate) clients: frontend::Server,
     pub(crate) name: String,
-    /// Names under which browsers may ask for it.
+    /// Host names that browsers may use for this endpoint.
     pub(crate) hosts: Arc<[String]>,
     pub(crate) requests: mpsc::Sender<ending::Request>,
     pub(crate) certificates: Certificates,
@@ -36,7 +36,7 @@ impl WithoutCopy {
         guarded(monitoring().with_state(self))
     }
 
-    /// All paths.
+    /// The paths of the admin port.
     pub(crate) fn router(self) -> Router {
         let hosts = Arc::clone(&self.hosts);
         let router = Router::new()
@@ -80,9 +80,9 @@ async fn metrics(State(admin): State<WithoutCopy>) -> Response {
     reply(&Metrics::gather_without_copy(name, serving, &agent, &clients).await)
 }
 
-/// No quorum needs it, so it may always end.
+/// Drains without a quorum check, because this endpoint is not a voter.
 async fn drain(State(admin): State<WithoutCopy>) -> Response {
-    // Void if another one came first.
+    // If the channel is full, an earlier request is already ending the process.
     let _ = admin.requests.try_send(ending::Request::Drain);
     Json(json!({ "draining": true })).into_response()
 }
@@ -91,5 +91,5 @@ async fn reload_certificates(State(admin): State<WithoutCopy>) -> Response {
     super::reload(&admin.certificates).await
 }
 
-/// Less than a health check waits.
+/// The timeout for reaching the cluster, shorter than the timeout of a health check.
 const READY_WITHIN: Duration = Duration::from_secs(1);

@@ -12,7 +12,7 @@ use crate::values::{Dialect, IdleTimeout, List, Port};
 /// The client side of a node; files are named here and not read yet.
 #[derive(Debug, Clone)]
 pub(crate) struct Clients {
-    /// All that needs neither a file nor the rest of the configuration.
+    /// The settings that need neither a file nor the rest of the configuration.
     pub(crate) frontend: FrontendConfig,
     pub(crate) auth: AuthFile,
     /// Whether `shutdown` ends the node.
@@ -67,7 +67,7 @@ impl Clients {
     }
 }
 
-/// Checks what is taken for memcached's sake, as memcached does.
+/// Validates, as memcached does, the options that are accepted only for compatibility.
 fn without_effect(options: &Options, threads: usize) -> Result<(), OptionError> {
     let memcached = &options.memcached;
     if let Some(file) = &memcached.memory_file {
@@ -114,7 +114,7 @@ fn auth(options: &Options) -> Result<AuthFile, OptionError> {
         (false, Some(file)) => AuthFile::Ascii(file_of("-Y (--auth-file)", file)?),
         (false, None) => AuthFile::None,
     };
-    // A datagram proves nothing.
+    // UDP would bypass authentication.
     let udp = options.udp_port.is_some_and(|port| port != Port::Off);
     if udp && auth != AuthFile::None {
         return Err(OptionError(
@@ -207,5 +207,5 @@ pub(super) fn check_listener(listener: ListenTls, tls: &TlsOptions) -> Result<()
     }
 }
 
-/// OpenSSL's number for it, as memcached takes it.
+/// OpenSSL's number for the PEM format, which memcached's `ssl_keyformat` takes.
 const PEM: u8 = 1;

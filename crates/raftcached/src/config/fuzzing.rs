@@ -1,4 +1,4 @@
-//! A file, as far as it gets without a disk, for the fuzz targets.
+//! Parses and validates a configuration file in memory, for the fuzz targets.
 
 use super::{ClientAddress, Config, HostAddress, PeerSecurity, Timing, is_node_name};
 use crate::options::Options;
@@ -7,7 +7,7 @@ use crate::options::Options;
 ///
 /// # Panics
 ///
-/// If what is taken breaks a promise of [`Config`], or a refusal gives no reason.
+/// If an accepted file breaks an invariant of [`Config`], or a refusal gives no reason.
 pub fn check(text: &[u8]) {
     let options = match Options::from_text(text) {
         Ok(options) => options,
@@ -17,7 +17,7 @@ pub fn check(text: &[u8]) {
         Ok(config) => config,
         Err(refusal) => {
             let text = refusal.to_string();
-            // One line, for a log.
+            // A refusal must fit on one log line.
             assert!(!text.is_empty() && !text.contains('\n'), "{text:?}");
             return;
         }

@@ -8,7 +8,8 @@ use crate::listen_address::{ListenAddress, ListenTls, Place};
 use crate::options::Options;
 use crate::values::{HostPort, List, Port};
 
-/// All addresses of a node; no TCP port is in here twice, but for hosts of clients.
+/// All addresses of a node. The peer and admin ports differ from each other and from the TCP ports
+/// for clients, unless they are 0.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Listen {
     /// Empty only if the operator wants no clients (`-p 0`).
@@ -31,9 +32,9 @@ pub(crate) enum ClientAddress {
 /// A port of one host or of all addresses of this machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct HostAddress {
-    /// `None`: all.
+    /// `None`: all addresses of this machine.
     pub(crate) host: Option<String>,
-    /// 0: any free one.
+    /// 0: any free port.
     pub(crate) port: u16,
 }
 
@@ -108,7 +109,7 @@ impl Listen {
     }
 }
 
-/// TCP, Unix and UDP, as memcached decides between them.
+/// The TCP or Unix addresses and the UDP addresses for clients, by memcached's rules.
 fn clients(options: &Options) -> Result<(Vec<ClientAddress>, Vec<HostAddress>), OptionError> {
     if let Some(path) = &options.unix_socket {
         if path.as_os_str().is_empty() {
@@ -143,7 +144,7 @@ fn clients(options: &Options) -> Result<(Vec<ClientAddress>, Vec<HostAddress>), 
             }
         }
     }
-    // The same word twice, or from a file that is read twice.
+    // An address may be given twice, or come from a file that is read twice.
     let mut seen = Vec::new();
     clients.retain(|address| {
         let is_new = !seen.contains(address);
@@ -159,7 +160,7 @@ pub(crate) const PEER_PORT_OFFSET: u16 = 10_000;
 /// From a node's client port to its admin port.
 pub(crate) const ADMIN_PORT_OFFSET: u16 = 20_000;
 pub(crate) const LOOPBACK: &str = "127.0.0.1";
-/// Both addresses of this machine that only itself reaches. Some clients try `::1` alone.
+/// Stands for both loopback addresses, because some clients try only `::1`.
 pub(crate) const LOCALHOST: &str = "localhost";
 /// The port of `-p`, if it is not given.
 pub(crate) const CLIENT_PORT: u16 = 11211;

@@ -99,7 +99,7 @@ fn where_clients_connect() {
     assert_eq!(protocol, Some(protocol::Protocol::Text));
 }
 
-/// Several memcacheds on one machine need no thought of ports that memcached does not have.
+/// Several servers on one machine must not collide on ports that memcached does not have.
 #[test]
 fn only_who_was_not_told_an_address_and_is_alone_takes_any() {
     let moves = |line| {
@@ -259,7 +259,7 @@ fn refusals_name_the_option_and_the_reason() {
     ]);
 }
 
-/// Each line is refused with a text that has the second one in it.
+/// Checks that each command line is refused with an error that contains the expected text.
 fn check_refusals(cases: &[(&str, &str)]) {
     for (line, want) in cases {
         match config(line) {
@@ -281,8 +281,7 @@ fn peers_need_certificates_or_the_operators_word() {
     assert_eq!(security("--peer-ca a --peer-cert b --peer-key c --insecure-peers=false"), tls);
 }
 
-/// On the command line the parser refuses it; from a file it was taken, and named when it could not
-/// be opened. (Found by fuzzing, `config`.)
+/// clap refuses an empty path on the command line, but does not see a path from a file.
 #[test]
 fn an_empty_name_of_a_certificate_is_refused() {
     for empty in ["ca", "cert", "key"] {

@@ -1,5 +1,5 @@
-//! The commands that `dev` prints. Each works when it is pasted into another terminal, in any directory and
-//! also where `raftcached` is not in `PATH`.
+//! The commands that `dev` prints. Each works when it is pasted into another terminal, in any
+//! directory and also where `raftcached` is not in `PATH`.
 
 use std::fmt::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use super::NodePlan;
 /// The parts that all printed commands share.
 #[derive(Debug)]
 pub(super) struct Commands {
-    /// The running program, as a word of a shell.
+    /// The path of the running program, quoted for a shell.
     program: String,
     /// Directory of the nodes' logs and process ids.
     dir: PathBuf,
@@ -21,7 +21,7 @@ pub(super) struct Commands {
 
 impl Commands {
     pub(super) fn new(program: &Path, dir: &Path, respawns: bool) -> Self {
-        // A whole path, because the new terminal is in another directory.
+        // The path is absolute, because the user's other terminal may be in another directory.
         Self { program: word(&program.to_string_lossy()), dir: dir.to_owned(), respawns }
     }
 
@@ -85,13 +85,13 @@ impl Commands {
 
 fn indented(lines: impl IntoIterator<Item = String>) -> String {
     lines.into_iter().fold(String::new(), |mut text, line| {
-        // A string grows.
+        // Writing to a string does not fail.
         let _ = writeln!(text, "  {line}");
         text
     })
 }
 
-/// `text` as one word of a shell.
+/// Quotes `text` for a shell, if needed.
 fn word(text: &str) -> String {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:,=@%+".contains(&byte);
     if !text.is_empty() && text.bytes().all(plain) {

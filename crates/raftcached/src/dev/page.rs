@@ -1,5 +1,5 @@
-//! The page of `dev --with-page`: a small application whose visitors have a session, which counts their
-//! clicks. The session is in the cluster, and the application reaches it through an agent.
+//! The page of `dev --with-page`: a small application whose visitors have a session, which counts
+//! their clicks. The session is in the cluster, and the application reaches it through an agent.
 
 use std::net::TcpListener;
 
@@ -17,15 +17,15 @@ use serde_json::json;
 use super::NodePlan;
 use crate::config::LOOPBACK;
 
-/// The application, before it takes visitors.
+/// The demo application, bound to its port but not serving yet.
 pub(super) struct Page(TcpListener);
 
 impl Page {
-    /// Takes the port.
+    /// Binds the port on the loopback address.
     ///
     /// # Errors
     ///
-    /// If it is in use.
+    /// If the port is in use.
     pub(super) fn bind(port: u16) -> anyhow::Result<Self> {
         let listener = TcpListener::bind((LOOPBACK, port));
         let listener = listener.with_context(|| format!("--with-page={port}"))?;
@@ -33,7 +33,6 @@ impl Page {
         Ok(Self(listener))
     }
 
-    /// Where a browser finds it.
     pub(super) fn url(&self) -> anyhow::Result<String> {
         Ok(format!("http://{}", self.0.local_addr()?))
     }
@@ -58,7 +57,7 @@ impl Page {
     }
 }
 
-/// Counts a click of the visitor with this cookie; a new visitor gets one.
+/// Counts a click in the visitor's session. A new visitor gets a session cookie.
 async fn click(State(agent): State<Agent>, headers: HeaderMap) -> Response {
     let known = headers.get(header::COOKIE).and_then(|cookies| session(cookies.to_str().ok()?));
     let session = known.unwrap_or_else(|| format!("{:032x}", rand::random::<u128>()));
@@ -91,7 +90,7 @@ async fn click(State(agent): State<Agent>, headers: HeaderMap) -> Response {
         .into_response()
 }
 
-/// The session among the cookies of a request, unless it is forged.
+/// The session id in the cookies of a request, if the id is well-formed.
 fn session(cookies: &str) -> Option<String> {
     let session = cookies.split("; ").find_map(|cookie| cookie.strip_prefix("session="))?;
     let is_ours = session.len() == 32 && session.bytes().all(|byte| byte.is_ascii_hexdigit());

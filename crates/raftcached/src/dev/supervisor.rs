@@ -1,4 +1,4 @@
-//! Looks after one node process of `dev`.
+//! Supervises one node process of `dev`.
 
 use std::fs::OpenOptions;
 use std::os::unix::process::ExitStatusExt as _;
@@ -25,11 +25,11 @@ pub(super) struct Supervisor {
     /// How long after its death the node is started again, if at all.
     pub(super) respawn: Option<Duration>,
     pub(super) events: mpsc::Sender<Event>,
-    /// Its sender's end is the word to stop.
+    /// Dropping the sender stops the supervisor and its node.
     pub(super) stopped: watch::Receiver<()>,
 }
 
-/// The end of a node's process.
+/// A change in the state of a node's process.
 #[derive(Debug)]
 pub(super) enum Event {
     /// The process runs.
@@ -43,7 +43,7 @@ pub(super) enum Event {
 }
 
 impl Supervisor {
-    /// Ends when the node has, and is not to be started again. Leaves no process behind.
+    /// Runs the node until it is stopped, or dies without `respawn`. Leaves no process behind.
     pub(super) async fn run(self) {
         let mut stopped = self.stopped.clone();
         loop {
@@ -51,7 +51,7 @@ impl Supervisor {
                 Ok((mut child, pid)) => tokio::select! {
                     () = self.follow(&mut child, pid) => {}
                     _ = stopped.changed() => {
-                        // Fails only if it has died at this very moment.
+                        // Killing fails only if the node has just died.
                         let _ = child.kill().await;
                         return;
                     }
@@ -82,7 +82,7 @@ impl Supervisor {
             .stdin(Stdio::piped())
             .stdout(log.try_clone().context("log")?)
             .stderr(log)
-            // Ctrl-C on the terminal is for us alone: one end, not four at the same time.
+            // In its own process group the node gets no Ctrl-C, so that only `dev` stops it.
             .process_group(0)
             .kill_on_drop(true)
             .spawn()
@@ -131,7 +131,8 @@ impl Supervisor {
     }
 }
 
-/// Options that name one thing, which three nodes would fight for, or that hide a node from us.
+/// Variables that nodes must not inherit: three nodes would compete for one file or port, and a
+/// daemon would escape its supervisor.
 const NOT_FOR_THREE: [&str; 4] = ["DAEMON", "PIDFILE", "UDP_PORT", "UNIX_SOCKET"];
 
 fn how(status: ExitStatus) -> String {

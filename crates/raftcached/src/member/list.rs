@@ -7,7 +7,7 @@ use super::{Exit, Tool, lag};
 use crate::output::Output;
 use crate::{say, status};
 
-/// The verdict, and a line for each member.
+/// Prints the verdict, and a line for each member.
 pub(super) async fn show(tool: &Tool<'_>) -> anyhow::Result<Exit> {
     let status = match status::ask(tool.cluster).await {
         Ok(status) => status,
@@ -33,7 +33,7 @@ fn state(node: &NodeStatus) -> &'static str {
     if node.state == "down" { "dead" } else { "live" }
 }
 
-/// Entries behind; of the dead nothing is known.
+/// The number of entries that the node has yet to apply; `None` for a dead node.
 fn behind(status: &ClusterStatus, node: &NodeStatus) -> Option<u64> {
     if node.state == "down" { None } else { lag(status, &node.name) }
 }

@@ -1,4 +1,4 @@
-//! `raftcached member recover`: a new cluster begins with what one node holds.
+//! `raftcached member recover`: starts a new cluster from the state of one node.
 
 use std::io::{BufRead as _, IsTerminal as _};
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use super::{Exit, LOOK_EVERY, Tool, read};
 use crate::values::HostPort;
 use crate::{complain, http, status};
 
-/// Asks the node called `from` what it holds, shows it, and has it begin again if that is wanted.
+/// Shows the state of the node called `from`, and after confirmation starts a new cluster from it.
 pub(super) async fn recover(
     tool: &Tool<'_>,
     from: &str,
@@ -51,8 +51,8 @@ pub(super) async fn recover(
     Ok(tool.end(exit, &begun))
 }
 
-/// Posts to each address until the one that has the name answers. With `discard`, the node begins, and
-/// gives up what those nodes hold.
+/// Posts to each address until the node called `from` answers. Without `discard` the node only
+/// reports its state; with `discard` it recovers, and gives up the items of the listed nodes.
 async fn ask<'a>(
     tool: &Tool<'a>,
     from: &str,
@@ -60,7 +60,7 @@ async fn ask<'a>(
 ) -> (Option<&'a HostPort>, Exit, Value) {
     let request = match discard {
         None => json!({ "from": from }),
-        // Older nodes do not know the field.
+        // Older nodes refuse the field `discard`, so an empty list is left out.
         Some([]) => json!({ "from": from, "lose_writes": true }),
         Some(names) => json!({ "from": from, "lose_writes": true, "discard": names }),
     };
@@ -140,6 +140,6 @@ async fn wait_for_leader(address: &HostPort, name: &str) -> (Exit, String) {
 }
 
 const MISDIRECTED: u16 = 421;
-/// The node gives up before.
+/// Longer than the node keeps an admin connection open.
 const SAVE_LIMIT: Duration = Duration::from_secs(130);
 const BEGIN_LIMIT: Duration = Duration::from_secs(600);

@@ -96,7 +96,7 @@ async fn resize(tool: &Tool<'_>, command: &str, options: &ResizeOptions) -> anyh
 async fn follow(tool: &Tool<'_>, witnesses: &[HostPort]) -> bool {
     let (mut answered, mut shown) = (Instant::now(), Instant::now());
     while !is_interrupted() && answered.elapsed() < SILENCE_MAX {
-        // A node that has just restarted may not have the map yet.
+        // A node that has just restarted may not know yet which cluster holds which keys.
         let status = status::ask(witnesses).await.ok().filter(|status| status.quorum);
         if let Some(ClusterStatus { keys: Some(keys), verdict, .. }) = status {
             answered = Instant::now();

@@ -1,4 +1,4 @@
-//! `raftcached_*`: what memcached does not have. Peers are labelled with their names.
+//! `raftcached_*`: the metrics that memcached does not have. Peers are labelled with their names.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,7 +10,7 @@ use replication::status::{KeysStatus, ShardStatus};
 use super::Metrics;
 use super::families::Families;
 
-/// Writes what this node knows of its cluster and of its own part in it.
+/// Writes the metrics of the cluster and of this node's role in it.
 pub(super) fn encode(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Result {
     families.gauges(
         "raftcached_build_info",
@@ -126,7 +126,7 @@ fn members(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Result {
     )?;
     let voters = cluster.nodes.iter().filter(|node| node.voter).count();
     families.gauge("raftcached_voters", "Number of voters.", voters)?;
-    // A node that came back is there twice for a moment, as what it was and as what it is.
+    // A restarted node is briefly listed twice, with its old and its new replica.
     let mut peers = BTreeMap::new();
     for node in cluster.nodes.iter().filter(|node| node.name != metrics.name) {
         let up: &mut bool = peers.entry(node.name.as_str()).or_default();
@@ -186,7 +186,7 @@ fn shards(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Result {
     )
 }
 
-/// By how much the peers that answered are behind.
+/// The lag in log entries of each peer that answered, with its labels.
 fn behind<'a>(
     metrics: &Metrics,
     shard: &'a ShardStatus,

@@ -1,9 +1,10 @@
 //! `memcached_*`: the names, types and labels of prometheus/memcached_exporter, so that dashboards
 //! and alerts made for it find what they look for.
 //!
-//! Numbers of what this server does not have (an LRU crawler, queues to move items between) are 0, as in
-//! `stats`. Some types differ: `memcached_uptime_seconds`, `memcached_slab_mem_requested_bytes` and a
-//! few that are always 0 are counters there, and the names of ours end in `_total`.
+//! Metrics of parts that raftcached lacks (LRU crawler, LRU queues) are 0, as in `stats`.
+//! `memcached_uptime_seconds`, `memcached_slab_mem_requested_bytes` and a few metrics that are
+//! always 0 are counters in the exporter and gauges here, because the name of a counter would get
+//! the suffix `_total`.
 //!
 //! # Source
 //!
@@ -16,7 +17,7 @@ use frontend::OnlyClass;
 use super::Metrics;
 use super::families::Families;
 
-/// Writes what the exporter would say of this node.
+/// Writes the metrics that memcached's exporter would report for this node.
 pub(super) fn encode(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Result {
     let (clients, process) = (&metrics.clients, &metrics.process);
     let accepting = u64::from(metrics.accepting);
@@ -103,7 +104,7 @@ fn commands(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Result {
         [
             sample("get", "hit", totals.get_hits),
             sample("get", "miss", totals.get_misses),
-            // A command under way counts as a set, and gets its own counter when it ends.
+            // A `cas` in progress counts as a set, and moves to its own counter when it ends.
             sample("set", "hit", totals.cmd_set.saturating_sub(cas)),
             sample("cas", "hit", totals.cas_hits),
             sample("cas", "miss", totals.cas_misses),
@@ -157,7 +158,7 @@ fn items(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Result {
     Ok(())
 }
 
-/// As in `stats items` and `stats slabs`, all items are of one class, which is there when they are.
+/// As in `stats items` and `stats slabs`, all items are in one slab class. An empty node has none.
 fn only_class(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Result {
     let engine = &metrics.engine;
     if engine.items == 0 {
@@ -240,7 +241,7 @@ fn commands_of_class(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Res
     )
 }
 
-/// The exporter's figures for settings that say that there is an LRU crawler.
+/// The exporter's gauges for the LRU settings; empty unless `lru_crawler` is on.
 pub(super) fn lru_settings<'a>(
     setting: impl Fn(&str) -> Option<&'a str>,
 ) -> Vec<(&'static str, f64)> {

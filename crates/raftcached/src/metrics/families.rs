@@ -15,7 +15,6 @@ use prometheus_client::metrics::gauge::ConstGauge;
 pub(super) struct Families<'a>(pub(super) DescriptorEncoder<'a>);
 
 impl Families<'_> {
-    /// A number that goes up and down.
     pub(super) fn gauge(
         &mut self,
         name: &str,
@@ -26,7 +25,7 @@ impl Families<'_> {
         ConstGauge::new(value).encode(encoder)
     }
 
-    /// A number that only goes up, but for a restart or `stats reset`. `_total` is added to `name`.
+    /// Writes a counter, which only a restart or `stats reset` lowers. `_total` is added to `name`.
     pub(super) fn counter(
         &mut self,
         name: &str,
@@ -37,7 +36,7 @@ impl Families<'_> {
         ConstCounter::new(value).encode(encoder)
     }
 
-    /// How long things took: a histogram for each value of one label.
+    /// Writes a latency histogram in seconds for each value of one label.
     pub(super) fn waits(
         &mut self,
         name: &str,
@@ -48,7 +47,7 @@ impl Families<'_> {
         #[expect(clippy::cast_precision_loss, reason = "exact for 285 years")]
         let seconds = |us: u64| us as f64 / 1e6;
         for (labels, waits) in samples {
-            // The last range is what the count has beyond these.
+            // The last bucket has no bound, and follows from the total count.
             let buckets: Vec<_> =
                 WAIT_BOUNDS_US.map(seconds).into_iter().zip(waits.counts).collect();
             let (sum, count) = (seconds(waits.sum_us), waits.counts.iter().sum());

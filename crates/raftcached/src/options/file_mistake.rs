@@ -2,7 +2,8 @@
 
 use std::fmt::Write as _;
 
-/// Names a frequent mistake in `text`, with what to write instead; `None` if `error` is about another one.
+/// Names a frequent mistake in `text`, with what to write instead; `None` if `error` is about
+/// another one.
 pub(super) fn explain(text: &str, error: &toml::de::Error) -> Option<String> {
     let start = error.span()?.start;
     let number = text.get(..start)?.matches('\n').count() + 1;
@@ -13,7 +14,7 @@ pub(super) fn explain(text: &str, error: &toml::de::Error) -> Option<String> {
     Some(format!("line {number}: {why}"))
 }
 
-/// An option that does not exist, and the one that is written almost like it.
+/// Explains an unknown key, and suggests the option with the most similar name.
 fn unknown_key(message: &str) -> Option<String> {
     let mut words = message.strip_prefix("unknown field ")?.split('`').skip(1).step_by(2);
     let key = words.next()?;
@@ -28,7 +29,7 @@ fn unknown_key(message: &str) -> Option<String> {
     Some(why)
 }
 
-/// A text without quotation marks.
+/// Explains a string value that lacks its quotation marks.
 fn missing_quotes(line: &str) -> Option<String> {
     let (key, value) = line.split_once('=')?;
     let (key, value) = (key.trim(), value.trim());
@@ -38,7 +39,7 @@ fn missing_quotes(line: &str) -> Option<String> {
     (is_text && is_value(&quoted)).then(|| format!("a text needs quotes: {key} = {quoted}"))
 }
 
-/// Copied from a web page, it looks like a blank.
+/// A no-break space looks like a blank, and comes with text that is copied from a web page.
 const NO_BREAK_SPACE: char = '\u{a0}';
-/// Letters of a name that may be wrong.
+/// The largest edit distance at which an option is suggested.
 const MISTYPED_MAX: usize = 2;

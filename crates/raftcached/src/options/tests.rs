@@ -107,7 +107,7 @@ fn further_hosts_of_the_admin_port_are_names() {
     assert!(error.contains("without a port"), "{error}");
 }
 
-/// `docs/options.md` is written from the definition of the options: `UPDATE=1` does that.
+/// With `UPDATE=1`, this test regenerates `docs/options.md` from the definition of the options.
 #[test]
 fn the_page_of_options_is_up_to_date() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/options.md");

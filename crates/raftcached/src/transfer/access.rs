@@ -1,4 +1,4 @@
-//! How a server that items come from lets others in: a password, TLS.
+//! Password and TLS for the connection to a source server.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -29,7 +29,7 @@ pub(super) trait Duplex: Read + Write + Send {}
 impl<T: Read + Write + Send> Duplex for T {}
 
 impl Access {
-    /// Encrypts a connection to `host`, if that is asked for.
+    /// Wraps a connection to `host` in TLS, if `--from-ca` is set.
     pub(super) fn encrypt(&self, stream: TcpStream, host: &str) -> anyhow::Result<Box<dyn Duplex>> {
         let Some(ca) = &self.from_ca else { return Ok(Box::new(stream)) };
         let name = ServerName::try_from(host.to_owned()).context("TLS")?;
@@ -37,7 +37,7 @@ impl Access {
         Ok(Box::new(StreamOwned::new(connection, stream)))
     }
 
-    /// The request that logs in, if the server wants one.
+    /// The login request, if `--from-password` is set.
     pub(super) fn login(&self) -> anyhow::Result<Option<Vec<u8>>> {
         self.from_password.as_deref().map(|path| login("--from-password", path)).transpose()
     }

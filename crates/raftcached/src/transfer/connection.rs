@@ -15,11 +15,11 @@ use super::access::{Access, Duplex};
 use super::{Item, now};
 use crate::values::HostPort;
 
-/// Sends many requests before it reads their replies.
+/// A connection that pipelines its requests.
 pub(super) struct Connection {
     stream: BufReader<Box<dyn Duplex>>,
     address: String,
-    /// Without them, before version 1.6, items can be read, and not written.
+    /// Whether the server has meta commands (1.6 or later), which writing items requires.
     has_meta: bool,
     /// By how many seconds the clock of [`now`] is ahead of the server's.
     ahead_s: i64,
@@ -29,21 +29,23 @@ pub(super) struct Connection {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Listed {
     pub(super) key: Vec<u8>,
-    /// Bytes that it takes in the server.
+    /// Bytes that the item takes in the server.
     pub(super) len: usize,
-    /// In seconds since 1970, by the server's clock, which can be wrong; `None` is never.
+    /// The deadline in seconds since 1970, by the server's clock, which can be wrong; `None` is
+    /// never.
     pub(super) ends_at: Option<u64>,
-    /// 0 if the server counts no versions.
+    /// The cas unique; 0 if the server has disabled cas.
     pub(super) cas: u64,
 }
 
-/// Items that a server has and that no request can ask for, because their keys are too long in base64.
+/// The number of items that no request can name: their keys need base64, and are too long for it or
+/// on a server without meta commands.
 pub(super) type Unnamed = u64;
 
 /// Figures that a server reports by `stats`.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Stats {
-    /// In seconds since 1970, by the clock that ends its items.
+    /// Seconds since 1970, by the server's clock.
     pub(super) time: u64,
     pub(super) evictions: u64,
     /// Grows whenever the server removes live items by itself: to make room, or to move memory.
@@ -56,18 +58,18 @@ pub(super) struct Stats {
 pub(super) enum Condition {
     /// No item has the key.
     Absent,
-    /// The one under its key still has this version.
+    /// The item under the key still has this cas unique.
     Unchanged(u64),
 }
 
-/// The end of a write.
+/// The outcome of a write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Stored {
-    /// With this version.
+    /// The item was stored, and has this cas unique.
     Done(u64),
     /// The condition did not hold.
     Kept,
-    /// The server's words, which hold for as long as the item is what it is.
+    /// The server replied with this error, which a retry would get again.
     Refused(String),
     /// The outcome is unknown. A second attempt may succeed.
     Failed(String),
@@ -127,7 +129,7 @@ impl Connection {
 
     /// All items that the server has.
     pub(super) fn list(&mut self) -> anyhow::Result<(Vec<Listed>, Unnamed)> {
-        // By the hash table, where there is this way: an item that is used meanwhile does not move there.
+        // Prefer a walk of the hash table, where an item does not move when a client uses it.
         let list = if self.has_meta {
             &b"lru_crawler metadump hash\r\n"[..]
         } else {
@@ -171,7 +173,7 @@ impl Connection {
     pub(super) fn read(&mut self, listed: &[Listed]) -> anyhow::Result<Vec<Option<Item>>> {
         let mut items = self.get(listed.iter().map(|listed| listed.key.as_slice()), "v f t c")?;
         if !self.has_meta {
-            // The listing alone says when an item ends.
+            // Without meta commands, only the listing has the deadline.
             let ends =
                 |listed: &Listed| listed.ends_at.map(|at| at.saturating_add_signed(self.ahead_s));
             for (item, listed) in items.iter_mut().zip(listed) {
@@ -181,7 +183,7 @@ impl Connection {
         Ok(items)
     }
 
-    /// The same without flags and values.
+    /// Like [`Self::read`], but asks only for deadlines and cas uniques.
     pub(super) fn look(&mut self, keys: &[&[u8]]) -> anyhow::Result<Vec<Option<Item>>> {
         self.get(keys.iter().copied(), "t c")
     }
@@ -201,7 +203,7 @@ impl Connection {
         keys.map(|key| if self.has_meta { self.item(key) } else { self.old_item(key) }).collect()
     }
 
-    /// The reply to `gets`.
+    /// Reads the reply to `gets`, which servers without meta commands are sent.
     fn old_item(&mut self, key: &[u8]) -> anyhow::Result<Option<Item>> {
         let line = self.line()?;
         if line == b"END" {
@@ -220,7 +222,7 @@ impl Connection {
 
     fn value(&mut self, len: u64) -> anyhow::Result<Vec<u8>> {
         ensure!(len <= VALUE_LEN_MAX, "{} sends a value of {len} bytes", self.address);
-        // Memory for what comes, and not for what was announced.
+        // Allocate as bytes arrive, because the announced length may be wrong.
         let mut value = Vec::new();
         let read = (&mut self.stream).take(len).read_to_end(&mut value);
         read.with_context(|| self.lost())?;
@@ -284,7 +286,7 @@ impl Connection {
         })
     }
 
-    /// Deletes those of these items that still have the version with them.
+    /// Deletes each item that still has the given cas unique.
     pub(super) fn delete(&mut self, deletes: &[(&[u8], u64)]) -> anyhow::Result<()> {
         let mut requests = Vec::new();
         for (key, cas) in deletes {
@@ -341,7 +343,7 @@ impl Connection {
     }
 }
 
-/// An item without its value, of the words that `mg` replies.
+/// Parses the return flags of `mg` into an item without a value.
 fn item_from<'a>(key: &[u8], words: impl Iterator<Item = &'a [u8]>) -> Option<Item> {
     let mut item = Item { key: key.to_vec(), flags: 0, ends_at: None, value: vec![], cas: 0 };
     for word in words {
@@ -374,7 +376,7 @@ fn listed_from(line: &[u8]) -> Option<Listed> {
     Some(listed)
 }
 
-/// Without the percent signs.
+/// Decodes percent encoding.
 fn decoded(text: &[u8]) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(text.len());
     let mut bytes = text.iter();
@@ -401,8 +403,8 @@ fn push_request(command: &str, key: &[u8], options: &str, out: &mut Vec<u8>) {
     out.extend_from_slice(format!(" {options}{base64}\r\n").as_bytes());
 }
 
-/// The key as a request has it, and whether that is base64: for blanks and control bytes. None if it is
-/// too long then.
+/// Encodes a key for a request, and returns whether base64 was needed for blanks or control bytes.
+/// Returns `None` if the encoded key is too long.
 fn word(key: &[u8]) -> Option<(Cow<'_, [u8]>, bool)> {
     if key.iter().all(|byte| b' ' < *byte && *byte != 0x7f) {
         return Some((Cow::Borrowed(key), false));
@@ -411,12 +413,12 @@ fn word(key: &[u8]) -> Option<(Cow<'_, [u8]>, bool)> {
     (encoded.len() <= engine::KEY_LEN_MAX).then_some((Cow::Owned(encoded), true))
 }
 
-/// The exptime for the flag `T` of an item that expires after `left` seconds. The server reads numbers above
-/// 30 days as dates, so these need its clock `time`.
+/// The exptime for the flag `T` of an item that expires after `left` seconds. The server reads
+/// numbers above 30 days as dates, so these need its clock `time`.
 fn ttl(left: Option<u64>, time: u64) -> i64 {
     let Some(left) = left else { return 0 };
     let number = if left <= TTL_MAX { left } else { time.saturating_add(left) };
-    // 0 would be never.
+    // An exptime of 0 would never expire.
     if left == 0 { -1 } else { i64::try_from(number).unwrap_or(i64::MAX) }
 }
 

@@ -6,8 +6,8 @@
 //!
 //! ```text
 //! "raftcached items" and the version, u8
-//! for each item: 1 u8, flags u32, ends_at u64 (seconds since 1970, 0 is never), key_len u8, value_len u32,
-//!                key, value
+//! for each item: 1 u8, flags u32, ends_at u64 (seconds since 1970, 0 is never), key_len u8,
+//!                value_len u32, key, value
 //! 0 u8, how many items u64, xxh3 of all before this number u64
 //! ```
 
@@ -31,8 +31,8 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Creates a file with access for its owner alone. With `replaces`, an existing file stays until the new
-    /// one is complete.
+    /// Creates a file with access for its owner alone. With `replaces`, an existing file stays
+    /// until the new one is complete.
     pub(super) fn create(path: &Path, replaces: bool) -> anyhow::Result<Self> {
         ensure!(
             replaces || !path.exists(),
@@ -92,7 +92,7 @@ impl Writer {
 ///
 /// # Errors
 ///
-/// If it is damaged, cut short, or not such a file.
+/// If the file is damaged, truncated, or not a backup.
 pub(super) fn check(path: &Path) -> anyhow::Result<usize> {
     let mut reader = Reader::open(path)?;
     let mut count = 0;
@@ -166,7 +166,7 @@ impl Reader {
         Ok(bytes)
     }
 
-    /// Takes memory for what there is, whatever a damaged length says.
+    /// Reads `len` bytes. Allocates only for bytes that exist, because `len` may be damaged.
     fn bytes(&mut self, len: u32) -> anyhow::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         let read = (&mut self.file).take(len.into()).read_to_end(&mut bytes);

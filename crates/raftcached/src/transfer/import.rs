@@ -1,11 +1,11 @@
 //! `raftcached import`: a running memcached moves into the cluster while clients go on using it.
 //!
-//! The first round copies all items. Each later one copies what has changed since, and deletes what has
-//! been deleted, unless a client of the cluster has written to the same item: versions tell. The memcached
-//! is never connected to again: one that has lost its items would seem to have deleted them.
+//! The first round copies all items. Each later round copies changes and deletions, unless the cas
+//! unique shows that a client of the cluster has written the same item. Import never reconnects to
+//! the memcached, because a restarted, empty server would seem to have deleted all items.
 //!
-//! Pages that only read a session prolong its life, on either side, and change no version. So the
-//! later of two deadlines counts, and a copy with a deadline that import has not set is never
+//! Applications touch a session when they read it, on either side, which changes no cas unique. So
+//! the later of two deadlines counts, and a copy with a deadline that import has not set is never
 //! deleted. No clocks of two machines are compared: a deadline travels as the seconds that are
 //! left.
 
@@ -45,11 +45,12 @@ pub(crate) struct ImportOptions {
 /// An item as it was when it was copied.
 #[derive(Debug, Clone, Copy)]
 struct Copied {
-    /// Its version in the memcached.
+    /// The item's cas unique in the memcached.
     from: u64,
-    /// Its deadline there, by the memcached's clock. A touch changes nothing else.
+    /// The item's deadline in the memcached, by that server's clock. A touch changes nothing else.
     listed: Option<u64>,
-    /// The version in the cluster; 0 as soon as a client of the cluster has changed the item.
+    /// The cas unique in the cluster; 0 if the write was refused, or a client of the cluster has
+    /// changed the item.
     to: u64,
     /// The deadline that import gave to the copy, and when, both by the clock of [`now`].
     ends_at: Option<u64>,
@@ -57,7 +58,7 @@ struct Copied {
 }
 
 impl Copied {
-    /// Whether this deadline of the copy is another one than import has set.
+    /// Whether the copy's deadline `ends_at` differs from the deadline that import has set.
     fn is_moved(&self, ends_at: Option<u64>) -> bool {
         differ(self.ends_at, ends_at, self.inaccuracy())
     }
@@ -66,8 +67,8 @@ impl Copied {
         self.ends_at.is_some_and(|at| at <= now() + self.inaccuracy())
     }
 
-    /// In seconds. Nodes whose clocks have been wrong count up to a thousandth faster or slower,
-    /// and both servers can be nodes.
+    /// The tolerance for deadlines, in seconds. Cluster time runs up to a thousandth faster or
+    /// slower after a clock error, and both servers can be nodes.
     fn inaccuracy(&self) -> u64 {
         SET_WITHIN_S + now().saturating_sub(self.at) / 500
     }
@@ -79,7 +80,8 @@ struct Import {
     to: Connection,
     to_address: HostPort,
     copied: HashMap<Vec<u8>, Copied>,
-    /// The figures of the memcached: `removals` before the last listing, the others before the first.
+    /// The figures of the memcached: `removals` before the last listing, the others before the
+    /// first.
     stats: Stats,
 }
 
@@ -116,13 +118,14 @@ pub(crate) fn run(options: &ImportOptions) -> anyhow::Result<u8> {
             tally.failed = changes.failed;
             return Ok(tally.status());
         }
-        // A listing of many items is work for the memcached.
+        // Pause at least as long as the round took, because a listing puts load on the memcached.
         sleep_unless_interrupted(ROUND_EVERY.max(began.elapsed()));
     }
 }
 
 impl Import {
-    /// Copies what is new or has changed since the last round; returns how many items it has deleted.
+    /// Copies what is new or has changed since the last round; returns how many items it has
+    /// deleted.
     fn round(&mut self, tally: &mut Tally) -> anyhow::Result<u64> {
         let removals = self.from.stats()?.removals;
         let (listed, unnamed) = self.from.list()?;
@@ -171,8 +174,8 @@ impl Import {
         Ok(())
     }
 
-    /// When each item may be written. Those that clients of the cluster have prolonged get the
-    /// later deadline.
+    /// Returns the write condition of each item. An item that a client of the cluster has touched
+    /// gets the later of its two deadlines.
     fn conditions(&mut self, items: &mut [(&Listed, Item)]) -> anyhow::Result<Vec<Condition>> {
         let known = items.iter().map(|(_, item)| item.key.as_slice());
         let known: Vec<_> = known.filter(|key| self.copied.contains_key(*key)).collect();
@@ -184,7 +187,7 @@ impl Import {
                 continue;
             };
             conditions.push(match there.next().flatten() {
-                // The item was touched in the memcached just before it expired, and here it has expired.
+                // The copy has expired, but the item was touched in the memcached just in time.
                 None if copied.may_have_ended() => Condition::Absent,
                 Some(there) if there.cas == copied.to && copied.is_moved(there.ends_at) => {
                     item.ends_at = later(item.ends_at, there.ends_at);
@@ -196,8 +199,8 @@ impl Import {
         Ok(conditions)
     }
 
-    /// Takes an item of the cluster for a copy if it is equal: an earlier import has made it, or this one
-    /// before the connection broke. If it ends earlier, the memcached's has been touched since.
+    /// Treats an equal item in the cluster as a copy, made by an earlier import or before a
+    /// reconnect. Extends the copy's deadline if the item has since been touched in the memcached.
     fn adopt(
         &mut self,
         items: &mut [(&Listed, Item)],
@@ -237,10 +240,9 @@ impl Import {
             let found = self.from.look(&keys)?;
             gone.extend(keys.into_iter().zip(found).filter(|(_, found)| found.is_none()));
         }
-        // Sessions that were evicted or flushed look like deleted ones, and may be in use in the
-        // cluster. So may those that have expired: the cluster knows by itself when they end there.
-        // After a flush, nothing is deleted any more, because `flush_all 60` removes items when it
-        // has long been counted.
+        // Evicted, flushed and expired items look deleted, but their copies may be in use, and the
+        // cluster expires copies by itself. After a flush no copy is ever deleted, because
+        // `flush_all 60` removes items long after `stats` has counted the command.
         let stats = self.from.stats()?;
         let all_were_deleted =
             (stats.removals, stats.flushes) == (self.stats.removals, self.stats.flushes);
@@ -248,7 +250,7 @@ impl Import {
         for (key, _) in gone {
             let Some(copied) = self.copied.remove(key) else { continue };
             let has_expired = copied.listed.is_some_and(|at| at <= stats.time);
-            // A node ends its items by the time of its cluster, which is not in its `stats`.
+            // A node expires items by cluster time, which its `stats` do not show.
             let may_have_expired = has_expired || copied.may_have_ended();
             if all_were_deleted && !may_have_expired && copied.to != 0 {
                 deletes.push((key, copied));
@@ -273,8 +275,8 @@ impl Import {
         self.in_cluster(|to| to.look(keys))
     }
 
-    /// Does something in the cluster, and connects again if the node is away for a while. What may have been
-    /// done before that is not done twice, because each write has its condition.
+    /// Runs `work` on the cluster, and reconnects and retries for up to [`AWAY_MAX`]. A retry
+    /// repeats no write, because every write is conditional.
     fn in_cluster<T>(
         &mut self,
         mut work: impl FnMut(&mut Connection) -> anyhow::Result<T>,
@@ -293,12 +295,12 @@ impl Import {
     }
 }
 
-/// `None` is never.
+/// The later of two deadlines; `None` is never.
 fn later(one: Option<u64>, other: Option<u64>) -> Option<u64> {
     Some(one?.max(other?))
 }
 
-/// Whether two deadlines are more than so many seconds apart.
+/// Whether two deadlines are more than `by` seconds apart.
 fn differ(one: Option<u64>, other: Option<u64>, by: u64) -> bool {
     match (one, other) {
         (Some(one), Some(other)) => by < one.abs_diff(other),

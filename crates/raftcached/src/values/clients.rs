@@ -10,11 +10,11 @@ use super::BadValue;
 /// A port as `-p` and `-U` take it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Port {
-    /// 0: none.
+    /// 0: no port.
     Off,
-    /// -1: any free one.
+    /// -1: any free port.
     Any,
-    /// This one, never 0.
+    /// A fixed port, never 0.
     Number(u16),
 }
 
@@ -60,7 +60,7 @@ impl FromStr for UnixMask {
 pub(crate) struct IdleTimeout(pub(crate) u32);
 
 impl IdleTimeout {
-    /// `None`: for ever.
+    /// The timeout; `None` if idle connections stay open.
     pub(crate) fn limit(self) -> Option<Duration> {
         (self.0 != 0).then(|| Duration::from_secs(self.0.into()))
     }
@@ -111,7 +111,7 @@ pub(crate) enum Dialect {
 }
 
 impl Dialect {
-    /// The only protocol there is; `None`: both.
+    /// The only protocol that is accepted; `None`: both text and binary.
     pub(crate) fn only(self) -> Option<protocol::Protocol> {
         match self {
             Self::Auto => None,

@@ -1,4 +1,4 @@
-//! An operator's requests, as far as they get without a node, for the fuzz targets.
+//! Parses and validates admin requests without a node, for the fuzz targets.
 
 use axum::body::Bytes;
 use axum::http::StatusCode;
@@ -8,11 +8,11 @@ use super::super::target;
 use super::{Add, Body, Recover, Refusal, Remove, Replace, checked, parse, reachable};
 use crate::config::is_node_name;
 
-/// Reads the body of a request, or, of kind 4, the query of a move.
+/// Parses the body of a request (`kind` 0 to 3), or else the query of `/v1/leader`.
 ///
 /// # Panics
 ///
-/// If what is taken names no node, or what is refused is not the client's fault.
+/// If an invalid node name is accepted, or a refusal is not status 400 with a reason.
 pub fn request(kind: u8, bytes: &[u8]) {
     let refused = match kind {
         0 => taken(bytes, |Add { name, peer, .. }| {
