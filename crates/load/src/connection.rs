@@ -16,7 +16,8 @@ use crate::{Operation, Random, Work};
 pub(crate) struct Connection {
     pub(crate) address: SocketAddr,
     pub(crate) stream: TcpStream,
-    /// It stores every so many-th item, from its own number on: no two connections store the same.
+    /// The connection stores the items whose index modulo the number of connections is `number`, so
+    /// that no two connections store the same item.
     number: usize,
     random: Random,
     output: Vec<u8>,
@@ -24,7 +25,7 @@ pub(crate) struct Connection {
     input: Vec<u8>,
     read_len: usize,
     pending: VecDeque<Pending>,
-    /// When it last sent or received anything.
+    /// The time at which the connection last sent or received bytes.
     pub(crate) active_at: Instant,
 }
 
@@ -33,7 +34,7 @@ pub(crate) struct Connection {
 struct Pending {
     operation: Operation,
     index: usize,
-    /// The version that is stored; for a get, the oldest that it may find.
+    /// The version that a set stores, or the oldest version that a get may find.
     version: u32,
     due: Instant,
 }
@@ -44,7 +45,7 @@ impl Connection {
             address,
             stream: connect(address, PATIENCE)?,
             number,
-            // The same keys in the same order for every server.
+            // A fixed seed gives every server the same keys in the same order.
             random: Random(number as u64),
             output: Vec::new(),
             input: Vec::new(),
@@ -54,7 +55,7 @@ impl Connection {
         })
     }
 
-    /// Forgets what it waits for, and connects to `address`.
+    /// Abandons the pending requests, and connects to `address`.
     pub(crate) fn reopen(&mut self, address: SocketAddr) -> anyhow::Result<()> {
         self.pending.clear();
         self.input.clear();
@@ -112,7 +113,7 @@ impl Connection {
         sent.with_context(|| format!("sending to {}", self.address))
     }
 
-    /// Reads once, and judges the replies that are there.
+    /// Reads from the socket once, and checks all complete replies.
     pub(crate) fn receive(
         &mut self,
         items: &mut Items,
@@ -171,7 +172,7 @@ impl Connection {
     }
 }
 
-/// Counts the answer, and says what is wrong with it.
+/// Counts the answer in `seen`. Returns a description if the answer is wrong.
 fn judge(
     answer: Answer<'_>,
     Pending { index, version, .. }: Pending,
@@ -216,6 +217,6 @@ fn connect(address: SocketAddr, patience: Duration) -> anyhow::Result<TcpStream>
 }
 
 const PATIENCE: Duration = Duration::from_secs(10);
-/// All other connections wait meanwhile.
+/// The timeout of a reconnect is short, because all other connections wait meanwhile.
 const PATIENCE_AGAIN: Duration = Duration::from_millis(50);
 const READ_LEN: usize = 64 * 1024;

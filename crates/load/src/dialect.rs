@@ -1,4 +1,4 @@
-//! Requests as servers want them, and their replies.
+//! Encodes requests and parses replies in each protocol.
 
 use std::io::Write as _;
 
@@ -7,17 +7,17 @@ use serde::Serialize;
 use crate::Operation;
 use crate::items::Items;
 
-/// The language of a server.
+/// The protocol of a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Dialect {
     /// `get` and `set` of memcached's text protocol.
     Text,
-    /// Its meta commands.
+    /// `mg` and `ms` of memcached's meta commands.
     Meta,
-    /// Its binary protocol.
+    /// memcached's binary protocol.
     Binary,
-    /// Redis, whose replicas must have a `SET` before it counts.
+    /// Redis's protocol. A `SET` counts as stored once `WAIT` confirms one replica.
     Redis,
 }
 
@@ -28,7 +28,7 @@ pub(crate) enum Answer<'a> {
     Found(&'a [u8]),
     Missing,
     Stored,
-    /// An error, as it stands there.
+    /// An error or an unexpected reply, with the bytes to report.
     Refused(&'a [u8]),
 }
 
@@ -73,7 +73,7 @@ impl Dialect {
         }
     }
 
-    /// The reply at the beginning of `bytes`, and its length. `None`: it is not there yet.
+    /// The reply at the beginning of `bytes`, and its length; `None` if the reply is incomplete.
     pub(crate) fn reply<'a>(
         self,
         items: &Items,
@@ -98,7 +98,7 @@ impl Dialect {
                 if self != Self::Redis {
                     return Some((Answer::Stored, stored.len()));
                 }
-                // How many replicas have it.
+                // `WAIT` replies with the number of replicas that have the value.
                 let (count, whole) = (bytes.get(stored.len())?, stored.len() + 3);
                 let answer =
                     if *count == b'0' { Answer::Refused(b"no replica") } else { Answer::Stored };
@@ -145,7 +145,7 @@ fn binary_reply(operation: Operation, bytes: &[u8]) -> Option<(Answer<'_>, usize
     Some((answer, end))
 }
 
-/// `value_len` without key and extras.
+/// Appends the header of a request. `value_len` excludes key and extras.
 fn write_binary_header(out: &mut Vec<u8>, opcode: u8, extras_len: u8, value_len: usize) {
     let body_len = u32::try_from(usize::from(KEY_LEN + extras_len) + value_len).unwrap_or(u32::MAX);
     out.extend_from_slice(&[0x80, opcode, 0, KEY_LEN, extras_len, 0, 0, 0]);

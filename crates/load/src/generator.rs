@@ -18,7 +18,7 @@ use crate::{Operation, Work};
 #[derive(Debug)]
 pub struct Load {
     epoll: Epoll,
-    /// Rings when the next request is due.
+    /// Fires when the next request is due.
     timer: TimerFd,
     addresses: Vec<SocketAddr>,
     connections: Vec<Connection>,
@@ -31,12 +31,12 @@ struct Schedule {
     /// When the next request is due, at a fixed rate.
     due: Instant,
     end: Instant,
-    /// Time between two writes; none: as soon as the last reply is there.
+    /// Time between two writes. With `None`, a connection sends as soon as it has all replies.
     period: Option<Duration>,
 }
 
 impl Schedule {
-    /// The moment at which the next request was due, if that has come.
+    /// If a request is due, advances the schedule and returns the time at which it was due.
     fn take(&mut self, now: Instant) -> Option<Instant> {
         let due = self.next(now)?;
         (due <= now).then(|| {
@@ -47,7 +47,8 @@ impl Schedule {
 
     /// When the next request is due; none after the last one.
     fn next(&self, now: Instant) -> Option<Instant> {
-        // A request that could not be sent in time waits, and its latency counts from when it was due.
+        // A request that could not be sent in time waits, and its latency counts from when it was
+        // due.
         let due = if self.period.is_some() { self.due } else { now };
         let is_hopeless = self.end + LATE_MAX < now;
         (due < self.end && !is_hopeless).then_some(due)
@@ -59,7 +60,7 @@ impl Load {
     ///
     /// # Errors
     ///
-    /// If an address does not accept them.
+    /// If a connection cannot be opened.
     pub fn connect(addresses: &[SocketAddr], work: Work) -> anyhow::Result<Self> {
         let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC).context("creating an epoll set")?;
         let flags = TimerFlags::TFD_CLOEXEC | TimerFlags::TFD_NONBLOCK;
@@ -78,13 +79,14 @@ impl Load {
 
     /// Sends requests for `duration`, then waits for the last replies.
     ///
-    /// Every request has its reply when this returns, so CPU clocks read around it cover whole requests.
-    /// `look` sees all replies so far several times a second, and can end the run with an error.
+    /// No request is pending on return, so CPU clocks read around the call cover whole requests.
+    /// The callback `look` gets the totals several times a second, and can end the run with an
+    /// error.
     ///
     /// # Errors
     ///
-    /// Those of `look`. With [`Work::is_strict`], also a wrong reply, a closed connection, and no reply
-    /// for ten seconds.
+    /// If `look` fails. With [`Work::is_strict`], also on a wrong reply, a closed connection, or
+    /// ten seconds without a reply.
     pub fn run(
         &mut self,
         items: &mut Items,
@@ -123,7 +125,7 @@ impl Load {
             let replies = seen.replies();
             for event in events.iter().take(ready_count) {
                 if event.data() == TIMER {
-                    // It has rung; it is set again when it is needed.
+                    // Clear the expired timer; `ring_at` sets it again when needed.
                     let _ = self.timer.wait();
                     continue;
                 }
@@ -152,14 +154,14 @@ impl Load {
     /// Sends the next requests on a connection.
     fn ask(&mut self, number: usize, items: &mut Items, due: Instant) -> anyhow::Result<()> {
         let connection = self.connections.get_mut(number).context("no such connection")?;
-        // If it cannot be sent there will be no reply: that is seen when the connection is read.
+        // A run that is not strict notices a failed send when it next reads the connection.
         connection.ask(items, &self.work, due).or_else(|error| match self.work.is_strict {
             true => Err(error),
             false => Ok(()),
         })
     }
 
-    /// Reads from a connection, and says whether that was all that it had waited for.
+    /// Reads from a connection, and returns whether the connection has just become idle.
     fn receive(
         &mut self,
         number: usize,
@@ -176,7 +178,7 @@ impl Load {
         }
     }
 
-    /// Gives up what a connection waits for, and connects to the next address that accepts.
+    /// Counts the pending requests as errors, and reconnects to the next address that accepts.
     fn replace(&mut self, number: usize, seen: &mut Seen) -> anyhow::Result<()> {
         let connection = self.connections.get_mut(number).context("no such connection")?;
         seen.counts.errors += connection.waiting();
@@ -219,7 +221,7 @@ impl Load {
 ///
 /// # Errors
 ///
-/// If the connection fails; with `is_strict`, also on a wrong reply.
+/// If the connection or the callback `look` fails; with `is_strict`, also on a wrong reply.
 pub fn visit(
     address: SocketAddr,
     items: &mut Items,
@@ -249,11 +251,11 @@ fn watch(epoll: &Epoll, connection: &Connection, number: usize) -> anyhow::Resul
     epoll.add(&connection.stream, event).context("watching a connection")
 }
 
-/// The timer's number among the connections'.
+/// The epoll token of the timer. The token of a connection is its number.
 const TIMER: u64 = u64::MAX;
-/// No reply for this long is as bad as a closed connection; the operation budget of a node is 2 s.
+/// A connection without a reply for this long counts as failed. A node's operation budget is 2 s.
 const STALL: Duration = Duration::from_secs(10);
-/// For so long after the end, requests are sent that were due before it.
+/// Overdue requests are still sent for this long after the end of a run.
 const LATE_MAX: Duration = Duration::from_secs(5);
 const RETRY_AFTER: Duration = Duration::from_millis(10);
 const LOOK_EVERY: Duration = Duration::from_millis(100);

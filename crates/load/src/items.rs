@@ -1,5 +1,5 @@
-//! The items that a server must hold. Values follow from an item's number and version, so only versions
-//! are kept.
+//! The items that a server must hold. Values follow from an item's number and version, so only
+//! versions are kept.
 
 use std::ops::RangeInclusive;
 
@@ -18,17 +18,17 @@ pub struct Shape {
 }
 
 impl Shape {
-    /// An item's number and its version are in each value.
+    /// The shortest value in bytes: every value begins with the item's number and version.
     pub const VALUE_LEN_MIN: usize = STAMP_LEN;
 }
 
-/// The items of one server, as they must be.
+/// The expected state of a server's items.
 #[derive(Debug)]
 pub struct Items {
     pub(crate) shape: Shape,
     pub(crate) dialect: Dialect,
     versions: Vec<Versions>,
-    /// Values are cut from it.
+    /// Random bytes from which the values are cut.
     noise: Vec<u8>,
 }
 
@@ -50,7 +50,7 @@ impl Items {
         Self { shape, dialect, versions, noise }
     }
 
-    /// How many there are, and how large.
+    /// The number and the sizes of the items.
     pub fn shape(&self) -> &Shape {
         &self.shape
     }
@@ -67,25 +67,24 @@ impl Items {
         versions.sent
     }
 
-    /// The server has acknowledged that version.
+    /// Records that the server has acknowledged `version`.
     pub(crate) fn acknowledge(&mut self, index: usize, version: u32) {
         if let Some(versions) = self.versions.get_mut(index) {
             versions.acknowledged = versions.acknowledged.max(version);
         }
     }
 
-    /// The oldest version that a get may find from now on; 0: it may find nothing.
+    /// The oldest version that a get may find from now on; 0 allows a miss.
     pub(crate) fn acknowledged(&self, index: usize) -> u32 {
         self.versions.get(index).map_or(0, |versions| versions.acknowledged)
     }
 
-    /// Appends the value of that version.
     pub(crate) fn append_value(&self, index: usize, version: u32, out: &mut Vec<u8>) {
         out.extend_from_slice(&stamp(index, version));
         out.extend_from_slice(self.rest(index));
     }
 
-    /// The version of the item that `value` is; `None` if the value belongs to another item.
+    /// The version in `value`; `None` if `value` was never sent for this item.
     pub(crate) fn version(&self, index: usize, value: &[u8]) -> Option<u32> {
         let (stamped, rest) = value.split_first_chunk::<STAMP_LEN>()?;
         let [.., v0, v1, v2, v3] = *stamped;
@@ -118,7 +117,8 @@ fn stamp(index: usize, version: u32) -> [u8; STAMP_LEN] {
 }
 
 const STAMP_LEN: usize = 12;
-/// A prime, so many that values of neighbours cannot be compressed together.
+/// The number of offsets into `noise`: a large prime, so that the values of neighbouring items
+/// cannot be compressed together.
 const NOISE_STEPS: usize = 1_048_573;
 
 #[cfg(test)]

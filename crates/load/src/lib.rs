@@ -7,8 +7,9 @@
 //!                  └──▶ Seen: counts, latencies, and what was lost
 //! ```
 //!
-//! One thread serves all connections, so that it takes little from the server beside it. Each value says
-//! whose it is and which version: a reply costs one comparison.
+//! One thread serves all connections, so that the generator takes little CPU time from a server on
+//! the same machine. Each value contains its item's number and version, so checking a reply costs
+//! one comparison.
 
 mod connection;
 mod dialect;
@@ -47,22 +48,22 @@ impl Operation {
 /// The requests that are sent, and how many of them at a time.
 #[derive(Debug, Clone, Copy, PartialEq, serde::Serialize)]
 pub struct Work {
-    /// Connections that ask at the same time.
+    /// The number of concurrent connections.
     pub connections: usize,
     /// Requests that a connection sends at once; the next ones follow the last reply.
     pub depth: usize,
     /// How many of a hundred requests are gets.
     pub gets_percent: u32,
-    /// Whether few items are asked for often, as by Zipf's law, or all alike.
+    /// Whether keys are chosen by Zipf's law, and not uniformly.
     pub is_skewed: bool,
-    /// Requests per second, whatever the server takes; `None`: as many as it answers.
+    /// Requests per second, regardless of latency; `None`: as many as the server answers.
     pub rate: Option<f64>,
     /// Whether a miss, an error or a lost connection ends the run; otherwise they are counted.
     pub is_strict: bool,
 }
 
 impl Work {
-    /// One operation alone, as fast as it is answered, and every reply must be right.
+    /// A strict load of one operation on uniformly chosen keys, without a rate limit.
     pub fn only(operation: Operation, connections: usize, depth: usize) -> Self {
         let gets_percent = if operation == Operation::Get { 100 } else { 0 };
         let (is_skewed, rate, is_strict) = (false, None, true);

@@ -11,8 +11,7 @@ impl Random {
         usize::try_from(self.next() >> 32).unwrap_or_default() % bound
     }
 
-    /// The next number below `bound`, by Zipf's law: the second half as often as the first, the third a
-    /// third as often.
+    /// The next number below `bound`, by Zipf's law: rank k has a frequency of roughly 1/k.
     pub(crate) fn skewed_below(&mut self, bound: usize) -> usize {
         #[expect(clippy::cast_precision_loss, reason = "it is random")]
         let (share, span) = ((self.next() >> 11) as f64 / (1_u64 << 53) as f64, (bound + 1) as f64);

@@ -14,11 +14,11 @@ pub struct Seen {
     pub counts: Counts,
     /// From the first request to the last reply.
     pub elapsed: Duration,
-    /// The longest time without a right reply.
+    /// The longest time without a hit, a miss or an acknowledged set.
     pub gap: Duration,
-    /// Nanoseconds from the moment at which a request was due to the end of its reply.
+    /// Latencies of gets: nanoseconds from the time a request was due to the end of its reply.
     pub get_ns: Histogram<u64>,
-    /// The same for sets.
+    /// Latencies of sets: nanoseconds from the time a request was due to the end of its reply.
     pub set_ns: Histogram<u64>,
 }
 
@@ -52,12 +52,12 @@ impl Seen {
         Ok(Self { counts, elapsed, gap, get_ns, set_ns })
     }
 
-    /// Right replies.
+    /// The number of hits, misses and acknowledged sets.
     pub fn replies(&self) -> u64 {
         self.counts.hits + self.counts.misses + self.counts.stored
     }
 
-    /// Right replies per second.
+    /// Hits, misses and acknowledged sets per second.
     #[expect(clippy::cast_precision_loss, reason = "a rate")]
     pub fn per_second(&self) -> f64 {
         self.replies() as f64 / self.elapsed.as_secs_f64().max(f64::MIN_POSITIVE)
@@ -66,7 +66,7 @@ impl Seen {
     /// Latencies of both operations.
     pub fn latency_ns(&self) -> Histogram<u64> {
         let mut both = self.get_ns.clone();
-        // Both have the same bounds.
+        // Adding cannot fail, because both histograms have the same bounds.
         let _ = both.add(&self.set_ns);
         both
     }
