@@ -38,8 +38,8 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Table> {
     let (idle, memory) = (cpu::idle_share(&pids, options.measured())?, resident_mib(&pids)?);
     let (idle, memory) = (100.0 * idle / count, memory / count);
     table.notes.push(format!("an idle agent: {memory:.1} MiB, {idle:.2} % of a processor"));
-    // One busy agent; many that have little to do; many that are busy, and with clients that send the
-    // requests of many threads over one connection, as spymemcached does.
+    // The loads: one busy agent, many nearly idle agents, many busy agents, and many agents whose
+    // clients pipeline the requests of many threads, as spymemcached does.
     let loads = [("1 agent", 1, 60, 1)];
     let loads = loads.into_iter().chain(
         [(60, 1), (600, 1), (600, 16)]
@@ -62,7 +62,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Table> {
 ///
 /// # Errors
 ///
-/// If it does not in time.
+/// If the agent does not accept connections in time.
 pub(crate) fn start(
     hosts: &Hosts,
     program: &Path,
@@ -79,7 +79,7 @@ pub(crate) fn start(
     Ok(agent)
 }
 
-/// Resident memory of all together.
+/// The total resident memory of the processes.
 fn resident_mib(pids: &[Pid]) -> anyhow::Result<f64> {
     let resident_kib = |pid: &Pid| {
         let status = fs::read_to_string(format!("/proc/{pid}/status")).context("its status")?;

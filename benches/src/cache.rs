@@ -17,7 +17,7 @@ use crate::table::Table;
 ///
 /// # Errors
 ///
-/// If a process does not start or ends, a reply is wrong, or leadership does not rest.
+/// If a process does not start or ends, a reply is wrong, or the leader changes.
 pub(crate) fn run(options: &Options) -> anyhow::Result<Table> {
     let directory = tempfile::tempdir().context("creating a directory for logs")?;
     let directory = directory.path();
@@ -87,7 +87,7 @@ pub(crate) fn loads() -> impl Iterator<Item = Work> {
     [Operation::Get, Operation::Set].into_iter().flat_map(of).chain([mixed])
 }
 
-/// Whether the processor time through the leader is within its limits, with a line for each.
+/// Checks CPU time through the leader. Returns a line for each limit, and whether all are met.
 pub(crate) fn judge(table: &Table) -> (String, bool) {
     let (mut lines, mut met) = (String::new(), true);
     for (operation, depth, limit) in
@@ -106,7 +106,7 @@ pub(crate) fn judge(table: &Table) -> (String, bool) {
     (lines, met)
 }
 
-/// CPU time of everybody, and of this benchmark with all it started.
+/// CPU time of the whole machine, and of this benchmark with its child processes.
 #[derive(Debug)]
 struct Clocks<'a> {
     pids: &'a [Pid],
@@ -121,7 +121,7 @@ impl<'a> Clocks<'a> {
         Ok(Self { pids, at: Instant::now(), machine: cpu::machine_busy_time()?, ours })
     }
 
-    /// How many CPUs were busy with something else since then, on average.
+    /// The average number of CPUs that other programs have used since these clocks were read.
     fn foreign_cpus(&self) -> anyhow::Result<f64> {
         let now = Self::read(self.pids)?;
         let machine = now.machine.saturating_sub(self.machine);

@@ -1,4 +1,4 @@
-//! The endpoints side by side: one memcached, and three nodes.
+//! Starts the servers that are measured: raftcached, memcached, Redis, Hazelcast and Infinispan.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -24,17 +24,16 @@ struct Node {
     name: String,
     process: NodeProcess,
     client: SocketAddr,
-    /// Only a node of raftcached has these.
+    /// Only a node of raftcached has an admin address and a peer address.
     admin: Option<SocketAddr>,
     peer: Option<SocketAddr>,
 }
 
-/// Which node is which, by index.
+/// The indices of the leader and of one follower.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Roles {
-    /// Leads every shard.
     pub(crate) leader: usize,
-    /// The first of the others, if there are any.
+    /// The first node that does not lead; the leader itself if there is only one node.
     pub(crate) follower: usize,
 }
 
@@ -43,9 +42,9 @@ pub(crate) struct Roles {
 pub(crate) struct Setup {
     /// 1 to 3.
     pub(crate) node_count: usize,
-    /// `-m` of each.
+    /// The `-m` of each node.
     pub(crate) memory_mib: u64,
-    /// Whether each has a data directory, called like itself, and answers after an fsync.
+    /// Whether each node has a data directory, named after the node, and replies after an fsync.
     pub(crate) is_durable: bool,
 }
 
@@ -91,7 +90,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// If they do not in time.
+    /// If the replicas do not follow in time.
     pub(crate) fn start_redis(
         hosts: &Hosts,
         program: &Path,
@@ -134,7 +133,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// If they do not in time.
+    /// If the members do not form a cluster in time.
     pub(crate) fn start_java(system: System, directory: &Path) -> anyhow::Result<Self> {
         let addresses = free_addresses(2 * NODE_COUNT)?;
         let (clients, members) = addresses.split_at(NODE_COUNT);
@@ -160,7 +159,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// If they do not form a cluster in time.
+    /// If the nodes do not form a cluster in time.
     pub(crate) fn start_raftcached(
         hosts: &Hosts,
         program: &Path,
@@ -209,7 +208,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// If a node ends, or it takes too long.
+    /// If a node ends, or the wait times out.
     pub(crate) fn wait_until_settled(&mut self) -> anyhow::Result<()> {
         let admins: Vec<SocketAddr> = self.nodes.iter().filter_map(|node| node.admin).collect();
         let (can_lose, hosts) = (self.can_lose(), self.hosts.clone());
@@ -230,11 +229,11 @@ impl Cluster {
         Ok(())
     }
 
-    /// Says who leads. Other systems than raftcached are asked at the first node.
+    /// Finds the leader and a follower. In other systems, the first node counts as the leader.
     ///
     /// # Errors
     ///
-    /// If the first node does not know a leader of all shards.
+    /// If the first node knows no leader, or reports a degraded cluster.
     pub(crate) fn roles(&self) -> anyhow::Result<Roles> {
         let first = self.nodes.first().context("a cluster without nodes")?;
         let leader = match first.admin {
@@ -264,11 +263,11 @@ impl Cluster {
         Ok(node.client)
     }
 
-    /// The addresses between the nodes, as options take them.
+    /// The peer addresses, separated by commas as in `--cluster`.
     ///
     /// # Errors
     ///
-    /// If these are no nodes of raftcached.
+    /// If the servers are not nodes of raftcached.
     pub(crate) fn peers(&self) -> anyhow::Result<String> {
         let peers = self.nodes.iter().map(|node| node.peer.map(|peer| peer.to_string()));
         let peers: Option<Vec<_>> = peers.collect();
@@ -280,8 +279,8 @@ impl Cluster {
         self.nodes.first().and_then(|node| node.admin).context("an admin address")
     }
 
-    /// The client addresses that must lead to all items, each on the machine of the same number. Other systems
-    /// than raftcached are asked at the first node alone.
+    /// The client addresses at which all items must be readable, in the order of their machines.
+    /// Other systems than raftcached are checked at their first node only.
     pub(crate) fn holders(&self) -> Vec<SocketAddr> {
         let nodes = self.nodes.iter().enumerate();
         let holds = |(index, node): &(usize, &Node)| *index == 0 || node.admin.is_some();
@@ -299,7 +298,7 @@ impl Cluster {
 }
 
 impl System {
-    /// As the program and logs name it.
+    /// The name of the system in the arguments of `Rival.java` and in the names of log files.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Hazelcast => "hazelcast",
@@ -308,12 +307,13 @@ impl System {
     }
 }
 
-/// The leader in the eyes of the node at `admin`, once as many nodes as `can_lose` may be lost.
+/// The leader that the node at `admin` names. Fails until the cluster tolerates `can_lose`
+/// failures.
 fn settled_leader(admin: SocketAddr, can_lose: usize) -> anyhow::Result<String> {
     let status = Status::parse(&http::get(admin.port(), "/v1/status")?.body)?;
     ensure!(status.quorum && can_lose <= status.can_lose, "{}", status.verdict);
     Ok(status.leader().context("no node leads")?.to_owned())
 }
 
-/// More than the items of most parts need.
+/// The `-m` of most parts, which is more than their items need.
 pub(crate) const MEMORY_MIB: u64 = 1024;

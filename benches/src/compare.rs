@@ -1,7 +1,7 @@
-//! Part `compare`: what a write costs in the systems that one could use instead.
+//! Part `compare`: the cost of a write in raftcached and in its alternatives.
 //!
-//! All systems run at the same time and are measured in turn. The option `--results` writes the table
-//! and a picture, which the README shows.
+//! All systems run at the same time and are measured in turn. The option `--results` writes the
+//! table and a picture, which the README shows.
 
 use std::fmt::{self, Write as _};
 use std::fs;
@@ -20,7 +20,7 @@ use crate::options::Options;
 use crate::summary::Row;
 use crate::{cpu, etcd, network, redis};
 
-/// Every system, the one with the fewest copies first.
+/// The results of all systems, ordered by the number of copies that they keep.
 #[derive(Debug, Serialize)]
 pub(crate) struct CompareReport {
     machine: String,
@@ -32,7 +32,7 @@ pub(crate) struct CompareReport {
 
 #[derive(Debug, Serialize)]
 struct Measured {
-    /// When a write is answered.
+    /// The durability that a write has when it is acknowledged.
     promise: &'static str,
     set: Row,
     /// Gets are not measured with etcd, whose clients read by another protocol.
@@ -50,7 +50,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<CompareReport> {
     let (on_one, on_two) = ("one copy, gone with its machine", "two of three copies");
     let (no_failover_loses, on_disks) =
         ("two of three copies, none lost in a failover", "two of three disks");
-    // The servers run as long as these do.
+    // The servers run until these vectors are dropped.
     let (mut sides, mut rivals) = (Vec::new(), Vec::new());
     let mut add = |name, promise, side: Side, rests: bool| {
         let way = side.leader(name)?;
@@ -87,7 +87,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<CompareReport> {
         Measured { promise, get: get.map(|at| gets.remove(at)), set }
     });
     let measured: Vec<_> = measured.collect();
-    // They would take processor time.
+    // Stop the servers, which would take CPU time from the next measurement.
     drop((rivals, sides));
     let between_machines = network::sets(options, CONNECTION_COUNT)?;
     let date = Command::new("date").arg("+%F").output().context("asking for the date")?;
@@ -139,7 +139,7 @@ impl CompareReport {
         out
     }
 
-    /// A bar for each system.
+    /// Draws an SVG chart with a bar for each system.
     fn picture(&self) -> String {
         let speed = |set: &Row| set.median(|sample| sample.operations_per_s);
         let here = self.rivals.iter().map(|rival| (&rival.set, rival.promise));

@@ -1,7 +1,8 @@
 //! Servers under the same load, in turn.
 //!
-//! All systems run at the same time, and each is measured first now and then. So whatever slows the machine slows all
-//! alike, and the middle one of many ratios is right to some percent.
+//! All systems run at the same time, and their order rotates with each turn. A slow phase of the
+//! machine therefore slows all systems alike, and the median of many ratios is accurate to a few
+//! percent.
 
 use std::cell::RefCell;
 use std::fmt::Debug;
@@ -32,14 +33,14 @@ pub(crate) struct Side {
 #[derive(Debug)]
 pub(crate) struct Contender {
     pub(crate) name: &'static str,
-    /// The processes whose time counts.
+    /// The processes whose CPU time is measured.
     pids: Vec<Pid>,
-    /// Whether they are stopped while others are measured: Java is busy when it is idle.
+    /// Whether the processes are suspended between their turns, because an idle JVM uses CPU time.
     rests: bool,
     asked: Box<dyn Asked>,
 }
 
-/// Something that takes requests.
+/// A system that can be put under load.
 pub(crate) trait Asked: Debug {
     /// Opens the connections of `work`.
     fn connect(&self, work: Work) -> anyhow::Result<Box<dyn Busy + '_>>;
@@ -47,21 +48,21 @@ pub(crate) trait Asked: Debug {
 
 /// Open connections.
 pub(crate) trait Busy {
-    /// Keeps them busy for `length`, and checks every reply.
+    /// Keeps the connections busy for `length`, and checks every reply.
     fn run(&mut self, length: Duration) -> anyhow::Result<Phase>;
 
     /// Checks that all copies have what was written.
     fn check(&mut self) -> anyhow::Result<()>;
 }
 
-/// How often each is measured, and for how long.
+/// The number and the length of each contender's measurements.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Turns {
     pub(crate) count: u32,
     pub(crate) length: Duration,
 }
 
-/// Measures all of them with the same load.
+/// Measures all contenders under the same load.
 ///
 /// # Errors
 ///
@@ -114,7 +115,7 @@ impl Contender {
         Self { name, pids, rests: false, asked: Box::new(asked) }
     }
 
-    /// From now on it is stopped while others are measured.
+    /// Suspends the contender's processes, which then run only during its own turns.
     ///
     /// # Errors
     ///
@@ -152,7 +153,7 @@ impl Side {
         Ok(Self { roles: cluster.roles()?, cluster, items: Rc::new(RefCell::new(items)) })
     }
 
-    /// Nodes of raftcached with all items.
+    /// Starts nodes of raftcached, and stores all items.
     ///
     /// # Errors
     ///
@@ -168,7 +169,7 @@ impl Side {
         Self::fill(cluster, value_len, Dialect::Text)
     }
 
-    /// Clients of the leader; of the first server where none leads.
+    /// A contender whose clients use the leader, or the first server of a system without a leader.
     ///
     /// # Errors
     ///
@@ -178,7 +179,7 @@ impl Side {
         self.through(name, leader, vec![self.cluster.client(leader)?], &[])
     }
 
-    /// Clients of a follower.
+    /// A contender whose clients use a follower.
     ///
     /// # Errors
     ///
@@ -188,7 +189,8 @@ impl Side {
         self.through(name, follower, vec![self.cluster.client(follower)?], &[])
     }
 
-    /// Clients on `machine` of these addresses, behind which are `also` other processes than the nodes.
+    /// A contender whose clients connect from `machine` to `clients`. The CPU time of the processes
+    /// in `also` is added to that of the nodes.
     ///
     /// # Errors
     ///
@@ -206,7 +208,8 @@ impl Side {
         Ok(Contender::new(name, pids, Ways { hosts, machine, clients, holders, items }))
     }
 
-    /// An election without a fault is a defect, and its figures are of no use.
+    /// Checks that the leader is unchanged: an election without a fault is a defect, and spoils the
+    /// figures.
     ///
     /// # Errors
     ///
@@ -221,10 +224,10 @@ impl Side {
 #[derive(Debug)]
 struct Ways {
     hosts: Hosts,
-    /// Where the clients are.
+    /// The index of the machine on which the clients run.
     machine: usize,
     clients: Vec<SocketAddr>,
-    /// All that must hold the items.
+    /// The addresses at which all items must be readable.
     holders: Vec<SocketAddr>,
     items: Rc<RefCell<Items>>,
 }
@@ -267,7 +270,7 @@ fn visit(address: SocketAddr, items: &mut Items, operation: Operation) -> anyhow
 
 /// Keys in each server; all of them fit in memory many times over.
 pub(crate) const ITEM_COUNT: usize = 10_000;
-/// Bytes of each value, unless the options say otherwise. There are limits for this length alone.
+/// The default length of a value in bytes. The limits of `--assert` apply to this length only.
 pub(crate) const VALUE_LEN: u16 = 100;
 
 #[cfg(test)]
@@ -275,8 +278,8 @@ mod tests {
     use super::*;
     use crate::cluster::MEMORY_MIB;
 
-    /// Method: a memcached poses as one of two that hold the same items. The one that is asked is right at every
-    /// time, so that only the other one can give it away.
+    /// Method: two independent memcacheds pose as replicas. The server under load always replies
+    /// correctly, so only reading back from the other server can reveal the missing writes.
     #[test]
     fn servers_that_do_not_replicate_give_no_figure() {
         if cluster_tests::lacks("memcached") {

@@ -63,7 +63,7 @@ fn busy_time(stat: &str) -> Option<Duration> {
     Some(Duration::from_millis(busy * TICK_MS))
 }
 
-/// Returns the time that the machine's host gave the CPUs to others, since it started.
+/// Returns the steal time since boot: CPU time that the hypervisor gave to other guests.
 ///
 /// # Errors
 ///
@@ -111,7 +111,8 @@ pub(crate) fn machine() -> anyhow::Result<String> {
     Ok(format!("{count} x {model}, Linux {}", kernel.trim()))
 }
 
-/// Who may run where. A child inherits the CPUs of the thread that started it.
+/// The CPU sets of the load generator and the servers. A child process inherits the set of the
+/// thread that started it.
 #[derive(Debug, Clone)]
 pub(crate) struct Pinning {
     generator: CpuSet,
@@ -143,7 +144,7 @@ impl Pinning {
         Ok(Self { generator, measured })
     }
 
-    /// Moves the calling thread, and what it starts, to the measured processes' CPUs.
+    /// Moves the calling thread, and its future children, to the measured processes' CPUs.
     ///
     /// # Errors
     ///
@@ -167,9 +168,9 @@ fn this_thread() -> Pid {
     Pid::from_raw(0)
 }
 
-/// How often an idle watch looks whether the run was interrupted.
-/// A cluster sends fewer heartbeats when no client has asked for anything for a second.
+/// A cluster sends fewer heartbeats after a second without requests.
 const QUIET_AFTER: Duration = Duration::from_millis(1500);
+/// How often an idle measurement checks whether the run was interrupted.
 const IDLE_STEP: Duration = Duration::from_millis(200);
 /// `/proc/stat` counts in `USER_HZ`, which is 100 on every architecture that we build for.
 const TICK_MS: u64 = 10;

@@ -39,7 +39,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Table> {
     Ok(table)
 }
 
-/// What this disk takes for one durable write: the floor of any latency here.
+/// The median time of one durable write to this disk, which is the floor of a set's latency.
 fn disk_sync_us(directory: &Path) -> anyhow::Result<f64> {
     let mut file = std::fs::File::create(directory.join("sync")).context("creating a file")?;
     let mut took_us = Vec::new();

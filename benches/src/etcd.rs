@@ -1,7 +1,7 @@
 //! A cluster of etcd, and the load on it: `KV.Put` over gRPC, as etcd's own benchmark does it.
 //!
-//! Field numbers are those of etcd's `api/etcdserverpb/rpc.proto` and `api/mvccpb/kv.proto`; what
-//! is not needed here is left out, and prost skips it.
+//! Field numbers are those of etcd's `api/etcdserverpb/rpc.proto` and `api/mvccpb/kv.proto`. Unused
+//! fields are left out, and prost skips them.
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
@@ -25,7 +25,7 @@ use crate::interrupt;
 use crate::node_process::{NodeProcess, free_addresses};
 use crate::summary::Phase;
 
-/// Three members, and the runtime of one thread that asks them.
+/// Three members of etcd, and the single-threaded runtime of their clients.
 #[derive(Debug)]
 struct Etcd {
     members: Vec<Member>,
@@ -45,7 +45,7 @@ struct BusyEtcd<'a> {
     connections: Vec<Connection>,
 }
 
-/// An HTTP/2 connection of its own, with one request on the way.
+/// A dedicated HTTP/2 connection with one request in flight.
 #[derive(Debug, Clone)]
 struct Connection {
     rpc: Grpc<Channel>,
@@ -55,7 +55,7 @@ struct Connection {
     random: Random,
     /// Makes every value differ from the one before.
     version: u64,
-    /// What the last answered put wrote.
+    /// The key and the value of the last acknowledged put.
     last: Option<(Vec<u8>, Vec<u8>)>,
     value_len: u16,
 }
@@ -64,7 +64,7 @@ struct Connection {
 ///
 /// # Errors
 ///
-/// If they do not form a cluster in time.
+/// If the members do not form a cluster in time.
 pub(crate) fn start(
     program: &Path,
     directory: &Path,
@@ -82,7 +82,7 @@ pub(crate) fn start(
 }
 
 impl Etcd {
-    /// With etcd's default timers. Waits until all know one leader.
+    /// Starts the members with etcd's default timers, and waits until each knows a leader.
     fn start(program: &Path, directory: &Path, value_len: u16) -> anyhow::Result<Self> {
         let addresses = free_addresses(2 * MEMBER_COUNT)?;
         let (clients, peers) = addresses.split_at(MEMBER_COUNT);
@@ -197,7 +197,7 @@ impl Busy for BusyEtcd<'_> {
 }
 
 impl Connection {
-    /// Writes the next version of one of its keys; says how long the answer took.
+    /// Writes the next version of one of this connection's keys, and returns the latency.
     async fn put(&mut self) -> anyhow::Result<Duration> {
         let own_count = ITEM_COUNT.saturating_sub(self.index).div_ceil(self.stride);
         let key = self.index + self.stride * self.random.below(own_count);
@@ -251,7 +251,7 @@ struct PutRequest {
 #[derive(Clone, PartialEq, prost::Message)]
 struct PutResponse {}
 
-/// Without more fields: one key, linearizable.
+/// A request that has only a key is a linearizable read of that key.
 #[derive(Clone, PartialEq, prost::Message)]
 struct RangeRequest {
     #[prost(bytes = "vec", tag = "1")]
@@ -290,6 +290,6 @@ struct ResponseHeader {
 const MEMBER_COUNT: usize = 3;
 /// History is kept until etcd is told to compact it, and the default of 2 GiB ends a long run.
 const BACKEND_LEN_MAX: &str = "8589934592";
-/// No answer for this long ends the run.
+/// The timeout of connections and requests. A timeout ends the run.
 const STALL: Duration = Duration::from_secs(10);
 const LATENCY_NS_MAX: u64 = 60_000_000_000;

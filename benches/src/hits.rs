@@ -1,7 +1,7 @@
 //! Part `hits`: how many reads a full cache answers, beside memcached with the same `-m`.
 //!
-//! An application reads keys and stores what is not there, as it does in front of a database. Each trace of
-//! keys is one that other orders of eviction are known to be good or bad at.
+//! The client reads keys and stores each miss, as an application does in front of a database. The
+//! traces are patterns at which other eviction policies are known to be good or bad.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,7 +18,7 @@ use crate::cluster::{Cluster, Setup};
 use crate::hosts::Hosts;
 use crate::options::Options;
 
-/// The share of reads that each server answered.
+/// The hit ratio of each server for each trace.
 #[derive(Debug, Serialize)]
 pub(crate) struct Hits(Vec<TraceHits>);
 
@@ -29,7 +29,7 @@ struct TraceHits {
     raftcached: f64,
 }
 
-/// Runs all traces on both.
+/// Runs all traces on memcached and on raftcached.
 ///
 /// # Errors
 ///
@@ -66,9 +66,9 @@ impl fmt::Display for Hits {
 enum Trace {
     /// Keys by Zipf's law with this exponent.
     Zipf(f64),
-    /// The same with 0.9, and now and then many keys that come once.
+    /// Zipf's law with exponent 0.9, interrupted by scans of keys that are read once.
     Scans,
-    /// The same with 0.9, but other keys become the frequent ones.
+    /// Zipf's law with exponent 0.9, while the set of frequent keys shifts.
     Drift,
     /// All keys in turn, a few more than there is room for.
     Loop,
@@ -114,8 +114,8 @@ impl Trace {
     }
 }
 
-/// Begins with an empty cache, reads the keys through all servers in turn, and stores those that are missing.
-/// Returns the share of hits after the first third.
+/// Begins with an empty cache, reads the keys through all servers in turn, and stores those that
+/// are missing. Returns the share of hits after the first third.
 fn read_through(servers: &[SocketAddr], keys: &[usize]) -> anyhow::Result<f64> {
     let ports = servers.iter().map(SocketAddr::port);
     let mut clients = ports.map(TextClient::connect).collect::<Result<Vec<_>, _>>()?;
@@ -166,5 +166,5 @@ const READS: usize = 800_000;
 const READS_AT_ONCE: usize = 32;
 const SCAN_EVERY: usize = 160_000;
 const SCAN_LEN: usize = 60_000;
-/// Some 15 % more than there is room for.
+/// The loop has about 15 % more keys than the cache can hold.
 const LOOP_LEN: usize = 63_250;

@@ -6,8 +6,8 @@
 //!   machine 2 ── cable ──┘
 //! ```
 //!
-//! A machine is a network namespace. It has a loopback device of its own, so that clients of its node and its
-//! admin port use 127.0.0.1 as on a single machine.
+//! A machine is a network namespace. It has a loopback device of its own, so that clients of its
+//! node and its admin port use 127.0.0.1 as on a single machine.
 
 use std::fs::File;
 use std::net::Ipv4Addr;
@@ -19,16 +19,16 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use nix::sched::{CloneFlags, setns, unshare};
 
-/// Where the processes of a cluster run. A clone is the same.
+/// The machines on which the processes of a cluster run. Clones share the machines.
 #[derive(Debug, Clone)]
 pub(crate) enum Hosts {
-    /// All on this machine.
+    /// All processes run on this machine.
     Here,
-    /// Each on a machine of its own.
+    /// Each node runs in a network namespace of its own.
     Apart(Arc<Network>),
 }
 
-/// Some machines and the wire between them, for as long as it lives.
+/// Network namespaces and the wire process between them, which is killed on drop.
 #[derive(Debug)]
 pub(crate) struct Network {
     machines: Vec<File>,
@@ -36,11 +36,11 @@ pub(crate) struct Network {
 }
 
 impl Hosts {
-    /// Machines that need `round_trip` for a question and its answer. For root alone.
+    /// Creates machines with the given round-trip time between them. Needs root.
     ///
     /// # Errors
     ///
-    /// If the system does not allow it.
+    /// If the system refuses a namespace or a network device.
     pub(crate) fn apart(round_trip: Duration) -> anyhow::Result<Self> {
         let machines: Vec<File> = (0..NODE_COUNT).map(|_| machine()).collect::<Result<_, _>>()?;
         let wire = wire(&machines, round_trip / 2)?;
@@ -51,11 +51,11 @@ impl Hosts {
         Ok(Self::Apart(Arc::new(network)))
     }
 
-    /// Does `work` on the machine at `index`: processes that it starts stay there, and so do connections.
+    /// Runs `work` on the machine at `index`. Processes and sockets that `work` creates stay there.
     ///
     /// # Errors
     ///
-    /// Those of `work`.
+    /// If the namespace cannot be entered, or `work` fails.
     pub(crate) fn at<T: Send>(
         &self,
         index: usize,
@@ -76,7 +76,7 @@ impl Hosts {
         }
     }
 
-    /// The address of the machine at `index`, for the others.
+    /// The address at which other machines reach the machine at `index`.
     pub(crate) fn address(&self, index: usize) -> Ipv4Addr {
         match self {
             Self::Here => Ipv4Addr::LOCALHOST,
@@ -118,8 +118,8 @@ fn machine() -> anyhow::Result<File> {
     made.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// Starts this program again, as the wire. Its standard streams are the cables: only a system call that has no
-/// safe form in Rust makes them, and Python has it.
+/// Starts this program again as the wire, with a TAP device ("cable") as each standard stream.
+/// Python creates the devices, because the `ioctl` has no safe wrapper in Rust.
 fn wire(machines: &[File], delay: Duration) -> anyhow::Result<Child> {
     use std::os::fd::AsRawFd as _;
     let own = std::process::id();
@@ -131,7 +131,7 @@ fn wire(machines: &[File], delay: Duration) -> anyhow::Result<Child> {
     command.spawn().context("starting python3")
 }
 
-/// As many as can lose one.
+/// The smallest cluster that tolerates a failure.
 pub(crate) const NODE_COUNT: usize = 3;
 
 const CABLES: &str = r#"
@@ -148,8 +148,8 @@ os.sched_setscheduler(0, os.SCHED_FIFO, os.sched_param(50))
 os.execv(sys.argv[4], sys.argv[4:])
 "#;
 
-/// Sets the machine's address, and the hardware addresses of the others, because the wire passes on no broadcast
-/// that could ask for them.
+/// Sets the machine's addresses, and static ARP entries for the other machines, because the wire
+/// forwards no broadcasts.
 fn plug_in(index: usize) -> anyhow::Result<()> {
     let begun = Instant::now();
     while !ip(&["link", "set", "cable", "address", &hardware_address(index)])? {
@@ -178,7 +178,7 @@ fn address(index: usize) -> Ipv4Addr {
     Ipv4Addr::new(10, 77, 0, u8::try_from(index + 1).unwrap_or(u8::MAX))
 }
 
-/// The wire finds the machine by the last number.
+/// The MAC address of a machine. The wire routes frames by the last byte.
 fn hardware_address(index: usize) -> String {
     format!("02:00:00:00:00:{index:02x}")
 }

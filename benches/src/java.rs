@@ -1,5 +1,5 @@
-//! Hazelcast and Infinispan: caches with two copies and an endpoint for memcached's clients, which run
-//! in Java and come from Maven.
+//! Hazelcast and Infinispan: caches with two copies and an endpoint for memcached's clients, which
+//! run in Java and come from Maven.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -40,7 +40,7 @@ impl Java {
         Ok(Some(Self { directory }))
     }
 
-    /// Three members with all items, after Java has compiled what it runs often.
+    /// Starts three members, stores all items, and warms up the JIT compiler.
     ///
     /// # Errors
     ///

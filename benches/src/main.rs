@@ -2,10 +2,10 @@
 //!
 //! ```text
 //!   one file for each part ──▶ cluster, etcd, java    servers, started and stopped here
-//!        │                        └─▶ hosts           each on a machine of its own, if asked for
-//!        ├─▶ contest ──▶ crate load                   requests out, every reply compared with what it must be
-//!        │      └──────▶ cpu                          CPU clocks of all measured processes together
-//!        └─▶ table                                    medians and ratios, for people and as JSON
+//!        │                        └─▶ hosts           optionally a machine for each server
+//!        ├─▶ contest ──▶ crate load                   sends requests and checks every reply
+//!        │      └──────▶ cpu                          CPU time of all measured processes
+//!        └─▶ table                                    medians and ratios, as text and JSON
 //! ```
 //!
 //! # Invariants

@@ -1,6 +1,6 @@
 //! Part `network`: sets and gets between machines, beside a Redis with two replicas.
 //!
-//! Each node has a machine of its own, and clients stand on that of the node or agent that they ask.
+//! Each node has a machine of its own. Clients run on the machine of their node or agent.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::summary::Row;
 use crate::table::Table;
 use crate::{agents, redis};
 
-/// Measures at each round trip; no table if the system does not allow other networks.
+/// Measures at each round-trip time. Returns no table without root, which namespaces need.
 ///
 /// # Errors
 ///
@@ -60,8 +60,8 @@ fn measure(options: &Options, round_trip_ms: f64) -> anyhow::Result<Table> {
     Ok(table)
 }
 
-/// Sets of Redis and on the leader, between machines that are a millisecond apart; none where the system does
-/// not allow other networks.
+/// Measures sets on Redis and on the leader, at a round-trip time of 1 ms. Returns no rows without
+/// root, which namespaces need.
 ///
 /// # Errors
 ///
@@ -81,5 +81,5 @@ pub(crate) fn sets(options: &Options, connections: usize) -> anyhow::Result<Vec<
 }
 
 const CONNECTION_COUNTS: [usize; 7] = [1, 2, 4, 10, 25, 50, 200];
-/// Clients that think between two requests.
+/// Requests per second of the load whose clients pause between requests.
 const CALM_RATE: f64 = 2000.0;

@@ -50,7 +50,7 @@ impl NodeProcess {
         Ok(Pid::from_raw(i32::try_from(self.child.id()).context("a process id")?))
     }
 
-    /// Polls `is_ready` until it says so.
+    /// Polls `is_ready` until it returns true.
     ///
     /// # Errors
     ///
@@ -76,7 +76,7 @@ impl NodeProcess {
         Ok(())
     }
 
-    /// Waits until it has written this line.
+    /// Waits until the process has printed `line`.
     ///
     /// # Errors
     ///
@@ -101,13 +101,13 @@ impl NodeProcess {
 
 impl Drop for NodeProcess {
     fn drop(&mut self) {
-        // It may have ended by itself; there is nobody left to tell otherwise.
+        // Errors are ignored: the process may have ended already, and `drop` cannot report them.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// Returns `count` different loopback addresses that nobody listens on at the moment.
+/// Returns `count` different loopback addresses that are free at the moment.
 ///
 /// # Errors
 ///

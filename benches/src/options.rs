@@ -125,7 +125,7 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Whether `part` was asked for; a control has only the first.
+    /// Whether `part` is to be measured. `--control` measures only [`Part::Cache`].
     pub(crate) fn has(&self, part: Part) -> bool {
         if self.beside.is_some() {
             return false;
@@ -140,7 +140,7 @@ impl Options {
     ///
     /// # Errors
     ///
-    /// If it cannot be made.
+    /// If the directory cannot be created.
     pub(crate) fn scratch_directory(&self) -> anyhow::Result<TempDir> {
         let made = match &self.disk {
             None => tempfile::tempdir(),
@@ -149,7 +149,7 @@ impl Options {
         made.context("creating a directory on the disk to measure")
     }
 
-    /// How much the node holds whose snapshot is watched.
+    /// Bytes of keys and values that the node holds in the part `snapshot`.
     pub(crate) fn snapshot_bytes(&self) -> u64 {
         let usual = if self.quick { QUICK_SNAPSHOT_MIB } else { SNAPSHOT_MIB };
         self.snapshot_mib.unwrap_or(usual) * 1024 * 1024
@@ -160,12 +160,12 @@ impl Options {
         Duration::from_secs_f64(if self.quick { QUICK_SECONDS } else { self.seconds })
     }
 
-    /// As many turns as the command line says.
+    /// The turns that `--rounds` asks for.
     pub(crate) fn rounds(&self) -> Turns {
         Turns { count: self.rounds, length: self.measured() / self.rounds }
     }
 
-    /// Turns that are so short that all find the machine in the same mood.
+    /// Turns that are so short that all contenders meet the same background load.
     pub(crate) fn bursts(&self) -> Turns {
         let count = self.measured().as_millis().div_ceil(BURST.as_millis());
         Turns { count: u32::try_from(count).unwrap_or(u32::MAX), length: BURST }
@@ -196,7 +196,7 @@ impl Options {
     }
 }
 
-/// Accepts what `Duration` can hold and a person would wait for.
+/// Parses `--seconds`, within bounds that fit a `Duration` and are practical to wait for.
 fn seconds(text: &str) -> Result<f64, String> {
     let seconds: f64 = text.parse().map_err(|_| "not a number".to_owned())?;
     if (SECONDS_MIN..=SECONDS_MAX).contains(&seconds) {

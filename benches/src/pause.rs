@@ -1,12 +1,12 @@
 //! Part `snapshot`: what clients notice of a snapshot that is written beside their requests.
 //!
 //! ```text
-//!   fill ──▶ write fast, almost as much as makes the node write a snapshot ──▶ ask at a steady rate
+//!   fill ──▶ write at full speed until a snapshot is almost due ──▶ ask at a steady rate
 //!                                                                              │
 //!   quiet │ building: the unfinished file is there │ quiet  ◀── bursts ────────┘
 //! ```
 //!
-//! One node, so that it is alone with its disk and its CPUs as it would be on a machine of its own.
+//! The cluster has one node, so that no other node competes for the disk and the CPUs.
 
 use std::fs::DirEntry;
 use std::path::{Path, PathBuf};
@@ -54,7 +54,7 @@ fn measure(options: &Options, value_len: usize, notes: &mut Vec<String>) -> anyh
     let (begun, mut built_for, mut last) = (Instant::now(), Duration::ZERO, None);
     while last.is_none_or(|last: Instant| last.elapsed() < QUIET_AFTER) {
         ensure!(begun.elapsed() < BUILT_WITHIN, "no snapshot was written in {BUILT_WITHIN:?}");
-        // So that the log grows.
+        // Grow the log towards the next snapshot.
         writer.run(&mut items, WRITE_FOR, &mut |_| interrupt::check())?;
         let (was_building, stolen) = (is_building(&files), cpu::stolen_time()?);
         let seen = load.run(&mut items, BURST, &mut |_| interrupt::check())?;
@@ -63,7 +63,7 @@ fn measure(options: &Options, value_len: usize, notes: &mut Vec<String>) -> anyh
             (built_for, last) = (built_for + seen.elapsed, Some(Instant::now()));
             building.add(&seen, is_disturbed)?;
         } else if QUIET_AFTER < begun.elapsed() {
-            // The disk has taken all that was written fast.
+            // By this time the disk has absorbed the writes of `come_close`.
             quiet.add(&seen, is_disturbed)?;
         }
     }
@@ -74,8 +74,8 @@ fn measure(options: &Options, value_len: usize, notes: &mut Vec<String>) -> anyh
     Ok(())
 }
 
-/// Writes until little is missing for the next snapshot, which comes when the log since the last one is as
-/// long as that.
+/// Writes until the next snapshot is almost due. A snapshot is due when the log has grown by the
+/// size of the last snapshot.
 fn come_close(
     writer: &mut Load,
     items: &mut Items,
@@ -103,7 +103,7 @@ fn come_close(
 struct Window {
     gets: Histogram<u64>,
     sets: Histogram<u64>,
-    /// The longest get and set while the host left the CPUs alone.
+    /// The longest get and set, in nanoseconds, of the bursts without steal time.
     undisturbed: [u64; 2],
 }
 
@@ -144,7 +144,7 @@ fn is_building(files: &Path) -> bool {
 /// Bytes of the newest snapshot, 0 without one.
 fn snapshot_bytes(files: &Path) -> anyhow::Result<u64> {
     let snapshots = entries(files, "snapshot-")?;
-    // It may have been replaced since it was listed.
+    // A snapshot may have been replaced since the directory was listed.
     let lens = snapshots.iter().map(|entry| entry.metadata().map_or(0, |file| file.len()));
     Ok(lens.max().unwrap_or(0))
 }
@@ -165,14 +165,14 @@ const MIB: u64 = 1024 * 1024;
 const MEMORY_FACTOR: u64 = 4;
 /// A node writes no snapshot before its log has grown by this much.
 const SNAPSHOT_BYTES_MIN: u64 = 64 * MIB;
-/// What is left of the log before the next snapshot is written slowly.
+/// The share of the log between two snapshots that is written at full speed.
 const CLOSE: f64 = 0.93;
 const KEY_LEN: usize = 14;
 const COMMAND_OVERHEAD: usize = 24;
 /// Measured requests per second.
 const RATE: f64 = 2000.0;
 const BURST: Duration = Duration::from_millis(50);
-/// Between two bursts.
+/// The time of unmeasured writes between two bursts.
 const WRITE_FOR: Duration = Duration::from_millis(3);
 const BUILT_WITHIN: Duration = Duration::from_secs(180);
 const QUIET_AFTER: Duration = Duration::from_secs(2);

@@ -1,7 +1,7 @@
 //! Part `redis`: a replicated set beside that of a Redis with two replicas.
 //!
-//! Redis answers a `SET` at once, and `WAIT 1` after it when one replica has the value, too. That is the
-//! nearest that it comes to what raftcached promises of every set.
+//! Redis answers a `SET` at once, and a following `WAIT 1` when one replica has the value. The pair
+//! is the closest equivalent of a set in raftcached.
 
 use std::path::Path;
 use std::process::Command;
@@ -15,7 +15,7 @@ use crate::hosts::Hosts;
 use crate::options::Options;
 use crate::table::Table;
 
-/// Measures sets on both; an empty table if there is no Redis.
+/// Measures sets on Redis and on raftcached. The table is empty if Redis is not installed.
 ///
 /// # Errors
 ///
@@ -36,7 +36,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Table> {
     Ok(table)
 }
 
-/// A Redis with two replicas and all items; none if it is not installed.
+/// Starts a Redis with two replicas, and stores all items; `None` if Redis is not installed.
 ///
 /// # Errors
 ///
@@ -54,5 +54,5 @@ pub(crate) fn start(
     Side::fill(cluster, options.value_len, Dialect::Redis).map(Some)
 }
 
-/// Its name in the tables.
+/// The name of Redis in the tables.
 pub(crate) const NAME: &str = "Redis, WAIT 1";

@@ -29,9 +29,9 @@ impl From<Seen> for Phase {
 #[derive(Debug, Serialize)]
 pub(crate) struct Row {
     pub(crate) work: Work,
-    /// Who was asked.
+    /// The name of the contender.
     pub(crate) name: &'static str,
-    /// One for each turn, in their order.
+    /// One sample for each turn, in order.
     pub(crate) samples: Vec<Sample>,
 }
 
@@ -42,11 +42,9 @@ pub(crate) struct Sample {
     pub(crate) operations_per_s: f64,
     /// CPU time of all processes of the target per reply.
     pub(crate) cpu_us: f64,
-    /// Half of the replies took no longer.
     pub(crate) latency_us_p50: f64,
-    /// 99 of 100 replies took no longer.
     pub(crate) latency_us_p99: f64,
-    /// The load generator's share of one CPU; near 1, it and not the target is the limit.
+    /// The load generator's share of one CPU. Near 1, the generator is the bottleneck.
     pub(crate) generator_cpus: f64,
     /// Replies in this sample.
     pub(crate) operation_count: u64,
@@ -57,7 +55,7 @@ impl Sample {
     ///
     /// # Errors
     ///
-    /// Those of `run`, or if a process has gone.
+    /// If `run` fails, or a process has gone.
     pub(crate) fn measure(
         pids: &[Pid],
         run: impl FnOnce() -> anyhow::Result<Phase>,
@@ -85,7 +83,6 @@ impl Sample {
 }
 
 impl Row {
-    /// A row without turns.
     pub(crate) fn new(work: Work, name: &'static str) -> Self {
         Self { work, name, samples: Vec::new() }
     }
@@ -95,16 +92,16 @@ impl Row {
         median(self.samples.iter().map(figure).collect())
     }
 
-    /// Divides what `figure` picks by the same of `base`, turn by turn, and returns the median.
+    /// Divides this row's `figure` by that of `base`, turn by turn, and returns the median.
     ///
-    /// Both have their turns within seconds, so what slows the machine for longer cancels out.
+    /// The two turns of a pair are seconds apart, so a longer slowdown of the machine cancels out.
     pub(crate) fn ratio(&self, base: &Self, figure: impl Fn(&Sample) -> f64) -> f64 {
         let pairs = self.samples.iter().zip(&base.samples);
         median(pairs.map(|(own, base)| figure(own) / figure(base)).collect())
     }
 }
 
-/// Of an even number, the mean of the two in the middle; of none, not a number.
+/// The median is the mean of the two middle values for an even count, and NaN without values.
 fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
     let upper = values.get(values.len() / 2).copied();

@@ -7,18 +7,17 @@ use serde::Serialize;
 
 use crate::summary::{Row, Sample};
 
-/// Some loads on some servers.
+/// The results of several loads on several servers.
 #[derive(Debug, Serialize)]
 pub(crate) struct Table {
     pub(crate) title: String,
-    /// Those of one load follow each other. Columns with an x compare them with the first of these.
+    /// Rows of one load are adjacent. Columns with an x are ratios to the first row of the load.
     pub(crate) rows: Vec<Row>,
     /// Figures that belong to no load.
     pub(crate) notes: Vec<String>,
 }
 
 impl Table {
-    /// A table without rows.
     pub(crate) fn new(title: impl Into<String>) -> Self {
         Self { title: title.into(), rows: Vec::new(), notes: Vec::new() }
     }

@@ -29,7 +29,7 @@ pub(crate) fn run(options: &Options, other: &Path) -> anyhow::Result<Table> {
     let mut table = Table::new("beside another build");
     for work in loads() {
         for contenders in [leaders, followers] {
-            // Both compare with the other build.
+            // The other build comes first in each pair, so that it is the base of the ratios.
             table.rows.extend(contest(&contenders, work, options.bursts())?);
         }
     }

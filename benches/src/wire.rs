@@ -1,6 +1,6 @@
 //! The wire between machines: passes every frame on after a delay.
 //!
-//! Its standard input, output and error are the cables of three machines (`hosts`).
+//! The three standard streams of the process are the TAP devices of three machines; see `hosts`.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -20,11 +20,11 @@ struct Frame {
     bytes: Vec<u8>,
 }
 
-/// Runs until it is killed.
+/// Forwards frames until the process is killed.
 ///
 /// # Errors
 ///
-/// If a cable is none.
+/// If a standard stream cannot be polled or read.
 pub(crate) fn run(delay: Duration) -> anyhow::Result<()> {
     let cables = [cable(stdin())?, cable(stdout())?, cable(stderr())?];
     let epoll = Epoll::new(EpollCreateFlags::empty())?;
@@ -42,7 +42,7 @@ pub(crate) fn run(delay: Duration) -> anyhow::Result<()> {
                 timer.set(wait, TimerSetTimeFlags::empty())?;
                 break;
             }
-            // A machine that is not ready loses it, as on any network.
+            // A machine that is not ready loses the frame, as on any network.
             if let Some(mut cable) = cables.get(to) {
                 let _ = cable.write(&bytes);
             }
@@ -59,7 +59,7 @@ pub(crate) fn run(delay: Duration) -> anyhow::Result<()> {
                     read => read.context("reading a cable")?,
                 };
                 let bytes = buffer.get(..len).unwrap_or_default().to_vec();
-                // The last byte of the address for which the frame is.
+                // The last byte of the destination MAC address is the index of the machine.
                 let to = bytes.get(5).copied().unwrap_or_default().into();
                 frames.push_back(Frame { due: Instant::now() + delay, to, bytes });
             }

@@ -20,8 +20,8 @@ fn read_json(path: &Path) -> anyhow::Result<Value> {
     serde_json::from_slice(&json).context("parsing the JSON")
 }
 
-/// Method: a tenth of a second per case, and every figure must be there and make sense. What the
-/// figures are is nobody's business here: tests run beside other tests.
+/// Method: each case runs for a tenth of a second, and every figure must be present and plausible.
+/// Speed is not checked, because other tests run at the same time.
 #[test]
 fn control_run_measures_every_case() -> anyhow::Result<()> {
     if cluster_tests::lacks("memcached") {
@@ -69,7 +69,7 @@ fn a_missing_binary_is_named() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Method: interrupt a long run in its first case, and look for what it had started.
+/// Method: interrupt a long run in its first case, and check that its child processes are gone.
 #[test]
 fn an_interrupted_run_leaves_no_process() -> anyhow::Result<()> {
     if cluster_tests::lacks("memcached") {
