@@ -4,11 +4,11 @@ use crate::batch::{VERSION_4, VERSION_5};
 use crate::order::Segment;
 use crate::slot::Slot;
 
-/// How items are counted and chosen for eviction. All replicas must do it in the same way.
+/// The rules for accounting and eviction, which must be the same on all replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MemoryRules {
-    /// Up to state version 3: the item goes that was written or touched longest ago, and each counts as much as
-    /// one with a deadline took then.
+    /// Up to state version 3: evicts the item that was least recently written or touched. Each item
+    /// counts [`FIRST_OVERHEAD`] extra bytes, with or without a deadline.
     First,
     /// State version 4: items that were used stay longer.
     ByUse,
@@ -29,12 +29,13 @@ impl MemoryRules {
     /// Bytes accounted for an item whose key and value have this length together.
     ///
     /// Includes what mimalloc rounds up: it has four size classes between powers of two, so that a
-    /// value of 1 KiB takes 1280 bytes. Not counting it would let the process outgrow `-m` by a fifth.
+    /// value of 1 KiB takes 1280 bytes. Not counting it would let the process outgrow `-m` by a
+    /// fifth.
     pub(crate) fn item_bytes(self, data_len: u64) -> u64 {
         let first = data_len + FIRST_OVERHEAD + rounding(data_len + FIRST_HEADER_LEN);
         match self {
             Self::First => first,
-            // Never more than before, so that an upgrade evicts no item.
+            // Capped at the size under `First`, so that an upgrade evicts no item.
             Self::ByUse => {
                 let allocated = data_len + HEADER_LEN;
                 first.min(allocated + rounding(allocated) + ITEM_OVERHEAD)
@@ -104,8 +105,8 @@ impl Totals {
         }
     }
 
-    /// Whether new items have their share of the memory. A smaller share keeps more of the old ones, and a
-    /// larger one gives new items more time to be used.
+    /// Whether the items on probation exceed their share of the memory. A smaller share keeps more
+    /// protected items, and a larger share gives new items more time to be used.
     pub(crate) fn is_probation_full(&self, rules: MemoryRules) -> bool {
         let saving = if rules == MemoryRules::Compact { COMPACT_SAVING } else { 0 };
         let on_probation = self.bytes_on_probation - self.items_on_probation * saving;
@@ -119,9 +120,9 @@ const ITEM_OVERHEAD: u64 = 96;
 const COMPACT_SAVING: u64 = 44;
 /// Counters and hash in front of the shared key and value, and the length of the key.
 const HEADER_LEN: u64 = 25;
-/// As [`ITEM_OVERHEAD`], with the header and a deadline.
+/// Bytes of overhead for an item under [`MemoryRules::First`], including header and deadline.
 pub(crate) const FIRST_OVERHEAD: u64 = 216;
-/// The header, as it was when the first formula was fixed.
+/// The length of the allocation's header that [`MemoryRules::First`] assumes.
 const FIRST_HEADER_LEN: u64 = 16;
 const SMALL_CLASSES_LOG: u32 = 7;
 /// Items on probation may take a fifth of the memory.

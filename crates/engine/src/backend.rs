@@ -12,22 +12,22 @@ use crate::{
 /// A clone is a handle and is cheap; every connection holds one. All methods may be called from
 /// any thread at the same time, and none of them blocks.
 ///
-/// For a read, a connection asks [`Backend::read_now`] and, where that is `None`, awaits
-/// [`Backend::read_barrier`]; then it calls [`Backend::look`] for each key. For a write it lowers
-/// the request, calls [`Backend::propose`], and awaits the proposal.
+/// For a read, a connection calls [`Backend::read_now`] and, if the result is `None`, awaits
+/// [`Backend::read_barrier`]; then it calls [`Backend::look`] for each key. For a write, the
+/// connection turns the request into a command, calls [`Backend::propose`], and awaits the
+/// proposal.
 pub trait Backend: Clone + Send + Sync + 'static {
     /// Whether this endpoint has no copy of any items.
     const IS_AGENT: bool = false;
 
-    /// The outcome of one proposed command, to come.
+    /// The future outcome of one proposed command.
     ///
-    /// The proposals of one handle must be awaited in the order in which they were made. A
-    /// proposal carries the operation budget itself: it is ready in bounded time whatever happens to the
-    /// cluster, so that a connection needs no timer of its own.
+    /// The proposals of one handle must be awaited in the order in which they were made. A proposal
+    /// has its own timeout, the operation budget, so that a connection needs no timer.
     type Proposal: Future<Output = Result<Outcome, Unavailable>> + Send + Unpin;
 
-    /// Whether the next barrier brings the items that are asked for, for this handle alone, because they
-    /// may be in another process.
+    /// Whether the next barrier fetches the wanted items for this handle, because the items may be
+    /// in another process.
     fn fetches(&self) -> bool {
         Self::IS_AGENT
     }
@@ -36,8 +36,9 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// `None`. One atomic load.
     fn read_now(&self) -> Option<UnixMillis>;
 
-    /// Waits until a linearizable read that starts now may be answered, and says at which time expiry
-    /// is to be judged. `wanted` will be read next, in this order; empty unless [`Backend::fetches`].
+    /// Waits until a linearizable read that starts now may be answered, and says at which time
+    /// expiry is to be judged. `wanted` will be read next, in this order; empty unless
+    /// [`Backend::fetches`].
     ///
     /// Ready in bounded time, like a proposal.
     fn read_barrier(
@@ -45,18 +46,18 @@ pub trait Backend: Clone + Send + Sync + 'static {
         wanted: Vec<Wanted>,
     ) -> impl Future<Output = Result<UnixMillis, Unavailable>> + Send;
 
-    /// The item under `key`, if it is live at `at`, or at cluster time where that is later. This is a use of
-    /// the item if `is_use` says so. `None`: [`Backend::read_barrier`] must fetch it first.
+    /// Looks up the item under `key` that is live at the later of `at` and cluster time. The lookup
+    /// counts as a use of the item if `is_use` is set. Returns `None` if [`Backend::read_barrier`]
+    /// must fetch the item first.
     ///
     /// Linearizable only with an `at` from [`Backend::read_now`] or [`Backend::read_barrier`].
     fn look(&self, key: &[u8], at: UnixMillis, is_use: bool) -> Option<Lookup>;
 
-    /// Drops what a barrier has fetched and no request has taken yet, because the client that wants
-    /// it has to wait.
+    /// Drops the fetched items that no request has taken yet, because their client has to wait.
     fn forget(&self) {}
 
-    /// Hands a command to the replicated log. Calls of one task for the same key are applied in call
-    /// order.
+    /// Hands a command to the replicated log. Calls of one task for the same key are applied in
+    /// call order.
     ///
     /// # Errors
     ///
@@ -70,16 +71,17 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// False while the node must not take new clients (isolated, draining).
     fn accepting(&self) -> bool;
 
-    /// Figures of this node's copy, for `stats`.
+    /// The counters of this node's replica, for `stats`.
     fn engine_stats(&self) -> EngineStats;
 
-    /// The live items of one stripe of this node's copy, in no particular order, with how they have
-    /// been used on this node; `None` behind the last stripe.
+    /// The live items of one stripe of this node's replica, in no particular order, with their
+    /// usage on this node; `None` past the last stripe.
     ///
-    /// For dumps, which go through the stripes from 0: together they cost as much as reading all.
+    /// A dump iterates over the stripes from 0, which costs as much as reading all items.
     fn stripe(&self, stripe: usize) -> Option<Vec<(Item, Usage)>>;
 
-    /// Shows from now on what is evicted from this node's copy; called once, and `show` never waits.
+    /// Registers the callback for items that this replica evicts. Call this method once; `show`
+    /// must not block.
     fn on_eviction(&self, show: OnEviction);
 
     /// Calls `stat` with each name and value of `stats cluster`.

@@ -1,4 +1,4 @@
-//! The body of one raft entry: who sends it, and its commands.
+//! The body of one raft entry: its origin and its commands.
 //!
 //! # Format, versions 1 to 6
 //!
@@ -25,8 +25,8 @@
 //!   5 GetAndTouch  expiry, key
 //!   6 FlushAll     after_ms u64
 //!   7 Configure    memory_limit u64, evict u8 (0 or 1), item_len_max u64
-//! and in version 2, the meta commands each with options u8 and then those of the fields in brackets whose
-//! bit of options is set, the first one's is 1:
+//! and in version 2, the meta commands each with options u8 and then those of the fields in
+//! brackets whose bit of options is set, from the lowest bit on:
 //!   8 MetaGet         [touch expiry, vivify expiry, recache expiry, new_cas u64, base64], key
 //!   9 MetaStore       [cas u64, new_cas u64, vivify expiry, invalidate, base64], mode u8, flags
 //!                     u32, expiry, key, value_len u32, value
@@ -60,8 +60,8 @@ use crate::{BATCH_COMMANDS_MAX, Command, Origin, STATE_VERSION};
 
 /// Builds the body of one raft entry.
 ///
-/// `push` the commands, then `finish`; the bytes are sent again as they are when the fate of the
-/// batch is not known.
+/// `push` the commands, then `finish`. A batch whose outcome is unknown is retried with the same
+/// bytes.
 #[derive(Debug)]
 pub struct BatchBuilder {
     body: Vec<u8>,
@@ -95,12 +95,12 @@ impl BatchBuilder {
         position
     }
 
-    /// Commands so far.
+    /// The number of commands pushed so far.
     pub fn command_count(&self) -> usize {
         self.command_count as usize
     }
 
-    /// Bytes so far, header included.
+    /// The length of the body so far in bytes, header included.
     pub fn body_len(&self) -> usize {
         self.body.len()
     }
@@ -138,7 +138,7 @@ impl Default for BatchBuilder {
     }
 }
 
-/// The part of a batch that says whose it is.
+/// The header of a batch, which identifies the batch and its origin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchHeader {
     /// The state version that a program must know to read the batch.
@@ -163,8 +163,8 @@ impl BatchHeader {
         Ok(decode_header(body)?.0)
     }
 
-    /// Reads the header and checks every command: what a leader does before it proposes a body
-    /// that came from elsewhere, because a corrupt entry would stop every replica.
+    /// Reads the header and validates every command. A leader calls this function before it
+    /// proposes a forwarded body, because a corrupt entry would stop every replica.
     ///
     /// # Errors
     ///
@@ -174,7 +174,7 @@ impl BatchHeader {
     }
 }
 
-/// A body of which every byte has been checked; borrows it.
+/// A borrowed body that has been fully validated.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Batch<'a> {
     pub(crate) header: BatchHeader,
@@ -196,7 +196,7 @@ impl<'a> Batch<'a> {
         Ok(Self { header, commands })
     }
 
-    /// The commands in order. Decoding twice is cheaper than a list of them.
+    /// The commands in order. Decoding twice is cheaper than collecting the commands in a list.
     pub(crate) fn commands(mut self) -> impl Iterator<Item = Command<'a>> {
         std::iter::from_fn(move || command::decode(&mut self.commands, self.header.version).ok())
             .take(self.header.command_count as usize)
@@ -239,13 +239,13 @@ pub struct CorruptBatch {
 }
 
 const VERSION: u8 = 1;
-/// The first that has the meta commands.
+/// The first version with meta commands.
 const VERSION_2: u8 = 2;
-/// The first that knows of several clusters.
+/// The first version in which several clusters can share the keys.
 const VERSION_3: u8 = 3;
-/// The first that knows which items were read.
+/// The first version that records which items were read.
 pub(crate) const VERSION_4: u8 = 4;
-/// The first that counts items as `MemoryRules::Compact` does.
+/// The first version that accounts items by `MemoryRules::Compact`.
 pub(crate) const VERSION_5: u8 = 5;
 const HEADER_LEN: usize = 37;
 

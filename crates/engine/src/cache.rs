@@ -20,19 +20,19 @@ use crate::{
     Store, StoreMode, UnixMillis, item_len, number,
 };
 
-/// The items, the times and limits they live under, and what has been counted.
+/// The items with their times, limits and counters.
 ///
-/// All of it is replicated but for `position` and `buffer`.
+/// All fields except `position` and `buffer` are replicated.
 #[derive(Debug)]
 pub(crate) struct Cache {
     pub(crate) store: Items,
     pub(crate) times: Times,
     pub(crate) settings: Settings,
-    /// In force instead of that of `settings`, in bytes.
+    /// A memory limit in bytes that overrides the limit in `settings`.
     pub(crate) limit: Option<u64>,
-    /// The only keys that are held, if other clusters hold the others.
+    /// This cluster's part of the keys, if several clusters share the keys.
     pub(crate) part: Option<Part>,
-    /// Takes the place of `part`. Only `set_share` changes it, together with its digest.
+    /// The share overrides `part`. Only `set_share` changes the share, together with its digest.
     pub(crate) share: Option<Arc<Share>>,
     share_digest: u64,
     pub(crate) counters: Counters,
@@ -41,7 +41,7 @@ pub(crate) struct Cache {
     buffer: Vec<u8>,
 }
 
-/// Counted through the log, and so equal on every replica.
+/// Counters that only log entries change, so they are equal on every replica.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Counters {
     pub(crate) total_items: u64,
@@ -65,7 +65,7 @@ impl Counters {
     }
 }
 
-/// A version that is about to be written, but for its key and value.
+/// The metadata of an item that is about to be written.
 #[derive(Clone, Copy)]
 struct Made {
     flags: u32,
@@ -91,7 +91,7 @@ impl Cache {
         }
     }
 
-    /// Moves cluster time to the entry's stamp, executes a flush that is due, and takes back a
+    /// Moves cluster time to the entry's stamp, executes a flush that is due, and reclaims a
     /// bounded number of dead items.
     pub(crate) fn advance(&mut self, index: LogIndex, stamped_at: UnixMillis, commands: u32) {
         self.times.now = self.times.now.max(stamped_at);
@@ -103,7 +103,7 @@ impl Cache {
         self.reclaim(RECLAIM_MIN + RECLAIM_PER_COMMAND * commands);
     }
 
-    /// Executes one command; `position` is the version of whatever it writes.
+    /// Executes the command at log position `position`, from which new cas uniques are derived.
     pub(crate) fn execute(&mut self, command: &Command<'_>, position: LogPosition) -> Outcome {
         self.position = position;
         if !self.serves(command) {
@@ -169,8 +169,8 @@ impl Cache {
         let totals = self.store.totals();
         let Times { now, watermark, flush_at } = self.times;
         let Settings { memory_limit, evict, item_len_max } = self.settings;
-        // Not the bytes: they follow from the items, and an old snapshot must stay readable when
-        // the overhead is measured again.
+        // The accounted bytes are left out: they follow from the items, and an old snapshot must
+        // stay readable if the overhead per item changes.
         let sums = mix([totals.digest, totals.items, now.0, watermark.0, flush_at.0]);
         let limits = mix([memory_limit, u64::from(evict), item_len_max]);
         let limits = self.limit.map_or(limits, |limit| mix([limits, limit]));
@@ -179,7 +179,8 @@ impl Cache {
         self.part.map_or(digest, |part| mix([digest, mix(part.words())]))
     }
 
-    /// Only an empty cluster can give keys away: whatever it held would be looked for elsewhere.
+    /// Executes `AssignKeys`. The cluster must be empty, because clients would look for its
+    /// existing items in other clusters.
     fn hold(&mut self, part: Part) -> Outcome {
         match self.part {
             Some(held) if held == part => return Outcome::Done,
@@ -195,7 +196,7 @@ impl Cache {
     }
 
     fn store(&mut self, store: &Store<'_>, position: LogPosition) -> Outcome {
-        // A client that asked for the new value does not find the old one where the new one has no place
+        // If the new value does not fit, the client must not read the old value afterwards
         // (memcached: "avoid stale data persisting in cache because we failed alloc").
         let drops_old = store.meta || (store.mode == StoreMode::Set && store.cas.is_none());
         let outcome = if store.mode.extends() {
@@ -208,7 +209,7 @@ impl Cache {
             return outcome;
         }
         let joined = store.mode.extends().then(|| self.value_len(store.key)).flatten();
-        // The length of a value is a u32 wherever it is written down.
+        // Every format stores the length of a value as a u32.
         let value_len = u32::try_from(joined.unwrap_or(store.value.len())).unwrap_or(u32::MAX);
         Outcome::StoredLen { cas, value_len }
     }
@@ -229,7 +230,8 @@ impl Cache {
         };
         match (mode, &old) {
             (StoreMode::Add, Some(old)) if cas.is_none() => {
-                // A lock that many try to take is in use: memcached promotes it as well.
+                // A failed `add` counts as a use, as in memcached: the item may be a contended
+                // lock.
                 self.store.touch(old, old.deadline, position);
                 return Outcome::NotStored;
             }
@@ -295,7 +297,7 @@ impl Cache {
         }
     }
 
-    /// `incr` and `decr` of an item that is there.
+    /// Executes `incr` or `decr` on an existing item.
     fn count(
         &mut self,
         direction: Direction,
@@ -312,7 +314,7 @@ impl Cache {
         let mut digits = itoa::Buffer::new();
         let digits = digits.format(value).as_bytes();
         if digits.len() <= slot.data.value().len() {
-            // Gives up its hold, so that the value can be written in place.
+            // Drop the reference to the value, so that the value can be overwritten in place.
             drop(slot);
             self.store.rewrite(found, (cas, position), &mut self.buffer, |value| {
                 value.fill(b' ');
@@ -330,7 +332,7 @@ impl Cache {
         }
     }
 
-    /// `incr` and `decr` of an item that is not there.
+    /// Creates the counter for an `incr` or `decr` that found no item.
     fn count_from(&mut self, key: &[u8], initial: Initial, made: Made) -> Outcome {
         let Initial { value, expiry } = initial;
         let mut digits = itoa::Buffer::new();
@@ -350,11 +352,11 @@ impl Cache {
         let Some(found) = self.live(key) else { return Outcome::NotFound };
         let Some(slot) = self.store.slot(&found) else { return Outcome::NotFound };
         let deadline = self.touch(&found, expiry, position);
-        // The marks are not said to classic clients, nor kept in a snapshot's outcomes.
+        // Classic replies have no marks, and a snapshot stores none for this outcome.
         Outcome::Value(Item { deadline, marks: Marks::NONE, ..slot.item() })
     }
 
-    /// The item's new deadline; that of what is gone at once is now.
+    /// Returns the item's new deadline, which is cluster time if the item expires at once.
     fn touch(&mut self, found: &Found, expiry: Expiry, position: LogPosition) -> Deadline {
         let Some(deadline) = self.deadline(expiry) else {
             self.store.remove(found);
@@ -377,7 +379,7 @@ impl Cache {
         self.store.shared.set_times(&self.times);
     }
 
-    /// The live item under `key`; a dead one is taken back on the way.
+    /// Finds the live item under `key`. A dead item under `key` is reclaimed.
     fn live(&mut self, key: &[u8]) -> Option<Found> {
         let found = self.store.find(hash(key), key)?;
         if self.times.live(found.order, found.deadline, self.times.now) {
@@ -387,13 +389,13 @@ impl Cache {
         None
     }
 
-    /// The live item under `key` if it is of the version asked for, or the answer otherwise.
+    /// Finds the live item under `key` that matches `cas`. The error is the command's outcome.
     fn matching(&mut self, key: &[u8], cas: Option<CasUnique>) -> Result<Found, Outcome> {
         let found = self.live(key).ok_or(Outcome::NotFound)?;
         if cas.is_some_and(|cas| cas != found.cas) { Err(Outcome::Exists) } else { Ok(found) }
     }
 
-    /// The deadline asked for; `None` if that is not after cluster time.
+    /// The deadline for `expiry`; `None` if the deadline is not after cluster time.
     fn deadline(&self, expiry: Expiry) -> Option<Deadline> {
         Deadline::of(expiry, self.times.now)
     }
@@ -405,7 +407,7 @@ impl Cache {
         Outcome::TooLarge
     }
 
-    /// A version without flags and deadline.
+    /// The metadata of a new item without flags and deadline.
     fn made(&self, marks: Marks, cas: Option<CasUnique>, position: LogPosition) -> Made {
         let cas = cas.unwrap_or(self.cas_at(position));
         Made { flags: 0, deadline: Deadline::NEVER, marks, cas, position }
@@ -415,7 +417,7 @@ impl Cache {
         self.made(Marks::when(store.base64, Marks::BASE64), store.new_cas, position)
     }
 
-    /// Stores a version in place of `old`; false, and nothing changed, if there is no room.
+    /// Stores an item in place of `old`. Returns false, and keeps `old`, if there is no room.
     fn write(&mut self, key: &[u8], value: [&[u8]; 2], old: Option<&Found>, made: &Made) -> bool {
         let value_len = value.iter().map(|piece| piece.len()).sum::<usize>();
         let mut old = old.copied();
@@ -443,7 +445,7 @@ impl Cache {
     }
 }
 
-/// Dead items taken back per entry. Twice as many per command as a command can add, so that the
-/// dead never pile up behind a steady load.
+/// An entry reclaims up to this many dead items, plus `RECLAIM_PER_COMMAND` for each command. A
+/// command adds at most one item, so dead items never pile up under a steady load.
 const RECLAIM_MIN: u32 = 64;
 const RECLAIM_PER_COMMAND: u32 = 2;

@@ -13,14 +13,15 @@ pub struct ClosedSlice {
     attempt: u64,
     times: Times,
     slots: Vec<Slot>,
-    /// The number of items that were looked at. Each replica looks at as many to drop the slice.
+    /// The number of items scanned. Each replica scans as many items to drop the slice.
     pub scanned: u64,
 }
 
 impl Reader {
-    /// The items of the slice that is closed in this attempt; `None` if this replica has no such slice.
+    /// The items of the slice that is closed in this attempt; `None` if this replica has no such
+    /// slice.
     ///
-    /// The slice may be opened during the scan. That does no harm, because it cannot be given then.
+    /// Reopening the slice during the scan is harmless, because an open slice cannot be given away.
     pub fn closed_slice(&self, attempt: u64) -> Option<ClosedSlice> {
         let share = self.share().filter(|share| !share.is_fenced)?;
         share.slice.filter(|slice| slice.attempt == attempt)?;
@@ -29,7 +30,7 @@ impl Reader {
             times.live(slot.order, slot.deadline, times.now) && share.is_in_slice(slot.data.key())
         };
         for stripe in stripes_of(share.lanes()).filter_map(|number| self.shared.stripe_at(number)) {
-            // A clone, so that the writer does not wait for the scan.
+            // Scan a clone, so that the writer does not wait for the scan.
             let stripe = stripe.read().clone();
             slots.extend(stripe.scan().inspect(|_| scanned += 1).filter(moves).cloned());
         }

@@ -1,4 +1,4 @@
-//! Little-endian numbers in a byte buffer, the form of all our formats.
+//! Reads and writes little-endian numbers, which all formats of this crate use.
 
 /// Reads from the front of a buffer; every method is `None` when too little is left.
 #[derive(Debug, Clone, Copy)]
@@ -21,7 +21,7 @@ impl<'a> Cursor<'a> {
         self.u8().filter(|byte| *byte < 2).map(|byte| byte == 1)
     }
 
-    /// Elements with their count in front.
+    /// Reads a `u32` count and that many elements.
     pub(crate) fn list<T, List: FromIterator<T>>(
         &mut self,
         element: impl Fn(&mut Self) -> Option<T>,
@@ -29,7 +29,7 @@ impl<'a> Cursor<'a> {
         (0..self.u32()?).map(|_| element(self)).collect()
     }
 
-    /// Bytes with their length in front.
+    /// Reads a `u32` length and that many bytes.
     pub(crate) fn sized(&mut self) -> Option<&'a [u8]> {
         let len = self.u32()?;
         self.bytes(len as usize)

@@ -9,9 +9,9 @@ use crate::{LogPosition, MapCommand, Part};
 pub enum Command<'a> {
     /// Stores a value.
     Store(Store<'a>),
-    /// Removes an item, or marks it as one that is out of date.
+    /// Removes an item, or marks it as stale.
     Delete(Delete<'a>),
-    /// Counts.
+    /// Increments or decrements a counter.
     Arithmetic(Arithmetic<'a>),
     /// `touch`.
     Touch {
@@ -27,7 +27,7 @@ pub enum Command<'a> {
         /// Replaces the item's deadline.
         expiry: Expiry,
     },
-    /// An `mg` that may change something.
+    /// An `mg` that may change or create the item.
     MetaGet(MetaGet<'a>),
     /// `flush_all`: replaces a flush that is still pending.
     FlushAll {
@@ -36,15 +36,15 @@ pub enum Command<'a> {
     },
     /// The limits that follow from all nodes' `-m`, `-M` and `-I`; ends a `LimitMemory`.
     Configure(Settings),
-    /// `cache_memlimit`: another limit than by `-m`, until the next `Configure`.
+    /// `cache_memlimit`: overrides the limit of `-m` until the next `Configure`.
     LimitMemory {
-        /// As [`Settings::memory_limit`].
+        /// The limit in accounted bytes, like [`Settings::memory_limit`].
         memory_limit: u64,
     },
-    /// The cluster holds this part of the keys from now on, and no others. `Done`: so it is;
-    /// `Exists`: it holds another part; `NotStored`: it has items already.
+    /// Restricts the cluster to this part of the keys. The outcome is `Done` on success, `Exists`
+    /// if the cluster has another part or a map, and `NotStored` if the cluster has items.
     AssignKeys(Part),
-    /// Protects an item that was read from eviction, unless the log knows of a later use.
+    /// Reports a read, which protects the item from eviction. Ignored if the log has a later use.
     Protect {
         /// 1 to [`KEY_LEN_MAX`](crate::KEY_LEN_MAX) bytes.
         key: &'a [u8],
@@ -53,12 +53,12 @@ pub enum Command<'a> {
     },
     /// Keeps the map of the keys, or moves keys between clusters.
     Map(MapCommand<'a>),
-    /// Carries time only.
+    /// Advances cluster time, and does nothing else.
     Tick,
 }
 
 impl<'a> Command<'a> {
-    /// The key of the item that it is about; empty if it is about none, or about all.
+    /// The key that the command addresses; empty if the command addresses no single item.
     pub fn key(&self) -> &'a [u8] {
         match *self {
             Self::Store(Store { key, .. })
@@ -81,9 +81,9 @@ impl<'a> Command<'a> {
 /// Limits that decide outcomes, and so must be the same on every replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Settings {
-    /// Accounted bytes of all items together: what they take, and not only their keys and values.
+    /// The limit on the accounted bytes of all items, which include the overhead of each item.
     pub memory_limit: u64,
-    /// Whether a full memory evicts the oldest items; otherwise it refuses to store.
+    /// Whether items are evicted when memory is full. Otherwise new items are refused.
     pub evict: bool,
     /// Largest item, in bytes as memcached counts them: header, key, flags and value.
     pub item_len_max: u64,

@@ -6,7 +6,7 @@ use crate::hash::hash;
 use crate::{Arithmetic, Command, LANES, MapCommand, Reader, Settings, StateMachine, Store};
 
 impl Command<'_> {
-    /// The key of the item whose whole value is written anew, whatever the command adds to it.
+    /// The key of the item whose whole value the command rewrites, however small the change is.
     pub fn rewrites(&self) -> Option<&[u8]> {
         match self {
             Command::Store(Store { mode, key, .. }) => mode.extends().then_some(key),
@@ -58,7 +58,7 @@ impl StateMachine {
                 return self.cost_of_limit(memory_limit);
             }
             if let Command::AssignKeys(_) = command {
-                // Takes back whatever is dead.
+                // `AssignKeys` reclaims all dead items.
                 return self.cost_of_limit(0);
             }
             if let Command::Map(command) = command {
@@ -80,7 +80,7 @@ impl StateMachine {
         self.cache.store.totals().items * lanes / u64::from(LANES) * SCAN
     }
 
-    /// Bytes that a lower limit evicts.
+    /// The cost of evicting items down to `memory_limit`, in bytes copied.
     fn cost_of_limit(&self, memory_limit: u64) -> u64 {
         let excess = self.cache.store.bytes().saturating_sub(memory_limit);
         excess.saturating_mul(EVICTION)
@@ -97,7 +97,7 @@ impl Reader {
     }
 }
 
-/// To evict a small item takes as long as to copy this many times its bytes.
+/// Evicting a small item takes as long as copying its bytes this many times.
 const EVICTION: u64 = 16;
-/// To look at an item and perhaps drop it takes as long as to copy this many bytes.
+/// Scanning an item and perhaps dropping it takes as long as copying this many bytes.
 const SCAN: u64 = 256;

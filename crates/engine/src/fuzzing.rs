@@ -11,13 +11,13 @@ use crate::{
 /// One entry of the log.
 #[derive(Debug, Clone, Copy)]
 pub struct Entry<'a> {
-    /// Above the last one's.
+    /// The log index, which must be above the index of the previous entry.
     pub index: u64,
     /// The leader's time, in milliseconds.
     pub stamp: u64,
     /// The origin that sends the batch.
     pub origin: Origin,
-    /// Its number.
+    /// The sequence number of the batch.
     pub seq: u64,
     /// The number that the batch acknowledges; less than `seq`.
     pub acked: u64,
@@ -33,7 +33,7 @@ pub struct Oracle {
     steady: StateMachine,
     restarted: StateMachine,
     reader: Reader,
-    /// Accounted, after the last entry.
+    /// The accounted bytes after the last entry.
     bytes: u64,
 }
 
@@ -51,11 +51,11 @@ impl Oracle {
         self.model.now
     }
 
-    /// Applies an entry to all three and returns what they agree on.
+    /// Applies an entry to the model and both replicas, and returns their common result.
     ///
     /// # Panics
     ///
-    /// If they do not agree, or memory is not what it is said to be.
+    /// If the results differ, or the memory accounting is wrong.
     pub fn apply(&mut self, entry: &Entry<'_>) -> Applied {
         let &Entry { index, stamp, origin, seq, acked, commands } = entry;
         let want = self.model.apply(index, stamp, (origin, seq, acked), commands);
@@ -83,18 +83,18 @@ impl Oracle {
     ///
     /// # Panics
     ///
-    /// If they do not agree.
+    /// If the engine and the model disagree.
     pub fn get(&self, key: &[u8], at: u64) -> Option<Vec<u8>> {
         let (have, want) = (self.reader.get(key, UnixMillis(at)), self.model.get(key, at));
         assert_eq!(have, want, "{}", key.escape_ascii());
         have.map(|item| item.value().to_vec())
     }
 
-    /// Refuses what is no batch, without any change.
+    /// Checks that a corrupt body is refused. A valid body is skipped.
     ///
     /// # Panics
     ///
-    /// If it changes something.
+    /// If a corrupt body is accepted or changes the state.
     pub fn refuse(&mut self, index: u64, bytes: &[u8]) {
         if crate::BatchHeader::check(bytes).is_ok() {
             return;
@@ -104,11 +104,11 @@ impl Oracle {
         assert_eq!(before, (self.steady.digest(), self.steady.applied()));
     }
 
-    /// Replaces the one replica by its own snapshot.
+    /// Replaces the restarting replica by its own snapshot.
     ///
     /// # Panics
     ///
-    /// If something is lost on the way.
+    /// If the restored state has another digest.
     pub fn restart(&mut self) {
         self.restarted = restored(&self.restarted.freeze());
         assert_eq!(self.steady.digest(), self.restarted.digest());
@@ -119,11 +119,11 @@ impl Oracle {
         Held { frozen: self.steady.freeze(), digest: self.steady.digest() }
     }
 
-    /// The books are right: recounts everything, and compares the bytes of both snapshots.
+    /// Recounts the totals of both replicas, and compares the bytes of their snapshots.
     ///
     /// # Panics
     ///
-    /// If they are not.
+    /// If a total is wrong or the snapshots differ.
     pub fn check(&self) {
         self.steady.cache.store.check();
         self.restarted.cache.store.check();
@@ -156,11 +156,11 @@ pub struct Held {
 }
 
 impl Held {
-    /// Writes beside the view have not changed it.
+    /// Checks that later writes have not changed the view.
     ///
     /// # Panics
     ///
-    /// If they have.
+    /// If the view has changed.
     pub fn check(self) {
         assert_eq!(restored(&self.frozen).digest(), self.digest);
     }
@@ -176,7 +176,7 @@ fn restored(frozen: &crate::Frozen) -> StateMachine {
     fresh
 }
 
-/// Gives a chunk the header and the checksum that its payload needs to be looked at.
+/// Gives a chunk a valid header and checksum, so that its payload gets parsed.
 pub fn mend_chunk(chunk: &mut [u8], number: u32) {
     let Some((header, rest)) = chunk.split_first_chunk_mut::<14>() else { return };
     let Some((checksum, payload)) = rest.split_first_chunk_mut::<8>() else { return };
@@ -188,12 +188,12 @@ pub fn mend_chunk(chunk: &mut [u8], number: u32) {
     *checksum = xxh3_64_with_seed(payload, xxh3_64(header)).to_le_bytes();
 }
 
-/// Restores a state from chunks, whatever digest the last one promises; `None` if they are no
-/// snapshot otherwise.
+/// Restores a state from chunks; `None` if the chunks are not a valid snapshot. With
+/// `skip_digest_check`, the digest in the last chunk is ignored.
 ///
 /// # Panics
 ///
-/// If what was taken is not the same after it has been written and read once more.
+/// If the restored state does not survive another round trip through a snapshot.
 pub fn restore(chunks: &[&[u8]], skip_digest_check: bool) -> Option<Restored> {
     let mut restorer = Restorer::new();
     for chunk in chunks {
@@ -210,7 +210,7 @@ pub fn restore(chunks: &[&[u8]], skip_digest_check: bool) -> Option<Restored> {
     Some(restored)
 }
 
-/// Whether the commands were executed, and with which outcomes.
+/// The outcomes of a batch; empty for a gap or a forgotten batch.
 pub fn outcomes(applied: &Applied) -> &[Outcome] {
     match applied {
         Applied::Outcomes(outcomes) => outcomes.as_slice(),

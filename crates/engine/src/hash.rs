@@ -7,8 +7,8 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_secret};
 use crate::key_map::{LANES, lane_of};
 use crate::map_hash;
 
-/// The low bits are the key's lane, which decides the stripe. The other bits are secret, and decide the
-/// place in the stripe, on which neither snapshots nor digests depend.
+/// The low bits are the key's lane, which decides the stripe. The other bits are secret, and decide
+/// the place in the stripe, on which neither snapshots nor digests depend.
 pub(crate) fn hash(key: &[u8]) -> u64 {
     let secret = match SECRET.get() {
         Some(secret) => xxh3_64_with_secret(key, secret),
@@ -17,14 +17,14 @@ pub(crate) fn hash(key: &[u8]) -> u64 {
     secret & !u64::from(LANES - 1) | u64::from(lane_of(map_hash(key)))
 }
 
-/// Makes it impossible to guess which keys lie at the same place: a client that stores thousands of
-/// them would make each of its writes search through all. For the whole process, before there is an
-/// item; only the first call counts.
+/// Sets the secret that makes hash collisions unpredictable. Without a secret, a client could store
+/// thousands of colliding keys, and each of its writes would search them all. The secret applies to
+/// the whole process and must be set before the first item is stored; only the first call counts.
 pub fn set_hash_secret(secret: HashSecret) {
     let _ = SECRET.set(secret);
 }
 
-/// Random bytes.
+/// The random bytes for [`set_hash_secret`].
 pub type HashSecret = [u8; 192];
 
 static SECRET: OnceLock<HashSecret> = OnceLock::new();
@@ -35,7 +35,8 @@ mod tests {
 
     use super::*;
 
-    /// These keys meet xxh3's public constants, so that their last 8 bytes do not count.
+    /// These keys begin with xxh3's default secret, which cancels their next 8 bytes out of the
+    /// hash.
     #[test]
     fn keys_that_were_made_to_collide_do_not() {
         let hashes = |hash: &dyn Fn(&[u8]) -> u64| {

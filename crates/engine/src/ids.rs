@@ -9,7 +9,8 @@ pub struct LogIndex(pub u64);
 pub struct Origin {
     /// Id of the replica or agent.
     pub node: u64,
-    /// Differs for every start of that replica or agent; its sequence numbers begin at 1 again.
+    /// The epoch differs for every start of the replica or agent. Sequence numbers begin at 1 in
+    /// each epoch.
     pub epoch: u64,
 }
 
@@ -18,7 +19,7 @@ pub(crate) const POSITION_BITS: u32 = 12;
 
 /// The place of a command in the log: `(log index << 12) | place in the batch`.
 ///
-/// Never 0, unique for ever, and the same on every replica.
+/// A command's position is never 0, never reused, and the same on every replica.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogPosition(pub(crate) u64);
 

@@ -33,7 +33,7 @@ impl Item {
         self.flags
     }
 
-    /// When the item ends; `None` is never.
+    /// The cluster time at which the item expires; `None` if the item never expires.
     pub fn deadline(&self) -> Option<UnixMillis> {
         (self.deadline != Deadline::NEVER).then_some(UnixMillis(self.deadline.0))
     }
@@ -48,23 +48,24 @@ impl Item {
         self.marks
     }
 
-    /// Gives the item as much lifetime at `to` as it has at `from`, which is another cluster's time.
+    /// Gives the item as much lifetime at `to` as it has at `from`, which is another cluster's
+    /// time.
     pub fn shift_deadline(&mut self, from: UnixMillis, to: UnixMillis) {
         if let Some(UnixMillis(deadline)) = self.deadline() {
             self.deadline = Deadline(to.0.saturating_add(deadline.saturating_sub(from.0)));
         }
     }
 
-    /// Whether `get` changes this item, found so at `at`: then the log has to decide.
+    /// Whether `get` would change this item at time `at`, and so has to go through the log.
     pub fn is_changed_by(&self, get: &MetaGet<'_>, at: UnixMillis) -> bool {
         get.touch.is_some() || wins(get, self.marks, self.deadline, at)
     }
 }
 
-/// Whether the client is the one to renew an item that is found so at `now`: it is stale or ends before
-/// [`MetaGet::recache`], and no client has been asked yet.
+/// Whether the client wins the right to renew an item at `now`: the item is stale or expires before
+/// [`MetaGet::recache`], and no other client has won yet.
 pub(crate) fn wins(get: &MetaGet<'_>, marks: Marks, deadline: Deadline, now: UnixMillis) -> bool {
-    // Begun ones included: what has been set for 30 s does not end before 30 s from now.
+    // Round up, so that an item that was just set for 30 s still has 30 s left.
     let seconds_to = |deadline: Deadline| deadline.0.saturating_sub(now.0).div_ceil(1000);
     let ends_before = |bound: Deadline| {
         let never = [deadline, bound].contains(&Deadline::NEVER);
@@ -82,7 +83,7 @@ impl AsRef<[u8]> for Item {
 }
 
 impl fmt::Debug for Item {
-    /// Without the value: what clients store has no place in a log.
+    /// Omits the value, because client data must not appear in log output.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Item")
             .field("key", &self.key().escape_ascii().to_string())
@@ -94,16 +95,16 @@ impl fmt::Debug for Item {
     }
 }
 
-/// When an item ends, in milliseconds since the Unix epoch; the largest number is never.
+/// The time at which an item expires, in milliseconds since the Unix epoch; `u64::MAX` means never.
 ///
-/// One word instead of an `Option`: it is part of every slot.
+/// Every slot has a deadline, and an `Option` would take a second word.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Deadline(pub(crate) u64);
 
 impl Deadline {
     pub(crate) const NEVER: Self = Self(u64::MAX);
 
-    /// The deadline of an item that is stored at `now`; `None` if it is gone at once.
+    /// The deadline of an item that is stored at `now`; `None` if the item expires at once.
     pub(crate) fn of(expiry: Expiry, now: UnixMillis) -> Option<Self> {
         let at = match expiry {
             Expiry::Never => return Some(Self::NEVER),
@@ -115,7 +116,7 @@ impl Deadline {
         (now.0 < at).then_some(Self(at.min(Self::NEVER.0 - 1)))
     }
 
-    /// Whether an item with this deadline is gone at `at`.
+    /// Whether an item with this deadline has expired at `at`.
     pub(crate) fn passed(self, at: UnixMillis) -> bool {
         self != Self::NEVER && self.0 <= at.0
     }
@@ -133,7 +134,7 @@ impl Marks {
     pub const STALE: Self = Self(1);
     /// A client has been asked to renew the value, or to fill it in.
     pub const TOKEN_SENT: Self = Self(2);
-    /// The key was given in base64, and is shown so.
+    /// The key was given in base64, and is returned in base64.
     pub const BASE64: Self = Self(4);
     /// No mark.
     pub const NONE: Self = Self(0);
@@ -143,17 +144,16 @@ impl Marks {
         self.0 & marks.0 == marks.0
     }
 
-    /// With those of `marks` that are in `self`.
+    /// The intersection of both sets of marks.
     pub(crate) fn only(self, marks: Self) -> Self {
         Self(self.0 & marks.0)
     }
 
-    /// With all of `marks`.
+    /// The union of both sets of marks.
     pub(crate) fn with(self, marks: Self) -> Self {
         Self(self.0 | marks.0)
     }
 
-    /// `marks`, if `set`.
     pub(crate) fn when(set: bool, marks: Self) -> Self {
         if set { marks } else { Self::NONE }
     }
@@ -169,20 +169,20 @@ impl Marks {
 
 /// Length of the key, key, value: one exact allocation, shared by the store and its readers.
 ///
-/// All lengths and the hash of these bytes stand inside, so that a slot needs one pointer. With the
-/// hash there, a touch need not read the value to renew the digest.
+/// The allocation also holds the lengths and the hash of these bytes, so that a slot needs one
+/// pointer. With the stored hash, a touch updates the digest without reading the value.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Data(ThinArc<u64, u8>);
 
 impl fmt::Debug for Data {
-    /// Lengths only: what clients store has no place in a log.
+    /// Prints only lengths, because client data must not appear in log output.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Data({} + {} bytes)", self.key().len(), self.value().len())
     }
 }
 
 impl Data {
-    /// Copies a key and the pieces of its value, which stand one after the other.
+    /// Copies a key and the concatenated pieces of its value.
     ///
     /// `buffer` is scratch space: the shared allocation takes one slice.
     ///
@@ -233,7 +233,7 @@ impl Data {
         self.0.slice.len().saturating_sub(1) as u64
     }
 
-    /// Hash of everything in here: of the length of the key, the key and the value.
+    /// The hash of the key's length, the key and the value.
     pub(crate) fn content_hash(&self) -> u64 {
         self.0.header.header
     }
@@ -244,8 +244,9 @@ impl Data {
     }
 }
 
-/// Precedes the bytes that are copied. Some processors copy several times slower if the target begins
-/// a few bytes further into its page than the source, as a shared allocation does behind its header.
+/// Padding before the bytes in the scratch buffer. Some processors copy several times slower if the
+/// target begins a few bytes further into its page than the source, as the bytes after the header
+/// of a shared allocation do.
 const GAP: [u8; 64] = [0; 64];
 /// Capacity that the scratch buffer keeps between two items.
 const BUFFER_LEN_MAX: usize = 64 * 1024;

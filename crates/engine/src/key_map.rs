@@ -28,9 +28,9 @@ pub type HolderId = u64;
 /// The clusters that share the keys, and the keys of each.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyMap {
-    /// The same in all versions of this map, and in no other map.
+    /// The id of the map: equal in all its versions, and different for every other map.
     pub whole: u64,
-    /// Rises with every change.
+    /// The version, which rises with every change.
     pub version: MapVersion,
     /// The clusters, in the order in which they joined.
     pub holders: Vec<Holder>,
@@ -51,9 +51,10 @@ pub struct KeyMap {
 /// The version of a [`KeyMap`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MapVersion {
-    /// Rises when the clusters agree on the map anew, because one of them may have lost entries.
+    /// The generation rises when the clusters agree on the map anew, because a cluster may have
+    /// lost entries.
     pub generation: u64,
-    /// Counts the changes.
+    /// The number of changes to the map.
     pub step: u64,
 }
 
@@ -62,7 +63,7 @@ pub struct MapVersion {
 pub struct Holder {
     /// The id that the cluster had when it joined.
     pub id: HolderId,
-    /// The peer addresses of its nodes, sorted.
+    /// The peer addresses of the cluster's nodes, sorted.
     pub peers: Vec<String>,
     /// Whether the cluster is taken off the map when the move has ended.
     pub leaves: bool,
@@ -71,7 +72,7 @@ pub struct Holder {
 /// The operator's limits for a move.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct MoveLimits {
-    /// Accounted bytes that move in a second at most.
+    /// The rate limit, in accounted bytes per second.
     pub bytes_per_second: u64,
     /// Whether a full receiver evicts items. Otherwise the move waits for room.
     pub may_evict: bool,
@@ -141,7 +142,7 @@ impl KeyMap {
         Self { version, ..self.clone() }
     }
 
-    /// Whether `key` is in the next slice, if that ends before the lane `end`.
+    /// Whether `key` is in the slice from the next lane up to, but excluding, the lane `end`.
     pub(crate) fn is_in_slice(&self, key: &[u8], end: u32) -> bool {
         let hash = map_hash(key);
         (self.lanes_moved..end).contains(&lane_of(hash)) && self.transfer_of(hash).is_some()

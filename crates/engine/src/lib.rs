@@ -14,31 +14,31 @@
 //!    number, no hash-map order. Time is what the leader stamped into the entry. Equal logs give
 //!    equal digests and byte-equal snapshots, also on a replica restored on the way.
 //! 2. *Order.* `applied` only grows. (Blank and membership entries use up indices too.)
-//! 3. *Time.* `now` never goes back, even when a new leader's clock is behind the old one's. What
-//!    has expired stays gone.
+//! 3. *Time.* `now` never goes back, even when a new leader's clock is behind the old leader's. An
+//!    expired item stays expired.
 //! 4. *CAS.* An item's `cas_unique` is the log position that wrote it: never 0, unique for ever,
 //!    the same on every replica. A touch does not change it. (Exceptions: a client may choose a
 //!    number by a meta command, a moved item keeps its own, and a receiver adds an offset.)
-//! 5. *Memory.* The accounted bytes of the items held, dead ones included, never exceed the limit,
-//!    at no moment between two commands. (One exception: a limit lowered while eviction is
-//!    forbidden; the bytes then only fall.) What is dead goes before anything alive, then what was
-//!    not used since it was stored, and then the item whose last use is longest ago.
-//! 6. *Bounded work.* Apart from making room for what it stores, from `AssignKeys` and from `Map`, an
-//!    entry takes back at most 64 dead items and two for each of its commands.
-//! 7. *Exactly once.* A batch is executed once, directly after its predecessor; sent again, it
-//!    gives the first answer, or says that it is forgotten.
+//! 5. *Memory.* Between commands, the accounted bytes of all items, dead items included, never
+//!    exceed the limit. (One exception: a limit lowered while eviction is forbidden; the bytes then
+//!    only fall.) Dead items, which are expired or flushed, are reclaimed before any item is
+//!    evicted. Eviction prefers items unused since they were stored, then the least recently used.
+//! 6. *Bounded work.* An entry reclaims at most 64 dead items, plus two for each of its commands.
+//!    The exceptions are making room for an item, `AssignKeys` and `Map`.
+//! 7. *Exactly once.* A batch is executed once, directly after its predecessor. A retry returns the
+//!    original outcomes, or reports that the outcomes are forgotten.
 //! 8. *Bytes from elsewhere.* A corrupt body, snapshot or outcome is refused as a whole, without
 //!    a panic and without any change.
-//! 9. *Formats.* What versions 1 to 6 wrote stays readable, and what an older version can say is
-//!    written as it says it; see [`BatchBuilder`] and [`Frozen`]. A newer one than the state's
-//!    is not written before all members can read it; see [`STATE_VERSION`].
+//! 9. *Formats.* Data of versions 1 to 6 stays readable, and data that an older version can encode
+//!    is written in that version's format; see [`BatchBuilder`] and [`Frozen`]. A version newer
+//!    than the state's is not written before all members can read it; see [`STATE_VERSION`].
 //! 10. *Readers.* A reader never sees an item that is dead at the later of its own time and
 //!     cluster time, and keeps the bytes it was given, whatever happens to the item.
 //! 11. *One holder.* A key that the cluster's [`Share`] does not serve is neither read nor written,
 //!     and is never called missing.
 //!
-//! Not here: sockets, disks, consensus, metrics, the wire. Eviction is here, because its
-//! decision is carried by the log: a local decision may not change replicated state.
+//! This crate has no sockets, disks, consensus, metrics or wire protocol. Eviction belongs here
+//! because it follows from the log: a local decision may not change replicated state.
 //!
 //! # Source
 //!

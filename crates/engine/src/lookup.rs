@@ -2,10 +2,10 @@
 //!
 //! # Format
 //!
-//! Between a node and an agent only. Numbers are little-endian.
+//! Only nodes and agents exchange this format. Numbers are little-endian.
 //!
 //! ```text
-//! a tag of one byte: 0 absent, 1 expired, 2 flushed, 4 held elsewhere, 3 an item; then, of an item:
+//! a tag of one byte: 0 absent, 1 expired, 2 flushed, 4 held elsewhere, 3 an item, followed by:
 //!   marks u8, fetched u8 (0 or 1), idle_s u64, and the rest as in `Value` of `Outcomes`
 //! ```
 
@@ -14,7 +14,7 @@ use crate::item::Marks;
 use crate::outcome::{decode_item, encode_item};
 use crate::{Item, Unavailable};
 
-/// A key that a process without a copy wants to know about.
+/// A key to fetch for a process that has no copy of the item.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Wanted {
     /// The key.
@@ -39,13 +39,13 @@ pub enum Lookup {
 pub enum Missing {
     /// No item has this key.
     Absent,
-    /// The item has expired, and its memory has not been taken back yet.
+    /// The item has expired, and has not been reclaimed yet.
     Expired,
-    /// The item was flushed, and its memory has not been taken back yet.
+    /// The item was flushed, and has not been reclaimed yet.
     Flushed,
 }
 
-/// How an item has been used on one replica; replicas do not agree about it.
+/// An item's usage on one replica. Usage is not replicated.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Usage {
     /// Whether the item has been read since it was stored.

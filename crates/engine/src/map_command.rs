@@ -8,8 +8,8 @@
 
 use crate::{CasUnique, Expiry, HolderId, MapVersion, Marks, MoveLimits, Slice};
 
-/// A command about the map. Its outcome is `Done` unless another one is named here, or `NotStored` if
-/// the state does not allow it, so that a late command has no effect.
+/// A command about the map. Its outcome is `Done` unless another one is named here, or `NotStored`
+/// if the state does not allow it, so that a late command has no effect.
 ///
 /// A `map` is the result of [`KeyMap::encode`](crate::KeyMap::encode).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,10 +21,10 @@ pub enum MapCommand<'a> {
     Amend { map: &'a [u8] },
     /// The author changes the limits of the move.
     Limit(MoveLimits),
-    /// Takes a `map` that another cluster has made, unless the own one is as new.
+    /// Adopts a `map` that another cluster has made, if it is newer than this cluster's map.
     Adopt { map: &'a [u8] },
-    /// The giver stops serving the next slice of this `version`, up to the lane `end`. The outcome is
-    /// `Stored` with the attempt.
+    /// The giver stops serving the next slice of this `version`, up to the lane `end`. The outcome
+    /// is `Stored` with the attempt.
     Close { version: MapVersion, end: u32 },
     /// The receiver drops the copies of earlier attempts, and takes those of `slice`.
     Expect { version: MapVersion, slice: Slice },

@@ -1,8 +1,8 @@
-//! The dumb model: the same semantics in one map, without stripes, queues or reclaiming, and the
-//! histories that compare it with the engine.
+//! The reference model: the same semantics in one map, without stripes, queues or reclaiming, and
+//! the histories that compare the model with the engine.
 //!
-//! Dead items are dropped at once here, and memory is the sum over all live items: the engine must
-//! give the same answers although it takes its time.
+//! The model drops dead items at once, and its memory is the sum over all live items. The engine
+//! reclaims lazily, but must give the same outcomes.
 
 use std::collections::BTreeMap;
 
@@ -25,10 +25,10 @@ pub(crate) struct Model {
     pub(crate) now: u64,
     flush_at: Option<u64>,
     pub(crate) settings: Settings,
-    /// Instead of that of `settings`.
+    /// A memory limit that overrides the limit in `settings`.
     limit: Option<u64>,
     part: Option<Part>,
-    /// The state version; 0 stands for the first ones.
+    /// The state version; 0 behaves like versions 1 to 3.
     version: u8,
     /// The log position of the command.
     at: u64,
@@ -351,7 +351,7 @@ impl Model {
         true
     }
 
-    /// The item has been used.
+    /// Records a use of the item.
     fn renew(&mut self, key: &[u8], at: u64) {
         if let Some(item) = self.items.get_mut(key) {
             (item.order, item.protected) = (at, VERSION_4 <= self.version);

@@ -1,6 +1,6 @@
 //! Decimal counters as memcached reads them.
 
-/// Reads a number as `strtoull` does, then asks that a blank or the end follows.
+/// Parses a number as `strtoull` does, and requires a blank or the end of the text after it.
 ///
 /// Leading blanks and one `+` are accepted, a minus sign is not; more than 64 bits is no number.
 /// Text behind a blank is ignored, because `incr` pads with blanks.

@@ -21,9 +21,10 @@ use crate::item::Deadline;
 /// A part of the eviction order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Segment {
-    /// Not used since it was stored.
+    /// The item has not been used since it was stored.
     Probation = 0,
-    /// Used since it was stored, which state versions before 4 do not tell apart.
+    /// The item has been used since it was stored, or `is_drawn` chose it. State versions before 4
+    /// do not have this segment.
     Protected = 1,
 }
 
@@ -88,7 +89,7 @@ impl Fronts {
 /// A tree over numbered sets of items, in which each node has the merged fronts of its children.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Tournament {
-    /// Level by level, from the root to the leaves.
+    /// The nodes level by level, from the root to the leaves.
     nodes: Vec<Fronts>,
     first_leaf: usize,
 }
@@ -142,7 +143,7 @@ impl Tournament {
     }
 }
 
-/// Sorts behind every item.
+/// A sentinel that sorts after every item.
 const NO_ITEM: LogPosition = LogPosition(u64::MAX);
 /// The children of a node fill four cache lines.
 const FAN_OUT: usize = 8;

@@ -1,4 +1,4 @@
-//! The table for exactly-once: what each origin has sent, and was told.
+//! The table for exactly-once execution: the last batch and the kept outcomes of each origin.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -9,13 +9,13 @@ use crate::batch::BatchHeader;
 use crate::outcome::mix;
 use crate::{Origin, Outcomes, UnixMillis};
 
-/// Every origin that was heard of lately.
+/// The origins that were recently active.
 #[derive(Debug, Default)]
 pub(crate) struct Origins {
     table: BTreeMap<Origin, OriginState>,
     /// Wrapping sum of the origins' digests.
     digest: u64,
-    /// Whether an origin came or went since [`Origins::take_newest`].
+    /// Whether an origin was added or removed since [`Origins::take_newest`].
     changed: bool,
 }
 
@@ -28,12 +28,12 @@ pub(crate) struct Origins {
 #[derive(Debug, Default)]
 pub(crate) struct OriginState {
     pub(crate) last_seq: u64,
-    /// Cluster time of its last entry.
+    /// Cluster time of the origin's last entry.
     pub(crate) last_active: UnixMillis,
     pub(crate) kept: VecDeque<Arc<Outcomes>>,
     /// Hashes of the kept outcomes, in the same order, so that each value is hashed once.
     digests: VecDeque<u64>,
-    /// Their wrapping sum.
+    /// The wrapping sum of `digests`.
     kept_digest: u64,
     /// Bytes of the items in the kept outcomes.
     kept_bytes: u64,
@@ -53,8 +53,8 @@ pub(crate) enum Admission {
 }
 
 impl Origins {
-    /// Notes that the batch's origin is there, drops what it has acknowledged and the origins that
-    /// have gone, and says what to do with the batch.
+    /// Marks the batch's origin as active, drops acknowledged outcomes and idle origins, and
+    /// classifies the batch.
     pub(crate) fn admit(
         &mut self,
         header: &BatchHeader,
@@ -65,7 +65,8 @@ impl Origins {
             state.last_active = now;
             state.acknowledge(header.acked);
         });
-        // Once per minute of cluster time: a look at every origin is not for every entry.
+        // Sweep once per minute of cluster time, because a scan of all origins costs too much for
+        // every entry.
         if before.0 / SWEEP_MS != now.0 / SWEEP_MS {
             self.sweep(now);
         }
@@ -95,7 +96,7 @@ impl Origins {
         self.change(origin, |state| state.push(outcomes));
     }
 
-    /// Puts a restored origin in place; false if it is there already.
+    /// Inserts a restored origin. Returns false if the origin exists already.
     pub(crate) fn restore(&mut self, origin: Origin, state: OriginState) -> bool {
         self.digest = self.digest.wrapping_add(state.digest(origin));
         self.changed = true;
@@ -104,7 +105,7 @@ impl Origins {
 
     /// The newest epoch of each node, if that may have changed since the last call.
     pub(crate) fn take_newest(&mut self) -> Option<BTreeMap<u64, u64>> {
-        // In the order of the epochs, so that the last one of a node stays.
+        // The keys are sorted, so a node's newest epoch overwrites its older epochs.
         let newest = || self.table.keys().map(|origin| (origin.node, origin.epoch)).collect();
         std::mem::take(&mut self.changed).then(newest)
     }
@@ -143,7 +144,7 @@ impl Origins {
 }
 
 impl OriginState {
-    /// An origin without its outcomes, which are to be pushed.
+    /// An origin without its outcomes, which [`OriginState::restore`] adds.
     pub(crate) fn restored(last_seq: u64, last_active: UnixMillis) -> Self {
         Self { last_seq, last_active, ..Self::default() }
     }
@@ -202,13 +203,14 @@ impl OriginState {
     }
 }
 
-/// Outcomes kept per origin. One that runs further ahead of its acknowledgements is not refused,
-/// which would stop it for good: it loses the oldest answer, and a retry of that is `Forgotten`.
+/// The maximum number of batches whose outcomes are kept per origin. An origin that runs further
+/// ahead of its acknowledgements loses the oldest outcomes, and a retry of that batch is
+/// `Forgotten`. Refusing new batches instead would block the origin for ever.
 const ORIGIN_WINDOW_MAX: usize = 256;
 
-/// Item bytes in the kept outcomes of one origin; the newest batch is kept whatever it holds.
+/// The limit on item bytes in the kept outcomes of one origin. The newest batch is always kept.
 const KEPT_BYTES_MAX: u64 = 16 << 20;
 
-/// An origin that was not heard of for this long has gone.
+/// An origin that is idle for this long is forgotten.
 const ORIGIN_UNSEEN_MS: u64 = 10 * 60 * 1000;
 const SWEEP_MS: u64 = 60 * 1000;

@@ -2,7 +2,8 @@
 //!
 //! # Format of [`Outcomes`]
 //!
-//! Between nodes only, and, one outcome at a time, in a snapshot. Numbers are little-endian.
+//! Nodes exchange this format, and snapshots store single outcomes in it. Numbers are
+//! little-endian.
 //!
 //! ```text
 //! offset  bytes  field
@@ -22,9 +23,9 @@
 //!  14 Elsewhere
 //! ```
 //!
-//! A deadline of `2^64 - 1` means that the item never expires. Marks: 1 stale, 2 token sent, 4 base64.
-//! Only meta commands, which came with version 2 of the batch, have 12 and 13 for outcomes; 14 came with
-//! version 3.
+//! A deadline of `2^64 - 1` means that the item never expires. Marks: 1 stale, 2 token sent, 4
+//! base64. Only meta commands, which came with version 2 of the batch, have 12 and 13 for outcomes;
+//! 14 came with version 3.
 
 use std::sync::Arc;
 
@@ -37,30 +38,30 @@ use crate::{BATCH_COMMANDS_MAX, CasUnique, Item, KEY_LEN_MAX, UnixMillis};
 /// The result of one command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Outcome {
-    /// The item was stored as this version.
+    /// The item was stored with this cas unique.
     Stored(CasUnique),
     /// The condition of `Add`, `Replace`, `Append` or `Prepend` did not hold.
     NotStored,
-    /// There is an item, but of another version than the command asked for.
+    /// The item exists, but its cas unique differs from the command's.
     Exists,
     /// There is no item.
     NotFound,
-    /// The item is gone.
+    /// The item was deleted, or `md` has marked it as stale or emptied it.
     Deleted,
-    /// The item has its new deadline; the version is unchanged.
+    /// The item has its new deadline.
     Touched {
-        /// The item's.
+        /// The item's flags.
         flags: u32,
-        /// The item's, which a touch does not change.
+        /// The item's cas unique, which a touch does not change.
         cas: CasUnique,
     },
     /// The item, with its new deadline.
     Value(Item),
     /// The counter's new value.
     Number {
-        /// As a number; the stored text may be padded with blanks.
+        /// The value as a number; the stored text may be padded with blanks.
         value: u64,
-        /// Version of the item as it is now.
+        /// The item's new cas unique.
         cas: CasUnique,
     },
     /// The value is not a decimal number that fits 64 bits.
@@ -77,9 +78,9 @@ pub enum Outcome {
     Meta(MetaOutcome),
     /// A meta command has stored the item.
     StoredLen {
-        /// As this version.
+        /// The item's new cas unique.
         cas: CasUnique,
-        /// Bytes of its value now.
+        /// The length of the item's whole value after the command, in bytes.
         value_len: u32,
     },
 }
@@ -90,17 +91,18 @@ pub type SharedOutcomes = Arc<Outcomes>;
 /// The item that a meta command found, or made.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MetaOutcome {
-    /// As it is now, but with the marks that it had before.
+    /// The item after the command, but with the marks that it had before.
     pub item: Item,
-    /// The client is the one to renew the value, or to fill it in. Of an `ma`: the item was made.
+    /// For `mg`, whether the client has won the right to renew or fill in the value. For `ma`,
+    /// whether the item was created.
     pub won: bool,
     pub(crate) before: Deadline,
-    /// Cluster time.
+    /// The cluster time at which the command was executed.
     pub now: UnixMillis,
 }
 
 impl MetaOutcome {
-    /// When the item ended before it was touched or made to end; `None` is never.
+    /// The item's deadline before the command; `None` if the item had no deadline or is new.
     pub fn deadline_before(&self) -> Option<UnixMillis> {
         (self.before != Deadline::NEVER).then_some(UnixMillis(self.before.0))
     }
@@ -160,7 +162,7 @@ impl Outcomes {
     ///
     /// # Errors
     ///
-    /// If the bytes are anything else.
+    /// If the bytes are not valid outcomes.
     pub fn decode(input: &[u8]) -> Result<Self, CorruptOutcomes> {
         let mut cursor = Cursor(input);
         let cut = CorruptOutcomes { reason: "cut short" };
@@ -177,12 +179,12 @@ impl Outcomes {
         Ok(Self::new(seq, outcomes))
     }
 
-    /// Bytes of the items in here, which the store may have dropped since.
+    /// The bytes of the items in these outcomes. The store may have dropped the items since.
     pub fn item_bytes(&self) -> u64 {
         self.outcomes.iter().map(Outcome::item_bytes).sum()
     }
 
-    /// Hash of everything in here.
+    /// The hash of the sequence number and all outcomes.
     pub(crate) fn digest(&self) -> u64 {
         let start = mix([self.seq, self.outcomes.len() as u64]);
         self.outcomes.iter().fold(start, |sum, outcome| {
@@ -286,7 +288,7 @@ impl Outcome {
         }
     }
 
-    /// The first version of the batch whose commands come to it.
+    /// The first batch version whose commands can have this outcome.
     pub(crate) fn version(&self) -> u16 {
         match self {
             Self::Elsewhere => 3,
@@ -310,7 +312,7 @@ impl Outcome {
         self.data().map_or(0, Data::len)
     }
 
-    /// Key and value of the item that the client was told.
+    /// The key and value of the item that the outcome returns.
     pub(crate) fn data(&self) -> Option<&Data> {
         let (Self::Value(item) | Self::Meta(MetaOutcome { item, .. })) = self else { return None };
         Some(&item.data)
@@ -326,12 +328,12 @@ fn item_rest(item: &Item) -> u64 {
     mix([u64::from(item.flags), item.deadline.0, item.cas.0])
 }
 
-/// Flags, deadline, cas, lengths, key, value: also the middle of a snapshot's item.
+/// Writes flags, deadline, cas unique, lengths, key and value. Snapshots use the same encoding.
 pub(crate) fn encode_item(item: &Item, output: &mut Vec<u8>) {
     output.put_u32(item.flags);
     output.put_u64(item.deadline.0);
     output.put_u64(item.cas.0);
-    // Both lengths came in through a body, which has no room for more.
+    // Both lengths fit, because a batch encodes them with the same widths.
     output.push(u8::try_from(item.key().len()).unwrap_or(u8::MAX));
     output.put_u32(u32::try_from(item.value().len()).unwrap_or(u32::MAX));
     output.extend_from_slice(item.key());
@@ -370,11 +372,11 @@ pub struct CorruptOutcomes {
 /// The result of applying an entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Applied {
-    /// The batch's outcomes: fresh, or the first answer again.
+    /// The batch's outcomes. A retry gets the outcomes of the first execution.
     Outcomes(Arc<Outcomes>),
-    /// A batch before this one has not been applied: nothing changed.
+    /// An earlier batch of the origin is missing, so no command was executed.
     Gap {
-        /// Send again from this number on.
+        /// The sequence number from which the origin must resend.
         next_seq: u64,
     },
     /// The batch was applied long ago and its outcomes are no longer known.
@@ -428,7 +430,7 @@ mod tests {
         assert_eq!(Outcomes::decode(&bytes), Err(CorruptOutcomes { reason: "trailing bytes" }));
     }
 
-    /// Every byte that differs makes another digest, or none can be read.
+    /// Changing any byte changes the digest or makes decoding fail.
     #[test]
     fn the_digest_covers_every_byte() {
         let mut bytes = Vec::new();

@@ -4,14 +4,15 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// The keys that one of several clusters holds.
 ///
-/// Agents give parts to empty clusters. A [`KeyMap`](crate::KeyMap) takes their place when keys move.
+/// Agents give parts to empty clusters. A [`KeyMap`](crate::KeyMap) takes their place when keys
+/// move.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Part {
-    /// The same for all clusters that share the keys, and for no others.
+    /// An id that is equal for all clusters that share the keys, and for no other cluster.
     pub whole: u64,
-    /// Which one of the parts, from 0.
+    /// The number of this part, from 0.
     pub number: u16,
-    /// How many parts there are.
+    /// The total number of parts.
     pub count: u16,
 }
 
@@ -42,7 +43,7 @@ pub fn map_hash(key: &[u8]) -> u64 {
     xxh3_64_with_seed(key, SEED)
 }
 
-/// Drawn once, and fixed for ever.
+/// An arbitrary seed that must never change, because it decides which cluster holds a key.
 const SEED: u64 = 0x5d1c_93f0_4b7e_a826;
 
 #[cfg(test)]

@@ -30,8 +30,8 @@ impl Reader {
         }
     }
 
-    /// As [`Reader::get`], with how the item has been used on this replica, or why there is none. Counts as a
-    /// use only if `is_use` says so.
+    /// Like [`Reader::get`], but also returns the item's usage on this replica, or the reason for a
+    /// miss. The lookup counts as a use only if `is_use` is set.
     pub fn look(&self, key: &[u8], at: UnixMillis, is_use: bool) -> Lookup {
         let found = self.shared.get(key, at, |slot| {
             let usage = slot.bits.usage(at);
@@ -48,18 +48,18 @@ impl Reader {
         }
     }
 
-    /// The reads that keep items from being evicted as soon as the log knows of them.
+    /// Takes the collected reads, which protect their items from eviction once they are in the log.
     pub fn take_uses(&self) -> Vec<Use> {
         self.shared.uses.take()
     }
 
-    /// From now on `call` is called when there is something for [`Reader::take_uses`]. Only the first call
-    /// counts.
+    /// Registers a callback that runs when [`Reader::take_uses`] has reads to return. Only the
+    /// first registration counts.
     pub fn on_use(&self, call: Wake) {
         let _ = self.shared.uses.on_use.set(call);
     }
 
-    /// The only keys that are here, if other clusters hold the others.
+    /// This cluster's part of the keys, if several clusters share the keys.
     pub fn part(&self) -> Option<Part> {
         self.shared.part.get().copied()
     }
@@ -69,17 +69,17 @@ impl Reader {
         self.shared.share()
     }
 
-    /// From now on `call` is called when [`Reader::share`] has changed. Only the first call counts.
+    /// Registers a callback for changes of [`Reader::share`]. Only the first registration counts.
     pub fn on_share(&self, call: Wake) {
         let _ = self.shared.on_share.set(call);
     }
 
-    /// The state version that may be used: whatever is written can be read by all members.
+    /// The newest state version that may be written, because all members can read it.
     pub fn state_version(&self) -> u8 {
         self.shared.version.load(Ordering::Acquire)
     }
 
-    /// Whether the state may take `command`, which a newer version may have brought.
+    /// Whether the state version is new enough for `command`.
     pub fn takes(&self, command: &Command<'_>) -> bool {
         version_of(command) <= self.state_version()
     }
@@ -99,11 +99,11 @@ impl Reader {
         self.shared.published().0
     }
 
-    /// The items of one stripe of the state, those that are live at `at`, in no
-    /// particular order; `None` behind the last stripe.
+    /// The items of one stripe that are live at `at`, in no particular order; `None` past the last
+    /// stripe.
     ///
-    /// For dumps, stripe by stripe from 0: an item that is there all the time is shown once. No lock is
-    /// held when this returns.
+    /// A dump iterates over the stripes from 0, and sees exactly once each item that exists
+    /// throughout. No lock is held after the call.
     pub fn stripe(&self, stripe: usize, at: UnixMillis) -> Option<Vec<(Item, Usage)>> {
         let stripe = self.shared.stripe_at(stripe)?;
         let (times, share) = (self.shared.times(), self.share());
@@ -116,10 +116,10 @@ impl Reader {
         Some(items)
     }
 
-    /// From now on `show` is called with each item that is evicted, before the entry that evicts it
-    /// has been applied. Only the first call counts.
+    /// Registers a callback that gets each evicted item while the evicting entry is being applied.
+    /// Only the first registration counts.
     ///
-    /// `show` runs where entries are applied: it must not wait for anything.
+    /// `show` runs on the thread that applies entries, and must not block.
     pub fn on_eviction(&self, show: OnEviction) {
         let _ = self.shared.on_eviction.set(show);
     }

@@ -2,7 +2,8 @@
 //!
 //! # Format
 //!
-//! In snapshots and in a node's status, from state version 6 on. Numbers are little-endian.
+//! Snapshots and a node's status use this format from state version 6 on. Numbers are
+//! little-endian.
 //!
 //! ```text
 //! id u64, promised u64, cas_offset u64, pauses: count u32, each u64; is_fenced u8 (0 or 1),
@@ -28,16 +29,18 @@ pub struct Share {
     pub is_fenced: bool,
     /// The slice that the giver has closed, or that the receiver takes copies of.
     pub slice: Option<Slice>,
-    /// Added to log positions, so that a key never gets a cas unique that it had in another cluster.
+    /// The offset from log positions to cas uniques, so that a key never gets a cas unique that it
+    /// had in another cluster.
     pub(crate) cas_offset: u64,
-    /// For each flush that is under way, the time until which the map stands still at most.
+    /// For each flush that is under way, the time at which its pause of map changes times out.
     pub(crate) pauses: Vec<UnixMillis>,
 }
 
 /// The keys that move together: some lanes of the transfer that is under way.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Slice {
-    /// Rises each time the giver closes a slice, and is above all cas uniques that the giver has made.
+    /// A number that rises each time the giver closes a slice, and is above all cas uniques that
+    /// the giver has made.
     pub attempt: u64,
     /// The slice has the lanes from [`KeyMap::next_lane`] up to this one, exclusively.
     pub end: u32,

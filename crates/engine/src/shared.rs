@@ -8,9 +8,9 @@
 //! before it clears the pending flush, and a reader loads them the other way round, so that it
 //! sees at least one of the two. An installed snapshot brings its slots first, then its times.
 //!
-//! A reader loads the share while it holds the lock of the stripe. The writer shows a share after the
-//! items that it gains have arrived, and before those that it loses are dropped. So a stripe has all items
-//! of the keys that the reader's share serves.
+//! A reader loads the share while it holds the lock of the stripe. The writer publishes a share
+//! after the gained items have arrived, and before the lost items are dropped. So a stripe has all
+//! items of the keys that the reader's share serves.
 
 use std::fmt;
 use std::ops::Range;
@@ -32,27 +32,27 @@ use crate::{
     Unavailable, UnixMillis, Wake,
 };
 
-/// Read by many threads, written by the state machine alone.
+/// The state that many threads read and only the state machine writes.
 pub(crate) struct Stripes {
     stripes: Box<[RwLock<Arc<Stripe>>]>,
     now: AtomicU64,
     watermark: AtomicU64,
     flush_at: AtomicU64,
-    /// As of the last applied entry.
+    /// The counters and settings as of the last applied entry.
     published: Mutex<(EngineStats, Settings)>,
     /// The state version that may be used.
     pub(crate) version: AtomicU8,
-    /// The only keys that are held, if other clusters hold the others; never changes.
+    /// This cluster's part of the keys, if several clusters share the keys.
     pub(crate) part: OnceLock<Part>,
-    /// Takes the place of `part`. A cluster without a map needs no lock for it.
+    /// The share overrides `part`. The `OnceLock` spares a cluster without a map the locking.
     share: OnceLock<RwLock<Arc<Share>>>,
     pub(crate) on_share: OnceLock<Wake>,
     pub(crate) on_eviction: OnceLock<OnEviction>,
     pub(crate) uses: Uses,
 }
 
-/// One part of the key space. Behind an `Arc`: a frozen view keeps it, the writer then copies what
-/// it writes to.
+/// One part of the key space. A frozen view shares a stripe through an `Arc`, and the writer then
+/// copies on write.
 pub(crate) type Stripe = Table;
 
 impl fmt::Debug for Stripes {
@@ -68,7 +68,7 @@ pub(crate) struct Times {
     pub(crate) now: UnixMillis,
     /// Every item that was last written or touched before this log position has been flushed.
     pub(crate) watermark: LogPosition,
-    /// A pending `flush_all`: from then on, nothing written before is there.
+    /// The time at which a pending `flush_all` invalidates all items written before.
     pub(crate) flush_at: Deadline,
 }
 
@@ -105,7 +105,7 @@ impl Stripes {
         }
     }
 
-    /// Shows an evicted item to the callback, if there is one.
+    /// Passes an evicted item to the callback, if a callback is registered.
     pub(crate) fn show_evicted(&self, slot: &Slot, now: UnixMillis) {
         if let Some(show) = self.on_eviction.get() {
             show(&slot.item(), slot.bits.usage(now), now);
@@ -154,13 +154,13 @@ impl Stripes {
         self.on_share.get().into_iter().for_each(|call| call());
     }
 
-    /// The same key and value, if they are here.
+    /// A shared reference to stored data that equals `data`.
     pub(crate) fn same(&self, hash: u64, data: &Data) -> Option<Data> {
         let stripe = self.stripe(hash).read();
         stripe.find(hash, |slot| slot.data == *data).map(|slot| slot.data.clone())
     }
 
-    /// See the module's doc for the order.
+    /// The module's documentation explains the order of the loads.
     pub(crate) fn times(&self) -> Times {
         let flush_at = Deadline(self.flush_at.load(Ordering::Acquire));
         let watermark = LogPosition(self.watermark.load(Ordering::Acquire));
@@ -188,7 +188,6 @@ impl Stripes {
         &self.stripes[stripe_of(hash)]
     }
 
-    /// One of the stripes by its place.
     pub(crate) fn stripe_at(&self, place: usize) -> Option<&RwLock<Arc<Stripe>>> {
         self.stripes.get(place)
     }
@@ -208,8 +207,8 @@ pub(crate) fn stripes_of(lanes: Range<u32>) -> Range<usize> {
     lanes.start as usize / STRIPE_LANES..(lanes.end.min(LANES) as usize).div_ceil(STRIPE_LANES)
 }
 
-/// Enough that a reader seldom meets the writer.
+/// With this many stripes, a reader seldom contends with the writer.
 ///
-/// The unit tests make thousands of caches with a few items each.
+/// Tests use fewer stripes, because they create thousands of caches with a few items each.
 const STRIPE_COUNT: usize = if cfg!(any(test, fuzzing)) { 16 } else { 4096 };
 const STRIPE_LANES: usize = LANES as usize / STRIPE_COUNT;

@@ -19,7 +19,7 @@ pub(crate) struct Slot {
     pub(crate) bits: SlotBits,
 }
 
-/// This is what an item takes beside its key and value, so it must not grow by accident.
+/// Every item takes a slot besides its key and value, so the slot must not grow by accident.
 const _: () = assert!(size_of::<Slot>() == 40);
 
 impl Slot {
@@ -34,7 +34,8 @@ impl Slot {
 
     /// This item's share of the state's digest.
     pub(crate) fn digest(&self) -> u64 {
-        // Without marks, on probation, the sum is that of the versions that had neither.
+        // An unmarked item on probation has the same digest as in state versions without marks and
+        // segments.
         let [marks, segment] =
             [self.bits.marks().to_byte(), self.bits.segment() as u8].map(u64::from);
         let flags = segment << 40 | marks << 32 | u64::from(self.flags);

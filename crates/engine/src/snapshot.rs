@@ -35,10 +35,10 @@
 //!  11 Share     len u32, then as in `share`
 //! ```
 //!
-//! The order of records: one State; a Limit, a Part and a Share, if there are;
-//! the Items by `order`, oldest first;
-//! the Origins by node and epoch, each with its Batches, each with its Outcomes; one End, and nothing after
-//! it. A chunk ends as soon as its payload reaches 256 KiB, so it is that long and one record more at most.
+//! The order of records: one State; optionally a Limit, a Part and a Share; the Items by `order`,
+//! oldest first; the Origins by node and epoch, each with its Batches, each with its Outcomes; one
+//! final End. A chunk ends as soon as its payload reaches 256 KiB, so the payload exceeds that
+//! length by one record at most.
 
 mod freeze;
 mod record;
@@ -49,11 +49,11 @@ pub use restore::{CorruptSnapshot, Restored, Restorer};
 
 const MAGIC: &[u8; 4] = b"RCSN";
 const VERSION: u16 = 1;
-/// The first that knows what meta commands do, and `cache_memlimit`.
+/// The first version with the marks and outcomes of meta commands, and with `cache_memlimit`.
 const VERSION_2: u16 = 2;
-/// The first that knows of several clusters.
+/// The first version in which several clusters can share the keys.
 const VERSION_3: u16 = 3;
-/// The first that knows which items were used.
+/// The first version that records which items were used.
 const VERSION_4: u16 = 4;
 /// Length of the header up to the checksum.
 const HEADER_LEN: usize = 14;

@@ -20,7 +20,7 @@ use crate::{
 
 /// One replica's copy of the cache.
 ///
-/// Owned by the thread that applies the log; all others have a [`Reader`].
+/// The thread that applies the log owns the state machine; all other threads have a [`Reader`].
 #[derive(Debug)]
 pub struct StateMachine {
     pub(crate) cache: Cache,
@@ -44,8 +44,8 @@ impl StateMachine {
         Reader { shared: Arc::clone(&self.cache.store.shared) }
     }
 
-    /// Applies one committed entry: cluster time moves to its stamp, a bounded number of dead
-    /// items is taken back, and the commands are executed, unless they have been before.
+    /// Applies one committed entry: cluster time moves to its stamp, a bounded number of dead items
+    /// is reclaimed, and the commands are executed if the batch is the next of its origin.
     ///
     /// # Errors
     ///
@@ -105,7 +105,7 @@ impl StateMachine {
         self.applied
     }
 
-    /// As [`Reader::state_version`].
+    /// The newest state version that may be written; see [`Reader::state_version`].
     pub fn version(&self) -> u8 {
         self.version
     }
@@ -117,10 +117,11 @@ impl StateMachine {
 
     /// Digest of the whole state; equal on every replica at the same applied index.
     ///
-    /// Kept up to date by every change, so that asking costs next to nothing.
+    /// The call is cheap, because every change updates the digest incrementally.
     pub fn digest(&self) -> u64 {
         let digest = mix([self.cache.digest(), self.origins.digest(), self.applied.0]);
-        // The first version has none of its own, so that it stays comparable with earlier programs.
+        // The first state version is not mixed in, so that digests stay comparable with those of
+        // older programs.
         if self.version == STATE_VERSION_FIRST {
             digest
         } else {
@@ -128,8 +129,8 @@ impl StateMachine {
         }
     }
 
-    /// The newest epoch of each node whose batches were applied lately, if that may have changed since
-    /// the last call.
+    /// The newest epoch of each node whose batches were applied lately, if that may have changed
+    /// since the last call.
     pub fn take_newest_epochs(&mut self) -> Option<BTreeMap<u64, u64>> {
         self.origins.take_newest()
     }
@@ -158,7 +159,7 @@ impl StateMachine {
             // While stripes are swapped, some fit the old map and some the new one.
             self.cache.set_share(Share { is_fenced: true, ..share.clone() });
         }
-        // The items before the times: see `shared`.
+        // Install the items before the times; module `shared` explains why.
         cache.store = Items::installed(&self.cache.store, cache.store);
         self.cache = cache;
         if !Canary::FlushForgotten.is_planted() {
@@ -175,8 +176,8 @@ impl StateMachine {
         self.publish();
     }
 
-    /// Stops serving keys until the clusters of the map have agreed on it anew. For the state with which
-    /// a recovered cluster begins, because entries that gave keys away may be lost.
+    /// Stops serving keys until the clusters of the map have agreed on the map anew. A recovered
+    /// cluster begins fenced, because entries that gave keys away may be lost.
     pub fn fence(&mut self) {
         if let Some(share) = self.cache.share.as_deref() {
             let is_fenced = !Canary::RecoveredMapTrusted.is_planted();
@@ -191,7 +192,6 @@ impl StateMachine {
         Self { cache, origins, applied: LogIndex(0), version: STATE_VERSION_FIRST }
     }
 
-    /// Publishes the counters to readers.
     pub(crate) fn stats(&self) -> EngineStats {
         let (totals, counters) = (self.cache.store.totals(), self.cache.counters);
         EngineStats {
@@ -233,7 +233,7 @@ impl StateMachine {
     }
 }
 
-/// From so many commands on it pays to load their items before the first one is executed.
+/// The minimum number of commands in a batch for which prefetching their items pays off.
 const LOAD_MIN: u32 = 8;
 
 #[cfg(test)]

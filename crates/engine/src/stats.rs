@@ -2,15 +2,15 @@
 
 use crate::{Item, UnixMillis, Usage};
 
-/// Is shown what is evicted, how it has been used on this replica, and cluster time.
+/// A callback that gets an evicted item, its usage on this replica, and cluster time.
 pub type OnEviction = Box<dyn Fn(&Item, Usage, UnixMillis) + Send + Sync>;
 
-/// Counters of one shard; equal on every replica at the same applied index.
+/// The counters of the state; equal on every replica at the same applied index.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct EngineStats {
     /// The last entry applied.
     pub applied: u64,
-    /// Digest of the whole state after that entry.
+    /// Digest of the whole state after the entry `applied`.
     pub digest: u64,
     /// Items held, those that are expired or flushed but not yet reclaimed included.
     pub items: u64,
@@ -23,12 +23,12 @@ pub struct EngineStats {
     pub memory_limit: u64,
     /// Items evicted for memory.
     pub evictions: u64,
-    /// Evicted items that had neither expired nor been flushed. (All of them: what is gone anyway
-    /// is reclaimed first.)
+    /// Evicted items that had neither expired nor been flushed. The number equals `evictions`,
+    /// because dead items are reclaimed first.
     pub evicted_unexpired: u64,
-    /// Expired items whose memory was taken back.
+    /// Expired items that were reclaimed.
     pub reclaimed: u64,
-    /// Flushed items whose memory was taken back.
+    /// Flushed items that were reclaimed.
     pub flushed: u64,
     /// Stores refused for want of memory.
     pub out_of_memory: u64,

@@ -63,7 +63,7 @@ pub(crate) struct Version {
     pub(crate) marks: Marks,
     pub(crate) order: LogPosition,
     pub(crate) segment: Segment,
-    /// Cluster time.
+    /// The cluster time of the write.
     pub(crate) written_at: UnixMillis,
 }
 
@@ -97,8 +97,8 @@ impl Items {
         stripe.find(hash, |slot| slot.data.key() == key).map(|slot| Found::new(hash, slot))
     }
 
-    /// Reads what a change of the items under `keys` will read, all of them side by side: in a large
-    /// cache each read waits for memory, and the processor can wait for many at once.
+    /// Prefetches the items under `keys`. In a large cache each access misses the processor's
+    /// cache, and the processor can overlap many misses.
     pub(crate) fn load<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
         let hashes = keys.map(hash);
         let stripes: Vec<_> =
@@ -150,7 +150,7 @@ impl Items {
         stripe.find(found.hash, |slot| slot.order == found.order).cloned()
     }
 
-    /// Stores an item whose key is not there.
+    /// Stores an item under a key that has no item yet.
     pub(crate) fn insert(&mut self, hash: u64, version: Version) {
         let slot = new_slot(version);
         self.totals.replace(&Totals::default(), &Totals::of(&slot));
@@ -173,7 +173,7 @@ impl Items {
 
     /// Writes over the item's value, which keeps its length, and makes it the newest.
     ///
-    /// `write` is told to fill the bytes in place, unless a reader or a frozen view holds them.
+    /// `write` fills the bytes in place, or fills a copy if a reader or a frozen view holds them.
     pub(crate) fn rewrite(
         &mut self,
         found: &Found,
@@ -188,7 +188,7 @@ impl Items {
         });
     }
 
-    /// Makes the item another version with other marks, and makes it the newest.
+    /// Changes the item's cas unique, deadline and marks, and makes the item the newest.
     pub(crate) fn revise(
         &mut self,
         found: &Found,
@@ -208,14 +208,13 @@ impl Items {
         self.change(found, |slot| slot.bits.set_marks(marks));
     }
 
-    /// Removes an item, and gives it away, if it is there.
     pub(crate) fn remove(&mut self, found: &Found) -> Option<Slot> {
         let slot = self.with_stripe(found.hash, |stripe| stripe.remove(found.hash, found.order))?;
         self.totals.replace(&Totals::of(&slot), &Totals::default());
         Some(slot)
     }
 
-    /// Removes the items whose key `goes` from the stripes of these lanes.
+    /// Removes from the stripes of these lanes the items for whose key `goes` returns true.
     pub(crate) fn remove_in(&mut self, lanes: Range<u32>, goes: impl Fn(&[u8]) -> bool) {
         let shared = Arc::clone(&self.shared);
         for stripe in stripes_of(lanes).filter_map(|number| shared.stripe_at(number)) {
@@ -232,12 +231,12 @@ impl Items {
         self.shared.stripes().map(|stripe| stripe.read().clone()).collect()
     }
 
-    /// The restored items in the place that the readers of `old` look at.
+    /// Moves the restored items into the stripes of `old`, so that existing readers see them.
     pub(crate) fn installed(old: &Self, restored: Self) -> Self {
         for (place, restored) in old.shared.stripes().zip(restored.shared.stripes()) {
             let new = std::mem::take(&mut *restored.write());
             let old = std::mem::replace(&mut *place.write(), new);
-            // Only now that the lock is free: it may be the last holder of many values.
+            // Drop the old stripe outside of the lock, because the drop may free many values.
             drop(old);
         }
         Self { shared: Arc::clone(&old.shared), ..restored }
@@ -260,7 +259,8 @@ impl Items {
         Some(result)
     }
 
-    /// The one place that writes: copies what is written to first if a frozen view holds it.
+    /// Changes a stripe, which is copied first if a frozen view shares it. Every write to an item
+    /// goes through this function.
     fn with_stripe<R>(&mut self, hash: u64, change: impl FnOnce(&mut Stripe) -> R) -> R {
         let mut stripe = self.shared.stripe(hash).write();
         let result = change(Arc::make_mut(&mut *stripe));
@@ -269,8 +269,8 @@ impl Items {
     }
 }
 
-/// Whether a protected item was used so long ago that it is evicted before new ones, because clients may have
-/// begun to use other keys.
+/// Whether a protected item was used so long ago that it is evicted before new ones, because
+/// clients may have begun to use other keys.
 pub(crate) fn is_stale(protected: LogPosition, new: LogPosition, now: LogPosition) -> bool {
     let age = |used: LogPosition| now.0.saturating_sub(used.0);
     age(new).saturating_mul(STALE_TIMES) < age(protected)
@@ -279,8 +279,8 @@ pub(crate) fn is_stale(protected: LogPosition, new: LogPosition, now: LogPositio
 /// A protected item may stay unused this many times as long as an item on probation.
 const STALE_TIMES: u64 = 10;
 
-/// Whether a new item is protected at once, as a few are. Keys that return in the same order, and are too many
-/// for the memory, would otherwise all be evicted just before they return.
+/// Whether a new item is in the small pseudo-random sample that is protected at once. Otherwise a
+/// cyclic scan over more keys than fit in memory would evict every item just before its next use.
 pub(crate) fn is_drawn(position: LogPosition) -> bool {
     mix([position.0]).is_multiple_of(DRAWN_PART)
 }

@@ -1,9 +1,9 @@
 //! A hash table that a frozen view shares and the writer copies piece by piece.
 //!
-//! The first write after a freeze copies the table first, with a reference count in every value to
-//! raise, each a miss of the processor's cache. In a table of two thousand items that takes as long
-//! as a hundred writes, and a batch may meet as many tables as it has commands. So a table is made
-//! of buckets with some forty items each, and one write copies one of them.
+//! The first write after a freeze has to copy shared slots. Each slot costs an increment of its
+//! value's reference count, which misses the processor's cache. Copying two thousand items takes as
+//! long as a hundred writes, and each command of a batch may hit another table. So a table is made
+//! of buckets with some forty items each, and a write copies only one bucket.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub(crate) use bucket::Bucket;
 /// Items by the hash of their keys. A clone shares the buckets.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Table {
-    /// The buckets: no bucket, or a power of two of them.
+    /// The number of buckets is 0 or a power of two.
     buckets: Vec<Arc<Bucket>>,
     /// One leaf for each bucket.
     fronts: Tournament,
@@ -31,13 +31,13 @@ impl Table {
         self.buckets.iter().flat_map(|bucket| bucket.iter())
     }
 
-    /// As [`Table::iter`], for a caller that reads every key: the processor fetches them side by side first.
+    /// Like [`Table::iter`], but prefetches the keys, for a caller that reads every key.
     pub(crate) fn scan(&self) -> impl Iterator<Item = &Slot> {
         std::hint::black_box(self.iter().fold(0, |sum, slot| sum ^ slot.data.content_hash()));
         self.iter()
     }
 
-    /// Where the item is, if it is there.
+    /// The bucket for `hash`; `None` if the table has no buckets.
     pub(crate) fn bucket(&self, hash: u64) -> Option<&Bucket> {
         self.buckets.get(bucket_of(hash, self.buckets.len())).map(AsRef::as_ref)
     }
@@ -72,7 +72,7 @@ impl Table {
         Some(result)
     }
 
-    /// Adds an item whose key is not there.
+    /// Adds an item under a key that has no item yet.
     pub(crate) fn insert(&mut self, hash: u64, slot: Slot) {
         if self.buckets.len() * BUCKET_LEN <= self.len {
             self.rebuild((2 * self.buckets.len()).clamp(1, BUCKETS_MAX));
@@ -93,7 +93,8 @@ impl Table {
             self.fronts.set(index, bucket.fronts());
         }
         self.len -= 1;
-        // Half as many would be a quarter full: the next items do not undo it.
+        // Shrink only if half the buckets would be a quarter full, so that the next inserts do not
+        // grow the table again.
         if 1 < self.buckets.len() && self.len * 8 < self.buckets.len() * BUCKET_LEN {
             self.rebuild(self.buckets.len() / 2);
         }
@@ -119,14 +120,15 @@ impl Table {
     }
 }
 
-/// Which of `count` buckets, a power of two of them; any number if there are none.
+/// The index of the bucket for `hash`. `count` is a power of two, or 0, which gives an arbitrary
+/// index.
 fn bucket_of(hash: u64, count: usize) -> usize {
     (hash >> BUCKET_SHIFT) as usize & count.wrapping_sub(1)
 }
 
-/// Items in a bucket on average at most.
+/// The average number of items per bucket at which the table grows.
 const BUCKET_LEN: usize = 42;
-/// As many as there are bits for between those that choose a stripe and those that a bucket uses.
+/// The bits of a bucket's index must fit between the hash bits for the stripe and for the tag.
 const BUCKETS_MAX: usize = 1 << 16;
 const BUCKET_SHIFT: u32 = 28;
 
@@ -160,7 +162,7 @@ mod tests {
     }
 
     proptest! {
-        /// Keys come, change and go; every view frozen on the way stays what it was.
+        /// Inserts, changes and removals match a map, and leave earlier clones unchanged.
         #[test]
         fn it_is_a_map_and_its_clones_do_not_change(
             steps in prop::collection::vec((0..3_u8, 0..2_000_u16), 1..4_000),

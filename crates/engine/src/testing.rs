@@ -14,7 +14,7 @@ impl Rng {
         (z ^ (z >> 31)) % bound
     }
 
-    /// An index into something of this length.
+    /// A random index below `len`.
     pub(crate) fn index(&mut self, len: usize) -> usize {
         usize::try_from(self.below(len as u64)).unwrap()
     }

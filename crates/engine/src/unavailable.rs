@@ -5,8 +5,8 @@ use std::fmt;
 #[cfg(newer)]
 use parking_lot::Mutex;
 
-/// Why an operation has no outcome. Its text stands behind `SERVER_ERROR `, or in the body of a binary
-/// reply with status 0x84.
+/// The reason why an operation has no outcome. The text follows `SERVER_ERROR `, or is the body of
+/// a binary reply with status 0x84.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unavailable {
     /// The node is shutting down; nothing was done.
@@ -17,19 +17,20 @@ pub enum Unavailable {
     NoSpace,
     /// Several clusters share the keys, and another one holds this key; nothing was done.
     Elsewhere,
-    /// The item may still be in a memcached from which the agent moves it, and that does not answer; nothing
+    /// The item may still be in the old memcached (`--move-from`), which does not reply; nothing
     /// was done.
     OldServer,
     /// The operation budget ended while the command was under way: it may or may not be applied.
     OutcomeUnknown,
-    /// The command is newer than the version that the state may use; says what to do. Nothing was
-    /// done. Only a program that has such a command can say so.
+    /// The command needs a newer state version; nothing was done. The text says what to do. The
+    /// variant exists only in a program that has such a command.
     #[cfg(newer)]
     TooNew(&'static str),
 }
 
 impl Unavailable {
-    /// The refusal of a command that [`Reader::takes`](crate::Reader::takes) not, with this text.
+    /// The error, with this text, for a command that [`Reader::takes`](crate::Reader::takes)
+    /// rejects.
     #[cfg(newer)]
     pub fn too_new(text: &str) -> Option<Self> {
         Some(Self::TooNew(keep(text)))
@@ -64,7 +65,7 @@ impl fmt::Display for Unavailable {
 
 impl std::error::Error for Unavailable {}
 
-/// Each text once, for as long as the process lives: there are as many as an upgrade has steps.
+/// Interns `text` for the life of the process. The leak is bounded by the steps of an upgrade.
 #[cfg(newer)]
 fn keep(text: &str) -> &'static str {
     static KEPT: Mutex<Vec<&'static str>> = Mutex::new(Vec::new());

@@ -1,11 +1,11 @@
-//! Reads that the log does not know of, as far as they decide what is evicted.
+//! Collects the reads that matter for eviction and are not in the log yet.
 //!
 //! ```text
 //!   Reader::look ──▶ Uses ──▶ Reader::take_uses ──▶ a batch of `Protect` ──▶ all replicas
 //! ```
 //!
-//! A read costs no entry. When half of the memory is used, each replica gathers the items that are read there
-//! and that are next to be evicted, and tells the log of many at once. To lose some of them does no harm.
+//! A read costs no entry. When half of the memory is used, each replica collects its reads of items
+//! that are close to eviction, and reports many reads in one batch. A lost report is harmless.
 
 use std::fmt;
 use std::sync::OnceLock;

@@ -1,12 +1,13 @@
 //! The state version: one number for everything that is written to logs and snapshots.
 //!
-//! During an upgrade, programs of two releases share a cluster, and each node can go back to the
-//! old one. So each state has the version that it may use, from [`STATE_VERSION_FIRST`] on. A batch
-//! of a newer version raises it: the first one is empty, and its sender has asked all members
-//! whether they can read it.
+//! During an upgrade, programs of two releases share a cluster, and each node can roll back to the
+//! old release. So each state records the version that it may use, from [`STATE_VERSION_FIRST`] on.
+//! A batch of a newer version raises the state's version. The first such batch is empty, and its
+//! origin has asked all members whether they can read the new version.
 //!
-//! A release that brings a new kind of command raises [`STATE_VERSION`] and says so in `version_of`. If
-//! clients can send the command, the release also has `Unavailable::TooNew` without its `cfg`.
+//! A release that brings a new kind of command raises [`STATE_VERSION`] and says so in
+//! `version_of`. If clients can send the command, the release also has `Unavailable::TooNew`
+//! without its `cfg`.
 
 /// The newest state version that this program reads.
 pub const STATE_VERSION: u8 = if cfg!(newer) { 7 } else { 6 };
@@ -22,8 +23,8 @@ mod tests {
     use super::*;
     use crate::{BatchBuilder, LogIndex, Origin, Restorer, StateMachine, UnixMillis};
 
-    /// The operator's word that no node goes back is a part of the state, wherever that is copied
-    /// to.
+    /// Raising the version records the operator's decision that no node rolls back, so every copy
+    /// of the state must carry the version.
     #[test]
     fn a_raised_version_is_in_every_snapshot() {
         let (mut state, now) = (StateMachine::new(), UnixMillis(1));

@@ -1,4 +1,4 @@
-//! One command within a batch; the table is in the parent's doc.
+//! Encodes and decodes one command of a batch. The parent module documents the format.
 
 use super::{VERSION, VERSION_2, VERSION_3, VERSION_4, map, meta};
 use crate::codec::{Cursor, Put};
@@ -7,10 +7,10 @@ use crate::{
     Part, STATE_VERSION, STATE_VERSION_OF_MAPS, Settings, Store, StoreMode, UnixMillis,
 };
 
-/// The first version that can say it.
+/// The first state version that can encode `command`.
 pub(crate) fn version_of(command: &Command<'_>) -> u8 {
     match command {
-        // As if this release had brought it.
+        // The upgrade test pretends that this command is new in this release.
         Command::GetAndTouch { .. } if cfg!(newer) => STATE_VERSION,
         Command::Map(_) => STATE_VERSION_OF_MAPS,
         Command::Protect { .. } => VERSION_4,
@@ -139,7 +139,7 @@ pub(super) fn decode<'a>(
     }
 }
 
-/// Also in a snapshot.
+/// Snapshots use the same encoding of a part.
 pub(crate) fn encode_part(part: Part, output: &mut Vec<u8>) {
     output.put_u64(part.whole);
     output.put_u16(part.number);

@@ -1,4 +1,4 @@
-//! The meta commands within a batch; the table is in the parent's doc.
+//! Encodes and decodes the meta commands of a batch. The parent module documents the format.
 
 use super::command::{
     CUT, decode_direction, decode_expiry, decode_initial, decode_key, decode_mode, direction_byte,
@@ -133,7 +133,7 @@ impl<'b> Options<'b> {
     }
 }
 
-/// Which fields are given.
+/// The options byte, with one bit for each optional field that is present.
 struct Given(u8);
 
 impl Given {
@@ -170,5 +170,5 @@ const GET: u8 = 8;
 const STORE: u8 = 9;
 const DELETE: u8 = 10;
 const ARITHMETIC: u8 = 11;
-/// Each of the commands has so many.
+/// The number of option bits, which is the same for all meta commands.
 const OPTION_COUNT: u32 = 5;

@@ -140,7 +140,7 @@ fn version_1_is_what_the_fixture_says() {
     assert_eq!(body(), fixture);
 }
 
-/// Invariant 9: as version 1, with the meta commands.
+/// Invariant 9 for version 2, which adds the meta commands.
 #[test]
 fn version_2_is_what_the_fixture_says() {
     let body = body_of(&meta_commands());
@@ -150,7 +150,7 @@ fn version_2_is_what_the_fixture_says() {
     assert_eq!(Batch::decode(&version_1).unwrap_err().reason, "unknown command");
 }
 
-/// Invariant 9: as version 1, with the command for several clusters.
+/// Invariant 9 for version 3, which adds `AssignKeys`.
 #[test]
 fn version_3_is_what_the_fixture_says() {
     let commands = [Command::AssignKeys(PART), Command::Tick];
@@ -161,7 +161,7 @@ fn version_3_is_what_the_fixture_says() {
     assert_eq!(Batch::decode(&version_2).unwrap_err().reason, "unknown command");
 }
 
-/// Invariant 9: as version 1, with the command that tells of a read.
+/// Invariant 9 for version 4, which adds `Protect`.
 #[test]
 fn version_4_is_what_the_fixture_says() {
     let commands = [PROTECT, Command::Tick];
@@ -172,7 +172,7 @@ fn version_4_is_what_the_fixture_says() {
     assert_eq!(Batch::decode(&version_3).unwrap_err().reason, "unknown command");
 }
 
-/// Invariant 8: whatever is cut off is missed.
+/// Invariant 8: every truncation is detected.
 #[test]
 fn every_strict_prefix_is_corrupt() {
     let later = [Command::AssignKeys(PART), PROTECT];

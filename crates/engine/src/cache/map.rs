@@ -46,7 +46,8 @@ impl Cache {
         }
     }
 
-    /// Sets the share, and shows it to readers at once: they must know of it before items are dropped.
+    /// Sets the share and publishes it at once, because readers must see the new share before items
+    /// are dropped.
     pub(crate) fn set_share(&mut self, share: Share) -> Outcome {
         self.share_digest = xxh3_64(&share.encode());
         let share = self.share.insert(Arc::new(share));
@@ -172,7 +173,8 @@ impl Cache {
         Some(Outcome::Done)
     }
 
-    /// Goes on to a newer map. The items of the slice stay only if that map gives them to this cluster.
+    /// Switches to a newer map. The items of the slice stay only if that map gives them to this
+    /// cluster.
     fn set_map(&mut self, share: Share, map: KeyMap) -> Outcome {
         let is_receiver = share.map.receiver() == Some(share.id);
         let is_taken = is_receiver && share.slice.is_some_and(|it| share.map.given(it.end) == map);
@@ -211,12 +213,13 @@ fn closed(share: &Share, attempt: u64) -> Option<Slice> {
     share.slice.filter(|slice| share.is_author() && slice.attempt == attempt)
 }
 
-/// Opens a giver's slice. A receiver keeps its copies, because the slice may have been given already.
+/// Opens a giver's slice. A receiver keeps its copies, because the slice may have been given
+/// already.
 fn opened(share: Share) -> Share {
     Share { slice: share.slice.filter(|_| share.map.author() != share.id), ..share }
 }
 
-/// Further flushes wait until one of these has ended.
+/// The maximum number of concurrent pauses. Further flushes wait until a pause has ended.
 const PAUSES_MAX: usize = 256;
 
 #[cfg(test)]

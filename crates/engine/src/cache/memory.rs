@@ -1,4 +1,4 @@
-//! Room for items: what is dead goes first, then, if that is allowed, what was used least lately.
+//! Makes room for items: reclaims dead items first, then evicts live items if eviction is allowed.
 
 use canary::Canary;
 
@@ -11,8 +11,8 @@ use crate::order::Segment;
 use crate::store::Found;
 
 impl Cache {
-    /// Takes back up to `count` dead items. What is taken back decides what the next entry finds,
-    /// so only real ones count: a restored replica has nothing else to count.
+    /// Reclaims up to `count` dead items. Only items that are actually removed count, because a
+    /// replica restored from a snapshot must reclaim the same items.
     pub(super) fn reclaim(&mut self, count: u32) {
         for _ in 0..count {
             if !self.reclaim_one() {
@@ -21,9 +21,9 @@ impl Cache {
         }
     }
 
-    /// Makes room for an item in place of `old`, which is not evicted for it.
+    /// Makes room for an item that replaces `old`, without evicting `old`.
     ///
-    /// Invariant 5: afterwards the item fits, or the answer is false.
+    /// Returns whether the item fits (invariant 5).
     pub(super) fn make_room(
         &mut self,
         old: Option<&mut Found>,
@@ -35,7 +35,7 @@ impl Cache {
             (item_bytes(data_len), old.as_ref().map_or(0, |old| item_bytes(old.data_len)));
         let limit = self.memory_limit();
         if wanted <= replaced {
-            // Asks for no memory: not refused even where the limit has been lowered since.
+            // A write that needs no more memory succeeds even if the limit has been lowered.
             return true;
         }
         if limit < wanted {
@@ -58,16 +58,16 @@ impl Cache {
         self.limit.unwrap_or(self.settings.memory_limit)
     }
 
-    /// Evicts down to new limits, if that is allowed.
+    /// Reclaims items, and evicts items if allowed, until the cache fits a new limit.
     pub(super) fn fit(&mut self) {
         let over = |cache: &Self| cache.memory_limit() < cache.store.bytes();
         while over(self) && self.reclaim_one() {}
         while over(self) && self.settings.evict && self.evict_one() {}
     }
 
-    /// A read is reported if its item was placed before this log position, which differs between the segments:
-    /// all items on probation, and the older half of the protected ones. No read is reported while half of
-    /// the memory is free.
+    /// For each segment, the log position before which an item must have been placed for its reads
+    /// to be reported. The positions cover all items on probation and the older half of the
+    /// protected items. No read is reported while half of the memory is free.
     pub(crate) fn wanted_uses(&self, applied: LogIndex) -> [LogPosition; 2] {
         let is_filling = self.memory_limit() / 2 < self.store.bytes();
         if self.store.rules == MemoryRules::First || !self.settings.evict || !is_filling {
@@ -79,7 +79,7 @@ impl Cache {
         [LogPosition(u64::MAX), LogPosition(oldest.midpoint(newest))]
     }
 
-    /// Removes an item that is dead, and counts it.
+    /// Reclaims a dead item, and counts it as expired or flushed.
     pub(super) fn take_back(&mut self, found: &Found) {
         if found.deadline.passed(self.times.now) {
             self.counters.reclaimed += 1;
@@ -89,9 +89,9 @@ impl Cache {
         self.store.remove(found);
     }
 
-    /// Takes back the item that expired first, or else the oldest flushed one.
+    /// Reclaims the item that expired first, or else the oldest flushed item.
     ///
-    /// The flushed ones stand in front: nothing can touch them any more.
+    /// Flushed items are at the front of their segment, because no command can touch them.
     fn reclaim_one(&mut self) -> bool {
         let fronts = self.store.fronts();
         let (deadline, expiring) = fronts.expiring();
@@ -103,7 +103,7 @@ impl Cache {
         true
     }
 
-    /// Evicts one item. Called when nothing dead is left.
+    /// Evicts one item. The caller has reclaimed all dead items.
     fn evict_one(&mut self) -> bool {
         let Some(found) = self.store.victim(self.position) else { return false };
         debug_assert!(!found.deadline.passed(self.times.now) || found.deadline == Deadline::NEVER);

@@ -44,7 +44,7 @@ impl Cache {
             self.store.remove(&found);
             return Outcome::Deleted;
         };
-        // The next client that asks wins.
+        // `TOKEN_SENT` is cleared, so that the next `mg` wins the right to renew a stale value.
         let stale = Marks::when(mark_stale, Marks::STALE);
         let marks = found.marks.only(Marks::BASE64).with(stale);
         let cas = new_cas.unwrap_or(self.cas_at(position));
@@ -84,7 +84,7 @@ impl Cache {
         }
         let Outcome::Number { .. } = counted else { return counted };
         let Some(found) = self.live(key) else {
-            // Created, and gone at once.
+            // The counter was created with an exptime in the past.
             return counted;
         };
         let Some(slot) = self.store.slot(&found) else { return counted };
@@ -110,7 +110,7 @@ impl Cache {
         self.meta_outcome(Item { marks: base64, ..slot.item() }, true, Deadline::NEVER)
     }
 
-    /// The item's deadline after a touch, if there is one.
+    /// Applies the optional touch, and returns the item's deadline.
     fn touch_if(
         &mut self,
         touch: Option<Expiry>,

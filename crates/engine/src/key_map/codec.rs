@@ -70,7 +70,8 @@ impl KeyMap {
             && self.transfers.iter().all(|transfer| transfer.first <= transfer.last)
     }
 
-    /// The most clusters of a map. Each node and agent keeps connections to all of them.
+    /// The maximum number of clusters in a map. Each node and agent keeps connections to all
+    /// clusters.
     pub const HOLDERS_MAX: usize = 64;
 }
 

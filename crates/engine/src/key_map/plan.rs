@@ -3,8 +3,8 @@
 use super::{ALL_PPM, HolderId, KeyMap, LANES, Transfer};
 
 impl KeyMap {
-    /// Plans that each cluster gives the same fraction of its keys to `new`, which then holds a share
-    /// in proportion to its `weight`. No move may be under way.
+    /// Plans that each cluster gives the same fraction of its keys to `new`, which then holds a
+    /// share in proportion to its `weight`. No move may be under way.
     pub fn plan_growth(&mut self, new: HolderId, weight: impl Fn(HolderId) -> u64) {
         let sum: u128 = self.holders.iter().map(|it| u128::from(weight(it.id))).sum();
         for giver in self.others(new) {
@@ -44,7 +44,8 @@ impl KeyMap {
         (to_ppm(self.width_left()) * ALL_PPM / self.planned_ppm.max(1)).min(ALL_PPM)
     }
 
-    /// Cuts so many hashes for each receiver from the giver's ranges, from their ends.
+    /// Plans transfers of the given number of hashes to each receiver, taken from the ends of the
+    /// giver's ranges.
     fn plan(&mut self, giver: HolderId, widths: impl IntoIterator<Item = (HolderId, u128)>) {
         let mut spans: Vec<_> = self.spans_of(giver).collect();
         for (to, mut wanted) in widths {

@@ -25,14 +25,14 @@ fn engine_and_model_agree() {
     }
 }
 
-/// Enough for every mutation tried so far to be found; the budget is a few seconds.
+/// This many seeds catch every mutation of the engine that was tried, within a few seconds.
 const SEEDS: u64 = 40;
 
 const KEYS: [&[u8]; 7] = [b"a", b"b", b"c", b"d", b"e", b"f", b"a longer key than the others"];
 const VALUES: [&[u8]; 8] =
     [b"", b"1", b"99", b"18446744073709551615", b" 7 ", b"text", &[b'v'; 60], &[b'w'; 300]];
 
-/// A set most often.
+/// `Set` is listed twice, so that it is picked most often.
 const MODES: [StoreMode; 6] = [
     StoreMode::Set,
     StoreMode::Set,
@@ -46,7 +46,7 @@ struct Sender {
     origin: Origin,
     /// All batches formed, sent or not.
     batches: Vec<Vec<Command<'static>>>,
-    /// The next one to be sent for the first time, from 1.
+    /// The number of the first batch that has not been sent in order yet, from 1.
     next_seq: u64,
     acked: u64,
 }
@@ -90,7 +90,7 @@ fn run(seed: u64) {
         };
         assert_eq!(have, want, "{context}");
         if let ModelApplied::Gap(next_seq) = have {
-            // As a real sender: where its batches are not known any more, it starts over.
+            // Like a real origin, start a new epoch if the state has forgotten the batches.
             let forgotten = next_seq <= senders[who].acked;
             let epoch = header.0.epoch + 1;
             if forgotten {
@@ -120,7 +120,7 @@ fn sender(node: u64, epoch: u64) -> Sender {
     Sender { origin: Origin { node, epoch }, batches: Vec::new(), next_seq: 1, acked: 0 }
 }
 
-/// Mostly the next batch; sometimes one again, sometimes one too early.
+/// Picks a batch to send: usually the next batch, sometimes a retry or a batch that leaves a gap.
 fn batch(
     rng: &mut Rng,
     sender: &mut Sender,

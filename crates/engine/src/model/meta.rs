@@ -1,4 +1,4 @@
-//! The meta commands, done plainly.
+//! The meta commands of the reference model.
 
 use super::{Model, ModelItem};
 use crate::item::Deadline;
@@ -65,7 +65,7 @@ impl Model {
     pub(super) fn meta_arithmetic(&mut self, ma: &Arithmetic<'_>, at: u64) -> Outcome {
         let key = ma.key;
         let is_there = self.items.contains_key(key);
-        // Whether it is the version asked for does not matter where there is none.
+        // `ma` ignores the cas unique if there is no item.
         let cas = ma.cas.filter(|_| is_there);
         let counted = self.arithmetic(&Arithmetic { cas, ..*ma }, at);
         let Outcome::Number { value, .. } = counted else { return counted };

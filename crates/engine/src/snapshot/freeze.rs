@@ -1,4 +1,4 @@
-//! From a state to the bytes of a snapshot.
+//! Freezes a state and encodes it as a snapshot.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::{
     LogIndex, Origin, Outcomes, Part, STATE_VERSION_FIRST, Share, StateMachine, UnixMillis,
 };
 
-/// A view of the state at one index; writes go on beside it. Clones share what they show.
+/// A view of the state at one index, which later writes do not change. Clones share the items.
 #[derive(Clone)]
 pub struct Frozen {
     scalars: Scalars,
@@ -80,8 +80,8 @@ impl Frozen {
 
     /// The snapshot in chunks of 256 KiB and at most one record more.
     ///
-    /// The first call of `next` sorts the items by age, 16 bytes for each; run it away from the
-    /// writer.
+    /// The first call of `next` sorts the items by age, which takes 24 bytes for each item. Do not
+    /// iterate on the thread that applies entries.
     pub fn encode(self) -> impl Iterator<Item = Vec<u8>> + Send {
         let least = self.version;
         let mut records = self.records();
@@ -111,7 +111,7 @@ impl Frozen {
             .chain(part.map(Record::Part))
             .chain(share.map(Record::Share));
         let end = std::iter::once(Record::End { items, digest });
-        // Sorted when the first item is asked for, and not before.
+        // The items are sorted lazily, when the first item is requested.
         let items = std::iter::once(stripes).flat_map(items_by_age);
         state.chain(items).chain(origins.into_iter().flat_map(origin_records)).chain(end)
     }
@@ -144,7 +144,7 @@ fn origin_records(frozen: FrozenOrigin) -> impl Iterator<Item = Record> + Send {
     std::iter::once(head).chain(batches)
 }
 
-/// Fills in the header of a chunk whose payload is there.
+/// Fills in the header of a chunk whose payload is complete.
 fn seal(chunk: &mut [u8], version: u16, number: u32) {
     let Some((head, payload)) = chunk.split_at_mut_checked(HEADER_LEN + CHECKSUM_LEN) else {
         return;
@@ -158,7 +158,7 @@ fn seal(chunk: &mut [u8], version: u16, number: u32) {
     head.copy_from_slice(&header);
 }
 
-/// Covers the header as well, so that chunks cannot be swapped.
+/// The checksum covers the header as well, so that chunks cannot be swapped.
 pub(super) fn checksum(header: &[u8], payload: &[u8]) -> u64 {
     xxh3_64_with_seed(payload, xxh3_64(header))
 }

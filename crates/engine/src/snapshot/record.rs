@@ -1,4 +1,4 @@
-//! One record of a snapshot; the table is in the parent's doc.
+//! One record of a snapshot. The parent module documents the format.
 
 use super::{VERSION, VERSION_2, VERSION_3, VERSION_4};
 use crate::batch::{decode_part, encode_part};
@@ -16,15 +16,15 @@ use crate::{
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Record {
     State(Scalars),
-    /// From version 2 on.
+    /// The limit of `cache_memlimit`, from version 2 on.
     Limit {
         memory_limit: u64,
     },
-    /// From version 3 on.
+    /// The cluster's part of the keys, from version 3 on.
     Part(Part),
-    /// From version 6 on.
+    /// The cluster's copy of the map, from version 6 on.
     Share(Share),
-    /// With marks from version 2 on, and protected from version 4 on.
+    /// An item, which can have marks from version 2 on, and be protected from version 4 on.
     Item {
         order: LogPosition,
         segment: Segment,
@@ -47,7 +47,7 @@ pub(super) enum Record {
     },
 }
 
-/// Everything of which there is one.
+/// The fixed-size fields of the state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Scalars {
     pub(super) applied: LogIndex,
@@ -112,7 +112,7 @@ impl Record {
         }
     }
 
-    /// The first version that can say it.
+    /// The first version that can encode this record.
     pub(super) fn version(&self) -> u16 {
         match self {
             Self::Share(_) => STATE_VERSION_OF_MAPS.into(),

@@ -1,4 +1,4 @@
-//! From the bytes of a snapshot to a state.
+//! Restores a state from the bytes of a snapshot.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ use crate::{
 ///                    ↺ Item              ↺ Origin, Batch, Outcome
 /// ```
 ///
-/// Holds the state it has built so far, and nothing of the chunks.
+/// The restorer holds the state built so far, and keeps no chunk.
 #[derive(Debug)]
 pub struct Restorer {
     state: StateMachine,
@@ -64,14 +64,14 @@ struct OpenBatch {
 }
 
 impl Restorer {
-    /// Waits for the first chunk.
+    /// Creates a restorer that expects the first chunk.
     pub fn new() -> Self {
         let (state, stage) = (StateMachine::empty(), Stage::Start);
         Self { state, present: None, stage, order: LogPosition(0), chunk: 0, failed: false }
     }
 
-    /// As [`Restorer::new`]. The new state shares the values that the `present` one has too, so that both
-    /// together take little more memory than one.
+    /// Like [`Restorer::new`], but the new state shares equal values with the `present` state, so
+    /// that both states together take little more memory than one.
     pub fn beside(present: Reader) -> Self {
         Self { present: Some(present), ..Self::new() }
     }
@@ -80,7 +80,7 @@ impl Restorer {
     ///
     /// # Errors
     ///
-    /// If the chunk is not the next one of a snapshot; the restorer is of no more use then.
+    /// If the chunk is corrupt or out of order. The restorer then refuses all further chunks.
     pub fn push(&mut self, chunk: &[u8]) -> Result<(), CorruptSnapshot> {
         let result = self.push_records(chunk).map_err(|reason| self.corrupt(reason));
         self.failed |= result.is_err();
@@ -231,7 +231,7 @@ impl Restorer {
 
 #[cfg(fuzzing)]
 impl Restorer {
-    /// Takes the state for the one that was frozen, so that more than digests is looked at.
+    /// Accepts any digest, so that fuzzing reaches the code after the digest check.
     pub(crate) fn skip_digest_check(&mut self) {
         let state = self.state.digest();
         if let Stage::End { digest } = &mut self.stage {
@@ -274,7 +274,7 @@ impl OpenOrigin {
         self.close_batch()
     }
 
-    /// Files the batch once it is complete.
+    /// Adds the open batch to its origin once all outcomes have arrived.
     fn close_batch(&mut self) -> Result<(), &'static str> {
         let Some(batch) = self.batch.take_if(|batch| batch.outcomes_missing == 0) else {
             return Ok(());
@@ -284,7 +284,8 @@ impl OpenOrigin {
     }
 }
 
-/// Puts what is there already in the place of a copy: hundreds of clients may have been told one value.
+/// Deduplicates `data` against earlier outcomes and the store, because hundreds of outcomes may
+/// return the same value.
 fn share(data: &mut Data, told: &[Outcome], store: &Items) {
     let is_same = |other: &Data| other == data;
     let mut told = told.iter().rev().filter_map(Outcome::data);
@@ -343,7 +344,7 @@ impl Restored {
     }
 }
 
-/// Bytes that are not a snapshot of ours, or not in order.
+/// The error for chunks that are corrupt, missing or out of order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("corrupt snapshot: chunk {chunk}: {reason}")]
 pub struct CorruptSnapshot {

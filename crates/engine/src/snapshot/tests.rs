@@ -50,7 +50,7 @@ fn restore(chunks: &[impl AsRef<[u8]>]) -> Result<Restored, CorruptSnapshot> {
     restorer.finish()
 }
 
-/// Invariant 1: a restored state is the same, and goes on the same.
+/// Invariant 1: a restored state equals the original, also after further entries.
 #[test]
 fn a_snapshot_carries_everything() {
     let mut original = state();
@@ -74,7 +74,7 @@ fn a_snapshot_carries_everything() {
     assert_eq!(chunks(&copy), chunks(&original));
 }
 
-/// Else a replica that catches up would need twice the memory for a moment.
+/// Without sharing, a replica that catches up would briefly need twice the memory.
 #[test]
 fn values_that_have_not_changed_are_held_once() {
     let (mut newer, mut older) = (state(), state());
@@ -92,7 +92,7 @@ fn values_that_have_not_changed_are_held_once() {
     assert_eq!(older.digest(), newer.digest());
 }
 
-/// Else hundreds of clients that fetched one large value together would cost a copy for each.
+/// Without sharing, a large value that hundreds of clients fetched would be copied for each client.
 #[test]
 fn what_clients_were_told_is_held_once() {
     let mut original = state();
@@ -135,7 +135,7 @@ fn state_with_marks() -> StateMachine {
     state
 }
 
-/// Invariant 9: as version 1, with what meta commands leave.
+/// Invariant 9 for version 2, which adds the marks and outcomes of meta commands.
 #[test]
 fn version_2_is_what_the_fixture_says() {
     let fixture = include_bytes!("../../fixtures/snapshot-v2.bin");
@@ -151,7 +151,7 @@ fn version_2_is_what_the_fixture_says() {
     assert_eq!(fresh.reader().get(b"a", START), state.reader().get(b"a", START));
 }
 
-/// Invariant 9: as version 1, with a part of the keys, and what was said about the others.
+/// Invariant 9 for version 3, which adds a part of the keys and the outcome `Elsewhere`.
 #[test]
 fn version_3_is_what_the_fixture_says() {
     let origin = Origin { node: 1, epoch: 11 };
@@ -171,7 +171,7 @@ fn version_3_is_what_the_fixture_says() {
     assert_eq!(fresh.reader().part(), Some(part));
 }
 
-/// Invariant 9: as version 1, with items that were used since they were stored.
+/// Invariant 9 for version 4, which adds protected items.
 #[test]
 fn version_4_is_what_the_fixture_says() {
     let origin = Origin { node: 1, epoch: 11 };
@@ -252,7 +252,7 @@ fn chunks_are_bounded() {
     assert_eq!(restore(&[[0; 0]; 0]).unwrap_err().reason(), "the last chunk is missing");
 }
 
-/// Invariant 8: no bit can change unseen, and nothing can be cut off.
+/// Invariant 8: flipped bits and truncations are detected.
 #[test]
 fn every_flipped_bit_is_seen() {
     let chunk = chunks(&state()).concat();
@@ -264,7 +264,7 @@ fn every_flipped_bit_is_seen() {
     }
 }
 
-/// A state whose chunks are sound but which is not the one that was frozen.
+/// The digest detects a changed state even if all checksums are valid.
 #[test]
 fn the_digest_has_the_last_word() {
     let mut chunk = chunks(&state()).concat();

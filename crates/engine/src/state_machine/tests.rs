@@ -50,7 +50,7 @@ impl Machine {
         Some(String::from_utf8(self.get(key)?.value().to_vec()).unwrap())
     }
 
-    /// The version that the next command writes, if it comes alone.
+    /// The cas unique that the first command of the next batch writes.
     fn next_cas(&self) -> CasUnique {
         CasUnique((self.index + 1) << 12)
     }
@@ -85,7 +85,7 @@ fn touch(key: &str, expiry: Expiry) -> Command<'_> {
     Command::Touch { key: key.as_bytes(), expiry }
 }
 
-/// memcached-protocol.md 5.1 and 5.2: text before, step, answer, text after.
+/// Each case has the text before, the direction, the delta, the returned number and the text after.
 #[test]
 fn counters_keep_their_length_and_wrap() {
     use Direction::{Decrement, Increment};
@@ -145,7 +145,7 @@ fn a_missing_counter_starts_where_the_client_says() {
     assert_eq!(machine.run(from(Expiry::Never, None)), Outcome::Number { value: 99, cas });
 }
 
-/// memcached-protocol.md 5.7: what is already gone is stored, touched or read, and gone.
+/// `set`, `touch` and `gat` with an exptime in the past succeed, and the item expires at once.
 #[test]
 fn an_exptime_in_the_past_is_gone_at_once() {
     for expiry in [Expiry::Now, Expiry::At(UnixMillis(START)), Expiry::AfterMillis(0)] {
@@ -165,7 +165,7 @@ fn an_exptime_in_the_past_is_gone_at_once() {
     }
 }
 
-/// Invariant 3, and the life of a deadline: up to it, not at it, and never back.
+/// Invariant 3: an item expires exactly at its deadline, and never comes back.
 #[test]
 fn cluster_time_expires_and_never_goes_back() {
     let mut machine = Machine::new();
@@ -200,7 +200,7 @@ fn numbers_at_the_end_of_time_do_not_overflow() {
     assert_eq!(machine.get("b"), None);
 }
 
-/// memcached-protocol.md 5.8, 5.9, 5.11 and 5.22; invariant 4.
+/// Invariant 4: every write gives a new cas unique, a touch does not, and a mismatch is refused.
 #[test]
 fn versions() {
     let with_cas = |mode, cas| {
@@ -233,7 +233,7 @@ fn versions() {
     assert_eq!(machine.run(delete(Some(prepended))), Outcome::NotFound);
 }
 
-/// memcached-protocol.md 5.3: only a plain `set` that is refused takes the old item along.
+/// Among refused classic commands, only a plain `set` removes the old item, as in memcached.
 #[test]
 fn too_large_or_no_memory() {
     let large = "v".repeat(4097 - 59);
@@ -274,8 +274,8 @@ fn too_large_or_no_memory() {
     assert_eq!(machine.run(set("fits", &large[..4096 - 59 - 7])), Outcome::TooLarge);
 }
 
-/// Invariant 5: the oldest goes first, a write or touch makes an item young, and a new version is
-/// not stored at its own old one's expense.
+/// Invariant 5: the oldest item is evicted first, a write or touch makes an item the newest, and a
+/// write never evicts the item that it replaces.
 #[test]
 fn eviction_takes_what_was_written_or_touched_longest_ago() {
     let mut machine = Machine::limited(3 * (FIRST_OVERHEAD + 2), true);
@@ -301,7 +301,7 @@ fn eviction_takes_what_was_written_or_touched_longest_ago() {
     assert_eq!(keys(&machine), "a");
 }
 
-/// Invariant 5, from state version 4 on: what was used since it was stored is protected.
+/// Invariant 5, from state version 4 on: an item that was used since it was stored is protected.
 #[test]
 fn eviction_spares_what_was_read() {
     const LIMIT: u64 = 8 << 10;
@@ -323,16 +323,16 @@ fn eviction_spares_what_was_read() {
     let commands: Vec<_> = uses.iter().map(Use::command).collect();
     assert_eq!(commands.len(), 3);
     machine.batch(&commands);
-    // Another node tells the same, later.
+    // Another node reports the same reads later.
     machine.batch(&commands);
     new.iter().for_each(|key| drop(machine.run(set(key, ""))));
     let left: Vec<_> = old.iter().filter(|key| machine.get(key).is_some()).collect();
-    // The first one was stored twice.
+    // `k00` is protected because it was stored twice.
     assert!(["k00", "k03", "k04", "k05"].iter().all(|key| left.iter().any(|it| it == key)));
     assert!(left.len() < old.len() / 5, "{left:?}");
 }
 
-/// Invariant 5: the expired and the flushed make room before the living.
+/// Invariant 5: expired and flushed items are reclaimed before a live item is evicted.
 #[test]
 fn the_dead_go_before_the_living() {
     let count = 300;
@@ -343,7 +343,7 @@ fn the_dead_go_before_the_living() {
         machine.run(set_until(key, "x", Expiry::AfterMillis(1000)));
     }
     machine.now += 1000;
-    // One entry takes back 66 of the 299 dead ones; the others make room for this.
+    // The entry reclaims 66 of the 299 dead items, and then more to make room for the value.
     machine.run(set("big", &"x".repeat(50_000)));
     assert!(machine.get("k0").is_some(), "the living stay");
     assert_eq!(machine.state.stats().evictions, 0);
@@ -374,7 +374,7 @@ fn an_entry_takes_back_a_bounded_number() {
     assert!(machine.get("7").is_some());
 }
 
-/// memcached-protocol.md 5.12.
+/// A flush invalidates all items written before it takes effect, and replaces a pending flush.
 #[test]
 fn flush_all() {
     let mut machine = Machine::new();
@@ -405,8 +405,7 @@ fn flush_all() {
     assert!(machine.get("f").is_some(), "a flush now replaces a pending one as well");
 }
 
-/// Invariant 7.
-/// A client that looks for a key in the wrong cluster must not be told that there is no such item.
+/// A client that looks for a key in the wrong cluster must not get a miss.
 #[test]
 fn a_cluster_that_holds_a_part_of_the_keys_knows_nothing_of_the_others() {
     let part = Part { whole: 7, number: 0, count: 2 };
@@ -441,6 +440,7 @@ fn a_cluster_that_holds_a_part_of_the_keys_knows_nothing_of_the_others() {
     assert!(!machine.batch(&commands(here)).contains(&Outcome::Elsewhere));
 }
 
+/// Invariant 7.
 #[test]
 fn a_batch_counts_once() {
     let mut state = StateMachine::new();
@@ -461,7 +461,7 @@ fn a_batch_counts_once() {
     assert_eq!(state.reader().get(b"n", UnixMillis(0)).unwrap().value(), b"2");
 }
 
-/// Invariant 7: an origin that acknowledges nothing is not refused, it loses its oldest answers.
+/// Invariant 7: an origin that acknowledges nothing is not refused, but loses its oldest outcomes.
 #[test]
 fn the_window_of_an_origin_is_bounded() {
     let mut machine = Machine::new();
@@ -473,7 +473,7 @@ fn the_window_of_an_origin_is_bounded() {
     }
     assert_eq!(apply(301, 44), Applied::Forgotten);
     assert!(matches!(apply(302, 45), Applied::Outcomes(outcomes) if outcomes.seq() == 45));
-    // Values count by their bytes.
+    // The window is also bounded by the bytes of the returned values.
     let mut machine = Machine::new();
     let gat = Command::GetAndTouch { key: b"v", expiry: Expiry::Never };
     machine.run(set("v", &"v".repeat(1_000_000)));
@@ -531,7 +531,7 @@ fn an_index_is_used_once() {
     state.skip(LogIndex(7));
 }
 
-/// The largest batch there is: positions do not run into the next index.
+/// The log positions of the largest batch do not overlap those of the next entry.
 #[test]
 fn a_full_batch_has_its_own_versions() {
     let mut machine = Machine::new();
@@ -540,8 +540,8 @@ fn a_full_batch_has_its_own_versions() {
     assert_eq!(machine.run(set("a", "1")), Outcome::Stored(CasUnique(2 << 12)));
 }
 
-/// Invariant 10, with the writer at work: a key that is always there is never missed, and what a
-/// reader sees of it never goes back.
+/// Invariant 10 with a concurrent writer: a reader never misses an item that always exists, and
+/// never sees its cas unique go back.
 #[test]
 fn readers_never_miss_what_is_always_there() {
     let mut machine = Machine::limited(1 << 30, true);
@@ -550,8 +550,8 @@ fn readers_never_miss_what_is_always_there() {
     std::thread::scope(|scope| {
         let writing = scope.spawn(move || {
             for step in 0..3_000 {
-                // Just before it ends, it is extended: an old slot under the new time would be
-                // gone.
+                // Extend the deadline just before it passes: the old slot would look expired at the
+                // new time.
                 machine.now += 9;
                 machine.run(touch("a", Expiry::AfterMillis(10)));
                 if step % 7 == 0 {

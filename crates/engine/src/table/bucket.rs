@@ -1,7 +1,7 @@
-//! Some forty items, one behind the other, with a byte of each one's hash in front.
+//! A bucket: a list of some forty items, searched by one byte of each item's hash.
 //!
-//! A hash table doubles, and is half empty on average. This takes as many places as it needs but for three, and
-//! to look through the bytes of all hashes costs no more than a miss of the processor's cache.
+//! A hash table that doubles is half empty on average. A bucket wastes at most three slots, and
+//! scanning its hash bytes costs no more than one miss of the processor's cache.
 
 use memchr::memchr_iter;
 use smallvec::SmallVec;
@@ -9,17 +9,17 @@ use smallvec::SmallVec;
 use crate::order::Fronts;
 use crate::slot::Slot;
 
-/// Items in the order in which they came, but for gaps that were filled.
+/// Items in insertion order, except that the last item fills the gap of a removed item.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Bucket {
     /// A byte of the hash of each item's key.
     tags: SmallVec<[u8; ITEMS_INSIDE.next_power_of_two()]>,
-    /// All are full but the last one. A new item moves no other one, and leaves no block of a size that no
-    /// other bucket needs.
+    /// All blocks but the last are full. With blocks of one size, an insert moves no item, and any
+    /// bucket can reuse a freed block.
     blocks: SmallVec<[Box<Block>; ITEMS_INSIDE / BLOCK_LEN]>,
 }
 
-/// Takes as much as the allocator has for it: 160 bytes.
+/// A block exactly fills the allocator's size class of 160 bytes.
 type Block = [Option<Slot>; BLOCK_LEN];
 
 impl Bucket {
@@ -57,7 +57,7 @@ impl Bucket {
         self.place_mut(place)?.as_mut()
     }
 
-    /// Adds an item whose key is not there.
+    /// Adds an item under a key that has no item yet.
     pub(super) fn insert(&mut self, hash: u64, slot: Slot) {
         let place = self.tags.len();
         if place.is_multiple_of(BLOCK_LEN) {
@@ -104,7 +104,7 @@ fn tag(hash: u64) -> u8 {
     hash.to_be_bytes()[0]
 }
 
-/// More than most buckets have.
+/// The number of items whose tags and block pointers are stored inline. Most buckets have fewer.
 const ITEMS_INSIDE: usize = 48;
 const BLOCK_LEN: usize = 4;
 const _: () = assert!(size_of::<Block>() == 160);
