@@ -1,88 +1,91 @@
 //! Operations on items, as clients ask for them: `protocol` reads them, and `engine` executes them.
 //!
-//! Classic and meta commands are one family. A meta command is marked as such, because its outcome says
-//! more and its bytes in the log are others; what the classic commands cannot ask for has a default.
+//! Classic and meta commands share these structs. A meta command is marked as such, because it has
+//! a more detailed outcome and another encoding in the log. Classic commands leave the fields that
+//! they cannot set at their defaults.
 //!
-//! No clock is read here: the endpoint that receives a date says what time it is
+//! This crate reads no clock: the endpoint that receives a date supplies the time
 //! ([`Expiry::remaining`]).
 //!
 //! # Source
 //!
-//! memcached's `doc/protocol.txt`; `realtime` in its `memcached.c`; `item_size_ok` in its `items.c`.
+//! memcached's `doc/protocol.txt`; `realtime` in its `memcached.c`; `item_size_ok` in its
+//! `items.c`.
 
 use canary::Canary;
 
 /// `set`, `add`, `replace`, `append`, `prepend`, `cas` and `ms`: stores a value.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Store<'a> {
-    /// Asked for by `ms`.
+    /// Whether the request was `ms`.
     pub meta: bool,
-    /// The condition on the old item, and the fate of its value. `Set` for every request that carries a
-    /// cas unique and would replace the value: to memcached all of them are a compare-and-swap.
+    /// The condition on the old item, and the fate of its value. `Set` for every request that
+    /// carries a cas unique and would replace the value: to memcached all of them are a
+    /// compare-and-swap.
     pub mode: StoreMode,
     /// 1 to [`KEY_LEN_MAX`] bytes.
     pub key: &'a [u8],
     /// The key came in base64, which the item remembers.
     pub base64: bool,
-    /// The client's own number; ignored where a value is appended or prepended.
+    /// The client's opaque flags; ignored when a value is appended or prepended.
     pub flags: u32,
-    /// Ignored where a value is appended or prepended.
+    /// The item's expiry; ignored when a value is appended or prepended.
     pub expiry: Expiry,
-    /// At most `u32::MAX` bytes.
+    /// The value, of at most `u32::MAX` bytes.
     pub value: &'a [u8],
-    /// `Some`: only over this version. No item has version 0.
+    /// The cas unique that the old item must have. The engine never generates 0.
     pub cas: Option<CasUnique>,
-    /// `Some`: the number of the new version.
+    /// The cas unique that the client chose for the new item.
     pub new_cas: Option<CasUnique>,
-    /// A version newer than `cas` is replaced, too, and the new one is stale: it keeps the deadline of the
-    /// one before, and whether a client has won it.
+    /// Whether an item newer than `cas` is replaced, too. The new item is then stale, and keeps the
+    /// old item's deadline and whether a client has won the right to renew it.
     pub invalidate: bool,
-    /// Creates a missing item that ends then, where a value is to be appended or prepended.
+    /// If set, an append or prepend creates a missing item with this expiry.
     pub vivify: Option<Expiry>,
 }
 
-/// `delete` and `md`: removes an item, or leaves it there as one that is out of date.
+/// `delete` and `md`: removes an item, or marks it as stale.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Delete<'a> {
-    /// Asked for by `md`.
+    /// Whether the request was `md`.
     pub meta: bool,
     /// 1 to [`KEY_LEN_MAX`] bytes.
     pub key: &'a [u8],
     /// The key came in base64.
     pub base64: bool,
-    /// `Some`: only this version.
+    /// The cas unique that the item must have.
     pub cas: Option<CasUnique>,
-    /// `Some`: the number of the version that stays.
+    /// The cas unique that the client chose for an item that stays.
     pub new_cas: Option<CasUnique>,
     /// The item stays, marked stale.
     pub mark_stale: bool,
-    /// The deadline of the item that stays; `None` keeps the one it has.
+    /// The new expiry of an item that stays. `None` keeps the deadline, unless `drop_value` is set.
     pub touch: Option<Expiry>,
-    /// The item stays, without value and flags, and without a deadline unless it has a new one.
+    /// The item stays without value and flags, and has no deadline unless `touch` is set.
     pub drop_value: bool,
 }
 
-/// `incr`, `decr` and `ma`: counts.
+/// `incr`, `decr` and `ma`: changes a counter.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Arithmetic<'a> {
-    /// Asked for by `ma`.
+    /// Whether the request was `ma`.
     pub meta: bool,
-    /// Up or down.
+    /// Whether to increment or decrement.
     pub direction: Direction,
     /// 1 to [`KEY_LEN_MAX`] bytes.
     pub key: &'a [u8],
     /// The key came in base64, which an item that is created remembers.
     pub base64: bool,
-    /// How far.
+    /// The amount to add or subtract.
     pub delta: u64,
-    /// The counter to create where there is no item: for `ma` whatever `cas` says, for others only without
-    /// one. `None`: a missing item is not found.
+    /// The counter to create if there is no item. Commands other than `ma` create the counter only
+    /// if `cas` is `None`. Without `initial`, a missing item is reported as not found.
     pub initial: Option<Initial>,
     /// Replaces the item's deadline.
     pub touch: Option<Expiry>,
-    /// `Some`: only this version.
+    /// The cas unique that the item must have.
     pub cas: Option<CasUnique>,
-    /// `Some`: the number of the new version.
+    /// The cas unique that the client chose for the changed item.
     pub new_cas: Option<CasUnique>,
 }
 
@@ -95,11 +98,12 @@ pub struct MetaGet<'a> {
     pub base64: bool,
     /// Replaces the item's deadline.
     pub touch: Option<Expiry>,
-    /// Creates a missing item, without a value, that ends then.
+    /// If set, a missing item is created with an empty value and this expiry.
     pub vivify: Option<Expiry>,
-    /// Wins if the item ends before then, and no client has won it.
+    /// The client wins the right to renew an item that expires before this time, unless another
+    /// client has won already.
     pub recache: Option<Expiry>,
-    /// `Some`: the number of the version that is created.
+    /// The cas unique that the client chose for an item that is created.
     pub new_cas: Option<CasUnique>,
 }
 
@@ -109,13 +113,13 @@ pub enum StoreMode {
     /// Stores whether or not there is an item.
     #[default]
     Set,
-    /// Only if nothing is there.
+    /// Stores only if there is no item.
     Add,
-    /// Only if something is there.
+    /// Stores only if there is an item.
     Replace,
-    /// Behind the value that is there; keeps its flags and deadline.
+    /// Appends to the existing value; the item keeps its flags and deadline.
     Append,
-    /// Before the value that is there; keeps its flags and deadline.
+    /// Prepends to the existing value; the item keeps its flags and deadline.
     Prepend,
 }
 
@@ -126,7 +130,7 @@ impl StoreMode {
     }
 }
 
-/// Which way an [`Arithmetic`] goes.
+/// The direction of an [`Arithmetic`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub enum Direction {
     /// Adds, wrapping at 64 bits.
@@ -139,19 +143,21 @@ pub enum Direction {
 /// The counter that an [`Arithmetic`] creates when it finds no item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Initial {
-    /// Stored as decimal text, with flags 0; also the answer. The delta is not applied to it.
+    /// The number that is returned, and stored as decimal text with flags 0. The delta is not
+    /// applied.
     pub value: u64,
-    /// When the new item ends.
+    /// The expiry of the new item.
     pub expiry: Expiry,
 }
 
-/// When an item ends, as the client asked; becomes a deadline with the entry's stamp at apply.
+/// An item's expiry as the client requested it. Applying the entry turns the expiry into a
+/// deadline, using the entry's stamp.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Expiry {
     /// The item has no deadline.
     #[default]
     Never,
-    /// Already gone.
+    /// The item expires at once.
     Now,
     /// This many milliseconds after the cluster time of the entry.
     AfterMillis(u64),
@@ -161,10 +167,11 @@ pub enum Expiry {
 }
 
 impl Expiry {
-    /// Reads the number of seconds that a client sent: 0 is never, a negative one now, up to 30 days
-    /// relative, above that absolute.
+    /// Reads the number of seconds that a client sent: 0 is never, a negative one now, up to 30
+    /// days relative, above that absolute.
     ///
-    /// Text alone has negative ones: a binary 0xffffffff is a time in 2106, as it is for memcached.
+    /// Only the text protocol has negative exptimes: a binary 0xffffffff is a time in 2106, as in
+    /// memcached.
     pub fn from_exptime(exptime: i64) -> Self {
         match u64::try_from(exptime) {
             Err(_negative) => Self::Now,
@@ -197,8 +204,8 @@ impl Expiry {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct UnixMillis(pub u64);
 
-/// The version number of an item, as clients see it: the log position that wrote the item, unless the
-/// client chose a number itself.
+/// The version number of an item, as clients see it: the log position that wrote the item, unless
+/// the client chose a number itself.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CasUnique(pub u64);
 
