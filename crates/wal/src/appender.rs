@@ -9,7 +9,7 @@ use crate::{RECORD_LEN_MAX, VALUE_LEN_MAX};
 
 /// Takes the records of one [`Wal::append`](crate::Wal::append), in order.
 ///
-/// After a record that is refused the rest is ignored, and the whole append fails.
+/// After a refused record, further records are ignored and the whole append fails.
 pub struct Appender<'a> {
     pub(crate) extent: &'a mut Extent,
     pub(crate) notes: &'a mut BTreeMap<u8, Vec<u8>>,
@@ -18,13 +18,15 @@ pub struct Appender<'a> {
 }
 
 impl Appender<'_> {
-    /// Entry `index`, whose body is the concatenation of `body`, at most [`RECORD_LEN_MAX`] bytes.
-    /// `index` must follow the last entry. In an empty log, any index beyond the purge point will do.
+    /// Appends entry `index`, whose body is the concatenation of `body`, at most [`RECORD_LEN_MAX`]
+    /// bytes. `index` must follow the last entry. An empty log accepts any index above the purge
+    /// point.
     pub fn entry(&mut self, index: u64, body: &[&[u8]]) {
         self.record(Kind::Entry, 0, index, body, RECORD_LEN_MAX, |extent| extent.append(index));
     }
 
-    /// Entries behind `after` are gone; `None`: all of them. Entries then go on behind `after`.
+    /// Removes the entries above index `after`, or all entries for `None`. The log continues from
+    /// `after`.
     pub fn truncate(&mut self, after: Option<u64>) {
         let from = after.map_or(Some(0), |after| after.checked_add(1));
         let Some(from) = from else { return };
@@ -34,19 +36,21 @@ impl Appender<'_> {
         });
     }
 
-    /// Entries up to `through` are gone, also ones that are still to come; `value`, at most
-    /// [`VALUE_LEN_MAX`] bytes, is kept in their place. The purge point never goes back.
+    /// Purges the entries up to and including `through`, which may lie beyond the last entry.
+    /// `value`, at most [`VALUE_LEN_MAX`] bytes, is stored with the purge point. The purge point
+    /// never goes back.
     pub fn purge(&mut self, through: u64, value: &[u8]) {
         self.record(Kind::Purge, 0, through, &[value], VALUE_LEN_MAX, |extent| {
             extent.purge(through)
         });
     }
 
-    /// The latest value under a small key, at most [`VALUE_LEN_MAX`] bytes.
+    /// Sets a register: a numbered cell that keeps its latest value, of at most [`VALUE_LEN_MAX`]
+    /// bytes.
     pub fn register(&mut self, register: u8, value: &[u8]) {
         self.record(Kind::Register, register, 0, &[value], VALUE_LEN_MAX, |_| Ok(()));
         if self.outcome.is_ok() {
-            // A note that has not left yet is older.
+            // A queued note is older, and must not overwrite this value.
             self.notes.remove(&register);
         }
     }
@@ -89,5 +93,5 @@ pub(crate) fn push_frame(buf: &mut Vec<u8>, mut frame: Frame, seed: u32, payload
     }
 }
 
-/// The seed of frames in the queue: which segment they go to, and `synced`, only the writer knows.
+/// The checksum seed of queued frames. Only the writer knows a frame's segment and `synced`.
 pub(crate) const UNSEALED_SEED: u32 = 0;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 #[derive(Clone)]
 pub(crate) struct Clock {
     begun: Instant,
-    /// Microseconds since `begun`, set by hand; none: the system's time.
+    /// Simulated microseconds since `begun`; `None` for the system clock.
     elapsed_us: Option<Arc<AtomicU64>>,
 }
 
@@ -30,7 +30,7 @@ impl Clock {
         }
     }
 
-    /// Only for a clock that is set by hand; it never goes back.
+    /// Advances a simulated clock, which never goes back. The system clock ignores the call.
     pub(crate) fn set(&self, elapsed: Duration) {
         if let Some(elapsed_us) = &self.elapsed_us {
             let elapsed = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);

@@ -25,7 +25,7 @@ pub trait Disk: Send + Sync + 'static {
     /// Opens a file for reading and writing.
     fn open(&self, name: &str) -> io::Result<Box<dyn File>>;
 
-    /// Renames a file; one that has the name `to` already is replaced.
+    /// Renames a file, and replaces any file named `to`.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
     /// Removes a file. Open handles can still read it.
@@ -38,7 +38,7 @@ pub trait Disk: Send + Sync + 'static {
 /// An open file.
 #[expect(clippy::len_without_is_empty, reason = "nobody asks a file whether it is empty")]
 pub trait File: Send + Sync {
-    /// Its length in bytes.
+    /// The length of the file in bytes.
     fn len(&self) -> io::Result<u64>;
 
     /// Reads at offset `at`; returns how many bytes, 0 only at the end or for an empty `buf`.

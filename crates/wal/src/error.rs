@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-/// Why the log cannot do what it was asked. `Display` names the file, and the offset in it.
+/// An error of the log. `Display` names the file and the offset where they are known.
 ///
 /// [`Error::Closed`], [`Error::Order`] and [`Error::TooLarge`] refuse one append and change
 /// nothing. All others mean that this log cannot be trusted or written any more.
@@ -12,67 +12,67 @@ pub enum Error {
     /// The log was closed before this append.
     #[error("the log is closed")]
     Closed,
-    /// Bytes that must be there are damaged or contradict each other.
+    /// Required bytes are damaged or inconsistent.
     #[error("{file}, offset {offset}: {what}")]
     Corrupt {
-        /// The segment.
+        /// The file name of the segment.
         file: String,
-        /// Where in it, in bytes.
+        /// The offset in the segment, in bytes.
         offset: u64,
         /// The defect at this place.
         what: &'static str,
     },
-    /// A new log was asked for where there is one.
+    /// A log cannot be created, because the directory already has a log.
     #[error("{file} already exists: this directory already has a log")]
     Exists {
-        /// One of its segments.
+        /// The file name of an existing segment.
         file: String,
     },
     /// The segment belongs to another replica.
     #[error("{file}, offset 16: this log belongs to replica {found:#x}, not to {owner:#x}")]
     Foreign {
-        /// The segment.
+        /// The file name of the segment.
         file: String,
-        /// The owner in its header.
+        /// The replica id in the segment's header.
         found: u64,
-        /// The owner asked for.
+        /// The expected replica id.
         owner: u64,
     },
-    /// Another process has the directory.
+    /// Another process has locked the directory.
     #[error("{dir} is in use by another process{}", pid.map_or(String::new(), |pid| format!(" (pid {pid})")))]
     InUse {
         /// The directory.
         dir: String,
-        /// The process, if it left its id.
+        /// The process id in the lock file, if readable.
         pid: Option<u32>,
     },
-    /// The operating system refused.
+    /// A system call failed.
     #[error("cannot {action} {file}: {source}")]
     Io {
         /// The operation that failed: a verb.
         action: &'static str,
-        /// On which file.
+        /// The file on which the operation failed.
         file: String,
         /// The error of the operating system.
         source: Arc<io::Error>,
     },
-    /// A segment is gone.
+    /// A segment is missing.
     #[error("{file} is missing: {why}")]
     Missing {
-        /// The name it had.
+        /// The file name of the missing segment.
         file: String,
-        /// How that is known.
+        /// The evidence that the segment existed.
         why: &'static str,
     },
     /// The directory has no log.
     #[error("the directory has no log")]
     NoLog,
-    /// The records handed over do not continue the log.
+    /// The appended records do not continue the log.
     #[error("index {index} {what}")]
     Order {
         /// The index that does not fit.
         index: u64,
-        /// In what way.
+        /// The reason why the index does not fit.
         what: &'static str,
     },
     /// A file of the directory is a symbolic link.
@@ -84,7 +84,7 @@ pub enum Error {
     /// A record or value is longer than the format allows.
     #[error("the record has {len} bytes, more than the maximum of {len_max}")]
     TooLarge {
-        /// Its length in bytes.
+        /// The length of the record or value in bytes.
         len: usize,
         /// The limit in bytes.
         len_max: usize,
@@ -92,11 +92,11 @@ pub enum Error {
     /// The segment was written by a newer version.
     #[error("{file}, offset 4: format version {found} is newer than the supported version {known}")]
     Version {
-        /// The segment.
+        /// The file name of the segment.
         file: String,
-        /// Its version.
+        /// The format version of the segment.
         found: u16,
-        /// The newest version known.
+        /// The newest format version that this program reads.
         known: u16,
     },
 }
@@ -106,7 +106,7 @@ impl Error {
         Self::Io { action, file: file.to_owned(), source: Arc::new(source) }
     }
 
-    /// Whether there was no space: nothing is lost, and it can be tried again.
+    /// Whether the disk or the quota is full. No data is lost, and the operation can be retried.
     pub(crate) fn is_storage_full(&self) -> bool {
         use io::ErrorKind::{QuotaExceeded, StorageFull};
         matches!(self, Self::Io { source, .. }

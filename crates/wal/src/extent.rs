@@ -1,17 +1,18 @@
-//! Which indices a log has, and what may come next.
+//! The range of indices in a log, and the rules for changing the range.
 
 use crate::error::Error;
 
-/// The purge point and the entries behind it.
+/// The purge point and the entries after it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Extent {
     pub(crate) purged: Option<u64>,
-    /// First and last.
+    /// The indices of the first and the last entry.
     pub(crate) entries: Option<(u64, u64)>,
 }
 
 impl Extent {
-    /// Entry `index` comes: the one after the last, or, in an empty log, any not purged.
+    /// Adds entry `index`, which must follow the last entry or, in an empty log, be above the purge
+    /// point.
     pub(crate) fn append(&mut self, index: u64) -> Result<(), Error> {
         let fits = match self.entries {
             Some((_, last)) => last.checked_add(1) == Some(index),
@@ -25,7 +26,7 @@ impl Extent {
         Ok(())
     }
 
-    /// Entries from `from` on go.
+    /// Removes the entries from `from` on.
     pub(crate) fn truncate(&mut self, from: u64) {
         self.entries = self.entries.and_then(|(first, last)| {
             let last = last.min(from.checked_sub(1)?);
@@ -33,7 +34,7 @@ impl Extent {
         });
     }
 
-    /// Entries up to `through` go; it may lie beyond the last.
+    /// Removes the entries up to and including `through`, which may lie beyond the last entry.
     pub(crate) fn purge(&mut self, through: u64) -> Result<(), Error> {
         if self.purged.is_some_and(|purged| through < purged) {
             let what = "is below the purge point";

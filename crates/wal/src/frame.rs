@@ -1,4 +1,4 @@
-//! One record as it lies in a segment.
+//! A frame: one record as it is stored in a segment.
 //!
 //! Little-endian, at offsets that are multiples of 8:
 //!
@@ -24,10 +24,10 @@
 //! | 6 | mark: only carries `synced` | | none |
 //! | 7 | seal: the segment ends here, there is a next one | | none |
 //!
-//! The two checksums have different jobs. The first makes a length safe to follow before the
-//! payload has been read, and proves `synced` even where the payload behind it is torn. It starts
-//! from the header's, so that a frame left behind in reused blocks by another segment, or one
-//! stored as a value, is none. A header of zeros is none either, because its kind is 0.
+//! The two checksums have different jobs. The first checksum makes the length safe to use before
+//! the payload is read, and proves `synced` even if the payload is torn. That checksum is seeded
+//! with the CRC of the segment's header, so that another segment's frame is invalid, whether left
+//! in reused blocks or stored as a value. A header of zeros is invalid too, because its kind is 0.
 
 use bytes::{Buf, BufMut};
 
@@ -63,12 +63,12 @@ impl Frame {
         Self { kind, register: 0, index: 0, len: 0, payload_crc: 0, synced: 0 }
     }
 
-    /// Bytes in the segment, padding included.
+    /// The bytes that the frame takes in the segment, header and padding included.
     pub(crate) fn span(&self) -> u64 {
         (FRAME_LEN as u64 + u64::from(self.len)).next_multiple_of(8)
     }
 
-    /// Zeros behind the payload.
+    /// The number of zero bytes after the payload.
     pub(crate) fn padding(&self) -> usize {
         (self.len.next_multiple_of(8) - self.len) as usize
     }
@@ -89,9 +89,10 @@ impl Frame {
         bytes
     }
 
-    /// The header in `bytes`, if it is one of the segment that `seed` stands for.
+    /// Decodes a header; `None` unless it is valid for the segment whose header has the CRC `seed`.
     pub(crate) fn decode(bytes: &[u8; FRAME_LEN], seed: u32) -> Option<Self> {
-        // The cheap test first: a search looks at every eighth byte, most of them zeros.
+        // Test the kind before the costlier CRC: recovery tries every eighth offset, and mostly
+        // finds zeros.
         let kind = Kind::of(bytes[12])?;
         let (mut crc, mut fields) = bytes.split_at(4);
         if crc_from(seed, fields) != crc.get_u32_le() {

@@ -26,7 +26,8 @@ pub fn file_name(number: u64) -> String {
     segment_name(number)
 }
 
-/// Gives a segment and the frames in it valid checksums, without which they would be refused at once.
+/// Gives a segment and the frames in it valid checksums, without which they would be refused at
+/// once.
 pub fn mend(segment: &mut [u8]) {
     let Some((header, mut frames)) = segment.split_first_chunk_mut::<HEADER_SIZE>() else { return };
     let (fields, crc) = header.split_at_mut(HEADER_SIZE - 4);

@@ -1,4 +1,4 @@
-//! The log of a node: what was appended survives the process and the machine.
+//! The write-ahead log of a node: appended records survive a crash of the process or the machine.
 //!
 //! ```text
 //!   append ──▶ queue ──▶ writer ──write, fdatasync──▶ segment n ──▶ done
@@ -6,31 +6,32 @@
 //!      read ◀── segments    └── segment n+1 ◀── preparer ┘ removes what is purged
 //! ```
 //!
-//! A segment is a file of fixed length: a header, a head that repeats the state, and records in
-//! the order of the calls, so that one sync covers whatever was queued when the writer came round. This
-//! crate does not know what a record means; it knows indices.
+//! A segment is a file of fixed length: a header, a head record that repeats the log's state, and
+//! records in the order of the appends. One sync covers all records that the writer found queued.
+//! This crate knows the indices of records, but not their meaning.
 //!
 //! # Invariants
 //!
-//! 1. *Durable.* What `done` reported as durable is there after any crash, whole, in order, or the
-//!    log is refused with file and offset.
-//! 2. *Prefix.* What a crash may lose is a tail of records, and once lost it stays lost.
-//! 3. *Proof.* Each frame carries how much of its segment was durable when it was written, and
-//!    when the writer has nothing to do it leaves a mark that says so. A damaged record that was
-//!    durable is so told from a torn tail.
-//! 4. *Rotation.* A segment is durable under its name before the one before it is sealed, and a
-//!    sealed one is durable as a whole before the next is written to. So a sealed newest segment
-//!    has lost its successor, and every other one must be sealed.
-//! 5. *Removal.* Only the oldest segment is removed, when none of its entries counts, and what
-//!    says so is durable, as is the next one's head.
+//! 1. *Durable.* Records that `done` reported as durable survive any crash, whole and in order, or
+//!    the log is refused with file and offset.
+//! 2. *Prefix.* A crash can lose only a tail of records, and a lost record never reappears.
+//! 3. *Proof.* Each frame records how much of its segment was durable when the frame was written,
+//!    and an idle writer adds a mark with that offset. So recovery can distinguish a damaged
+//!    durable record from a torn tail.
+//! 4. *Rotation.* A segment is durable under its name before its predecessor is sealed. With
+//!    [`Durability::Fsync`], a sealed segment is durable as a whole before its successor is written
+//!    to. So a sealed newest segment has lost its successor, and every older segment must be
+//!    sealed.
+//! 5. *Removal.* Only the oldest segment is removed, when all its entries are purged or truncated,
+//!    and both the records that removed the entries and the next segment's head are durable.
 //! 6. *Failure.* After a failed write or sync nothing is written or reported as durable any more.
 //!    A full disk is not such a failure: appends wait until there is space for a new segment.
-//! 7. *Bytes from the disk.* Arbitrary ones are refused, or found to be the ones written; never a
-//!    panic, and no allocation by an unchecked length.
+//! 7. *Bytes from the disk.* Bytes are either verified to be those written, or refused. No input
+//!    causes a panic, or an allocation by an unchecked length.
 //! 8. *Memory.* An open log takes some MB, whatever its length.
 //!
-//! Not here: raft, tokio, what is in a record, when to purge. An append is not atomic: after a
-//! crash the first of its records may be there without the last, which raft allows.
+//! This crate uses neither raft nor tokio, and does not decide when to purge. An append is not
+//! atomic: a crash may keep its first records and lose the rest, which raft allows.
 //!
 //! # Source
 //!
@@ -73,7 +74,8 @@ pub use writer::Durability;
 
 /// The longest body of an entry in bytes: 1.25 GiB.
 pub const RECORD_LEN_MAX: usize = 0x5000_0000;
-/// The longest value of a register or a purge point in bytes. Heads repeat them all.
+/// The longest value of a register or a purge point in bytes. Each segment's head repeats all these
+/// values.
 pub const VALUE_LEN_MAX: usize = 64 * 1024;
 /// The usual length of a segment in bytes.
 pub const SEGMENT_LEN_DEFAULT: u64 = 64 * 1024 * 1024;

@@ -1,5 +1,5 @@
-//! The thread that makes segments ahead of time, removes old ones, and syncs for
-//! [`Durability::Os`](crate::Durability::Os), so that the writer never waits for any of it.
+//! The preparer: a thread that creates segments ahead of time, removes old segments, and syncs for
+//! [`Durability::Os`](crate::Durability::Os), to keep this work off the writer's thread.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,25 +13,25 @@ use crate::error::Error;
 use crate::queue::Queue;
 use crate::segment::{Segment, segment_name};
 
-/// The state that the writer and the thread share.
+/// The state that the writer and the preparer's thread share.
 pub(crate) struct Preparer {
     disk: Arc<dyn Disk>,
     owner: u64,
     state: Mutex<State>,
     changed: Condvar,
     disk_bytes: AtomicU64,
-    /// There is no thread: a caller that would wait does its work.
+    /// Whether the preparer has no thread, so that callers do the work instead of waiting.
     by_hand: bool,
 }
 
-/// The result of one look for work.
+/// The result of one step of the preparer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Turn {
-    /// One thing was done.
+    /// One task was completed.
     Done,
     /// There is no work.
     Idle,
-    /// There is no space for what is wanted.
+    /// The disk has no space for the requested segment.
     Full,
     Stopped,
 }
@@ -46,11 +46,11 @@ struct State {
     old: VecDeque<(u64, u64)>,
     /// Segments to sync, oldest first: each once, with the offset up to which it is written.
     unsynced: VecDeque<(Arc<Segment>, u64)>,
-    /// Up to where the last segment synced here is durable: its number, and an offset in it.
+    /// The number of the segment that the preparer synced last, and its durable offset.
     synced: (u64, u64),
     /// The last attempt found no space.
     full: bool,
-    /// The writer cannot go on without what it wants.
+    /// Whether the writer is blocked until the requested segment is ready.
     awaited: bool,
     closing: bool,
     stopping: bool,
@@ -58,7 +58,8 @@ struct State {
 }
 
 impl Preparer {
-    /// `ready`: a segment made earlier and not used. `disk_bytes`: what all segments take.
+    /// `ready` is an unused segment that was prepared earlier. `disk_bytes` is the size of all
+    /// segments.
     pub(crate) fn new(
         disk: Arc<dyn Disk>,
         owner: u64,
@@ -71,7 +72,7 @@ impl Preparer {
         Self { disk, owner, state, changed: Condvar::new(), disk_bytes, by_hand }
     }
 
-    /// Asks for segment `number` of `len` bytes, if it is not there.
+    /// Requests segment `number` of `len` bytes, unless a segment is ready.
     pub(crate) fn want(&self, number: u64, len: u64) {
         let mut state = self.state.lock();
         if state.ready.is_none() {
@@ -80,8 +81,8 @@ impl Preparer {
         }
     }
 
-    /// Waits for segment `number` of at least `len` bytes. While the disk is full it waits, unless
-    /// the log is being closed.
+    /// Waits for segment `number` of at least `len` bytes. A full disk prolongs the wait, unless
+    /// the log is closing.
     pub(crate) fn take(&self, number: u64, len: u64) -> Result<Segment, Error> {
         let mut state = self.state.lock();
         loop {
@@ -94,7 +95,8 @@ impl Preparer {
                     state.awaited = false;
                     return Ok(segment);
                 }
-                // Too short for a very large record: it is replaced under its name.
+                // The segment is too short for a very large record, and is recreated under the same
+                // name.
                 self.disk_bytes.fetch_sub(segment.len, Ordering::Relaxed);
                 state.wanted = None;
             }
@@ -124,7 +126,7 @@ impl Preparer {
         self.changed.notify_all();
     }
 
-    /// How far the last segment synced here is durable: its number, and an offset in it.
+    /// The number of the segment that the preparer synced last, and its durable offset.
     pub(crate) fn synced(&self) -> (u64, u64) {
         self.state.lock().synced
     }
@@ -153,7 +155,7 @@ impl Preparer {
         self.changed.notify_all();
     }
 
-    /// Whether the writer could go on in a next segment now, or there is hope of one.
+    /// Whether the writer can rotate to the next segment without waiting for disk space.
     pub(crate) fn has_room(&self) -> bool {
         let state = self.state.lock();
         state.ready.is_some() || !state.full || state.closing
@@ -174,7 +176,7 @@ impl Preparer {
         self.disk_bytes.load(Ordering::Relaxed)
     }
 
-    /// The thread: works until it is stopped or something fails.
+    /// Runs the preparer's thread until it is stopped or an operation fails.
     pub(crate) fn run(&self, queue: &Queue) {
         if let Err(error) = self.work() {
             self.fail(&error, queue);
@@ -195,7 +197,7 @@ impl Preparer {
         }
     }
 
-    /// Does one thing that is to be done, without the lock.
+    /// Does one pending task, and releases the lock during the I/O.
     fn turn<'a>(
         &'a self,
         mut state: MutexGuard<'a, State>,
@@ -213,8 +215,8 @@ impl Preparer {
             segment.file.sync_data().map_err(|e| segment.io("sync", e))?;
             state = self.state.lock();
             state.synced = (segment.number, end);
-            // Still there: `wait_synced` must not believe that it is done before it is. More
-            // may have been written to it meanwhile.
+            // The request stays queued during the sync, so that `wait_synced` does not return
+            // early, and afterwards if the segment has been written to meanwhile.
             if state.unsynced.front().is_some_and(|(_, until)| *until == end) {
                 state.unsynced.pop_front();
             }
@@ -251,14 +253,14 @@ impl Preparer {
         }
     }
 
-    /// Takes one step on the caller's thread, for a disk without a thread of its own; `false`: there was
-    /// nothing to do.
+    /// Takes one step on the caller's thread, for a log without threads. Returns whether a task was
+    /// completed.
     pub(crate) fn step(&self, queue: &Queue) -> bool {
         let turn = self.turn(self.state.lock()).map(|(_, turn)| turn);
         turn.inspect_err(|error| self.fail(error, queue)).is_ok_and(|turn| turn == Turn::Done)
     }
 
-    /// Waits until something has changed; without a thread, changes it.
+    /// Waits for a change of the state. Without a thread, does the next task instead.
     fn wait<'a>(
         &'a self,
         mut state: MutexGuard<'a, State>,
@@ -284,7 +286,8 @@ impl Preparer {
         queue.break_off(error.clone());
     }
 
-    /// Each removal is made durable before the next: the segments left have no gap.
+    /// Each removal is made durable before the next, so that a crash leaves no gap between
+    /// segments.
     fn remove_now(&self, number: u64, len: u64) -> Result<(), Error> {
         let name = segment_name(number);
         self.disk.remove(&name).map_err(|e| Error::io("remove", &name, e))?;

@@ -13,10 +13,10 @@ use crate::error::Error;
 use crate::extent::Extent;
 use crate::frame::{Frame, Kind};
 
-/// Called with the fate of an append.
+/// The callback that gets the result of an append.
 pub(crate) type Done = Box<dyn FnOnce(Result<(), Error>) + Send>;
 
-/// Records in the order of appends, with their callbacks. Callers fill it, the writer
+/// Records in the order of appends, with their callbacks. Callers fill the queue, and the writer
 /// empties it.
 pub(crate) struct Queue {
     state: Mutex<State>,
@@ -29,12 +29,12 @@ pub(crate) struct Queue {
 struct State {
     batch: Batch,
     notes: BTreeMap<u8, Vec<u8>>,
-    /// When the oldest note came.
+    /// The time at which the oldest pending note was queued.
     noted_at: Option<Instant>,
-    /// The entries that there are once the batch is written.
+    /// The extent of the log after the batch is written.
     extent: Extent,
     closing: bool,
-    /// An error from elsewhere that ends the writer, too.
+    /// An error of the preparer, which stops the writer, too.
     broken: Option<Error>,
     failed: Option<Error>,
     on_failure: Vec<Box<dyn FnOnce(Error) + Send>>,
@@ -46,9 +46,9 @@ pub(crate) struct Batch {
     /// Frames, see [`push_frame`].
     pub(crate) buf: Vec<u8>,
     pub(crate) waiters: Vec<Done>,
-    /// How many of the bytes were counted as queued; notes are not.
+    /// The bytes of `buf` that were counted as queued, which excludes notes.
     pub(crate) counted: usize,
-    /// The log is closing: nothing comes behind this batch.
+    /// Whether the log is closing, so that no batch follows.
     pub(crate) is_last: bool,
 }
 
@@ -59,7 +59,7 @@ impl Queue {
         Self { state: Mutex::new(state), filled: Condvar::new(), bytes, clock }
     }
 
-    /// Queues the records that `fill` makes; a refusal is told at once.
+    /// Queues the records that `fill` makes. If the records are refused, `done` is called at once.
     pub(crate) fn append(&self, fill: impl FnOnce(&mut Appender<'_>), done: Done) {
         let mut state = self.state.lock();
         if let Some(error) = state.refusal() {
@@ -83,7 +83,7 @@ impl Queue {
         self.filled.notify_one();
     }
 
-    /// Queues the latest value of a register for the next occasion.
+    /// Queues the latest value of a register, to be written with the next batch.
     pub(crate) fn note(&self, register: u8, value: &[u8]) {
         let mut state = self.state.lock();
         if state.refusal().is_some() || VALUE_LEN_MAX < value.len() {
@@ -100,13 +100,13 @@ impl Queue {
         }
     }
 
-    /// Moves what is queued into `batch`, which is empty, without waiting. Says whether there was
-    /// something to do.
+    /// Moves the queued records into the empty `batch`, without waiting. Returns whether the writer
+    /// has work.
     pub(crate) fn try_take(&self, batch: &mut Batch) -> Result<bool, Error> {
         self.state.lock().take(batch, self.clock.now())
     }
 
-    /// Waits for something to do, at most until `deadline`, and moves it into `batch`.
+    /// Waits for work, at most until `deadline`, and moves the queued records into `batch`.
     pub(crate) fn take(&self, batch: &mut Batch, deadline: Option<Instant>) -> Result<(), Error> {
         let mut state = self.state.lock();
         loop {
@@ -122,7 +122,7 @@ impl Queue {
         }
     }
 
-    /// `len` bytes have been written.
+    /// Subtracts `len` written bytes from the queued bytes.
     pub(crate) fn written(&self, len: usize) {
         self.bytes.fetch_sub(len, Ordering::Relaxed);
     }
@@ -131,7 +131,7 @@ impl Queue {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Takes no more appends, and tells the writer so.
+    /// Refuses further appends, and wakes the writer.
     pub(crate) fn close(&self) {
         self.state.lock().closing = true;
         self.filled.notify_one();
@@ -143,7 +143,7 @@ impl Queue {
         self.filled.notify_one();
     }
 
-    /// Fails everything that is or will be queued, and calls the callbacks.
+    /// Fails all queued and future appends, and calls the callbacks.
     pub(crate) fn fail(&self, error: &Error) {
         let mut state = self.state.lock();
         state.failed = Some(error.clone());
@@ -197,5 +197,5 @@ impl State {
     }
 }
 
-/// How long a note waits for an append to ride with.
+/// The time that a note waits for an append before it is written alone.
 const NOTE_DELAY: Duration = Duration::from_millis(100);

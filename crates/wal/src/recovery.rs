@@ -1,8 +1,8 @@
 //! Reads a log from the disk, and decides whether it can be trusted.
 //!
-//! Every segment is read once, front to back, through a small buffer. Whatever was promised to be
-//! durable must be there: the log is refused otherwise, with file and offset. What may be missing
-//! or torn is the tail of the newest segment, and there only what no later frame's `synced` covers.
+//! Every segment is read once, front to back, through a small buffer. If a record that was reported
+//! as durable is missing, the log is refused with file and offset. Only the tail of the newest
+//! segment may be missing or torn, and only the bytes that no later frame's `synced` covers.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::state::LogState;
 use crate::window::Window;
 use crate::writer::Active;
 
-/// A log that can go on.
+/// A recovered log that is ready for appends.
 pub(crate) struct Recovery {
     pub(crate) log: LogState,
     pub(crate) active: Active,
@@ -29,18 +29,18 @@ pub(crate) struct Recovery {
     pub(crate) dropped: Option<DroppedTail>,
 }
 
-/// The last of what could be read of a segment.
+/// The end of the readable frames of a segment.
 struct Tail {
-    /// Whether a seal ends the segment, and not the first thing that is no frame.
+    /// Whether the frames end with a seal, rather than at invalid bytes.
     is_sealed: bool,
     offset: u64,
     carried: u64,
     records_end: u64,
 }
 
-/// The bytes behind the last readable frame.
+/// The result of scanning the bytes after the last readable frame.
 struct Rest {
-    /// A frame says that something before it, from the tail on, was durable.
+    /// Whether a later frame proves that bytes of the unreadable tail were durable.
     proof: bool,
     /// The end of the last bytes that are not zero, if there are any.
     used_end: Option<u64>,
@@ -55,8 +55,8 @@ pub(crate) fn recover(disk: &dyn Disk, owner: u64) -> Result<Recovery, Error> {
     while let Some(segment) = segments.pop_front() {
         let tail = replay(&segment, &mut log, oldest)?;
         if tail.is_sealed {
-            // The process that sealed it may have died before it was durable, or because it could not be
-            // made so: `crates/sim/regressions/815-seal-not-synced.toml`.
+            // The previous process may have died before it synced the seal, or because that sync
+            // failed: `crates/sim/regressions/815-seal-not-synced.toml`.
             write_again(&segment, tail.carried, tail.offset)?;
             segment.file.sync_data().map_err(|e| segment.io("sync", e))?;
             sealed.push_back((segment.number, segment.len));
@@ -95,7 +95,7 @@ pub(crate) fn list_segments(disk: &dyn Disk) -> Result<Vec<u64>, Error> {
     Ok(numbers)
 }
 
-/// Opens all segments, oldest first; removes what was never finished.
+/// Opens all segments, oldest first, and removes unfinished temporary files.
 fn open_segments(disk: &dyn Disk, owner: u64) -> Result<VecDeque<Arc<Segment>>, Error> {
     let names = disk.list().map_err(|e| Error::io("list", "the directory", e))?;
     for name in names.iter().filter(|name| is_temporary(name)) {
@@ -165,14 +165,14 @@ fn replay(segment: &Arc<Segment>, log: &mut LogState, oldest: u64) -> Result<Tai
     Ok(tail)
 }
 
-/// Searches everything from `tail` on for a frame that says that more than `durable` was durable.
+/// Scans the segment from `tail` on for a frame whose `synced` is above `durable`.
 fn look_behind(segment: &Segment, tail: u64, durable: u64) -> Result<Rest, Error> {
     let mut window = Window::new(segment, WINDOW_LEN);
     let mut rest = Rest { proof: false, used_end: None };
     let mut at = tail;
     while at < segment.len {
         if window.bytes(at, ZEROS.len())? == ZEROS {
-            // No frame begins here, but perhaps a header whose last bytes lie behind.
+            // Skip the zeros, except the last few, where a header may begin that ends after them.
             at += (ZEROS.len() - FRAME_LEN + WORD_LEN) as u64;
             continue;
         }
@@ -180,7 +180,7 @@ fn look_behind(segment: &Segment, tail: u64, durable: u64) -> Result<Rest, Error
         if bytes.iter().any(|byte| *byte != 0) {
             rest.used_end = Some(at + bytes.len() as u64);
         }
-        // The payload may be torn: the header alone proves what was durable before it.
+        // The payload may be torn, but the header alone proves the durable offset.
         if window.frame(at)?.is_some_and(|frame| durable < frame.synced) {
             rest.proof = true;
             return Ok(rest);
@@ -190,8 +190,8 @@ fn look_behind(segment: &Segment, tail: u64, durable: u64) -> Result<Rest, Error
     Ok(rest)
 }
 
-/// Writes `from..to` of a segment as it is. If a sync of it failed, the system shows it and takes it
-/// for written: only what is written anew is synced (see `# Source` of the crate, fsync failures).
+/// Rewrites `from..to` of a segment unchanged. After a failed fsync, the kernel may treat unwritten
+/// pages as clean, and syncs them only if they are written again (see `# Source` of the crate).
 fn write_again(segment: &Segment, from: u64, to: u64) -> Result<(), Error> {
     let mut window = Window::new(segment, WINDOW_LEN);
     let mut at = from;
@@ -204,7 +204,7 @@ fn write_again(segment: &Segment, from: u64, to: u64) -> Result<(), Error> {
     Ok(())
 }
 
-/// Makes what is kept durable, and what is dropped impossible to find again.
+/// Makes the kept records durable, and zeroes the torn tail so that its records cannot reappear.
 fn repair(
     segment: Arc<Segment>,
     tail: &Tail,

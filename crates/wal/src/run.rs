@@ -1,21 +1,21 @@
-//! Where the entries lie: stretches of consecutive entries, each within one segment.
+//! Locates entries by runs: sequences of consecutive entries within one segment.
 
 use std::sync::Arc;
 
 use crate::segment::Segment;
 
-/// Entries `first..=last`, in ascending order of offset, with no others between them that count.
+/// Entries `first..=last`, in ascending order of offset, with no other entries between them.
 #[derive(Clone)]
 pub(crate) struct Run {
     pub(crate) segment: Arc<Segment>,
     pub(crate) first: u64,
     pub(crate) last: u64,
-    /// Where some of the entries are, ascending, the run's original first among them.
+    /// A sparse, ascending index of offsets, which includes the run's original first entry.
     points: Vec<Point>,
     /// Bytes of the entries since the last point.
     since_point: u64,
-    /// Whether more may follow: what was truncated still lies behind `last`, so that what takes
-    /// its place begins a run of its own.
+    /// Whether the run can be extended. Truncated entries remain in the file after `last`, so their
+    /// replacements begin a new run.
     pub(crate) open: bool,
 }
 
@@ -31,7 +31,7 @@ impl Run {
         Self { segment, first: index, last: index, points, since_point: span, open: true }
     }
 
-    /// Entry `last + 1` is at `offset` and takes `span` bytes.
+    /// Adds entry `last + 1`, which is at `offset` and takes `span` bytes.
     pub(crate) fn extend(&mut self, offset: u64, span: u64) {
         self.last += 1;
         if POINT_DISTANCE <= self.since_point {
@@ -41,7 +41,7 @@ impl Run {
         self.since_point += span;
     }
 
-    /// Entries behind `last` are gone.
+    /// Truncates the run after entry `last`.
     pub(crate) fn end_at(&mut self, last: u64) {
         if last < self.last {
             self.last = last;
@@ -49,7 +49,7 @@ impl Run {
         }
     }
 
-    /// The nearest place known at or before entry `index`: an index and its offset.
+    /// The index and offset of the nearest point at or before entry `index`.
     pub(crate) fn seek(&self, index: u64) -> Option<(u64, u64)> {
         let behind = self.points.partition_point(|point| point.index <= index);
         let point = self.points.get(behind.checked_sub(1)?)?;
@@ -57,6 +57,6 @@ impl Run {
     }
 }
 
-/// One place is kept for so many bytes of entries: 10 GiB of log take 2.5 MiB, and a
-/// read finds any entry within one or two looks at the disk.
+/// The bytes of entries between two points. The points for 10 GiB of log take 2.5 MiB, and any
+/// entry is found within one or two disk reads.
 const POINT_DISTANCE: u64 = 64 * 1024;

@@ -15,7 +15,7 @@
 //! | 32 | 28 | 0 |
 //! | 60 | 4 | CRC-32 of bytes 0 to 59 |
 //!
-//! Behind it lie frames (`frame.rs`), the first of which is the head; behind them, zeros.
+//! Frames (`frame.rs`) follow the header, beginning with the head. The rest of the file is zeros.
 
 use std::io;
 
@@ -33,13 +33,13 @@ pub(crate) struct Segment {
     pub(crate) number: u64,
     /// Bytes that may be used, header included.
     pub(crate) len: u64,
-    /// The CRC of the header, from which the frames' start.
+    /// The CRC of the segment's header, which seeds the CRC of each frame's header.
     pub(crate) seed: u32,
     pub(crate) file: Box<dyn File>,
 }
 
 impl Segment {
-    /// Makes segment `number`, durable under its name, all zeros behind the header.
+    /// Creates segment `number`, durable under its name and filled with zeros after the header.
     pub(crate) fn create(
         disk: &dyn Disk,
         number: u64,
@@ -64,12 +64,12 @@ impl Segment {
         if let Err(error) = write() {
             let error = Error::io("write", &temporary, error);
             if error.is_storage_full() {
-                // Give back what it took, or the space may never return.
+                // Remove the partial file, or its space may never be freed.
                 disk.remove(&temporary).map_err(|e| Error::io("remove", &temporary, e))?;
             }
             return Err(error);
         }
-        // Only now has it the name of a segment: a segment without a valid header is damaged.
+        // Rename last, because recovery treats a segment without a valid header as damaged.
         disk.rename(&temporary, &name).map_err(|e| Error::io("rename", &temporary, e))?;
         if !Canary::NoDirectorySync.is_planted() {
             disk.sync_dir().map_err(|e| Error::io("sync the directory of", &name, e))?;
@@ -138,11 +138,12 @@ pub(crate) fn segment_name(number: u64) -> String {
 pub(crate) fn segment_number(name: &str) -> Option<u64> {
     let digits = name.strip_prefix(PREFIX)?.strip_suffix(SUFFIX)?;
     let number = u64::from_str_radix(digits, 16).ok()?;
-    // One spelling only: no sign, no capitals, no short form. And there is always a next one.
+    // Accept only the canonical spelling: no sign, no capitals, no short form. Refuse `u64::MAX`,
+    // so that the next number cannot overflow.
     (number < u64::MAX && segment_name(number) == name).then_some(number)
 }
 
-/// Whether a segment that was never finished has this name.
+/// Whether `name` is the file name of an unfinished segment.
 pub(crate) fn is_temporary(name: &str) -> bool {
     name.starts_with(PREFIX) && name.ends_with(TEMPORARY)
 }
@@ -160,14 +161,14 @@ pub(crate) fn zero(file: &dyn File, from: u64, to: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Writes the whole file once. A sync over blocks that were only reserved must also change the
-/// file system's map of the file; over blocks once written it does not.
+/// Writes the whole file once, so that later syncs are cheaper: syncing blocks that were only
+/// reserved must also update the file system's extent map.
 fn write_zeros(file: &dyn File, len: u64) -> io::Result<()> {
     let mut at = 0;
     while at < len {
         let to = len.min(at + ZERO_SYNC_LEN);
         zero(file, at, to)?;
-        // In small steps, or a writer's sync waits behind all of it.
+        // Sync in small steps, so that a sync of the writer does not wait for the whole file.
         file.sync_data()?;
         at = to;
     }

@@ -1,7 +1,7 @@
-//! The sum of the records written so far, and where the entries are.
+//! The state that results from the records written so far, and the locations of the entries.
 //!
-//! A head record repeats that state at the start of a segment. Its payload is empty before the first record,
-//! then (little-endian):
+//! A head record repeats that state at the start of a segment. Its payload is empty before the
+//! first record, then (little-endian):
 //!
 //! | bytes | what |
 //! |---|---|
@@ -33,7 +33,7 @@ pub struct Recovered {
     pub registers: BTreeMap<u8, Bytes>,
     /// The purge point and its value.
     pub purged: Option<(u64, Bytes)>,
-    /// The entries that are there.
+    /// The indices of the entries in the log.
     pub entries: Option<RangeInclusive<u64>>,
     /// The torn tail that was dropped; none of it was acknowledged as durable.
     pub dropped: Option<DroppedTail>,
@@ -42,11 +42,11 @@ pub struct Recovered {
 /// The torn end of a log whose writer died.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DroppedTail {
-    /// The segment.
+    /// The file name of the segment.
     pub file: String,
-    /// Where in it, in bytes.
+    /// The offset of the tail in the segment, in bytes.
     pub offset: u64,
-    /// How many bytes lay there.
+    /// The number of bytes dropped.
     pub bytes: u64,
 }
 
@@ -62,8 +62,8 @@ pub(crate) struct LogState {
 }
 
 impl LogState {
-    /// Takes note of `frame`, which is at `offset` of `segment`. `payload` is looked at for registers
-    /// and purge points alone.
+    /// Applies `frame`, which is at `offset` of `segment`. Only registers and purge points use
+    /// `payload`.
     pub(crate) fn apply(
         &mut self,
         segment: &Arc<Segment>,
@@ -115,7 +115,7 @@ impl LogState {
         head
     }
 
-    /// The state that a head's payload stands for; `None` if it stands for none.
+    /// Decodes the payload of a head; `None` if the payload is malformed.
     pub(crate) fn decode_head(mut head: &[u8]) -> Option<Self> {
         if head.is_empty() {
             return Some(Self::default());
@@ -138,19 +138,19 @@ impl LogState {
         head.is_empty().then_some(Self { is_begun: true, extent, purge_value, registers, runs })
     }
 
-    /// The stretches with entries of `[from, to)`.
+    /// The runs that have entries of `[from, to)`.
     pub(crate) fn runs(&self, from: u64, to: u64) -> Vec<Run> {
         let begin = self.runs.partition_point(|run| run.last < from);
         self.runs.iter().skip(begin).take_while(|run| run.first < to).cloned().collect()
     }
 
-    /// The oldest segment in which an entry still counts.
+    /// The oldest segment with an entry that is neither purged nor truncated.
     pub(crate) fn oldest_segment(&self) -> Option<u64> {
-        // Runs ascend by index, and so by segment: what comes later has the higher index.
+        // Runs ascend by index, and so by segment, because higher indices are written later.
         Some(self.runs.front()?.segment.number)
     }
 
-    /// Whether there are entries whose places are not known: their segment is gone.
+    /// Whether some entries have no known location, because their segment is missing.
     pub(crate) fn has_hole(&self) -> bool {
         self.extent.entries.map(|(first, _)| first) != self.runs.front().map(|run| run.first)
     }
@@ -174,7 +174,7 @@ impl LogState {
         }
     }
 
-    /// Drops the places of entries that are gone.
+    /// Drops the locations of purged and truncated entries.
     fn cut(&mut self) {
         let Some((first, last)) = self.extent.entries else {
             self.runs.clear();

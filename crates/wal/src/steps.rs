@@ -4,8 +4,8 @@
 //!   queue ──write──▶ written ──sync──▶ told          prepare: segments made, removed, synced aside
 //! ```
 //!
-//! A simulation has one thread for everything and decides itself how long a disk takes: it calls
-//! the steps. What happens between two of them, a crash for example, happens between two calls.
+//! A simulation runs on one thread, and calls the steps itself to control the disk's latency. Other
+//! events, such as a crash, happen between two calls.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::error::Error;
 use crate::shared::WalState;
 use crate::writer::Writer;
 
-/// Does the work of the log that was last opened with it. A clone does the same log's.
+/// Drives the log that was last opened with these steps. A clone drives the same log.
 #[derive(Clone)]
 pub struct Steps {
     log: Arc<Mutex<Option<Log>>>,
@@ -34,18 +34,19 @@ impl Default for Steps {
 struct Log {
     shared: Arc<WalState>,
     writer: Writer,
-    /// Whether data was written that is to be synced.
+    /// Whether a written batch is waiting for its sync.
     is_written: bool,
 }
 
 impl Steps {
-    /// Sets the time with which the log measures its delays: since some beginning, never back.
+    /// Sets the clock for the log's delays to the time since an arbitrary start. The clock never
+    /// goes back.
     pub fn set_time(&self, elapsed: Duration) {
         self.clock.set(elapsed);
     }
 
-    /// Writes what is queued, unless what was written last is not synced yet or the disk is full.
-    /// Says whether there is something to sync.
+    /// Writes the queued records, unless the previous batch is not synced yet or the disk is full.
+    /// Returns whether a batch is waiting for its sync.
     pub fn write(&self) -> bool {
         self.with(|log| {
             if !log.is_written && log.shared.preparer.has_room() {
@@ -58,8 +59,8 @@ impl Steps {
         })
     }
 
-    /// Syncs what was written, and calls the callbacks. Says whether that was the end of a
-    /// log that is closing.
+    /// Syncs the written batch, and calls its callbacks. Returns whether the log has finished
+    /// closing.
     pub fn sync(&self) -> bool {
         let ended =
             self.with(|log| Ok(std::mem::take(&mut log.is_written) && log.writer.finish()?));
@@ -69,16 +70,16 @@ impl Steps {
         ended
     }
 
-    /// Makes a segment ahead of time, removes an old one, or syncs one for
-    /// [`Durability::Os`](crate::Durability::Os). Says whether there was something to do.
+    /// Prepares a segment, removes an old segment, or syncs a segment for
+    /// [`Durability::Os`](crate::Durability::Os). Returns whether a task was completed.
     pub fn prepare(&self) -> bool {
         self.with(|log| Ok(log.shared.preparer.step(&log.shared.queue)))
     }
 
-    /// Forgets the log, as a crash does: what was not written never will be, and no callback is called.
+    /// Drops the log, as a crash does: queued records are never written, and no callback is called.
     pub fn abandon(&self) {
         let log = self.log.lock().take();
-        // Outside of the lock: a callback may hold the log, and close it when dropped.
+        // Drop outside of the lock, because a callback may own the log and close it when dropped.
         drop(log);
     }
 
@@ -94,14 +95,14 @@ impl Steps {
         drop(before);
     }
 
-    /// Does all that is left to do of a log that is closing.
+    /// Completes the remaining work of a log that is closing.
     pub(crate) fn finish(&self) {
         while self.prepare() {}
         while self.write() && !self.sync() {}
         self.abandon();
     }
 
-    /// `false` if there is no log, or if it fails.
+    /// Runs `step` on the log. Returns `false` if no log is open or the step fails.
     fn with(&self, step: impl FnOnce(&mut Log) -> Result<bool, Error>) -> bool {
         let mut log = self.log.lock();
         let Some(open) = log.as_mut() else { return false };

@@ -1,8 +1,8 @@
 //! A disk in memory that loses power and damages bytes, from a seed.
 //!
-//! Equal seeds and equal sequences of calls give equal disks. What a power loss keeps of what was
-//! not synced is drawn for each sector and each change of a name on its own, which is more than
-//! most real disks do to a log.
+//! Equal seeds and equal sequences of calls give equal disks. A power loss keeps or drops each
+//! unsynced sector and each unsynced change of a name independently, which is harsher than most
+//! real disks.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -29,7 +29,7 @@ struct Sim {
     /// Changes of names since the last `sync_dir`.
     unsynced_names: Vec<NameChange>,
     next_file: u64,
-    /// Counts power losses: a file opened before the last one is dead.
+    /// The number of crashes and kills. Each of them invalidates all open files.
     boot: u64,
     capacity: Option<u64>,
     faults: Faults,
@@ -41,7 +41,7 @@ struct Sim {
 struct Content {
     current: Vec<u8>,
     durable: Vec<u8>,
-    /// Offsets, and what was written there.
+    /// The offset and bytes of each write since the last sync.
     unsynced: Vec<(usize, Vec<u8>)>,
 }
 
@@ -53,11 +53,11 @@ enum NameChange {
 
 #[derive(Default)]
 struct Faults {
-    /// Writes until one fails.
+    /// The number of writes that succeed before a write fails.
     write: Option<u64>,
-    /// Syncs until one fails.
+    /// The number of syncs that succeed before a sync fails.
     sync: Option<u64>,
-    /// Changes of any kind until the power is lost.
+    /// The number of changes of any kind before the power is lost.
     power: Option<u64>,
 }
 
@@ -95,14 +95,14 @@ impl SimDisk {
             .collect()
     }
 
-    /// Loses the power: keeps what was synced, and of the rest any subset, by sectors of 512
-    /// bytes and by names. Files opened before are dead; the disk goes on, without its faults.
+    /// Simulates a power loss: keeps the synced data, and a random subset of the unsynced names and
+    /// sectors of 512 bytes. Open files become invalid, and pending faults are cleared.
     pub fn crash(&self) {
         self.sim.lock().crash();
     }
 
-    /// The process dies, and the system lives: what was written stays, synced or not. Files opened
-    /// before are dead; the disk goes on, without its faults.
+    /// Simulates the death of the process alone: all written data stays, synced or not. Open files
+    /// become invalid, and pending faults are cleared.
     pub fn kill(&self) {
         let mut sim = self.sim.lock();
         sim.boot += 1;
@@ -139,13 +139,13 @@ impl SimDisk {
         self.sim.lock().faults.write = Some(after);
     }
 
-    /// Fails the `after`-th sync of a file from now, counted from 0. What it should have made
-    /// durable is then lost with the next power loss, also if a later sync succeeds.
+    /// Fails the `after`-th sync of a file from now, counted from 0. The data of that sync is lost
+    /// with the next power loss, even if a later sync succeeds.
     pub fn fail_sync(&self, after: u64) {
         self.sim.lock().faults.sync = Some(after);
     }
 
-    /// No sync fails that has not failed yet.
+    /// Cancels a pending [`SimDisk::fail_sync`].
     pub fn repair_sync(&self) {
         self.sim.lock().faults.sync = None;
     }
@@ -155,7 +155,7 @@ impl SimDisk {
         self.sim.lock().on_sync = Some(Arc::new(hook));
     }
 
-    /// Syncs of files so far.
+    /// The number of file syncs so far.
     pub fn sync_count(&self) -> u64 {
         self.sim.lock().sync_count
     }
@@ -279,7 +279,7 @@ impl SimFile {
         if self.boot != sim.boot {
             return Err(power_lost());
         }
-        // Taken out, so that both can be changed.
+        // The content is taken out of `sim`, so that `f` can borrow both mutably.
         let mut content = sim.files.remove(&self.file).ok_or(io::ErrorKind::NotFound)?;
         let result = f(&mut sim, &mut content);
         sim.files.insert(self.file, content);
@@ -318,7 +318,7 @@ impl Sim {
         Ok(())
     }
 
-    /// Finds space for a file that is `len` bytes and shall have `grown` more.
+    /// Checks that the disk has space for a file of `len` bytes to grow by `grown` bytes.
     fn reserve(&self, len: usize, grown: u64) -> io::Result<()> {
         let others = self.names.values().filter_map(|file| self.files.get(file));
         let used = others.map(|file| file.current.len()).sum::<usize>() + len;
@@ -350,7 +350,7 @@ impl Sim {
         self.files = files;
     }
 
-    /// Applies a write as a power loss does: each sector or not, on its own.
+    /// Applies a write as a power loss does: each sector is kept or lost independently.
     fn keep_some(&mut self, mut at: usize, bytes: &[u8], durable: &mut Vec<u8>) {
         let mut left = bytes;
         while !left.is_empty() {

@@ -34,7 +34,7 @@ fn open(disk: &SimDisk) -> Result<(Wal, Recovered), Error> {
     Wal::open(Arc::new(disk.clone()), CONFIG)
 }
 
-/// Appends and returns where the fate will be told.
+/// Appends, and returns the channel that receives the result.
 fn send(wal: &Wal, fill: impl FnOnce(&mut Appender<'_>)) -> mpsc::Receiver<Result<(), Error>> {
     let (done, fate) = mpsc::channel();
     wal.append(fill, move |result| drop(done.send(result)));

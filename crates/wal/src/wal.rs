@@ -1,4 +1,4 @@
-//! The handle.
+//! The public interface of the log: [`Wal`] and its configuration.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -22,15 +22,16 @@ use crate::state::{LogState, Recovered};
 use crate::steps::Steps;
 use crate::writer::{Active, Durability, Writer};
 
-/// How a log is kept.
+/// The configuration of a log.
 #[derive(Debug, Clone)]
 pub struct Config {
-    /// The replica it belongs to. It is written into each segment and never changes.
+    /// The id of the replica that owns the log. The id is written into each segment and never
+    /// changes.
     pub owner: u64,
-    /// The length of new segments in bytes; less than [`SEGMENT_LEN_MIN`] is taken as that. A
-    /// record that is longer gets a segment of its own length.
+    /// The length of new segments in bytes, raised to at least [`SEGMENT_LEN_MIN`]. A longer record
+    /// gets a segment that is long enough.
     pub segment_len: u64,
-    /// When an append is done.
+    /// The point at which an append is reported as done.
     pub durability: Durability,
     /// The threads that write and sync.
     pub work: Work,
@@ -39,9 +40,9 @@ pub struct Config {
 /// The threads that do a log's work.
 #[derive(Debug, Clone)]
 pub enum Work {
-    /// Two threads of its own.
+    /// The log starts two threads: the writer and the preparer.
     Threads,
-    /// The caller, step by step, through a clone of the steps: a simulation.
+    /// The caller drives the log through a clone of these steps, as a simulation does.
     Steps(Steps),
 }
 
@@ -56,7 +57,7 @@ struct Handle {
     work: Doing,
 }
 
-/// The work under way.
+/// The running threads or the steps that drive an open log.
 enum Doing {
     Threads { running: Mutex<Vec<JoinHandle<()>>>, writer: thread::ThreadId },
     Steps(Steps),
@@ -83,8 +84,8 @@ impl Wal {
         Self::start(disk, config, recovery)
     }
 
-    /// Opens a log: checks all of it, repairs a torn tail, and says what is there. Memory needed
-    /// is some MB, whatever the length of the log.
+    /// Opens a log: verifies all segments, repairs a torn tail, and returns a summary of the
+    /// contents. Recovery needs a few MB of memory, whatever the length of the log.
     ///
     /// # Errors
     ///
@@ -129,12 +130,13 @@ impl Wal {
         Ok(Self { handle: Arc::new(Handle { shared, work }) })
     }
 
-    /// Appends the records that `fill` makes, behind all earlier ones. Never waits for
-    /// the disk; callers limit [`Wal::queued_bytes`].
+    /// Appends the records that `fill` makes, after all earlier records. The call never waits for
+    /// the disk, so callers must limit [`Wal::queued_bytes`].
     ///
     /// `done` is called once, in order of the appends, on the writer's thread when the records are
-    /// durable (or written, see [`Durability`]); or at once, here, if they are refused. It must be
-    /// quick and must not panic. `fill` runs under a lock of this log and must not call it.
+    /// durable (or written, see [`Durability`]). For refused records, `done` is called at once on
+    /// the caller's thread. `done` must be quick and must not panic. `fill` runs under a lock of
+    /// this log and must not call the log.
     ///
     /// A crash may keep the first records of an append and lose the rest, never the reverse.
     ///
@@ -150,20 +152,20 @@ impl Wal {
         self.handle.shared.queue.append(fill, Box::new(done));
     }
 
-    /// Sets a register like [`Appender::register`], when it is cheap: with the next append, or after
-    /// 100 ms. Only the last value counts. At most [`VALUE_LEN_MAX`](crate::VALUE_LEN_MAX) bytes;
-    /// what is longer, or comes after the end, is ignored.
+    /// Sets a register like [`Appender::register`], but lazily: with the next append, or after 100
+    /// ms. Only the last value counts. The call is ignored if the value exceeds
+    /// [`VALUE_LEN_MAX`](crate::VALUE_LEN_MAX) bytes, or the log is closed or has failed.
     pub fn note(&self, register: u8, value: &[u8]) {
         self.handle.shared.queue.note(register, value);
     }
 
-    /// Reads entries of `[from, to)` in order, with their indices: as many as fit `bytes_max`
-    /// bytes of bodies, at least one if there is one. Sees what has been written, which may be
-    /// less than what was appended and more than what is durable. Blocks on the disk.
+    /// Reads entries of `[from, to)` in order, with their indices: as many as fit `bytes_max` bytes
+    /// of bodies, but at least one if any exists. A read sees all written entries, durable or not,
+    /// but no entries that are still queued. The call blocks on the disk.
     ///
     /// # Errors
     ///
-    /// [`Error::Corrupt`] if what was written is no longer there, [`Error::Io`].
+    /// [`Error::Corrupt`] if a written entry is damaged, or [`Error::Io`].
     pub fn read(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<(u64, Bytes)>, Error> {
         let runs = self.handle.shared.log.lock().runs(from, to);
         read(&runs, from..to, bytes_max)
@@ -179,8 +181,8 @@ impl Wal {
         self.handle.shared.preparer.disk_bytes()
     }
 
-    /// Whether there is no space for the segment that will be wanted next; appends go on while the
-    /// one in use has room.
+    /// Whether the disk has no space for the next segment. Appends continue while the active
+    /// segment has room.
     pub fn is_short(&self) -> bool {
         self.handle.shared.preparer.is_short()
     }
@@ -190,22 +192,23 @@ impl Wal {
         self.handle.shared.preparer.is_full()
     }
 
-    /// Why this log can no longer be written, for good.
+    /// The error that has permanently stopped the log, if any.
     pub fn failed(&self) -> Option<Error> {
         self.handle.shared.queue.failed()
     }
 
-    /// Has `f` called once when the log fails, on the writer's thread; at once if it has failed.
+    /// Registers a callback that runs once on the writer's thread when the log fails, or at once if
+    /// the log has failed already.
     pub fn on_failure(&self, f: impl FnOnce(Error) + Send + 'static) {
         self.handle.shared.queue.on_failure(Box::new(f));
     }
 
-    /// Writes and syncs what is queued and ends the threads. Later appends are refused. Called
-    /// from a `done`, it does not wait.
+    /// Writes and syncs the queued records, and ends the threads. Later appends are refused. A call
+    /// from a `done` callback does not wait.
     ///
     /// # Errors
     ///
-    /// Why the log has failed. A disk that is full is a failure now.
+    /// The error with which the log has failed. While the log closes, a full disk is a failure.
     pub fn close(&self) -> Result<(), Error> {
         self.handle.close();
         self.failed().map_or(Ok(()), Err)
@@ -226,7 +229,7 @@ impl Handle {
             Doing::Threads { writer, .. } if thread::current().id() == *writer => {}
             Doing::Threads { running, .. } => {
                 for thread in running.lock().drain(..) {
-                    // A thread that panicked has said so already.
+                    // The panic hook has already reported any panic of the thread.
                     drop(thread.join());
                 }
             }

@@ -7,10 +7,10 @@ use crate::error::Error;
 use crate::frame::{FRAME_LEN, Frame};
 use crate::segment::Segment;
 
-/// A view of a segment: what was last read, and where it lies.
+/// A buffered view of a segment, which keeps the bytes that were read last.
 pub(crate) struct Window<'a> {
     segment: &'a Segment,
-    /// Where in the segment `buf` begins.
+    /// The offset of `buf` in the segment.
     start: u64,
     buf: Vec<u8>,
     len_max: usize,
@@ -22,7 +22,7 @@ impl<'a> Window<'a> {
         Self { segment, start: 0, buf: Vec::new(), len_max }
     }
 
-    /// The bytes at `at`: `len`, or fewer at the end of the segment, at most the window's.
+    /// Reads up to `len` bytes at `at`, limited by the end of the segment and by `len_max`.
     pub(crate) fn bytes(&mut self, at: u64, len: usize) -> Result<&[u8], Error> {
         let len = len.min(self.len_max).min(clamp(self.segment.len.saturating_sub(at)));
         let mut from = at.checked_sub(self.start).map_or(usize::MAX, clamp);
@@ -48,7 +48,7 @@ impl<'a> Window<'a> {
         Ok(frame.filter(|frame| frame.span() <= len - at && frame.synced <= at))
     }
 
-    /// Whether the payload of `frame`, which is at `at`, is what was written.
+    /// Whether the payload of `frame`, which is at `at`, matches its checksum.
     pub(crate) fn check(&mut self, at: u64, frame: &Frame) -> Result<bool, Error> {
         let mut hasher = crc32fast::Hasher::new();
         let end = at + frame.span();
@@ -61,7 +61,7 @@ impl<'a> Window<'a> {
         Ok(hasher.finalize() == frame.payload_crc || Canary::BadChecksumAccepted.is_planted())
     }
 
-    /// The payload of `frame`, which is at `at`; `None` if it is not what was written.
+    /// The payload of `frame`, which is at `at`; `None` if the checksum does not match.
     pub(crate) fn payload(&mut self, at: u64, frame: &Frame) -> Result<Option<Bytes>, Error> {
         let padded = frame.len as usize + frame.padding();
         let at = at + FRAME_LEN as u64;

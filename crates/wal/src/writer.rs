@@ -7,8 +7,8 @@
 //!    └────────────────── nothing queued: mark ◀──────────────────────────────────┘
 //! ```
 //!
-//! The first failure ends it: what a failed write or sync left behind is not known, and trying
-//! again could report as durable what is not.
+//! The first failure stops the writer: after a failed write or sync the file's contents are
+//! unknown, and a retry could report lost records as durable.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,13 +24,14 @@ use crate::queue::Batch;
 use crate::segment::{HEADER_LEN, Segment};
 use crate::shared::WalState;
 
-/// When an append is done.
+/// The point at which an append is reported as done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Durability {
-    /// When it is on the disk.
+    /// An append is done when its records are synced to the disk.
     Fsync,
-    /// When the operating system has it. A process that dies loses nothing; a machine that dies
-    /// loses up to the last `sync_every`, never a part from the middle.
+    /// An append is done when the operating system has its records. A process that dies loses
+    /// nothing; a machine that dies loses up to the last `sync_every`, never a part from the
+    /// middle.
     Os {
         /// The longest time between a write and the sync that covers it.
         sync_every: Duration,
@@ -48,20 +49,20 @@ pub(crate) struct Writer {
     sealed: VecDeque<(u64, u64)>,
     batch: Batch,
     clock: Clock,
-    /// When the oldest record that is not durable was written.
+    /// The time of the oldest write for which no sync has been started or requested.
     unsynced_since: Option<Instant>,
 }
 
 /// The segment being written.
 pub(crate) struct Active {
     pub(crate) segment: Arc<Segment>,
-    /// Where the next frame goes.
+    /// The offset of the next frame.
     pub(crate) offset: u64,
-    /// Everything before is durable.
+    /// The offset up to which the segment is durable.
     pub(crate) synced: u64,
     /// The greatest `synced` that a frame in the segment carries.
     pub(crate) carried: u64,
-    /// Where the last frame ends that is not a mark.
+    /// The end offset of the last frame that is not a mark.
     pub(crate) records_end: u64,
 }
 
@@ -91,7 +92,7 @@ impl Writer {
         Self { shared, durability, segment_len, active, sealed, batch, clock, unsynced_since }
     }
 
-    /// The thread: works until the log is closed or something fails.
+    /// Runs the writer's thread until the log is closed or an operation fails.
     pub(crate) fn run(mut self) {
         if let Err(error) = self.work() {
             self.fail(&error);
@@ -120,11 +121,12 @@ impl Writer {
         }
     }
 
-    /// Before anything else.
+    /// Requests the next segment and completes an interrupted rotation. Call this method before any
+    /// other step.
     pub(crate) fn begin(&mut self) -> Result<(), Error> {
         self.shared.preparer.want(self.active.segment.number + 1, self.segment_len);
         if self.active.offset == HEADER_LEN && !self.sealed.is_empty() {
-            // The process that sealed the segment before died before this one recorded that.
+            // The previous process died after sealing a segment and before writing the next head.
             self.write_head()?;
             self.sync()?;
         }
@@ -132,8 +134,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Takes what is queued, without waiting; if nothing is, notes how far all is durable, and
-    /// returns false.
+    /// Takes the queued records without waiting. If the queue is empty, marks the durable offset
+    /// and returns false.
     pub(crate) fn take(&mut self) -> Result<bool, Error> {
         let is_taken = self.shared.queue.try_take(&mut self.batch)?;
         if !is_taken {
@@ -143,8 +145,8 @@ impl Writer {
         Ok(is_taken)
     }
 
-    /// Makes the written records as durable as the options ask, and tells their callers. Says whether
-    /// that was the end.
+    /// Makes the written records as durable as configured, and calls their callbacks. Returns
+    /// whether the batch was the last of a closing log.
     pub(crate) fn finish(&mut self) -> Result<bool, Error> {
         match self.durability {
             Durability::Fsync if self.active.synced < self.active.records_end => self.sync()?,
@@ -192,7 +194,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Makes final the frames at the front of `buf` that fit the segment; returns their length.
+    /// Finalizes `synced` and the checksum of the leading frames of `buf` that fit the segment.
+    /// Returns the total length of these frames.
     fn fit(&self, buf: &mut [u8]) -> usize {
         let room = self.active.segment.len - self.active.offset - RESERVE;
         let mut len = 0;
@@ -210,7 +213,7 @@ impl Writer {
         len
     }
 
-    /// Writes final frames and lets readers see them.
+    /// Writes finalized frames and lets readers see them.
     fn write(&mut self, chunk: &[u8]) -> Result<(), Error> {
         let Active { segment, offset, synced, .. } = &self.active;
         segment.file.write_all_at(chunk, *offset).map_err(|e| segment.io("write", e))?;
@@ -246,8 +249,8 @@ impl Writer {
         buf
     }
 
-    /// Goes on in the next segment, which has room for the head and a frame of `span` bytes. The
-    /// next one is durable before this one says that there is one.
+    /// Switches to the next segment, which has room for the head and a frame of `span` bytes. The
+    /// next segment is durable before the active segment is sealed.
     fn rotate(&mut self, span: u64) -> Result<(), Error> {
         let head_len = self.shared.log.lock().encode_head().len() as u64;
         let head_span = (FRAME_LEN as u64 + head_len).next_multiple_of(8);
@@ -269,8 +272,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Leaves word in the segment of how much of it is durable, for when that is found damaged.
-    /// Needs no sync: losing the mark with the power loses a proof, not a record.
+    /// Writes a mark with the durable offset, so that recovery can distinguish damage from a torn
+    /// tail. The mark needs no sync, because a lost mark loses a proof but no record.
     fn mark(&mut self) -> Result<(), Error> {
         let Active { synced, carried, records_end, .. } = self.active;
         if synced < records_end || records_end <= carried {
@@ -282,8 +285,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Has the written records synced on another thread, once in `sync_every`: no caller waits for it,
-    /// however long the disk takes.
+    /// Asks the preparer to sync the written records once per `sync_every`, so that no caller waits
+    /// for a slow disk.
     fn sync_aside(&mut self, sync_every: Duration) {
         let now = self.clock.now();
         if self.unsynced_since.is_some_and(|since| since + sync_every <= now) {
@@ -293,7 +296,7 @@ impl Writer {
         self.note_synced();
     }
 
-    /// Takes over what the other thread has synced.
+    /// Advances the durable offset to the offset that the preparer has synced.
     fn note_synced(&mut self) {
         let (number, end) = self.shared.preparer.synced();
         if number == self.active.segment.number && self.active.synced < end {
@@ -313,8 +316,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Gives up the oldest segments in which nothing counts any more. Called when all that was
-    /// written is durable: the records that ended theirs, and the head that repeats their state.
+    /// Asks the preparer to remove the oldest segments whose entries are all purged or truncated.
+    /// The records that removed the entries, and the head that repeats the state, must be durable.
     fn release(&mut self) {
         if self.active.synced == HEADER_LEN {
             return;
@@ -332,7 +335,7 @@ impl Writer {
             Durability::Fsync => None,
             Durability::Os { sync_every } => match self.unsynced_since {
                 Some(since) => Some(since + sync_every),
-                // Under way elsewhere; looked after for the mark that is due then.
+                // The preparer is syncing. Poll for the end of the sync, when a mark is due.
                 None if self.active.synced < self.active.records_end => {
                     Some(self.clock.now() + SYNCED_CHECK)
                 }
@@ -342,16 +345,15 @@ impl Writer {
     }
 }
 
-/// The time between two looks at whether a sync on another thread has ended, while nothing else is
-/// to do.
+/// The interval at which an idle writer checks whether the preparer's sync has ended.
 const SYNCED_CHECK: Duration = Duration::from_millis(100);
 
-/// The frame at the front of what was queued.
+/// The first frame of a buffer from the queue.
 fn next_frame(buf: &[u8]) -> Option<Frame> {
     Frame::decode(buf.first_chunk()?, UNSEALED_SEED)
 }
 
-/// Kept free at the end of a segment: a mark and the seal.
+/// The bytes reserved at the end of a segment for a mark and the seal.
 pub(crate) const RESERVE: u64 = 2 * FRAME_LEN as u64;
 /// The largest buffer that is kept for the next batch, in bytes.
 const BUF_KEPT_MAX: usize = 4 * 1024 * 1024;

@@ -14,18 +14,18 @@ use crate::error::Error;
 
 /// A directory of the operating system, held by this process alone.
 ///
-/// The lock is a `flock` on the file `lock` inside; it ends with the value, or with the process,
-/// however that ends.
+/// The lock is a `flock` on the file `lock` in the directory. Dropping the value releases the lock,
+/// as does any exit of the process.
 #[derive(Debug)]
 pub struct OsDisk {
     dir: OwnedFd,
     path: PathBuf,
-    // Held for its flock.
+    // Closing this file releases the `flock`.
     _lock: fs::File,
 }
 
 impl OsDisk {
-    /// Takes the directory for this process; creates it (mode 0700) if there is none.
+    /// Locks the directory for this process. A missing directory is created with mode 0700.
     ///
     /// # Errors
     ///
@@ -156,7 +156,7 @@ fn refuse_symlinks(dir: &Path) -> io::Result<Result<(), Error>> {
     Ok(Ok(()))
 }
 
-/// The process that wrote itself into the lock file, if that can be read.
+/// The process id in the lock file, if the file is readable.
 fn holder(lock: &mut fs::File) -> Option<u32> {
     let mut text = String::new();
     lock.take(PID_LEN_MAX).read_to_string(&mut text).ok()?;

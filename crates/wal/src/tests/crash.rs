@@ -14,7 +14,7 @@ enum Op {
     Register { register: u8 },
 }
 
-/// A log, done plainly.
+/// The reference model of a log.
 #[derive(Debug, Clone, Default, PartialEq)]
 struct Model {
     registers: BTreeMap<u8, Vec<u8>>,
@@ -47,10 +47,10 @@ impl Model {
     }
 }
 
-/// A log under test, with every state it went through since the last one known for sure.
+/// A log under test, with every state since the last state that is known to be durable.
 struct Run {
     wal: Wal,
-    /// The states after each record sent, the oldest one certain.
+    /// The durable initial state, then the state after each record sent.
     states: Vec<Model>,
     fates: Vec<mpsc::Receiver<Result<(), Error>>>,
     step: u64,
@@ -103,7 +103,7 @@ impl Run {
         self.fates.push(send(&self.wal, fill));
     }
 
-    /// How many records were acknowledged; they are the first ones.
+    /// Counts the acknowledged records, which must be a prefix of the records sent.
     fn acknowledged(&mut self) -> usize {
         let fates: Vec<_> = self
             .fates
@@ -161,8 +161,8 @@ fn check(seed: u64, rounds: &[(u64, bool, Vec<Op>)]) {
         acknowledged += run.acknowledged();
         certain |= 0 < acknowledged;
         step = run.step;
-        // A power loss by itself, if the count has not come to one. The log's threads end before the
-        // power is back, or they would change names on a disk that is not theirs any more.
+        // Cut the power if the countdown has not done so. The log's threads must end before the
+        // power is back, or they would change names on the restarted disk.
         disk.crash_after(0);
         drop(run.wal);
         disk.crash();
@@ -188,8 +188,8 @@ fn ops() -> impl Strategy<Value = Vec<Op>> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
-    /// Whatever the moment of the power losses, and whatever sectors and names they spare: what
-    /// was acknowledged is there, in order, and what is there is a state the log went through.
+    /// After power losses at any moment, with any sectors and names lost, the acknowledged records
+    /// survive in order, and the recovered state is a state that the log went through.
     #[test]
     fn nothing_acknowledged_is_lost(
         seed in any::<u64>(),

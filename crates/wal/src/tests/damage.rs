@@ -14,7 +14,7 @@ fn found(files: &Files) -> Result<(Recovered, Vec<(u64, Bytes)>), Error> {
     Ok((Recovered { dropped: None, ..recovered }, entries))
 }
 
-/// Three segments, the first purged away, closed.
+/// The files of a closed log whose first segment was purged.
 fn small_log() -> Files {
     let disk = SimDisk::new(1);
     let wal = create(&disk);
@@ -58,7 +58,7 @@ fn wait_for_mark(disk: &SimDisk) -> usize {
     last().unwrap().0 + FRAME_LEN
 }
 
-/// All that recovery may say of a damaged file names it and the place.
+/// Every recovery error must name a file and, unless the file is missing, an offset.
 fn assert_names_the_place(error: &Error, file: &str) {
     let text = error.to_string();
     assert!(
@@ -106,7 +106,7 @@ fn every_shortened_file_is_refused() {
     }
 }
 
-/// The last record was written and not synced: it may be torn anywhere, and then it never was.
+/// A last record that was not synced may be torn at any byte, and is then dropped entirely.
 #[test]
 fn a_torn_tail_is_dropped_wherever_it_is_torn() {
     let disk = SimDisk::new(1);
@@ -145,7 +145,7 @@ fn a_torn_tail_is_dropped_wherever_it_is_torn() {
     }
 }
 
-/// The last acknowledged record is protected without a clean end: the idle writer's mark does it.
+/// The idle writer's mark protects the last acknowledged record even without a clean shutdown.
 #[test]
 fn the_last_durable_record_is_not_taken_for_a_torn_tail() {
     let disk = SimDisk::new(1);

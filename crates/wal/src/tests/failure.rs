@@ -61,7 +61,7 @@ fn a_failed_write_is_the_end() {
     append_entry(&wal, 1, b"one").unwrap_err();
 }
 
-/// An error of the preparing thread is as fatal, and no caller waits for that thread for ever.
+/// An error of the preparer fails the log, too, and no caller waits for the preparer for ever.
 #[test]
 fn a_failure_in_the_background_is_the_end() {
     let disk = SimDisk::new(1);
@@ -69,7 +69,7 @@ fn a_failure_in_the_background_is_the_end() {
     wait_until("the next segment is made", || wal.disk_bytes() == 2 * SEGMENT_LEN_MIN);
     let (tell, told) = mpsc::channel();
     wal.on_failure(move |error| drop(tell.send(error)));
-    // All power: the writer may be the one that notices.
+    // A power loss fails every call, so the writer may notice before the preparer.
     disk.crash_after(0);
     append_entry(&wal, 1, &[0; 2000]).unwrap_err();
     told.recv_timeout(DEADLINE).unwrap();
@@ -94,7 +94,7 @@ fn a_full_disk_is_waited_for() {
     assert_eq!(read_all(&open(&disk).unwrap().0).len(), 9);
 }
 
-/// A log on a full disk can be closed, and what had no room is refused, not forgotten.
+/// A log on a full disk can be closed, and appends that did not fit get an error.
 #[test]
 fn a_full_log_can_be_closed() {
     let disk = SimDisk::new(1);

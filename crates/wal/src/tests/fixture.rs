@@ -9,8 +9,8 @@ fn directory() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/v1")
 }
 
-/// Every kind of record, over four segments. Between waiting and closing the writer leaves one
-/// mark, at the one time or the other, so that the bytes do not depend on how threads meet.
+/// Writes every kind of record, over four segments. The writer leaves exactly one mark, either when
+/// idle or when closing, so the bytes do not depend on thread scheduling.
 fn written() -> BTreeMap<String, Vec<u8>> {
     let disk = SimDisk::new(1);
     let wal = create(&disk);
@@ -33,7 +33,7 @@ fn written() -> BTreeMap<String, Vec<u8>> {
     .unwrap();
     wal.close().unwrap();
     let mut files = disk.files();
-    // One made ahead of time may or may not be there.
+    // Ignore the prepared segment, which may not exist yet.
     files.retain(|_, bytes| bytes[64..].iter().any(|byte| *byte != 0));
     files
 }

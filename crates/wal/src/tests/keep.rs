@@ -1,4 +1,4 @@
-//! Appended records are there, in the process and after it.
+//! Appended records can be read back, before and after a restart.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -101,7 +101,7 @@ fn what_does_not_follow_is_refused_as_a_whole() {
     assert!(matches!(outcome, Err(Error::Order { .. })), "{outcome:?}");
 }
 
-/// A note alone is written soon; one that is older than the register's value is not written at all.
+/// A note is written soon even without an append, but never overwrites a newer register value.
 #[test]
 fn notes_are_kept_in_order_with_registers() {
     let disk = SimDisk::new(1);
@@ -137,7 +137,7 @@ fn a_record_longer_than_a_segment_gets_its_own() {
     assert_eq!(read_all(&open(&disk).unwrap().0), want);
 }
 
-/// Entries that a read finds by skipping from place to place.
+/// A read finds the entries between the points of the sparse index.
 #[test]
 fn a_read_begins_anywhere() {
     let disk = SimDisk::new(1);
@@ -156,7 +156,7 @@ fn a_read_begins_anywhere() {
     assert_eq!(wal.queued_bytes(), 0);
 }
 
-/// Method: purge as the log grows; only segments with entries that count may stay.
+/// Method: purge as the log grows; only segments with unpurged entries may stay.
 #[test]
 fn purged_segments_are_removed() {
     let disk = SimDisk::new(1);
@@ -241,8 +241,8 @@ fn the_operating_system_is_trusted_for_a_while() {
     assert!(entries.contains(&1), "{entries:?}");
 }
 
-/// A process that dies leaves bytes in the cache. A process that opens the log relies on them, so they
-/// must outlive the machine from then on.
+/// A process that dies leaves bytes in the page cache. The next process relies on these bytes, so
+/// recovery must make them durable.
 #[test]
 fn what_is_recovered_is_durable() {
     for seed in 0..16 {
@@ -251,7 +251,7 @@ fn what_is_recovered_is_durable() {
         let wal = Wal::create(Arc::new(disk.clone()), Config { durability, ..CONFIG }).unwrap();
         wait_until("the next segment is made", || wal.disk_bytes() == 2 * SEGMENT_LEN_MIN);
         append_entry(&wal, 1, b"in the cache").unwrap();
-        // The first one never comes to sync: for the disk it has died.
+        // The first log never syncs, so to the disk it looks like a dead process.
         let (second, recovered) = open(&disk).unwrap();
         assert_eq!(recovered.entries, Some(1..=1));
         disk.crash();
@@ -282,8 +282,8 @@ fn a_closed_log_refuses() {
     assert_eq!(read_all(&wal), [(1, Bytes::from("one"))]);
 }
 
-/// The writer that woke up for a sync alone counted its last batch as written once more, and the
-/// bytes queued were then close to 2^64: a caller that waits for few of them waited for ever.
+/// A writer that wakes only to sync must not count its last batch as written again. The queued
+/// bytes would underflow, and a caller that waits for a short queue would wait for ever.
 #[test]
 fn a_sync_by_time_writes_nothing() {
     let disk = SimDisk::new(1);
@@ -295,7 +295,7 @@ fn a_sync_by_time_writes_nothing() {
         append_entry(&wal, index, b"body").unwrap();
         wait_until("the sync", || before < disk.sync_count());
     }
-    // The writer has been round again when this is done.
+    // When this append is done, the writer has run its loop again.
     append_entry(&wal, 4, b"body").unwrap();
     assert_eq!(wal.queued_bytes(), 0);
 }

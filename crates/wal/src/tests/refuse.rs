@@ -91,7 +91,7 @@ fn foreign_and_incomplete_directories() {
     }
 }
 
-/// All that is left is one segment, and of that not even the head: no state, not an empty one.
+/// A single remaining segment without its head must not be taken for an empty log.
 #[test]
 fn the_oldest_segment_needs_its_head() {
     let mut files = log();
@@ -133,7 +133,7 @@ fn create_and_open_do_not_stand_in_for_each_other() {
     assert_eq!(open(&disk).unwrap().1, Recovered::default());
 }
 
-/// Files of others are left alone, unfinished ones of ours are removed.
+/// Recovery removes unfinished segments, and leaves unrelated files alone.
 #[test]
 fn leftovers_are_removed() {
     let mut files = log();
@@ -195,8 +195,7 @@ fn a_log_on_the_real_disk_comes_back() {
     assert_eq!(read_all(&wal).len(), 20);
 }
 
-/// The number behind the last one has no name. It was counted up to all the same, which is a panic
-/// where overflow is checked. (Found by fuzzing, `wal_reader`.)
+/// Segment number `u64::MAX` is ignored, because the number of its successor would overflow.
 #[test]
 fn the_last_number_of_all_is_no_segment() {
     let disk = SimDisk::new(1);

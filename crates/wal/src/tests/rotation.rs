@@ -8,9 +8,8 @@ fn three_segments(records: &mut Appender<'_>) {
     (1..=3).for_each(|index| records.entry(index, &[&[b'x'; 800]]));
 }
 
-/// Records found after a process died are told to raft, which tells them to others. They used to be
-/// made durable in the newest segment alone. The one before it may be sealed in the cache only, and
-/// was gone after a power loss.
+/// Raft passes recovered records on to other nodes, so recovery must make them durable in every
+/// segment. An older segment may be sealed only in the page cache.
 #[test]
 fn what_a_dead_process_left_in_the_cache_survives_the_power() {
     for seed in 0..4 {
@@ -25,7 +24,7 @@ fn what_a_dead_process_left_in_the_cache_survives_the_power() {
 
             let (wal, _) = open(&disk).unwrap();
             let found = read_all(&wal);
-            // So that it ends, without making anything else durable.
+            // Cut the power first, so that closing the log makes nothing else durable.
             disk.crash_after(0);
             drop(wal);
             disk.crash();
@@ -35,8 +34,8 @@ fn what_a_dead_process_left_in_the_cache_survives_the_power() {
     }
 }
 
-/// An empty segment says nothing of the one before it. So a flipped bit there looked like a torn
-/// tail, and the records behind it were dropped in silence. (Found by fuzzing, `wal_recovery`.)
+/// An empty segment proves nothing about its predecessor. A flipped bit in the predecessor must
+/// still not pass for a torn tail, which would silently drop the records after the bit.
 #[test]
 fn a_sealed_segment_before_an_empty_one_is_no_torn_tail() {
     let disk = SimDisk::new(1);
@@ -52,7 +51,7 @@ fn a_sealed_segment_before_an_empty_one_is_no_torn_tail() {
     let (wal, _) = open(&disk).unwrap();
     assert_eq!(read_all(&wal).len(), 2);
     wal.close().unwrap();
-    // As if there had been no time to make another one ahead.
+    // Remove the prepared segment, as if there had been no time to create it.
     let mut files = disk.files();
     files.retain(|name, _| name.as_str() <= newest);
     let disk = SimDisk::with_files(1, files);
