@@ -1,5 +1,5 @@
-//! Sets `cfg(canary)` if the environment asks for it: no feature that somebody could unify into a
-//! program for users.
+//! Sets `cfg(canary)` if `RAFTCACHED_CANARIES` is set. A Cargo feature could end up in a program
+//! for users, because Cargo unifies features.
 
 fn main() {
     println!("cargo:rerun-if-env-changed=RAFTCACHED_CANARIES");

@@ -1,8 +1,8 @@
-//! Bugs on purpose: the simulation must find each of them, or it would not find a real one.
+//! Canaries are deliberate bugs. A simulation that misses a canary would miss a real bug, too.
 //!
-//! They are there only in a build with `RAFTCACHED_CANARIES=1` in its environment, which sets
-//! `cfg(canary)`; in every other build [`Canary::is_planted`] is a constant `false`, and nothing
-//! is left of them. In such a build one canary at a time is planted, for one thread.
+//! Canaries exist only in a build with `RAFTCACHED_CANARIES=1` in its environment, which sets
+//! `cfg(canary)`. Such a build plants one canary at a time, for one thread. In every other build
+//! [`Canary::is_planted`] is a constant `false`, so the compiler removes the bugs.
 //!
 //! # Source
 //!
@@ -11,81 +11,82 @@
 /// A bug of a kind that distributed systems have had.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Canary {
-    /// A set is answered when it is sent, not when a majority has it.
+    /// A `set` is acknowledged when it is sent, before a quorum has it.
     AckBeforeQuorum,
     /// An entry counts as durable when it is written, not when it is synced.
     AckBeforeFsync,
-    /// A vote is given and not written down.
+    /// A vote is granted without being persisted.
     VoteNotPersisted,
-    /// A follower answers reads from what it has.
+    /// A follower answers reads from its own replica without a barrier.
     LocalRead,
     /// A replica takes a deadline from its own clock when it applies the entry.
     TtlByLocalClock,
-    /// Each replica evicts what it thinks best.
+    /// Replicas evict different items.
     LocalEviction,
     /// CAS uniques come from a counter in memory.
     CasFromCounter,
-    /// A batch that comes again is executed again.
+    /// A retried batch is executed again.
     BlindRetry,
-    /// A snapshot has no table of what was executed.
+    /// A snapshot lacks the table of executed batches.
     SnapshotWithoutOrigins,
     /// A snapshot has no deadlines.
     SnapshotWithoutDeadlines,
     /// A node answers before it has caught up.
     ServeBeforeReplay,
-    /// Records of the log are not checked.
+    /// The checksums of log payloads are ignored.
     BadChecksumAccepted,
     /// The name of a new segment is not made durable.
     NoDirectorySync,
     /// A node that has lost its memory comes back under its old id.
     ReplicaIdReused,
-    /// A leader answers reads under its lease while it gives leadership away.
+    /// A leader answers reads under its lease during a leadership transfer.
     LeaseKeptInTransfer,
-    /// A replica that joins leaves an older one of its name among the members.
+    /// A joining replica leaves an older replica of the same name among the members.
     OlderLearnerStays,
-    /// Reads are judged by the clock alone, whatever is about to be applied.
+    /// Reads judge expiry by the clock alone, and ignore the stamps of entries not yet applied.
     PendingStampIgnored,
-    /// An operator's change of the members ignores another one that came first.
+    /// An operator's membership change ignores a concurrent change that came first.
     StaleChange,
     /// While the voters change, one of the two majorities is enough for a lease.
     OneMajority,
-    /// After a snapshot, flushed items are there again until the next entry.
+    /// After a snapshot is installed, flushed items reappear until the next entry.
     FlushForgotten,
     /// A node whose `--join` names only others begins a cluster when none of them answers.
     UnlistedForms,
     /// A node does not notice that its cluster goes on elsewhere, without it.
     SuccessorIgnored,
-    /// A reply to another node has a copy of each item that a client was told.
+    /// A reply to another node has a copy of every item in its outcomes, without a size limit.
     RepliesUnbounded,
-    /// Members call a removed node back, whatever its operator wants of it.
+    /// Members invite a removed node to rejoin, against the operator's intent.
     RemovedCalledBack,
-    /// A node answers agents from what it has.
+    /// A node answers the reads of agents without a lease or a barrier.
     LocalReadForAgent,
-    /// A leader takes batches that their sender has given up.
+    /// A leader accepts batches that have timed out at their origin.
     LateBatchAccepted,
-    /// A leader without a quorum keeps the votes of those whom it reaches.
+    /// A leader without a quorum keeps the nodes that it reaches from voting for another node.
     LeaderNeverSilent,
-    /// A candidate waits for a vote no longer than for an election.
+    /// A candidate waits for a vote no longer than the election timeout.
     VoteNotWaitedFor,
-    /// A heartbeat is answered when all entries before it are durable.
+    /// A heartbeat is answered only when all entries before it are durable.
     HeartbeatBehindDisk,
-    /// After a transfer that came to nothing, the leader has its lease back before the others' have ended.
+    /// After a failed transfer, the leader regains its lease before the leases of other nodes have
+    /// ended.
     LeaseBackTooSoon,
     /// The date of an exptime is compared with cluster time.
     DatesByClusterTime,
     /// The leader's own memory limit becomes that of the cluster.
     LimitOfLeader,
-    /// A node goes on with an older image of its data directory, and numbers its batches as it did then.
+    /// A node runs on an older image of its data directory, and reuses batch numbers.
     OldImageTrusted,
-    /// A node with a copy of another one's data directory votes, although that one runs.
+    /// A node with a copy of another node's data directory votes while the original is running.
     CopyTrusted,
-    /// A stopping node without a disk asks only once to give its vote back, and keeps it if another node stops
-    /// at that moment.
+    /// A stopping node without a disk asks only once to be demoted, and stays a voter if another
+    /// node stops at that moment.
     LeaverGivesUp,
-    /// A node answers clients, and so passes for started, before it has its vote.
+    /// A node serves clients, and so appears to be ready, before it is a voter.
     ServesWithoutVote,
-    /// A node that begins a new cluster with what it holds gives up its old replica before the new one has
-    /// all of that.
+    /// A node that begins a new cluster with its items discards the old replica before the new
+    /// replica has all items.
     RenewedTooSoon,
     /// A giver executes commands for the keys of a closed slice.
     ClosedSliceWritten,
@@ -183,7 +184,8 @@ pub fn plant(canary: Option<Canary>) {
     COUNTED.set(0);
 }
 
-/// Counts its calls on the calling thread: what differs between replicas.
+/// Counts the calls on this thread, which gives a planted bug a number that differs between
+/// replicas.
 pub fn count() -> u64 {
     COUNTED.set(COUNTED.get() + 1);
     COUNTED.get()
