@@ -6,7 +6,7 @@
 use std::fmt;
 use std::marker::PhantomData;
 
-/// Forgets what it is told.
+/// A histogram that discards all values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Histogram<T = ()>(PhantomData<T>);
 
@@ -30,7 +30,7 @@ pub struct PercentileStats {
 pub struct AsciiChart;
 
 impl<T> Histogram<T> {
-    /// An empty histogram, as it will stay.
+    /// Creates a histogram, which always stays empty.
     pub fn new() -> Self {
         Self(PhantomData)
     }
@@ -41,7 +41,7 @@ impl<T> Histogram<T> {
     /// Does nothing.
     pub fn record_n(&mut self, _value: u64, _count: u64) {}
 
-    /// All 0.
+    /// Returns 0 for every field.
     pub fn percentile_stats(&self) -> PercentileStats {
         PercentileStats::default()
     }
@@ -54,12 +54,12 @@ impl<T> Default for Histogram<T> {
 }
 
 impl AsciiChart {
-    /// An empty chart, as it will stay.
+    /// Creates a chart, which always stays empty.
     pub fn new() -> Self {
         Self
     }
 
-    /// The same chart.
+    /// Returns the chart unchanged.
     #[must_use]
     pub fn add(self, _name: &str, _histogram: Histogram) -> Self {
         self
