@@ -11,7 +11,8 @@ use replication::{Agent, Fetched, Prefetched, RoutedProposal};
 
 use crate::moving::{Mover, Moving};
 
-/// An agent's clusters. Each connection has a handle of its own, with what was fetched for it.
+/// The backend of an agent. Each connection has its own handle, which holds the items that were
+/// fetched for that connection.
 pub(crate) struct AgentBackend {
     agent: Agent,
     mover: Option<Mover>,
@@ -19,7 +20,7 @@ pub(crate) struct AgentBackend {
 }
 
 impl AgentBackend {
-    /// With the old servers, if items are moved out of some.
+    /// `old` names the servers of `--move-from`, if any.
     pub(crate) fn new(agent: Agent, old: Option<Arc<Moving>>) -> Self {
         Self { agent, mover: old.map(Mover::new), fetched: Prefetched::default() }
     }
@@ -73,7 +74,8 @@ impl Backend for AgentBackend {
         self.agent.ready().await;
     }
 
-    /// Its clients stay, and are told what is wrong.
+    /// An agent accepts clients even while the cluster is unavailable: they get the reason as an
+    /// error.
     fn accepting(&self) -> bool {
         true
     }

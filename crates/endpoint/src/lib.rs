@@ -1,7 +1,9 @@
-//! Joins clients' connections with the replicated cache: `frontend` and `replication` do not know each other.
+//! Joins clients' connections with the replicated cache: `frontend` and `replication` do not know
+//! each other.
 //!
-//! The code of `frontend` for connections is generic over the backend. So it is compiled in this crate, with
-//! full optimization. The program around it is not optimized, see the workspace's `Cargo.toml`.
+//! The code of `frontend` for connections is generic over the backend. So it is compiled in this
+//! crate, with full optimization. The program around it is not optimized, see the workspace's
+//! `Cargo.toml`.
 
 mod backend;
 mod moving;
@@ -16,14 +18,14 @@ use rustls::ClientConfig;
 use crate::backend::AgentBackend;
 use crate::moving::Moving;
 
-/// memcacheds that items are moved out of, and how they let others in.
+/// The memcached servers that items are moved out of, and how to connect to them.
 #[derive(Debug, Clone)]
 pub struct OldServers {
-    /// Each `HOST:PORT`, an IPv6 address in brackets.
+    /// The servers as `HOST:PORT`, with IPv6 addresses in brackets.
     pub addresses: Vec<String>,
-    /// A request to begin each connection with; the server replies `STORED`.
+    /// The login request that begins each connection; the server replies `STORED`.
     pub login: Option<Vec<u8>>,
-    /// For connections with TLS.
+    /// The TLS configuration, or `None` for plaintext.
     pub tls: Option<Arc<ClientConfig>>,
 }
 
@@ -40,7 +42,8 @@ pub fn open_node(
     server.open(listeners, node)
 }
 
-/// Opens `listeners` for clients of an agent. What the cluster does not have is moved out of `old_servers`.
+/// Opens `listeners` for clients of an agent. Items that the cluster lacks are moved out of
+/// `old_servers` on first use.
 ///
 /// # Errors
 ///

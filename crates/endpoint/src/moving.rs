@@ -1,12 +1,13 @@
 //! `agent --move-from`: items leave an old memcached when a client first uses them.
 //!
 //! ```text
-//!   absent in the cluster ── get ──▶ add to the cluster ── delete from the old server ──▶ moved
-//!                                                               └─ it was not there any more: take it back
+//!   absent in the cluster ── get ──▶ add to the cluster ── delete on the old server ──▶ moved
+//!                                                               └─ not found: undo the add
 //! ```
 //!
-//! A delete goes to both, to the old server first. An item that is deleted while it is being moved is missing
-//! there at the last step, and does not come back.
+//! A client's delete goes to the old server first, then to the cluster. If an item is deleted
+//! during its move, the last step does not find it and undoes the add, so that the item does not
+//! reappear.
 
 use std::collections::HashSet;
 use std::collections::hash_map::RandomState;
@@ -25,14 +26,15 @@ use tokio::time::timeout;
 use crate::OldServers;
 use crate::old_server::{OldItem, OldServer};
 
-/// Moves what one client uses.
+/// Moves the items that one connection uses.
 #[derive(Debug)]
 pub(crate) struct Mover {
     old: Arc<Moving>,
     next: Mutex<Next>,
 }
 
-/// The write that waits at the front: it may go to the cluster when its item cannot be in an old server.
+/// The state of the connection's next write, which may go to the cluster only when no old server
+/// can hold its item.
 #[derive(Debug, Default)]
 enum Next {
     #[default]
@@ -47,11 +49,11 @@ enum Next {
     },
 }
 
-/// The old servers, which together hold what has not been moved yet.
+/// The old servers, which together hold the items that have not been moved yet.
 #[derive(Debug)]
 pub(crate) struct Moving {
     servers: Vec<OldServer>,
-    /// Hashes of keys that are in the cluster or were there, so that the old servers do not count.
+    /// Hashes of the keys that need no move, so that writes to them skip the old servers.
     settled: Mutex<HashSet<u64>>,
     hasher: RandomState,
     moved: AtomicU64,
@@ -63,7 +65,6 @@ impl Mover {
         Self { old, next: Mutex::default() }
     }
 
-    /// The old servers, for another client.
     pub(crate) fn servers(&self) -> Arc<Moving> {
         Arc::clone(&self.old)
     }
@@ -73,15 +74,15 @@ impl Mover {
         self.old.moved.load(Ordering::Relaxed)
     }
 
-    /// Whether the write may go to the cluster. If not, it waits for [`Mover::settle`], because its item may
-    /// still have to be moved.
+    /// Whether the write may go to the cluster. If not, it waits for [`Mover::settle`], because its
+    /// item may still have to be moved.
     ///
     /// # Errors
     ///
     /// If the cluster or an old server has not answered.
     pub(crate) fn is_settled(&self, command: &Command<'_>) -> Result<bool, Unavailable> {
         let key = command.key();
-        // One that may leave the item there is a write like others.
+        // A delete that may leave the item in place is treated as an ordinary write.
         let deletes = matches!(
             command,
             Command::Delete(Delete { cas: None, mark_stale: false, drop_value: false, .. })
@@ -99,7 +100,7 @@ impl Mover {
         Ok(may_pass)
     }
 
-    /// Moves the item of the write that waits, if one does.
+    /// Moves the item of the waiting write, if a write waits.
     pub(crate) async fn settle(&self, agent: &Agent) {
         let asked = std::mem::take(&mut *self.next.lock());
         if let Next::Asked { key, deletes } = asked {
@@ -108,7 +109,7 @@ impl Mover {
         }
     }
 
-    /// Looks in the old servers for what the cluster does not have.
+    /// Completes a read: moves the items that the cluster lacks out of the old servers.
     pub(crate) async fn complete(&self, agent: &Agent, fetched: &mut Fetched) {
         join_all(fetched.known.iter_mut().map(|known| self.complete_one(agent, known))).await;
     }
@@ -118,7 +119,8 @@ impl Mover {
             return;
         }
         *known = match self.old.move_in(agent, key).await {
-            // Also if there was none: another agent may have moved it since the cluster was asked.
+            // Read again even if no old server had the item, because another agent may have moved
+            // it since the first read.
             Ok(()) => look(agent, key, true).await,
             Err(error) => Lookup::Unknown(error),
         };
@@ -143,7 +145,8 @@ impl Moving {
         self.settled.lock().contains(&self.hasher.hash_one(key))
     }
 
-    /// Moves the item under `key` if it is still in an old server alone; `deletes`: before it is deleted.
+    /// Moves the item under `key` if only an old server has it. With `deletes`, also deletes the
+    /// key on every old server.
     async fn settle(
         self: &Arc<Self>,
         agent: &Agent,
@@ -190,7 +193,7 @@ impl Moving {
                 }
                 self.moved.fetch_add(1, Ordering::Relaxed);
             } else if stored != Outcome::NotStored {
-                // `NotStored`: another client has moved it.
+                // `NotStored` is no error: another client has moved the item.
                 self.complain(format_args!(
                     "the cluster refuses an item of {}: {stored:?}",
                     server.address
@@ -222,7 +225,7 @@ impl Moving {
         })
     }
 
-    /// Says it once in a while.
+    /// Logs a warning, at most once per `COMPLAIN_EVERY`.
     fn complain(&self, what: std::fmt::Arguments<'_>) {
         let mut complained_at = self.complained_at.lock();
         if complained_at.is_none_or(|at| COMPLAIN_EVERY < at.elapsed()) {
@@ -232,8 +235,8 @@ impl Moving {
     }
 }
 
-/// Waits for old servers as long as a client may have to. `work` goes on: a move that is cut off could bring a
-/// deleted item back.
+/// Waits at most `WAIT_MAX` for `work`. After a timeout `work` keeps running, because a cancelled
+/// move could bring a deleted item back.
 async fn in_time(
     work: impl Future<Output = Result<(), Unavailable>> + Send + 'static,
 ) -> Result<(), Unavailable> {
@@ -253,7 +256,7 @@ async fn look(agent: &Agent, key: &[u8], is_use: bool) -> Lookup {
     }
 }
 
-/// Waits for room, and for the outcome.
+/// Proposes `command`, retrying while the queue is full, and waits for the outcome.
 async fn propose(agent: &Agent, command: &Command<'_>) -> Result<Outcome, Unavailable> {
     loop {
         match agent.propose(command) {
@@ -263,10 +266,11 @@ async fn propose(agent: &Agent, command: &Command<'_>) -> Result<Outcome, Unavai
     }
 }
 
-/// With what the cluster needs, less than clients of memcached wait.
+/// The timeout for work on old servers. Together with the cluster's own time, it stays below the
+/// timeouts of memcached clients.
 const WAIT_MAX: Duration = Duration::from_millis(1500);
 const COMPLAIN_EVERY: Duration = Duration::from_secs(10);
-/// Eight bytes each, and some for the table.
+/// The set of settled keys is cleared at this size. A key takes 8 bytes plus table overhead.
 const SETTLED_MAX: usize = 100_000;
 
 #[cfg(test)]

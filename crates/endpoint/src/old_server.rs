@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-/// One server, with the connections that are free.
+/// One old server, with a pool of idle connections.
 #[derive(Debug)]
 pub(crate) struct OldServer {
     /// `HOST:PORT`.
@@ -31,7 +31,7 @@ pub(crate) struct OldServer {
 #[derive(Debug)]
 struct Connection {
     stream: BufReader<Box<dyn Duplex>>,
-    /// From version 1.6 on, a server says when an item ends.
+    /// Whether the server has meta commands (1.6 or newer), which report an item's lifetime.
     has_meta: bool,
 }
 
@@ -52,7 +52,7 @@ enum Reply {
     Nothing,
 }
 
-/// An item as the server tells it.
+/// An item as read from an old server.
 #[derive(Debug)]
 pub(crate) struct OldItem {
     pub(crate) flags: u32,
@@ -69,7 +69,6 @@ impl OldServer {
         Self { address, login, tls, idle: Mutex::default() }
     }
 
-    /// The item under `key`, if there is one.
     pub(crate) async fn get(&self, key: &[u8]) -> io::Result<Option<OldItem>> {
         match self.ask(Request::Get, key).await? {
             (Reply::Found(item), _) => Ok(Some(item)),
@@ -77,19 +76,21 @@ impl OldServer {
         }
     }
 
-    /// Whether there was one, or may have been: a request whose reply got lost is sent again.
+    /// Deletes the item and returns whether it existed. A retry counts as `true`, because the first
+    /// attempt may have deleted the item and lost its reply.
     pub(crate) async fn delete(&self, key: &[u8]) -> io::Result<bool> {
         let (reply, is_repeated) = self.ask(Request::Delete, key).await?;
         Ok(matches!(reply, Reply::Deleted) || is_repeated)
     }
 
-    /// The reply over a connection that is free, and whether it is that to a second try.
+    /// Sends the request on an idle or a new connection. Returns the reply, and whether the request
+    /// was retried.
     async fn ask(&self, request: Request, key: &[u8]) -> io::Result<(Reply, bool)> {
         if key.iter().any(|byte| *byte <= b' ' || *byte == 0x7f) {
-            // No item there can have this key.
+            // The text protocol allows no spaces or control bytes in a key.
             return Ok((Reply::Nothing, false));
         }
-        // The server may have closed it long ago.
+        // The server may have closed an idle connection, so a failure is retried on a new one.
         let idle = self.idle.lock().pop();
         let is_repeated = idle.is_some();
         if let Some(mut connection) = idle
@@ -195,7 +196,8 @@ fn meta_header(line: &[u8]) -> Option<(u32, Expiry, usize)> {
     Some((flags.strip_prefix('f')?.parse().ok()?, expiry, checked(len)?))
 }
 
-/// The same of `VALUE KEY FLAGS LENGTH`, which says no lifetime.
+/// Flags, lifetime and length of `VALUE KEY FLAGS LENGTH`. The line has no lifetime, so
+/// `UNKNOWN_LIFETIME_MS` is used.
 fn header(line: &[u8]) -> Option<(u32, Expiry, usize)> {
     let mut words = line.rsplitn(3, |byte| *byte == b' ');
     let mut word = || std::str::from_utf8(words.next()?).ok();
@@ -211,13 +213,13 @@ fn checked(len: &str) -> Option<usize> {
     len.parse().ok().filter(|len| *len <= VALUE_LEN_MAX)
 }
 
-/// Lifetime of an item whose server does not tell its deadline: a day. Session stores renew it at the next
-/// page.
+/// The lifetime of an item whose server reports none: a day. Session stores renew the lifetime at
+/// the next page view.
 const UNKNOWN_LIFETIME_MS: u64 = 24 * 60 * 60 * 1000;
 /// memcached's own limit for `-I`.
 const VALUE_LEN_MAX: usize = 1 << 30;
 const LINE_LEN_MAX: u64 = 2048;
-/// Less than a client waits for an answer of the cluster.
+/// The timeout of one attempt, shorter than a client waits for the cluster.
 const REPLY_WITHIN: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
@@ -240,7 +242,8 @@ mod tests {
         }
     }
 
-    /// Method: a server that knows no meta commands, as those of version 1.5, and closes connections.
+    /// Method: a server that knows no meta commands, as those of version 1.5, and closes
+    /// connections.
     #[tokio::test]
     async fn a_server_of_version_1_5() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
