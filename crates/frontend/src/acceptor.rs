@@ -26,7 +26,7 @@ pub(crate) struct ClientAcceptor<B> {
 }
 
 impl<B: Backend> ClientAcceptor<B> {
-    /// Accepts until it is dropped.
+    /// Accepts clients until the future is dropped.
     pub(crate) async fn run(self) {
         loop {
             if let Err(error) = self.accept_until_suspended().await {
@@ -46,7 +46,8 @@ impl<B: Backend> ClientAcceptor<B> {
         }
     }
 
-    /// Accepts while the node may take clients; then closes the address, which stays reserved.
+    /// Accepts clients. Returns when the node stops taking clients, if the listener can be
+    /// suspended.
     async fn accept_until_suspended(&self) -> io::Result<()> {
         let incoming = self.listener.incoming()?;
         let mut poll = tokio::time::interval(ACCEPTING_POLL);
@@ -69,7 +70,7 @@ impl<B: Backend> ClientAcceptor<B> {
                     past = count;
                     more.set(standstills.more_than(past));
                 }
-                // An endpoint without a copy takes clients at any time.
+                // An agent always accepts clients, so it needs no polling.
                 _ = poll.tick(), if !B::IS_AGENT => {}
             }
             if !self.backend.accepting() && self.listener.can_suspend() {
@@ -81,7 +82,7 @@ impl<B: Backend> ClientAcceptor<B> {
     /// Accepts nothing while there are too many connections, as long as the node may take clients.
     async fn wait_for_room(&self) {
         let began = Instant::now();
-        // All addresses wait together, which counts once.
+        // All listeners wait together, and the statistics count the wait once.
         let is_first = self.shared.acceptors_waiting.fetch_add(1, Ordering::Relaxed) == 0;
         if is_first {
             self.shared.admissions.lock().listen_disabled += 1;
@@ -101,7 +102,8 @@ impl<B: Backend> ClientAcceptor<B> {
         }
     }
 
-    /// Gives a connection to a thread. The first `past` standstills ended before the connection was opened.
+    /// Gives a connection to a thread. The first `past` standstills ended before the connection was
+    /// opened.
     async fn place(&self, stream: Accepted, past: u64) {
         if !self.backend.accepting() {
             self.shared.admissions.lock().unaccepted += 1;
@@ -129,7 +131,8 @@ impl<B: Backend> ClientAcceptor<B> {
     }
 }
 
-/// Tells a client that there are too many connections, as far as its socket takes the bytes at once.
+/// Tells a client that there are too many connections, as far as its socket takes the bytes at
+/// once.
 fn refuse(stream: Accepted) {
     use std::io::Write;
     let _ = match stream {
@@ -138,8 +141,8 @@ fn refuse(stream: Accepted) {
     };
 }
 
-/// Waits after an error that would only come again, such as a lack of descriptors or memory. After a connection
-/// that was reset before it was accepted, there is no reason to wait.
+/// Waits after an error that would only come again, such as a lack of descriptors or memory. After
+/// a connection that was reset before it was accepted, there is no reason to wait.
 async fn pause_after(error: &io::Error) {
     if !matches!(error.kind(), io::ErrorKind::ConnectionAborted | io::ErrorKind::Interrupted) {
         tracing::warn!(%error, "cannot accept a client");

@@ -20,7 +20,8 @@ pub struct Credentials {
     path: PathBuf,
     format: Format,
     current: Mutex<Arc<Users>>,
-    /// The stamp of the file when it was last found unusable; the inner `None` means that there was no file.
+    /// The stamp of the file when it was last found unusable; the inner `None` means that there was
+    /// no file.
     unusable: Mutex<Option<Option<Stamp>>>,
 }
 
@@ -29,8 +30,8 @@ pub struct Credentials {
 enum Format {
     /// `-Y`: the password is the rest of the line.
     Ascii,
-    /// SASL: the password may be followed by a colon and other text. The file is read again when it has
-    /// changed.
+    /// SASL: the password may be followed by a colon and other text. The file is read again when it
+    /// has changed.
     Sasl,
 }
 
@@ -50,7 +51,7 @@ pub enum CredentialsError {
     Malformed {
         /// The file.
         path: PathBuf,
-        /// From 1.
+        /// The line number, from 1.
         line: usize,
         /// The defect, in words.
         why: &'static str,
@@ -91,22 +92,22 @@ impl Credentials {
     ///
     /// # Errors
     ///
-    /// [`CredentialsError`]; what was read before stays in force.
+    /// [`CredentialsError`]; the previous users stay in force.
     pub fn reload(&self) -> Result<(), CredentialsError> {
         let users = Users::read(&self.path)?;
         *self.current.lock() = Arc::new(users);
         Ok(())
     }
 
-    /// Whether there is such a user with that password. How long this takes tells neither how much
-    /// of either is right nor which user it was.
+    /// Whether `user` exists and has this password. The running time reveals neither how much of
+    /// the name or password is right nor which user matched.
     pub(crate) fn check(&self, user: &[u8], password: &[u8]) -> bool {
         if self.format == Format::Sasl {
-            // As memcached, which reads the file at each attempt.
+            // Check the file at each login, because memcached reads it each time.
             let stamp = Stamp::of(&self.path);
             let changed = self.current.lock().stamp != stamp;
-            // The error is logged once for each change, because clients may ask a hundred thousand times a
-            // second.
+            // The error is logged once for each change, because clients may ask a hundred thousand
+            // times a second.
             if changed
                 && *self.unusable.lock() != Some(stamp)
                 && let Err(error) = self.reload()
@@ -127,7 +128,7 @@ struct Users {
     stamp: Option<Stamp>,
 }
 
-/// Passwords are not for logs.
+/// Omits the text, so that no password reaches a log.
 impl std::fmt::Debug for Users {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Users").field("stamp", &self.stamp).finish_non_exhaustive()
@@ -161,7 +162,7 @@ impl Users {
         Self::new(text, stamp, path)
     }
 
-    /// The users in `text`, which stood in the file at `path`.
+    /// Parses `text`; `path` is used in errors only.
     fn new(text: Vec<u8>, stamp: Option<Stamp>, path: &Path) -> Result<Self, CredentialsError> {
         let malformed =
             |line, why| CredentialsError::Malformed { path: path.to_owned(), line, why };
@@ -219,7 +220,7 @@ fn split(line: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((name, rest.get(1..)?))
 }
 
-/// Whether a file with `text` lets `user` in by `-Y` and by SASL; `None` if it cannot be used.
+/// Whether a file with `text` admits `user` by `-Y` and by SASL; `None` if the file is invalid.
 #[cfg(fuzzing)]
 pub fn lets_in(text: &[u8], user: &[u8], password: &[u8]) -> Option<(bool, bool)> {
     let users = Users::new(text.to_vec(), None, Path::new("file")).ok()?;

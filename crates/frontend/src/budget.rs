@@ -1,11 +1,13 @@
 //! Limits the buffers of all connections of a node together.
 //!
-//! An idle connection holds no buffer, and a connection that is served holds some for an instant. The limit
-//! is for clients that send a value slowly or do not read their replies: each is bounded, but there may be
-//! thousands. Unread replies may hold three quarters of the limit; the last quarter is reserved for requests.
+//! An idle connection holds no buffer, and a connection that is served holds some for an instant.
+//! The limit is for clients that send a value slowly or do not read their replies: each is bounded,
+//! but there may be thousands. Unread replies may hold three quarters of the limit; the last
+//! quarter is reserved for requests.
 //!
-//! A value stays in memory until the last client that has asked for it has taken it, although it
-//! may have been replaced long ago. So such a value counts whole, and once however many want it.
+//! A value stays in memory until it has been sent to every client that asked for it, even if the
+//! item was replaced long ago. Such a value therefore counts in full, and only once however many
+//! clients wait for it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,15 +22,15 @@ pub(crate) struct Budget {
     limit: usize,
     /// The bytes held, by thread.
     held: Vec<Arc<Held>>,
-    /// By the address of a value that some client has not taken: how many outputs have it.
+    /// The number of references to each unsent value, by the value's address.
     kept: Mutex<HashMap<usize, usize>>,
-    /// Bytes of all these values.
+    /// Bytes of all values in `kept`.
     kept_len: AtomicUsize,
-    /// Connections that wait for others to give memory back.
+    /// The number of connections that wait for memory.
     waiting_count: AtomicUsize,
 }
 
-/// Counts a value for as long as an output has it.
+/// Charges a value to the budget for as long as an output holds the value.
 #[derive(Debug)]
 pub(crate) struct Keep {
     budget: Arc<Budget>,
@@ -97,7 +99,7 @@ impl Budget {
     }
 }
 
-/// The share of one connection, given back when dropped.
+/// The share of one connection in the budget, released on drop.
 #[derive(Debug)]
 pub(crate) struct Account {
     budget: Arc<Budget>,
@@ -107,14 +109,14 @@ pub(crate) struct Account {
 }
 
 impl Default for Account {
-    /// Without a limit.
+    /// Opens an account without a limit.
     fn default() -> Self {
         Arc::new(Budget::new(usize::MAX, 0)).open(0)
     }
 }
 
 impl Account {
-    /// Says what the connection holds now.
+    /// Records the bytes that the connection holds.
     pub(crate) fn settle(&mut self, held: Buffers) {
         let replace = |all: &AtomicUsize, old: usize, new: usize| {
             if old != new {
@@ -127,7 +129,7 @@ impl Account {
         self.charged = held;
     }
 
-    /// Whether the connection may hold this instead of what it holds.
+    /// Whether the connection's buffers may reach the sizes in `wanted`.
     pub(crate) fn allows(&self, wanted: Buffers) -> bool {
         let limit = self.budget.limit;
         let total = || wanted.len().saturating_sub(self.charged.len()) + self.budget.total();
@@ -152,14 +154,14 @@ impl Account {
         Keep { budget: Arc::clone(&self.budget), item: item.clone() }
     }
 
-    /// Whether `len` bytes more may wait for a client. While little is held, they may be more than
-    /// the limit: a value that is larger would never be sent.
+    /// Whether `len` more bytes of replies may be held. While at most a quarter of the limit is in
+    /// use, any `len` is allowed, because a value above the limit could otherwise never be sent.
     pub(crate) fn has_room(&self, len: usize) -> bool {
         let (limit, total) = (self.budget.limit, self.budget.total());
         len.saturating_add(total) <= limit - limit / RESERVED || total <= limit / RESERVED
     }
 
-    /// Says whether the connection waits for others to give memory back.
+    /// Records whether the connection waits for memory.
     pub(crate) fn set_waiting(&mut self, is_waiting: bool) {
         let count = &self.budget.waiting_count;
         match (self.is_waiting, is_waiting) {
@@ -170,12 +172,12 @@ impl Account {
         self.is_waiting = is_waiting;
     }
 
-    /// Whether the connection waits for others to give memory back.
+    /// Whether the connection waits for memory.
     pub(crate) fn is_waiting(&self) -> bool {
         self.is_waiting
     }
 
-    /// Whether any connection waits for others to give memory back.
+    /// Whether any connection waits for memory.
     pub(crate) fn is_wanted(&self) -> bool {
         self.budget.waiting_count.load(Ordering::Relaxed) != 0
     }
@@ -231,7 +233,8 @@ mod tests {
         assert_eq!(budget.total(), 0);
     }
 
-    /// Otherwise, a value of 1 MB could not be stored while some hundred clients do not read their replies.
+    /// Without the reserve, a value of 1 MB could not be stored while some hundred clients do not
+    /// read their replies.
     #[test]
     fn replies_that_nobody_reads_leave_room_for_requests() {
         let budget = Arc::new(Budget::new(12 * ALWAYS_LEN, 2));

@@ -9,10 +9,9 @@ use std::cell::RefCell;
 ///     consumed       filled        spare
 /// ```
 ///
-/// The buffer gives back the memory that it does not need ([`InputBuffer::release`]), so that an idle
-/// connection holds none, and one that waits for the rest of a request at most four times what has
-/// come of it: connections of one thread read one after the other, into the same few buffers, which
-/// are warm in the processor's cache.
+/// [`InputBuffer::release`] frees unused memory, so that an idle connection holds none, and a
+/// connection with a partial request holds at most four times the bytes received. The connections
+/// of a thread read in turn into the same few buffers, which stay in the processor's cache.
 #[derive(Debug, Default)]
 pub(crate) struct InputBuffer {
     /// Initialised to its whole length once, because a read needs initialised memory.
@@ -45,9 +44,9 @@ impl InputBuffer {
 
     /// Room for the next read: never empty, so that a read of 0 bytes means end of stream.
     ///
-    /// `want` is how many bytes in all the request under way needs. The buffer grows towards it
-    /// as bytes arrive, to twice of what is there, because a client that announces much need not
-    /// send it.
+    /// `want` is the total length that the current request needs. The buffer grows towards `want`
+    /// by doubling as bytes arrive, because a client may announce a length and never send the
+    /// bytes.
     pub(crate) fn spare(&mut self, want: usize) -> &mut [u8] {
         if self.bytes.len() < READ_LEN {
             let small = std::mem::replace(&mut self.bytes, take());
@@ -89,8 +88,8 @@ impl InputBuffer {
         self.end += len;
     }
 
-    /// Gives the memory back to the thread's other connections, but for what is filled, if that is
-    /// much less.
+    /// Returns the buffer to the thread's pool if at most a quarter is filled, and keeps a copy of
+    /// the filled bytes.
     pub(crate) fn release(&mut self) {
         if self.bytes.len() < 4 * self.len() || self.bytes.is_empty() {
             return;
@@ -118,12 +117,12 @@ fn take() -> Vec<u8> {
     FREE.with_borrow_mut(Vec::pop).unwrap_or_else(|| vec![0; READ_LEN])
 }
 
-/// A buffer that has grown for one large value goes back to the allocator, not to the others.
+/// Adds a buffer to the thread's pool. A buffer of another length than `READ_LEN` is freed.
 fn put(buffer: Vec<u8>) {
     if buffer.len() != READ_LEN {
         return;
     }
-    // At the end of a thread there may be no list any more: then the buffer is simply freed.
+    // While a thread exits, its pool may be destroyed already; the buffer is then freed.
     let _ = FREE.try_with(|free| {
         let mut free = free.borrow_mut();
         if free.len() < FREE_COUNT_MAX {
@@ -145,7 +144,8 @@ const FREE_COUNT_MAX: usize = 64;
 mod tests {
     use super::*;
 
-    /// Invariant 5: the buffer holds the bytes that have come, and not the length that the client announced.
+    /// Invariant 5: the buffer holds the bytes that have come, and not the length that the client
+    /// announced.
     #[test]
     fn holds_four_times_what_has_arrived_at_most() {
         let mut buffer = InputBuffer::default();

@@ -32,7 +32,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> ClientStream for S {}
 ///
 /// # Errors
 ///
-/// Only what the stream returns; protocol errors are answered, not raised.
+/// I/O errors of the stream, and `OutOfMemory` for a stalled client that cannot be sent an error.
+/// Protocol errors are answered, not returned.
 pub(crate) async fn serve<B: Backend>(
     stream: &mut dyn ClientStream,
     backend: B,
@@ -41,7 +42,7 @@ pub(crate) async fn serve<B: Backend>(
 ) -> io::Result<()> {
     let shared = context.shared.clone();
     let mut roused = pin!(shared.standstills.roused.notified());
-    // Polled once, it wakes this task when draining starts, or a standstill has ended.
+    // Poll once to register the waker, so that a drain or the end of a standstill wakes this task.
     poll_fn(|cx| Poll::Ready(roused.as_mut().poll(cx).is_ready())).await;
 
     let mut connection = Connection::new(stream, backend, &shared, roused, context, entry);
@@ -90,10 +91,9 @@ pub(crate) async fn serve<B: Backend>(
     }
 }
 
-/// Closes: the client is told first, and what it sends meanwhile is dropped.
+/// Shuts down the sending side, then discards input until the client closes or `LINGER` passes.
 ///
-/// A socket that is closed with something unread resets the connection, and the last replies may
-/// be lost with it.
+/// Closing a socket with unread input resets the connection, which may lose the last replies.
 pub(crate) async fn linger(stream: &mut dyn ClientStream) -> io::Result<()> {
     let ended = async {
         stream.shutdown().await?;
@@ -107,7 +107,8 @@ pub(crate) async fn linger(stream: &mut dyn ClientStream) -> io::Result<()> {
 struct Connection<'a, 's, B: Backend> {
     shared: &'s ServerState,
     roused: Pin<&'a mut Notified<'s>>,
-    /// Set when nothing could be read after a standstill, until it is certain that no old request is left.
+    /// Set when nothing could be read after a standstill, until it is certain that no old request
+    /// is left.
     settling: Option<Pin<Box<Sleep>>>,
     /// When the connection last executed requests, by [`coarse_wall_ms`].
     stepped_at_ms: u64,
@@ -137,12 +138,12 @@ struct Connection<'a, 's, B: Backend> {
 /// The progress of a connection at the node's shutdown.
 ///
 /// ```text
-///   NotYet ──drain──▶ Waits ──turn──▶ Due ──quiet for a while, or too long──▶ Now
+///   NotYet ──drain──▶ Waits ──turn──▶ Due ──quiet, or timeout──▶ Now
 /// ```
 ///
-/// A client cannot know whether a request that was never answered was executed, so a connection
-/// closes where there is none: all that has arrived is answered, and nothing has come since. The
-/// protocol has no word for "I am leaving": a request can still cross the end on the wire.
+/// A client cannot know whether an unanswered request was executed, so a connection closes when all
+/// requests are answered and no more have arrived. The protocol cannot announce a close, so a
+/// request may still cross the close on the wire.
 enum Closing {
     /// There is no shutdown.
     NotYet,
@@ -152,7 +153,7 @@ enum Closing {
     Due {
         /// Closes at this time at the latest.
         limit: Pin<Box<Sleep>>,
-        /// While all is answered and nothing comes: until when that must last.
+        /// The timer for `QUIET`, which runs while all requests are answered and no input arrives.
         quiet: Option<Pin<Box<Sleep>>>,
     },
     /// Closes after the replies to all executed requests.
@@ -194,7 +195,7 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         self.input_ended || matches!(self.closing, Closing::Now)
     }
 
-    /// Executes what can be executed.
+    /// Executes requests until the session has to wait.
     fn step(&mut self) -> Need {
         self.entry.enter(SocketState::Executing);
         let (before_len, began) = (self.input.len(), Instant::now());
@@ -210,7 +211,8 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         need
     }
 
-    /// Marks requests that arrived before a standstill ended: they may change nothing any more.
+    /// Marks the requests that may have arrived before a standstill ended, so that writes among
+    /// them are refused.
     fn mark_old_requests(&mut self) {
         let (standstills, now_ms) = (&self.shared.standstills, coarse_wall_ms());
         let before_ms = std::mem::replace(&mut self.stepped_at_ms, now_ms);
@@ -268,8 +270,8 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         });
     }
 
-    /// Whether the length of the missing bytes is known, as for a value. For a line, only one more byte is
-    /// requested.
+    /// Whether the length of the missing bytes is known, as for a value. For a line, only one more
+    /// byte is requested.
     fn waits_for_value(&self) -> bool {
         let len = self.input.len();
         0 < len && len + 1 < self.session.input_len_needed()
@@ -281,7 +283,7 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         if self.input_ended { Ok(()) } else { linger(self.stream).await }
     }
 
-    /// Waits for an event that the client watches, or for its end.
+    /// Waits for an event that the client watches, or for input or its end.
     async fn watch(&mut self) -> io::Result<()> {
         self.wait(Need::Flush).await?;
         let Some(watcher) = self.session.watcher() else { return Ok(()) };
@@ -303,8 +305,8 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         .await
     }
 
-    /// Accounts for the memory that the connection holds while it waits. Ready when the connection has to
-    /// end, because others need the memory and the client moves no byte.
+    /// Accounts for the memory that the connection holds while it waits. Ready when the connection
+    /// has to end, because others need the memory and the client moves no byte.
     fn poll_stall(&mut self, cx: &mut Context<'_>, need: Need) -> Poll<io::Result<()>> {
         let held = self.held();
         let keeps_values = self.session.output.keep_values();
@@ -328,7 +330,8 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         Poll::Ready(Ok(()))
     }
 
-    /// Sends the reason to the client, if its protocol has a reply for it, and closes the connection.
+    /// Sends the reason to the client, if its protocol has a reply for it, and closes the
+    /// connection.
     fn end_without_memory(&mut self, why: &str) {
         if self.input.filled().first() != Some(&BINARY_REQUEST) {
             let error = format!("SERVER_ERROR {why}\r\n");
@@ -360,11 +363,11 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         Buffers { input: self.input.held(), output: self.session.output.held() }
     }
 
-    /// Does whatever can be done with the stream and the pending writes; ready when `need` is met.
+    /// Collects the outcomes of pending writes and does I/O; ready when `need` is met.
     ///
-    /// A reply goes out as soon as it is known, all that are known together in one write, whatever
-    /// is being waited for. Input is read only when it is needed, so that a client that asks faster
-    /// than it is answered is slowed down by its own socket.
+    /// Replies are sent as soon as they are known, together in one write, whatever `need` is. Input
+    /// is read only on demand, so that the socket exerts backpressure on a client that sends too
+    /// fast.
     fn poll(&mut self, cx: &mut Context<'_>, need: Need) -> Poll<io::Result<()>> {
         self.poll_closing(cx);
         let answered = self.session.poll_answers(cx);
@@ -399,7 +402,7 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         if let Closing::Waits(turn) = &mut self.closing
             && turn.as_mut().poll(cx).is_ready()
         {
-            // The other half of the time is for replies.
+            // The other half of `drain_timeout` is left for replies.
             let limit = Box::pin(sleep(self.context.shared.options.drain_timeout / 2));
             self.closing = Closing::Due { limit, quiet: None };
         }
@@ -410,8 +413,8 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         }
     }
 
-    /// Reads; at shutdown also ready when all is answered and nothing, not even a part of a request,
-    /// has come for a while.
+    /// Reads input. Also ready at the idle timeout, and during a drain when all requests are
+    /// answered and no byte has arrived for `QUIET`.
     fn poll_input(&mut self, cx: &mut Context<'_>, flushed: bool) -> Poll<io::Result<()>> {
         let read = self.poll_read(cx);
         let answered = flushed && !self.session.owes_answers() && self.input.len() == 0;
@@ -458,8 +461,8 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         Pin::new(&mut self.stream).poll_flush(cx)
     }
 
-    /// Reads once. A short read tells tokio that there is no more, so that waiting for the next
-    /// request costs no read in vain.
+    /// Reads once. After a short read tokio knows that the socket is empty, so that waiting for the
+    /// next request costs no extra read.
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let needed = self.session.input_len_needed();
         let next_len = self.input.next_len(needed);
@@ -495,20 +498,21 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
     }
 }
 
-/// While others wait for memory, a client that holds some must move a byte within so many seconds.
+/// Seconds within which a client that holds memory must transfer a byte while memory is short.
 const STILL_TICKS_MAX: u32 = 2;
-/// A client that waits for memory to send a request has so many seconds: some more than those
-/// before it.
+/// Seconds that a request may wait for buffer memory: more than `STILL_TICKS_MAX`, so that the
+/// stalled clients that hold the memory are closed first.
 const WAITING_TICKS_MAX: u32 = 8;
-/// The same for a client that waits for memory for its reply.
+/// The time that a reply may wait for memory.
 const MEMORY_WITHIN: Duration = Duration::from_secs(8);
 /// The pause between two checks for free memory.
 const MEMORY_PAUSE: Duration = Duration::from_millis(10);
-/// A request that begins with it is binary.
+/// The first byte of a binary request.
 const BINARY_REQUEST: u8 = 0x80;
 /// The first bytes of a TLS handshake, which a client may send to a port without TLS.
 const TLS_HANDSHAKE: &[u8] = &[0x16, 0x03];
-/// Far longer than a busy client takes to send its next request.
+/// The silence after which a draining connection closes: far longer than a busy client takes to
+/// send its next request.
 const QUIET: Duration = Duration::from_millis(2);
 /// The time that a client has to close its side, after the node has closed its own.
 const LINGER: Duration = Duration::from_millis(100);

@@ -12,8 +12,8 @@ use crate::waits::{Awaited, WaitCounters, Waits};
 pub(crate) struct Counter(AtomicU64);
 
 impl Counter {
-    /// Adds `count`. Called by the owning thread alone: then a load and a store, which cost
-    /// nothing, do what a locked addition does.
+    /// Adds `count`. Only the owning thread may call this, because it uses a plain load and store
+    /// to avoid the cost of an atomic addition.
     pub(crate) fn add(&self, count: u64) {
         self.0.store(self.0.load(Ordering::Relaxed).wrapping_add(count), Ordering::Relaxed);
     }
@@ -30,7 +30,7 @@ macro_rules! counters {
         #[repr(align(128))]
         pub(crate) struct Counters {
             $($(#[$doc])* pub(crate) $name: Counter,)*
-            /// By what was awaited, as in [`Awaited::ALL`].
+            /// Wait times by kind of request, in the order of [`Awaited::ALL`].
             pub(crate) waits: [WaitCounters; Awaited::ALL.len()],
         }
 
@@ -101,7 +101,7 @@ counters! {
     incr_hits,
     /// `incr` of a missing item.
     incr_misses,
-    /// Connections closed because buffers were short and their clients did not move.
+    /// Connections closed because buffer memory was short.
     read_buf_oom,
     /// TLS handshakes that failed.
     ssl_handshake_errors,
@@ -134,7 +134,7 @@ impl AllCounters {
         Self { threads, zero: Mutex::default() }
     }
 
-    /// The counters of thread `thread`; for a thread that does not exist, some that are not summed.
+    /// The counters of `thread`. An unknown thread gets counters that are left out of the sums.
     pub(crate) fn of(&self, thread: usize) -> Arc<Counters> {
         self.threads.get(thread).cloned().unwrap_or_default()
     }
@@ -153,7 +153,8 @@ impl AllCounters {
         waits
     }
 
-    /// Starts all sums at zero again. The threads' own numbers go on, since only they write them.
+    /// Resets the sums by recording a baseline, because only a thread itself may write its
+    /// counters.
     pub(crate) fn reset(&self) {
         *self.zero.lock() = self.sums();
     }

@@ -8,8 +8,8 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use crate::clock::coarse_ms;
 
-/// Watches one connection. It is looked at when the time may be over, and not whenever the client
-/// asks something.
+/// The idle timer of one connection. The timer is reset only when it fires, and not at each
+/// request.
 #[derive(Debug)]
 pub(crate) struct Idle {
     limit: Duration,
@@ -21,7 +21,7 @@ impl Idle {
         Self { limit, look: Box::pin(sleep(limit)) }
     }
 
-    /// Ready when nothing has come since `heard_at_ms` (of [`coarse_ms`]) for the whole time.
+    /// Ready when the limit has passed since `heard_at_ms`, a reading of [`coarse_ms`].
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>, heard_at_ms: u64) -> Poll<()> {
         loop {
             ready!(self.look.as_mut().poll(cx));

@@ -20,7 +20,7 @@ use crate::state::IoThreadState;
 use crate::tls::{ClientTls, shake_hands};
 use crate::udp;
 
-/// Something for an I/O thread to serve.
+/// A socket for an I/O thread to serve.
 #[derive(Debug)]
 pub(crate) enum Job {
     Connection(Accepted, ConnectionPermit),
@@ -32,7 +32,7 @@ pub(crate) struct IoThread<B> {
     pub(crate) jobs: mpsc::Receiver<Job>,
     pub(crate) backend: B,
     pub(crate) context: IoThreadState,
-    /// Dropped at the end of the thread, which tells [`crate::Server::run`].
+    /// Dropped when the thread ends; [`crate::Serving::end_after`] waits for the drop.
     pub(crate) _done: mpsc::Sender<()>,
 }
 
@@ -41,7 +41,7 @@ impl<B: Backend> IoThread<B> {
     ///
     /// # Errors
     ///
-    /// If the system has no thread for it.
+    /// If the runtime or the thread cannot be created.
     pub(crate) fn start(self) -> io::Result<()> {
         if let Some(runtime) = self.context.shared.options.runtime.clone() {
             runtime.spawn(self.run());
@@ -75,7 +75,7 @@ impl<B: Backend> IoThread<B> {
                 Some(_) = connections.join_next(), if !connections.is_empty() => {}
             }
         }
-        // No acceptor is left: the node is shutting down, and has said so to the connections.
+        // No acceptor is left, so the node is shutting down: wait for the connections to drain.
         let drained = async { while connections.join_next().await.is_some() {} };
         let options = &self.context.shared.options;
         let limit = options.drain_time + options.drain_timeout;
@@ -115,7 +115,7 @@ impl<B: Backend> IoThread<B> {
     ) -> ConnectionTask {
         let (backend, context, entry) = (self.backend.clone(), slot.context(), slot.entry());
         Box::pin(async move {
-            // An error is a connection reset.
+            // An error, such as a reset, concerns only this connection.
             let _ = connection::serve(&mut stream, backend, context, entry).await;
             drop(slot);
         })
@@ -129,12 +129,12 @@ impl<B: Backend> IoThread<B> {
     ) -> ConnectionTask {
         let (backend, context, entry) = (self.backend.clone(), slot.context(), slot.entry());
         Box::pin(async move {
-            // The box frees the memory of the handshake when that is done.
+            // Boxed, so that the memory of the handshake is freed when the handshake ends.
             let stream = Box::pin(shake_hands(&tls, stream, &context)).await;
             if let Some(mut stream) = stream {
                 let served = connection::serve(&mut stream, backend, context.clone(), entry).await;
                 match served {
-                    // This tells the client that the connection ends here, and was not cut off by others.
+                    // Send `close_notify`, so that the client can tell the end from a truncation.
                     Ok(()) => drop(timeout(GOODBYE, stream.shutdown()).await),
                     Err(error) if is_tls(&error) => context.counters.ssl_proto_errors.add(1),
                     // A connection reset.
@@ -146,8 +146,8 @@ impl<B: Backend> IoThread<B> {
     }
 }
 
-/// Serves one connection. In a box, so that tokio's code for tasks is compiled once, and not for each kind of
-/// connection.
+/// The task of one connection. The future is boxed, so that tokio's task code is compiled once, and
+/// not for each kind of connection.
 type ConnectionTask = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Whether the error was caused by bytes that are not TLS.

@@ -11,32 +11,33 @@
 //!
 //! # Layout
 //!
-//! Read in this order: [`engine::Backend`] (what is needed from the rest of the node), `session` (requests
-//! in, replies out, without a socket), `lower` (request to command), `pending` (writes under way),
-//! `connection` (session and socket), `server` and `listener` (who is served where), `stats`.
+//! Read in this order: [`engine::Backend`] (the interface to the rest of the node), `session`
+//! (requests in, replies out, without a socket), `lower` (request to command), `pending` (writes in
+//! flight), `connection` (session and socket), `server` and `listener` (threads and addresses),
+//! `stats`.
 //!
 //! # Invariants
 //!
 //! 1. *Order.* Replies of a connection leave in the order of its requests.
-//! 2. *Own writes.* A read is executed after every write that its connection has sent before it has
-//!    been applied, whether the client wanted a reply to it or not.
+//! 2. *Own writes.* A read is executed after all earlier writes of its connection have been
+//!    applied, including writes with `noreply`.
 //! 3. *No false miss.* A read is looked up only under a lease or behind a read barrier that began
 //!    after the request had arrived; else it is answered with an error.
 //! 4. *Whole replies.* An error never follows the beginning of an answer.
-//! 5. *Bounds.* A connection holds one request, [`protocol::Limits::item_len_max`] bytes at the
-//!    most, 256 KiB of replies and one reply more, and 1024 writes under way; of a request that is
-//!    not whole, at most four times what has arrived; idle, no buffer at all. What all connections
-//!    hold together is counted: beyond 32 KiB each it comes from one budget,
-//!    [`FrontendConfig::buffers_len_max`]. A value that a client has not taken counts whole until
-//!    its last byte is sent, and once for all that wait for it. A connection that the budget has
-//!    nothing left for stops reading and executing, for 8 s at the most; one that holds memory and
-//!    moves no byte for 2 s meanwhile is closed. TLS holds up to 64 KiB more in each direction,
-//!    which is not counted; a handshake has 10 s. A UDP listener has at most 256 requests under
-//!    way, each with one datagram of 64 KiB; their replies are counted.
+//! 5. *Bounds.* A connection holds one request of at most [`protocol::Limits::item_len_max`] bytes,
+//!    256 KiB of replies plus one reply, and 1024 writes in flight. A partial request takes at most
+//!    four times the bytes received, and an idle connection has no buffer. Memory beyond 32 KiB per
+//!    connection comes from one budget, [`FrontendConfig::buffers_len_max`]. An unsent value counts
+//!    in full until its last byte is sent, and once for all clients that wait for it. When the
+//!    budget is exhausted, a connection that needs memory stops reading and executing for at most
+//!    8 s, and a connection that holds memory and transfers no byte for 2 s is closed. TLS holds up
+//!    to 64 KiB more in each direction, which is not counted; a handshake has 10 s. A UDP listener
+//!    has at most 256 requests in flight, each with one datagram of 64 KiB; their replies are
+//!    counted.
 //! 6. *Nothing old.* A write that may have waited while the process stood still is refused.
 //!
-//! Not here: raft (behind [`engine::Backend`]), the bytes of the protocols, deadlines of operations (a
-//! backend's futures end by themselves).
+//! Not here: raft (behind [`engine::Backend`]), the bytes of the protocols, timeouts of operations
+//! (a backend's futures time out by themselves).
 //!
 //! # Source
 //!

@@ -15,8 +15,8 @@ use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 ///            (connections are refused)
 /// ```
 ///
-/// A node that cannot answer yet, or cannot answer any more, is thereby refused by the kernel and
-/// clients go elsewhere at once.
+/// While a node cannot answer, the kernel refuses connections to it, so that clients fail over at
+/// once.
 #[derive(Debug)]
 pub struct Listener {
     socket: Socket,
@@ -78,15 +78,15 @@ impl Listener {
             bind_tcp(address).map_err(|error| error_at(error, Address::Tcp(address)))?;
         let bound = local_address(&socket).unwrap_or(address);
         if address.port() == 0 {
-            // A port that the kernel chose is given up by `suspend`; one that was asked for is not.
+            // Bind again by number, because `suspend` would release a port that the kernel chose.
             drop(socket);
             socket = bind_tcp(bound).map_err(|error| error_at(error, Address::Tcp(bound)))?;
         }
         Ok(Self { socket, address: Address::Tcp(bound), tls: false })
     }
 
-    /// Takes a UDP address (`-U`); port 0 takes a free port. What clients send waits in the kernel
-    /// until the node is ready.
+    /// Binds a UDP address (`-U`); port 0 takes a free port. Datagrams wait in the kernel until the
+    /// node is ready.
     ///
     /// # Errors
     ///
@@ -98,7 +98,8 @@ impl Listener {
             if address.ip().is_ipv6() {
                 socket.set_only_v6(true)?;
             }
-            // A reply of many datagrams leaves at once. As much as the system allows.
+            // A large buffer lets a reply of many datagrams leave at once. The kernel may clamp the
+            // size.
             let _ = socket.set_send_buffer_size(UDP_SEND_BUFFER_LEN);
             socket.set_nonblocking(true)?;
             socket.bind(&address.into())?;
@@ -123,7 +124,7 @@ impl Listener {
             }
             let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
             socket.bind(&SockAddr::unix(path)?)?;
-            // Before clients can connect, so there is no moment with wider access.
+            // Set the mode before `listen`, so that no client can connect with wider access.
             std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))?;
             socket.set_nonblocking(true)?;
             Ok(socket)
@@ -151,7 +152,7 @@ impl Listener {
         &self.address
     }
 
-    /// Opens the address: from now on the kernel accepts up to `backlog` connections ahead of us.
+    /// Opens the address: the kernel queues up to `backlog` connections until they are accepted.
     ///
     /// # Errors
     ///
@@ -163,7 +164,6 @@ impl Listener {
         self.socket.listen(backlog).map_err(|error| error_at(error, self.address.clone()))
     }
 
-    /// Its descriptor.
     pub(crate) fn fd(&self) -> RawFd {
         self.socket.as_raw_fd()
     }
@@ -173,7 +173,7 @@ impl Listener {
         matches!(self.address, Address::Tcp(_))
     }
 
-    /// Closes the address again but keeps it reserved; says whether it could.
+    /// Closes the address but keeps it reserved; returns whether this succeeded.
     ///
     /// Linux leaves a listening TCP socket that is shut down bound, and able to listen again.
     pub(crate) fn suspend(&self) -> bool {
@@ -191,8 +191,8 @@ impl Listener {
         }
     }
 
-    /// The open address as tokio sees it; an error for UDP, which has no connections. To be dropped before
-    /// [`Listener::suspend`].
+    /// Registers the open socket with tokio; fails for UDP, which has no connections. Drop the
+    /// result before [`Listener::suspend`].
     pub(crate) fn incoming(&self) -> io::Result<Incoming> {
         let socket = self.socket.try_clone()?;
         match self.address {
@@ -221,7 +221,7 @@ pub(crate) enum Incoming {
 }
 
 impl Incoming {
-    /// The next connection, free of this runtime.
+    /// Accepts a connection and detaches it from this runtime, so that another thread can serve it.
     pub(crate) async fn accept(&self) -> io::Result<Accepted> {
         match self {
             Self::Tcp(listener) => {
@@ -246,11 +246,12 @@ pub(crate) enum Accepted {
 }
 
 impl Accepted {
-    /// Its descriptor, and where the client is.
+    /// The descriptor and the client's address.
     pub(crate) fn endpoint(&self) -> (RawFd, Address) {
         match self {
             Self::Tcp(stream, client) => (stream.as_raw_fd(), Address::Tcp(*client)),
-            // A client on a Unix socket has no name. memcached shows the family, and AF_UNIX is 1 everywhere.
+            // A client on a Unix socket has no name. memcached shows the family, and AF_UNIX is 1
+            // everywhere.
             Self::Unix(stream) => (stream.as_raw_fd(), Address::Unix("<AF 1>".into())),
         }
     }

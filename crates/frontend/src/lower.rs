@@ -1,7 +1,7 @@
 //! Requests that a node changes, or answers itself, instead of proposing them as they came.
 //!
-//! A date becomes the lifetime that is left, by the clock of this process; the leader's stamp makes
-//! a deadline of each lifetime, so that replicas never disagree about it.
+//! An absolute exptime (a date) becomes the remaining lifetime, by the clock of this process. The
+//! leader's stamp turns each lifetime into a deadline, so that all replicas agree on the deadline.
 
 use engine::{
     Arithmetic, Command, Delete, Expiry, Item, MetaGet, Store, StoreMode, UnixMillis, item_len,
@@ -32,10 +32,10 @@ pub(crate) fn replace_dates(request: &mut Request<'_>, now: impl Fn() -> UnixMil
     }
 }
 
-/// The command as memcached carries it out under `-C`: with no cas unique on any item, all of them
-/// are equal, and only whether there is an item decides.
+/// Rewrites the command as memcached executes it under `-C`: all cas uniques are equal, so only the
+/// existence of the item matters.
 ///
-/// Also whether it was a compare-and-swap, which is a `replace` now.
+/// Also returns whether a compare-and-swap was turned into a `replace`.
 pub(crate) fn without_cas(mut command: Command<'_>) -> (Command<'_>, bool) {
     let mut swaps = false;
     if let Command::Store(Store { meta: false, mode, cas, .. }) = &mut command
@@ -53,10 +53,11 @@ pub(crate) fn total_len(item: &Item) -> u64 {
     item_len(item.key().len(), item.flags(), item.value().len() as u64)
 }
 
-/// Whether the request asks only if a key is free: an `add` of what is already gone.
+/// Whether the request only tests if a key is free: an `add` of an item that is already expired.
 ///
-/// libmemcached asks that way (`add k 0 2678400 0`, 31 days and so a date in 1970), PHP for each
-/// new session. Answered like a read, it costs no log entry and leaves nothing behind.
+/// libmemcached sends such probes (`add k 0 2678400 0`, 31 days and so a date in 1970), and PHP
+/// does for each new session. A probe is answered like a read, so it costs no log entry and stores
+/// nothing.
 pub(crate) fn is_existence_probe(store: &Store<'_>) -> bool {
     let is_add = !store.meta && store.mode == StoreMode::Add && store.cas.is_none();
     is_add && store.expiry == Expiry::Now

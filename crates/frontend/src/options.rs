@@ -15,39 +15,38 @@ use crate::tls::ClientTls;
 pub struct FrontendConfig {
     /// I/O threads that clients are spread over (`-t`), at least 1.
     pub threads: usize,
-    /// Serves all clients on this runtime, whose one thread has other work to do for them; `threads` must
-    /// be 1. None: each thread has its own.
+    /// An existing single-threaded runtime on which all clients are served; `threads` must then
+    /// be 1. With `None`, each I/O thread has its own runtime.
     pub runtime: Option<Handle>,
-    /// Connections at the same time (`-c`); of one more, see
-    /// [`FrontendConfig::maxconns_fast`].
+    /// The limit of open connections (`-c`); see also [`FrontendConfig::maxconns_fast`].
     pub connections_max: usize,
-    /// Whether one connection too many is told so and closed (`-o maxconns_fast`); if not, it waits
-    /// in the kernel until there is room.
+    /// Whether a connection beyond the limit gets an error and is closed (`-o maxconns_fast`).
+    /// Otherwise the connection waits in the kernel's backlog.
     pub maxconns_fast: bool,
     /// Connections that the kernel keeps until they are accepted (`-b`).
     pub backlog: i32,
     /// Largest item in bytes as memcached counts it (`-I`): header, key and value.
     pub item_len_max: usize,
-    /// The most that `cache_memlimit` may ask for, in bytes (`-m`): every node must hold it.
+    /// The highest limit that `cache_memlimit` may set, in bytes (`-m`), because every node must
+    /// hold that much.
     pub memory_limit_max: u64,
-    /// Bytes that all connections together may hold in buffers: requests that arrive slowly, replies
-    /// that are not taken (`-o read_buf_mem_limit`). What each may hold whatever the others do, 32
-    /// KiB, is in it but never refused.
+    /// Bytes that all connections together may hold for partial requests and unread replies
+    /// (`-o read_buf_mem_limit`). The first 32 KiB of each connection count, but are never refused.
     pub buffers_len_max: usize,
     /// Requests that a connection may make in a row before others have a turn (`-R`), at least 1.
     pub requests_per_turn: usize,
-    /// A request is answered within this time (`--operation-budget`). One that waited for longer
-    /// because the process stood still changes nothing any more.
+    /// The time within which a request is answered (`--operation-budget`). A write that waited
+    /// longer because the process stood still is refused.
     pub operation_budget: Duration,
-    /// Connections that have asked nothing for so long are closed (`-o idle_timeout`); `None`: never.
+    /// The time without a request after which a connection is closed (`-o idle_timeout`), if any.
     pub idle_timeout: Option<Duration>,
-    /// The only dialect that clients may speak (`-B`); `None`: the first byte tells.
+    /// The only dialect that clients may speak (`-B`). With `None`, the first byte decides.
     pub protocol: Option<Protocol>,
     /// The users that may log in (`-S`, `-Y`).
     pub auth: Auth,
     /// TLS for the listeners that ask for it ([`crate::Listener::with_tls`], `-Z`).
     pub tls: Option<Arc<ClientTls>>,
-    /// Whether clients are told that there is no cas unique (`-C`).
+    /// Whether cas uniques are disabled (`-C`), so that classic replies show 0.
     pub cas_disabled: bool,
     /// Whether `flush_all` is refused (`-F`).
     pub flush_all_refused: bool,
@@ -55,7 +54,7 @@ pub struct FrontendConfig {
     pub dump_refused: bool,
     /// Whether `watch` is refused (`-W`).
     pub watch_refused: bool,
-    /// Where a client's `shutdown` goes (`-A`); `None`: it is refused.
+    /// The channel for a client's `shutdown` (`-A`). With `None`, the request is refused.
     pub shutdown: Option<mpsc::UnboundedSender<Shutdown>>,
     /// Whether `stats sizes` counts items by size (`-o track_sizes`).
     pub sizes_tracked: bool,
@@ -68,16 +67,16 @@ pub struct FrontendConfig {
     pub detail_enabled: bool,
     /// The byte that ends a key's prefix in `stats detail` (`-D`).
     pub prefix_delimiter: u8,
-    /// Which memcached is followed where two of them answer differently (`--compat`), and
-    /// what `version` says.
+    /// The memcached version that is imitated where versions differ (`--compat`), also in the reply
+    /// to `version`.
     pub compat: Compat,
-    /// How long connections may take to finish what they have begun once shutdown has started.
+    /// The time that connections have to finish their requests at shutdown.
     pub drain_timeout: Duration,
-    /// Over how long idle connections are closed at shutdown, if there are more than
-    /// [`DRAIN_AT_ONCE`]: their clients do not all go to the next node at the same moment.
+    /// The period over which connections are closed at shutdown if there are more than
+    /// [`DRAIN_AT_ONCE`], so that their clients do not all reconnect to the next node at once.
     pub drain_time: Duration,
-    /// Lines of `stats settings` that are not known here: what other parts of the node were told,
-    /// and what was told and has no effect.
+    /// Further lines of `stats settings`: options of other parts of the node, and options that are
+    /// accepted without effect.
     pub settings: Vec<(String, String)>,
 }
 

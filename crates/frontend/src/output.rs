@@ -69,7 +69,7 @@ impl Output {
         &mut self.bytes
     }
 
-    /// Takes a buffer that another connection of the thread has given back.
+    /// Takes a buffer from the thread's pool.
     #[cold]
     fn borrow(&mut self) {
         self.bytes = FREE.with_borrow_mut(Vec::pop).unwrap_or_default();
@@ -80,7 +80,8 @@ impl Output {
         OUTPUT_LEN_MAX < self.len()
     }
 
-    /// Whether the client has to read before anything is added: also if others need the memory.
+    /// Whether the client must read before more is appended, because the output or the budget is
+    /// full.
     #[inline]
     pub(crate) fn must_be_read(&self) -> bool {
         let len = self.len();
@@ -88,12 +89,12 @@ impl Output {
         ALWAYS_LEN < len && (OUTPUT_LEN_MAX < len || !self.account.allows(held()))
     }
 
-    /// Whether a value of `len` bytes may wait here for the client to take it.
+    /// Whether the budget allows a value of `len` bytes to be held until the client reads it.
     pub(crate) fn may_keep(&self, len: usize) -> bool {
         len < COPY_LEN_MAX || self.account.has_room(len)
     }
 
-    /// Counts the values that the client has not taken at once; returns whether there are any.
+    /// Charges the unsent large values to the budget; returns whether there are any.
     pub(crate) fn keep_values(&mut self) -> bool {
         for large in self.large.iter_mut().rev().take_while(|large| large.keep.is_none()) {
             large.keep = Some(self.account.keep(&large.item));
@@ -106,7 +107,7 @@ impl Output {
         End { bytes_len: self.bytes.len(), large_count: self.large.len() }
     }
 
-    /// Removes everything that was appended after `end`. Nothing of it may have been sent.
+    /// Removes all bytes and values appended after `end`, which must still be unsent.
     pub(crate) fn take_back(&mut self, end: End) {
         self.bytes.truncate(end.bytes_len);
         for large in self.large.drain(end.large_count..) {
@@ -114,7 +115,7 @@ impl Output {
         }
     }
 
-    /// The cas unique as clients are told it.
+    /// The cas unique as clients see it: 0 with `-C`.
     pub(crate) fn cas(&self, cas: CasUnique) -> u64 {
         if self.hides_cas { 0 } else { cas.0 }
     }
@@ -127,7 +128,7 @@ impl Output {
         self.value(item, reply_to.hit_trailer());
     }
 
-    /// Appends an item's value behind its header, and what follows it.
+    /// Appends an item's value and `trailer`; the caller has appended the header.
     pub(crate) fn value(&mut self, item: Item, trailer: &[u8]) {
         let full = self.is_full();
         let bytes = self.bytes();
@@ -142,7 +143,7 @@ impl Output {
         self.large_len += item.value().len();
         self.large.push_back(Large { at, item, keep: None });
         if full {
-            // The client has not read the value at once, so that the value counts from now on.
+            // The client is behind with reading, so the value is charged to the budget at once.
             self.keep_values();
         }
     }
@@ -207,7 +208,7 @@ impl Output {
         }
     }
 
-    /// Forgets what has been sent, so that a slow reader does not keep its whole history here.
+    /// Drops the sent bytes, so that the buffer of a slow reader does not grow without bound.
     fn compact(&mut self) {
         self.bytes.drain(..self.bytes_sent);
         for large in &mut self.large {
@@ -216,7 +217,7 @@ impl Output {
         self.bytes_sent = 0;
     }
 
-    /// Lends the memory to the thread's other connections, because there is nothing to send.
+    /// Returns the empty buffer to the thread's pool.
     fn release(&mut self) {
         let bytes = std::mem::take(&mut self.bytes);
         self.large.shrink_to(LARGE_COUNT_MAX);
@@ -244,16 +245,16 @@ thread_local! {
 
 /// A client that pipelines without reading may hold this much of our memory, and one reply more.
 pub(crate) const OUTPUT_LEN_MAX: usize = 256 * 1024;
-/// A value of this length or more is sent from where it is: copying 16 KiB costs about as much as
-/// sending one more slice.
+/// A value of this length or more is sent without a copy, because copying 16 KiB costs about as
+/// much as sending one more slice.
 pub(crate) const COPY_LEN_MAX: usize = 16 * 1024;
-/// The error for a client whose value cannot wait for it, in memcached's words.
+/// memcached's error text for a reply that does not fit in memory.
 pub(crate) const NO_ROOM: &str = "out of memory writing get response";
 /// The largest number of large values in one system call.
 const LARGE_COUNT_MAX: usize = 15;
 /// A slice for each large value, one before each, and one after the last: 31, and one to spare.
 const SLICE_COUNT_MAX: usize = 32;
-/// The buffer drops its sent bytes, which copies the others, when there are more than this.
+/// The number of sent bytes above which the buffer is compacted, which copies the unsent bytes.
 const COMPACT_LEN: usize = 64 * 1024;
 /// Largest buffer that is kept for the next reply.
 const KEEP_LEN_MAX: usize = 64 * 1024;
@@ -268,8 +269,8 @@ mod tests {
     use crate::budget::Budget;
     use crate::testing;
 
-    /// Otherwise, clients that leave the last bytes of large values unread could exceed the limit of all
-    /// buffers.
+    /// If only unsent bytes counted, clients that leave the last bytes of large values unread could
+    /// exceed the budget.
     #[test]
     fn a_value_counts_whole_and_once_until_its_last_byte_is_sent() {
         let budget = Arc::new(Budget::new(usize::MAX, 1));
@@ -277,7 +278,7 @@ mod tests {
         let mut outputs = [(); 2].map(|()| Output::new(false, budget.open(0)));
         for output in &mut outputs {
             output.hit(testing::text_get(), b"k", item.clone());
-            // All but the value's last byte and what ends its line.
+            // Send all but the value's last byte and the CRLF.
             output.sent(output.len() - 3);
             assert!(output.keep_values());
             assert_eq!(budget.total(), 1_000_000);

@@ -40,7 +40,7 @@ pub(crate) enum PendingReply {
     /// One key of a `gat`. The reply begins with the last key, after which no error can follow.
     Touch {
         reply_to: ReplyTo,
-        /// For a miss in binary, which names the key; otherwise empty.
+        /// The key in the binary protocol, where a miss may name it; otherwise empty.
         key: Box<[u8]>,
         last: bool,
     },
@@ -64,7 +64,7 @@ impl PendingReply {
         }
     }
 
-    /// The answer, once `watched` has been shown.
+    /// Wraps the reply, so that `watched` is shown to watchers first.
     pub(crate) fn watched(self, watched: Option<Box<Watched>>) -> Self {
         match watched {
             None => self,
@@ -89,7 +89,6 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// The kind of a write.
     pub(crate) fn of(command: &Command<'_>) -> Self {
         match command {
             Command::Arithmetic(arithmetic) => match arithmetic.direction {
@@ -136,11 +135,11 @@ where
         self.queue.push_back((proposal, answer));
     }
 
-    /// Answers as many requests as have their outcome, in order; returns whether any was answered.
-    /// If not, the task is woken when one can be.
+    /// Answers the requests whose outcomes have arrived, in order. If there is none, returns
+    /// `false`, and the task is woken by the next outcome.
     ///
-    /// Also if the output is full: an outcome can have an item, whose memory only the output
-    /// counts.
+    /// Replies are appended even to a full output, because an outcome can hold an item, whose
+    /// memory only the output counts.
     pub(crate) fn poll(
         &mut self,
         cx: &mut Context<'_>,
@@ -327,5 +326,5 @@ pub(crate) fn count(kind: Kind, outcome: &Outcome, counters: &Counters) {
 
 /// Writes of one connection that may be under way at the same time.
 pub(crate) const PENDING_COUNT_MAX: usize = 1024;
-/// A longer queue gives its memory back when it is empty.
+/// An empty queue with a larger capacity frees its memory.
 const KEEP_COUNT_MAX: usize = 16;

@@ -10,16 +10,17 @@ use parking_lot::Mutex;
 use crate::clock::coarse_ms;
 use crate::listener::Address;
 
-/// All open connections and listeners. Locked when one is added, removed or shown.
+/// All open connections and listeners. The lock is taken only to add, remove or list sockets.
 #[derive(Debug, Default)]
 pub(crate) struct Registry {
-    /// By descriptor; a number beside it, because a descriptor may have a new owner before the old
-    /// one has been taken out.
+    /// The key is the descriptor and a serial number, because the kernel may reuse a descriptor
+    /// before its old record is removed.
     entries: Mutex<BTreeMap<(RawFd, u64), Arc<SocketRecord>>>,
     added_count: AtomicU64,
 }
 
-/// The public state of one socket. The connection writes it with plain stores, and any thread reads it.
+/// The public state of one socket. The connection writes it with plain stores, and any thread reads
+/// it.
 #[derive(Debug)]
 pub(crate) struct SocketRecord {
     fd: RawFd,
@@ -29,7 +30,7 @@ pub(crate) struct SocketRecord {
     state: AtomicU8,
     /// Whether the connection was closed because of an invalid request.
     refused: AtomicBool,
-    /// When its last request was taken up, by [`coarse_ms`].
+    /// When the last request began, by [`coarse_ms`].
     asked_at_ms: AtomicU64,
 }
 
@@ -51,17 +52,17 @@ pub(crate) enum SocketState {
 /// One open socket at one moment, in memcached's words.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ConnectionInfo {
-    /// Its descriptor, which is its name in `stats conns`.
+    /// The descriptor, which names the socket in `stats conns`.
     pub(crate) fd: RawFd,
-    /// Whether it is a UDP socket, which all its clients share.
+    /// Whether the socket is a UDP socket, which all its clients share.
     pub(crate) udp: bool,
-    /// The client's end, as `tcp:127.0.0.1:5`; of a listener and of UDP, the own one.
+    /// The client's address, as `tcp:127.0.0.1:5`; for listeners and UDP, the local address.
     pub(crate) address: String,
     /// The listener's address; `None` for listeners and UDP.
     pub(crate) listen_address: Option<String>,
     /// The activity in memcached's words, such as `conn_read`.
     pub(crate) state: &'static str,
-    /// Seconds since its last request, or since it was opened.
+    /// Seconds since the last request, or since the socket was opened.
     pub(crate) idle_s: u64,
 }
 
@@ -79,7 +80,7 @@ impl Registry {
         Registered { registry: Arc::clone(self), key, entry }
     }
 
-    /// Shows `visit` every open socket, in the order of descriptors.
+    /// Calls `visit` for every open socket, in the order of descriptors.
     pub(crate) fn for_each(&self, mut visit: impl FnMut(ConnectionInfo)) {
         let entries: Vec<_> = self.entries.lock().values().cloned().collect();
         let now_ms = coarse_ms();
@@ -104,7 +105,6 @@ impl SocketRecord {
         }
     }
 
-    /// Its descriptor.
     pub(crate) fn fd(&self) -> RawFd {
         self.fd
     }
@@ -124,7 +124,7 @@ impl SocketRecord {
         if self.refused.load(Ordering::Relaxed) { "error" } else { "normal" }
     }
 
-    /// The client's end, as events name it.
+    /// The client's address in the format of `watch` events.
     pub(crate) fn peer(&self) -> String {
         let (address, transport) = match self.address {
             Address::Tcp(address) => (address, "tcp"),
@@ -157,7 +157,7 @@ impl SocketRecord {
     }
 }
 
-/// Keeps an [`SocketRecord`] in the [`Registry`] for as long as it lives.
+/// Keeps a [`SocketRecord`] in the [`Registry`] until dropped.
 #[derive(Debug)]
 pub(crate) struct Registered {
     registry: Arc<Registry>,
@@ -220,7 +220,7 @@ mod tests {
         ];
         assert_eq!(shown(&registry), want);
 
-        // The kernel gives the descriptor away before the old owner is taken out.
+        // The kernel reuses the descriptor before its old record is removed.
         let unix =
             registry.add(4, Address::Unix("<AF 1>".into()), Some(Arc::clone(listener.entry())));
         drop((client, udp, listener));

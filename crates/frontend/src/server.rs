@@ -15,8 +15,8 @@ use crate::options::FrontendConfig;
 use crate::state::{Figures, IoThreadState, ServerState};
 use crate::stats::settings::idle_setting;
 
-/// A cheap handle of one node's client side. It exists before the first client connects and after the last
-/// one left.
+/// A cheap handle of one node's client side, usable before the first client connects and after the
+/// last one has left.
 #[derive(Debug, Clone)]
 pub struct Server(pub(crate) Arc<ServerState>);
 
@@ -31,15 +31,16 @@ impl Server {
         self.0.figures()
     }
 
-    /// One of memcached's settings that are accepted and have no effect, as `stats settings` shows it.
+    /// One of memcached's settings that are accepted and have no effect, as `stats settings` shows
+    /// it.
     pub fn idle_setting(&self, name: &str) -> Option<&str> {
         idle_setting(&self.0.options, name)
     }
 
     /// Opens `listeners` and serves clients. To be called once, when the node can answer.
     ///
-    /// Accepting happens in the caller's runtime; connections are served on [`FrontendConfig::threads`]
-    /// threads of their own.
+    /// Accepting happens in the caller's runtime; connections are served on
+    /// [`FrontendConfig::threads`] threads of their own.
     ///
     /// # Errors
     ///
@@ -103,8 +104,8 @@ pub struct Serving {
 impl Serving {
     /// Returns when `shutdown` is ready and all clients are gone.
     ///
-    /// Shutdown: addresses are closed, requests that have arrived are answered, connections are
-    /// closed, over [`FrontendConfig::drain_time`], and whatever is not finished
+    /// At shutdown the listeners close and received requests are answered. Connections close over
+    /// [`FrontendConfig::drain_time`]; a connection that is still busy
     /// [`FrontendConfig::drain_timeout`] later is cut off.
     pub async fn end_after(mut self, shutdown: impl Future<Output = ()>) {
         shutdown.await;

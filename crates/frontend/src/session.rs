@@ -29,8 +29,8 @@ mod watching;
 
 /// One client's requests, executed strictly in order.
 ///
-/// [`Session::step`] does all that can be done without waiting and says what to wait for; the
-/// connection waits, and calls it again. Replies collect in [`Session::output`].
+/// [`Session::step`] executes requests until it must wait, and returns the reason; the connection
+/// waits, and calls `step` again. Replies collect in [`Session::output`].
 ///
 /// Writes overlap: they are proposed as they come, up to a limit, and answered in order as their
 /// outcomes arrive. Everything else waits for the writes before it. So a client reads its own
@@ -59,15 +59,15 @@ pub(crate) struct Session<B: Backend> {
     refused: bool,
     /// Wrong passwords so far.
     logins_failed: u32,
-    /// Requests since others were last let run.
+    /// Requests since the connection last yielded.
     turn_count: usize,
-    /// The descriptor, which events name.
+    /// The socket's descriptor, for `watch` events.
     fd: i32,
     /// Set when the client uses `watch`: it then receives events and sends no more requests.
     watcher: Option<Arc<Watcher>>,
     /// Whether a SASL authentication has begun and waits for the client.
     sasl_started: bool,
-    /// The kind of the last request, by which the wait for it is counted.
+    /// The kind of the last request, under which its wait time is counted.
     pub(crate) awaited: Awaited,
 }
 
@@ -84,11 +84,11 @@ pub(crate) enum Need {
     Barrier,
     /// The end: all requests are executed. Close after the replies to pending writes.
     Close,
-    /// The client to take what it has asked for.
+    /// The client's reading of the buffered replies.
     Flush,
     /// More input.
     Input,
-    /// Memory for a value of so many bytes, which the client may take slowly.
+    /// Memory for a reply of this many bytes, which the client may read slowly.
     Memory(usize),
     /// Room for a proposal.
     Room,
@@ -115,9 +115,9 @@ impl From<Need> for Halt {
 /// The result of a [`Need`], for the request that waited for it.
 #[derive(Debug)]
 pub(crate) enum Passed {
-    /// A read barrier was passed, or not.
+    /// The result of a read barrier: the time at which to read.
     Barrier(Result<UnixMillis, Unavailable>),
-    /// The certificates have been read again, or not, and why.
+    /// The result of reloading the certificates: whether they changed, or the error text.
     Certs(Result<bool, String>),
 }
 
@@ -132,7 +132,7 @@ enum Partial {
         reply_to: ReplyTo,
         at: UnixMillis,
     },
-    /// Items are being shown.
+    /// A dump is in progress.
     Dump(dump::Dump),
     /// Keys of the current `gat` that have been proposed.
     GetAndTouch {
@@ -184,12 +184,12 @@ impl<B: Backend> Session<B> {
         self.pending.poll(cx, &mut self.output, &self.context.counters)
     }
 
-    /// Takes the result of a wait, after all of `input` had arrived.
+    /// Records the result of a wait. All of `input` must have arrived before the wait began.
     pub(crate) fn resume(&mut self, passed: Passed, input: &InputBuffer) {
         (self.passed, self.covers) = (Some(passed), input.len());
     }
 
-    /// Whether the connection closes because of what the client has sent.
+    /// Whether the connection closes because of an invalid request.
     pub(crate) fn was_refused(&self) -> bool {
         self.refused
     }
@@ -199,7 +199,7 @@ impl<B: Backend> Session<B> {
         self.partial = Partial::None;
     }
 
-    /// The events that the client watches, if it does.
+    /// The client's queue of events, if the client uses `watch`.
     pub(crate) fn watcher(&self) -> Option<Arc<Watcher>> {
         self.watcher.clone()
     }
@@ -335,7 +335,7 @@ impl<B: Backend> Session<B> {
         }
     }
 
-    /// Tells the client if there is nothing else to be said.
+    /// Replies with an error if the read has failed, or passes on the need that it waits for.
     fn end_read(&mut self, read: Result<(), Halt>, reply_to: ReplyTo) -> Result<(), Need> {
         match read {
             Ok(()) => Ok(()),
@@ -409,8 +409,8 @@ impl<B: Backend> Session<B> {
         }
         match self.backend.propose(command) {
             Ok(proposal) => {
-                // This node's copy need not have applied a write whose outcome it was told, so
-                // what was proven before the write proves nothing about a read after it.
+                // This replica may learn a write's outcome before it applies the write, so a
+                // barrier from before the write does not cover a later read.
                 self.passed = None;
                 self.pending.push(proposal, answer());
                 Ok(())
@@ -420,7 +420,8 @@ impl<B: Backend> Session<B> {
         }
     }
 
-    /// Does nothing: the client gave up long ago, and may have written something newer elsewhere.
+    /// Refuses a request that waited through a standstill, because its client may have timed out
+    /// and written a newer value elsewhere.
     fn refuse_old(&mut self, reply_to: ReplyTo) -> Result<(), Need> {
         self.in_order()?;
         (self.partial, self.passed) = (Partial::None, None);

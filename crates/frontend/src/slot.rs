@@ -1,4 +1,4 @@
-//! A connection's place among those that there may be.
+//! Counts open connections against the limit of `-c`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -7,17 +7,16 @@ use crate::registry::{Registered, SocketRecord};
 use crate::state::IoThreadState;
 use crate::tls::ClientTls;
 
-/// Counts one open connection, and shows it, for as long as it lives.
+/// Counts one open connection, and keeps it in `stats conns`, until dropped.
 #[derive(Debug)]
 pub(crate) struct ConnectionPermit {
     context: IoThreadState,
     registered: Registered,
-    /// Whether it speaks TLS.
     tls: bool,
 }
 
 impl ConnectionPermit {
-    /// Takes a place on the thread of `context`.
+    /// Counts the connection on the thread of `context`, and reports it to watchers.
     pub(crate) fn take(context: IoThreadState, registered: Registered, tls: bool) -> Self {
         if let Some(open) = context.open() {
             open.fetch_add(1, Ordering::Relaxed);
@@ -36,12 +35,12 @@ impl ConnectionPermit {
         self.context.clone()
     }
 
-    /// The layer below the protocol, such as TLS; `None`: there is no such layer.
+    /// The TLS configuration, or `None` for a plaintext connection.
     pub(crate) fn tls(&self) -> Option<Arc<ClientTls>> {
         self.context.shared.options.tls.clone().filter(|_| self.tls)
     }
 
-    /// How others see the connection.
+    /// The record that `stats conns` shows.
     pub(crate) fn entry(&self) -> Arc<SocketRecord> {
         Arc::clone(self.registered.entry())
     }

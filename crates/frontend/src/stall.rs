@@ -1,4 +1,4 @@
-//! Clients that hold up a node that has no room.
+//! Detects clients that stall while buffer memory is short.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -6,24 +6,24 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep, sleep};
 
-/// Watches one connection that holds much, once a second, for as long as it does.
+/// Checks once a second the progress of a connection that holds much memory or waits for some.
 #[derive(Debug)]
 pub(crate) struct Stall {
     tick: Pin<Box<Sleep>>,
-    /// Bytes that had been moved at the last tick.
+    /// Bytes transferred up to the last tick.
     moved_len: u64,
-    /// Ticks since then.
+    /// Consecutive ticks without progress while memory was short.
     still_count: u32,
 }
 
 impl Stall {
-    /// Begins at a connection that has moved `moved_len` bytes so far, either way.
+    /// `moved_len` is the number of bytes that the connection has read and written so far.
     pub(crate) fn new(moved_len: u64) -> Self {
         Self { tick: Box::pin(sleep(TICK)), moved_len, still_count: 0 }
     }
 
-    /// Ready when `over`, and nothing has moved, at `still_count_max` ticks in a row. Wakes the
-    /// task at each tick.
+    /// Ready after `still_count_max` consecutive ticks at which memory is short (`over`) and no
+    /// byte was transferred. Wakes the task at each tick.
     pub(crate) fn poll(
         &mut self,
         cx: &mut Context<'_>,

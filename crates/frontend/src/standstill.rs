@@ -1,9 +1,9 @@
 //! Requests that waited while the whole process stood still (SIGSTOP, a suspended machine).
 //!
-//! Their clients gave up long ago, and may have stored something newer through another endpoint.
-//! For every socket it is therefore known how many standstills had ended when nothing was left to
-//! be read from it. While this is fewer than there were, what the socket brings may be old, and
-//! writes are refused.
+//! The clients of such requests timed out long ago, and may have stored newer values through
+//! another endpoint. Each socket therefore records how many standstills had ended when it was last
+//! found empty. While that number is behind the process's count, input may be old, and writes are
+//! refused.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::clock::boot_ms;
 #[derive(Debug)]
 pub(crate) struct Standstills {
     limit_ms: u64,
-    /// A time of [`boot_ms`]. If it passes before a thread has moved it on, the process stood still.
+    /// The time, by [`boot_ms`], after which a missing tick means that the process stood still.
     due_ms: Mutex<u64>,
     count: AtomicU64,
     /// Wakes the tasks that wait for clients when a standstill has ended or draining starts.
@@ -36,18 +36,17 @@ impl Standstills {
         }
     }
 
-    /// How many there were.
     pub(crate) fn count(&self) -> u64 {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// Whether one may have passed between two readings of the wall clock, which may have jumped.
+    /// Whether a standstill may lie between two readings of the wall clock, which may have jumped.
     pub(crate) fn may_be_between(&self, before_ms: u64, now_ms: u64) -> bool {
         self.limit_ms < now_ms.abs_diff(before_ms)
     }
 
-    /// Counts the standstill that has just ended, if there was one: whichever thread runs first
-    /// finds it, before it executes anything.
+    /// Counts the standstill that has just ended, if any. The first thread to run detects the
+    /// standstill, before it executes a request.
     pub(crate) fn look(&self, now_ms: u64) {
         let mut due_ms = self.due_ms.lock();
         if *due_ms < now_ms {
@@ -59,13 +58,13 @@ impl Standstills {
         }
     }
 
-    /// Says that the process runs.
+    /// Records that the process is running at `now_ms`.
     pub(crate) fn tick(&self, now_ms: u64) {
         self.look(now_ms);
         *self.due_ms.lock() = now_ms.saturating_add(self.limit_ms);
     }
 
-    /// Ticks until it is dropped.
+    /// Ticks until the future is dropped.
     pub(crate) async fn keep_ticking(&self) {
         loop {
             self.tick(boot_ms());
@@ -73,8 +72,8 @@ impl Standstills {
         }
     }
 
-    /// Ready with the new count when there were more than `past`, and all that arrived meanwhile
-    /// can be read. To be polled only while nothing can.
+    /// Waits until more than `past` standstills have ended and the input from that time is
+    /// readable; returns the new count. Poll this future only while the socket has nothing to read.
     pub(crate) async fn more_than(&self, past: u64) -> u64 {
         loop {
             let roused = self.roused.notified();
@@ -88,8 +87,9 @@ impl Standstills {
     }
 }
 
-/// A standstill is found if it is longer than the operation budget by this.
+/// The period of ticks. A standstill is always detected if it exceeds the operation budget by this
+/// much.
 const TICK: Duration = Duration::from_secs(1);
-/// For an I/O thread to learn which sockets can be read. The kernel names only some of them at a
-/// time, and thousands of clients may have sent something.
+/// The time that an I/O thread gets after a standstill to learn which sockets are readable. The
+/// kernel reports only some sockets per call, and thousands of clients may have sent requests.
 pub(crate) const ARRIVAL: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! The state that all I/O threads and acceptors of a server share, and what it shows of itself.
+//! The state that all I/O threads and acceptors of a server share, and its statistics.
 
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -23,13 +23,13 @@ use crate::watch::Watchers;
 pub struct Figures {
     /// The reply to `version`.
     pub version: &'static str,
-    /// Seconds since [`Server::new`].
+    /// Seconds since [`crate::Server::new`].
     pub uptime_s: u64,
     /// I/O threads.
     pub threads: usize,
-    /// Connections that there may be at the same time.
+    /// The limit of open connections.
     pub connections_max: usize,
-    /// Connections that there are.
+    /// The number of open connections.
     pub connections_open: usize,
     /// Connections accepted and refused.
     pub admissions: Admissions,
@@ -50,9 +50,9 @@ pub struct Admissions {
     pub rejected: u64,
     /// Connections closed, and datagrams dropped, because the node must not take new clients.
     pub unaccepted: u64,
-    /// Times that no connection was accepted because there were too many.
+    /// Times that accepting paused at the connection limit.
     pub listen_disabled: u64,
-    /// Microseconds that this lasted, all listeners together.
+    /// Microseconds for which accepting paused, counted once for all listeners.
     pub listen_disabled_us: u64,
 }
 
@@ -83,7 +83,7 @@ pub(crate) struct ServerState {
 #[derive(Debug)]
 struct Draining {
     began: Instant,
-    /// Between two connections.
+    /// The interval between the closes of two connections.
     step: Duration,
     turns: AtomicU32,
 }
@@ -109,9 +109,9 @@ impl ServerState {
         }
     }
 
-    /// From now on watchers see what is evicted from the copy of `backend`.
+    /// Registers a callback that reports the evictions of `backend` to watchers.
     pub(crate) fn show_evictions(self: &Arc<Self>, backend: &impl Backend) {
-        // The copy outlives the threads that serve the connection.
+        // The reference is weak, because the replica and its callback outlive the server.
         let shared = Arc::downgrade(self);
         backend.on_eviction(Box::new(move |item, usage, at| {
             if let Some(shared) = shared.upgrade() {
@@ -120,7 +120,6 @@ impl ServerState {
         }));
     }
 
-    /// The figures of this moment.
     pub(crate) fn figures(&self) -> Figures {
         Figures {
             version: self.options.compat.version(),
@@ -135,7 +134,7 @@ impl ServerState {
         }
     }
 
-    /// Whether there may be no further connection.
+    /// Whether the connection limit is reached.
     pub(crate) fn is_full(&self) -> bool {
         self.options.connections_max <= self.open_count()
     }
@@ -145,8 +144,8 @@ impl ServerState {
         self.open.iter().map(|count| count.load(Ordering::Relaxed)).sum()
     }
 
-    /// Reads the certificates again, on a thread that may wait for the disk, and says whether they
-    /// have changed; `Ok(false)` without TLS. The future is free of `self`, and holds nothing of it.
+    /// Reloads the certificates on a blocking thread, and returns whether they have changed;
+    /// `Ok(false)` without TLS. The future does not borrow `self`.
     ///
     /// # Errors
     ///
@@ -157,13 +156,13 @@ impl ServerState {
         let tls = self.options.tls.clone();
         async {
             let Some(tls) = tls else { return Ok(false) };
-            // Fails only if it panicked: as good as a file that has not changed.
+            // The join fails only after a panic, which is treated like unchanged files.
             tokio::task::spawn_blocking(move || tls.reload()).await.unwrap_or(Ok(false))
         }
     }
 
-    /// When the connection that asks is to finish what it has begun and close; `None` while the
-    /// node is not shutting down. To be asked once: each answer is another connection's turn.
+    /// Assigns the time at which the calling connection is to finish its requests and close; `None`
+    /// before shutdown. A connection must take only one turn, because each call uses one up.
     pub(crate) fn take_turn_to_close(&self) -> Option<Instant> {
         let draining = self.draining.get()?;
         let turn = draining.turns.fetch_add(1, Ordering::Relaxed);
@@ -171,7 +170,7 @@ impl ServerState {
         Some(draining.began + wait)
     }
 
-    /// Ready when draining starts. Once polled, it wakes its task even if not polled again.
+    /// Ready when draining starts. One poll suffices for the future to wake its task.
     pub(crate) fn drain_started(&self) -> tokio::sync::futures::Notified<'_> {
         self.drain.notified()
     }
@@ -181,22 +180,21 @@ impl ServerState {
         let many = DRAIN_AT_ONCE < self.open_count();
         let step = if many { self.options.drain_time / open } else { Duration::ZERO };
         let draining = Draining { began: Instant::now(), step, turns: AtomicU32::new(0) };
-        // Fails only if it has begun already.
+        // Setting fails only if the drain has begun already.
         let _ = self.draining.set(draining);
         self.drain.notify_waiters();
         self.standstills.roused.notify_waiters();
     }
 }
 
-/// One I/O thread's view of the rest.
+/// One I/O thread's view of the server's state.
 #[derive(Debug, Clone)]
 pub(crate) struct IoThreadState {
     pub(crate) shared: Arc<ServerState>,
     /// The counters that this thread alone may add to.
     pub(crate) counters: Arc<Counters>,
     pub(crate) thread: usize,
-    /// How many standstills the process had behind it when nothing was left to be read from the
-    /// client that is served.
+    /// The number of standstills that had ended when the client's socket was last found empty.
     pub(crate) standstills_past: u64,
 }
 
@@ -207,7 +205,7 @@ impl IoThreadState {
         Self { shared: Arc::clone(shared), counters, thread, standstills_past }
     }
 
-    /// The account of a further connection on this thread.
+    /// Opens the budget account of a new connection on this thread.
     pub(crate) fn open_account(&self) -> Account {
         self.shared.budget.open(self.thread)
     }

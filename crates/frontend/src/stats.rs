@@ -1,6 +1,7 @@
-//! `stats`: memcached's names for what this node has.
+//! `stats`: the statistics of this node under memcached's names.
 //!
-//! All items count as one class, 1. `stats cluster` is ours: what memcached has no name for.
+//! All items count as slab class 1. `stats cluster` is an extension for the figures that memcached
+//! lacks.
 
 pub(crate) mod prefixes;
 pub(crate) mod settings;
@@ -89,8 +90,8 @@ impl Stats<'_> {
         }
     }
 
-    /// memcached's names in its order, of the version that is followed. Where there is no such thing here
-    /// (slab pages, LRU queues, hash tables) the number is 0, as it is there when nothing has happened.
+    /// Appends memcached's statistics in the order of the imitated version. Figures that have no
+    /// counterpart here (slab pages, LRU queues, hash tables) are 0, as in an unused memcached.
     fn general<B: Backend>(&mut self, backend: &B, shared: &ServerState) {
         let (options, figures) = (&shared.options, shared.figures());
         self.put("pid", std::process::id());
@@ -99,7 +100,7 @@ impl Stats<'_> {
         self.put("version", figures.version);
         self.put("libevent", "none");
         self.put("pointer_size", usize::BITS);
-        // This does not fail; if it did, the other numbers should still be sent.
+        // `getrusage` does not fail; if it did, the other numbers should still be sent.
         let usage = getrusage(UsageWho::RUSAGE_SELF).ok();
         self.put_seconds("rusage_user", usage.map(|usage| usage.user_time()));
         self.put_seconds("rusage_system", usage.map(|usage| usage.system_time()));
@@ -147,7 +148,7 @@ impl Stats<'_> {
         self.all_items(backend, shared);
     }
 
-    /// There is nothing to be said about it where it is not spoken.
+    /// Appends the TLS statistics, if TLS is enabled.
     fn tls(&mut self, shared: &ServerState) {
         let Some(tls) = &shared.options.tls else { return };
         let totals = shared.counters.totals();
@@ -295,7 +296,7 @@ impl Stats<'_> {
         });
     }
 
-    /// The one class there is, as far as memcached would show it in one answer.
+    /// Lists the keys of class 1, which holds all items, up to memcached's limit for one reply.
     fn cache_dump<B: Backend>(&mut self, backend: &B, class: u32, limit: u32) {
         if class != 1 {
             return;
@@ -314,8 +315,8 @@ impl Stats<'_> {
         }
     }
 
-    /// How many items there are of each size, in steps of 32 bytes; memcached keeps the account,
-    /// this looks at all items.
+    /// Counts items by size, in steps of 32 bytes. Unlike memcached, which keeps running counts,
+    /// this function scans all items.
     fn sizes<B: Backend>(&mut self, backend: &B, shared: &ServerState) {
         if !shared.options.sizes_tracked {
             return self.put("sizes_status", "disabled");
@@ -340,12 +341,12 @@ pub struct OnlyClass {
     pub chunk_len: u64,
     /// Items of this size that fit into a page; at least 1.
     pub chunks_per_page: u64,
-    /// Pages that are begun; 0 without items.
+    /// Pages in use, rounded up; 0 without items.
     pub page_count: u64,
 }
 
 impl OnlyClass {
-    /// From the counters of a node's copy.
+    /// Derives the class from the counters of a replica.
     pub fn of(engine: &EngineStats) -> Self {
         let chunk_len = engine.bytes.div_ceil(engine.items.max(1));
         let chunks_per_page = (PAGE_LEN / chunk_len.max(1)).max(1);
@@ -355,8 +356,8 @@ impl OnlyClass {
 
 const PAGE_LEN: u64 = 1024 * 1024;
 const SIZE_STEP: u64 = 32;
-/// A dump begins only while clients may hold so many bytes more: it takes some, and leaves the
-/// others to those who read items.
+/// The room that the budget must have for a dump to proceed. The dump uses a part, and the rest
+/// stays for clients that read items.
 pub(crate) const DUMP_ROOM_LEN: usize = 32 * 1024 * 1024;
 /// Longest answer to `stats cachedump`; memcached has the same limit.
 const DUMP_LEN_MAX: usize = 2 * 1024 * 1024;

@@ -1,7 +1,7 @@
 //! A backend of one node in memory, for tests and for trying the client side alone.
 //!
-//! The backend runs the real [`StateMachine`], one entry per command, without replication. Tests switch by
-//! hand what a cluster does to a connection: late answers, refusals, no lease.
+//! The backend runs the real [`StateMachine`], one entry per command, without replication. Tests
+//! switch on the effects of a cluster by hand: late outcomes, refusals, no lease.
 
 use std::collections::VecDeque;
 use std::fmt::Display;
@@ -61,7 +61,7 @@ impl OneNode {
             unavailable: None,
             proposed_count: 0,
         };
-        // Long past, so that tests can set a clock that is slow.
+        // The start is far in the past, so that tests can set a slow clock.
         let start = UnixMillis(1_600_000_000_000);
         let configured = log.apply(&body(&Command::Configure(settings), 1), start);
         assert_eq!(configured, Ok(Outcome::Done), "the engine refused its settings");
@@ -87,7 +87,7 @@ impl OneNode {
         self.0.lease.store(lease, Ordering::Release);
     }
 
-    /// Whether new clients are taken.
+    /// Sets whether the node accepts new clients.
     pub fn set_accepting(&self, accepting: bool) {
         self.0.accepting.store(accepting, Ordering::Release);
     }
@@ -132,7 +132,7 @@ impl OneNode {
         self.0.changed.notify_waiters();
     }
 
-    /// Fails every proposal and every barrier from now on, or no longer.
+    /// Makes every proposal and every barrier fail with the error; `None` ends the failures.
     pub fn set_unavailable(&self, unavailable: Option<Unavailable>) {
         self.log().unavailable = unavailable;
         self.0.changed.notify_waiters();
@@ -237,7 +237,7 @@ impl Backend for OneNode {
         let outcome = if let Some(error) = log.unavailable {
             Err(error)
         } else {
-            // The first number went to the settings.
+            // The `Configure` command took sequence number 1.
             let seq = log.index + log.held.len() as u64 + 1;
             let body = body(command, seq);
             if log.hold {

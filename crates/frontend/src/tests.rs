@@ -23,10 +23,10 @@ use crate::registry::SocketRecord;
 use crate::state::{IoThreadState, ServerState};
 use crate::testing::OneNode;
 
-/// Long enough for anything that happens at all.
+/// The timeout of every wait, so long that only a hang reaches it.
 const DEADLINE: Duration = Duration::from_secs(20);
 
-/// A node, and what its connections share.
+/// A node, and the state that its connections share.
 struct Fixture {
     node: OneNode,
     shared: Arc<ServerState>,

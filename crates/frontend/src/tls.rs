@@ -6,9 +6,9 @@
 //!     └──refresh_certs─┘
 //! ```
 //!
-//! TLS 1.2 and 1.3 are spoken; an older version as the least one means 1.2. Connections that exist
-//! keep the certificate that they began with. A session is resumed, if at all, only as long as the
-//! certificates in force are those that it was begun under.
+//! TLS 1.2 and 1.3 are supported; a lower minimum version is raised to 1.2. Open connections keep
+//! the certificate that they began with. A session can be resumed only until the certificates
+//! change.
 
 mod ciphers;
 mod files;
@@ -32,22 +32,23 @@ pub(crate) use handshake::shake_hands;
 
 use files::{FileBytes, bad};
 
-/// FrontendConfig for TLS (`-Z`).
+/// Options for TLS (`-Z`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlsOptions {
-    /// The node's certificate, and what is between it and a CA that clients know, in PEM
-    /// (`ssl_chain_cert`).
+    /// The node's certificate and the intermediate certificates up to a CA that clients trust, in
+    /// PEM (`ssl_chain_cert`).
     pub chain_cert: PathBuf,
-    /// The key of that certificate, in PEM (`ssl_key`).
+    /// The private key of the node's certificate, in PEM (`ssl_key`).
     pub key: PathBuf,
     /// Certificates of the CAs that sign clients' certificates, in PEM (`ssl_ca_cert`).
     pub ca: Option<PathBuf>,
     /// Whether clients show a certificate (`ssl_verify_mode`).
     pub verify: Verify,
-    /// The least version (`ssl_min_version`): 0 to 3 for TLS 1.0 to 1.3; 0 and 1 mean 1.2.
+    /// The minimum version (`ssl_min_version`): 0 to 3 for TLS 1.0 to 1.3; 0 and 1 mean 1.2.
     pub min_version: u8,
-    /// Names of cipher suites, OpenSSL's or IANA's, with `:` between them (`ssl_ciphers`); `None`:
-    /// all. As with OpenSSL, those of TLS 1.3 stay unless some of them are named.
+    /// The allowed cipher suites by OpenSSL's or IANA's names, separated by `:` (`ssl_ciphers`);
+    /// `None` allows all. As with OpenSSL, all suites of TLS 1.3 stay enabled unless some are
+    /// named.
     pub ciphers: Option<String>,
     /// Whether clients may resume sessions (`ssl_session_cache`).
     pub session_cache: bool,
@@ -56,52 +57,52 @@ pub struct TlsOptions {
 /// Whether clients show a certificate, signed by [`TlsOptions::ca`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Verify {
-    /// 0: they are not asked for one.
+    /// 0: clients are not asked for a certificate.
     #[default]
     None,
-    /// 1: a bad one is refused, none is not.
+    /// 1: a certificate is optional, but an invalid one is refused.
     Request,
-    /// 2: they have to.
+    /// 2: clients must present a valid certificate.
     Require,
-    /// 3: clients must have a certificate. They are not asked for it again, as with 2.
+    /// 3: the same as `Require`, because a client is asked only once in either mode.
     Once,
 }
 
 /// Why clients cannot be served over TLS.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// Certificates are to be verified, and there is no CA to do it by.
+    /// Client certificates are to be verified, but no CA is configured.
     #[error("cannot verify client certificates without a CA: set ssl_ca_cert")]
     CaMissing,
-    /// A cipher suite has no such name, or is not among those that are safe to use.
+    /// A cipher suite is unknown, or is not safe to use.
     #[error("unknown cipher suite `{name}`: use one of {}", ciphers::known())]
     CipherUnknown {
-        /// The name.
+        /// The name as configured.
         name: String,
     },
     /// A file cannot be used.
     #[error("{}: {why}", .path.display())]
     File {
-        /// Where it is.
+        /// The path of the file.
         path: PathBuf,
         /// The defect, in words.
         #[source]
         why: BadFile,
     },
-    /// The version and the cipher suites leave nothing to speak.
+    /// No allowed cipher suite fits an allowed TLS version.
     #[error("no cipher suite is usable with the configured TLS version: {0}")]
     Nothing(#[source] rustls::Error),
-    /// There is no such version.
+    /// `ssl_min_version` is above 3.
     #[error("ssl_min_version {0}: must be 0 to 3")]
     Version(u8),
 }
 
-/// The certificate that clients are shown, and the rules that they are served by.
+/// The TLS configuration for clients, with certificates that can be reloaded.
 #[derive(Debug)]
 pub struct ClientTls {
     options: TlsOptions,
     current: Mutex<Material>,
-    /// Held while the files are read, so that what was read last is what is in force.
+    /// Serializes reloads, so that the files that were read last are in force.
     reading: Mutex<()>,
 }
 
@@ -111,7 +112,7 @@ struct Material {
     /// Contents of the files, to notice that they have changed.
     bytes: FileBytes,
     config: Arc<ServerConfig>,
-    /// When that was seen last.
+    /// When the files were last read without an error.
     read_at: Instant,
 }
 
@@ -130,17 +131,17 @@ impl ClientTls {
         Ok(Arc::new(Self { options, current, reading }))
     }
 
-    /// Reads the files again, for connections from now on, and says whether they have changed.
-    /// Blocks for as long as the disk does.
+    /// Reloads the files for new connections, and returns whether they have changed. Blocks on disk
+    /// I/O.
     ///
     /// # Errors
     ///
-    /// As [`ClientTls::load`]; what is in force stays as it is.
+    /// As [`ClientTls::load`]; the previous certificates stay in force.
     pub fn reload(&self) -> Result<bool, TlsError> {
         let _reading = self.reading.lock();
         let bytes = FileBytes::read(&self.options)?;
         if bytes == self.current.lock().bytes {
-            // Sessions that clients have from before stay good.
+            // Keep the configuration, so that clients can still resume their sessions.
             self.current.lock().read_at = Instant::now();
             return Ok(false);
         }
@@ -155,12 +156,12 @@ impl ClientTls {
         self.current.lock().read_at.elapsed()
     }
 
-    /// Where the files are, and the rules.
+    /// The options that were passed to [`ClientTls::load`].
     pub fn options(&self) -> &TlsOptions {
         &self.options
     }
 
-    /// For connections that begin now.
+    /// The configuration for a new connection.
     fn config(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.current.lock().config)
     }

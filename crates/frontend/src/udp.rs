@@ -34,8 +34,7 @@ use crate::output::{NO_ROOM, OUTPUT_LEN_MAX};
 use crate::registry::Registered;
 use crate::state::IoThreadState;
 
-/// Serves the requests that come to `socket` until the node shuts down, and then those whose requests
-/// have arrived.
+/// Serves `socket` until the node shuts down, then finishes the requests in flight.
 pub(crate) async fn serve<B: Backend>(
     socket: UdpSocket,
     backend: B,
@@ -51,7 +50,8 @@ pub(crate) async fn serve<B: Backend>(
     let mut more = pin!(shared.standstills.more_than(past));
     loop {
         tokio::select! {
-            // In this order: only when there is no datagram are all that follow new.
+            // Datagrams are polled before `more`, because after a standstill only an empty socket
+            // proves that later datagrams are new.
             biased;
             () = &mut drain => break,
             Some(_) = exchanges.join_next(), if !exchanges.is_empty() => {}
@@ -70,7 +70,8 @@ pub(crate) async fn serve<B: Backend>(
                     let entry = Arc::clone(registered.entry());
                     let (request, mut reply) = (request.to_vec(), Reply::new(&context));
                     exchanges.spawn(async move {
-                        // As a connection sees it, the client asks and hangs up.
+                        // The datagram is served like a connection that sends one request and
+                        // closes.
                         let mut stream = tokio::io::join(request.as_slice(), &mut reply);
                         let _ = connection::serve(&mut stream, backend, context, entry).await;
                         // A reply that cannot be sent is lost, as datagrams are.
@@ -126,8 +127,8 @@ struct Reply {
 
 impl Reply {
     fn new(context: &IoThreadState) -> Self {
-        // One reply, and what a connection may have waiting before it. At the most, as many
-        // datagrams as can be numbered.
+        // Allow one item plus a connection's output limit, but no more datagrams than the header
+        // can number.
         let len = context.shared.options.item_len_max.saturating_add(OUTPUT_LEN_MAX);
         let len_max = len.min(usize::from(u16::MAX) * (REPLY_LEN_MAX - HEADER_LEN));
         Self { bytes: Vec::new(), len_max, account: context.open_account() }
@@ -163,11 +164,12 @@ impl AsyncWrite for Reply {
 const HEADER_LEN: usize = 8;
 /// Longest datagram sent, with its header: fits into a frame of Ethernet.
 const REPLY_LEN_MAX: usize = 1400;
-/// Longest datagram that there is.
+/// An upper bound for the length of any UDP datagram.
 const DATAGRAM_LEN_MAX: usize = 65_536;
-/// Requests under way; more wait in the kernel, and are lost when that has no room.
+/// The limit of requests in flight. Further datagrams wait in the kernel, which drops them when its
+/// buffer is full.
 const EXCHANGE_COUNT_MAX: usize = 256;
-/// After a failure to receive.
+/// The pause after a failure to receive.
 const FAILURE_PAUSE: Duration = Duration::from_millis(50);
 
 #[cfg(test)]

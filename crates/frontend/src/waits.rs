@@ -6,7 +6,7 @@ use protocol::Request;
 
 use crate::counters::Counter;
 
-/// Upper ends of the ranges that are counted, in microseconds; the last range has none.
+/// Upper bounds of the histogram's buckets, in microseconds; one more bucket has no bound.
 pub const WAIT_BOUNDS_US: [u64; 13] = [
     100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000,
     1_000_000,
@@ -15,7 +15,7 @@ pub const WAIT_BOUNDS_US: [u64; 13] = [
 /// The kind of request whose reply a client has waited for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Awaited {
-    /// `get`, and all that only reads.
+    /// `get`, `gets`, `mg` and `me`.
     Get,
     /// `set` and the other storage commands.
     Set,
@@ -34,7 +34,7 @@ impl Awaited {
     pub const ALL: [Self; 6] =
         [Self::Get, Self::Set, Self::Delete, Self::Incr, Self::Touch, Self::Other];
 
-    /// As memcached names the command.
+    /// memcached's name of the command.
     pub fn name(self) -> &'static str {
         match self {
             Self::Get => "get",
@@ -63,7 +63,8 @@ impl Awaited {
     }
 }
 
-/// One sample for all that a client asks at once. Written by one I/O thread.
+/// The histogram of wait times of one I/O thread. Requests that a client sends together are one
+/// sample.
 #[derive(Debug, Default)]
 pub(crate) struct WaitCounters {
     counts: [Counter; WAIT_BOUNDS_US.len() + 1],

@@ -1,16 +1,17 @@
-//! `watch`: sends what happens on this node to clients, as lines.
+//! `watch`: sends the events of this node to clients, as lines.
 //!
 //! ```text
 //!   sessions ──log──▶ Watchers ──▶ one bounded queue per watcher ──▶ its connection
 //! ```
 //!
-//! Events never wait for a watcher: what does not fit into its queue is skipped, and it is told how much.
-//! Without watchers, an event costs one load.
+//! Events never wait for a watcher: an event that does not fit into the queue is skipped, and the
+//! watcher receives the number of skipped events. Without watchers, an event costs one atomic load.
 //!
 //! # Source
 //!
-//! memcached's `logger.c`. What only memcached has (its proxy, storage on disk, threads that clean
-//! up) is not shown. All replicas evict the same items, and each shows that to its own watchers.
+//! memcached's `logger.c`. Its events of the proxy, disk storage and background threads do not
+//! exist here. All replicas evict the same items, and each node reports the evictions to its own
+//! watchers.
 
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -37,7 +38,7 @@ pub(crate) struct Watchers {
 pub(crate) struct Watcher {
     topics: WatchTopics,
     queue: Mutex<Queue>,
-    /// Told when there is something in the queue.
+    /// Notified when a line is queued.
     pub(crate) filled: Notify,
 }
 
@@ -57,7 +58,7 @@ pub(crate) struct WatchedStore {
 }
 
 impl Watchers {
-    /// Takes in a watcher, for as long as it lives; `None` if there are too many.
+    /// Registers a watcher until it is dropped; `None` if there are too many.
     pub(crate) fn add(&self, topics: WatchTopics) -> Option<Arc<Watcher>> {
         let mut watchers = self.watchers.lock();
         watchers.retain(|watcher| 0 < watcher.strong_count());
@@ -70,7 +71,7 @@ impl Watchers {
         Some(watcher)
     }
 
-    /// How many there are, bytes written for them, and lines that they missed.
+    /// The number of watchers, the bytes queued for them, and the lines skipped.
     pub(crate) fn figures(&self) -> (u64, u64, u64) {
         let watchers = self.watchers.lock();
         let count = watchers.iter().filter(|watcher| 0 < watcher.strong_count()).count();
@@ -83,7 +84,7 @@ impl Watchers {
         self.wanted.load(Ordering::Relaxed) & topics.bits() != 0
     }
 
-    /// A key was read: `Ok` with the length of its value, or why it is not there.
+    /// Reports a read. `found` is the length of the value, or the reason for the miss.
     pub(crate) fn fetched(&self, key: &[u8], found: Result<usize, Missing>, fd: i32) {
         let (status, class, value_len) = match found {
             Ok(value_len) => ("found", 1, value_len),
@@ -99,7 +100,7 @@ impl Watchers {
         });
     }
 
-    /// A store came to an end.
+    /// Reports the outcome of a store.
     pub(crate) fn stored(&self, store: &WatchedStore, outcome: &Outcome) {
         let WatchedStore { key, name, value_len, fd } = store;
         let status = status(outcome);
@@ -114,7 +115,7 @@ impl Watchers {
         });
     }
 
-    /// An item was evicted at this cluster time from this node's copy, as from all others.
+    /// Reports that this replica, like all others, evicted an item at cluster time `at`.
     pub(crate) fn evicted(&self, item: &Item, usage: Usage, at: UnixMillis) {
         self.show(WatchTopics::EVICTIONS, |line| {
             line.extend_from_slice(b"type=eviction key=");
@@ -129,12 +130,13 @@ impl Watchers {
         });
     }
 
-    /// A connection came or went; `what` is the line without time and number.
+    /// Reports an opened or closed connection; `what` returns the line without time and event
+    /// number.
     pub(crate) fn connection(&self, what: impl FnOnce() -> String) {
         self.show(WatchTopics::CONNEVENTS, |line| line.extend_from_slice(what().as_bytes()));
     }
 
-    /// Gives a line to all that want it.
+    /// Queues a line for every watcher of `topic`.
     fn show(&self, topic: WatchTopics, write: impl FnOnce(&mut Vec<u8>)) {
         if !self.wants(topic) {
             return;
@@ -158,13 +160,13 @@ impl Watchers {
             }
             true
         });
-        // Under the lock, as in `add`.
+        // Store under the lock, so that the topics of a concurrent `add` are not overwritten.
         self.wanted.store(wanted.bits(), Ordering::Relaxed);
     }
 }
 
 impl Watcher {
-    /// Takes what has been queued.
+    /// Takes the queued lines.
     pub(crate) fn take(&self) -> Vec<u8> {
         std::mem::take(&mut self.queue.lock().lines)
     }
@@ -218,7 +220,7 @@ fn status(outcome: &Outcome) -> &'static str {
     }
 }
 
-/// As memcached.
+/// memcached has the same limit.
 const WATCHER_COUNT_MAX: usize = 20;
-/// As memcached's `watcher_logbuf_size`.
+/// The default of memcached's `watcher_logbuf_size`, in bytes.
 const QUEUE_LEN_MAX: usize = 256 * 1024;

@@ -1,4 +1,4 @@
-//! Real sockets: who is let in, who is turned away, and how it ends.
+//! Accepting, refusing and draining connections, over real sockets.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -76,7 +76,7 @@ fn ask(stream: &mut TcpStream, request: &str) -> anyhow::Result<String> {
     Ok(line)
 }
 
-/// What `request` is answered on a connection of its own.
+/// Sends `request` on a new connection, and returns the whole reply.
 fn answer(server: &Server, request: &str) -> anyhow::Result<String> {
     let mut stream = server.connect()?;
     stream.write_all(format!("{request}\r\nquit\r\n").as_bytes())?;
@@ -227,7 +227,7 @@ fn connections_are_shown_with_what_they_are_doing() -> anyhow::Result<()> {
     busy.write_all(b"set k 0 0 1\r\n1\r\n")?;
     until("the set is proposed", || (server.node.held_count() == 1).then_some(()))?;
 
-    // The descriptor at that address, where it was accepted, and what it is doing.
+    // Finds descriptor, listener and state of the socket with this address.
     let shown = |address: SocketAddr| {
         let text = answer(&server, "stats conns").ok()?;
         let end = format!(":addr tcp:{address}");
@@ -255,7 +255,7 @@ fn connections_are_shown_with_what_they_are_doing() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Over real sockets, which have addresses.
+/// This test needs real sockets, because the events contain addresses.
 #[test]
 fn connections_are_shown_to_those_who_watch_them() -> anyhow::Result<()> {
     let server = Server::start(FrontendConfig { threads: 1, ..FrontendConfig::default() })?;

@@ -16,7 +16,7 @@ pub(crate) struct PendingMetaReply {
     asked: MetaKind,
 }
 
-/// Which meta command it was.
+/// The kind of a meta command.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum MetaKind {
     Get {
@@ -39,7 +39,7 @@ impl PendingMetaReply {
         match self.asked {
             MetaKind::Get { unless_cas, touches, usage } => {
                 count_get(&outcome, touches, counters);
-                // Also if there is no memory for one that was to be made, as in memcached.
+                // As in memcached, lack of memory for an item that `N` would create is a miss.
                 if matches!(outcome, Outcome::NotFound | Outcome::OutOfMemory) {
                     return self.reply.status(MetaStatus::En, &self.key, output.bytes());
                 }
@@ -74,7 +74,7 @@ impl PendingMetaReply {
                 return reply.item(MetaStatus::Hd, 0, &item, bytes);
             }
             Outcome::Number { value, cas } => {
-                // Made, and gone at once.
+                // The item was created and expired at once.
                 let item = MetaItem { key: &key, cas: cas.0, ttl_s: Some(0), ..NOTHING };
                 return reply.if_made().number(value, &item, bytes);
             }
@@ -97,7 +97,7 @@ impl PendingMetaReply {
     }
 }
 
-/// Never a miss: a client would take that for an item that is gone.
+/// Replies with an error, because a client would conclude from a miss that the item is gone.
 fn unexpected(reply: MetaReply, output: &mut Output) {
     ReplyTo::Meta(reply).server_error("unexpected outcome", output.bytes());
 }
@@ -111,7 +111,7 @@ pub(crate) struct Shown {
 }
 
 impl Shown {
-    /// For an item that was only read, at `at`.
+    /// The fields for an item that was read at `at` and not changed.
     pub(crate) fn read(item: &Item, usage: Usage, at: UnixMillis) -> Self {
         Self { usage, ttl_s: ttl_s(item.deadline(), at), won: false }
     }
@@ -169,7 +169,7 @@ fn count_get(outcome: &Outcome, touches: bool, counters: &Counters) {
     }
 }
 
-/// Seconds left at `at`, begun ones included: right after it was set, a ttl is what was asked for.
+/// Seconds left at `at`, rounded up, so that a lifetime that was just set reads back unchanged.
 fn ttl_s(deadline: Option<UnixMillis>, at: UnixMillis) -> Option<u64> {
     deadline.map(|deadline| deadline.0.saturating_sub(at.0).div_ceil(1000))
 }

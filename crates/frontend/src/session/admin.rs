@@ -9,7 +9,6 @@ use crate::pending::{Kind, PendingReply};
 use crate::stats::{self, DUMP_ROOM_LEN};
 
 impl<B: Backend> Session<B> {
-    /// Everything that is not about items.
     pub(super) fn administer(&mut self, request: Admin<'_>, reply_to: ReplyTo) -> Result<(), Need> {
         self.in_order()?;
         let shared = &self.context.shared;
@@ -54,7 +53,7 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    /// `cache_memlimit`: of the whole cluster, as all replicas must evict alike.
+    /// Executes `cache_memlimit` for the whole cluster, because all replicas must evict alike.
     pub(super) fn limit_memory(&mut self, megabytes: u32, reply_to: ReplyTo) -> Result<(), Need> {
         let memory_limit = u64::from(megabytes) * 1024 * 1024;
         let options = &self.context.shared.options;
@@ -68,7 +67,7 @@ impl<B: Backend> Session<B> {
         self.propose(&command, reply_to, || PendingReply::Tell { reply_to, kind: Kind::Other })
     }
 
-    /// `refresh_certs`, which waits for the disk elsewhere.
+    /// Executes `refresh_certs`. Another thread reads the files, because the disk may block.
     pub(super) fn refresh_certs(&mut self, reply_to: ReplyTo) -> Result<(), Need> {
         self.in_order()?;
         if self.context.shared.options.tls.is_none() {

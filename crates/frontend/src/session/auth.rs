@@ -1,6 +1,6 @@
 //! Authenticates a client: SASL PLAIN in binary, a first `set` in text.
 //!
-//! Until it has proven that, the parser lets nothing else through ([`protocol::Parser`]).
+//! Until the client has authenticated, [`protocol::Parser`] refuses other requests.
 //!
 //! # Source
 //!
@@ -22,7 +22,8 @@ impl<B: Backend> Session<B> {
         }
     }
 
-    /// SASL AUTH: the client may say it all at once, or ask to be asked.
+    /// Executes SASL AUTH. A client that sends no credentials here is asked to continue with SASL
+    /// STEP.
     pub(super) fn sasl_auth(&mut self, mechanism: &[u8], data: &[u8], reply_to: ReplyTo) {
         self.sasl_started = mechanism == MECHANISM.as_bytes();
         if self.sasl_started && data.is_empty() {
@@ -32,7 +33,6 @@ impl<B: Backend> Session<B> {
         }
     }
 
-    /// SASL STEP.
     pub(super) fn sasl_step(&mut self, data: &[u8], reply_to: ReplyTo) {
         let started = std::mem::take(&mut self.sasl_started);
         let said = plain(data).filter(|_| started);
@@ -44,7 +44,8 @@ impl<B: Backend> Session<B> {
         }
     }
 
-    /// Lets the client in if it is. One that is in already stays in.
+    /// Checks the credentials, and marks the connection as authenticated if they are right. A
+    /// failure does not undo an earlier login.
     fn is_right(&mut self, user: &[u8], password: &[u8]) -> bool {
         let right = match &self.context.shared.options.auth {
             Auth::Ascii(credentials) | Auth::Sasl(credentials) => credentials.check(user, password),
@@ -57,7 +58,7 @@ impl<B: Backend> Session<B> {
         } else {
             counters.auth_errors.add(1);
             self.logins_failed += 1;
-            // Each wrong password costs the client a new connection.
+            // Close after many failures, so that guessing passwords costs new connections.
             self.closing |= LOGINS_FAILED_MAX <= self.logins_failed;
         }
         right
@@ -72,8 +73,8 @@ fn plain(data: &[u8]) -> Option<(&[u8], &[u8])> {
     (itself && !user.is_empty() && !password.contains(&0)).then_some((user, password))
 }
 
-/// The one there is: what clients of caches speak.
+/// The only SASL mechanism offered, which is the one that memcached clients use.
 pub(super) const MECHANISM: &str = "PLAIN";
 
-/// More attempts than a person needs after a typing error.
+/// Failed logins at which a connection is closed: more than typing errors explain.
 const LOGINS_FAILED_MAX: u32 = 16;

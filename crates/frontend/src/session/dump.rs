@@ -1,5 +1,5 @@
-//! `lru_crawler metadump` and `mgdump`: all items, one stripe of the state at a time. What was acknowledged
-//! before is among them, whichever node is asked.
+//! `lru_crawler metadump` and `mgdump`: all items, one stripe of the state at a time. On every
+//! node, a dump reflects all writes that were acknowledged before it began.
 
 use engine::{Backend, UnixMillis};
 use protocol::{Compat, DumpClasses, DumpForm, ProtocolError, ReplyTo};
@@ -13,7 +13,7 @@ use crate::stats::DUMP_ROOM_LEN;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Dump {
     form: DumpForm,
-    /// The next stripe of the state; behind the last one, where there is nothing to be shown.
+    /// The next stripe of the state; past the last stripe if no items are left to show.
     stripe: usize,
     reply_to: ReplyTo,
     /// Length of the command, which stays in the input until it is answered.
@@ -52,7 +52,7 @@ impl<B: Backend> Session<B> {
         Err(Need::Flush.into())
     }
 
-    /// Shows one stripe; `Ok` with the bytes of the command once there are no more.
+    /// Appends the items of one stripe. After the last stripe, returns the length of the request.
     pub(super) fn resume_dump(&mut self, dump: Dump) -> Result<usize, Need> {
         let Dump { form, stripe, reply_to, line_len, ahead_s } = dump;
         if !self.output.account.has_room(DUMP_ROOM_LEN) {
@@ -64,7 +64,8 @@ impl<B: Backend> Session<B> {
             return Ok(line_len);
         };
         let now_s = wall_clock().0 / 1000;
-        // A client may send the date back, for the same item in another server.
+        // Show deadlines by the wall clock, because a client may use them as exptimes on another
+        // server.
         let date_s = |deadline: UnixMillis| (deadline.0 / 1000).saturating_add_signed(ahead_s);
         for (item, usage) in items {
             let shown = protocol::DumpedItem {
@@ -81,7 +82,7 @@ impl<B: Backend> Session<B> {
             reply_to.dump_item(form, &shown, with_flags, self.output.bytes());
         }
         self.partial = Partial::Dump(Dump { stripe: stripe + 1, ..dump });
-        // Others have their turn after each stripe, and the client takes what there is.
+        // Pause after each stripe, so that other connections run and the client can read.
         Err(if self.output.must_be_read() { Need::Flush } else { Need::Yield })
     }
 }

@@ -24,7 +24,7 @@ impl<B: Backend> Session<B> {
             Partial::None | Partial::Dump(_) | Partial::Get { .. } => 0,
         };
         if done == 0 {
-            // An earlier request must not have its items in the same collection.
+            // Wait for earlier writes, because `Pending` collects the items of one `gat` at a time.
             self.in_order()?;
         }
         let mut keys = keys.skip(done).peekable();
@@ -49,7 +49,8 @@ impl<B: Backend> Session<B> {
 
     /// Answers the keys of a get whose line has `line_len` bytes, as far as there is room.
     ///
-    /// The time stays that of its beginning: what this node's copy proved then, it still proves.
+    /// A resumed get keeps its time `at`, because the lease or barrier at its start still covers
+    /// it.
     pub(super) fn get(
         &mut self,
         mut keys: Keys<'_>,
@@ -96,7 +97,7 @@ impl<B: Backend> Session<B> {
         counters.get_hits.add(hit_count);
         counters.get_misses.add(miss_count);
         if let Some(halt) = halt {
-            // A binary get has one key: it begins anew.
+            // A binary get has one key, so it is restarted instead of resumed.
             if let (Halt::Need(_), ReplyTo::Text(_)) = (halt, reply_to) {
                 self.partial = Partial::Get { rest_len, line_len, reply_to, at };
             }
@@ -110,7 +111,7 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    /// Answers an `add` that is to find out whether there is an item.
+    /// Answers an `add` that only tests whether an item exists.
     pub(super) fn probe(&mut self, key: &[u8], reply_to: ReplyTo, len: usize) -> Result<(), Halt> {
         let at = self.read_at(len)?;
         match self.find(key, at, true)? {
@@ -121,8 +122,8 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    /// The keys of the reads at the front of `input`, up to the first request that is no read. Empty for
-    /// a backend that has a copy of the items.
+    /// The keys of the reads at the front of `input`, up to the first request that is no read.
+    /// Empty for a backend that has a copy of the items.
     pub(crate) fn wanted_next(&self, input: &[u8]) -> Vec<Wanted> {
         let (mut wanted, mut rest) = (Vec::new(), input);
         if !self.backend.fetches() {
@@ -165,7 +166,8 @@ impl<B: Backend> Session<B> {
         self.show_fetch(key, Ok(value_len));
     }
 
-    /// As [`Session::note_hit`]. memcached says how many misses were of items that had been there.
+    /// Notes a miss for `watch` and the statistics. As in memcached, misses of expired and of
+    /// flushed items have their own counters.
     pub(super) fn note_miss(&self, key: &[u8], why: Missing) {
         self.count_prefix(key, PrefixEvent::Miss);
         self.show_fetch(key, Err(why));
@@ -182,7 +184,7 @@ fn used(key: &[u8]) -> Wanted {
     Wanted { key: key.into(), is_use: true }
 }
 
-/// The key of a request that reads one and is no `get`.
+/// The key of a single-key read other than `get`.
 fn wanted_by(request: &Request<'_>) -> Option<Wanted> {
     if let Request::Store(store) = request {
         return lower::is_existence_probe(store).then(|| used(store.key));

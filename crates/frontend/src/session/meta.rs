@@ -1,4 +1,4 @@
-//! `mg` and `me`, which read; the other meta commands are writes like any.
+//! `mg` and `me`, which read; the other meta commands are ordinary writes.
 
 use engine::{Backend, CasUnique, Command, MetaGet, Usage};
 use protocol::{MetaReply, MetaStatus, ProtocolError, ReplyTo};
@@ -10,7 +10,7 @@ use crate::pending::PendingReply;
 use crate::pending::meta::{MetaKind, PendingMetaReply, Shown, hit};
 
 impl<B: Backend> Session<B> {
-    /// `mg`: a read, unless it may change something.
+    /// Executes `mg` as a read, or through the log if it may change or create the item.
     pub(super) fn meta_get(
         &mut self,
         get: &MetaGet<'_>,
@@ -23,7 +23,7 @@ impl<B: Backend> Session<B> {
         let key = get.key;
         let touches = get.touch.is_some();
         let usage = if touches && !self.backend.fetches() {
-            // The log decides in any case; nothing that a read could prove is asked for.
+            // A touch always goes through the log, so the lookup of the usage needs no barrier.
             match self.find(key, wall_clock(), !no_bump) {
                 Ok(Ok((_, usage))) => usage,
                 Ok(Err(_)) | Err(_) => Usage::default(),
@@ -58,7 +58,7 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    /// `me`: not a use of the item.
+    /// Executes `me`, which does not count as a use of the item.
     pub(super) fn meta_debug(
         &mut self,
         key: &[u8],
@@ -79,7 +79,7 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    /// The form of the reply. Only meta commands have one, and the parser gives it to each of them.
+    /// Extracts the [`MetaReply`], which the parser provides for every meta command.
     fn meta_reply(&mut self, reply_to: ReplyTo) -> Option<MetaReply> {
         if let ReplyTo::Meta(reply) = reply_to {
             return Some(reply);

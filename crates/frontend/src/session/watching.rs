@@ -1,4 +1,4 @@
-//! `watch`, and what others see of this connection's requests.
+//! `watch`, and the events that this connection's requests cause.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::pending::Watched;
 use crate::watch::{self, WatchedStore};
 
 impl<B: Backend> Session<B> {
-    /// `watch`: no more requests are taken.
+    /// Executes `watch`. After a success, the connection takes no more requests.
     pub(super) fn watch(
         &mut self,
         topics: Option<WatchTopics>,
@@ -34,7 +34,7 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    /// A key was read: `Ok` with the length of its value, or why it is not there.
+    /// Reports a read to watchers. `found` is the length of the value, or the reason for the miss.
     pub(super) fn show_fetch(&self, key: &[u8], found: Result<usize, Missing>) {
         self.context.shared.watchers.fetched(key, found, self.fd);
     }

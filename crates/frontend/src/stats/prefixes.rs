@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
-/// Counters per prefix: what stands before the first delimiter (`-D`) of a key.
+/// Counters per prefix, the part of a key before the first delimiter (`-D`).
 ///
-/// Off until a client says `stats detail on`, and then one lock for all threads: it is for looking
-/// at a server for a while. memcached's table grows without bound; this one stops taking new
-/// prefixes at [`PREFIX_COUNT_MAX`].
+/// Counting is off without `-D` or `stats detail on`. All threads share one lock, because the
+/// counters are meant for short inspections. memcached's table grows without bound; this table
+/// takes no new prefixes beyond [`PREFIX_COUNT_MAX`].
 #[derive(Debug)]
 pub(crate) struct Prefixes {
     delimiter: u8,
@@ -40,22 +40,20 @@ impl Prefixes {
         Self { delimiter, on: AtomicBool::new(on), counts: Mutex::default() }
     }
 
-    /// Whether anything is counted.
     pub(crate) fn is_on(&self) -> bool {
         self.on.load(Ordering::Relaxed)
     }
 
-    /// Begins to count, or stops; what has been counted stays.
+    /// Starts or stops counting; the counts are kept.
     pub(crate) fn turn(&self, on: bool) {
         self.on.store(on, Ordering::Relaxed);
     }
 
-    /// Forgets what has been counted.
     pub(crate) fn clear(&self) {
         self.counts.lock().clear();
     }
 
-    /// Counts one request, if anything is counted.
+    /// Counts one request, if counting is on and the key has a prefix.
     pub(crate) fn count(&self, key: &[u8], asked: PrefixEvent) {
         if !self.is_on() {
             return;
@@ -77,10 +75,10 @@ impl Prefixes {
         }
     }
 
-    /// The lines of `stats detail dump`, without the end.
+    /// The lines of `stats detail dump`, without `END`.
     ///
-    /// A prefix that came by binary may hold line ends, with which its owner could forge lines;
-    /// what is not printed is sent as `%XX`.
+    /// Unprintable bytes are sent as `%XX`, because a key from the binary protocol may contain line
+    /// ends, with which a client could forge lines.
     pub(crate) fn dump(&self) -> String {
         let mut text = String::new();
         for (prefix, count) in &*self.counts.lock() {
@@ -100,7 +98,7 @@ impl Prefixes {
     }
 }
 
-/// About half a megabyte of them.
+/// Limits the table to about half a megabyte.
 const PREFIX_COUNT_MAX: usize = 4096;
 
 #[cfg(test)]

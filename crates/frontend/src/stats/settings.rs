@@ -1,4 +1,4 @@
-//! `stats settings`: memcached's names, with what this node was told.
+//! `stats settings`: the options of this node under memcached's names.
 
 use std::path::Path;
 
@@ -45,7 +45,7 @@ impl Stats<'_> {
                     (Auth::None, None) => fallback,
                 },
                 "ssl_enabled" => &yes_no(tls.is_some()),
-                // Has no effect, and is shown as the operator gave it.
+                // This option has no effect, and is shown as the operator gave it.
                 "ssl_wbuf_size" => &told("ssl_wbuf_size").unwrap_or(fallback).to_owned(),
                 name if name.starts_with("ssl_") && tls.is_some() => {
                     &tls.map(|tls| ssl(name, tls)).unwrap_or_default()
@@ -65,7 +65,7 @@ impl Stats<'_> {
     }
 }
 
-/// A setting that has no effect here, as it is shown: as it was told, else as memcached has it.
+/// The value shown for a setting without effect: the operator's, or else memcached's default.
 pub(crate) fn idle_setting<'a>(options: &'a FrontendConfig, name: &str) -> Option<&'a str> {
     let fallback = || MEMCACHEDS_SETTINGS.iter().find(|(known, _)| *known == name);
     told(options, name).or_else(|| fallback().map(|(_, value)| *value))
@@ -76,7 +76,7 @@ fn told<'a>(options: &'a FrontendConfig, name: &str) -> Option<&'a str> {
     told.map(|(_, value)| value.as_str())
 }
 
-/// One of the lines about TLS, where it is spoken.
+/// The value of an `ssl_` setting when TLS is enabled.
 fn ssl(name: &str, tls: &TlsOptions) -> String {
     let file = |path: &Path| path.display().to_string();
     let or_null = |text: Option<String>| text.unwrap_or_else(|| "NULL".to_owned());
@@ -95,8 +95,8 @@ fn ssl(name: &str, tls: &TlsOptions) -> String {
     }
 }
 
-/// The names of memcached 1.6.18's `stats settings` in its order, each with what it says where nothing
-/// was told; empty where this always knows better.
+/// The names of memcached 1.6.18's `stats settings`, in its order and with its defaults. The
+/// default is empty where the value always comes from this node.
 pub const MEMCACHEDS_SETTINGS: &[(&str, &str)] = &[
     ("maxbytes", ""),
     ("maxconns", ""),

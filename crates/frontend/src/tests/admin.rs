@@ -1,4 +1,4 @@
-//! Requests about the node, and who may make any at all.
+//! Requests about the node, and authentication.
 
 use std::io::Write as _;
 
@@ -82,7 +82,7 @@ async fn sasl_plain_lets_in_who_knows_the_password() {
     assert_eq!(have, [(0, "PLAIN".to_owned()), ok.clone(), missed.clone()]);
     let have = statuses(&fixture, &[auth(b""), step(b"ann\0ann\0pass word"), get()]).await;
     assert_eq!(have, [(0x21, String::new()), ok.clone(), missed]);
-    // The connection ends with the first thing that is not allowed.
+    // The first request that needs authentication closes the connection.
     let have = statuses(&fixture, &[auth(b"\0foo\0bab"), get(), get()]).await;
     assert_eq!(have, [failed.clone(), failed.clone()]);
     let refused: &[Vec<u8>] = &[
@@ -169,7 +169,7 @@ async fn dumps_show_every_item_once() {
     expect(&mut client, "HD\r\nVALUE k1 7 1\r\nx\r\nEND\r\n").await;
     want.push("mg YSBi b".to_owned());
     want.sort();
-    // A client that takes nothing makes the dump wait, and not fill the memory.
+    // A slow reader makes the dump wait, so that the dump does not fill the memory.
     for width in [1, 64, 100_000] {
         let short = fixture.talk(width, b"lru_crawler mgdump all\r\nversion\r\n").await;
         let (dump, rest) = short.split_once("EN\r\n").unwrap();
@@ -196,7 +196,7 @@ async fn dumps_show_every_item_once() {
     assert_eq!(have, want);
 }
 
-/// As memcached does it, where no item has a cas unique.
+/// With `-C`, as in memcached, no item has a cas unique.
 #[tokio::test]
 async fn without_cas_all_versions_are_equal() {
     let fixture = with(FrontendConfig { cas_disabled: true, ..FrontendConfig::default() });
@@ -207,7 +207,7 @@ async fn without_cas_all_versions_are_equal() {
     assert_eq!(fixture.talk(64, input.as_bytes()).await, want);
     let totals = fixture.shared.counters.totals();
     assert_eq!((totals.cas_hits, totals.cas_misses, totals.cas_badval), (2, 1, 0));
-    // APPEND of nothing with a cas unique, as it is with and without `-C`.
+    // An APPEND with a cas unique to a missing item fails alike with and without `-C`.
     let mut append = frame(0x0e, b"none", b"x");
     append[23] = 9;
     for fixture in [fixture, Fixture::new()] {
@@ -287,7 +287,7 @@ async fn sizes_are_counted_where_that_was_asked_for() {
     assert_eq!(have, want);
 }
 
-/// A line without its time.
+/// Strips the time and the event number from a line of `watch`.
 fn event(line: &str) -> String {
     let (time, rest) = line.split_once(" gid=").unwrap();
     assert!(time.starts_with("ts="), "{line}");

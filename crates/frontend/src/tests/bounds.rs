@@ -1,4 +1,4 @@
-//! Invariant 5: what one client can make us hold.
+//! Invariant 5: the memory that one client can make a node hold.
 
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ async fn a_client_that_never_reads_is_not_served_without_end() {
     }
 }
 
-/// The line is longer than the answers that fit: answered piece by piece, and whole.
+/// The reply exceeds the output limit, so it is produced in pieces and must still be complete.
 #[tokio::test]
 async fn a_get_of_very_many_keys_is_answered_whole() {
     for lease in [true, false] {
@@ -71,7 +71,7 @@ async fn writes_under_way_are_bounded() {
     let never: Result<(), _> = asked.await;
     assert!(never.is_err());
     assert_eq!(fixture.node.held_count(), crate::pending::PENDING_COUNT_MAX);
-    // And it goes on from there, with what waits in the pipe.
+    // The connection resumes with the requests that wait in the pipe.
     fixture.node.release_all();
     let more = crate::pending::PENDING_COUNT_MAX as u64 + 20;
     fixture.until("more is taken", |fixture| more < fixture.node.proposed_count()).await;

@@ -1,4 +1,4 @@
-//! Invariant 5: what all clients together can make us hold.
+//! Invariant 5: the memory that all clients together can make a node hold.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
@@ -24,7 +24,7 @@ async fn begin_value(fixture: &Fixture, len: usize) -> DuplexStream {
     client
 }
 
-/// Everything until the end, which may be a sudden one.
+/// Reads until the connection closes or fails.
 async fn rest(client: &mut DuplexStream) -> String {
     let mut replies = Vec::new();
     let _ = client.read_to_end(&mut replies).await;
@@ -54,7 +54,7 @@ async fn slow_senders_are_closed_when_together_they_hold_too_much() {
     assert_eq!(fixture.shared.counters.totals().read_buf_oom, 100);
 }
 
-/// With room for it, a client may take its time.
+/// While the budget has room, a client may send as slowly as it likes.
 #[tokio::test(start_paused = true)]
 async fn a_slow_sender_is_waited_for_while_there_is_room() {
     let fixture = fixture();
@@ -69,7 +69,7 @@ async fn a_slow_sender_is_waited_for_while_there_is_room() {
     fixture.until("all is given back", |fixture| fixture.shared.budget.total() == 0).await;
 }
 
-/// A client that moves is slowed down, and served when there is room again.
+/// A client that keeps sending is slowed down, and served when the budget has room again.
 #[tokio::test(start_paused = true)]
 async fn whoever_moves_is_served_after_those_who_do_not() {
     let fixture = fixture();
@@ -153,7 +153,7 @@ async fn a_client_cannot_keep_a_version_with_each_request() {
     assert_eq!((5 < values, values + errors), (true, 50));
 }
 
-/// A value that is in memory anyway costs nothing, however many wait for it.
+/// A value counts once, however many clients wait for it.
 #[tokio::test(start_paused = true)]
 async fn many_slow_readers_of_one_value_all_get_it() {
     let fixture = fixture();
@@ -196,7 +196,7 @@ async fn dumps_that_nobody_reads_leave_room_for_readers() {
     }
 }
 
-/// Slow lines are cheap, however many.
+/// A partial line holds no more memory than its length.
 #[tokio::test]
 async fn the_beginning_of_a_request_costs_what_it_is_long() {
     let fixture = fixture();

@@ -9,7 +9,8 @@ use crate::clock::wall_clock;
 
 const HOUR_MS: u64 = 3_600_000;
 
-/// Each is sent after `ms k 1 E7`, with a date in 10 minutes for `DATE`, and leaves that lifetime.
+/// Each request is sent after `ms k 1 E7`, with `DATE` set to 10 minutes ahead, and leaves an item
+/// with that lifetime.
 const REQUESTS: &[&str] = &[
     "set k 0 DATE 1\r\n2\r\n",
     "replace k 0 DATE 1\r\n2\r\n",
@@ -122,7 +123,7 @@ async fn a_flush_at_a_date_waits_until_then() {
     }
 }
 
-/// The right clock decides when a client is told to renew an item early.
+/// The wall clock, not cluster time, decides when a client is asked to renew an item early.
 #[tokio::test]
 async fn a_date_decides_who_renews_an_item() {
     for (clock, now) in clocks() {

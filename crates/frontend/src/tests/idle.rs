@@ -18,8 +18,8 @@ fn kicks(fixture: &Fixture) -> u64 {
     fixture.shared.counters.totals().idle_kicks
 }
 
-/// Method: one client keeps asking for many times the limit, others fall silent, one of them in the
-/// middle of a line. The order is that of events: no duration is judged.
+/// Method: one client keeps sending requests while two others fall silent, one in the middle of a
+/// line. The test checks the order of events, and no duration.
 #[tokio::test]
 async fn whoever_asks_nothing_is_closed_and_whoever_asks_is_not() {
     let fixture = fixture();

@@ -1,4 +1,4 @@
-//! Meta commands through a connection. What each reply looks like is the protocol crate's to test.
+//! Meta commands through a connection. The crate `protocol` tests the format of each reply.
 
 use protocol::Compat;
 use tokio::io::AsyncWriteExt;
@@ -6,7 +6,7 @@ use tokio::io::AsyncWriteExt;
 use super::{Fixture, expect, expect_silence};
 use crate::FrontendConfig;
 
-/// Transcripts of one client: what it says, and what it is told.
+/// Transcripts of one client: name, requests, replies.
 const CASES: &[(&str, &str, &str)] = &[
     ("a miss", "mg k v\r\nmg k k O1\r\nmg k v q\r\nmn\r\n", "EN\r\nEN kk O1\r\nMN\r\n"),
     (
@@ -93,7 +93,7 @@ async fn transcripts() {
     }
 }
 
-/// Puts `CAS` for a number where that is wanted: it is a log position.
+/// Replaces the number at the place where `want` has `CAS`, because a cas unique is a log position.
 fn without_cas(told: &str, want: &str) -> String {
     let Some(at) = want.find("CAS") else { return told.to_owned() };
     let Some((before, number)) = told.split_at_checked(at) else { return told.to_owned() };

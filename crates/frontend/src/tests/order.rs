@@ -121,8 +121,8 @@ async fn draining_finishes_what_was_begun_and_closes_what_is_idle() {
     expect_closed(&mut busy).await;
 }
 
-/// A client that asked before it could know of the end is answered: what has arrived while another
-/// reply was due, and the rest of what has arrived in part.
+/// A drain answers requests that the client sent before it could see the close: requests that
+/// arrived while a reply was pending, and a request that had arrived in part.
 #[tokio::test]
 async fn draining_answers_what_has_arrived_meanwhile() {
     let fixture = Fixture::new();
@@ -142,7 +142,7 @@ async fn draining_answers_what_has_arrived_meanwhile() {
     fixture.node.release(1);
     expect(&mut client, "STORED\r\n").await;
     expect_closed(&mut client).await;
-    // Too late, and yet no error: a reset could take replies with it.
+    // A late request must not cause a reset, which could discard replies.
     client.write_all(b"version\r\n").await.unwrap();
 }
 

@@ -14,7 +14,7 @@ async fn without_a_lease_one_barrier_serves_all_reads_that_have_arrived() {
     client.write_all(b"get a\r\nget b\r\nadd c 0 -1 0\r\n\r\nget d\r\n").await.unwrap();
     fixture.until("it waits", |fixture| fixture.node.barrier_count() == 1).await;
     expect_silence(&fixture, &mut client).await;
-    // This one has not arrived when the barrier begins, so the barrier proves nothing about it.
+    // This read arrives after the barrier began, so the barrier does not cover it.
     client.write_all(b"get e\r\n").await.unwrap();
     fixture.settle().await;
     fixture.node.hold_barriers(false);
@@ -22,7 +22,7 @@ async fn without_a_lease_one_barrier_serves_all_reads_that_have_arrived() {
     assert_eq!(fixture.node.barrier_count(), 2);
 }
 
-/// A proof from before a write says nothing about this node's copy after it.
+/// A barrier from before a write does not show that this replica has applied the write.
 #[tokio::test]
 async fn a_barrier_does_not_outlive_a_write() {
     let fixture = Fixture::new();
@@ -52,7 +52,7 @@ async fn a_lease_needs_no_barrier() {
     assert_eq!(fixture.node.barrier_count(), 0);
 }
 
-/// A session manager takes a miss for "log the user out", so no answer is better than a miss.
+/// A session manager takes a miss for "log the user out", so an error is better than a false miss.
 #[tokio::test]
 async fn a_read_that_cannot_be_proven_is_an_error_and_the_connection_goes_on() {
     for error in [Unavailable::NoQuorum, Unavailable::Draining] {

@@ -11,16 +11,16 @@ use crate::standstill::Standstills;
 const REFUSED: &str = "SERVER_ERROR endpoint was suspended, nothing was done\r\n";
 const HOUR_MS: u64 = 3_600_000;
 
-/// The process stands still for an hour, of which only this clock knows. The clock is ahead of the
-/// machine's, by which a connection would find another standstill.
+/// Simulates a standstill of an hour. The ticks are ahead of the machine's clock, so that a
+/// connection does not detect a second standstill by the real time.
 fn stand_still(fixture: &Fixture) {
     let now_ms = boot_ms();
     fixture.shared.standstills.tick(now_ms + HOUR_MS);
     fixture.shared.standstills.tick(now_ms + 2 * HOUR_MS);
 }
 
-/// Method: the clock of ticks is an argument. They are late, but not by the budget; then they are,
-/// and the thread that runs first finds it, once.
+/// Method: pass the time of each tick as an argument. Ticks are first late within the budget, then
+/// beyond it; the first caller detects the standstill, and it is counted once.
 #[test]
 fn a_standstill_is_counted_once_by_whoever_runs_first() {
     let standstills = Standstills::new(Duration::from_secs(2));
@@ -64,7 +64,8 @@ async fn writes_that_waited_are_refused_and_reads_are_not() {
     expect(&mut client, "STORED\r\nVALUE k 0 5\r\nnewer\r\nEND\r\n").await;
 }
 
-/// Method: as above, for a binary `set`. The error has the status of all errors of the cluster.
+/// Method: a binary `set` waits through a standstill. The error has status 0x84, like all errors of
+/// the cluster.
 #[tokio::test(start_paused = true)]
 async fn binary_writes_that_waited_are_refused() {
     let fixture = Fixture::new();
@@ -101,7 +102,7 @@ async fn whoever_sent_nothing_meanwhile_is_refused_nothing() {
         client.write_all(b"set k 0 0 1\r\n1\r\n").await.unwrap();
         expect(client, "STORED\r\n").await;
     }
-    // It is still told when the node shuts down.
+    // A drain still wakes the silent connection.
     fixture.shared.start_draining();
     assert_eq!(tokio::io::AsyncReadExt::read(&mut silent, &mut [0]).await.unwrap(), 0);
 }

@@ -14,7 +14,7 @@ fn small_items() -> Fixture {
     })
 }
 
-/// A pipe one byte wide, so that every read ends in the middle of something.
+/// Method: a pipe one byte wide, so that reads end in the middle of requests.
 #[tokio::test]
 async fn stays_in_step_after_a_value_that_is_too_large() {
     let fixture = small_items();

@@ -5,11 +5,11 @@ use rustls::crypto::ring::cipher_suite as suite;
 
 use super::TlsError;
 
-/// Leaves in `suites` what `names` allows, OpenSSL's or IANA's names with `:` between them.
+/// Keeps only the suites in `names`, a list of OpenSSL's or IANA's names separated by `:`.
 ///
 /// # Errors
 ///
-/// [`TlsError::CipherUnknown`] with the first name that is none.
+/// [`TlsError::CipherUnknown`] with the first unknown name.
 pub(super) fn restrict(
     suites: &mut Vec<SupportedCipherSuite>,
     names: &str,
@@ -25,7 +25,7 @@ pub(super) fn restrict(
         return Err(TlsError::CipherUnknown { name: names.to_owned() });
     }
     if !allowed.iter().any(is_tls13) {
-        // OpenSSL has another list for them.
+        // Keep the suites of TLS 1.3, because OpenSSL configures them in a separate list.
         allowed.extend(suites.iter().copied().filter(is_tls13));
     }
     suites.retain(|suite| allowed.contains(suite));

@@ -1,4 +1,4 @@
-//! The files, read with suspicion.
+//! Reads and validates the files of certificates and keys.
 
 use std::fmt;
 use std::fs::File;
@@ -37,7 +37,7 @@ pub enum BadFile {
     /// The file cannot be read.
     #[error("cannot be read: {0}")]
     Read(#[source] io::Error),
-    /// Its content cannot be worked with.
+    /// The TLS library rejects the content, for this reason.
     #[error("{0}")]
     Unusable(String),
 }
@@ -66,7 +66,7 @@ impl FileBytes {
         })
     }
 
-    /// The CAs' certificates, if there are to be any.
+    /// The CAs' certificates, if `ssl_ca_cert` is set.
     pub(super) fn roots(&self, options: &TlsOptions) -> Result<Option<RootCertStore>, TlsError> {
         let Some((bytes, path)) = self.ca.as_deref().zip(options.ca.as_deref()) else {
             return Ok(None);
@@ -91,7 +91,8 @@ impl FileBytes {
         let unusable = if is_encrypted { BadFile::Encrypted } else { BadFile::Empty };
         let key = PrivateKeyDer::from_pem_slice(&self.key).map_err(|_| bad_key(unusable))?;
         if chain.first().is_some_and(is_of_version_1) {
-            // rustls does not read such a certificate. Clients do, and it is theirs to judge.
+            // rustls cannot parse a version 1 certificate. Clients can, so its validation is left
+            // to them.
             let signer = provider.key_provider.load_private_key(key);
             let signer = signer.map_err(|_| bad_key(BadFile::UnknownKind))?;
             let public = signer.public_key();
@@ -121,8 +122,8 @@ impl FileBytes {
     }
 }
 
-/// Whether a certificate has no version field, as one of `openssl x509 -req` without extensions: the inner
-/// sequence begins with the serial number.
+/// Whether a certificate has no version field, as one of `openssl x509 -req` without extensions:
+/// the inner sequence begins with the serial number.
 fn is_of_version_1(certificate: &CertificateDer<'_>) -> bool {
     const INTEGER: u8 = 2;
     let inner = der_content(certificate).and_then(der_content);
@@ -150,7 +151,8 @@ fn read(path: &Path, is_key: bool) -> Result<Vec<u8>, TlsError> {
         let mut open = File::open(path).map_err(BadFile::Read)?;
         let mode = open.metadata().map_err(BadFile::Read)?.mode() & 0o7777;
         if is_key && mode & 0o077 != 0 {
-            // memcached accepts it, so its users may have such files.
+            // Only warn, because memcached accepts a readable key and its users may have such
+            // files.
             let path = path.display();
             tracing::warn!(%path, "other users can read the key (mode {mode:04o})");
         }

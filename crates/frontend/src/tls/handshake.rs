@@ -1,4 +1,4 @@
-//! How a client's connection becomes one over TLS.
+//! The TLS handshake with a client.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use super::ClientTls;
 use crate::connection::{ClientStream, linger};
 use crate::state::IoThreadState;
 
-/// Shakes hands with the client on `stream`; `None` if that came to nothing, and is counted.
+/// Performs the handshake on `stream`. A failure is counted, and returns `None`.
 ///
-/// The client has [`HANDSHAKE_TIMEOUT`], and rustls keeps no more than 64 KiB of what it sends
-/// until it is done. At the node's shutdown it is given up.
+/// The client has [`HANDSHAKE_TIMEOUT`], and rustls buffers at most 64 KiB of its input. A drain
+/// cancels the handshake.
 pub(crate) async fn shake_hands<S: ClientStream>(
     tls: &ClientTls,
     stream: S,
@@ -44,5 +44,5 @@ pub(crate) async fn shake_hands<S: ClientStream>(
     }
 }
 
-/// For all of a handshake, of which a client far away needs two round trips.
+/// The timeout of a whole handshake, which may take two round trips to a distant client.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);

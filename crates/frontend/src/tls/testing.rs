@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use super::TlsOptions;
 
-/// A CA with a directory for what it signs.
+/// A CA with a directory for the certificates that it issues.
 pub(crate) struct TestCa {
     dir: TempDir,
     issuer: Issuer<'static, KeyPair>,
@@ -38,7 +38,7 @@ impl TestCa {
         fs::write(self.path(&format!("{name}.key")), key.serialize_pem()).unwrap();
     }
 
-    /// FrontendConfig with the certificate of `localhost`, which is issued.
+    /// Issues a certificate for `localhost`, and returns options that use it.
     pub(crate) fn options(&self) -> TlsOptions {
         self.issue("localhost");
         TlsOptions {
@@ -52,7 +52,7 @@ impl TestCa {
         }
     }
 
-    /// A file with that content.
+    /// Writes a file into the CA's directory.
     pub(crate) fn file(&self, name: &str, bytes: &[u8]) -> PathBuf {
         let path = self.path(name);
         fs::write(Path::new(&path), bytes).unwrap();

@@ -125,7 +125,7 @@ fn config_of(
 
 const BOTH: &[&SupportedProtocolVersion] = &[&TLS12, &TLS13];
 
-/// A value far longer than one record, both ways, and the end is told.
+/// A value far longer than one record travels both ways, and the server ends with `close_notify`.
 #[test]
 fn clients_are_served_over_both_versions_beside_plain_ones() {
     let ca = TestCa::new();
@@ -138,7 +138,7 @@ fn clients_are_served_over_both_versions_beside_plain_ones() {
         let got = format!("VALUE k 0 {}\r\n{value}\r\nEND\r\n", value.len());
         ask(&mut client, b"get k\r\n", &got);
         client.write_all(b"quit\r\n").unwrap();
-        // Without the word that it is the end, rustls would call it an error.
+        // Without `close_notify`, rustls would return an error.
         assert_eq!(client.read(&mut [0]).unwrap(), 0);
     }
     let mut plain = connect(fixture.plain);
@@ -147,7 +147,8 @@ fn clients_are_served_over_both_versions_beside_plain_ones() {
     assert_eq!(fixture.totals().ssl_new_sessions, 0);
 }
 
-/// Method: a pipe far narrower than a record, so that whatever is written waits in the end.
+/// Method: a pipe far narrower than a record, so that the end of a reply stays in the TLS buffer
+/// unless it is flushed.
 #[tokio::test]
 async fn the_end_of_a_reply_is_not_kept() {
     let ca = TestCa::new();
@@ -175,7 +176,7 @@ async fn the_end_of_a_reply_is_not_kept() {
     };
     tokio::time::timeout(DEADLINE, talk).await.expect("something is kept");
     drop(client);
-    // Hung up on without a word, which TLS calls an error.
+    // The client closed without `close_notify`, which is an error in TLS.
     serve.await.unwrap_err();
 }
 
@@ -205,7 +206,7 @@ fn what_is_no_tls_after_the_handshake_is_closed_and_counted() {
     let ca = TestCa::new();
     let fixture = Fixture::start(ca.options());
     let config = config_of(&ca, BOTH, None);
-    // Hung up on without a word: no more than a client that has gone.
+    // A close without `close_notify` does not count as a protocol error.
     drop(fixture.client(&config).unwrap());
     let mut client = fixture.client(&config).unwrap();
     client.sock.write_all(b"version\r\n").unwrap();

@@ -89,7 +89,7 @@ async fn text_is_answered_under_the_number_of_the_request() {
     }
 }
 
-/// Both lengths at which one more datagram begins, and one far beyond.
+/// Method: replies of about one datagram, and far longer ones.
 #[tokio::test]
 async fn a_long_reply_comes_in_pieces() {
     let fixture = Fixture::new().await;
@@ -115,7 +115,7 @@ async fn binary_is_answered_in_binary() {
         let head = [0x80, opcode, 0, key_len, extras_len, 0, 0, 0, 0, 0, 0, body_len];
         [&head, [0; 12].as_slice(), extras, key, value].concat()
     };
-    // SET, GET, DELETE, and GET of nothing.
+    // SET, GET, DELETE, and a GET that misses.
     for (opcode, extras, value, status, body) in [
         (0x01, [0; 8].as_slice(), b"abc".as_slice(), 0, b"".as_slice()),
         (0x00, &[], &[], 0, b"\0\0\0\0abc"),

@@ -1,5 +1,5 @@
-//! Streams of requests from one seed, right and wrong ones, without those in which we differ
-//! from stock memcached on purpose.
+//! Generates streams of valid and invalid requests from a seed, without the requests in which
+//! raftcached differs from stock memcached on purpose.
 
 /// One stream, in one of the two dialects.
 pub(crate) fn stream(seed: u64) -> Vec<u8> {
@@ -13,15 +13,15 @@ pub(crate) fn stream(seed: u64) -> Vec<u8> {
             (false, _) => any_frame(&mut rng),
         });
     }
-    // A value that never comes would take the replies before it down with it in stock memcached;
-    // none is longer than this.
+    // Pad by more than the longest value, because stock memcached drops earlier replies if a value
+    // stays incomplete.
     if text {
         stream.extend(b"\n".repeat(110));
     }
     stream
 }
 
-/// A stream of meta commands, without what 1.6.18 does not know or answers with another text.
+/// A stream of meta commands, without requests that 1.6.18 lacks or answers with another text.
 pub(crate) fn meta_stream(seed: u64) -> Vec<u8> {
     let mut rng = Rng(seed);
     let mut stream = Vec::new();
@@ -43,10 +43,10 @@ pub(crate) fn meta_stream(seed: u64) -> Vec<u8> {
     stream
 }
 
-/// No `h`, because memcached takes an item that `N` has made for one that was fetched, and we do not.
-/// No `T` below 0, whose `t` wraps; no number of seconds that is shown; no quiet `ma` that makes
-/// an item, which 1.6.18 answers. Numbers have a key of their own: an item forgets its marks when
-/// a number grows, and when a reply before it in the same pipeline still holds it.
+/// No `h`, because memcached takes an item that `N` has made for one that was fetched, and we do
+/// not. No `T` below 0, whose `t` wraps; no number of seconds that is shown; no quiet `ma` that
+/// makes an item, which 1.6.18 answers. Numbers have a key of their own: an item forgets its marks
+/// when a number grows, and when a reply before it in the same pipeline still holds it.
 fn meta(rng: &mut Rng) -> Vec<u8> {
     let key = rng.pick(&["a", "b", "foo", "Zm9v"]);
     let value = rng.pick(VALUES);
@@ -75,7 +75,7 @@ fn meta(rng: &mut Rng) -> Vec<u8> {
             "md" => rng.pick(&["k", "q", "Oo", "CAS", "I", "I", "b", "C0"]),
             _ => rng.pick(&["v", "v", "k", "N0", "J9", "D5", "t", "c", "Ox", "CAS", "MI", "M+"]),
         };
-        // `md` has another text for what is wrong with its flags.
+        // `md` has another error text for bad flags in 1.6.18.
         let repeats = used.contains(&flag[..1]) || (flag == "b" && key != "Zm9v");
         // 1.6.18 does not remember of an item made by `N` that its key came in base64.
         if (flag == "N0" && used.contains('b')) || (flag == "b" && used.contains('N')) {
@@ -119,7 +119,7 @@ pub(crate) fn header(
     [&start[..], &cas.to_be_bytes()].concat()
 }
 
-/// Ends a transcript, so that what came before it is seen to be over.
+/// A VERSION request, whose reply shows that all earlier requests have been processed.
 pub(crate) fn version() -> Vec<u8> {
     header(0x0b, 0, 0, 0, 0)
 }
@@ -151,7 +151,7 @@ fn line(rng: &mut Rng) -> Vec<u8> {
     .into_bytes()
 }
 
-/// Words in no order. No `flush_all`, which would strike some seconds later.
+/// A line of random words. `flush_all` is left out, because it could take effect seconds later.
 fn any_line(rng: &mut Rng) -> Vec<u8> {
     let mut words = vec![rng.pick(NAMES)];
     for _ in 0..rng.below(7) {
@@ -190,7 +190,7 @@ fn any_frame(rng: &mut Rng) -> Vec<u8> {
     }
 }
 
-/// No item's: memcached's are far smaller, and ours do not get so far either.
+/// A cas unique that no item has, because neither server counts that far.
 pub(crate) const WRONG_CAS: u64 = u64::MAX - 1;
 
 /// SplitMix64: same seed, same sequence, on every machine and in every release.
@@ -211,9 +211,9 @@ impl Rng {
 }
 
 const KEYS: &[&str] = &["a", "b", "c", "noreply", "0"];
-/// Nothing that becomes shorter by `incr`, and no `decr`: stock memcached pads a number to its old
-/// length, but not while a reply before it in the same pipeline still holds the old value. No
-/// value of blanks alone: there `incr` reads on into whatever memory is behind.
+/// The streams have no value that `incr` shortens, and no `decr`: stock memcached pads a number to
+/// its old length, but not while an earlier reply in the pipeline holds the old value. No value is
+/// all blanks, because memcached's `incr` would read past its end.
 const VALUES: &[&str] = &["", "5", "99", "100", "-1", "12abc", "hello", "x\r\n"];
 const NUMBERS: &[&str] = &["0", "50", "7", "100", "+3", "-1", "x", "18446744073709551615", "50\t2"];
 const FLAGS: &[&str] = &["0", "0", "7", "4294967301", "18446744073709551615", "-1"];

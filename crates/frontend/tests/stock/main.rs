@@ -1,8 +1,8 @@
 //! The same bytes to us and to stock memcached 1.6.18: the replies must be equal, byte for byte.
 //!
 //! "We" is one node without replication. The stock server is the one installed here; where there is
-//! none, or another version, there is nothing to compare with, and the test says so. Cas uniques are
-//! other numbers: that they mean the same is compared by `tests/run cluster:differential`.
+//! none, or another version, there is nothing to compare with, and the test says so. Cas uniques
+//! are other numbers: that they mean the same is compared by `tests/run cluster:differential`.
 
 mod generator;
 mod golden;
@@ -39,7 +39,7 @@ fn random_streams_get_the_same_replies() -> io::Result<()> {
     Ok(())
 }
 
-/// Method: as above, with meta commands and the classic ones that see the same items.
+/// Method: seeded streams of meta commands, mixed with classic commands on the same items.
 #[test]
 fn random_meta_streams_get_the_same_replies() -> io::Result<()> {
     let Some(pair) = Pair::start()? else { return Ok(()) };
@@ -70,7 +70,7 @@ fn text_transcripts() -> Vec<Vec<u8>> {
         format!("set k 0 0 1\r\n1\r\nset k 0 0 1048576\r\n{over}\r\nget k\r\nversion\r\n"),
         format!("set k 0 0 1\r\n1\r\nadd k 0 0 1048576\r\n{over}\r\nget k\r\nversion\r\n"),
         format!("set k 0 0 1\r\n1\r\nset k 0 0 1048576 noreply\r\n{over}\r\nget k\r\nversion\r\n"),
-        // The block is longer than it says, and what is behind it is commands.
+        // The block is longer than announced, and the surplus is parsed as commands.
         format!("set k 0 0 1048576\r\n{over}xx\r\nget k\r\n"),
         " ".repeat(2_100),
         format!("set {}", "x".repeat(3_000)),
@@ -136,7 +136,7 @@ const TEXT: &[&str] = &[
      stats detail off\r\nstats reset\r\n",
     "stats cachedump\r\nstats cachedump 1\r\nstats cachedump x 1\r\nstats cachedump 64 0\r\n\
      stats cachedump 63 0\r\n",
-    // Hanging up, stock memcached forgets the replies before it too.
+    // When stock memcached hangs up, it drops the earlier replies too.
     "GET / HTTP/1.0\r\nversion\r\n",
     "DELETE HTTP/1.1\r\nversion\r\n",
     "xx HTTP/1\r\nversion\r\n",
@@ -191,7 +191,7 @@ fn binary_transcripts() -> Vec<Vec<u8>> {
     for topic in ["detail", "detail on", "detail off", "foo", "resetx"] {
         transcripts.push([frame(0x10, 0, b"", topic.as_bytes(), b""), version()].concat());
     }
-    // A missing item is not created, or is.
+    // An exptime of all ones leaves a missing item missing; 0 creates it.
     for exptime in [0xff, 0] {
         for opcode in [0x05, 0x06, 0x15, 0x16] {
             let extras = [&[0; 7][..], &[5], &[0; 7], &[9], &[exptime; 4]].concat();
@@ -212,8 +212,8 @@ fn set(key: &[u8], value: &[u8]) -> Vec<u8> {
     frame(0x01, 0, &[0, 0, 0, 3, 0, 0, 0, 0], key, value)
 }
 
-/// A well-formed request of any opcode. With a cas unique, memcached counts a missing item from its initial
-/// value, and we do not.
+/// A well-formed request of any opcode. With a cas unique, memcached counts a missing item from its
+/// initial value, and we do not.
 fn whole(opcode: u8, cas: u64) -> Vec<u8> {
     let extras = vec![0; extras_len(opcode)];
     match opcode {

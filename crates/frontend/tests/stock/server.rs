@@ -1,4 +1,4 @@
-//! Stock memcached and a node of ours, and how to ask both the same thing.
+//! Runs stock memcached and a node, and compares their replies.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
@@ -7,14 +7,15 @@ use std::time::{Duration, Instant};
 
 use frontend::testing::{self, OneNode};
 
-/// Both, running; our threads end with the process.
+/// A running memcached and a running node, whose threads end with the process.
 pub(crate) struct Pair {
     memcached: Memcached,
     ours: SocketAddr,
 }
 
 impl Pair {
-    /// Starts both, or says why there is nothing to compare with.
+    /// Starts both servers. Without memcached 1.6.18, reports the test as skipped and returns
+    /// `None`.
     pub(crate) fn start() -> io::Result<Option<Self>> {
         let installed = match Command::new("memcached").arg("-V").output() {
             Ok(output) => String::from_utf8_lossy(&output.stdout).trim().to_owned(),
@@ -29,15 +30,16 @@ impl Pair {
         Ok(Some(Self { memcached, ours }))
     }
 
-    /// Sends a stream to both and compares all that comes back until the end of the connection. Both
-    /// start empty.
+    /// Empties both servers, sends `stream` to each, and compares all replies until the connection
+    /// closes.
     ///
     /// # Panics
     ///
     /// If the replies differ in anything but cas uniques and the version.
     pub(crate) fn compare(&self, stream: &[u8]) -> io::Result<()> {
         let [theirs, ours] = [self.memcached.address, self.ours].map(|address| {
-            // A flush would leave what is stored within the same second to luck.
+            // Delete instead of flushing, because a flush may also hit items stored in the same
+            // second.
             let deletes = KEYS.map(|key| format!("delete {key} noreply\r\n")).concat();
             ask(address, format!("{deletes}mn\r\n").as_bytes())?;
             ask(address, stream).map(|replies| comparable(&replies))
@@ -56,7 +58,7 @@ impl Pair {
     }
 }
 
-/// Stock memcached, which ends with the value.
+/// A stock memcached process, killed on drop.
 pub(crate) struct Memcached {
     process: Child,
     pub(crate) address: SocketAddr,
@@ -94,13 +96,13 @@ impl Memcached {
 
 impl Drop for Memcached {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
-/// Says so past cargo's capture, for `tests/run`.
+/// Reports a skipped test to `tests/run`, bypassing cargo's output capture.
 pub(crate) fn skipped(why: &str) {
     let _ = writeln!(io::stderr(), "\nSKIPPED, NOTHING WAS PROVED: {why}");
 }
@@ -109,7 +111,7 @@ fn ask(address: SocketAddr, stream: &[u8]) -> io::Result<Vec<u8>> {
     let mut socket = TcpStream::connect(address)?;
     socket.set_read_timeout(Some(DEADLINE))?;
     socket.set_write_timeout(Some(DEADLINE))?;
-    // It may hang up in the middle; what it said until then is what counts.
+    // The server may close early; its replies up to then are compared.
     let _ = socket.write_all(stream);
     let _ = socket.shutdown(Shutdown::Write);
     let mut replies = Vec::new();
@@ -168,7 +170,7 @@ fn shown(bytes: &[u8]) -> String {
     bytes.get(..bytes.len().min(4_000)).unwrap_or_default().escape_ascii().to_string()
 }
 
-/// All that the streams store.
+/// All keys that the streams store.
 const KEYS: [&str; 13] =
     ["a", "b", "c", "k", "n", "s", "x", "0", "noreply", "t\tb", "nope", "foo", "Zm9v"];
 const BINARY_REPLY: u8 = 0x81;
