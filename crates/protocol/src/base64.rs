@@ -1,8 +1,8 @@
 //! Base64 as memcached reads and writes it.
 //!
-//! By hand, because memcached's decoder is its own: it skips every byte that is no digit, takes
-//! `=` for a digit of value 0, ends at the first group that holds one, and ignores surplus bits.
-//! Sloppy base64 names the same item in both programs.
+//! The decoder is written by hand, because memcached's is not standard: it skips every byte that is
+//! no digit, takes `=` for a digit of value 0, ends at the first group with a `=`, and ignores
+//! surplus bits. Sloppy base64 must name the same item in both programs.
 //!
 //! Source: memcached 1.6.18, `base64.c`.
 
@@ -13,7 +13,7 @@ use operation::KEY_LEN_MAX;
 /// Room for a key that came in base64.
 pub type KeyBuffer = [u8; KEY_LEN_MAX];
 
-/// The length of what `text` decodes to, if it does.
+/// The decoded length of `text`, or `None` if `text` is invalid.
 pub(crate) fn decoded_len(text: &[u8]) -> Option<usize> {
     decode(text, &mut [0; KEY_LEN_MAX]).map(<[u8]>::len)
 }
@@ -48,7 +48,6 @@ pub(crate) fn decode<'b>(encoded: &[u8], buffer: &'b mut KeyBuffer) -> Option<&'
     buffer.get(..len).filter(|key| !key.is_empty())
 }
 
-/// Encodes a key.
 pub(crate) fn encode(key: &[u8], out: &mut impl BufMut) {
     for bytes in key.chunks(3) {
         let mut padded = [0; 4];
@@ -95,7 +94,7 @@ const GROUP_LEN: usize = 4;
 mod tests {
     use super::*;
 
-    /// The length that memcached 1.6.18's `base64_decode` returns for each, with 0 for a failure.
+    /// The cases follow memcached 1.6.18's `base64_decode`; `None` is a failure.
     #[test]
     fn decodes_what_memcached_decodes() {
         let cases: &[(&[u8], Option<&[u8]>)] = &[
@@ -113,7 +112,7 @@ mod tests {
             (b"!-_.", None),
             // Bytes that are no digits are skipped, wherever they are.
             (b"Zm-9!v", Some(b"foo")),
-            // Surplus bits are ignored, and so is what comes behind the padding.
+            // Surplus bits and groups after the padding are ignored.
             (b"Zm9=", Some(b"fo")),
             (b"Zg==Zm9v", Some(b"f")),
             (b"Zg==Zm9", None),

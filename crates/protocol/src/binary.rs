@@ -9,9 +9,9 @@
 //!  24: extras, key, value
 //! ```
 //!
-//! Data type and reserved bytes are ignored, as memcached does. Everything that can be judged by
-//! the header alone is judged by it, before any of the body has arrived: a length that lies is
-//! not waited for. Deliberately different from 1.6.18, which loses step there:
+//! Data type and reserved bytes are ignored, as in memcached. The header is validated before the
+//! body arrives, so that the parser never waits for an invalid length. These cases deliberately
+//! differ from 1.6.18, which loses the framing in them:
 //!
 //! - An unknown opcode's body is dropped once (1.6.18 drops its key and extras twice).
 //! - A value where the opcode has none (GAT, TOUCH, STAT) is malformed.
@@ -59,7 +59,7 @@ pub(crate) fn parse<'a>(input: &'a [u8], limits: &Limits, auth: AuthState) -> St
         Shape::Unknown => return Step::refused(ProtocolError::UnknownCommand, reply_to, consumed),
     }
 
-    // Extras and key first: they say whether the value is wanted at all.
+    // Wait for extras and key first, because they decide whether the value is buffered at all.
     let Some((extras, rest)) = body.split_at_checked(header.extras_len.into()) else {
         return Step::More { needed: header.value_at(), scanned: 0 };
     };
@@ -102,7 +102,7 @@ enum Shape {
 
 impl Header {
     fn decode(header: &[u8; HEADER_LEN]) -> Self {
-        // The array is as long as all that is taken from it, so `Buf` does not run out.
+        // The reads add up to `HEADER_LEN`, so `Buf` cannot panic.
         let mut header = header.as_slice();
         header.advance(1);
         let opcode = header.get_u8();
@@ -129,7 +129,7 @@ impl Header {
         HEADER_LEN + usize::from(self.extras_len) + usize::from(self.key_len)
     }
 
-    /// Begins or continues a SASL authentication.
+    /// Whether the request begins or continues a SASL authentication.
     fn is_sasl(&self) -> bool {
         matches!(self.opcode, opcode::SASL_AUTH | opcode::SASL_STEP)
     }
@@ -162,7 +162,7 @@ impl Header {
         };
         match self.opcode {
             _ if too_long || !well_formed => Shape::Malformed,
-            // Without SASL these are unknown, but not before their shape has been looked at.
+            // Without SASL these opcodes are unknown, but their lengths are checked first.
             SASL_LIST | SASL_AUTH | SASL_STEP if auth == AuthState::Open => Shape::Unknown,
             SASL_LIST | SASL_AUTH | SASL_STEP => Shape::Known,
             GET..=PREPENDQ | TOUCH..=GATQ | GATK | GATKQ => Shape::Known,
@@ -196,7 +196,7 @@ impl Header {
         }
     }
 
-    /// The request, all of whose parts are here and of the length that the opcode asks for.
+    /// Builds the request from complete parts, whose lengths `shape` has checked.
     fn request<'a>(
         &self,
         extras: &'a [u8],
@@ -243,7 +243,7 @@ fn arithmetic<'a>(
     mut extras: &'a [u8],
     cas: Option<CasUnique>,
 ) -> Request<'a> {
-    // `shape` has seen to the 20 bytes; without them these would read as zeros.
+    // `shape` has checked that the extras have 20 bytes, so the defaults are never used.
     let delta = extras.try_get_u64().unwrap_or_default();
     let value = extras.try_get_u64().unwrap_or_default();
     let exptime = extras.try_get_u32().unwrap_or_default();
@@ -252,7 +252,7 @@ fn arithmetic<'a>(
     Request::Arithmetic(Arithmetic { direction, key, delta, initial, cas, ..Arithmetic::default() })
 }
 
-/// memcached compares names by their beginning here, but for those that come last.
+/// As in memcached, `reset`, `settings` and `detail` match by prefix, and other topics exactly.
 fn stats_topic(name: &[u8]) -> Result<StatsTopic<'_>, ProtocolError> {
     if name.is_empty() {
         return Ok(StatsTopic::General);

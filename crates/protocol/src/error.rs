@@ -32,12 +32,12 @@ pub enum ProtocolError {
     BadDelta,
     /// The exptime is not a number.
     BadExptime,
-    /// A known command with a key too long or a number that is none; in binary, extras, key and
-    /// body that do not fit the opcode.
+    /// A known command with an overlong key or an invalid number; in binary, extras, key and body
+    /// that do not fit the opcode.
     BadFormat,
-    /// `lru tune` with factors that are not.
+    /// `lru tune` with an age factor that is not positive.
     BadLruAges,
-    /// `lru tune` with shares that do.
+    /// `lru tune` with hot and warm shares that together exceed 80 percent.
     BadLruShares,
     /// `ma` with a flag that is unknown, repeated or has a bad argument.
     BadMetaArithmeticFlag,
@@ -63,26 +63,26 @@ pub enum ProtocolError {
     CacheDumpNotAllowed,
     /// `lru_crawler` of a slab class that cannot exist.
     CrawlerClass,
-    /// A meta flag that was there before, or is no ASCII.
+    /// A meta flag that is repeated, or is not ASCII.
     DuplicateMetaFlag,
     /// The operator has forbidden `flush_all` (`-F`).
     FlushNotAllowed,
     /// `cache_memlimit` with a number that must be meant in bytes.
     MemlimitNotMegabytes,
-    /// `cache_memlimit` below what the largest item needs.
+    /// `cache_memlimit` below twice the largest item (`-I`), or above `-m`.
     MemlimitOutOfBounds,
     /// `cache_memlimit` below 8 MiB.
     MemlimitTooSmall,
     /// The operator has forbidden dumps (`-X`).
     MetaDumpNotAllowed,
-    /// The peer does not speak the protocol (a line without end, HTTP, a bad magic byte): close
-    /// without a word.
+    /// The client does not speak the protocol (a line without end, HTTP, a bad magic byte), so the
+    /// connection is closed without a reply.
     NotMemcached,
     /// A meta opaque (`O`) of more than 31 bytes.
     OpaqueTooLong,
-    /// `shutdown`, which is off.
+    /// `shutdown` without `-A`, in the words of 1.6.18.
     ShutdownNotEnabled,
-    /// `shutdown`, which is off, as 1.6.45 says it.
+    /// `shutdown` without `-A`, in the words of 1.6.45.
     ShutdownNotEnabledServer,
     /// The item would be larger than [`crate::Limits::item_len_max`].
     TooLarge,
@@ -155,7 +155,7 @@ impl ProtocolError {
 /// A request that was refused: answer, drop the bytes, and go on or close.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Refusal<'a> {
-    /// The answer; give it to [`ReplyTo::error`].
+    /// The error to pass to [`ReplyTo::error`].
     pub error: ProtocolError,
     /// The way to reply, if there is a reply at all (`noreply`).
     pub reply_to: ReplyTo,

@@ -6,16 +6,15 @@
 //!                      +--> Refusal             +--> ReplyTo::stored, hit, miss, ... --> bytes
 //! ```
 //!
-//! Three dialects come out as one tree of [`Request`]s: binary, told by the first byte of a
-//! connection, and classic text and meta, told by the first word of each line. [`ReplyTo`]
-//! remembers what the answer needs to look like, so that no other module has to know which dialect a
-//! client speaks.
+//! Three dialects are parsed into one [`Request`] type: binary, detected by the first byte of a
+//! connection, and classic text and meta, detected by the first word of each line. [`ReplyTo`]
+//! records the format of the reply, so that no other module has to know the client's dialect.
 //!
 //! # Layout
 //!
-//! Read in this order: `parser` (the caller's contract), `request` and crate `operation` (what is asked),
-//! `error`, `text`, `text/meta` and `binary` (the parsers), `reply` with `reply/text`, `reply/meta`
-//! and `reply/binary` (the encoders).
+//! Read in this order: `parser` (the caller's contract), `request` and crate `operation` (what is
+//! asked), `error`, `text`, `text/meta` and `binary` (the parsers), `reply` with `reply/text`,
+//! `reply/meta` and `reply/binary` (the encoders).
 //!
 //! # Invariants
 //!

@@ -1,4 +1,4 @@
-//! The entry to both parsers, and what they must remember between reads.
+//! The entry to the text and binary parsers, and their state between reads.
 
 use crate::step::{AuthState, Step};
 use crate::{Limits, Parsed, Refusal, binary, text};
@@ -8,15 +8,15 @@ use crate::{Limits, Parsed, Refusal, binary, text};
 pub enum Protocol {
     /// 24-byte headers, magic 0x80.
     Binary,
-    /// Lines.
+    /// Lines of classic or meta commands.
     Text,
 }
 
 /// The parser of one connection.
 ///
-/// It holds no bytes: the caller keeps everything not yet consumed and passes it, from its first
-/// byte, to [`parse`](Self::parse) whenever more has arrived. What the parser remembers is how
-/// far that front has been looked at, so that a long request is not scanned again and again.
+/// The parser holds no bytes: the caller keeps all unconsumed input and passes it, from its first
+/// byte, to [`parse`](Self::parse) whenever more has arrived. The parser remembers how far it has
+/// scanned, so that a long request is not scanned repeatedly.
 ///
 /// ```
 /// use protocol::{Admin, Limits, Parser, Request};
@@ -39,7 +39,7 @@ pub struct Parser {
 }
 
 impl Parser {
-    /// A parser that tells the dialect by the first byte.
+    /// A parser that detects the dialect by the first byte.
     pub fn new() -> Self {
         Self { protocol: None, auth: AuthState::Open, needed: 1, scanned: 0 }
     }
@@ -50,7 +50,7 @@ impl Parser {
         Self { auth: AuthState::SaslRequired, ..Self::with_protocol(Protocol::Binary) }
     }
 
-    /// A text parser that lets nothing through but [`Request::Authenticate`] (`-Y`), until
+    /// A text parser that lets nothing through but [`crate::Admin::Authenticate`] (`-Y`), until
     /// [`Parser::mark_authenticated`].
     pub fn with_text_auth() -> Self {
         Self { auth: AuthState::TextRequired, ..Self::with_protocol(Protocol::Text) }
@@ -74,9 +74,9 @@ impl Parser {
         Self { protocol: Some(protocol), ..Self::new() }
     }
 
-    /// The length that the unconsumed input must reach before another call can give more than
-    /// `Ok(None)`. At most one item, one key and one header beyond what has been looked at, so
-    /// it may be used to size the buffer.
+    /// The length that the unconsumed input must reach before `parse` can return more than
+    /// `Ok(None)`. The length exceeds the scanned input by at most one item, one key and one
+    /// header, so it may be used to size the buffer.
     pub fn needed(&self) -> usize {
         self.needed
     }

@@ -31,8 +31,8 @@ use crate::{DumpForm, ProtocolError};
 pub enum ReplyTo {
     /// Answer in frames.
     Binary(BinaryReply),
-    /// Answer in lines that begin with two letters. The reply of a request that was carried out
-    /// is encoded by [`MetaReply`] itself: the methods here do not know what it shows of an item.
+    /// Answer in lines that begin with two letters. [`MetaReply`] itself encodes the reply to an
+    /// executed request, because the methods here lack the item's fields.
     Meta(MetaReply),
     /// Answer in lines.
     Text(TextReply),
@@ -94,7 +94,7 @@ impl ReplyTo {
         }
     }
 
-    /// The number that arithmetic came to.
+    /// Appends the result of an increment or decrement.
     pub fn number(self, value: u64, cas: u64, out: &mut impl BufMut) {
         match self {
             Self::Binary(reply) => reply.success(cas, b"", &value.to_be_bytes(), out),
@@ -136,14 +136,14 @@ impl ReplyTo {
 
 /// Answers to reads.
 impl ReplyTo {
-    /// An item, with its value copied.
+    /// Appends a hit, with a copy of the value.
     pub fn hit(self, key: &[u8], flags: u32, cas: u64, value: &[u8], out: &mut impl BufMut) {
         self.hit_header(key, flags, cas, value.len(), out);
         out.put_slice(value);
         out.put_slice(self.hit_trailer());
     }
 
-    /// Writes the part of a hit before the value, for a value that is sent from where it lies.
+    /// Appends the part of a hit before the value, so that the value can be sent without a copy.
     pub fn hit_header(
         self,
         key: &[u8],
@@ -163,7 +163,7 @@ impl ReplyTo {
         }
     }
 
-    /// Writes the part of a hit behind the value.
+    /// Returns the bytes that follow the value of a hit.
     pub fn hit_trailer(self) -> &'static [u8] {
         match self {
             Self::Binary(_) => b"",
@@ -200,7 +200,7 @@ impl ReplyTo {
 
 /// Statistics.
 impl ReplyTo {
-    /// One of them. An empty `key` would end them early, so it is not sent.
+    /// Appends one statistic. An empty `key` is skipped, because it would end the list early.
     pub fn stat(self, key: &[u8], value: &[u8], out: &mut impl BufMut) {
         match self {
             _ if key.is_empty() => {}
@@ -210,7 +210,7 @@ impl ReplyTo {
         }
     }
 
-    /// There are no more of them.
+    /// Ends the list of statistics.
     pub fn stats_end(self, out: &mut impl BufMut) {
         match self {
             Self::Binary(reply) => reply.success(0, b"", b"", out),
@@ -230,8 +230,8 @@ impl ReplyTo {
 
     /// One key of `stats cachedump`; `deadline_s` is in unix seconds, 0 for none.
     ///
-    /// A key that came by binary may hold line ends, with which its owner could forge replies to
-    /// another client; control bytes and spaces are sent as `%XX`.
+    /// Control bytes and spaces are sent as `%XX`, because a key from the binary protocol may
+    /// contain line ends, with which one client could forge replies to another.
     pub fn cachedump_item(
         self,
         key: &[u8],
@@ -265,7 +265,7 @@ impl ReplyTo {
         }
     }
 
-    /// There are no more items.
+    /// Ends a dump.
     pub fn dump_end(self, form: DumpForm, out: &mut impl BufMut) {
         if let Self::Text(_) = self {
             out.put_slice(match form {
@@ -292,21 +292,21 @@ impl ReplyTo {
         }
     }
 
-    /// SASL: what there is to say, mechanisms or that it worked.
+    /// Appends a SASL success; `text` is the list of mechanisms or the confirmation of a login.
     pub fn sasl(self, text: &str, out: &mut impl BufMut) {
         if let Self::Binary(reply) = self {
             reply.success(0, b"", text.as_bytes(), out);
         }
     }
 
-    /// SASL: the client is to go on.
+    /// Asks the client for the next SASL step.
     pub fn sasl_continue(self, out: &mut impl BufMut) {
         if let Self::Binary(reply) = self {
             reply.frame(Status::AuthContinue, 0, b"", b"", 0, out);
         }
     }
 
-    /// This node cannot answer now, or does not know what became of the write.
+    /// Replies that the node is unavailable, or that the outcome of a write is unknown.
     ///
     /// Text and meta: `SERVER_ERROR <text>`; binary: status 0x84 with `text` as its body. `text`
     /// must be one line. With `noreply` nothing is sent, as a client that waits for no answer
@@ -321,7 +321,7 @@ impl ReplyTo {
         lines.words(b"SERVER_ERROR ", text.as_bytes(), out);
     }
 
-    /// Whether the client waits for no success of this write (`noreply`, a quiet opcode).
+    /// Whether the reply to a successful write is suppressed (`noreply`, `q`, a quiet opcode).
     pub fn is_quiet(self) -> bool {
         match self {
             Self::Binary(reply) => is_quiet(reply.opcode),

@@ -1,7 +1,7 @@
 //! The requests of clients, in one tree for all dialects.
 //!
-//! A request says what is to be done; what of an item a meta command wants to be shown is kept in
-//! [`crate::MetaReply`].
+//! A request describes the operation; [`crate::MetaReply`] holds the fields that a meta command
+//! wants in its reply.
 
 use operation::{Arithmetic, CasUnique, Delete, Expiry, MetaGet, Store};
 
@@ -11,7 +11,7 @@ use crate::words::{Words, without_cr};
 /// One request, borrowed from the bytes it was read from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request<'a> {
-    /// About the connection or the node, and not about items.
+    /// A request about the connection or the node.
     Admin(Admin<'a>),
     /// `incr`, `decr`, `ma`.
     Arithmetic(Arithmetic<'a>),
@@ -26,17 +26,17 @@ pub enum Request<'a> {
     Dump {
         /// The fields of each item in the dump.
         form: DumpForm,
-        /// A class of items; all there are is class 1.
+        /// The slab classes to dump; all items are in class 1.
         classes: DumpClasses,
     },
     /// `flush_all`.
     FlushAll {
-        /// When; `Never` means now as well.
+        /// The time of the flush; `Never` also means at once.
         expiry: Expiry,
     },
     /// `get`, `gets`.
     Get {
-        /// One or more.
+        /// The keys, at least one.
         keys: Keys<'a>,
     },
     /// `gat`, `gats`: sets a new exptime and reads.
@@ -46,7 +46,7 @@ pub enum Request<'a> {
         /// The keys; there may be none, because `gat 10` without a key is served.
         keys: Keys<'a>,
     },
-    /// `me`: shows what is known of an item ([`crate::MetaReply::debug_item`]).
+    /// `me`: shows the metadata of an item ([`crate::MetaReply::debug_item`]).
     MetaDebug {
         /// The item's key.
         key: &'a [u8],
@@ -59,7 +59,7 @@ pub enum Request<'a> {
         get: MetaGet<'a>,
         /// `C`: the value is left out when this is the item's cas unique.
         unless_cas: Option<CasUnique>,
-        /// `u`: the access does not count as one.
+        /// `u`: the read does not count as a use of the item.
         no_bump: bool,
     },
     /// `refresh_certs`.
@@ -75,8 +75,8 @@ pub enum Request<'a> {
     },
     /// `watch`: the connection shows events from now on.
     Watch {
-        /// Which; `None` for an unknown word ([`crate::ProtocolError::UnknownCommand`], where it is
-        /// allowed at all).
+        /// The events to show. `None` stands for an unknown word, which gets
+        /// [`crate::ProtocolError::UnknownCommand`] if `watch` is allowed.
         topics: Option<WatchTopics>,
     },
 }
@@ -92,42 +92,42 @@ pub enum Admin<'a> {
     Authenticate {
         /// The name of the user.
         user: &'a [u8],
-        /// The secret.
+        /// The user's password.
         password: &'a [u8],
     },
     /// `mn`: answer ([`crate::ReplyTo::done`]) once everything before it has been answered.
     MetaNoop,
     /// Binary only: answer once everything before it has been answered.
     Noop,
-    /// Close the connection after what came before, and this ([`crate::ReplyTo::done`]: an
-    /// answer for QUIT, silence for QUITQ and a text `quit`), have been answered.
+    /// Closes the connection after the replies to all earlier requests. [`crate::ReplyTo::done`]
+    /// replies to QUIT, and is silent for QUITQ and a text `quit`.
     Quit,
     /// SASL AUTH: begins a conversation; answered by [`crate::ReplyTo::sasl`],
     /// [`crate::ReplyTo::sasl_continue`] or [`crate::ProtocolError::AuthFailed`].
     SaslAuth {
         /// The name of the mechanism, at most 32 bytes.
         mechanism: &'a [u8],
-        /// The client's first words; may be empty.
+        /// The client's initial response; may be empty.
         data: &'a [u8],
     },
-    /// SASL LIST MECHS: answered by [`crate::ReplyTo::sasl`] with names and spaces.
+    /// SASL LIST MECHS: answered by [`crate::ReplyTo::sasl`] with names separated by spaces.
     SaslList,
     /// SASL STEP: goes on with a conversation, as [`Admin::SaslAuth`].
     SaslStep {
-        /// As in the request that began it.
+        /// The name of the mechanism, as in [`Admin::SaslAuth`].
         mechanism: &'a [u8],
-        /// The client's next words.
+        /// The client's next response.
         data: &'a [u8],
     },
     /// `shutdown`.
     Shutdown {
-        /// Whether it was `shutdown graceful`; `None` for an unknown word
-        /// ([`crate::ProtocolError::BadShutdownMode`], where it is allowed at all).
+        /// Whether the request is `shutdown graceful`. `None` stands for an unknown word, which
+        /// gets [`crate::ProtocolError::BadShutdownMode`] if `shutdown` is allowed.
         graceful: Option<bool>,
     },
     /// `stats`.
     Stats {
-        /// Which of them.
+        /// The requested statistics.
         topic: StatsTopic<'a>,
     },
     /// `verbosity`.
@@ -140,7 +140,7 @@ pub enum Admin<'a> {
 }
 
 impl<'a> Request<'a> {
-    /// The request with the key itself, where a meta command has it in base64 (`b`).
+    /// Decodes the request's key into `buffer`, if a meta command sent the key in base64 (`b`).
     #[expect(clippy::wildcard_enum_match_arm, reason = "no other key can be in base64")]
     pub fn with_decoded_key<'b>(self, buffer: &'b mut KeyBuffer) -> Request<'b>
     where
@@ -171,7 +171,8 @@ impl<'a> Request<'a> {
     }
 }
 
-/// The key itself; in `buffer` if it came in base64, which [`crate::Parser`] has checked to decode.
+/// Returns `key`, decoded into `buffer` if `base64` is set. [`crate::Parser`] has validated the
+/// encoding.
 pub fn decode_key<'b>(key: &'b [u8], base64: bool, buffer: &'b mut KeyBuffer) -> &'b [u8] {
     if base64 { base64::decode(key, buffer).unwrap_or_default() } else { key }
 }
@@ -190,7 +191,7 @@ pub enum DumpForm {
 pub enum DumpClasses {
     /// `all`, `hash`, or a list with class 1.
     All,
-    /// A list without class 1, in which there are none.
+    /// A list without class 1, which selects no item.
     Empty,
 }
 
@@ -199,15 +200,16 @@ pub enum DumpClasses {
 pub struct WatchTopics(u8);
 
 impl WatchTopics {
-    /// Connections that come and go.
+    /// Connections that open or close.
     pub const CONNEVENTS: Self = Self(1);
-    /// Items that make room.
+    /// Evicted items.
     pub const EVICTIONS: Self = Self(2);
     /// Keys read.
     pub const FETCHERS: Self = Self(4);
-    /// Stores and deletes.
+    /// Storage commands.
     pub const MUTATIONS: Self = Self(8);
-    /// No event: that of memcached's proxy, raw commands and system events, which there are not.
+    /// The empty set, which also stands for memcached's proxy, raw command and system events,
+    /// because these do not exist here.
     pub const NONE: Self = Self(0);
 
     /// Both sets together.
@@ -280,8 +282,8 @@ pub enum StatsDetail {
     On,
 }
 
-/// The keys of a get: an iterator over the line itself, none of them longer than
-/// [`KEY_LEN_MAX`].
+/// The keys of a get, as an iterator over the request's bytes. No key is longer than
+/// [`operation::KEY_LEN_MAX`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Keys<'a> {
     words: Words<'a>,

@@ -1,4 +1,4 @@
-//! The result of one look at the input, by either parser.
+//! The result of one call of the text or binary parser.
 
 use crate::{ProtocolError, Refusal, ReplyTo, Request, TextReply};
 
@@ -7,7 +7,7 @@ use crate::{ProtocolError, Refusal, ReplyTo, Request, TextReply};
 pub struct Parsed<'a> {
     /// The request.
     pub request: Request<'a>,
-    /// How to answer it.
+    /// The format of the reply.
     pub reply_to: ReplyTo,
     /// Bytes to drop from the front before parsing again: `0 < consumed <= input.len()`.
     pub consumed: usize,
@@ -16,7 +16,7 @@ pub struct Parsed<'a> {
 /// Whether clients must authenticate, and whether this one has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AuthState {
-    /// They need not, or this one has in text.
+    /// No authentication is required, or a text client has authenticated.
     Open,
     SaslPassed,
     /// Requests that are no part of SASL are refused.
@@ -24,7 +24,7 @@ pub(crate) enum AuthState {
     TextRequired,
 }
 
-/// The result of one look at the input.
+/// The result of one attempt to parse the input.
 pub(crate) enum Step<'a> {
     /// A valid prefix.
     More {
@@ -40,7 +40,7 @@ impl<'a> Step<'a> {
         Self::Request(Parsed { request, reply_to, consumed })
     }
 
-    /// Refused, and the stream goes on after `consumed` bytes.
+    /// Refuses the request; parsing resumes after `consumed` bytes.
     pub(crate) fn refused(error: ProtocolError, reply_to: ReplyTo, consumed: usize) -> Self {
         Self::Refused(Refusal::new(error, reply_to, consumed))
     }
@@ -57,12 +57,12 @@ impl<'a> Step<'a> {
         Self::Refused(Refusal { delete, base64, ..refusal })
     }
 
-    /// Answered, then closed: the peer's idea of where the next request starts is unknown.
+    /// Refuses the request and closes, because the start of the next request is unknown.
     pub(crate) fn fatal(error: ProtocolError, reply_to: ReplyTo, consumed: usize) -> Self {
         Self::Refused(Refusal { close: true, ..Refusal::new(error, reply_to, consumed) })
     }
 
-    /// Closed without a word.
+    /// Closes the connection without a reply.
     pub(crate) fn hang_up(consumed: usize) -> Self {
         let reply_to = ReplyTo::Text(TextReply { noreply: true, with_cas: false });
         Self::fatal(ProtocolError::NotMemcached, reply_to, consumed)

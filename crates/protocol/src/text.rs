@@ -50,7 +50,7 @@ pub(crate) fn parse<'a>(input: &'a [u8], scanned: usize, limits: &Limits) -> Ste
     CommandLine { line: without_cr(line), consumed: line_end + 1, block, limits }.parse()
 }
 
-/// Whether `input` begins like the only lines that may be long.
+/// Whether `input` begins like a get, the only kind of line that may exceed `LINE_LEN_MAX`.
 fn starts_like_get(input: &[u8]) -> bool {
     let spaces = input.iter().take_while(|byte| **byte == b' ').count();
     let command = input.get(spaces..).unwrap_or_default();
@@ -58,7 +58,7 @@ fn starts_like_get(input: &[u8]) -> bool {
     spaces <= LEADING_SPACES_MAX && prefixes.iter().any(|prefix| command.starts_with(prefix))
 }
 
-/// One command line, and what follows it.
+/// One command line, and the input after it.
 struct CommandLine<'a, 'l> {
     line: &'a [u8],
     /// Bytes of the line with its end.
@@ -119,7 +119,7 @@ impl<'a> CommandLine<'a, '_> {
 
     fn get(&self, words: Words<'a>, with_cas: bool) -> Step<'a> {
         let keys = Keys::words(words);
-        // One key too long spoils the line: a reply cannot be taken back once it has begun.
+        // Check all keys first, because an error cannot follow a reply that has begun.
         let mut longest = None;
         for key in keys.clone() {
             longest = longest.max(Some(key.len()));
@@ -155,8 +155,8 @@ impl<'a> CommandLine<'a, '_> {
             parse_i64(arguments.get(3)).and_then(|len| usize::try_from(len).ok()),
             if with_cas { parse_u64(arguments.get(4)).map(Some) } else { Some(None) },
         );
-        // Only the line is dropped: where its length is not to be trusted, the block is
-        // not either, and its lines are commands. 1.6.18 does so for every one of these errors.
+        // Drop only the line, because the length in a bad line cannot be trusted; the block is then
+        // parsed as commands. 1.6.18 does so for each of these errors.
         let (Ok(key), Some(flags), Some(exptime), Some(value_len @ ..=VALUE_LEN_MAX), Some(cas)) =
             words
         else {
@@ -172,7 +172,7 @@ impl<'a> CommandLine<'a, '_> {
         self.with_block(value_len, ReplyTo::Text(reply), store)
     }
 
-    /// A `cas` that lacks its cas unique: its block is dropped, where its length can be believed.
+    /// Refuses a `cas` that lacks its cas unique, and drops the block if the length is valid.
     fn store_without_cas(&self, arguments: &Arguments<'a>) -> Step<'a> {
         let value_len = parse_i64(arguments.get(3)).and_then(|len| usize::try_from(len).ok());
         let block_len = match value_len {
@@ -186,7 +186,7 @@ impl<'a> CommandLine<'a, '_> {
     /// The request with the value that follows the line.
     fn with_block(&self, value_len: usize, reply_to: ReplyTo, store: Store<'a>) -> Step<'a> {
         let consumed = self.consumed.saturating_add(value_len).saturating_add(2);
-        // Judged only when all of it is here, as the error drops exactly as much as the success.
+        // Wait for the whole block, because an error consumes as many bytes as a success.
         let Some((value, [cr, lf, ..])) = self.block.split_at_checked(value_len) else {
             return Step::More { needed: consumed, scanned: 0 };
         };
@@ -198,7 +198,7 @@ impl<'a> CommandLine<'a, '_> {
 
     fn delete(&self, arguments: &Arguments<'a>) -> Step<'a> {
         let reply = arguments.reply();
-        // A word behind the key was once a time to hold it; 0 is still taken.
+        // memcached accepts its obsolete hold time after the key only if the time is 0.
         let hold_is_zero = arguments.get(1) == b"0";
         let reply = match (arguments.count(), hold_is_zero, reply.noreply) {
             // The only word is the key, even if it is "noreply".
@@ -210,7 +210,8 @@ impl<'a> CommandLine<'a, '_> {
         self.answer(delete.map(Request::Delete), reply)
     }
 
-    /// The connection of a browser is closed, because a web page may use it; other clients get an error.
+    /// The connection of a browser is closed, because a web page may use it; other clients get an
+    /// error.
     fn unknown(&self, name: &[u8]) -> Step<'a> {
         let ours = match name {
             [] | [_] => true,
@@ -242,7 +243,7 @@ impl<'a> CommandLine<'a, '_> {
     }
 }
 
-/// A request, or what is wrong with its arguments.
+/// A request, or the error in its arguments.
 type Asked<'a> = Result<Request<'a>, ProtocolError>;
 
 fn arithmetic<'a>(direction: Direction, arguments: &Arguments<'a>) -> Asked<'a> {

@@ -17,7 +17,7 @@ impl<'a> Words<'a> {
         self.rest.len()
     }
 
-    /// Everything not yet taken, as one.
+    /// Takes the rest of the line as one word.
     pub(crate) fn take_rest(&mut self) -> Option<&'a [u8]> {
         let rest = std::mem::take(&mut self.rest);
         (!rest.is_empty()).then_some(rest)
@@ -38,7 +38,8 @@ impl<'a> Iterator for Words<'a> {
     }
 }
 
-/// A line of CR alone stays as it is in memcached; it is an unknown command either way.
+/// Strips a trailing CR. As in memcached, a line of CR alone is kept; such a line is refused either
+/// way.
 pub(crate) fn without_cr(line: &[u8]) -> &[u8] {
     match line {
         [line @ .., b'\r'] if !line.is_empty() => line,

@@ -39,8 +39,8 @@ proptest! {
     }
 }
 
-/// Invariant 4, for a line without end. Method: line ends put where the parser has been already
-/// must not be seen.
+/// Invariant 4, for a line without end. Method: overwrite the scanned bytes with line ends, which
+/// the parser must not notice.
 #[test]
 fn a_long_get_line_is_scanned_once() {
     let mut parser = Parser::new();
@@ -57,8 +57,8 @@ fn a_long_get_line_is_scanned_once() {
     assert_eq!(refusal.consumed, input.len(), "the line ends where the last read ended it");
 }
 
-/// Invariant 4, for a value. Method: what has been looked at turns to garbage that would close
-/// the connection; as long as the request cannot be whole, nobody looks.
+/// Invariant 4, for a value. Method: replace the scanned bytes with garbage that would close the
+/// connection; the parser must not notice while the request is incomplete.
 #[test]
 fn a_partial_value_is_not_looked_at() {
     let mut binary = vec![0x80, 0x01, 0, 1, 8, 0, 0, 0, 0, 0, 3, 9 + 0xe8];
@@ -83,7 +83,8 @@ fn a_partial_value_is_not_looked_at() {
     }
 }
 
-/// What a shell would see of `stream`, read in pieces of the given lengths, over and over.
+/// The requests and refusals in `stream` when it arrives in pieces, whose lengths cycle through
+/// `pieces`.
 fn events(stream: &[u8], pieces: &[usize]) -> Result<Vec<String>, TestCaseError> {
     let mut events = Vec::new();
     let mut parser = Parser::new();
@@ -102,7 +103,7 @@ fn events(stream: &[u8], pieces: &[usize]) -> Result<Vec<String>, TestCaseError>
                     front += parsed.consumed;
                 }
                 Err(refusal) if refusal.close => {
-                    // How much is dropped before closing matters to nobody.
+                    // The number of bytes dropped before a close is irrelevant.
                     events.push(format!("{:?} {:?}", refusal.error, refusal.reply_to));
                     return Ok(events);
                 }
@@ -118,7 +119,7 @@ fn events(stream: &[u8], pieces: &[usize]) -> Result<Vec<String>, TestCaseError>
             break;
         }
     }
-    // What is left, so that it is compared too.
+    // Record the unconsumed rest, so that it is compared too.
     events.push(format!("{:?}", stream.get(front..)));
     Ok(events)
 }
@@ -219,7 +220,7 @@ fn meta_request() -> BoxedStrategy<Vec<u8>> {
         .boxed()
 }
 
-/// Lines of the right words in no order.
+/// Lines of protocol words in random order.
 fn text_line() -> BoxedStrategy<Vec<u8>> {
     let words = select(vec![
         "set",
@@ -318,5 +319,5 @@ fn header(opcode: u8, (key_len, extras_len, body_len): (usize, u8, usize)) -> Ve
 
 const READ_LEN: usize = 16 * 1024;
 
-/// So small that some of the values do not fit.
+/// The item limit is so small that some generated values exceed it.
 const LIMITS: Limits = Limits { item_len_max: 95, compat: Compat::V1_6_18 };

@@ -66,7 +66,7 @@ fn requests() {
     let sixty: &[u8] = &[0, 0, 0, 60];
     let delta: &[u8] = &[0, 0, 0, 0, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 60];
     let delta_only: &[u8] = &[0, 0, 0, 0, 0, 0, 0, 5, 0, 0, 0, 0, 0, 0, 0, 9, 255, 255, 255, 255];
-    /// Opcodes, cas unique, extras, key, value, and what is wanted.
+    /// Opcodes, cas unique, extras, key, value, and the expected request.
     type Case<'a> = (&'a [u8], u64, &'a [u8], &'a [u8], &'a [u8], Request<'a>);
     #[rustfmt::skip]
     let cases: &[Case<'_>] = &[
@@ -214,7 +214,7 @@ fn unknown_opcodes() {
     assert_eq!(parse(&header(SASL_LIST, 0, 0, 0, 0)), want);
 }
 
-/// CVE-2013-7239 and its like: what is not asked for by SASL is not looked at before it.
+/// Before authentication, other requests are refused unread (CVE-2013-7239 and similar bugs).
 #[test]
 fn only_sasl_and_the_version_pass_before_authentication() {
     let open = [SASL_LIST, SASL_AUTH, SASL_STEP, VERSION];
@@ -268,8 +268,8 @@ fn a_bad_magic_byte_is_hung_up_on() {
     }
 }
 
-/// A value that could not be stored is dropped as it comes; the key has to be here, though, as
-/// a SET deletes what it could not replace.
+/// An oversized value is dropped as it arrives. The refusal waits for the key, because a refused
+/// SET deletes the old item.
 #[test]
 fn a_value_too_large_is_dropped_unread() {
     let fits = u32::try_from(LIMITS.item_len_max).unwrap() - 59 - 1;

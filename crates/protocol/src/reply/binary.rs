@@ -19,7 +19,7 @@ use crate::opcode::{self, is_quiet};
 /// How to answer a binary request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct BinaryReply {
-    /// The request's opcode: it is repeated, and says which replies are wanted.
+    /// The request's opcode, which the reply echoes and which decides whether the request is quiet.
     pub opcode: u8,
     /// The request's opaque, repeated as it came.
     pub opaque: u32,
@@ -155,7 +155,7 @@ impl BinaryReply {
         out.put_slice(text);
     }
 
-    /// Everything but the value, which the caller appends.
+    /// Appends header, extras and key; the caller appends the value.
     pub(super) fn frame(
         self,
         status: Status,

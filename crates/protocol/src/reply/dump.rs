@@ -11,21 +11,21 @@ use super::text::{hex_digit, put_number};
 /// The fields of one item in a dump.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DumpedItem<'a> {
-    /// Its key; any bytes.
+    /// The key, which may contain any bytes.
     pub key: &'a [u8],
     /// The key came in base64.
     pub key_is_base64: bool,
-    /// When it ends, in unix seconds; `None`: never.
+    /// The deadline in unix seconds; `None` if the item never expires.
     pub deadline_s: Option<u64>,
-    /// When it was last used, in unix seconds.
+    /// The time of the last use, in unix seconds.
     pub used_s: u64,
-    /// Its cas unique.
+    /// The cas unique.
     pub cas: u64,
     /// Whether the item has been read since it was stored.
     pub fetched: bool,
     /// The client's opaque number.
     pub flags: u32,
-    /// Bytes as memcached counts them ([`crate::item_len`]).
+    /// The item's size in bytes as memcached counts it ([`operation::item_len`]).
     pub total_len: u64,
 }
 

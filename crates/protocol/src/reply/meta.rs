@@ -1,4 +1,4 @@
-//! Replies to meta commands: a status of two letters, and what the client asked to be shown.
+//! Replies to meta commands: a status of two letters, and the fields that the client asked for.
 //!
 //! Source: memcached 1.6.45, `proto_parser.c`.
 
@@ -13,20 +13,20 @@ use crate::base64;
 
 /// How to answer one meta request.
 ///
-/// A request that was carried out is answered by one call of [`item`](Self::item),
-/// [`number`](Self::number), [`status`](Self::status) or [`debug_item`](Self::debug_item). What
-/// went wrong besides is answered through [`crate::ReplyTo`], and never hidden by `q`.
+/// An executed request is answered by one call of [`item`](Self::item), [`number`](Self::number),
+/// [`status`](Self::status) or [`debug_item`](Self::debug_item). Errors are answered through
+/// [`crate::ReplyTo`], and never hidden by `q`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct MetaReply {
     pub(crate) command: MetaCommand,
     pub(crate) returns: Returns,
     pub(crate) quiet: bool,
-    /// Whether `q` hides that an `ma` has made its item, too.
+    /// Whether `q` also hides the reply of an `ma` that created its item.
     pub(crate) quiet_if_made: bool,
     pub(crate) value: bool,
     pub(crate) ttl_before: bool,
     pub(crate) key_is_base64: bool,
-    /// For an `ms`, which shows it even when nothing was stored.
+    /// The length of the value of an `ms`, which `s` shows even if nothing was stored.
     pub(crate) value_len: u32,
     pub(crate) opaque_len: u8,
     pub(crate) opaque: [u8; OPAQUE_LEN_MAX],
@@ -65,8 +65,8 @@ pub enum MetaStatus {
 pub struct MetaItem<'a> {
     /// The key itself, decoded.
     pub key: &'a [u8],
-    /// The item was stored with `b`. Looked at for `mg` and `me`; the other commands show a key
-    /// as it came.
+    /// Whether the item was stored with `b`. Only `mg` and `me` use this field; the other commands
+    /// encode the key as the request did.
     pub key_is_base64: bool,
     /// `f`: the client's opaque number.
     pub flags: u32,
@@ -81,7 +81,7 @@ pub struct MetaItem<'a> {
     pub idle_s: u64,
     /// `h`: there has been an access before this one.
     pub fetched: bool,
-    /// `W`: this client is to renew the item (`mg` alone, as the next two).
+    /// `W`: this client is to renew the item. Only `mg` shows `W`, `X` and `Z`.
     pub won: bool,
     /// `X`: the item is stale.
     pub stale: bool,
@@ -105,7 +105,7 @@ impl MetaReply {
         }
     }
 
-    /// The opaque, or `None` if it is too long.
+    /// Sets the opaque; returns `None` if the opaque is too long.
     pub(crate) fn with_opaque(mut self, opaque: &[u8]) -> Option<Self> {
         self.opaque.get_mut(..opaque.len())?.copy_from_slice(opaque);
         self.opaque_len = u8::try_from(opaque.len()).ok()?;
@@ -128,20 +128,21 @@ impl MetaReply {
         self.ttl_before
     }
 
-    /// `q`: whether the client waits for no success of a write, and no miss of a read.
+    /// `q`: whether successes of writes and misses of reads get no reply.
     pub fn is_quiet(self) -> bool {
         self.quiet
     }
 
-    /// How to answer an `ma` that has made its item: memcached hides this from 1.6.45 on at the latest.
+    /// The reply for an `ma` that created its item, which `q` hides in memcached 1.6.45 but not in
+    /// 1.6.18.
     pub fn if_made(self) -> Self {
         Self { quiet: self.quiet && self.quiet_if_made, ..self }
     }
 
-    /// A status with what the client wants of the item. `value_len` is shown by `Va` alone;
+    /// Appends a status line with the requested fields of the item. Only `Va` shows `value_len`;
     /// the caller then appends the value and CRLF.
     ///
-    /// Writes a status line, except a success of a write, which `q` hides.
+    /// With `q`, a successful write appends nothing.
     pub fn item(
         self,
         status: MetaStatus,
@@ -171,7 +172,7 @@ impl MetaReply {
         out.put_slice(b"\r\n");
     }
 
-    /// The number that `ma` came to, shown if it is wanted (`v`).
+    /// Appends the reply of `ma`, with the resulting number if the client asked for it (`v`).
     pub fn number(self, value: u64, item: &MetaItem<'_>, out: &mut impl BufMut) {
         if !self.value {
             self.item(MetaStatus::Hd, 0, item, out);
@@ -195,7 +196,7 @@ impl MetaReply {
             match (returned, self.command) {
                 (Returned::Opaque, _) => self.put_opaque(out),
                 (Returned::Key, _) if !key.is_empty() => put_key(key, self.key_is_base64, out),
-                // `ms` answers in full even if it stored nothing.
+                // `ms` shows `c` and `s` even if it stored nothing.
                 (Returned::Cas, MetaCommand::Store) => out.put_slice(b" c0"),
                 (Returned::Size, MetaCommand::Store) => {
                     put_field(b" s", u64::from(self.value_len), out);
@@ -246,7 +247,7 @@ impl MetaReply {
         }
     }
 
-    /// `q` hides what a client expects to happen: misses of `mg`, successes of the others.
+    /// Whether `q` hides the status: a miss of `mg`, or a success of `ma`, `md` or `ms`.
     fn hides(self, status: MetaStatus) -> bool {
         let expected = match self.command {
             MetaCommand::Get => status == MetaStatus::En,
@@ -258,7 +259,7 @@ impl MetaReply {
         self.quiet && expected
     }
 
-    /// One thing of an item; nothing if the command does not show it.
+    /// Appends one field of the item, if the command supports that field.
     fn put_returned(self, returned: Returned, item: &MetaItem<'_>, out: &mut impl BufMut) {
         use MetaCommand::{Arithmetic, Get, Store};
         match (returned, self.command) {
@@ -299,9 +300,9 @@ impl MetaStatus {
 
 /// ` k<key>`, and ` b` if it is base64.
 ///
-/// A key that came by binary or base64 may hold a space or a line end, with which its owner
-/// could forge replies to another client. memcached sends it as it is unless it was stored by
-/// base64; here it is base64 in any case.
+/// A key that contains a space or a line end is always sent in base64, because one client could
+/// otherwise forge replies to another. memcached sends such a key raw, unless it was stored with
+/// `b`.
 fn put_key(key: &[u8], is_base64: bool, out: &mut impl BufMut) {
     out.put_slice(b" k");
     put_name(key, is_base64, out);

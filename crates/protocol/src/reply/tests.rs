@@ -93,8 +93,8 @@ fn lines_of_reads() {
     }
 }
 
-/// Classic replies are no meta replies, errors are told to quiet commands too, and
-/// without an item there is still a status.
+/// The methods of `ReplyTo` answer meta requests with meta statuses, even without an item, and `q`
+/// hides no error.
 #[test]
 fn meta_lines() {
     let cases: &[(&str, Encode, &str)] = &[
@@ -144,7 +144,7 @@ fn meta_lines() {
     }
 }
 
-/// The static lines are the `Display` of the errors.
+/// Quiet opcodes hide these successes.
 #[test]
 fn successful_frames() {
     type Case<'a> = (u8, Option<u8>, Encode, (u8, &'a [u8], &'a [u8], &'a [u8]));

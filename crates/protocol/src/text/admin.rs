@@ -10,7 +10,7 @@ use crate::{
 };
 
 impl<'a> CommandLine<'a, '_> {
-    /// There are no slab classes to move pages between.
+    /// Validates `slabs`, which has no effect, because there are no slab pages to move.
     pub(super) fn slabs(&self, arguments: &Arguments<'a>) -> Step<'a> {
         let understood = match (arguments.get(0), arguments.count()) {
             (b"automove", 3) if arguments.get(1) == b"ratio" => Ok(true),
@@ -27,7 +27,7 @@ impl<'a> CommandLine<'a, '_> {
     }
 }
 
-/// Understood and without effect, or not understood.
+/// Accepts a valid command without effect, and refuses an invalid one as unknown.
 fn no_effect<'a>(understood: bool) -> Asked<'a> {
     if understood {
         Ok(Request::Admin(Admin::NoEffect))
@@ -74,7 +74,7 @@ pub(super) fn watched(mut words: Words<'_>) -> Option<WatchTopics> {
     words.try_fold(topic(first)?, |topics, word| Some(topics.with(topic(word)?)))
 }
 
-/// There is one queue of items, and no thread that crawls it.
+/// Parses `lru_crawler`. Only the dumps have an effect, because there is no crawler thread.
 pub(super) fn lru_crawler<'a>(arguments: &Arguments<'a>) -> Asked<'a> {
     let argument = arguments.get(1);
     let form = match (arguments.get(0), arguments.count()) {
@@ -168,5 +168,5 @@ fn dump_classes(classes: &[u8]) -> Result<DumpClasses, ProtocolError> {
 const SLAB_CLASSES: u32 = 64;
 const AUTOMOVE_LEVEL_MAX: u32 = 2;
 const CRAWLER_SLEEP_US_MAX: u32 = 1_000_000;
-/// Percent that two of the three queues may have together.
+/// The percentage that memcached's hot and warm queues may have together.
 const LRU_SHARE_MAX: u32 = 80;

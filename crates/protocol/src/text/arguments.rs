@@ -21,28 +21,28 @@ impl<'a> Arguments<'a> {
         arguments
     }
 
-    /// How many there are; of more than a command can take, `COUNT_MAX`.
+    /// The number of arguments, clamped to `COUNT_MAX`.
     pub(super) fn count(&self) -> usize {
         self.count
     }
 
-    /// One of them, empty if there is none: a word is never empty.
+    /// The argument at `index`, or an empty slice if it is missing; a real word is never empty.
     pub(super) fn get(&self, index: usize) -> &'a [u8] {
         self.words.get(index).copied().unwrap_or_default()
     }
 
-    /// The first one, which is a key.
+    /// The first argument as a key; an error if it is too long.
     pub(super) fn key(&self) -> Result<&'a [u8], ProtocolError> {
         let key = self.get(0);
         if KEY_LEN_MAX < key.len() { Err(ProtocolError::BadFormat) } else { Ok(key) }
     }
 
-    /// The last one says whether an answer is wanted.
+    /// The form of the reply, which is silent if the last argument is `noreply`.
     pub(super) fn reply(&self) -> TextReply {
         let last = self.count.checked_sub(1).map(|last| self.get(last));
         TextReply { noreply: last == Some(b"noreply"), with_cas: false }
     }
 }
 
-/// One more than `cas`, which takes most, so that too many can be told.
+/// One more than the arguments of `cas`, which takes the most, so that a surplus is detected.
 const COUNT_MAX: usize = 7;

@@ -5,7 +5,7 @@
 //!   user password\r\n                  <bytes> long, without its CRLF
 //! ```
 //!
-//! Everything else is refused; what a client sends behind it is looked at as if it were new.
+//! Every other line is refused, and the bytes after that line are parsed as a new request.
 //!
 //! Source: `try_read_command_asciiauth` in memcached's `proto_text.c`; the limit of 16 KiB is
 //! 1.6.45's.

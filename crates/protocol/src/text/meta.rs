@@ -5,8 +5,8 @@
 //! an `F` beyond 32 bits is refused; a line without a key is a bad one and not an unknown one;
 //! and `ms` drops the block of a line with a key too long.
 //!
-//! Where `ms` goes on after a refusal: behind the block, whatever is wrong with the line, if its
-//! length could be read; else behind the line.
+//! After a refused `ms`, parsing resumes behind the block if its length could be read, whatever
+//! else is wrong, and otherwise behind the line.
 //!
 //! Deliberately different from both: an opaque too long is refused before anything is done (`mg`
 //! and `ma` notice while they write the reply), and `me` takes a `b` as 1.6.18 does (1.6.45
@@ -63,14 +63,14 @@ impl<'a> CommandLine<'a, '_> {
         let key_len = if store.base64 { base64::decoded_len(key) } else { None };
         let key_len = key_len.unwrap_or(key.len());
         if self.limits.item_len_max < item_len(key_len, store.flags, value_len as u64) {
-            // In every mode, where the classic commands do so for `set` alone.
+            // `ms` deletes the old item in every mode; among classic commands only `set` does.
             return Step::too_large(ReplyTo::Meta(reply), consumed, Some(key), store.base64);
         }
         self.with_block(value_len, ReplyTo::Meta(reply), store)
     }
 }
 
-/// A request and how to answer it, from what stands behind the command's name.
+/// A parsed meta request with the form of its reply.
 type Answered<'a> = Result<(Request<'a>, MetaReply), ProtocolError>;
 
 fn get<'a>(words: Words<'a>) -> Answered<'a> {
@@ -106,7 +106,7 @@ fn delete<'a>(words: Words<'a>) -> Answered<'a> {
 fn arithmetic<'a>(mut words: Words<'a>) -> Answered<'a> {
     let key = words.next().ok_or(ProtocolError::BadFormat)?;
     check(key, &words, TOKENS_MAX - 2)?;
-    // One text for all that can be wrong with its flags.
+    // `ma` has one error text for all bad flags.
     let flags = Flags::parse(key, words).map_err(|_| ProtocolError::BadMetaArithmeticFlag)?;
     let direction = match flags.mode {
         None | Some(Some(b'I' | b'+')) => Direction::Increment,
@@ -128,7 +128,7 @@ fn arithmetic<'a>(mut words: Words<'a>) -> Answered<'a> {
     Ok((Request::Arithmetic(arithmetic), reply(MetaCommand::Arithmetic, &flags)?))
 }
 
-/// `me` knows no flags but a `b` right behind the key, and minds no other words.
+/// Parses `me`, whose only flag is a `b` right after the key; other words are ignored.
 fn debug<'a>(mut words: Words<'a>) -> Answered<'a> {
     let key = words.next().filter(|key| key.len() <= KEY_LEN_MAX);
     let key = key.ok_or(ProtocolError::BadFormat)?;
@@ -139,7 +139,7 @@ fn debug<'a>(mut words: Words<'a>) -> Answered<'a> {
     Ok((Request::MetaDebug { key, base64: is_base64 }, MetaReply::new(MetaCommand::Debug)))
 }
 
-/// An `ms` whose value is still to come.
+/// Parses the line of an `ms`; the caller adds the value.
 fn store<'a>(
     key: &'a [u8],
     value_len: usize,
@@ -169,19 +169,20 @@ fn store<'a>(
         invalidate: flags.invalidate && mode == StoreMode::Set && cas.is_some(),
         vivify: flags.vivify.filter(|_| mode.extends()),
     };
-    // At most an `i32` on the wire, so it does not saturate.
+    // The length fits an `i32`, so the conversion does not saturate.
     let value_len = u32::try_from(value_len).unwrap_or(u32::MAX);
     Ok((store, MetaReply { value_len, ..reply(MetaCommand::Store, &flags)? }))
 }
 
-/// The key of any command but `ms`, and its flags.
+/// Parses the key and the flags of `mg` and `md`.
 fn key_and_flags<'a>(mut words: Words<'a>) -> Result<Flags<'a>, ProtocolError> {
     let key = words.next().ok_or(ProtocolError::BadFormat)?;
     check(key, &words, TOKENS_MAX - 2)?;
     Flags::parse(key, words)
 }
 
-/// Checks the length of the key and the number of flags, which memcached does before it reads the flags.
+/// Checks the length of the key and the number of flags, which memcached does before it reads the
+/// flags.
 fn check(key: &[u8], flags: &Words<'_>, count_max: usize) -> Result<(), ProtocolError> {
     if KEY_LEN_MAX < key.len() {
         return Err(ProtocolError::BadFormat);

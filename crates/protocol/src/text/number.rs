@@ -17,7 +17,6 @@ pub(super) fn parse_u32(word: &[u8]) -> Option<u32> {
     Some(u32::from_be_bytes(low))
 }
 
-/// A signed number.
 pub(super) fn parse_i64(word: &[u8]) -> Option<i64> {
     let (negative, magnitude) = parse(word)?;
     if negative { 0i64.checked_sub_unsigned(magnitude) } else { i64::try_from(magnitude).ok() }

@@ -14,13 +14,13 @@ fn parse(input: &[u8]) -> Want<'_> {
     Parser::with_protocol(Protocol::Text).parse(input, &LIMITS)
 }
 
-/// Served, with everything consumed.
+/// The result for a valid request that consumes all of `input`.
 fn served<'a>(input: &[u8], request: Request<'a>, noreply: bool) -> Want<'a> {
     let reply_to = ReplyTo::Text(TextReply { noreply, with_cas: false });
     Ok(Some(Parsed { request, reply_to, consumed: input.len() }))
 }
 
-/// Refused out loud, dropping `consumed` bytes, with the stream going on.
+/// The result for a refusal that sends an error, drops `consumed` bytes and keeps the connection.
 fn refused<'a>(error: ProtocolError, consumed: usize) -> Want<'a> {
     Err(Refusal {
         error,
@@ -73,7 +73,7 @@ fn stores() {
         (b"cas k 7 60 2 0\r\nhi\r\n", store(StoreMode::Set, Some(0)), false),
         (b"cas k 7 60 2 9 noreply\r\nhi\r\n", store(StoreMode::Set, Some(9)), true),
         (b"set k 7 60 2 noreply\r\nhi\r\n", store(StoreMode::Set, None), true),
-        // Any other word in its place is ignored, and it is lower case or nothing.
+        // Any other word in place of `noreply` is ignored, and the match is case-sensitive.
         (b"set k 7 60 2 NOREPLY\r\nhi\r\n", store(StoreMode::Set, None), false),
         // Only command lines may end in a bare line feed.
         (b"set k 7 60 2\nhi\r\n", store(StoreMode::Set, None), false),
@@ -244,7 +244,7 @@ fn gets_that_touch() {
     let cases: &[Case<'_>] = &[
         (b"gat 10 a b\r\n", 10, &[b"a", b"b"], false),
         (b"gats -1 a\r\n", -1, &[b"a"], true),
-        // Served, by an END alone.
+        // A `gat` without keys is valid; its reply is `END`.
         (b"gat 10\r\n", 10, &[], false),
     ];
     for (input, want_exptime, want_keys, with_cas) in cases {
@@ -419,7 +419,7 @@ fn a_bad_data_chunk_ends_where_its_length_says() {
     }
 }
 
-/// A value that could not be stored is dropped as it comes, however little of it is here.
+/// An oversized value is refused before it arrives, and dropped unread.
 #[test]
 fn a_value_too_large_is_dropped_unread() {
     let fits = LIMITS.item_len_max - 59 - 1;
@@ -438,7 +438,7 @@ fn a_value_too_large_is_dropped_unread() {
     too_large(format!("set k 0 0 {len} noreply\r\n"), len, k, NOREPLY);
     // Flags take 4 bytes, but 0 takes none.
     too_large(format!("set k 1 0 {fits}\r\n"), fits, k, REPLY);
-    // Only a `set` may not leave the old value behind.
+    // Only a refused `set` deletes the old item.
     too_large(format!("add k 0 0 {len}\r\n"), len, None, REPLY);
     too_large(format!("append k 0 0 {len}\r\n"), len, None, REPLY);
     too_large(format!("cas k 0 0 {len} 1\r\n"), len, None, REPLY);
@@ -457,7 +457,8 @@ fn browsers_are_hung_up_on() {
     }
 }
 
-/// Method: a line of `len` bytes with its end still to come, and what becomes of it.
+/// Method: parse unterminated lines of several lengths, and check whether the parser waits or hangs
+/// up.
 #[test]
 fn long_lines() {
     let start = |start: &str, len: usize| format!("{start}{}", "x ".repeat(len)[..len].to_owned());
@@ -477,7 +478,7 @@ fn long_lines() {
         let want = if waits { Ok(None) } else { hung_up(line.len()) };
         assert_eq!(parse(line.as_bytes()), want, "case: {name}");
     }
-    // With its end in sight even a long line is answered.
+    // A long line is answered if its end has already arrived.
     let line = format!("set {} 0 0 0\r\n", "x".repeat(3_000));
     assert_eq!(parse(line.as_bytes()), refused(ProtocolError::BadFormat, line.len()));
     let line = format!("get {}\r\n", "x ".repeat(GET_LINE_LEN_MAX / 2));

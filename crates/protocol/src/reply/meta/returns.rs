@@ -13,19 +13,19 @@ pub(crate) enum Returned {
     Ttl,
 }
 
-/// Things to show, in order: 4 bits each from the lowest, 0 for the end. Each comes once, so
-/// that there is room for all of them.
+/// The requested fields in order: 4 bits each from the lowest, 0 for the end. A field occurs at
+/// most once, so all eight fit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Returns(u32);
 
 impl Returns {
-    /// Appends one that is not there yet.
+    /// Appends a field, which must not be in the list yet.
     pub(crate) fn push(&mut self, returned: Returned) {
         let used = u32::BITS - self.0.leading_zeros();
         self.0 |= (returned as u32).checked_shl(used.next_multiple_of(4)).unwrap_or(0);
     }
 
-    /// From the first to the last.
+    /// Yields the fields in the order of the request.
     pub(super) fn iter(self) -> impl Iterator<Item = Returned> {
         use Returned::*;
         const ALL: [Returned; 8] = [Cas, Fetched, Flags, Idle, Key, Opaque, Size, Ttl];

@@ -44,7 +44,7 @@ pub(super) struct Flags<'a> {
     pub(super) returns: Returns,
     /// `T`.
     pub(super) touch: Option<Expiry>,
-    /// `t` stands in front of what sets the exptime.
+    /// Whether `t` precedes the flag that sets the exptime: `T`, or else `N`.
     pub(super) ttl_before: bool,
     /// `v`.
     pub(super) value: bool,
@@ -57,8 +57,8 @@ impl<'a> Flags<'a> {
     ///
     /// # Errors
     ///
-    /// As memcached names them: a letter that cannot be here, or else the last of the arguments
-    /// that cannot be read.
+    /// As in memcached, the first unknown or repeated letter is reported, or else the last invalid
+    /// argument.
     pub(super) fn parse(key: &'a [u8], words: Words<'a>) -> Result<Self, ProtocolError> {
         let mut flags = Self { key, ..Self::default() };
         let mut letters = Letters::default();
@@ -79,8 +79,8 @@ impl<'a> Flags<'a> {
         bad.map_or(Ok(flags), Err)
     }
 
-    /// Reads one flag. What is wrong with its argument goes to `bad`: a later flag may be wrong
-    /// in a way that is told instead.
+    /// Reads one flag. An invalid argument is recorded in `bad`, because the error of a later flag
+    /// may take precedence.
     fn read(
         &mut self,
         letter: u8,
@@ -100,7 +100,7 @@ impl<'a> Flags<'a> {
             b'E' => self.new_cas = note(cas(), bad),
             b'F' => {
                 self.client_flags = parse_u64(argument).and_then(|number| number.try_into().ok());
-                // memcached has no text for it, and says what it says of a line at large.
+                // memcached has no error text for a bad `F`, and uses the general one.
                 if self.client_flags.is_none() {
                     bad.get_or_insert(ProtocolError::BadFormat);
                 }
@@ -110,7 +110,7 @@ impl<'a> Flags<'a> {
                 let initial = parse_u64(argument).ok_or(ProtocolError::BadMetaInitial);
                 self.initial = note(initial, bad);
             }
-            // Advice to a proxy.
+            // These flags are hints for a proxy.
             b'L' | b'P' => {}
             b'M' => self.mode = Some(argument.first().copied()),
             b'N' => self.vivify = note(expiry(), bad),
@@ -137,12 +137,12 @@ impl<'a> Flags<'a> {
     }
 }
 
-/// The value, or none and its error in `bad`.
+/// Returns the value, or records its error in `bad`.
 fn note<T>(value: Result<T, ProtocolError>, bad: &mut Option<ProtocolError>) -> Option<T> {
     value.map_err(|error| *bad = Some(error)).ok()
 }
 
-/// Which letters have been there.
+/// The set of flag letters seen so far.
 #[derive(Clone, Copy, Default)]
 struct Letters(u128);
 
@@ -151,7 +151,8 @@ impl Letters {
         self.0 & 1 << (letter & 0x7f) != 0
     }
 
-    /// False if it has been there before, or is no letter: memcached says the same of both.
+    /// Adds a letter. Returns `false` for a repeated letter or a byte from 0x7f up, because
+    /// memcached has one error for both.
     fn insert(&mut self, letter: u8) -> bool {
         let fresh = letter < 0x7f && !self.has(letter);
         self.0 |= 1 << (letter & 0x7f);

@@ -24,7 +24,7 @@ fn served(input: &[u8]) -> (Request<'_>, MetaReply) {
     }
 }
 
-/// The error, said out loud even to a quiet client, and the bytes dropped for it.
+/// Returns the error and the bytes dropped, and checks that even a quiet client gets the error.
 fn refused(input: &[u8]) -> (ProtocolError, usize) {
     match parse(input) {
         Err(Refusal { error, reply_to, consumed, close: false, delete: None, base64: false }) => {
@@ -37,7 +37,6 @@ fn refused(input: &[u8]) -> (ProtocolError, usize) {
     }
 }
 
-/// The exptime that this number asks for.
 fn at(exptime: i64) -> Expiry {
     Expiry::from_exptime(exptime)
 }
@@ -70,7 +69,7 @@ fn gets() {
         ("mg k s v c f l h t k q Oopaque L5 Px\r\n", plain),
         ("mg k T30\r\n", of(MetaGet { touch: Some(at(30)), ..get })),
         ("mg k T-1\r\n", of(MetaGet { touch: Some(at(-1)), ..get })),
-        // An i32, as everywhere in memcached.
+        // An exptime wraps as an `i32`, as everywhere in memcached.
         ("mg k T2147483648\r\n", of(MetaGet { touch: Some(at(i32::MIN.into())), ..get })),
         (
             "mg k N30 R60 E7 C9 u\r\n",
@@ -120,7 +119,7 @@ fn stores() {
         ("ms k 2 ME C9\r\nhi\r\n", mode(StoreMode::Add)),
         ("ms k 2 MA C9\r\nhi\r\n", Store { mode: StoreMode::Append, ..with_cas }),
         ("ms k 2 MA C0\r\nhi\r\n", mode(StoreMode::Append)),
-        // Never a plain set.
+        // `C0` is still a compare-and-swap.
         ("ms k 2 C0\r\nhi\r\n", Store { cas: Some(CasUnique(0)), ..store }),
         ("ms k 2 I C9\r\nhi\r\n", Store { invalidate: true, ..with_cas }),
         ("ms k 2 I\r\nhi\r\n", store),
@@ -275,7 +274,7 @@ fn a_bad_data_chunk_ends_where_its_length_says() {
     }
 }
 
-/// Unlike `set`, in every mode; the key to delete may be base64.
+/// Unlike the classic commands, `ms` deletes in every mode; the key may be in base64.
 #[test]
 fn a_value_too_large_deletes_the_old_one() {
     for flags in ["", " q", " ME", " MA", " C5", " b"] {
@@ -336,7 +335,7 @@ fn exchanges() {
     }
 }
 
-/// As above, where there is no item to show.
+/// Request and reply, byte for byte, for replies without an item.
 #[test]
 fn exchanges_without_an_item() {
     use MetaStatus::*;
@@ -352,7 +351,7 @@ fn exchanges_without_an_item() {
         ("md foo C5 q\r\n", Ex, "EX\r\n"),
         ("ms foo 2 q ME\r\nhi\r\n", Ns, "NS\r\n"),
         ("ms foo 2 MA k\r\nhi\r\n", Ns, "NS kfoo\r\n"),
-        // In full, of what was not stored.
+        // `ms` shows `c` and `s` even if it stored nothing.
         ("ms foo 2 c C5\r\nhi\r\n", Ex, "EX c0\r\n"),
         ("ms foo 2 s O1 C5\r\nhi\r\n", Nf, "NF s2 O1\r\n"),
         ("ma foo q t c Oo k\r\n", Nf, "NF Oo kfoo\r\n"),
@@ -366,7 +365,7 @@ fn exchanges_without_an_item() {
     }
 }
 
-/// As above, where the reply is more than a status.
+/// Request and reply, byte for byte, for `ma` and `me`.
 #[test]
 fn exchanges_of_numbers_and_details() {
     for (request, want) in [
@@ -390,7 +389,7 @@ fn exchanges_of_numbers_and_details() {
     assert_eq!(String::from_utf8(out).unwrap(), want);
 }
 
-/// `t` before `T` shows what was left before it, `T` before `t` what is left now.
+/// `t` before `T` shows the old lifetime, and `t` after `T` the new one.
 #[test]
 fn the_order_of_ttl_and_touch_counts() {
     for (flags, before) in [
@@ -421,7 +420,7 @@ fn replies_know_what_is_wanted() {
     assert_eq!(wants("md k q\r\n"), (false, false, true));
 }
 
-/// A reply waits in a queue for its turn, so its size is that of every one that waits.
+/// The size matters, because every pending write keeps a `ReplyTo` in a queue.
 #[test]
 fn a_reply_is_small() {
     assert!(size_of::<MetaReply>() <= 48 && size_of::<ReplyTo>() <= 48);
