@@ -164,7 +164,7 @@ impl Drawn {
                 && (setup.quorum_reads || !needs_quorum_reads(*kind))
                 // With a disk, a node keeps its id, and is known by that.
                 && (!has_disk || *kind != Kind::Rename)
-                // No peer would find a first node that has forgotten everything and lists itself alone.
+                // No peer would find a first node that has lost its state and lists only itself.
                 && (lists_all || setup.storage == Storage::Fsync || *kind != Kind::Move)
                 // Distant nodes take longer to replace a replica than these faults are apart.
                 && (!setup.far

@@ -14,7 +14,7 @@
 //! ]
 //! ```
 //!
-//! The faults are those of [`Fault`](crate::faults::Fault). Requests, latencies and sync times
+//! The faults are those of [`Fault`](crate::plan::Fault). Requests, latencies and sync times
 //! still follow from the seed in `setup`. Most bugs depend on faults and timing, so a file may stop
 //! reproducing its bug when nodes send other messages, and does not replace a unit test.
 
