@@ -1,6 +1,6 @@
 #!/bin/bash
-# Asks of every crate that comes from outside: its licence, who may use it, where it is from, and
-# whether something is known against it. deny.toml says what is allowed.
+# Checks every third-party crate for its licence, its dependents, its source and advisories.
+# deny.toml says what is allowed.
 #
 # usage: tests/deny.sh
 #
@@ -15,13 +15,13 @@ tools="${CARGO_TARGET_DIR:-$root/target}/tools"
 export PATH="$tools/bin:$PATH"
 CARGO_DENY_VERSION=0.20.2
 
-# Its own release build is for those who run it every minute.
+# Build cargo-deny with little optimization, because it runs only once.
 if [ "$(cargo deny --version 2> /dev/null)" != "cargo-deny $CARGO_DENY_VERSION" ]; then
     env CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_OPT_LEVEL=1 \
         CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16 \
         cargo install cargo-deny --locked --version "$CARGO_DENY_VERSION" --root "$tools"
 fi
-# All of them, those of other systems too: cargo reads each manifest of the lock file.
+# Fetch the crates of all platforms, because cargo reads each manifest of the lock file.
 cargo fetch --quiet --locked
 
 config=$(mktemp /tmp/deny.XXXXXX.toml)
@@ -43,7 +43,7 @@ for what in licenses bans sources; do check "$what"; done
 if compgen -G "$databases/advisory-db-*/crates" > /dev/null; then
     check advisories
 else
-    # Counted as passed here, and taken off again by tests/run.
+    # The skip counts as passed here, and tests/run subtracts it again.
     passed=$((passed + 1))
     echo "advisories: SKIPPED, NOTHING WAS PROVED: there is no database in $databases"
 fi

@@ -3,7 +3,8 @@
 #
 # usage: tests/scripts.sh
 #
-# Older scripts are left as they are. It needs python3, pip and shellcheck, and ends with "N passed, N failed".
+# The scripts in OLDER are exempt. The check needs python3, pip and shellcheck, and ends with "N
+# passed, N failed".
 set -uo pipefail
 
 cd "$(dirname "$0")/.." || exit 1
@@ -27,12 +28,12 @@ check() {
 }
 
 mapfile -t scripts < <(git ls-files '*.sh' tests/run tests/quick .ci/run "$OLDER")
-# Many pass a script to another shell in single quotes.
+# SC2016 is off, because many scripts pass code to another shell in single quotes.
 check shellcheck --external-sources --exclude=SC2016 "${scripts[@]}"
 check "$tools/bin/ruff" check --quiet --line-length 110 --select ANN,B,E,F,I,RUF,UP,W --ignore ANN401,RUF005 "${PYTHON[@]}"
 check "$tools/bin/ruff" format --quiet --line-length 100 --check "${PYTHON[@]}"
 for folder in "${PYTHON[@]}"; do
-    # Other folders have modules of the same names.
+    # mypy checks one folder at a time, because folders have modules of the same names.
     check python3 -m mypy --strict --follow-imports=silent --ignore-missing-imports --cache-dir="$tools/cache" \
         --disable-error-code=misc --disable-error-code=no-any-return \
         --disable-error-code=no-untyped-call "$folder"/*.py

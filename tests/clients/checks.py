@@ -1,4 +1,4 @@
-"""What every client must be able to do, each check through one node and some through another."""
+"""The checks that every client must pass, through one node and in part through a second."""
 
 import random
 import string
@@ -10,7 +10,7 @@ SHORT_S = 2
 LONG_S = 1000
 GONE_WITHIN_S = SHORT_S + 3
 POLL_S = 0.02
-# Drawn, so that a client that compresses whatever it sends has little to gain.
+# The value is random, so that it stays large if a client compresses it.
 LARGE = "".join(random.Random(1).choices(string.ascii_letters + string.digits, k=1_000_000))
 
 
@@ -29,7 +29,7 @@ def short(value):
 
 
 class Checks:
-    """One client's; `here` and `there` are two of it, at two nodes."""
+    """The checks of one library; `here` and `there` are its clients of two different nodes."""
 
     def __init__(self, here, there, prefix):
         self.here = here
@@ -93,7 +93,7 @@ class Checks:
         expect("get of 51 keys, one of them missing", self.here.mget(*keys), wanted)
 
     def touch(self):
-        """Both ways, so that a touch that does nothing is found out."""
+        """Extends one lifetime and shortens another, to detect a touch without effect."""
         expect("touch of nothing", self.here.touch(self.key("nothing"), LONG_S), False)
         longer = self.stored("longer", "one", SHORT_S)
         expect("touch", self.here.touch(longer, LONG_S), True)
@@ -125,7 +125,7 @@ class Checks:
         expect("delete", self.here.delete(key), True)
 
     def other_node(self):
-        """Each answer at once, with no time in between for anything to spread."""
+        """A write through one node must be visible through another node immediately."""
         for i in range(50):
             key = self.stored("shared", f"value{i}")
             expect("get through another node", self.there.get(key), f"value{i}")

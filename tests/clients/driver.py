@@ -78,7 +78,7 @@ def judge_outage(report, variant, prefix, client, backend, views):
 
 
 def play_sasl(report, options):
-    """The clients that can prove who they are, on a cluster that asks for it."""
+    """Tests the clients that support SASL, on a cluster that requires it."""
     users = pathlib.Path(options.directory) / "users"
     users.write_text(f"{USER}:{PASSWORD}\n", encoding="ascii")
     users.chmod(0o600)
@@ -118,7 +118,7 @@ def judge_sasl(report, variant, backend, addresses, options):
 
 
 def refused(variant, credentials, address, battery, options):
-    """How a client says so differs; what counts is that nothing is stored, nor acknowledged."""
+    """A refused client's write is neither stored nor acknowledged, whatever error it reports."""
     bridge = speaker.Speaker(variant, options.store, options.directory, credentials)
     key = battery.key("refused")
     try:
@@ -170,7 +170,7 @@ def main():
             backend = cluster.backend(options.kind, options.directory)
             print(f"     cluster healthy after {backend.start():.2f} s", flush=True)
             addresses = [f"{cluster.HOST}:{port}" for port in backend.client_ports]
-        # First, while there are few items: its dump asks for one after the other.
+        # memcached-tool runs while there are few items, because its dump gets them one by one.
         if TOOL in options.names:
             play_tool(report, int(addresses[0].rpartition(":")[2]))
         for turn, variant in enumerate(variants.VARIANTS):

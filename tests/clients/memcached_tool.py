@@ -12,7 +12,7 @@ ITEMS = {f"tool-{i}": "v" * (10 + i) for i in range(20)}
 
 
 def run(port, mode):
-    """What it prints. It ends with 0 whatever happens, so that only its output tells."""
+    """Returns the tool's output, which alone shows errors: the tool exits with 0 regardless."""
     try:
         done = subprocess.run(["perl", TOOL, f"127.0.0.1:{port}", mode], capture_output=True,
                               encoding="utf-8", errors="replace", timeout=WITHIN_S, check=False)
@@ -24,12 +24,12 @@ def run(port, mode):
 
 
 def pairs(output):
-    """Lines of a name and a value, without the heading."""
+    """Parses the lines of name and value below the heading."""
     return dict(line.split(None, 1) for line in output.splitlines()[1:] if len(line.split()) > 1)
 
 
 def display(port):
-    """At least one class of slabs, and in all of them at least the items stored here."""
+    """The slab classes together must count at least the items stored here."""
     head, *rows = run(port, "display").splitlines()
     checks.expect("heading", head.split()[:2], ["#", "Item_Size"])
     rows = [row.split() for row in rows]
@@ -55,7 +55,7 @@ def settings(port):
 
 
 def sizes(port):
-    """Either sizes with counts, or, as memcached's own default, that they are not counted."""
+    """The output has sizes with counts, or only `sizes_status`, as memcached's has by default."""
     output = run(port, "sizes")
     found = pairs(output)
     if not found or not (found.get("sizes_status") in ("disabled", "enabled")
@@ -64,7 +64,7 @@ def sizes(port):
 
 
 def dump(port):
-    """Every item as the commands that store it again."""
+    """The dump must have an `add` command for every item."""
     output = run(port, "dump")
     for key, value in ITEMS.items():
         if not re.search(rf"^add {key} 0 \d+ {len(value)}\r?\n{value}\r?$", output, re.MULTILINE):

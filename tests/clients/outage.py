@@ -9,15 +9,15 @@ import speaker
 
 COUNTERS = 16
 ROUNDS_BEFORE = 150
-# Rounds without an error after which the client has got over it.
+# Consecutive rounds without an error after which the client counts as recovered.
 ROUNDS_AFTER = 200
-# When the last error may be, and how long all of it may take on a machine that is busy.
+# Time limits for the last error, and for the whole recovery on a busy machine.
 OVER_WITHIN_S = 20
 ALL_WITHIN_S = 60
 
 
 class Stream:
-    """Remembers what was acknowledged; one thing of every round is checked against it."""
+    """Records acknowledged writes, and checks a read against them in every round."""
 
     def __init__(self, client, prefix, reopens):
         self.client = client
@@ -88,16 +88,16 @@ class Stream:
                 self.faults.append(f"{key} through {where}: {value}, acknowledged "
                                    f"{self.acknowledged[key]}")
         total = sum(int(value) for value in values.values() if value is not checks.MISS)
-        # A client may send again by itself what was under way when the connection broke.
+        # A client may resend the request that was in flight when the connection broke.
         most = sum(self.acknowledged.values()) + self.unknown + 1
         if total > most:
             self.faults.append(f"{total} increments through {where}, at most {most} were asked for")
 
 
 def run(client, prefix, reopens, backend, victim, views):
-    """Kills the node `victim` in the middle, and starts it again when the client got over it.
+    """Kills the node `victim` in mid-stream, and restarts it once the client has recovered.
 
-    `views(i)` gives a `get` through node i. Returns the stream, whether the client got over it, and
+    `views(i)` gives a `get` through node i. Returns the stream, whether the client recovered, and
     when its last error was, in seconds after the kill.
     """
     stream = Stream(client, prefix, reopens)
@@ -107,7 +107,7 @@ def run(client, prefix, reopens, backend, victim, views):
     for number in range(ROUNDS_BEFORE):
         if not stream.round(number, lambda: alive):
             raise checks.Wrong(f"with all nodes alive: {stream.last_error}")
-    # From a thread, so that it falls into the middle of some operation.
+    # Kill from a thread, so that the node dies in the middle of an operation.
     killer = threading.Thread(target=backend.kill, args=(victim,))
     killed_at = time.monotonic()
     killer.start()
@@ -124,7 +124,7 @@ def run(client, prefix, reopens, backend, victim, views):
 
 
 def follow(stream, living, since):
-    """Goes on until the client got over it; returns whether it did, and when its last error was."""
+    """Runs until the client recovers; returns whether it did, and the time of its last error."""
     number, last_error_at, in_a_row = ROUNDS_BEFORE, since, 0
     while in_a_row < ROUNDS_AFTER and time.monotonic() - since < ALL_WITHIN_S:
         if stream.round(number, lambda: living):

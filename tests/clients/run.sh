@@ -30,7 +30,7 @@ cached "$store/node" install_node "$bridges/package-lock.json"
 cached "$store/java" install_java "$bridges/java/pom.xml" "$bridges"/java/src/main/java/*/*/*.java
 cached "$store/go" install_go "$bridges"/go/*
 
-# pylibmc brings its own libsasl, which looks for the mechanisms where they are not.
+# pylibmc bundles a libsasl that looks for the mechanisms in the wrong directory.
 SASL_PATH=$(dirname "$(find /usr/lib/*/sasl2 -name 'libplain.so*' -print -quit)")
 export SASL_PATH
 

@@ -6,12 +6,12 @@ import select
 import subprocess
 import time
 
-# More than any client's own limit, so that a client says what it thinks of a dead server.
+# This timeout exceeds those of all clients, so that a client reports a dead server itself.
 ANSWER_WITHIN_S = 20
 
 
 class ClientError(Exception):
-    """The client raised, or said in its own way that it does not know."""
+    """The client raised an exception, or reported an error in another way."""
 
 
 class Speaker:

@@ -6,7 +6,7 @@ import cluster
 
 
 class Connection:
-    """A close or an unexpected line raises."""
+    """A connection that raises on a close or an unexpected line."""
 
     def __init__(self, port):
         self.socket = socket.create_connection((cluster.HOST, port), timeout=5)

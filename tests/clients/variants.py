@@ -13,11 +13,11 @@ class Variant:
     name: str
     # Program and arguments; `{store}` is where run.sh installed the clients.
     argv: tuple
-    # Checks that its interface has no call for.
+    # Checks for which the client's API has no call.
     cannot: frozenset = frozenset()
-    # It keeps asking a dead server: the application gives it the addresses that are left.
+    # Whether the client keeps asking a dead server, and must be reopened with the other addresses.
     reopens: bool = False
-    # It can prove who it is, with SASL PLAIN.
+    # Whether the client supports SASL PLAIN.
     sasl: bool = False
 
 

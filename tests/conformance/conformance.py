@@ -45,7 +45,7 @@ class Node:
     port: int
     process: subprocess.Popen
     log: Path
-    # None: it can be asked as soon as it accepts connections.
+    # The admin port. An endpoint without one is ready as soon as it accepts connections.
     admin: int | None = None
 
     def is_ready(self):
@@ -54,7 +54,7 @@ class Node:
 
 @dataclass
 class Result:
-    """What one suite said about one node."""
+    """The result of one suite on one node."""
 
     passed: int
     total: int
@@ -66,7 +66,7 @@ class Result:
 
 
 def free_ports(count):
-    """Ports that nobody listens on now; all are held until the last is found."""
+    """Finds unused ports; all are held until the last is found, so that they differ."""
     with contextlib.ExitStack() as held:
         sockets = [held.enter_context(socket.socket()) for _ in range(count)]
         for one in sockets:
@@ -181,7 +181,7 @@ def memccapable(node, flag):
 
 
 def build_folder(source, folder):
-    """What t/ takes for memcached's build folder.
+    """Creates the folder that t/ takes for memcached's build folder.
 
     MemcachedTest.pm refuses to load without an executable `memcached-debug`, although it does not
     start one when a server is named to it; should it try, the stand-in fails the file.
@@ -263,7 +263,7 @@ def main():
     try:
         with stopped_at_end(nodes):
             wait_until("every node ready", nodes, lambda: all(map(Node.is_ready, nodes)))
-            # The ways of a request: through the log of its own node, and through an agent.
+            # A quick run covers both paths of a request: to a node, and through an agent.
             asked = [nodes[0], nodes[-1]] if os.environ.get("QUICK") and not args.stock else nodes
             passed, failed = check(asked, build_folder(args.source, folder))
         shutil.rmtree(folder)

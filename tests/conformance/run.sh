@@ -1,6 +1,5 @@
 #!/bin/bash
-# Asks memcached's own tools and tests whether every node of a running cluster is a memcached, and an
-# agent, too.
+# Checks every node of a running cluster, and an agent, with memcached's own tools and tests.
 #
 #   memccapable -a and -b      27 checks each, on every node and the agent
 #   19 files of memcached's t/ those that run against a living endpoint, through all of them

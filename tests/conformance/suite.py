@@ -47,11 +47,11 @@ TLS_ALONE = """
     ssl_verify_modes
 """.split()
 # maxconns through TLS takes three minutes against any server: Perl makes a thousand contexts.
-# Of these one at a time.
+# Files that use fixed ports run one at a time.
 HAS_FIXED_PORTS = {"issue_67"}
 FIXED_PORTS = threading.Lock()
 FILE_WITHIN_S = 600
-# What is asked of a stand-in that has to die.
+# The time within which killed processes must be gone.
 END_WITHIN_S = 10
 
 
@@ -60,7 +60,7 @@ class Expected:
     """A file that is known not to pass: all of it, or the checks that are named."""
 
     why: str
-    # Each is found in a check that fails, and each check that fails has one of them; none: any.
+    # Substrings that must match exactly the failing checks; an empty list allows any failure.
     checks: list = field(default_factory=list)
 
 
@@ -80,13 +80,13 @@ EXPECTED = {
     ("tls", "flush-all"): KEPT,
     ("tls", "stats"): NEVER_KEPT,
 }
-# What a file always skips, whoever serves it.
+# Checks that are skipped against any server.
 SKIPPED_ALWAYS = ["# skip sessions counter accuracy requires OpenSSL 1.1.1 or newer"]
 
 
 @dataclass
 class Result:
-    """What one file said."""
+    """The result of one test file."""
 
     passed: int
     total: int
@@ -106,13 +106,13 @@ class Suite:
         self.build.mkdir(parents=True)
         (self.build / "t").symlink_to((source / "t").resolve())
         self.script(self.build / "memcached-debug", program)
-        # Theirs limits the time; here that is FILE_WITHIN_S.
+        # memcached's timedrun limits the run time; FILE_WITHIN_S does so here.
         self.script(self.build / "timedrun", 'shift\nexec "$@"\n')
         self.users = folder / "users"
         tools = folder / "bin"
         tools.mkdir()
         self.script(tools / "saslpasswd2", SASLPASSWD2)
-        # All processes of this run, the daemons too, have it in their environment.
+        # This variable marks all processes of the run, including daemons.
         self.mark = f"MEMCACHED_SUITE={uuid.uuid4()}"
         name, value = self.mark.split("=")
         self.env = {key: text for key, text in os.environ.items()
@@ -129,10 +129,10 @@ class Suite:
         if kind == "tls":
             env["SSL_TEST"] = "1"
         if kind == "sasl":
-            # A file without users is refused, since nobody could come in.
+            # The server refuses a password file without users.
             self.users.write_text("somebody:else\n")
             env.update(RUN_SASL_TESTS="1", MEMCACHED_SASL_PWDB=str(self.users))
-        # A file and no pipe: a server that is left behind would hold that open.
+        # Output goes to a file, because a leftover server would keep a pipe open.
         with tempfile.TemporaryFile() as output:
             perl = subprocess.Popen(["perl", f"t/{name}.t"], cwd=self.build, env=env,
                                     stdin=subprocess.DEVNULL, stdout=output, stderr=output)
@@ -147,7 +147,7 @@ class Suite:
             return judge(status, output.read().decode(errors="replace"))
 
     def end_all(self):
-        """Kills what a file has left behind; its ports are free afterwards."""
+        """Kills the processes that a test file has left behind, to free their ports."""
         deadline = time.monotonic() + END_WITHIN_S
         while time.monotonic() < deadline:
             left = [pid for pid in map(int, filter(str.isdigit, os.listdir("/proc")))
@@ -166,14 +166,14 @@ class Suite:
         try:
             if self.mark.encode() not in Path(f"/proc/{pid}/environ").read_bytes().split(b"\0"):
                 return False
-            # Whoever waits to be waited for is gone already.
+            # A zombie has already exited.
             return ") Z " not in Path(f"/proc/{pid}/stat").read_text()
         except OSError:
             return False
 
 
-# saslpasswd2 -a memcached -u REALM -c -p USER, with the password on standard input. Clients give the
-# realm behind the user, and without Cyrus it is a part of the name.
+# A stand-in for `saslpasswd2 -a memcached -u REALM -c -p USER`, with the password on standard
+# input. Clients send USER@REALM, and without Cyrus the realm is part of the name.
 SASLPASSWD2 = """
 while getopts a:u:cp option; do
     [ "$option" != u ] || realm=$OPTARG
@@ -182,7 +182,7 @@ shift $((OPTIND - 1))
 read -r password
 echo "$1@$realm:$password" >> "$MEMCACHED_SASL_PWDB"
 """
-# As memcached is built for its own tests it takes one option more.
+# Only memcached's debug build knows `relaxed_privileges`, so the option is replaced.
 STOCK = """
 for word; do
     shift
@@ -210,13 +210,13 @@ def judge(status, output):
         bad.append(f"{len(checks)} of {total} checks were made")
     if status != "exit status 0" and not bad:
         bad.append(status)
-    # What passed and what -h printed says nothing about a failure.
+    # Passed checks and the output of -h do not help to explain a failure.
     notes = [line for line in output.splitlines() if not re.match(r"ok \d+|\s+-", line)]
     return Result(good, total, bad, "\n".join(printable(line) for line in notes[-40:] + [status]))
 
 
 def printable(line):
-    """For a log: some checks show binary replies."""
+    """Escapes unprintable characters, because some checks print binary replies."""
     return "".join(c if c.isprintable() else f"\\x{ord(c):02x}" for c in line)
 
 
@@ -262,7 +262,7 @@ def main():
         print("class tls: SKIPPED, NOTHING WAS PROVED: Perl has no IO::Socket::SSL")
         files["tls"] = []
     if args.stock:
-        # Debian's has no password file of its own, only Cyrus's.
+        # Debian's memcached supports only Cyrus's database, and no plain password file.
         files["sasl"] = []
     chosen = [(kind, name) for kind, names in files.items() for name in names
               if (not args.kinds or kind in args.kinds) and (not args.files or name in args.files)]

@@ -99,7 +99,7 @@ class Page:
         return self.run(f"document.querySelector({json.dumps(selector)})?.innerText") or ""
 
     def count(self, script: str) -> int:
-        """A number, and 0 while the page is not loaded."""
+        """The number that a script returns, or 0 while the page is not loaded."""
         return self.run(script) or 0
 
     def press(self, key: str) -> None:

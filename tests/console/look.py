@@ -39,7 +39,7 @@ def end(process: subprocess.Popen[Any]) -> None:
 
 
 class StrangeNode:
-    """Replies as a node whose clients send 1000 gets a second, with counters that fall and vanish."""
+    """Replies as a node with 1000 gets a second, whose counters fall and vanish."""
 
     def __init__(self, admin: str) -> None:
         self.admin = admin

@@ -14,7 +14,7 @@ def fetch(url: str) -> str:
 
 
 class PageServer:
-    """Serves `page` under the policy of the node at `admin`, and `answer(path)` for all other paths.
+    """Serves `page` under the policy of the node at `admin`, and `answer(path)` elsewhere.
 
     If `answer` raises `OSError`, the connection ends without a reply.
     """

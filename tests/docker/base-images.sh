@@ -41,7 +41,7 @@ make_debian() {
         > "$scratch/log" 2>&1 || { tail -n 20 "$scratch/log"; return 1; }
     as_root rm -rf "$tree/var/cache/apt/archives" "$tree/var/lib/apt/lists"
     as_root tar -C "$tree" -c . > "$store/$suite.tar.part"
-    # What the official image gives a build with C in it (the allocator's).
+    # Add the C toolchain that the official image has, because the allocator is written in C.
     as_root chroot "$tree" /bin/sh -ec '
         export DEBIAN_FRONTEND=noninteractive PATH=/usr/sbin:/usr/bin:/sbin:/bin
         apt-get update
@@ -54,7 +54,7 @@ make_debian() {
     mv "$store/$suite-cc.tar.part" "$store/$suite-cc.tar"
 }
 
-# This machine's compiler and cargo, where the official image has them in effect: on the PATH.
+# Copies this machine's rustc and cargo onto the PATH of the image.
 add_toolchain() {
     local tree=$1 sysroot
     sysroot=$(rustc --print sysroot)
@@ -64,7 +64,7 @@ add_toolchain() {
         tar -c --null --files-from - ) | tar -C "$tree/usr/local/lib" -x
 }
 
-# The crates of Cargo.lock, so that the build in the container needs no way to a registry either.
+# Vendors the crates of Cargo.lock, so that the build in the container needs no registry.
 add_crates() {
     local tree=$1 home="$1/usr/local/cargo"
     mkdir -p "$home"

@@ -1,7 +1,8 @@
 #!/bin/bash
 # Proves on a real engine what docker-compose.yml promises: `docker compose up` forms a cluster, and
-# when `docker kill` takes any one node the others serve every session. Then the same for the shop in
-# docker-compose.shop.yml and its visitors. The image also takes the command of memcached's own image.
+# when `docker kill` takes any one node the others serve every session. Then the same for the shop
+# in docker-compose.shop.yml and its visitors. The image also takes the command of memcached's own
+# image.
 #
 # usage: tests/docker/run.sh
 #
@@ -21,7 +22,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
 scratch=$(mktemp -d /tmp/raftcached-docker.XXXXXX)
 engine_pid=""
-# What to remove at the end; base-images.sh adds a line for each image it makes.
+# The images to remove at the end; base-images.sh adds a line for each image it makes.
 made_images="$scratch/made-images"
 : > "$made_images"
 
@@ -42,7 +43,7 @@ finish() {
         fi
         compose down --volumes --timeout 5 > "$scratch/down.log" 2>&1 || cat "$scratch/down.log"
     fi
-    # In an engine of our own everything goes with its folder.
+    # The images of an engine that this script started are removed with its folder.
     if ! engine_runs; then
         while read -r image; do docker image rm "$image" > /dev/null; done < "$made_images"
     fi
@@ -63,12 +64,12 @@ engine_runs() { [ -n "$engine_pid" ] && [ -e "/proc/$engine_pid" ]; }
 
 rules() { as_root env PATH="$engine_path" iptables "$@"; }
 
-# Removes the rules and the bridge that an engine leaves behind. They would keep packets from the networks of
-# other tests.
+# Removes the rules and the bridge that an engine leaves behind. They would keep packets from the
+# networks of other tests.
 clean_network() {
     local table rule
     for table in filter nat; do
-        # Sorted, because a chain can go (-X) only when no rule is left (-D) that is in it or names it.
+        # Sort, because a chain can be deleted (-X) only after the rules in it or naming it (-D).
         rules --table "$table" --list-rules 2> /dev/null | grep -i docker | sed 's/^-A/-D/; s/^-N/-X/' | sort |
             while read -r rule; do
                 # shellcheck disable=SC2086  # a rule has many words
@@ -96,9 +97,9 @@ stop_engine() {
 
 # Starts an engine with the given options, if any; fails when it does not answer.
 start_engine() {
-    # Whether this machine forwards packets: an engine changes that.
+    # Save the forwarding policy, because an engine changes it.
     forwarding=$(rules --list-rules FORWARD 2> /dev/null | head -n 1)
-    # sudo and the shell may stand between: the engine's own file knows its process id.
+    # The process id comes from the pid file, because $! may be that of sudo or a subshell.
     rm -f "$scratch/dockerd.pid"
     as_root env PATH="$engine_path" dockerd --data-root "$scratch/data" \
         --exec-root "$scratch/exec" --pidfile "$scratch/dockerd.pid" \
@@ -114,7 +115,7 @@ start_engine() {
         kill -0 "$starter" 2> /dev/null || break
         sleep 0.1
     done
-    # It may be up and yet not answer.
+    # The engine may be running although it does not answer.
     engine_pid=$(cat "$scratch/dockerd.pid" 2> /dev/null || true)
     stop_engine || true
     return 1
@@ -190,7 +191,7 @@ say "image built in $((SECONDS - began)) s"
 [ -n "$before" ] || echo raftcached >> "$made_images"
 echo raftcached-shop >> "$made_images"
 
-# With memcached's own command, on all addresses, also of IPv6.
+# Whether the image, started with memcached's command, obeys -m and listens on IPv4 and IPv6.
 memcached_replies() {
     local settings
     settings=$(exec 3<> "/dev/tcp/127.0.0.1/$p1" && printf 'stats settings\r\nquit\r\n' >&3 &&

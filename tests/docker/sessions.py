@@ -90,7 +90,7 @@ def health(container):
 
 
 def complaint(container):
-    """What the last health check of a container said."""
+    """The output of a container's last health check."""
     log = json.loads(docker("inspect", "--format", "{{json .State.Health.Log}}", container))
     return log[-1]["Output"].strip() if log else "no health check has run"
 

@@ -16,7 +16,7 @@ import time
 import sessions
 
 READY_WITHIN_S = 90
-# Far above what a visitor should feel; how long it was is printed.
+# This limit is far above an acceptable delay; the real duration is printed.
 CLICK_WITHIN_S = 5
 
 
@@ -57,14 +57,14 @@ class Visitor:
             self.longest_s = max(self.longest_s, time.monotonic() - began)
 
     def take(self):
-        """What was seen since the last time."""
+        """Returns and resets the observations since the last call."""
         seen = self.longest_s, self.served_by, self.faults
         self.longest_s, self.served_by, self.faults = 0.0, set(), []
         return seen
 
 
 def wait_ready(port, nodes):
-    """Until both application servers answer, and the cluster may lose a node."""
+    """Waits until both application servers answer, and the cluster can lose a node."""
     sessions.wait_whole(nodes)
     began, visitor = time.monotonic(), Visitor(port)
     while True:

@@ -32,7 +32,7 @@ PROGRESS_S = 20
 SILENCE = ": timed out"
 LARGE = 1_000_000
 LARGE_ITEMS = 60
-# Nodes that get no processor for this time cannot agree on a leader, and their clients may get errors.
+# Nodes that get no processor for this long cannot agree on a leader, so clients may get errors.
 STANDSTILL_S = 0.1
 
 
@@ -64,7 +64,7 @@ STANDSTILL = Standstill()
 
 
 def metrics(pod: Pod, address: str) -> str:
-    """What Prometheus reads from a node; nothing if it does not answer."""
+    """The metrics of a node; empty if the node does not answer."""
     host = f"[{address}]" if ":" in address else address
     return str(http_get(f"http://{host}:{pod.port('metrics')}/metrics")[1], "utf-8")
 
@@ -127,7 +127,7 @@ class Cluster:
     def during(
         self, event: str, action: Callable[[], None], allowed: dict[str, int] | None = None
     ) -> None:
-        """Lets something happen that loses nothing.
+        """Runs `action`, and checks that the clients lose no write.
 
         `allowed` says how many errors each client may get; without it, those of agents get none.
         """
@@ -195,7 +195,7 @@ class Cluster:
 
 
 def in_memory(cluster: Cluster) -> None:
-    """The plain manifest."""
+    """Checks the plain manifest."""
     nodes = cluster.nodes
     # With few items, a new node would be ready even if its probe did not wait for them.
     with socket.create_connection(cluster.endpoints("raftcached")[0]) as client:
@@ -212,7 +212,7 @@ def in_memory(cluster: Cluster) -> None:
 
 
 def on_disks(cluster: Cluster) -> None:
-    """Disks and certificates."""
+    """Checks the manifest with disks and certificates."""
     nodes = cluster.nodes
     cluster.during("a rolling update", nodes.roll_out)
 

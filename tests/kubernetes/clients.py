@@ -11,7 +11,7 @@ from collections.abc import Callable
 
 CLONE_NEWNET = 0x40000000
 KEYS = 20
-# More than the time after which a node answers with an error.
+# This timeout exceeds the time after which a node replies with an error.
 REPLY_S = 5
 # The clients of one machine must leave time for its nodes.
 PAUSE_S = 0.004
@@ -20,7 +20,7 @@ Endpoint = tuple[str, int]
 
 
 class Standstill(threading.Thread):
-    """Notes for how long other programs keep this one from the processors."""
+    """Measures the longest time for which this process was not scheduled."""
 
     def __init__(self) -> None:
         super().__init__(daemon=True)
@@ -44,7 +44,7 @@ def enter(namespace: str) -> None:
 class Client(threading.Thread):
     """Writes rising numbers to keys of its own.
 
-    A read must return the last number that was acknowledged, or one whose write had an unknown outcome.
+    A read must return the last acknowledged number, or one whose write had an unknown outcome.
     """
 
     def __init__(

@@ -53,7 +53,7 @@ class StatefulSet:
 
     @staticmethod
     def claim(name: str) -> pathlib.Path:
-        """A volume belongs to root when it is new, and has what ext4 creates."""
+        """The directory of a volume. A new volume belongs to root and has ext4's lost+found."""
         path = WORK / "claims" / name
         if not path.exists():
             path.mkdir(parents=True)

@@ -244,7 +244,7 @@ class Pod:
         host_name: str = "",
         claims: dict[str, pathlib.Path] | None = None,
     ) -> None:
-        """`host_name` is that in a headless service; `claims` are the volumes that outlive the pod."""
+        """`host_name` is the name in a headless service; the volumes `claims` outlive the pod."""
         self.around = around
         self.name = name
         self.id = f"{name}.{next(self.ids)}"
@@ -319,10 +319,10 @@ class Pod:
         return next(port["containerPort"] for port in ports if port["name"] == name)
 
     def delete(self, grace_s: float = GRACE_S) -> None:
-        """Ends a pod in order; without time, as the death of its machine does."""
+        """Ends a pod gracefully, or with `grace_s` 0 as the death of its machine does."""
         self.ends.set()
         if not grace_s:
-            # The others get no packet that would tell them.
+            # Take the link down first, so that the peers get no reset.
             run("ip", "-n", self.id, "link", "set", "eth0", "down")
         deadline = time.monotonic() + grace_s
         for container in self.containers:

@@ -13,13 +13,13 @@ from kubelet import ROOT, Manifest, mebibytes
 
 MANIFESTS = ROOT / "dist/kubernetes"
 CHART = ROOT / "dist/helm/raftcached"
-# What docs/guarantees.md allows for clients that send or read slowly.
+# The memory that docs/guarantees.md allows for clients that send or read slowly.
 CLIENTS_MIB = 256
 REPORT = Report()
 
 
 def load(name: str, variants: str = "") -> list[Manifest]:
-    """The objects of a manifest, with the variants that the `sed` command of its comment turns on."""
+    """The objects of a manifest, with `variants` turned on as by the `sed` in its comment."""
     text = (MANIFESTS / name).read_text()
     for variant in variants.split():
         text = text.replace(f"#{variant} ", "")

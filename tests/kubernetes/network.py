@@ -7,7 +7,7 @@ import pathlib
 import subprocess
 import threading
 
-# In a file system of this process's own namespace, which ends with it.
+# The directory is in this process's own mount namespace, and vanishes with the process.
 WORK = pathlib.Path("/run/kubernetes")
 NAMESPACE = "default"
 DOMAIN = f"{NAMESPACE}.svc.cluster.local"
@@ -31,7 +31,7 @@ class Network:
         self.hosts = WORK / "hosts"
         self.write_names()
         run("ip", "link", "set", "lo", "up")
-        # Without an address of its own, a bridge takes another one when a pod ends, and packets get lost.
+        # Without a fixed MAC address, a bridge changes it when a pod ends, and packets get lost.
         run("ip", "link", "add", "pods", "address", "02:00:00:00:00:01", "type", "bridge")
         run("ip", "link", "set", "pods", "up")
         for address in self.addresses(1):
@@ -75,8 +75,8 @@ class Network:
     def write_names(self) -> None:
         lines = ["127.0.0.1 localhost", "::1 localhost"]
         lines += [f"{address} {name}.{DOMAIN} {name}" for name, address in self.names.items()]
-        # All pods have this file mounted, so it cannot be replaced. It is one page and written at once, so
-        # that no pod reads half of it.
+        # All pods have this file mounted, so it cannot be replaced. It is one page and written at
+        # once, so that no pod reads half of it.
         text = "\n".join(lines).ljust(HOSTS_SIZE, "\n").encode()
         with open(self.hosts, "r+b" if self.hosts.exists() else "wb", buffering=0) as file:
             file.write(text)

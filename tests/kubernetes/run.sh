@@ -1,11 +1,12 @@
 #!/bin/bash
-# Starts the pods of the manifests as Kubernetes does, and checks that clients lose nothing while pods are
-# replaced, upgraded, and end at the same moment.
+# Starts the pods of the manifests as Kubernetes does, and checks that clients lose nothing while
+# pods are replaced, upgraded, and end at the same moment.
 #
 # usage: tests/kubernetes/run.sh [CHECK...]
 #
-# All processes, networks and files are in namespaces that end with the test. It needs root, iproute2,
-# python3 and pip, compares the Helm chart if there is helm, and ends with "N passed, N failed".
+# All processes, networks and files are in namespaces that end with the test. It needs root,
+# iproute2, python3 and pip, compares the Helm chart if there is helm, and ends with "N passed, N
+# failed".
 set -uo pipefail
 
 cd "$(dirname "$0")/../.." || exit 1
@@ -29,7 +30,7 @@ if ! command -v helm > /dev/null && command -v micromamba > /dev/null; then
     PATH="$PATH:$helm/bin"
 fi
 
-# Control groups limit the memory of pods, and outlive their processes. Version 1 has a folder of its own.
+# Cgroups limit the memory of pods, and outlive their processes. Version 1 has its own folder.
 for groups in /sys/fs/cgroup/memory /sys/fs/cgroup; do
     export MEMORY_GROUP="$groups/kubernetes-test-$$"
     if mkdir "$MEMORY_GROUP" 2> /dev/null; then

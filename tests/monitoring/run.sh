@@ -1,6 +1,7 @@
 #!/bin/bash
-# Each alert has a page for operators, and fires when it should and no more. A real Prometheus watches a
-# cluster: every query of the dashboard finds data, and the alerts fire when their causes are there.
+# Each alert has a page for operators, and fires when it should and no more. A real Prometheus
+# watches a cluster: every query of the dashboard finds data, and the alerts fire when their causes
+# are there.
 #
 # usage: tests/monitoring/run.sh
 #

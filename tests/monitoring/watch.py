@@ -41,7 +41,7 @@ class Prometheus:
         self.port = free_port()
         with open("dist/monitoring/alerts.yml") as rules:
             text = re.sub(r"for: \w+", "for: 1s", rules.read())
-        # What takes minutes in real life takes seconds here.
+        # Shorten the ranges from minutes to seconds.
         text = re.sub(r"\[(5|10)m\]", "[20s]", text)
         with open(f"{directory}/alerts.yml", "w") as rules:
             rules.write(text)
@@ -98,7 +98,7 @@ def talk(port: int, request: bytes) -> bytes:
 
 
 def change_memory(pid: int, old: bytes, new: bytes) -> int:
-    """As a broken memory chip does; how often the bytes were there."""
+    """Corrupts the memory of a process, and returns how often `old` was replaced."""
     count = 0
     with open(f"/proc/{pid}/maps") as maps, open(f"/proc/{pid}/mem", "r+b", buffering=0) as memory:
         for area in maps:
@@ -121,7 +121,7 @@ def change_memory(pid: int, old: bytes, new: bytes) -> int:
 
 
 def queries() -> Iterator[tuple[str, str]]:
-    """The dashboard's, with its variables filled in."""
+    """The queries of the dashboard, with its variables filled in."""
     with open("dist/monitoring/grafana.json") as file:
         for panel in json.load(file)["panels"]:
             for target in panel["targets"]:
@@ -160,7 +160,7 @@ def main() -> int:
         stdout=log,
         stderr=log,
     )
-    # It has a disk that is too small for two parts of the log.
+    # The admin port of a node whose disk is too small for two segments of the log.
     small = free_port()
     prometheus = Prometheus(directory, [*(port + 20_000 + node for node in range(3)), small])
     load = cramped = None
@@ -182,7 +182,7 @@ def main() -> int:
         return re.sub(r"\d+", "0", verdict).startswith(re.sub(r"\d+", "0", wanted) + "\n")
 
     def play(page: str) -> None:
-        """The commands on the page work."""
+        """Checks that the commands on the page work."""
         for command in blocks(page, "sh"):
             if command.startswith("raftcached "):
                 works = wait_for(
@@ -193,8 +193,8 @@ def main() -> int:
                 results.append(works)
 
     def diverge() -> bool:
-        """Changes an item in n3 alone. The nodes notice and repair that within seconds, so an alert and
-        `status` may miss it."""
+        """Changes an item in n3 alone. The nodes notice and repair the damage within seconds, so an
+        alert and `status` may miss it."""
         talk(port, b"set counter 0 0 13\r\n7400000000001\r\n")
         talk(port + 2, b"get counter\r\n")
         count = change_memory(pid_of("n3"), b"7400000000001", b"7400000000002")
@@ -221,7 +221,7 @@ def main() -> int:
             60,
             lambda: len(prometheus.ask("query", query="raftcached_quorum == 1")["result"]) == 3,
         )
-        # More than fits into 16 MiB.
+        # The load writes more than fits into 16 MiB.
         load = subprocess.Popen(
             [
                 PROGRAM,

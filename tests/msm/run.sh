@@ -1,11 +1,11 @@
 #!/bin/bash
-# memcached-session-manager's own integration tests, against a cluster in the place of their memcacheds.
+# Runs memcached-session-manager's own integration tests against a cluster instead of memcacheds.
 #
 # usage: run.sh [--control]        --control: against stock memcached
 #
-# The tests come with version 2.3.2 in Maven Central. Two classes are ours: a Tomcat 9 for them, and the
-# memcached that they start and stop, which is here a node of a cluster of real processes. Ends with "N
-# passed, N failed"; a test that fails with a reason in known.txt counts as neither.
+# The tests come with version 2.3.2 in Maven Central. Two classes are ours: a Tomcat 9 for them, and
+# the memcached that they start and stop, which is here a node of a cluster of real processes. Ends
+# with "N passed, N failed"; a test that fails with a reason in known.txt counts as neither.
 set -euo pipefail
 cd "$(dirname "$0")"
 

@@ -1,6 +1,7 @@
 #!/bin/bash
-# Plays what happens to a node at boot and afterwards: each case ends with a node that serves again, without
-# an operator. run.sh starts this script on a machine of its own, where systemd runs and /said has the package.
+# Plays what happens to a node at boot and afterwards: each case ends with a node that serves again,
+# without an operator. run.sh starts this script on a machine of its own, where systemd runs and
+# /said has the package.
 #
 # shellcheck disable=SC2317  # `play` calls the cases
 set -uo pipefail
@@ -64,8 +65,8 @@ installed() {
     systemctl daemon-reload
 }
 
-# Neither the node's name nor its address is there. systemd gives up after five attempts within ten seconds,
-# unless the unit says otherwise.
+# Neither the node's name nor its address is there. systemd gives up after five attempts within ten
+# seconds, unless the unit says otherwise.
 address_is_late() {
     mkdir /disk && mount -t tmpfs -o size=300m tmpfs /disk && mkdir /disk/{lower,upper,work}
     systemctl enable raftcached
@@ -122,7 +123,7 @@ clock_is_wrong() {
         > /etc/systemd/system/raftcached.service.d/clock.conf
     echo +1h > /etc/clock
     systemctl daemon-reload
-    # The program's log has its own idea of the time.
+    # The node's log shows the faked time.
     hour=$(date --utc --date "+1 hour" +%FT%H)
     systemctl restart raftcached
     log_says "$hour"
@@ -213,7 +214,7 @@ failed=0
 play() {
     local what=$1 began status before=$SECONDS
     began=$(date "+%F %T")
-    # `set -e` works only where nobody asks for the status at once.
+    # Read the status afterwards, because `set -e` has no effect inside a condition.
     (set -eux; "$2") > "/tmp/$2" 2>&1
     status=$?
     if [ "$status" = 0 ]; then

@@ -1,12 +1,12 @@
 #!/bin/bash
-# Builds a .deb of the program under test, installs it, starts the node that its configuration describes,
-# and removes it; plays bad boots under systemd (boots.sh); and checks the manifests for Kubernetes against
-# their schemas.
+# Builds a .deb of the program under test, installs it, starts the node that its configuration
+# describes, and removes it; plays bad boots under systemd (boots.sh); and checks the manifests for
+# Kubernetes against their schemas.
 #
 # usage: tests/packages/run.sh
 #
-# The machine keeps nothing of it: all happens in a copy-on-write view of its file system. It needs root
-# and what dist/build needs, and ends with "N passed, N failed".
+# The test leaves no trace, because it runs in a copy-on-write view of the file system. It needs
+# root and the tools of dist/build, and ends with "N passed, N failed".
 set -uo pipefail
 
 cd "$(dirname "$0")/../.." || exit 1
@@ -37,7 +37,7 @@ check() {
     fi
 }
 
-# In mount and network namespaces of its own, with the whole machine below it.
+# Runs a script in its own mount and network namespaces, on an overlay of the root file system.
 aside() {
     unshare --mount --net --pid --fork --kill-child bash -c '
         scratch=$1 script=$2
@@ -49,8 +49,8 @@ aside() {
     ' aside "$1" "$2"
 }
 
-# In a machine of its own: systemd is its first process, and a service runs the script. Devices are those
-# that a container has. systemd ends with the status of that service.
+# Runs a script as a service in a container whose first process is systemd, with a container's usual
+# devices. systemd exits with the status of that service.
 booted() {
     local status=0
     mkdir -p "$1/said" && rm -f "$1/said/log"
@@ -124,9 +124,9 @@ raftcached drain
 wait
 '
 
-# A small package takes longer to make than to install.
+# Compress little, because compression takes longer than the installation.
 check "the package is built" env DPKG_DEB_COMPRESSOR_LEVEL=1 dist/build --program "$program"
-# This takes the longest, and mostly waits.
+# The boots run in the background, because they take the longest and mostly wait.
 if booted "$scratch/booted" true > /dev/null 2>&1; then
     booted "$scratch/booted" "$(< tests/packages/boots.sh)" > "$scratch/boots" 2>&1 &
     boots=$!

@@ -103,7 +103,7 @@ class Scenario(scenario.Scenario):
     def outage(self, i, name):
         self.begin(f"{name} down")
         server = self.servers[i]
-        # Said before it is done, so that no attempt in between counts as one on a living node.
+        # Mark the node dead before the kill, so that no failed attempt is blamed on a living node.
         server.node_alive = False
         server.node_changed = time.monotonic()
         self.backend.kill(i)
@@ -117,7 +117,7 @@ class Scenario(scenario.Scenario):
         self.wait_progress(DOWN_REQUESTS, 0.0)
 
     def wait_for_locks(self, timeout_s):
-        """Locks still held when nobody clicks any more are orphans; they must end by themselves."""
+        """Waits for orphaned locks, which remain after the last click, to expire."""
         start = time.monotonic()
         while True:
             self.locks_left = sum(self.held_locks(port) for port in self.backend.client_ports)
@@ -192,7 +192,7 @@ def main():
     for variant in arguments.variant or VARIANTS:
         settings = {**COMMON, **VARIANTS[variant], **dict(s.split("=", 1) for s in arguments.set)}
         if arguments.kind == "control":
-            # As people run it today: every PHP server knows all memcacheds, each session is on one.
+            # The usual setup: every PHP server knows all memcacheds, each session is on one.
             settings["all_nodes"] = "1"
         lock_expire_s = int(settings["memcached.sess_lock_expire"])
         print(f"---- {variant} on {arguments.kind}: {settings}", flush=True)

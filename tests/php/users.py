@@ -48,7 +48,7 @@ class User:
 
 
 class Faults:
-    """What must not happen, each with when and what; shared by all threads."""
+    """The observed faults, each with its time and description; shared by all threads."""
 
     KINDS = ("logged out", "counter", "error", "surviving")
 
@@ -168,7 +168,7 @@ class Browser(threading.Thread):
 
 
 def without_address(body):
-    """So that equal reasons count as equal."""
+    """Strips addresses and function names from an error, so that equal reasons compare equal."""
     return re.sub(r"127\.0\.0\.1:\d+|\(0x[0-9a-f]+\)|session_(start|write_close)\(\): ", "", body)
 
 

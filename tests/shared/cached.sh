@@ -1,8 +1,8 @@
 # shellcheck shell=bash
 # Libraries of other languages, installed once. To be read by a script in bash.
 
-# cached DIRECTORY COMMAND FILE...: runs a command that fills a directory, unless that was done with the
-# same files before. The directory appears when it is whole.
+# cached DIRECTORY COMMAND FILE...: runs a command that fills a directory, unless a stamp shows that
+# it has already completed with the same files.
 cached() {
     local directory=$1 stamp
     stamp=$(cat "${@:3}" | sha256sum)
@@ -14,7 +14,7 @@ cached() {
     echo "$stamp" > "$directory.stamp"
 }
 
-# What `cached` needs for Python and Node.js: a directory, and the file with the versions.
+# Commands for `cached`, for Python and Node.js. Arguments: a directory, and the file of versions.
 install_python() {
     python3 -m venv "$1"
     "$1/bin/pip" install --quiet --disable-pip-version-check --no-deps --require-hashes \

@@ -37,7 +37,7 @@ TAKEN = set()
 
 
 def free_ports(count):
-    """Ports that nobody listens on, and that no other call gave to a process that is yet to start."""
+    """Finds unused ports that no earlier call has returned."""
     ports = []
     while len(ports) < count:
         port = random.choice(PORTS)
@@ -60,7 +60,7 @@ def wait_until(what, condition, timeout_s):
 
 
 def http_get(url, timeout_s=1.0):
-    """Status and body; (0, b"") when nobody answers."""
+    """Returns status and body; (0, b"") if the server does not answer."""
     try:
         with urllib.request.urlopen(url, timeout=timeout_s) as reply:
             return reply.status, reply.read()
@@ -81,7 +81,7 @@ class Process:
     """One child with its output in a file, killed without warning."""
 
     def __init__(self, name, argv, directory, env=None, work=None):
-        """`work` is the directory in which it runs."""
+        """`work` is the working directory of the process."""
         self.name = name
         self.work = work
         self.argv = [str(arg) for arg in argv]
@@ -116,7 +116,7 @@ class Process:
 
 
 class Backend:
-    """What the three kinds have in common; `processes[i]` is what dies with node i."""
+    """The base of the three backends; `processes[i]` is the process of node i."""
 
     def __init__(self, directory):
         self.client_ports = free_ports(len(NODES))
@@ -140,7 +140,7 @@ class Backend:
         return listens(self.client_ports[i])
 
     def leader(self):
-        """The index of the node whose death hurts most; where all are alike, the first."""
+        """The index of the leader; 0 for a backend without a leader."""
         return 0
 
     def healthy(self):
@@ -149,7 +149,7 @@ class Backend:
         return all(self.serves(i) for i in range(len(NODES)))
 
     def wait_healthy(self):
-        """Returns after how many seconds any one node may be killed."""
+        """Waits until any one node may be killed, and returns the seconds waited."""
         return wait_until("cluster healthy", self.healthy, HEALTHY_TIMEOUT_S)
 
     def stop(self):
@@ -203,7 +203,7 @@ class RaftCluster(Backend):
         return NODES.index(self.status(0)["shards"][0]["leader"])
 
     def status(self, i):
-        """What node i says of the cluster; empty if it does not answer."""
+        """The cluster's status as node i reports it; empty if the node does not answer."""
         status, body = http_get(f"http://{HOST}:{self.admin_ports[i]}/v1/status")
         return json.loads(body) if status == 200 else {}
 

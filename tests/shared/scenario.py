@@ -36,7 +36,7 @@ class Scenario:
         return next(name for name, begun in reversed(self.phases) if begun <= at)
 
     def wait_progress(self, requests, down_s):
-        """Until every worker had so many successes more, and at least `down_s` went by."""
+        """Waits for `requests` more successes of every worker, and for at least `down_s`."""
         since = time.monotonic()
         goals = [worker.successes + requests for worker in self.workers]
 
@@ -60,7 +60,7 @@ class Scenario:
 
 
 def print_ends(directory):
-    """The last lines of each log: where a test runs for others, nobody can open the files."""
+    """Prints the last lines of each log, because the files are not accessible in CI."""
     for log in sorted(pathlib.Path(directory).glob("*.log")):
         for line in log.read_text(encoding="utf-8", errors="replace").splitlines()[-LINES_SHOWN:]:
             print(f"     {log.stem}: {line}")
@@ -79,7 +79,7 @@ def parser(doc, variants):
 
 
 def parse_arguments(doc, variants, set_help):
-    """The same for a test whose settings can be changed."""
+    """Parses the common options and --set, for a test whose settings can be changed."""
     with_settings = parser(doc, variants)
     with_settings.add_argument("--set", action="append", default=[], metavar="NAME=VALUE",
                                help=set_help)

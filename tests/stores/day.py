@@ -1,4 +1,4 @@
-"""A user's day: a login, lifetimes, pages that are only read, ten seconds without a majority, a logout."""
+"""A user's day: login, lifetimes, read-only pages, ten seconds without a quorum, logout."""
 
 import os
 import signal
@@ -20,9 +20,9 @@ def clicks(user, path="/"):
 
 
 def play(make_user, nodes, short_s):
-    """Returns what was found for each claim: the first one is what should be, the second what is.
+    """Returns the expected and the observed result for each claim.
 
-    `nodes` are those whose majority is stopped for a while, `short_s` is the shortest lifetime that works.
+    A majority of `nodes` is paused for a while. `short_s` is the shortest lifetime that works.
     """
     found = {}
 
@@ -69,7 +69,7 @@ def play(make_user, nodes, short_s):
 
 
 def without_majority(user, nodes):
-    """Asks for pages while two of three nodes stand still; returns how long the slowest page took."""
+    """Requests pages while two of three nodes are paused; returns the slowest page's time."""
     stopped = [node.child.pid for node in nodes[:2]]
     try:
         for pid in stopped:

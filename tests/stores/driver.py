@@ -1,9 +1,9 @@
 """Every page under docs/sessions/: its code keeps users logged in, whichever node dies.
 
-For each session store, a small application is made of the page's code. Ten users click all the time;
-fifty others log in and come back at the end. Meanwhile the leader dies by kill -9, then a follower,
-then all nodes are restarted one after the other, and at last the application itself is killed. What
-happens when the agent dies is shown, and not judged.
+For each session store, a small application is made of the page's code. Ten users click all the
+time; fifty others log in and come back at the end. Meanwhile the leader dies by kill -9, then a
+follower, then all nodes are restarted one after the other, and at last the application itself is
+killed. What happens when the agent dies is shown, and not judged.
 """
 
 import os
@@ -27,7 +27,7 @@ VISITORS = 10
 GUESTS = 50
 GAP_MAX_S = 0.5
 START_TIMEOUT_S = 60
-# How long a node is away that the application cannot do without.
+# The downtime of the node on which the application depends.
 LOCAL_DOWN_S = 4.0
 # Clicks of each visitor after an event.
 CLICKS_AFTER = 10
@@ -55,7 +55,7 @@ class Scenario(scenario.Scenario):
         self.returned = []
 
     def make_front(self, front, directory):
-        """What the application talks to: a process, or none beside the nodes, and its port."""
+        """The process between application and nodes, if any, and the application's port to use."""
         if self.kind != "raftcached" or front == "node":
             return None, self.backend.client_ports[0]
         if front == "agent":
@@ -160,7 +160,7 @@ class Scenario(scenario.Scenario):
 
 
 def haproxy_settings(port, client_ports):
-    """The page's own, for these nodes."""
+    """The HAProxy configuration of docs/sessions.md, with these ports."""
     text = (stores.PAGES.parent / "sessions.md").read_text(encoding="utf-8")
     settings = re.search(r"^```haproxy\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)[1]
     settings = settings.replace("127.0.0.1:11210", f"{cluster.HOST}:{port}")
@@ -177,7 +177,7 @@ def judge(report, name, played, judged):
         return
     faults, gap_s = [], 0.0
     for phase, _ in played.phases:
-        # By its end, because what kills a page comes after the click.
+        # A click belongs to the phase in which it ended, because a kill hits pages in flight.
         clicks = [click for visitor in played.workers for click in visitor.history
                   if played.phase_at(click.ended) == phase]
         wrong = [click.fault for click in clicks if click.fault]

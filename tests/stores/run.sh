@@ -3,8 +3,8 @@
 # Usage: run.sh [--debian SUITE] [--control] [--variant NAME]..., see driver.py --help.
 # With --debian, the applications in PHP and Ruby run as that release of Debian has them.
 #
-# Installs the languages from Debian when missing, and the libraries, pinned, from the registry of each
-# language into target/stores, where they stay.
+# Installs the languages from Debian when missing, and the libraries, pinned, from the registry of
+# each language into target/stores, where they stay.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
@@ -45,12 +45,12 @@ cached "$installed/spring" install_spring "$apps/spring/pom.xml"
 cached "$installed/tomcat9" install_tomcat9 "$apps/tomcat9/pom.xml" "$here/run.sh"
 cached "$installed/tomcat7" install_tomcat7 "$apps/tomcat7/pom.xml" "$here/run.sh"
 
-# A system of its own, of the release that its directory is named after.
+# Bootstraps the Debian release after which the directory is named.
 install_debian() {
     mmdebstrap --quiet --variant=apt --aptopt='APT::Install-Recommends "false"' \
         --include=php-cli,php-memcached,php-symfony-http-foundation,mediawiki,php-sqlite3 \
         --include=puma,ruby-dalli,ruby-connection-pool,ruby-rack-session,ruby-railties "$(basename "$1")" "$1"
-    # Newer libraries, of the releases that come after it.
+    # Add newer libraries from later releases.
     local packages="$1/var/cache/newer" name
     cut -c67- "$2" | while read -r name; do
         curl -sSf --create-dirs -o "$packages/$name" "http://deb.debian.org/debian/pool/main/$name"

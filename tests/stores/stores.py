@@ -23,7 +23,7 @@ class Place:
     work: pathlib.Path
     port: int
     store: pathlib.Path
-    # Where memcached's protocol is spoken.
+    # The port of the session store.
     memcached_port: int
 
 
@@ -35,7 +35,7 @@ class Store:
     page: str
     cookie: str
     argv: Callable[[Place], tuple[list, dict]]
-    # What else the page promises to a user, and a function that returns what is wrong.
+    # Further promises of the page, each with a check that returns the fault, if any.
     promises: dict[str, Callable[[users.User], object]] = dataclasses.field(default_factory=dict)
     # A lifetime in seconds that the store can keep.
     short_s: int = 2
@@ -50,7 +50,7 @@ def blocks(page):
 
 
 def block(page, number, place):
-    """One of them, for this application's own session store."""
+    """One code block of a page, with the port of this application's session store."""
     code = blocks(page)[number]
     if PORT_ON_PAGES not in code:
         return code
@@ -192,7 +192,7 @@ STORES = (
     Store("tomcat7", "tomcat", "JSESSIONID", tomcat7),
     Store("php", "php", "PHPSESSID", php),
     Store("symfony", "symfony", "PHPSESSID", symfony),
-    # It renews a session when more than half of the whole seconds are over.
+    # MediaWiki renews a session after more than half of its lifetime, in whole seconds.
     Store("mediawiki", "mediawiki", "wiki_session", mediawiki, short_s=4),
     Store("django", "django", "sessionid", django),
     Store("flask", "flask", "session", flask,

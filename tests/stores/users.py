@@ -20,7 +20,7 @@ class Click:
 
 
 class User:
-    """Somebody with a browser, who knows what the page must say next."""
+    """A user with cookies, who knows which count the next page must show."""
 
     def __init__(self, port, cookie_name):
         self.port = port
@@ -36,7 +36,7 @@ class User:
             return f"error: {type(error).__name__}"
         if status != 200:
             return f"error: status {status}"
-        # PHP's page says the session's id before.
+        # PHP's page prints the session id before the number.
         number = body.rpartition(",")[2]
         if not number.isdigit():
             return f"error: no number on the page {body[:80]!r}"

@@ -1,9 +1,9 @@
 """Tomcat's own session replication beside raftcached, on this machine.
 
-For each way and number of Tomcats: how long a click takes, what goes over the network for it, what a
-Tomcat keeps in memory, and how many sessions are lost when one Tomcat after the other is killed, and when
-all are started again. Each click changes a counter in a session of 20 KB, and is answered when the change
-is safe from the death of that Tomcat.
+For each way and number of Tomcats: how long a click takes, what goes over the network for it, what
+a Tomcat keeps in memory, and how many sessions are lost when one Tomcat after the other is killed,
+and when all are started again. Each click changes a counter in a session of 20 KB, and is answered
+when the change is safe from the death of that Tomcat.
 """
 
 import argparse
@@ -81,8 +81,8 @@ class Site:
         self.start_tomcats()
 
     def start_tomcats(self):
-        # One by one: a Tomcat asks those that are there for their sessions, and waits a minute for one that
-        # is only about to start.
+        # Start the Tomcats one by one, because each asks the others for their sessions, and would
+        # wait a minute for a Tomcat that is still starting.
         for tomcat, port in zip(self.tomcats, self.ports):
             tomcat.start()
             cluster.wait_until(tomcat.name, lambda at=port: cluster.http_get(
@@ -95,7 +95,7 @@ class Site:
             self.nodes.stop()
 
     def heap_mib(self):
-        """Of one Tomcat, on average."""
+        """The average heap use of a Tomcat."""
         sizes = [int(cluster.http_get(f"http://{cluster.HOST}:{port}/memory", 30)[1])
                  for port in self.ports]
         return sum(sizes) / len(sizes) / 2**20
@@ -109,7 +109,7 @@ class Site:
 
 
 def network_bytes():
-    """What has gone over the loopback interface."""
+    """The bytes sent over the loopback interface so far."""
     lines = pathlib.Path("/proc/net/dev").read_text().splitlines()
     return next(int(line.split()[9]) for line in lines if line.strip().startswith("lo:"))
 
@@ -138,7 +138,7 @@ def measure(way, count):
                     user.click()
             lost = sum(user.was_logged_out() for user in users)
             errors = sum(len(user.faults["error"]) for user in users)
-            # As when a new version of the application is deployed everywhere at once.
+            # Restart all Tomcats, as a deployment to all servers at once does.
             site.tomcats[0].kill()
             for user in users:
                 user.faults["new"].clear()

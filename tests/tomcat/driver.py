@@ -1,9 +1,9 @@
 """Two real Tomcats on a three-node cluster, through the death of every part.
 
 Each Tomcat has an agent; with --nodes, t1 uses node n1 and t2 uses n2. One after the other die by
-kill -9: n1, n2, n3 (each started again, and the next only dies when the cluster and both Tomcats are
-whole), then Tomcat t1, and at last a machine: t2 together with n2. Clients send a request every 20 ms
-all the time. See README.md for the configuration and why it is the one.
+kill -9: n1, n2, n3 (each started again, and the next only dies when the cluster and both Tomcats
+are whole), then Tomcat t1, and at last a machine: t2 together with n2. Clients send a request every
+20 ms all the time. See README.md for the configuration and why it is the one.
 """
 
 import pathlib
@@ -27,7 +27,7 @@ TOMCATS = ("t1", "t2")
 COMMON = {
     # Longer than any failover of the cluster, so that a stored session is not called unstored.
     "sessionBackupTimeout": "600",
-    # What one get, or the wait for one session lock, may take.
+    # The timeout of one get, and of the wait for one session lock.
     "operationTimeout": "600",
     # A Tomcat that dies inside a request leaves its lock behind for this long.
     "lockExpiration": "1",
@@ -78,7 +78,7 @@ class Scenario(scenario.Scenario):
         if with_ids:
             addresses = [f"n1:{address}" for address in addresses]
         if kind == "control":
-            # As people run it today: the manager knows all memcacheds and keeps its own backups.
+            # The usual setup: the manager knows all memcacheds and keeps its own backups.
             nodes = ",".join(f"{n}:{address}" for n, address in zip(cluster.NODES, addresses))
             addresses = [nodes] * len(TOMCATS)
         self.tomcats = [Tomcat(i, settings, addresses[i], directory) for i in range(len(TOMCATS))]
@@ -122,7 +122,7 @@ class Scenario(scenario.Scenario):
         self.wait_progress(DOWN_REQUESTS, 0.0)
 
     def wait_whole(self):
-        """Until the next death is survivable: three nodes, and every Tomcat connected to its own.
+        """Waits until all three nodes are healthy, and every Tomcat is connected.
 
         A Tomcat notices by itself, after at most msm.maxReconnectDelay, that its node is back.
         """
@@ -166,8 +166,9 @@ def main():
     report = cluster.Report()
     for variant in arguments.variant or VARIANTS:
         settings = {**COMMON, **VARIANTS[variant], **dict(s.split("=", 1) for s in arguments.set)}
-        # The session lives in a sticky Tomcat, too, so a dead node costs nothing but the backup's timeout;
-        # a guard would move it away and back, to a copy that the first Tomcat still has in memory.
+        # The session lives in a sticky Tomcat, too, so a dead node costs nothing but the backup's
+        # timeout; a guard would move it away and back, to a copy that the first Tomcat still has in
+        # memory.
         if arguments.kind != "control" and not with_agents and variant != "sticky":
             settings["guard"] = "true"
         print(f"---- {variant} on {arguments.kind}: {settings}", flush=True)

@@ -7,9 +7,9 @@ import bmemcached
 
 
 class Client:
-    """The client returns None, False or 0 for a server that is gone; this raises instead.
+    """Raises where the library returns None, False or 0 for a dead server.
 
-    An application sees it in the same way: the server's connection is closed then.
+    A dead server is recognized by its closed connection, as an application would do.
     """
 
     def __init__(self, addresses):

@@ -1,4 +1,4 @@
-"""What every bridge in Python has in common: a line in, a call of the client, a line out."""
+"""The main loop of the Python bridges: read a line, call the client, print the result."""
 
 import sys
 

@@ -78,7 +78,7 @@ class Client:
         self.tokens = {}
 
     def perform(self, key, command, read):
-        """As Dalli with `failover`: a request that broke is sent again, to the next server."""
+        """Retries a failed request on the next server, as Dalli does with `failover`."""
         while self.servers:
             server = self.servers[zlib.crc32(key.encode()) % len(self.servers)]
             try:
@@ -129,7 +129,7 @@ class Client:
         return self.perform(key, f"mg {wire(key)} v c\r\n", read)
 
     def mget(self, keys):
-        """All through the server of the first key: every node has every key."""
+        """Asks the server of the first key for all keys, because every node has every key."""
         def read(server):
             values = {}
             while (tokens := server.reply("VA", "MN"))[0] == "VA":

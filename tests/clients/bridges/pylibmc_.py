@@ -11,7 +11,7 @@ USER = os.getenv("CLIENT_USER")
 PASSWORD = os.getenv("CLIENT_PASSWORD")
 # Enough keys for every one of three servers to be asked.
 PROBES = 100
-# In binary these are raised where in text the answer is False.
+# The binary protocol raises these errors where the text protocol returns False.
 NOT_DONE = (pylibmc.NotFound, pylibmc.DataExists)
 
 
@@ -24,15 +24,15 @@ def told(method, *arguments):
 
 class Client:
     def __init__(self, addresses):
-        # What libmemcached offers for failover: a server that fails once is taken out of the ring.
+        # libmemcached's failover: a server that fails once is taken out of the ring.
         self.client = pylibmc.Client(addresses, binary=BINARY, username=USER, password=PASSWORD,
                                      behaviors={
             "ketama": True, "remove_failed": 1, "retry_timeout": 1, "dead_timeout": 60,
             "tcp_nodelay": True, "cas": True,
-            # Its touch in binary waits for more than any server sends, until this ends.
+            # A binary touch waits for more bytes than any server sends, until this timeout.
             "_poll_timeout": 2000})
-        # With SASL the first request to a server must not store: having heard that the server takes
-        # PLAIN the client gives up then, without a byte sent. So every server is asked for something.
+        # With SASL, the first request to a server must not be a store: the client would give up
+        # after the list of mechanisms, without sending it. So read from every server first.
         for i in range(PROBES if USER else 0):
             self.client.get(f"probe-{i}")
         self.tokens = {}

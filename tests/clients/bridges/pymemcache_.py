@@ -6,8 +6,8 @@ from pymemcache.client.hash import HashClient
 
 class Client:
     def __init__(self, addresses):
-        # With its default of two retries it answers None for a server that is down, without
-        # asking anybody: a false miss. With none it raises once, and goes to another server.
+        # With the default of two retries, the client returns None for a dead server: a false miss.
+        # Without retries, the client raises once and then uses another server.
         self.client = HashClient(addresses, connect_timeout=2, timeout=5, retry_attempts=0,
                                  default_noreply=False)
         self.tokens = {}

@@ -42,7 +42,7 @@ public class EmbeddedTomcat extends TomcatBuilder<Tomcat> {
         tomcat.setBaseDir(System.getProperty("java.io.tmpdir") + "/tomcat-" + port);
         tomcat.setPort(port);
         tomcat.getConnector().setProperty("bindOnInit", "false");
-        // The names of its MBeans must not meet those of another Tomcat in this process.
+        // MBean names must not collide with those of another Tomcat in this process.
         tomcat.getEngine().setName("tomcat-" + port);
         tomcat.getEngine().setJvmRoute(jvmRoute);
         tomcat.addUser(USER_NAME, PASSWORD);
@@ -56,7 +56,7 @@ public class EmbeddedTomcat extends TomcatBuilder<Tomcat> {
         if (loginType != null) {
             protect();
         }
-        // After `setManager`, which sets the time of the web application.
+        // Set the timeout after `setManager`, which applies the timeout of the web application.
         manager.setMaxInactiveInterval(sessionTimeout);
         manager.setProcessExpiresFrequency(1);
         configure(manager.getMemcachedSessionService());
@@ -76,7 +76,7 @@ public class EmbeddedTomcat extends TomcatBuilder<Tomcat> {
         context.setLoginConfig(isForm ? new LoginConfig("FORM", null, "/login", "/error") : new LoginConfig("BASIC", null, null, null));
     }
 
-    /** What the tests choose, and what they expect of every Tomcat. */
+    /** Applies the settings that a test has chosen, and those that all tests expect. */
     private void configure(MemcachedSessionService service) {
         service.setMemcachedNodes(memcachedNodes);
         service.setFailoverNodes(failoverNodes);

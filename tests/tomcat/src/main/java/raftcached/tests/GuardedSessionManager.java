@@ -22,7 +22,7 @@ import org.apache.catalina.LifecycleException;
  * {@link SessionGuardValve} that hands such requests back to the balancer.
  *
  * <p>The client that the manager makes for a node without an id waits for a reconnect instead
- * (FailureMode.Redistribute with nobody to redistribute to): each operation of a request takes its
+ * (FailureMode.Redistribute without a second node): each operation of a request takes its
  * whole timeout, three or four times in a row. With a node id the manager would ask for
  * FailureMode.Cancel itself, but then one slow write makes it call the node unavailable for a
  * second and replace every session.
@@ -66,7 +66,7 @@ public final class GuardedSessionManager extends MemcachedBackupSessionManager {
         }
     }
 
-    /** As the manager's own, except for where the client comes from. */
+    /** The manager's usual service, except for how the client is created. */
     private final class Service extends MemcachedSessionService {
         Service(SessionManager manager) {
             super(manager);

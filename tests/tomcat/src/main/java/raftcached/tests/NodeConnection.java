@@ -7,7 +7,7 @@ import net.spy.memcached.MemcachedClient;
 import net.spy.memcached.MemcachedNode;
 import net.spy.memcached.ops.Operation;
 
-/** What the session manager's one connection to its node is doing. */
+/** Tracks the state of the session manager's one connection to its node. */
 final class NodeConnection implements ConnectionObserver {
     private final AtomicLong lostCount = new AtomicLong();
     private MemcachedClient client;

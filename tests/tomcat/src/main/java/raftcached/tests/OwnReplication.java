@@ -13,10 +13,10 @@ import org.apache.catalina.tribes.membership.StaticMembershipService;
 import org.apache.catalina.tribes.transport.ReceiverBase;
 
 /**
- * Tomcat's own session replication, to compare with: {@code manager} is {@code delta} (every Tomcat has
+ * Tomcat's own replication, for comparison: {@code manager} is {@code delta} (every Tomcat has
  * every session) or {@code backup} (each session is in two Tomcats).
  *
- * <p>{@code members} has the ports of all Tomcats for each other, and {@code receiver} is that of this one. A
+ * <p>{@code members} lists the replication ports of all Tomcats, {@code receiver} this Tomcat's. A
  * request is answered after the others have the change, as with raftcached.
  */
 final class OwnReplication {
@@ -51,7 +51,7 @@ final class OwnReplication {
 
     private static StaticMember member(int port) throws Exception {
         StaticMember member = new StaticMember("127.0.0.1", port, 0);
-        // Sixteen signed bytes.
+        // The unique id consists of sixteen signed bytes.
         String digits = port / 10_000 + "," + port / 100 % 100 + "," + port % 100;
         member.setUniqueId("{" + digits + ",0,0,0,0,0,0,0,0,0,0,0,0,0}");
         return member;

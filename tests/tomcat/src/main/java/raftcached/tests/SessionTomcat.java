@@ -14,7 +14,7 @@ import org.apache.catalina.startup.Tomcat;
 /**
  * One Tomcat whose sessions live in memcached, configured by {@code name=value} arguments.
  *
- * <p>{@code name}, {@code port}, {@code dir} say who it is; {@code guard=true} takes the
+ * <p>{@code name}, {@code port}, {@code dir} identify the Tomcat; {@code guard=true} takes the
  * {@link GuardedSessionManager}; the others carry the names of the manager's own attributes.
  * Without {@code memcachedNodes}, the sessions stay in Tomcats: see {@link OwnReplication}.
  */

@@ -11,9 +11,9 @@ import java.util.logging.Level;
 import java.util.logging.LogManager;
 import java.util.stream.Collectors;
 
-/** The bridge of spymemcached and xmemcached; arguments: which, and "text" or "binary". */
+/** The bridge of spymemcached and xmemcached. Arguments: the library, and "text" or "binary". */
 final class Bridge {
-    /** What both clients can do. Nothing found, stored or matched is null or false. */
+    /** The operations of both libraries. A miss or a failed condition gives null or false. */
     interface Client {
         boolean set(String key, int exptime, String value) throws Exception;
 
@@ -50,7 +50,7 @@ final class Bridge {
         boolean binary = args[1].equals("binary");
         Map<String, Client> clients = new HashMap<>();
         PrintStream out = System.out;
-        // What a library prints must not get between the replies.
+        // Keep the libraries' output out of the replies.
         System.setOut(System.err);
         BufferedReader in = new BufferedReader(new InputStreamReader(System.in));
         for (String line = in.readLine(); line != null; line = in.readLine()) {

@@ -16,10 +16,10 @@ import net.spy.memcached.ops.StatusCode;
 import net.spy.memcached.transcoders.SerializingTranscoder;
 
 /**
- * spymemcached as it is by default, but that what a dead server had to answer goes to the next.
+ * spymemcached with its defaults, except that requests for a dead server go to the next server.
  *
- * Not with consistent hashing: it then draws the next server seven times (KetamaNodeLocator), and
- * where each time the dead one is drawn asks that, for as long as it is dead. Its default hash puts
+ * Consistent hashing is off: KetamaNodeLocator draws a fallback server only seven times, and stays
+ * with the dead server if every draw hits it. The library's default hash also puts
  * keys that are alike on one server.
  */
 final class Spymemcached implements Bridge.Client {
@@ -101,7 +101,7 @@ final class Spymemcached implements Bridge.Client {
 
     @Override
     public long incr(String key, int delta) throws Exception {
-        // Its incr says -1 of what was cancelled, too.
+        // The synchronous incr also returns -1 for a cancelled operation.
         OperationFuture<Long> future = client.asyncIncr(key, delta);
         long value = future.get();
         check(future, value >= 0);
@@ -124,7 +124,7 @@ final class Spymemcached implements Bridge.Client {
         return result;
     }
 
-    /** Nothing done is also what an error comes to; the status tells them apart. */
+    /** Throws on an error, which only the status tells from a miss or a failed condition. */
     private static void check(OperationFuture<?> future, boolean done) {
         StatusCode code = future.getStatus().getStatusCode();
         if (!done && code != StatusCode.ERR_NOT_FOUND && code != StatusCode.ERR_EXISTS
