@@ -16,20 +16,21 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// Starts an agent of the cluster whose nodes have these peer addresses, and waits for its port.
+    /// Starts an agent of the cluster whose nodes have these peer addresses, and waits for its
+    /// port.
     ///
     /// # Errors
     ///
-    /// If it takes no clients in time.
+    /// When the agent does not accept clients within five seconds.
     pub fn start(peers: &str, dir: &Path, options: &str) -> Result<Self> {
         Self::start_as(&binary()?, peers, dir, options)
     }
 
-    /// The same with another program than the one under test.
+    /// As [`Self::start`], with another binary than the one under test.
     ///
     /// # Errors
     ///
-    /// If it takes no clients in time.
+    /// When the agent does not accept clients within five seconds.
     pub fn start_as(binary: &Path, peers: &str, dir: &Path, options: &str) -> Result<Self> {
         Self::start_under("", binary, peers, dir, options)
     }
@@ -39,7 +40,7 @@ impl Agent {
     ///
     /// # Errors
     ///
-    /// If it takes no clients in time.
+    /// When the agent does not accept clients within five seconds.
     pub fn start_apart(node: usize, peers: &str, dir: &Path) -> Result<Self> {
         Self::start_under(&Partitions::wrapper(node), &binary()?, peers, dir, "")
     }
@@ -64,25 +65,25 @@ impl Agent {
         self.process.id()
     }
 
-    /// Sends it a signal.
+    /// Sends a signal to the agent.
     ///
     /// # Errors
     ///
-    /// If it is gone.
+    /// When the process has ended.
     pub fn signal(&mut self, signal: Signal) -> Result<()> {
         self.process.signal(signal)
     }
 
-    /// What it needs.
+    /// The agent's memory use.
     ///
     /// # Errors
     ///
-    /// If it is gone.
+    /// When the process has ended.
     pub fn resources(&self) -> Result<Resources> {
         self.process.resources()
     }
 
-    /// Where its clients connect.
+    /// The agent's client port.
     pub fn port(&self) -> u16 {
         self.port
     }

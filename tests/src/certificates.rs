@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::binary;
 
-/// A CA and what it has signed, in one directory.
+/// A CA and the certificates that it has signed, in one directory.
 #[derive(Debug)]
 pub struct Certificates {
     dir: PathBuf,
@@ -43,12 +43,12 @@ impl Certificates {
         self.run(&["issue", "--agent", agent])
     }
 
-    /// One of the files; the CA's are those of `ca`.
+    /// The path of a node's certificate (`crt`) or key (`key`). The CA's files have the name `ca`.
     pub fn path(&self, node: &str, extension: &str) -> PathBuf {
         self.dir.join(format!("{node}.{extension}"))
     }
 
-    /// The options that give them to a node, or an agent.
+    /// The `--peer-*` options that give a node or an agent the CA, its certificate and its key.
     pub fn options(&self, name: &str) -> String {
         let [ca, certificate, key] =
             [("ca", "crt"), (name, "crt"), (name, "key")].map(|(name, kind)| self.path(name, kind));

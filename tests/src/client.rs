@@ -10,20 +10,20 @@ pub use text::TextClient;
 mod binary;
 mod text;
 
-/// Why a request has no good answer. After all but [`ClientError::Refused`] and
-/// [`ClientError::Unexpected`] of a whole reply, the connection is of no more use.
+/// Why a request failed. The connection remains usable only after [`ClientError::Refused`], or
+/// after [`ClientError::Unexpected`] if the whole reply was read.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The connection was closed or reset: to a living node, a broken promise.
+    /// The connection was closed or reset, which is a violation if the node is up.
     #[error("connection closed: {0}")]
     Closed(String),
-    /// Nobody accepted the connection.
+    /// The connection could not be established.
     #[error("no connection: {0}")]
     Connect(io::Error),
     /// An error line (`ERROR`, `CLIENT_ERROR ...`, `SERVER_ERROR ...`) or an error status.
     #[error("answered {0:?}")]
     Refused(String),
-    /// No reply within the client's patience.
+    /// No reply arrived within the client's timeout.
     #[error("no reply in time")]
     Timeout,
     /// A reply that the request does not allow.
@@ -31,14 +31,14 @@ pub enum ClientError {
     Unexpected(String),
 }
 
-/// What a hit returns.
+/// The item that a hit returns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Item {
     /// The client's opaque number.
     pub flags: u32,
     /// The stored bytes.
     pub value: Vec<u8>,
-    /// The version; zero where the reply has none.
+    /// The version of the item; zero if the reply has none.
     pub cas_unique: u64,
 }
 
@@ -51,7 +51,7 @@ pub enum Store {
     NotStored,
     /// `EXISTS`: the item has changed since the `gets`.
     Exists,
-    /// `NOT_FOUND`: a `cas` of nothing.
+    /// `NOT_FOUND`: a `cas` found no item.
     NotFound,
 }
 
@@ -73,7 +73,6 @@ pub enum Client {
     Binary(BinaryClient),
 }
 
-/// The result of asking a node.
 pub(crate) type Result<T> = std::result::Result<T, ClientError>;
 
 impl Client {
@@ -93,7 +92,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// Any but [`ClientError::Connect`], as for the others.
+    /// Any error but [`ClientError::Connect`].
     pub fn get(&mut self, key: &str) -> Result<Option<Item>> {
         match self {
             Self::Text(client) => client.get(key),
@@ -159,6 +158,6 @@ fn connect(port: u16, patience: Duration) -> Result<TcpStream> {
     Ok(stream)
 }
 
-/// How long a client waits for a reply: the server's budget is two seconds, after which it owes an
-/// error, so that more silence than this is a broken promise too.
+/// The default timeout for a reply. A server must reply, at least with an error, within its
+/// operation budget (two seconds by default), so a timeout is a violation too.
 const PATIENCE: Duration = Duration::from_secs(5);

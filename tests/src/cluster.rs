@@ -66,7 +66,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// When the cluster was started without.
+    /// When the cluster was started without `peer_tls`.
     pub fn certificates(&self) -> Result<&Certificates> {
         self.certificates.as_ref().context("no peer_tls")
     }
@@ -81,7 +81,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// When it had ended by itself.
+    /// When the node is down, or has exited by itself.
     pub fn kill(&self, node: usize) -> Result<()> {
         ensure!(self.is_up(node), "{} is down, or had ended by itself", self.name(node));
         self.fleet.kill(node)
@@ -91,7 +91,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// When one is up, or cannot be started.
+    /// When a node is up, or cannot be started.
     pub fn restart_all(&self) -> Result<()> {
         (0..self.nodes()).try_for_each(|node| self.restart(node))
     }
@@ -100,7 +100,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// When it is up, or cannot be started.
+    /// When the node is up, or cannot be started.
     pub fn restart(&self, node: usize) -> Result<()> {
         self.restart_under(node, "")
     }
@@ -109,17 +109,17 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// When it is up, or cannot be started.
+    /// When the node is up, or cannot be started.
     pub fn restart_as(&self, node: usize, binary: &Path) -> Result<()> {
         self.fleet.start_version(binary, node, &self.words(node))
     }
 
-    /// Starts a node that is down as the last words of the command `wrapper`, which must become
-    /// the node without a fork: signals go to the process that is started.
+    /// Starts a node that is down under the command prefix `wrapper`. The wrapper must exec the
+    /// node without a fork, because signals go to the process that is started.
     ///
     /// # Errors
     ///
-    /// When it is up, or cannot be started.
+    /// When the node is up, or cannot be started.
     pub fn restart_under(&self, node: usize, wrapper: &str) -> Result<()> {
         self.fleet.launch(wrapper, &self.fleet.binary, node, &self.words(node))
     }
@@ -151,7 +151,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// When they do not, for five seconds.
+    /// When the nodes do not agree within five seconds.
     pub fn leader(&self) -> Result<usize> {
         wait_every(LOOK_EVERY, "an undisputed leader", Duration::from_secs(5), || {
             let named = self.up().into_iter().map(|node| self.fleet.seen_leader(node));
@@ -161,11 +161,11 @@ impl Cluster {
         })
     }
 
-    /// Moves leadership to `node`, as an operator does.
+    /// Transfers leadership to `node`, as an operator does.
     ///
     /// # Errors
     ///
-    /// When the move is refused.
+    /// When the transfer is refused.
     pub fn move_leader(&self, node: usize) -> Result<()> {
         let via = self.up().first().copied().context("every node is down")?;
         self.fleet.move_leader(via, node)
@@ -176,23 +176,23 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// What is still not so after `within`.
+    /// The condition that still fails after `within`.
     pub fn wait_healthy(&self, within: Duration) -> Result<Status> {
         self.fleet.wait_members(&self.all(), within)?;
         self.status(0)
     }
 
-    /// Waits, with no load, until all nodes have applied the same and their digests agree.
+    /// Waits until all nodes have the same applied index and digest. No load may be running.
     ///
     /// # Errors
     ///
-    /// What is still not so after `within`.
+    /// The condition that still fails after `within`.
     pub fn wait_equal(&self, within: Duration) -> Result<Status> {
         self.fleet.wait_equal(&self.all(), within)?;
         self.status(0)
     }
 
-    /// Ends a test that went well. Without it, what the nodes have said is printed.
+    /// Ends a test that passed. A cluster that is dropped without this call prints the nodes' logs.
     ///
     /// # Errors
     ///
@@ -205,10 +205,10 @@ impl Cluster {
     }
 }
 
-/// Three processes on two cores that find each other; far more than they should need.
+/// The timeout for forming a cluster: far more than three processes on two cores should need.
 const FORMED_WITHIN: Duration = Duration::from_secs(20);
-/// Between two looks at the status: asking must not be a load of its own.
+/// The interval for polling the status, long enough not to load the nodes.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
-/// More than the default: a machine that stands still for seconds must show as a pause, which is
-/// measured, and not as an error. Less than what clients wait for a reply.
+/// The budget exceeds the default, so that a stall of the machine shows as a measured pause and not
+/// as an error. The budget stays below the clients' timeout.
 const OPERATION_BUDGET_MS: u64 = 4500;

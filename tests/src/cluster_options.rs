@@ -7,7 +7,7 @@ use std::path::PathBuf;
 pub struct ClusterOptions {
     /// How many nodes.
     pub nodes: usize,
-    /// What the nodes run; none: the binary under test.
+    /// The binary that the nodes run; `None` means the binary under test.
     pub binary: Option<PathBuf>,
     /// Options for every node beyond names and addresses.
     pub args: String,
@@ -15,7 +15,7 @@ pub struct ClusterOptions {
     pub peer_tls: bool,
     /// Ports for peers of the first nodes; the others get free ones.
     pub peer_ports: Vec<u16>,
-    /// Gives every node a data directory, with that `--durability`; none: all in memory.
+    /// Gives every node a data directory with this `--durability`; `None` keeps all data in memory.
     pub data: Option<Durability>,
     /// Data directories of the first nodes; the others get one in the cluster's own directory.
     pub data_dirs: Vec<PathBuf>,
@@ -24,9 +24,9 @@ pub struct ClusterOptions {
 /// `--durability`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Durability {
-    /// Acknowledged when it is on the disk.
+    /// A write is acknowledged when it is on the disk.
     Fsync,
-    /// Acknowledged when the operating system has it.
+    /// A write is acknowledged when the operating system has it.
     Os,
 }
 

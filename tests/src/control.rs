@@ -1,4 +1,4 @@
-//! The control: memcached itself, which forgets.
+//! Stock memcached, the control in experiments: it loses its items when it is killed.
 
 use std::net::{Ipv4Addr, TcpStream};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -58,7 +58,7 @@ impl StockMemcached {
     ///
     /// # Errors
     ///
-    /// When it is down.
+    /// When the node is down.
     pub fn kill(&self, node: usize) -> Result<()> {
         Ok(self.process(node).take().context("memcached is down")?.kill()?)
     }
@@ -67,11 +67,11 @@ impl StockMemcached {
     ///
     /// # Errors
     ///
-    /// When it is up, or memcached is not installed.
+    /// When the node is up, or memcached is not installed.
     pub fn restart(&self, node: usize) -> Result<()> {
         let mut process = self.process(node);
         ensure!(process.is_none(), "memcached is up");
-        // As root, memcached wants to be told whom to become.
+        // memcached refuses to run as root without `-u`.
         let (port, options) = (self.client_port(node), &self.options);
         let command = format!("memcached -l 127.0.0.1 -p {port} -U 0 -u nobody {options}");
         *process =
@@ -83,7 +83,7 @@ impl StockMemcached {
     ///
     /// # Errors
     ///
-    /// When it does not within five seconds.
+    /// When the node accepts no connection within five seconds.
     pub fn wait_ready(&self, node: usize) -> Result<()> {
         let address = (Ipv4Addr::LOCALHOST, self.client_port(node));
         wait_for("memcached (is it installed?)", Duration::from_secs(5), || {

@@ -1,4 +1,4 @@
-//! What is in a node's data directory, by name.
+//! Finds the files in a node's data directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 ///
 /// # Errors
 ///
-/// When there is none, or more than one.
+/// When there is not exactly one replica directory.
 pub fn replica(data_dir: &Path) -> Result<PathBuf> {
     let mut found = files(data_dir, "replica-")?;
     ensure!(found.len() == 1, "{found:?}");
@@ -30,7 +30,7 @@ pub fn segments(data_dir: &Path) -> Result<Vec<PathBuf>> {
 ///
 /// # Errors
 ///
-/// When there is none; see [`replica`].
+/// When there is no snapshot, or [`replica`] fails.
 pub fn snapshot(data_dir: &Path) -> Result<PathBuf> {
     files(&replica(data_dir)?, "snapshot-")?.pop().context("no snapshot")
 }
@@ -39,14 +39,14 @@ pub fn snapshot(data_dir: &Path) -> Result<PathBuf> {
 ///
 /// # Errors
 ///
-/// What `cp` says.
+/// When `cp` fails.
 pub fn copy(from: &Path, to: &Path) -> Result<()> {
     let copied = Command::new("cp").arg("-a").args([from, to]).status()?;
     ensure!(copied.success(), "cp: {copied}");
     Ok(())
 }
 
-/// The files of `dir` whose names begin with `prefix`, by name.
+/// The files of `dir` whose names begin with `prefix`, sorted by name.
 fn files(dir: &Path, prefix: &str) -> Result<Vec<PathBuf>> {
     let mut paths = Vec::new();
     for entry in fs::read_dir(dir)? {

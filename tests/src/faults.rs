@@ -1,4 +1,4 @@
-//! Who is down on purpose, and what went wrong although nobody was.
+//! Tracks the nodes that a test has taken down, and the failures that no fault excuses.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
@@ -13,17 +13,17 @@ use anyhow::{Result, bail};
 pub struct Liveness(Vec<AtomicU64>);
 
 impl Liveness {
-    /// All of `nodes` nodes up.
+    /// Tracks `nodes` nodes, which are all up at first.
     pub fn new(nodes: usize) -> Self {
         Self((0..nodes).map(|_| AtomicU64::new(0)).collect())
     }
 
-    /// Says, before the fault, that `node` is about to go down.
+    /// Marks `node` as down. Call this before injecting the fault.
     pub fn down(&self, node: usize) {
         self.turn(node, 1);
     }
 
-    /// Says that `node` serves again: from here on a closed connection is a broken promise.
+    /// Marks `node` as up: from here on a closed connection is a violation.
     pub fn up(&self, node: usize) {
         self.turn(node, 0);
     }
@@ -59,7 +59,7 @@ impl Liveness {
 pub struct Gates(Vec<RwLock<()>>);
 
 impl Gates {
-    /// All of `nodes` gates open.
+    /// Creates one open gate for each node.
     pub fn new(nodes: usize) -> Self {
         Self((0..nodes).map(|_| RwLock::new(())).collect())
     }
@@ -100,7 +100,7 @@ impl Gates {
 pub struct Violations(Mutex<Vec<String>>);
 
 impl Violations {
-    /// Notes one. The first twenty are kept; they are never fewer than one for it.
+    /// Records and prints a violation, unless twenty have been recorded already.
     pub fn record(&self, what: impl Into<String>) {
         let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if seen.len() < 20 {
@@ -110,16 +110,16 @@ impl Violations {
         }
     }
 
-    /// Whether there is none so far.
+    /// Whether no violation has been recorded.
     pub fn none(&self) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
     }
 
-    /// Fails if there is any.
+    /// Fails if any violation has been recorded.
     ///
     /// # Errors
     ///
-    /// All that was noted.
+    /// The list of recorded violations.
     pub fn check(&self) -> Result<()> {
         let seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if seen.is_empty() {

@@ -35,7 +35,7 @@ impl Figures {
         self.disturbed += other.disturbed;
     }
 
-    /// Judges a percentile, if the machine let at least half of the measurements be taken.
+    /// Checks a percentile against `max`, unless more than half of the measurements were disturbed.
     ///
     /// # Errors
     ///
@@ -50,12 +50,12 @@ impl Figures {
         Ok(())
     }
 
-    /// How many were measured.
+    /// The number of undisturbed measurements.
     pub fn count(&self) -> usize {
         self.measured.len()
     }
 
-    /// How many were measured, those included that do not count.
+    /// The number of measurements, including disturbed ones.
     pub fn attempts(&self) -> usize {
         self.measured.len() + self.disturbed
     }

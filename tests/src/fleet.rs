@@ -19,14 +19,14 @@ use crate::{
 
 /// Names and ports n1, n2, ... for `raftcached server` processes; nodes are numbered from 0.
 ///
-/// Most methods take `&self`, so that one thread can kill what others talk to. They panic when there
-/// is no such node.
+/// Most methods take `&self`, so that one thread can kill what others talk to. They panic when
+/// there is no such node.
 #[derive(Debug)]
 pub struct Fleet {
     nodes: Vec<Berth>,
     pub(crate) binary: PathBuf,
     finished: bool,
-    /// Last, so that the processes are gone before their files.
+    /// This field is dropped last, so that the processes end before their files are removed.
     dir: TempDir,
 }
 
@@ -36,16 +36,16 @@ struct Berth {
     client_port: u16,
     peer: SocketAddrV4,
     admin_port: u16,
-    /// Command before the binary, which becomes it without a fork.
+    /// A command prefix that execs the binary without a fork.
     wrapper: String,
     log: PathBuf,
     process: Mutex<Option<Process>>,
 }
 
-/// How a tool ended.
+/// The exit status and output of a command.
 #[derive(Debug, Clone)]
 pub struct Said {
-    /// Its exit status.
+    /// The exit status; `None` if a signal ended the command.
     pub code: Option<i32>,
     /// Standard output, then standard error.
     pub text: String,
@@ -89,8 +89,8 @@ impl Fleet {
         Ok(fleet)
     }
 
-    /// Starts a node from now on as the last words of one more command, which must become the node
-    /// without a fork.
+    /// Adds a command prefix for later starts of a node. The prefix must exec the node without a
+    /// fork.
     pub fn wrap(&mut self, node: usize, words: &str) {
         if let Some(node) = self.nodes.get_mut(node) {
             node.wrapper = format!("{} {words}", node.wrapper);
@@ -101,7 +101,7 @@ impl Fleet {
     ///
     /// # Errors
     ///
-    /// When it is up, or cannot be started.
+    /// When the node is up, or cannot be started.
     pub fn start(&self, node: usize, options: &str) -> Result<()> {
         self.start_version(&self.binary, node, options)
     }
@@ -110,7 +110,7 @@ impl Fleet {
     ///
     /// # Errors
     ///
-    /// When it is up, or cannot be started.
+    /// When the node is up, or cannot be started.
     pub fn start_version(&self, binary: &Path, node: usize, options: &str) -> Result<()> {
         self.launch("", binary, node, options)
     }
@@ -124,7 +124,7 @@ impl Fleet {
     ) -> Result<()> {
         let Berth { name, client_port, peer, admin_port, wrapper, log, .. } = self.node(node);
         let mut process = self.process(node);
-        // One that has ended by itself, as a removed node does, is down.
+        // A node that has exited by itself, as a removed node does, counts as down.
         let runs = matches!(process.as_mut().map(Process::ended), Some(Ok(None)));
         ensure!(!runs, "{name} is up");
         let command = format!(
@@ -141,14 +141,14 @@ impl Fleet {
     ///
     /// # Errors
     ///
-    /// When they do not become one.
+    /// When no cluster forms within 30 seconds.
     pub fn form(&self, count: usize) -> Result<()> {
         (0..count).try_for_each(|node| self.start(node, &self.join(count)))?;
         self.wait_members(&(0..count).collect::<Vec<_>>(), FORMED_WITHIN)
     }
 
-    /// The first words of a command that executes `script`, a line for the shell, where mounts are
-    /// its own, and then becomes the words behind them.
+    /// Returns a command prefix that runs the shell line `script` in a new mount namespace, and
+    /// then execs the rest of the command.
     ///
     /// # Errors
     ///
@@ -159,7 +159,7 @@ impl Fleet {
         Ok(format!("unshare --mount sh {}", file.display()))
     }
 
-    /// A node that is down has another peer address from now on.
+    /// Gives a node that is down a new peer address.
     ///
     /// # Errors
     ///
@@ -168,11 +168,11 @@ impl Fleet {
         self.set_peer(node, &format!("127.0.0.1:{}", free_port()?))
     }
 
-    /// A node that is down has this peer address from now on.
+    /// Sets the peer address of a node that is down.
     ///
     /// # Errors
     ///
-    /// When it is none.
+    /// When `peer` is not an IPv4 address with a port.
     pub fn set_peer(&mut self, node: usize, peer: &str) -> Result<()> {
         if let Some(node) = self.nodes.get_mut(node) {
             node.peer = peer.parse()?;
@@ -230,7 +230,7 @@ impl Fleet {
     ///
     /// # Errors
     ///
-    /// When it is down.
+    /// When the node is down.
     pub fn kill(&self, node: usize) -> Result<()> {
         Ok(self.process(node).take().context("it is down")?.kill()?)
     }
@@ -239,9 +239,9 @@ impl Fleet {
     ///
     /// # Errors
     ///
-    /// When one is down.
+    /// When a node is down.
     pub fn kill_all(&self) -> Result<()> {
-        // All at once, and only then is any waited for.
+        // Signal all nodes before waiting for any, so that they die together.
         (0..self.nodes()).try_for_each(|node| self.signal(node, Signal::SIGKILL))?;
         (0..self.nodes()).try_for_each(|node| self.kill(node))
     }
@@ -250,7 +250,7 @@ impl Fleet {
     ///
     /// # Errors
     ///
-    /// When it is down.
+    /// When the node is down.
     pub fn signal(&self, node: usize, signal: Signal) -> Result<()> {
         self.process(node).as_mut().context("it is down")?.signal(signal)
     }
@@ -259,16 +259,16 @@ impl Fleet {
     ///
     /// # Errors
     ///
-    /// When it is down.
+    /// When the node is down.
     pub fn pid(&self, node: usize) -> Result<u32> {
         Ok(self.process(node).as_ref().context("it is down")?.id())
     }
 
-    /// What the process of a node uses.
+    /// The memory use of a node.
     ///
     /// # Errors
     ///
-    /// When it is down.
+    /// When the node is down.
     pub fn resources(&self, node: usize) -> Result<Resources> {
         self.process(node).as_ref().context("it is down")?.resources()
     }
@@ -277,7 +277,7 @@ impl Fleet {
     ///
     /// # Errors
     ///
-    /// When it still runs after `within`.
+    /// When the node is down, or still runs after `within`.
     pub fn wait_exit(&self, node: usize, within: Duration) -> Result<ExitStatus> {
         let mut process = self.process(node);
         let ended = process.as_mut().context("it is down")?.wait(within)?;
@@ -294,7 +294,7 @@ impl Fleet {
     ///
     /// # Errors
     ///
-    /// When it does not in half a minute.
+    /// When the text does not appear within 30 seconds.
     pub fn wait_log(&self, node: usize, text: &str) -> Result<()> {
         wait_for(&format!("{} to say {text:?}", self.name(node)), LOGGED_WITHIN, || {
             let log = self.log(node);
@@ -307,7 +307,7 @@ impl Fleet {
     ///
     /// # Errors
     ///
-    /// When it does not answer.
+    /// When the node does not answer.
     pub fn status(&self, node: usize) -> Result<Status> {
         Status::parse(&http::get(self.admin_port(node), "/v1/status")?.body)
     }
@@ -316,16 +316,16 @@ impl Fleet {
     ///
     /// # Errors
     ///
-    /// When it knows of none for five seconds.
+    /// When `via` knows no leader for five seconds.
     pub fn leader(&self, via: usize) -> Result<usize> {
         wait_every(LOOK_EVERY, "a leader", Duration::from_secs(5), || self.seen_leader(via))
     }
 
-    /// As [`Self::leader`], at this moment.
+    /// As [`Self::leader`], without waiting.
     ///
     /// # Errors
     ///
-    /// When it knows of none.
+    /// When `via` knows no leader.
     pub fn seen_leader(&self, via: usize) -> Result<usize> {
         self.number(self.status(via)?.leader().context("no node leads")?)
     }
@@ -338,7 +338,7 @@ impl Fleet {
     ///
     /// # Errors
     ///
-    /// When it does not.
+    /// When the node is not ready.
     pub fn check_ready(&self, node: usize) -> Result<()> {
         let ready = http::get(self.admin_port(node), "/readyz")?;
         ensure!(ready.code == 200, "{}: {}", self.node(node).name, ready.body);
@@ -349,27 +349,27 @@ impl Fleet {
     ///
     /// # Errors
     ///
-    /// When it does not `within` that time.
+    /// When the node is still not ready after `within`.
     pub fn wait_ready(&self, node: usize, within: Duration) -> Result<()> {
         wait_every(LOOK_EVERY, "a node that is ready", within, || self.check_ready(node))
     }
 
-    /// Waits until the members are `nodes`, in the eyes of all of them, and all of them vote, serve
-    /// and follow closely.
+    /// Waits until each of `nodes` is ready, and reports exactly `nodes` as members, all of them
+    /// voters with little lag.
     ///
     /// # Errors
     ///
-    /// What is still not so after `within`.
+    /// The condition that still fails after `within`.
     pub fn wait_members(&self, nodes: &[usize], within: Duration) -> Result<()> {
         self.wait_status(nodes, within, |status, names| status.check_healthy(names, LAG_UNDER_LOAD))
     }
 
-    /// Waits, with no load, until [`Self::wait_members`] holds of `nodes`, and they have applied the
-    /// same and have equal digests.
+    /// As [`Self::wait_members`], and waits also for equal applied indices and digests. No load may
+    /// be running.
     ///
     /// # Errors
     ///
-    /// What is still not so after `within`.
+    /// The condition that still fails after `within`.
     pub fn wait_equal(&self, nodes: &[usize], within: Duration) -> Result<()> {
         self.wait_status(nodes, within, |status, names| {
             status.check_healthy(names, 0)?;
@@ -393,11 +393,11 @@ impl Fleet {
         })
     }
 
-    /// Moves leadership to `node`, as an operator does who asks `via`.
+    /// Transfers leadership to `node` through the admin port of `via`.
     ///
     /// # Errors
     ///
-    /// When the move is refused.
+    /// When the transfer is refused.
     pub fn move_leader(&self, via: usize, node: usize) -> Result<()> {
         let path = format!("/v1/leader?to={}", self.name(node));
         let reply = http::post(self.admin_port(via), &path)?;
@@ -409,7 +409,7 @@ impl Fleet {
     ///
     /// # Errors
     ///
-    /// When it does not answer.
+    /// When `via` does not answer.
     pub fn members(&self, via: usize) -> Result<BTreeSet<usize>> {
         self.status(via)?.nodes.iter().map(|node| self.number(&node.name)).collect()
     }
@@ -419,7 +419,7 @@ impl Fleet {
         self.process(node).as_mut().is_some_and(|process| matches!(process.ended(), Ok(None)))
     }
 
-    /// Whether the process of a node has ended by itself, and nobody has waited for it.
+    /// Whether the process of a node has exited by itself without a call of [`Self::wait_exit`].
     pub(crate) fn has_ended(&self, node: usize) -> bool {
         self.process(node).as_mut().is_some_and(|process| matches!(process.ended(), Ok(Some(_))))
     }
@@ -433,7 +433,7 @@ impl Fleet {
     ///
     /// # Errors
     ///
-    /// When it is not stored.
+    /// When the `set` fails.
     pub fn store(&self, node: usize, value: &[u8]) -> Result<()> {
         Ok(TextClient::connect(self.client_port(node))?.set("session", 0, 0, value)?)
     }
@@ -442,7 +442,7 @@ impl Fleet {
     ///
     /// # Errors
     ///
-    /// When one does not.
+    /// When a node returns another value, a miss or an error.
     pub fn expect(&self, nodes: &[usize], value: &[u8]) -> Result<()> {
         for node in nodes {
             let found = TextClient::connect(self.client_port(*node))?.get("session")?;
@@ -475,16 +475,16 @@ impl Fleet {
     ///
     /// # Errors
     ///
-    /// When it cannot be run.
+    /// When the binary cannot be run.
     pub fn run(&self, words: &str) -> Result<Said> {
         self.run_as("", words)
     }
 
-    /// As [`Self::run`], as the last words of one more command.
+    /// As [`Self::run`], under the command prefix `wrapper`.
     ///
     /// # Errors
     ///
-    /// When it cannot be run.
+    /// When the binary cannot be run.
     pub fn run_as(&self, wrapper: &str, words: &str) -> Result<Said> {
         let binary = self.binary.to_string_lossy();
         let command = format!("{wrapper} {binary} {words}");
@@ -499,7 +499,7 @@ impl Fleet {
         Ok(Said { code: output.status.code(), text })
     }
 
-    /// Ends a test that went well. Without it, what the nodes have said is printed.
+    /// Ends a test that passed. A fleet that is dropped without this call prints the nodes' logs.
     ///
     /// # Errors
     ///
@@ -541,7 +541,7 @@ impl Said {
     ///
     /// # Errors
     ///
-    /// What is not so.
+    /// When the exit status differs, or the text lacks `part`.
     pub fn check(&self, code: i32, part: &str) -> Result<()> {
         ensure!(self.code == Some(code), "status {:?} instead of {code}: {}", self.code, self.text);
         ensure!(self.text.contains(part), "no {part:?} in: {}", self.text);
@@ -551,7 +551,7 @@ impl Said {
 
 /// Entries by which a member may trail under load.
 const LAG_UNDER_LOAD: u64 = 2_000;
-/// Between two looks at the status: asking must not be a load of its own.
+/// The interval for polling the status, long enough not to load the nodes.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 const FORMED_WITHIN: Duration = Duration::from_secs(30);
 const LOGGED_WITHIN: Duration = Duration::from_secs(30);

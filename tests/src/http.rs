@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-/// What an admin port answered.
+/// A reply from an admin port.
 #[derive(Debug, Clone)]
 pub struct HttpReply {
     /// The status code of the first line.
@@ -19,7 +19,7 @@ pub struct HttpReply {
 ///
 /// # Errors
 ///
-/// When nobody answers within two seconds, or not in HTTP.
+/// When no HTTP reply arrives within two seconds.
 pub fn get(port: u16, path: &str) -> Result<HttpReply> {
     exchange(port, "GET", path, "", Duration::from_secs(2))
 }
@@ -28,7 +28,7 @@ pub fn get(port: u16, path: &str) -> Result<HttpReply> {
 ///
 /// # Errors
 ///
-/// When nobody answers within ten seconds, or not in HTTP.
+/// When no HTTP reply arrives within ten seconds.
 pub fn post(port: u16, path: &str) -> Result<HttpReply> {
     exchange(port, "POST", path, "", Duration::from_secs(10))
 }
@@ -37,7 +37,7 @@ pub fn post(port: u16, path: &str) -> Result<HttpReply> {
 ///
 /// # Errors
 ///
-/// When nobody answers within ten seconds, or not in HTTP.
+/// When no HTTP reply arrives within ten seconds.
 pub fn post_json(port: u16, path: &str, body: &str) -> Result<HttpReply> {
     exchange(port, "POST", path, body, Duration::from_secs(10))
 }

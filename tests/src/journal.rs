@@ -1,4 +1,4 @@
-//! The memory of what was written and acknowledged.
+//! Records issued and acknowledged writes, so that lost writes are detected.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 
 use crate::{TextClient, Violations, wait_for};
 
-/// What was written, by any number of writers.
+/// The record of writes, shared by any number of writers.
 #[derive(Debug, Default)]
 pub struct Journal(Mutex<Notes>);
 
@@ -34,7 +34,6 @@ struct Written {
 #[derive(Debug, Clone, Copy)]
 struct Watched {
     issued_after: Instant,
-    /// When it was acknowledged.
     acknowledged_at: Option<Instant>,
 }
 
@@ -59,12 +58,12 @@ impl Journal {
     ///
     /// # Errors
     ///
-    /// When they are too few, or a promise was broken.
+    /// When too few writes are acknowledged within 30 seconds, or a violation was recorded.
     pub fn wait_more(&self, more: u64, violations: &Violations) -> Result<()> {
         let wanted = self.acknowledged() + more;
         wait_for("acknowledged writes", Duration::from_secs(30), || {
             let have = self.acknowledged();
-            // A broken promise ends the writers: nothing more to wait for.
+            // A violation stops its writer, so further writes may never come.
             ensure!(wanted <= have || !violations.none(), "{have} of {wanted}");
             Ok(())
         })?;
@@ -116,7 +115,8 @@ impl Journal {
         Some((key, version))
     }
 
-    /// Checks what a get of `key` has found; `floor` was acknowledged before it was sent.
+    /// Checks the version that a get found. Version `floor` was acknowledged before the get was
+    /// sent.
     pub(crate) fn check(&self, key: &str, floor: u64, found: Option<u64>) -> Result<()> {
         let have = found.unwrap_or(0);
         let issued = self.notes().keys.get(key).copied().unwrap_or_default().issued;

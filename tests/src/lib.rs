@@ -1,4 +1,4 @@
-//! What the cluster tests share: real processes, plain clients, and faults.
+//! The harness of the cluster tests: real processes, plain clients, and faults.
 //!
 //! ```text
 //!   tests/*.rs ──▶ Cluster ──▶ Process x 3      kill -9, SIGSTOP, SIGTERM, restart
@@ -17,15 +17,15 @@
 //! 4. *A failure shows the evidence*: [`Cluster`] prints the end of each node's stderr unless
 //!    [`Cluster::finish`] was reached.
 //!
-//! Not here: an async runtime, or any crate of the product. The tests see what a client and an
-//! operator see, nothing more.
+//! The harness uses no async runtime and no crate of the product. The tests see only what a client
+//! and an operator see.
 //!
 //! # Environment
 //!
 //! `RAFTCACHED_BIN` names the binary (default: `release/raftcached` in the target directory),
 //! `QUICK=1` lowers every count for development, `SEED` replays a run's random choices,
-//! `ALL_VERSIONS=1` tests upgrades from each version in `tests/versions.txt`; each test names its own
-//! (`ROUNDS`, `SECONDS`, `SETS`).
+//! `ALL_VERSIONS=1` tests upgrades from each version in `tests/versions.txt`; each test names its
+//! own (`ROUNDS`, `SECONDS`, `SETS`).
 
 pub use agent::Agent;
 pub use certificates::Certificates;

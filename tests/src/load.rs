@@ -18,7 +18,7 @@ pub struct Mixed {
 }
 
 impl Mixed {
-    /// Connects to a port. `prefix` must be this load's alone.
+    /// Connects to a port. No other load may use the key prefix `prefix`.
     ///
     /// # Errors
     ///
@@ -78,7 +78,7 @@ impl Mixed {
     }
 }
 
-/// 100 bytes that name the version, as small sessions are.
+/// A value that contains the version and has 100 bytes, the size of a small session.
 fn value(version: u64) -> String {
     format!("{version:020}{FILLER}")
 }

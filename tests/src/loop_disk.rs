@@ -1,4 +1,4 @@
-//! A file system of a node's own, on an image file: it can lose power and it can be full.
+//! A file system on an image file for one node, to simulate power loss and a full disk.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ pub struct LoopDisk {
     mount: PathBuf,
 }
 
-/// What an image is formatted with.
+/// The file system of an image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FileSystem {
     /// ext4, in its default mode (`data=ordered`).
@@ -32,7 +32,7 @@ impl LoopDisk {
     ///
     /// # Errors
     ///
-    /// What this machine does not allow, or lacks.
+    /// When this machine lacks the privileges, loop devices or tools.
     pub fn create(dir: &Path, name: &str, file_system: FileSystem, len: u64) -> Result<Self> {
         let image = dir.join(format!("{name}.img"));
         let mount = dir.join(name);
@@ -47,39 +47,39 @@ impl LoopDisk {
         Ok(disk)
     }
 
-    /// Where it is mounted.
+    /// The mount point.
     pub fn path(&self) -> &Path {
         &self.mount
     }
 
-    /// Loses whatever has not been synced, as when the power goes; returns with it mounted again.
-    /// Nobody may have a file open on it but processes that are gone.
+    /// Simulates a power loss: discards all data that was not synced, and mounts the image again.
+    /// No running process may have a file open on the disk.
     ///
     /// # Errors
     ///
-    /// What `xfs_io`, `umount` or `mount` say.
+    /// When `xfs_io`, `umount` or `mount` fails.
     pub fn lose_power(&self) -> Result<()> {
         self.cut()?;
         self.power_up()
     }
 
-    /// From here on nothing reaches the image, not even the file system's own journal.
+    /// Shuts the file system down, so that no write reaches the image, not even from its journal.
     ///
     /// # Errors
     ///
-    /// What `xfs_io` (package xfsprogs) says; it knows ext4 as well.
+    /// When `xfs_io` (package xfsprogs, works on ext4 as well) fails.
     pub fn cut(&self) -> Result<()> {
         run("xfs_io", &[&"-x", &"-c", &"shutdown", &self.mount])
     }
 
-    /// Mounts anew what is on the image, after [`Self::cut`].
+    /// Mounts the image again after [`Self::cut`].
     ///
     /// # Errors
     ///
-    /// What `umount` or `mount` say.
+    /// When `umount` or `mount` fails, or the loop device is not released.
     pub fn power_up(&self) -> Result<()> {
         run("umount", &[&self.mount])?;
-        // Another mount namespace may hold on to what was cut a little longer.
+        // Another mount namespace may keep the old mount alive a little longer.
         wait_for("the loop device to go", RELEASED_WITHIN, || {
             let devices = output("losetup", &[&"-n", &"-O", &"NAME", &"-j", &self.image])?;
             ensure!(devices.trim().is_empty(), "{} is still there", devices.trim());
@@ -88,15 +88,15 @@ impl LoopDisk {
         self.mount()
     }
 
-    /// Takes all free space but `left` bytes, or gives it back when `left` is none.
+    /// Allocates all free space but `left` bytes, or releases the space if `left` is `None`.
     ///
     /// # Errors
     ///
-    /// What `df` or `fallocate` say.
+    /// When `df` or `fallocate` fails.
     pub fn fill(&self, left: Option<u64>) -> Result<()> {
         let ballast = self.mount.join("ballast");
         let Some(left) = left else { return Ok(fs::remove_file(ballast)?) };
-        // What a node writes between the two makes it fail.
+        // Retry, because a node's write between `df` and `fallocate` can make the allocation fail.
         wait_for("the space to be taken", FILLED_WITHIN, || {
             let free = output("df", &[&"--output=avail", &"-B1", &self.mount])?;
             let free: u64 = free.lines().last().context("df says nothing")?.trim().parse()?;
@@ -113,7 +113,7 @@ impl LoopDisk {
 
 impl Drop for LoopDisk {
     fn drop(&mut self) {
-        // Lazily: a process that is about to end must not keep the mount for ever.
+        // Unmount lazily, so that a process that is still exiting does not leave the mount behind.
         if let Err(error) = run("umount", &[&"-l", &self.mount]) {
             println!("{}: {error:#}", self.mount.display());
         }

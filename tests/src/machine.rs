@@ -1,9 +1,9 @@
-//! What other programs, and the machine itself, do to a measurement.
+//! Detects when other programs, or the host of this machine, disturb a measurement.
 //!
-//! A virtual machine's processors can stand still for hundreds of milliseconds because the host
-//! gives them to others; the kernel counts that as stolen time. Another program that computes beside
-//! a test takes processors away in the same manner. A duration that contains such time says nothing
-//! about the cluster. Promises are kept all the same, so those are always judged.
+//! A virtual machine's processors can stall for hundreds of milliseconds because the host gives
+//! them to other guests; the kernel counts that as stolen time. A busy program beside a test takes
+//! processors away in the same manner. A duration that contains such time says nothing about the
+//! cluster. Correctness does not depend on timing, and is always checked.
 
 use std::collections::HashMap;
 use std::fs;
@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-/// Time taken from this test since it began to look: stolen from the machine, summed over its
-/// processors, or with another program at work.
+/// A running total of lost time: the kernel's stolen time, summed over all processors, plus the
+/// time in which other programs were busy since the first call.
 pub fn stolen() -> Duration {
     static WATCH: Once = Once::new();
     WATCH.call_once(|| drop(thread::spawn(watch_others)));
@@ -26,28 +26,28 @@ pub fn stolen() -> Duration {
         + Duration::from_millis(BUSY_MS.load(Ordering::Relaxed))
 }
 
-/// A moment, to see later what was stolen since.
+/// The start of a measurement, from which stolen time is counted.
 #[derive(Debug, Clone, Copy)]
 pub struct Undisturbed(Duration);
 
 impl Undisturbed {
-    /// Now.
+    /// Starts counting stolen time.
     pub fn now() -> Self {
         Self(stolen())
     }
 
-    /// What has been stolen since.
+    /// The time stolen since [`Self::now`].
     pub fn stolen(self) -> Duration {
         stolen().saturating_sub(self.0)
     }
 
-    /// Whether nothing has been stolen since.
+    /// Whether no time has been stolen since [`Self::now`], and no other program is busy.
     pub fn holds(self) -> bool {
         self.stolen().is_zero() && !IS_BUSY.load(Ordering::Relaxed)
     }
 }
 
-/// Notes again and again whether other programs compute, for as long as this process lives.
+/// Samples the processor time of other programs, for as long as this process lives.
 fn watch_others() {
     let mut before = others();
     loop {
@@ -96,7 +96,7 @@ static IS_BUSY: AtomicBool = AtomicBool::new(false);
 /// The kernel's unit of processor time for programs.
 const TICK: Duration = Duration::from_millis(10);
 const PERIOD: Duration = Duration::from_millis(100);
-/// Others are at work if they use a quarter of one processor.
+/// Other programs count as busy from this many ticks per [`PERIOD`]: 30% of one processor.
 const BUSY_TICKS: u64 = 3;
 /// The parent of all threads of the kernel.
 const KTHREADD: u32 = 2;
@@ -128,7 +128,7 @@ mod tests {
             anyhow::ensure!(!undisturbed.holds(), "not yet");
             Ok(())
         });
-        // The shell's own `kill`: the program is not installed everywhere.
+        // Use the shell's builtin, because the program `kill` is not installed everywhere.
         Command::new("sh").args(["-c", &format!("kill {pid}")]).status().unwrap();
         seen.unwrap();
     }

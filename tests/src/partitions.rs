@@ -5,9 +5,10 @@
 //!        ◀─answers──                 rule: -s 127.77.0.1 -d 127.77.0.2 -j DROP
 //! ```
 //!
-//! Every node has a peer address and a group of its own. A node does not choose the source of its
-//! connections, so the firewall does it, by the group. Then a packet says from whom it is, and to
-//! whom: on its way in for whoever made the connection, on its way out for whoever accepted it.
+//! Every node has its own peer address and Unix group. A node does not choose the source address of
+//! its connections, so the firewall sets the address by the group. A packet then names both nodes:
+//! in the INPUT chain if the connecting node sent it, in the OUTPUT chain if the accepting node
+//! did.
 
 use std::fs::{self, File};
 use std::net::Ipv4Addr;
@@ -20,35 +21,35 @@ use nix::sched::{CloneFlags, setns, unshare};
 
 use crate::wait_for;
 
-/// Cuts and heals the ways between nodes, in a network of the test's own, which ends with it.
+/// Cuts and heals the links between nodes, in a network namespace that ends with the test process.
 #[derive(Debug)]
 pub struct Partitions {
     nodes: usize,
 }
 
-/// A narrow way for all packets, as long as it lives.
+/// A bandwidth limit for all packets, which is removed on drop.
 #[derive(Debug)]
 pub struct Narrow(());
 
-/// Something that happens to packets.
+/// A firewall rule.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rule(String);
 
 impl Rule {
-    /// What `from` sends to `to` is dropped; not what comes back.
+    /// Drops the packets that `from` sends to `to`, but not those in the other direction.
     pub fn cut(from: usize, to: usize) -> Self {
         let (from, to) = (Partitions::host(from), Partitions::host(to));
         Self(format!("-s {from} -d {to} -j DROP"))
     }
 
-    /// Whatever `node` sends to others, or is sent by them, is dropped.
+    /// Drops all packets between `node` and the other nodes.
     pub fn isolate(node: usize) -> [Self; 2] {
         let host = Partitions::host(node);
         [(host.to_string(), NETWORK.to_owned()), (NETWORK.to_owned(), host.to_string())]
             .map(|(from, to)| Self(format!("-s {from} -d {to} -j DROP")))
     }
 
-    /// Of all packets, so many percent are dropped.
+    /// Drops `percent` percent of the packets between nodes.
     pub fn lose(percent: u8) -> Self {
         Self(format!(
             "-s {NETWORK} -d {NETWORK} -m statistic --mode random --probability {:.2} -j DROP",
@@ -56,18 +57,18 @@ impl Rule {
         ))
     }
 
-    /// Whatever clients send to `port` resets their connections, and not those of the node.
+    /// Answers packets to `port` with a reset, which closes the client's side of a connection only.
     pub fn reset_clients(port: u16) -> Self {
         Self(format!("-p tcp -d 127.0.0.1 --dport {port} -j REJECT --reject-with tcp-reset"))
     }
 
-    /// Whatever clients send to `port`, or are sent from there, is dropped.
+    /// Drops all packets to and from the client port `port`.
     pub fn cut_clients(port: u16) -> [Self; 2] {
         let way = |end| Self(format!("-p tcp -d 127.0.0.1 --{end} {port} -j DROP"));
         ["dport", "sport"].map(way)
     }
 
-    /// Whatever `node` sends to others resets the connection.
+    /// Answers packets from `node` to other nodes with a reset.
     pub fn reset(node: usize) -> Self {
         let host = Partitions::host(node);
         Self(format!("-p tcp -s {host} -d {NETWORK} -j REJECT --reject-with tcp-reset"))
@@ -78,12 +79,12 @@ impl Partitions {
     /// Moves the calling thread, and all that it starts from now on, to a network of its own, with
     /// loopback alone, in which `nodes` nodes can be cut off from each other.
     ///
-    /// Only for files whose tests all do so, and one at a time: processes are all started from the
-    /// network of the first [`Process`](crate::Process), so that there is one for all tests.
+    /// If one test of a file calls this function, all must, one at a time. The tests share one
+    /// namespace, because every process starts in that of the first [`Process`](crate::Process).
     ///
     /// # Errors
     ///
-    /// What this machine does not allow, or lacks: it needs root, `ip` and `iptables`.
+    /// When root privileges, `ip` or `iptables` are missing.
     pub fn prepare(nodes: usize) -> Result<Self> {
         let mut network = NETWORK_OF_ALL.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(network) = network.as_ref() {
@@ -108,7 +109,7 @@ impl Partitions {
         Ok(Self { nodes })
     }
 
-    /// As [`Self::prepare`]; `None`, loudly, where this machine cannot do it.
+    /// As [`Self::prepare`], but on failure prints that the test is skipped and returns `None`.
     pub fn prepare_if_possible(nodes: usize) -> Option<Self> {
         let prepared = Self::prepare(nodes);
         if let Err(why) = &prepared {
@@ -123,23 +124,23 @@ impl Partitions {
         Ipv4Addr::new(127, 77, high, low)
     }
 
-    /// The words before the program of a node, which let it run as the node's group.
+    /// The command prefix that runs a node under its own group.
     pub(crate) fn wrapper(node: usize) -> String {
         let group = Self::group(node);
-        // Another group takes away the signal at its parent's death, so it is asked for again.
+        // A change of group clears the parent-death signal, so the signal is set again.
         format!("setpriv --regid {group} --clear-groups --pdeathsig KILL --")
     }
 
-    /// Waits until no packet between nodes has to be sent again: whatever a cut has held back has
-    /// arrived, even if its sender has closed the connection long ago.
+    /// Waits until no connection between nodes is retransmitting. All packets that a cut delayed
+    /// have then arrived, even if their sender closed the connection long ago.
     ///
     /// # Errors
     ///
-    /// When some still have to be `within` that time, because of another cut perhaps.
+    /// When retransmissions go on after `within`, perhaps because of another cut.
     pub fn wait_arrived(&self, within: Duration) -> Result<()> {
         wait_for("late packets", within, || {
             let sockets = fs::read_to_string("/proc/thread-self/net/tcp")?;
-            // Number, local and remote address, state, queues, timer, times sent again.
+            // The fields: number, local and remote address, state, queues, timer, retransmissions.
             let is_late = |line: &&str| {
                 let fields: Vec<_> = line.split_whitespace().collect();
                 fields
@@ -157,29 +158,29 @@ impl Partitions {
         60_001 + node
     }
 
-    /// Drops what `from` sends to `to`; not what comes back.
+    /// Drops the packets that `from` sends to `to`, but not those in the other direction.
     ///
     /// # Errors
     ///
-    /// What iptables says.
+    /// When iptables fails.
     pub fn cut(&self, from: usize, to: usize) -> Result<()> {
         self.begin(&Rule::cut(from, to))
     }
 
-    /// Makes a rule hold.
+    /// Installs a rule.
     ///
     /// # Errors
     ///
-    /// What iptables says.
+    /// When iptables fails.
     pub fn begin(&self, rule: &Rule) -> Result<()> {
         iptables(&format!("-A {CHAIN} {}", rule.0))
     }
 
-    /// Ends what [`Self::begin`] began.
+    /// Removes a rule that [`Self::begin`] installed.
     ///
     /// # Errors
     ///
-    /// What iptables says: the rule may have been healed.
+    /// When iptables fails, for example because [`Self::heal`] has removed the rule.
     pub fn end(&self, rule: &Rule) -> Result<()> {
         iptables(&format!("-D {CHAIN} {}", rule.0))
     }
@@ -188,7 +189,7 @@ impl Partitions {
     ///
     /// # Errors
     ///
-    /// What iptables says.
+    /// When iptables fails.
     pub fn mute(&self, node: usize) -> Result<()> {
         self.others(node).try_for_each(|other| self.cut(node, other))
     }
@@ -197,17 +198,17 @@ impl Partitions {
     ///
     /// # Errors
     ///
-    /// What iptables says.
+    /// When iptables fails.
     pub fn deafen(&self, node: usize) -> Result<()> {
         self.others(node).try_for_each(|other| self.cut(other, node))
     }
 
-    /// Lets all packets, those of clients as well, queue up for so many kilobits a second; none if
-    /// this kernel cannot.
+    /// Limits all traffic, including that of clients, to `kbit` kilobits per second. Returns `None`
+    /// if the kernel lacks the `tbf` queueing discipline.
     ///
     /// # Errors
     ///
-    /// When it is narrow already.
+    /// When `tc` fails, for example because a limit is set already.
     pub fn narrow(&self, kbit: u32) -> Result<Option<Narrow>> {
         let queue = format!("tbf rate {kbit}kbit burst 64kbit latency 100ms");
         match run("tc", &format!("qdisc add dev lo root {queue}")) {
@@ -221,7 +222,7 @@ impl Partitions {
     ///
     /// # Errors
     ///
-    /// What iptables says.
+    /// When iptables fails.
     pub fn heal(&self) -> Result<()> {
         iptables(&format!("-F {CHAIN}"))
     }
@@ -240,7 +241,7 @@ impl Drop for Narrow {
 }
 
 fn iptables(words: &str) -> Result<()> {
-    // Waits for whoever else changes rules at this moment.
+    // `-w` waits for the lock if another process is changing rules.
     run("iptables", &format!("-w {words}"))
 }
 
@@ -258,7 +259,7 @@ fn run(program: &str, words: &str) -> Result<()> {
 static NETWORK_OF_ALL: Mutex<Option<File>> = Mutex::new(None);
 
 const CHAIN: &str = "CLUSTER-TESTS";
-/// Peer addresses, all of them.
+/// The subnet of all peer addresses.
 const NETWORK: &str = "127.77.0.0/16";
-/// The end of each of them in `/proc/net/tcp`, and what follows.
+/// The end of a peer address in `/proc/net/tcp`: 127.77 in little-endian hex, and the colon.
 const NETWORK_HEX: &str = "4D7F:";

@@ -9,12 +9,12 @@ use anyhow::{Context, Result};
 ///
 /// # Errors
 ///
-/// The last refusal of `probe`, with what was waited for.
+/// The last error of `probe`, with `what` as context.
 pub fn wait_for<T>(what: &str, within: Duration, probe: impl FnMut() -> Result<T>) -> Result<T> {
     wait_every(PAUSE, what, within, probe)
 }
 
-/// [`wait_for`] with a longer breath between two looks, for looks that cost the nodes something.
+/// [`wait_for`] with a given polling interval, for probes that put load on the nodes.
 pub(crate) fn wait_every<T>(
     pause: Duration,
     what: &str,
@@ -33,10 +33,11 @@ pub(crate) fn wait_every<T>(
     }
 }
 
-/// The breath between two looks at a condition. Proves nothing about what happened meanwhile.
+/// Sleeps for one polling interval. The caller must check its condition again afterwards.
 pub fn pause() {
     thread::sleep(PAUSE);
 }
 
-/// Short against the 10 ms the tightest promise allows, long enough to leave the core to the nodes.
+/// The polling interval: well below the tightest time limit (10 ms), yet long enough to leave the
+/// processor to the nodes.
 const PAUSE: Duration = Duration::from_millis(2);

@@ -8,10 +8,10 @@ use anyhow::{Result, bail};
 
 use crate::Rng;
 
-/// A loopback port nobody listens on, given out once in this process.
+/// Returns an unused loopback port, never the same one twice in this process.
 ///
-/// Below the range the kernel takes for outgoing connections: a client of one test must not sit on
-/// the port of a node that another test is about to start again.
+/// The port lies below the kernel's ephemeral range, so that an outgoing connection cannot occupy
+/// the port of a node that is about to restart.
 ///
 /// # Errors
 ///

@@ -25,12 +25,12 @@ pub fn previous_binary(commit: &str) -> Result<Option<PathBuf>> {
     build_commit(&commit, &name, &[]).map(Some)
 }
 
-/// Builds the last commit as if it were the next release, with one new command: `gat` counts as
-/// that. `None` without git.
+/// Builds the last commit as if it were the next release, in which `gat` counts as a new command.
+/// Returns `None` without git.
 ///
 /// # Errors
 ///
-/// If it cannot be built.
+/// If the commit cannot be built.
 pub fn newer_binary() -> Result<Option<PathBuf>> {
     let Some(commit) = full_id("HEAD") else { return Ok(None) };
     build_commit(&commit, "raftcached-newer", &[("RAFTCACHED_NEWER", "1")]).map(Some)
@@ -40,7 +40,7 @@ fn build_commit(commit: &str, name: &str, envs: &[(&str, &str)]) -> Result<PathB
     println!("building {name}");
     let target = target_dir().canonicalize()?;
     let source = target.join("previous").join(name);
-    // The same files are left alone, times included, so that nothing is compiled twice.
+    // A complete export is kept with its modification times, so that nothing is compiled twice.
     let complete = source.join(format!("COMPLETE-{commit}"));
     if !complete.exists() {
         export(commit, name, &source)?;
@@ -111,11 +111,12 @@ fn build(name: &str, source: &Path, target: &Path, envs: &[(&str, &str)]) -> Res
     build.args(["build", "--workspace", "--bin", name, "--profile", profile, "--manifest-path"]);
     build.arg(source.join("Cargo.toml")).env("CARGO_TARGET_DIR", target);
     build.envs(envs.iter().copied());
-    // Called from here, because from below cargo would find two of `.cargo/config.toml`, add up their
-    // flags, and compile all dependencies with them.
+    // Run cargo in this workspace. In the exported tree, cargo would find two `.cargo/config.toml`,
+    // add up their flags, and recompile all dependencies.
     build.current_dir(workspace());
     // `cargo test` describes the package of the test in the environment. The build script of `ring`
-    // would see a change, and everything above it would be compiled anew, now and at the next build.
+    // would see a change, and everything above it would be compiled anew, now and at the next
+    // build.
     for (variable, _) in env::vars_os() {
         let name = variable.to_string_lossy();
         if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {

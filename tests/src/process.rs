@@ -23,7 +23,7 @@ pub struct Process {
     log: PathBuf,
 }
 
-/// What a process uses, from `/proc/PID/status`.
+/// The memory use of a process, from `/proc/PID/status`.
 #[derive(Debug, Clone, Copy)]
 pub struct Resources {
     /// Resident size now, in bytes.
@@ -44,8 +44,8 @@ impl Process {
         Self::spawn(words.next().unwrap_or_default(), words, log)
     }
 
-    /// Starts a node of the binary under test, with free ports for clients, peers and admins, beside
-    /// those of a [`Fleet`](crate::Fleet).
+    /// Starts a node of the binary under test, with free ports for clients, peers and admins,
+    /// beside those of a [`Fleet`](crate::Fleet).
     ///
     /// # Errors
     ///
@@ -94,7 +94,7 @@ impl Process {
     ///
     /// # Errors
     ///
-    /// What the system says.
+    /// When the process cannot be killed or waited for.
     pub fn kill(&mut self) -> io::Result<()> {
         self.child.kill()?;
         self.child.wait().map(|_| ())
@@ -117,7 +117,7 @@ impl Process {
     ///
     /// # Errors
     ///
-    /// What the system says.
+    /// When the system cannot report the status.
     pub fn ended(&mut self) -> io::Result<Option<ExitStatus>> {
         self.child.try_wait()
     }
@@ -126,7 +126,7 @@ impl Process {
     ///
     /// # Errors
     ///
-    /// When it still runs after `within`.
+    /// When the process still runs after `within`.
     pub fn wait(&mut self, within: Duration) -> Result<ExitStatus> {
         let id = self.id();
         wait_for("the process to end", within, || {
@@ -134,7 +134,7 @@ impl Process {
         })
     }
 
-    /// Everything it has printed.
+    /// Everything that the process has printed.
     ///
     /// # Errors
     ///
@@ -144,7 +144,7 @@ impl Process {
         Ok(String::from_utf8_lossy(&bytes).into_owned())
     }
 
-    /// What it uses now.
+    /// The memory use of the process.
     ///
     /// # Errors
     ///
@@ -174,13 +174,14 @@ impl Resources {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Nothing to do about a refusal: it means that the process has ended already.
+        // An error means that the process has ended already.
         let _ = self.kill();
     }
 }
 
-/// `program`, to be killed by the kernel when its parent thread dies, if the system can say so
-/// without `unsafe`: `setpriv` (util-linux) sets the flag and becomes the program.
+/// A command for `program` that the kernel kills when its parent thread dies, if `setpriv`
+/// (util-linux) is installed. `setpriv` sets the parent-death signal, which would need `unsafe`
+/// here, and execs the program.
 fn guarded(program: &OsStr) -> Command {
     static SETPRIV: OnceLock<bool> = OnceLock::new();
     let available = SETPRIV.get_or_init(|| {
@@ -195,8 +196,8 @@ fn guarded(program: &OsStr) -> Command {
     command
 }
 
-/// Spawns from a thread that lives as long as this process: the flag of [`guarded`] speaks of the
-/// *thread* that spawned, and the thread of one test may end before its cluster does.
+/// Spawns from a thread that lives as long as this process: the parent-death signal of [`guarded`]
+/// is tied to the spawning *thread*, and a test's thread may end before its cluster does.
 fn spawn_for_life(command: Command) -> Result<Child> {
     type Job = (Command, Sender<io::Result<Child>>);
     static SPAWNER: OnceLock<Mutex<Sender<Job>>> = OnceLock::new();
@@ -204,7 +205,7 @@ fn spawn_for_life(command: Command) -> Result<Child> {
         let (jobs, queue): (Sender<Job>, Receiver<Job>) = channel();
         thread::spawn(move || {
             for (mut command, reply) in queue {
-                // Fails only if the asking thread has panicked; the child then goes down with it.
+                // The send fails only if the calling thread has panicked; the child is killed then.
                 if let Err(unclaimed) = reply.send(command.spawn()) {
                     drop(unclaimed.0.map(|mut child| child.kill()));
                 }

@@ -1,4 +1,4 @@
-//! A client as applications are: one connection, and another one when it is closed.
+//! A client that behaves like an application: it has one connection, and reconnects after a close.
 
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
@@ -11,24 +11,24 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::{Writers, pause};
 
 /// Sends one request each [`PERIOD`] on one connection, without waiting for replies. Two of three
-/// are sets, half of them to keys of their own, so that no loss can hide under a later write; the
-/// others overwrite a few keys, so that a reordering shows. The third reads the write that was
-/// acknowledged last, whoever made it: where staleness shows first.
+/// are sets, half of them to fresh keys, so that no loss can hide under a later write; the others
+/// overwrite a few keys, so that a reordering shows. The third request reads the last acknowledged
+/// write of any client, because a stale read shows there first.
 ///
-/// Times run from the moment a request was due, so that a stall, or the way to another endpoint,
-/// shows in all requests that had to wait for it.
+/// Latency counts from the moment a request was due, so that a stall or a reconnect shows in all
+/// requests that it delayed.
 pub(crate) struct Roamer<'a> {
     writers: &'a Writers,
-    /// Begins the names of its keys; no two clients of a journal share it.
+    /// The prefix of this client's keys, unique among the clients of a journal.
     name: String,
-    /// The endpoint that it prefers whenever it connects.
+    /// The endpoint that this client tries first.
     home: usize,
-    /// Not yet answered, oldest first.
+    /// The unanswered requests, oldest first.
     pending: VecDeque<Asked>,
     due: Instant,
     sequence: u64,
-    /// Grows when outcomes are left unknown: a set that is applied late must not look like a lost
-    /// one, so that other keys are written from then on.
+    /// A part of each key, incremented when outcomes are left unknown. A set that is applied late
+    /// then cannot overwrite a newer one, which would look like a lost write.
     incarnation: u64,
 }
 
@@ -53,18 +53,17 @@ struct Asked {
 enum Question {
     /// A set of this version.
     Set(u64),
-    /// A get: no version below the first may be found, and the second has been found so far.
+    /// A get, with the lowest acceptable version and the version in the reply, once that is read.
     Get(u64, Option<u64>),
 }
 
-/// One connection.
 struct Connection {
     node: usize,
-    /// Of the endpoint, when the connection was made.
+    /// The endpoint's liveness epoch when the connection was made.
     epoch: u64,
     stream: TcpStream,
     input: Vec<u8>,
-    /// When it was last seen to be open.
+    /// When the connection was last seen open.
     open_at: Instant,
 }
 
@@ -79,10 +78,10 @@ impl Partings {
         self.closed.load(Ordering::SeqCst)
     }
 
-    /// Those of them whose close crossed a request on its way.
+    /// The orderly closes that crossed a request in flight.
     ///
-    /// Nobody can help that: the protocol has no word for "I am about to close". The request is
-    /// made again elsewhere.
+    /// This race is unavoidable, because the protocol cannot announce a close. The client retries
+    /// the request on its next connection.
     pub fn crossed(&self) -> u64 {
         self.crossed.load(Ordering::SeqCst)
     }
@@ -100,7 +99,7 @@ impl<'a> Roamer<'a> {
         Self { writers, name, home, pending, due, sequence: 0, incarnation: 0 }
     }
 
-    /// Asks until `stop`; then waits for the replies still due.
+    /// Sends requests until `stop`; then waits for the outstanding replies.
     pub(crate) fn run(mut self, stop: &AtomicBool) {
         while !stop.load(Ordering::SeqCst) || !self.pending.is_empty() {
             if let Err(why) = self.connect_and_drive(stop) {
@@ -110,7 +109,7 @@ impl<'a> Roamer<'a> {
         }
     }
 
-    /// `Err` with a broken promise.
+    /// Uses one connection until it ends. An error is a violation.
     fn connect_and_drive(&mut self, stop: &AtomicBool) -> Result<()> {
         let Some(mut connection) = self.connect()? else {
             // Nothing is due from an endpoint that is down.
@@ -144,8 +143,8 @@ impl<'a> Roamer<'a> {
         Ok(())
     }
 
-    /// Home, or if the client roams the next endpoint that accepts; `None` if those that refuse may
-    /// do so.
+    /// Connects to the home endpoint or, if the client roams, to the next one that accepts. Returns
+    /// `None` if every endpoint that was tried refuses and is allowed to fail.
     fn connect(&self) -> Result<Option<Connection>> {
         let Writers { ports, roam, liveness, .. } = self.writers;
         let mut refused = Ok(None);
@@ -180,7 +179,7 @@ impl<'a> Roamer<'a> {
             let now = Instant::now();
             if self.due <= now && !stopped {
                 let mut asked = self.next_request();
-                // Noted even if it cannot be sent: it may have arrived all the same.
+                // The request is pending even if the send fails, because it may have arrived.
                 let sent = asked.send(connection);
                 self.pending.push_back(asked);
                 self.due += PERIOD;
@@ -260,7 +259,8 @@ impl<'a> Roamer<'a> {
         Ok(())
     }
 
-    /// At the end of a connection: nothing that the node had time to take may be unanswered.
+    /// Checks that a close was orderly: the node has answered every request that it had time to
+    /// read.
     fn check_order(&self, connection: &Connection) -> Result<()> {
         let torn =
             matches!(self.pending.front(), Some(Asked { question: Question::Get(_, Some(_)), .. }));
@@ -272,7 +272,7 @@ impl<'a> Roamer<'a> {
         Ok(())
     }
 
-    /// Leaves everything pending unknown.
+    /// Abandons the pending requests, and counts their writes as unknown.
     fn give_up(&mut self) {
         let sets = self.pending.iter().filter(|asked| matches!(asked.question, Question::Set(_)));
         self.writers.journal.leave_unknown(sets.count());
@@ -291,7 +291,7 @@ impl Asked {
         };
         self.sent_at = Instant::now();
         match connection.stream.write_all(request.as_bytes()) {
-            // Whether the node has closed in good order is for the reader to see.
+            // The next read finds out whether the close was orderly.
             Err(error) if is_closed(&error) => Ok(()),
             other => Ok(other?),
         }
@@ -299,7 +299,7 @@ impl Asked {
 }
 
 impl Connection {
-    /// False at the end of the stream.
+    /// Reads the available bytes; returns false at the end of the stream.
     fn receive(&mut self) -> Result<bool> {
         let mut chunk = [0; 4096];
         match self.stream.read(&mut chunk) {
@@ -327,9 +327,9 @@ fn is_closed(error: &std::io::Error) -> bool {
     matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset)
 }
 
-/// Of one client: two at each of three nodes make 400 writes a second, and 200 gets.
+/// The interval between a client's requests. Six clients make 400 writes and 200 gets per second.
 const PERIOD: Duration = Duration::from_millis(10);
-/// A reply must have come by then: every operation budget in use is shorter.
+/// The timeout for a reply, longer than every operation budget in use.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// A request that was sent this long before the connection was last seen open has not crossed the
 /// close: the node had time to take it and to answer.

@@ -1,4 +1,4 @@
-//! A client of the whole cluster that is never in flight through a node about to be killed.
+//! A client of the whole cluster that has no request in flight on a node when the node is killed.
 
 use anyhow::{Context, Result};
 
@@ -7,13 +7,13 @@ use crate::{Gates, Liveness, TextClient};
 
 /// One connection to each node, used through [`Gates`], so that every outcome is known.
 ///
-/// One thread each.
+/// Each thread needs its own router.
 #[derive(Debug)]
 pub struct Router<'a> {
     gates: &'a Gates,
     liveness: &'a Liveness,
     ports: &'a [u16],
-    /// With the epoch in which each was made: a connection from before a kill is replaced.
+    /// Each connection has the epoch of its creation, so that one from before a kill is replaced.
     connections: Vec<Option<(u64, TextClient)>>,
 }
 
@@ -27,7 +27,7 @@ impl<'a> Router<'a> {
     ///
     /// # Errors
     ///
-    /// Any failure at all: the node is alive, so there may be none.
+    /// Any failure of the request, which is a violation because the node is up.
     pub fn call<T>(
         &mut self,
         wish: usize,

@@ -1,4 +1,4 @@
-//! What a run can be told through the environment.
+//! The settings of a run, from environment variables.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -15,11 +15,12 @@ pub struct SlowSyncs {
 }
 
 impl SlowSyncs {
-    /// Compiles the library to `dir`, for processes whose delay stands in the file `name` there.
+    /// Compiles the preload library into `dir`. Processes read their delay from the file `name`
+    /// there.
     ///
     /// # Errors
     ///
-    /// What the C compiler says.
+    /// When the C compiler fails.
     pub fn build(dir: &Path, name: &str) -> Result<Self> {
         let library = dir.join(format!("{name}.so"));
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/slow_syncs.c");
@@ -30,13 +31,13 @@ impl SlowSyncs {
         Ok(Self { library, file: dir.join(name) })
     }
 
-    /// What stands before a program and its arguments.
+    /// The command prefix that preloads the library.
     pub fn words(&self) -> String {
         let Self { library, file } = self;
         format!("env LD_PRELOAD={} SYNC_DELAY_FILE={}", library.display(), file.display())
     }
 
-    /// Lets each later sync take so much longer.
+    /// Delays each later sync by `delay`.
     ///
     /// # Errors
     ///
@@ -44,7 +45,7 @@ impl SlowSyncs {
     pub fn set(&self, delay: Duration) -> Result<()> {
         let new = self.file.with_extension("new");
         fs::write(&new, delay.as_micros().to_string())?;
-        // At once: half a file would be read as a shorter delay.
+        // Replace the file atomically, because half a file would be read as a shorter delay.
         Ok(fs::rename(new, &self.file)?)
     }
 }

@@ -1,4 +1,4 @@
-//! What `/v1/status` says.
+//! The reply of `/v1/status`.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ pub struct Status {
 /// One member.
 #[derive(Debug, Clone, Deserialize)]
 pub struct NodeStatus {
-    /// Its name, which stays the same across restarts.
+    /// The node's name, which stays the same across restarts.
     pub name: String,
     /// `leader`, `follower`, `learner` or `down`.
     pub state: String,
@@ -64,12 +64,12 @@ impl Status {
     ///
     /// # Errors
     ///
-    /// When it is not the documented JSON.
+    /// When the body is not the documented JSON.
     pub fn parse(body: &str) -> Result<Self> {
         serde_json::from_str(body).with_context(|| format!("status {body:?}"))
     }
 
-    /// Shard 0's leader, whom the tests move and kill.
+    /// The name of the leader of shard 0.
     pub fn leader(&self) -> Option<&str> {
         self.shards.first().and_then(|shard| shard.leader.as_deref())
     }
@@ -79,12 +79,12 @@ impl Status {
         self.shards.iter().map(|shard| shard.term).collect()
     }
 
-    /// Checks that all of `names`, and nobody else, are up, vote, and are at most `lag` entries
-    /// behind.
+    /// Checks that the members are exactly `names`, and that all are up, vote, and are at most
+    /// `lag` entries behind.
     ///
     /// # Errors
     ///
-    /// What is not so.
+    /// The first condition that fails.
     pub fn check_healthy(&self, names: &BTreeSet<String>, lag: u64) -> Result<()> {
         let can_lose = names.len().saturating_sub(1) / 2;
         let have: Vec<_> = self.nodes.iter().map(|node| node.name.clone()).collect();
@@ -105,7 +105,7 @@ impl Status {
     ///
     /// # Errors
     ///
-    /// The first shard of which this does not hold.
+    /// The first shard whose digests differ or are missing.
     pub fn check_digests(&self) -> Result<()> {
         for shard in &self.shards {
             let distinct: BTreeSet<_> = shard

@@ -10,14 +10,14 @@ use crate::{Process, wait_for};
 /// A tracer attached to a node. It ends with the node.
 #[derive(Debug)]
 pub struct Strace {
-    // Held: dropping it detaches.
+    // Dropping this process detaches the tracer.
     _tracer: Process,
     log: PathBuf,
 }
 
 impl Strace {
-    /// Lets every later `fsync` and `fdatasync` of process `pid` fail with EIO; returns once that
-    /// is so. `dir` takes the tracer's files.
+    /// Makes every later `fsync` and `fdatasync` of process `pid` fail with EIO. Returns once the
+    /// tracer has attached. The tracer's files go to `dir`.
     ///
     /// # Errors
     ///
@@ -26,8 +26,8 @@ impl Strace {
         Self::attach(pid, dir, "error=EIO")
     }
 
-    /// Lets every later `fsync` and `fdatasync` of process `pid` take `delay` longer, until the
-    /// tracer is dropped; returns once that is so. `dir` takes the tracer's files.
+    /// Delays every `fsync` and `fdatasync` of process `pid` by `delay`, until the tracer is
+    /// dropped. Returns once the tracer has attached. The tracer's files go to `dir`.
     ///
     /// # Errors
     ///
@@ -56,7 +56,7 @@ impl Strace {
     ///
     /// # Errors
     ///
-    /// When none has failed.
+    /// When no call has failed.
     pub fn first_failure(&self) -> Result<Duration> {
         let log = std::fs::read_to_string(&self.log)?;
         let line = log.lines().find(|line| line.contains("(INJECTED)"));
@@ -64,8 +64,8 @@ impl Strace {
         Ok(Duration::from_secs_f64(stamp.context("a line without a time")?.parse()?))
     }
 
-    /// The words of a command that runs a program whose syncs each take `delay` longer. Only these
-    /// calls are stopped at; the process that is started is the program itself.
+    /// A command prefix that delays each sync of a program by `delay`. No other system call is
+    /// intercepted, and the started process is the program itself, not the tracer.
     pub fn slow_syncs(delay: Duration) -> String {
         let (syncs, delay) = ("fsync,fdatasync", delay.as_micros());
         let inject = format!("inject={syncs}:delay_enter={delay}");

@@ -1,4 +1,4 @@
-//! What is tested, and that one test at a time does it.
+//! The binary under test, and the lock that runs one test at a time.
 
 use std::env;
 use std::io::Write as _;
@@ -12,7 +12,7 @@ use anyhow::{Context, Result};
 ///
 /// # Errors
 ///
-/// Says where it was looked for.
+/// When the binary does not exist.
 pub fn binary() -> Result<PathBuf> {
     let path = match env::var_os("RAFTCACHED_BIN") {
         Some(told) => PathBuf::from(told),
@@ -22,11 +22,11 @@ pub fn binary() -> Result<PathBuf> {
     path.canonicalize().with_context(absent)
 }
 
-/// Keeps the other tests of the same file waiting while the guard lives: two clusters on the same
-/// cores would measure each other.
+/// Keeps the other tests of this process waiting while the guard lives, because two clusters on the
+/// same cores would disturb each other's measurements.
 pub fn alone() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
-    // A test that has panicked has had its turn.
+    // The panic of one test must not fail the others.
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -35,7 +35,7 @@ pub fn alone() -> MutexGuard<'static, ()> {
 pub fn lacks(program: &str) -> bool {
     let is_missing = Command::new(program).arg("-V").output().is_err();
     if is_missing {
-        // Past cargo's capture.
+        // Unlike `eprintln!`, a direct write bypasses the output capture of `cargo test`.
         let why = format_args!("{program} is not installed");
         let _ = writeln!(std::io::stderr(), "\nSKIPPED, NOTHING WAS PROVED: {why}");
     }
@@ -50,7 +50,7 @@ pub(crate) fn workspace() -> PathBuf {
 /// Where cargo puts what it builds for this workspace.
 pub fn target_dir() -> PathBuf {
     let workspace = workspace();
-    // Relative to where cargo was called, which is taken to be the workspace.
+    // A relative path starts where cargo was called, which is assumed to be the workspace.
     env::var_os("CARGO_TARGET_DIR")
         .map_or_else(|| workspace.join("target"), |told| workspace.join(told))
 }

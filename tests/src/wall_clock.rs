@@ -13,19 +13,19 @@ pub struct WallClock {
 }
 
 impl WallClock {
-    /// A clock whose error stands in `file`.
+    /// A clock whose offset is stored in `file`.
     pub fn new(file: PathBuf) -> Self {
         Self { file }
     }
 
-    /// The library that lies about the time; none if it is missing.
+    /// The path of libfaketime, if it is installed.
     pub fn library() -> Option<PathBuf> {
         let directories = fs::read_dir("/usr/lib").ok()?;
         let mut libraries = directories.flatten().map(|entry| entry.path().join(LIBRARY));
         libraries.find(|library| library.exists())
     }
 
-    /// What stands before a program and its arguments. The monotonic clock stays right, as on a
+    /// The command prefix that preloads libfaketime. The monotonic clock stays right, as on a
     /// machine whose clock is set.
     pub fn words(&self) -> String {
         let library = Self::library().unwrap_or_default();
@@ -37,7 +37,7 @@ impl WallClock {
         )
     }
 
-    /// Sets the clock so far ahead or back; its processes see that at once.
+    /// Sets the clock ahead of real time by `by`, or behind if `back`, with immediate effect.
     ///
     /// # Errors
     ///
@@ -46,7 +46,7 @@ impl WallClock {
         let new = self.file.with_extension("new");
         let sign = if back { '-' } else { '+' };
         fs::write(&new, format!("{sign}{}.{:03}\n", by.as_secs(), by.subsec_millis()))?;
-        // At once: half a file would be read as another time.
+        // Replace the file atomically, because half a file would be read as another offset.
         Ok(fs::rename(new, &self.file)?)
     }
 }

@@ -1,4 +1,4 @@
-//! Clients that write and read at a fixed rate, and what they were promised.
+//! Clients that write and read at a fixed rate, and check that no acknowledged write is lost.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -11,7 +11,7 @@ use crate::{Journal, Liveness, Partings, TextClient, Violations};
 /// Two clients for each endpoint; everything acknowledged is remembered.
 #[derive(Debug)]
 pub struct Writers {
-    /// What was written.
+    /// The record of all writes.
     pub journal: Journal,
     /// Which endpoints may fail their clients.
     pub liveness: Liveness,
@@ -20,8 +20,8 @@ pub struct Writers {
     /// Broken promises. A wrong or missing value always is one.
     pub violations: Violations,
     pub(crate) ports: Vec<u16>,
-    /// Whether clients go to another endpoint when theirs has closed the connection; else it may
-    /// not do so as long as it is up.
+    /// Whether clients may go to another endpoint after a close. If false, a close by an endpoint
+    /// that is up is a violation.
     pub(crate) roam: bool,
     /// Whether any endpoint may fail its clients now: an error or a close then leaves outcomes
     /// unknown.
@@ -37,7 +37,7 @@ impl Writers {
         Self { journal, liveness, partings, violations, ports, roam: false, forgiving }
     }
 
-    /// Clients that go wherever they are served.
+    /// Clients that go to the next endpoint when theirs refuses connections.
     pub fn roaming(ports: Vec<u16>) -> Self {
         Self { roam: true, ..Self::new(ports) }
     }
@@ -46,7 +46,7 @@ impl Writers {
     ///
     /// # Errors
     ///
-    /// A broken promise, before the failure of `work`: it may be the reason.
+    /// The violations, or else the error of `work`, which a violation may have caused.
     pub fn during<T>(&self, prefix: &str, work: impl FnOnce() -> Result<T>) -> Result<T> {
         let stop = AtomicBool::new(false);
         let worked = thread::scope(|scope| {
@@ -72,27 +72,27 @@ impl Writers {
     ///
     /// # Errors
     ///
-    /// When they are too few, or a promise was broken.
+    /// When too few writes are acknowledged within 30 seconds, or a violation was recorded.
     pub fn wait_more(&self, more: u64) -> Result<()> {
         self.journal.wait_more(more, &self.violations)
     }
 
-    /// Says that all endpoints are about to go down.
+    /// Marks all endpoints as down. Call this before injecting the fault.
     pub fn all_down(&self) {
         (0..self.ports.len()).for_each(|node| self.liveness.down(node));
     }
 
-    /// Says that all endpoints serve again.
+    /// Marks all endpoints as up.
     pub fn all_up(&self) {
         (0..self.ports.len()).for_each(|node| self.liveness.up(node));
     }
 
-    /// Reads everything through every endpoint, while nobody writes: the acknowledged values or
-    /// later ones must be there. Returns the number of keys.
+    /// Checks that every endpoint returns the acknowledged value, or a later one, for every key. No
+    /// client may write meanwhile. Returns the number of keys.
     ///
     /// # Errors
     ///
-    /// What is lost, and through which endpoint.
+    /// The lost writes, and the port through which they were read.
     pub fn verify(&self) -> Result<usize> {
         self.verify_through(&self.ports)
     }
@@ -101,7 +101,7 @@ impl Writers {
     ///
     /// # Errors
     ///
-    /// What is lost, and through which endpoint.
+    /// The lost writes, and the port through which they were read.
     pub fn verify_through(&self, ports: &[u16]) -> Result<usize> {
         let mut keys = 0;
         for port in ports {

@@ -14,14 +14,14 @@ pub struct BinaryClient {
     opaque: u32,
 }
 
-/// A reply, taken apart.
+/// A parsed reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BinaryReply {
-    /// Zero is success.
+    /// The status code; zero means success.
     pub status: u16,
     /// The version of the item; zero where there is none.
     pub cas_unique: u64,
-    /// Flags, before a value.
+    /// The extras, which hold the item's flags in a hit.
     pub extras: Vec<u8>,
     /// A value, a number, or the text of an error.
     pub value: Vec<u8>,
@@ -37,7 +37,7 @@ impl BinaryClient {
         Self::connect_within(port, PATIENCE)
     }
 
-    /// As [`Self::connect`], with as much patience for the connection and for each reply.
+    /// As [`Self::connect`], with `patience` as the timeout for connecting and for each reply.
     ///
     /// # Errors
     ///
@@ -50,7 +50,7 @@ impl BinaryClient {
     ///
     /// # Errors
     ///
-    /// Any but [`ClientError::Connect`], as for all that follow.
+    /// Any error but [`ClientError::Connect`].
     pub fn get(&mut self, key: &str) -> Result<Option<Item>> {
         let reply = self.exchange(0x00, &[], key, b"")?;
         match reply.status {
@@ -102,7 +102,7 @@ impl BinaryClient {
         }
     }
 
-    /// INCREMENT (0x05) of an item that must be there; `None` if it is not.
+    /// INCREMENT (0x05) without an initial value; `None` if the item does not exist.
     ///
     /// # Errors
     ///
@@ -144,8 +144,8 @@ impl BinaryClient {
         self.ask(opcode, 0, extras, key, value)
     }
 
-    /// Any request, `cas_unique` zero for one that names no version, and its reply, whatever the
-    /// status.
+    /// Sends any request and returns the reply, whatever its status. A `cas_unique` of zero means
+    /// that no version is compared.
     ///
     /// # Errors
     ///

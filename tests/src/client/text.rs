@@ -23,7 +23,7 @@ impl TextClient {
         Self::connect_within(port, PATIENCE)
     }
 
-    /// As [`Self::connect`], with as much patience for the connection and for each reply.
+    /// As [`Self::connect`], with `patience` as the timeout for connecting and for each reply.
     ///
     /// # Errors
     ///
@@ -36,13 +36,13 @@ impl TextClient {
     ///
     /// # Errors
     ///
-    /// Any but [`ClientError::Connect`], as for all that follow.
+    /// Any error but [`ClientError::Connect`].
     pub fn get(&mut self, key: &str) -> Result<Option<Item>> {
         self.send(format!("get {key}\r\n").as_bytes())?;
         Ok(self.items()?.remove(key))
     }
 
-    /// `gets` of one key: with the version.
+    /// `gets` of one key, which also returns the cas unique.
     ///
     /// # Errors
     ///
@@ -52,7 +52,7 @@ impl TextClient {
         Ok(self.items()?.remove(key))
     }
 
-    /// `get` of many keys: the hits.
+    /// `get` of many keys; returns the hits.
     ///
     /// # Errors
     ///
@@ -133,7 +133,7 @@ impl TextClient {
         }
     }
 
-    /// `version`: the whole line. Proves that the node talks, not that it serves.
+    /// `version`; returns the whole line. A reply does not prove that the node can serve items.
     ///
     /// # Errors
     ///
@@ -257,7 +257,7 @@ impl TextClient {
     }
 }
 
-/// An error line is the server's word; anything else is out of step.
+/// Classifies a line as an error reply of the server, or else as unexpected.
 fn refused(line: String) -> ClientError {
     let error = line == "ERROR" || line.contains("_ERROR ") || line.starts_with("ERROR ");
     if error { ClientError::Refused(line) } else { ClientError::Unexpected(line) }
