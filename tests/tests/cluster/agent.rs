@@ -11,14 +11,14 @@ use cluster_tests::{
 };
 use nix::sys::signal::Signal;
 
-/// An agent that is told of one node only.
+/// Starts an agent whose `--cluster` names only one node.
 fn start(cluster: &Cluster, options: &str) -> Result<Agent> {
     Agent::start(&cluster.peers(1), cluster.dir(), options)
 }
 
-/// Method: a client writes and reads at a fixed rate through an agent, on one connection that may never
-/// close, while the leader, a follower, and the node that the agent was told of are killed in turn. A
-/// session that is counted up must be there at any time, and never have a smaller number.
+/// Method: a client writes and reads at a fixed rate through an agent, on one connection that may
+/// never close, while the leader, a follower, and the node that the agent was told of are killed in
+/// turn. A session that is counted up must be there at any time, and never have a smaller number.
 #[test]
 fn a_client_of_an_agent_notices_no_death() -> Result<()> {
     let _alone = alone();
@@ -61,7 +61,7 @@ fn a_client_of_an_agent_notices_no_death() -> Result<()> {
     cluster.finish()
 }
 
-/// Counts a session up, as a shop does with each click; returns how often.
+/// Increments a session until `stop`, as a shop does with each click; returns the count.
 fn visit(mut client: Client, protocol: Protocol, stop: &AtomicBool) -> Result<u64> {
     let key = format!("session-{protocol:?}");
     let mut clicks = 0_u64;
@@ -123,8 +123,8 @@ fn an_agent_has_a_certificate_of_its_own() -> Result<()> {
     cluster.finish()
 }
 
-/// Method: three nodes want no fourth copy. A fourth machine is started with the same command line; it serves
-/// clients all the same, and keeps the others' sessions over the death of a node.
+/// Method: a cluster with `--voters 3` is complete, and a fourth node starts with the same command
+/// line. The fourth node must serve the sessions without a copy, also after the death of a voter.
 #[test]
 fn a_node_too_many_serves_without_a_copy() -> Result<()> {
     let fleet = Fleet::new(4)?;
@@ -139,7 +139,7 @@ fn a_node_too_many_serves_without_a_copy() -> Result<()> {
     let log = fleet.log(3);
     ensure!(log.contains("n4 serves its clients without a copy of the items"), "{log}");
     for node in [0, 3] {
-        // The fourth one asks the others.
+        // The fourth node gets the status from the members.
         let status = fleet.status(node)?;
         let members = status.nodes.len();
         ensure!(members == 3 && status.verdict.starts_with("OK: 3 voters"), "{node}: {status:?}");
@@ -151,7 +151,7 @@ fn a_node_too_many_serves_without_a_copy() -> Result<()> {
     fleet.kill(1)?;
     client.set("session", 0, 0, b"changed")?;
     ensure!(client.get("session")?.is_some_and(|item| item.value == b"changed"));
-    // Whoever takes the place of another one is none too many.
+    // A node that replaces a member does not count as surplus.
     fleet.start(1, &options)?;
     fleet.wait_members(&[0, 1, 2], HEALTHY_WITHIN)?;
     fleet.drain(3, "")?.check(0, "stopped")?;
@@ -159,8 +159,8 @@ fn a_node_too_many_serves_without_a_copy() -> Result<()> {
     fleet.finish()
 }
 
-/// Method: seven nodes that name all seven are restarted one after the other. Nodes beyond the fifth were left
-/// without a copy then.
+/// Method: seven nodes whose `--join` names all seven are restarted one after the other. Every node
+/// must hold a copy afterwards, also the sixth and the seventh.
 #[test]
 fn all_that_join_names_hold_the_items() -> Result<()> {
     let _alone = alone();
@@ -180,8 +180,8 @@ fn all_that_join_names_hold_the_items() -> Result<()> {
     fleet.finish()
 }
 
-/// Method: a node without `--join` waits until an operator invites it. The cluster has enough voters, so it
-/// serves without a copy, although no option of its own says where the cluster is.
+/// Method: a node without `--join` waits until an operator invites it. The cluster has enough
+/// voters, so the node serves without a copy, although none of its options names the cluster.
 #[test]
 fn an_invited_node_too_many_finds_the_cluster() -> Result<()> {
     let fleet = Fleet::new(2)?;

@@ -1,5 +1,5 @@
-//! Options as people, editors and container engines write them: taken for what is meant, or refused with
-//! what to write instead.
+//! Options as people, editors and container engines write them are either understood, or refused
+//! with a correction.
 
 use std::fs;
 use std::net::{Ipv6Addr, TcpStream};
@@ -48,8 +48,8 @@ fn a_mistake_is_named_with_what_to_write() -> Result<()> {
     Ok(())
 }
 
-/// Method: the command of memcached's own image, with words that a service manager hands on and a shell would
-/// not. Clients that try `::1` alone are served, too.
+/// Method: runs the command of memcached's own image, with redirections that a service manager
+/// passes on as arguments. Clients that try only `::1` must be served too.
 #[test]
 fn memcacheds_command_starts_a_node_for_all_of_this_machine() -> Result<()> {
     let dir = tempfile::tempdir()?;
@@ -65,7 +65,8 @@ fn memcacheds_command_starts_a_node_for_all_of_this_machine() -> Result<()> {
     Ok(())
 }
 
-/// Method: an agent is given the port for clients, and one where nobody listens.
+/// Method: an agent's `--cluster` names a closed port. The agent must log the address and the
+/// error.
 #[test]
 fn an_agent_says_why_it_finds_no_cluster() -> Result<()> {
     let fleet = Fleet::new(1)?;

@@ -103,8 +103,8 @@ fn reaction(port: u16, input: &[u8]) -> Result<(Vec<String>, bool)> {
 }
 
 /// Method: 2 GB are announced to each node and 64 MB of them sent: the bytes must be swallowed and
-/// not kept. (memcached answers after the last byte; earlier is as good.) A value of 8 MB is sent to
-/// its end, after which the connection must be in step. Binary headers that lie are no success.
+/// not kept. (memcached answers after the last byte; earlier is as good.) A value of 8 MB is sent
+/// to its end, after which the connection must be in step. Binary headers that lie are no success.
 #[test]
 fn a_length_of_two_gigabytes_costs_nothing() -> Result<()> {
     let _alone = alone();
@@ -154,8 +154,8 @@ fn lying_headers(port: u16) -> Result<()> {
     Ok(())
 }
 
-/// Method: whatever does not speak our peer protocol is sent to every peer port, fifty connections
-/// are left half open, and no term may change.
+/// Method: bytes that are not the peer protocol are sent to every peer port, and fifty connections
+/// to each are left half open. No term may change.
 #[test]
 fn a_peer_that_speaks_garbage_is_ignored() -> Result<()> {
     let _alone = alone();
@@ -199,7 +199,7 @@ fn shout(address: &str, bytes: &[u8]) -> Result<Vec<u8>> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(Duration::from_millis(100)))?;
     let mut reply = Vec::new();
-    // Refused in the middle of the sentence: as good as any answer.
+    // The server may close the connection before all bytes are sent.
     if stream.write_all(bytes).is_ok() {
         match stream.take(1 << 20).read_to_end(&mut reply) {
             Ok(_) => {}
@@ -265,7 +265,7 @@ fn a_second_node_of_one_name_is_refused() -> Result<()> {
     cluster.finish()
 }
 
-/// Starts a node that must end by itself with a failure. Returns its exit status and words.
+/// Starts a node that must exit with a failure. Returns its exit status and output.
 fn refused(cluster: &Cluster, name: &str, options: &str) -> Result<(i32, String)> {
     let log = cluster.dir().join("refused.log");
     fs::write(&log, "")?;

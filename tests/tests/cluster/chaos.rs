@@ -25,17 +25,16 @@ use self::judge::{Finding, Judge};
 use self::round::play;
 use oracle::Operation;
 
-/// Method: round after round, on clusters of each shape in turn, for `SECONDS`. In a round sixteen
-/// clients ask in text and in binary through all nodes, or in every second round through all
-/// agents, while some faults begin, overlap and end; then the cluster must be whole, every key is
-/// read through every endpoint, the digests must be equal, and the history is judged. Of the faults
-/// that a shape allows those come first that have come least. A round with fewer than 200 answers a
-/// second does not count; half of the rounds must. With `FAULT` only faults with that in their name
-/// happen.
+/// Method: rounds run for `SECONDS`, on clusters of each shape in turn. In a round, sixteen text
+/// and binary clients use all nodes (in every second round, all agents) while some faults begin,
+/// overlap and end. Then the cluster must become healthy, every key is read through every endpoint,
+/// the digests must be equal, and the history is checked. The faults that have run least often are
+/// chosen first. A round counts only if the check reaches a verdict, and half of the rounds must
+/// count. `FAULT` selects the faults whose names contain its value.
 #[test]
 fn every_history_is_linearizable() -> Result<()> {
     let _alone = alone();
-    // First: from the networks of the nodes no registry can be reached.
+    // Build the checker first, because no package registry is reachable from the nodes' network.
     let judge = Judge::build()?;
     let endpoints = Shape::Five.nodes() + AGENTS;
     let Some(partitions) = Partitions::prepare_if_possible(endpoints) else { return Ok(()) };
@@ -55,7 +54,7 @@ fn every_history_is_linearizable() -> Result<()> {
         }
         let shape = Shape::ALL.into_iter().cycle().nth(turn % Shape::ALL.len());
         let shape = shape.unwrap_or(Shape::Disks);
-        // In half of the clusters. The disks of the others can be slow.
+        // Half of the clusters get adjustable clocks. The others can have slow disks.
         let clocks = WallClock::library().is_some() && rng.below(2) == 0;
         let mut ground = Ground::form(shape, clocks, patient, &partitions)?;
         for round in 0..rounds {
@@ -75,8 +74,7 @@ fn every_history_is_linearizable() -> Result<()> {
     tally.judge(began.elapsed())
 }
 
-/// Method: the same clients and the same judge with three memcacheds that know nothing of each
-/// other: they must be found out.
+/// Method: the same clients use three independent memcacheds. The checker must find a violation.
 #[test]
 fn three_stock_memcacheds_are_found_out() -> Result<()> {
     let _alone = alone();
@@ -84,8 +82,8 @@ fn three_stock_memcacheds_are_found_out() -> Result<()> {
     found_out(&history)
 }
 
-/// Method: as above with one memcached, which is killed and started again: what it forgot must be
-/// found. One that is left alone is linearizable, and must not be called anything else.
+/// Method: the clients use one memcached. The checker must accept the history of an undisturbed
+/// run, and find a violation when memcached is killed and restarted.
 #[test]
 fn one_stock_memcached_is_found_out_when_it_is_killed() -> Result<()> {
     let _alone = alone();
@@ -102,16 +100,16 @@ fn one_stock_memcached_is_found_out_when_it_is_killed() -> Result<()> {
     found_out(&history)
 }
 
-/// What clients were told by memcacheds to which `work` is done.
+/// Records the history of clients of `nodes` stock memcacheds while `work` runs.
 fn of_stock(
     nodes: usize,
     work: impl FnOnce(&Recorder, &StockMemcached) -> Result<()>,
 ) -> Result<Vec<Operation>> {
-    // The network of the other tests, if there is one: all processes are started from it.
+    // Enter the network namespace of the other tests, because all processes start there.
     let _partitions = Partitions::prepare(1);
-    // A counter that gets shorter while something else in memcached holds it loses the blanks behind
-    // it, and the judge takes the new value for another one. Other threads hold it, and so does the
-    // queue for the maintainer of the LRU lists.
+    // memcached pads a counter that gets shorter with blanks, unless the item has another
+    // reference, and the checker expects the padding. These options avoid the references of other
+    // threads and of the LRU maintainer's queue.
     let stock = StockMemcached::start_with(nodes, "-t 1 -o no_lru_maintainer")?;
     let ports: Vec<_> = (0..nodes).map(|node| stock.client_port(node)).collect();
     let (recorder, stop) = (Recorder::new("stock"), AtomicBool::new(false));
@@ -139,7 +137,7 @@ fn found_out(history: &[Operation]) -> Result<()> {
     }
 }
 
-/// What has happened so far.
+/// The totals of all rounds so far.
 #[derive(Default)]
 struct Tally {
     rounds: usize,
@@ -150,7 +148,7 @@ struct Tally {
 }
 
 impl Tally {
-    /// Some of the faults that can happen to a cluster, those first that have happened least.
+    /// Draws the faults of a round, preferring those that have run least often.
     fn draw(&self, ground: &Ground<'_>, rng: &mut Rng) -> Vec<Fault> {
         let times = |fault: &Fault| self.faults.get(&fault.to_string()).copied().unwrap_or(0);
         let mut faults: Vec<_> = Fault::all_of(ground)
@@ -195,10 +193,11 @@ fn wait_for_answers(recorder: &Recorder, more: usize) -> Result<()> {
     })
 }
 
-/// In a round.
+/// The most faults in one round.
 const FAULTS_MAX: usize = 4;
-/// Its clock goes in whole seconds.
+/// The tolerance for expiry in stock memcached, whose clock counts whole seconds.
 const STOCK_SLACK_US: u64 = 2_000_000;
-/// From here on a cluster lives for several rounds, and some faults last longer.
+/// In a run of at least this length, a cluster lives for several rounds and some faults last
+/// longer.
 const LONG: Duration = Duration::from_secs(300);
 const ROUNDS_OF_A_LONG_RUN: usize = 8;

@@ -1,5 +1,5 @@
-//! A node that comes back with less than it had: the others notice, and it becomes a new replica. And
-//! nodes that stop together.
+//! A node that restarts with less data than it had is detected, and becomes a new replica. These
+//! tests also cover nodes that stop together or never return.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,9 +8,9 @@ use anyhow::{Result, ensure};
 use cluster_tests::{Fleet, TextClient, alone, data_files, wait_for};
 use nix::sys::signal::Signal;
 
-/// Method: a copy of a follower's directory is made while it runs, and then of the leader's. Sessions are
-/// stored through that node, it is killed, and it is started with the copy. Everything that was acknowledged
-/// must be there, and each new write must be taken.
+/// Method: the data directory of a running node is copied, sessions are stored through the node,
+/// and the node is killed and restarted from the copy. This happens to a follower, then to the
+/// leader. All acknowledged writes must survive, and new writes must succeed.
 #[test]
 fn a_machine_that_is_set_back_is_a_new_replica() -> Result<()> {
     let _alone = alone();
@@ -37,9 +37,9 @@ fn a_machine_that_is_set_back_is_a_new_replica() -> Result<()> {
     fleet.finish()
 }
 
-/// Method: the first node begins alone and the others join it. Its disk is replaced by an empty one, and it
-/// is started while the others stand still, so that it begins another cluster. When they go on, it must be
-/// theirs again; so it must if it was started once more in between.
+/// Method: the first node bootstraps alone and the others join it. The first node restarts with an
+/// empty disk while the others are paused, and so bootstraps another cluster. When the others
+/// resume, the node must rejoin them, even if it was restarted once more in between.
 #[test]
 fn a_first_node_with_a_new_disk_finds_its_cluster() -> Result<()> {
     let _alone = alone();
@@ -70,8 +70,9 @@ fn a_first_node_with_a_new_disk_finds_its_cluster() -> Result<()> {
     Ok(())
 }
 
-/// Method: two nodes of three and of five, without a disk, get SIGTERM at the same moment. Each must give
-/// its vote back, so that the others serve, and of five one more may die.
+/// Method: in clusters of three and of five in memory, two nodes get SIGTERM at the same moment.
+/// Both must stop being voters, so that the others serve, and the larger cluster survives one more
+/// death.
 #[test]
 fn nodes_without_a_disk_may_stop_together() -> Result<()> {
     let _alone = alone();
@@ -101,8 +102,9 @@ fn nodes_without_a_disk_may_stop_together() -> Result<()> {
     Ok(())
 }
 
-/// Method: one machine after the other dies for good, and another one comes under a new name, as in an
-/// autoscaling group. Without a rule for it, the dead voters are the majority after the third one.
+/// Method: one machine after the other dies for good, and another one comes under a new name, as in
+/// an autoscaling group. Unless `--silent-max` removes dead voters, the third death costs the
+/// quorum.
 #[test]
 fn machines_that_never_return_are_given_up() -> Result<()> {
     let _alone = alone();
@@ -130,8 +132,8 @@ fn machines_that_never_return_are_given_up() -> Result<()> {
     fleet.finish()
 }
 
-/// Method: nodes without a disk and with slow heartbeats are restarted one after the other, each as soon as
-/// `raftcached health` has called the one before healthy, and nothing else is waited for.
+/// Method: nodes without a disk and with slow heartbeats are restarted one after the other, each as
+/// soon as `raftcached health` has called the one before healthy, and nothing else is waited for.
 #[test]
 fn health_alone_is_enough_for_a_rolling_restart() -> Result<()> {
     let _alone = alone();

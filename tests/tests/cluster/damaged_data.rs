@@ -1,5 +1,5 @@
-//! A data directory that is not what the node left there: the node says so, by file and offset, and
-//! stays out; the others serve; and once the directory is wiped it comes back as a new replica.
+//! A node with a damaged data directory reports file and offset, and refuses to start. The other
+//! nodes keep serving. Once the directory is wiped, the node rejoins as a new replica.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -17,7 +17,7 @@ struct Damage {
     wants: &'static [&'static str],
 }
 
-/// The second path is another node's data directory.
+/// The second argument of `ruin` is another node's data directory.
 const DAMAGES: &[Damage] = &[
     Damage {
         name: "another node's identity",
@@ -94,10 +94,10 @@ const DAMAGES: &[Damage] = &[
     },
 ];
 
-/// Method: the nodes' logs are filled until each has purged some of it and has a snapshot. Then,
-/// for each damage, a node is killed, its files are ruined, and it is started: it must end with
-/// status 1 and the right words while the others serve on. Wiped, it must come back by itself with
-/// everything.
+/// Method: the logs are filled until each node has a snapshot. Then, for each damage, a node is
+/// killed, its files are ruined, and it is started. The node must exit with status 1 and the right
+/// message while the others keep serving. After a wipe, the node must rejoin and catch up by
+/// itself.
 #[test]
 fn a_node_that_cannot_trust_its_files_stays_out() -> Result<()> {
     let _alone = alone();
@@ -112,7 +112,7 @@ fn a_node_that_cannot_trust_its_files_stays_out() -> Result<()> {
 fn strike(cluster: &Cluster, node: usize, damage: &Damage) -> Result<()> {
     let other = (node + 1) % cluster.nodes();
     let dir = cluster.data_dir(node);
-    // What must be damaged must have been there.
+    // Some damages need a snapshot, so check that there is one.
     snapshot(&dir)?;
     cluster.kill(node)?;
     (damage.ruin)(&dir, &cluster.data_dir(other))?;
@@ -156,14 +156,14 @@ fn a_directory_that_cannot_be_had_is_refused() -> Result<()> {
     let said = refused(&cluster, node, &cluster.with_own_mounts(&read_only)?)?;
     ensure!(said.contains("lock: Read-only file system"), "{said}");
     serve(&cluster, &[0, 2], "read-only")?;
-    // Nothing is wrong with what is in it.
+    // The files are intact, so the node can restart from them.
     cluster.restart(node)?;
     cluster.wait_healthy(HEALTHY_WITHIN)?;
     cluster.wait_equal(HEALTHY_WITHIN)?;
     cluster.finish()
 }
 
-/// Starts a node that must end by itself; returns what it said.
+/// Starts a node that must exit with status 1, and returns its output.
 fn refused(cluster: &Cluster, node: usize, wrapper: &str) -> Result<String> {
     let before = cluster.log(node).len();
     cluster.restart_under(node, wrapper)?;
@@ -173,7 +173,7 @@ fn refused(cluster: &Cluster, node: usize, wrapper: &str) -> Result<String> {
     Ok(said)
 }
 
-/// A write through each of `nodes` and its read through the next.
+/// Writes through each of `nodes`, and reads the value through the next.
 fn serve(cluster: &Cluster, nodes: &[usize], value: &str) -> Result<()> {
     for (node, next) in nodes.iter().zip(nodes.iter().cycle().skip(1)) {
         let key = format!("through-{node}");
@@ -226,5 +226,5 @@ const HEALTHY_WITHIN: Duration = Duration::from_secs(30);
 const ENDS_WITHIN: Duration = Duration::from_secs(10);
 const SEGMENT_HEADER_LEN: usize = 64;
 const VALUE_LEN: usize = 100_000;
-/// More than the log may grow before a snapshot is made.
+/// More bytes than the log may hold before a snapshot is made.
 const FILL_LEN: usize = 80 * 1024 * 1024;

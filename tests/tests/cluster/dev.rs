@@ -1,4 +1,4 @@
-//! What `raftcached dev` prints works when it is pasted into another terminal.
+//! The commands that `raftcached dev` prints work when they are pasted into another terminal.
 
 use std::ffi::OsStr;
 use std::io::{Read, Write};
@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use cluster_tests::{Process, TextClient, alone, binary, free_port, wait_for};
 
-/// A running `dev`, and a directory whose name a shell would take apart.
+/// A running `dev`, and a directory whose name needs quoting in a shell.
 pub(crate) struct Dev {
     pub(crate) process: Process,
     port: u16,
@@ -22,8 +22,8 @@ impl Dev {
     pub(crate) fn start(options: &str) -> Result<Self> {
         for _ in 0..100 {
             let home = tempfile::Builder::new().prefix("dev's home ").tempdir()?;
-            // Peers and the admin listen up to 20,000 above it, which must be below the ports that
-            // the kernel gives to clients: a peer that calls a dead node would take its port.
+            // Peer and admin ports lie up to 20,000 above this port. They must stay below the
+            // ephemeral range, or a peer that calls a dead node could take that node's port.
             let port = free_port()? % 10_000 + 2_500;
             let dir = home.path().join("nodes");
             let words = format!("dev --port {port} {options} --dir");
@@ -52,7 +52,7 @@ impl Dev {
         Ok(commands.map(|line| line.trim().to_owned()).collect())
     }
 
-    /// What a terminal shows that does not know where `raftcached` is.
+    /// Runs a command in a shell whose `PATH` lacks `raftcached`, and returns the output.
     fn paste(&self, command: &str) -> Result<String> {
         let path = self.home.path().join("bin");
         if !path.exists() {
@@ -109,7 +109,7 @@ fn the_page_goes_on_counting() -> Result<()> {
     Ok(())
 }
 
-/// One click of the visitor with this cookie, and the whole reply.
+/// Sends one click with this cookie, and returns the whole reply.
 fn click(port: u16, cookie: &str) -> Result<String> {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
     stream.set_read_timeout(Some(SOON))?;
@@ -120,9 +120,9 @@ fn click(port: u16, cookie: &str) -> Result<String> {
     Ok(reply)
 }
 
-/// Method: the four lines of the greeting, one after the other: a value is stored, the leader dies,
-/// and the value is there. Then two nodes die at the same time. What `dev` advises brings the value
-/// back, on all three nodes.
+/// Method: the four commands of the greeting run in order: a value is stored, the leader dies, and
+/// the value is still there. Then two nodes die at the same time. The commands that `dev` advises
+/// must bring the value back on all three nodes.
 #[test]
 fn the_printed_commands_work_when_pasted() -> Result<()> {
     let _alone = alone();
@@ -133,7 +133,7 @@ fn the_printed_commands_work_when_pasted() -> Result<()> {
     dev.paste(kill)?;
     let have = dev.paste(read)?;
     ensure!(have.contains("VALUE greeting 0 5\r\nhello\r\n"), "{read}: {have}");
-    // Ends with 1 while a node is missing.
+    // Retry, because `status` exits with 1 while a node is missing.
     wait_for("three nodes", SOON, || {
         let shown = dev.paste(status)?;
         ensure!(shown.starts_with("OK: 3 voters"), "{shown}");
@@ -160,7 +160,8 @@ fn the_printed_commands_work_when_pasted() -> Result<()> {
     Ok(())
 }
 
-/// Method: the same without `--respawn`: the advice also has a command for each dead node.
+/// Method: two nodes die under `--respawn never`. The advice must also have a command that starts
+/// each dead node.
 #[test]
 fn dead_nodes_can_be_started_by_hand() -> Result<()> {
     let _alone = alone();

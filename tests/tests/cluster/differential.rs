@@ -1,8 +1,7 @@
-//! Random commands to one stock memcached and, each through another node or an agent, to a cluster:
-//! nobody can tell the two apart.
+//! The same random commands go to a stock memcached and, through random endpoints, to a cluster.
 //!
-//! Replies are compared byte for byte. Only a CAS unique may be another number, and then always the
-//! same one: what memcached says twice the cluster says twice, and the other way round.
+//! Replies are compared byte for byte. Only cas uniques may differ, and those of memcached must map
+//! one to one to those of the cluster.
 
 mod binary;
 mod meta;
@@ -36,12 +35,13 @@ fn the_meta_commands_answer_like_memcached() -> Result<()> {
 }
 
 /// Method: a handful of keys, so that commands meet each other. Batches of commands, valid and not,
-/// go to memcached and to a node of the cluster, or its agent, drawn at random, in one write each; the
-/// replies up to the end of the batch must be the same.
+/// go to memcached and to a node of the cluster, or its agent, drawn at random, in one write each;
+/// the replies up to the end of the batch must be the same.
 fn compare(protocol: &dyn Protocol) -> Result<()> {
     let commands = count("COMMANDS", 100_000, 10_000);
     let mut rng = Rng::new(seed());
-    // Its maintainer holds items now and then, and then arithmetic does not pad: see `Command::first`.
+    // The LRU maintainer references items now and then, and memcached does not pad the result of
+    // arithmetic on a referenced item. See also `Command::first`.
     let memcached = StockMemcached::start_with(1, "-o no_lru_maintainer")?;
     let cluster = Cluster::start(3)?;
     let mut stock = Wire::connect(memcached.client_port(0))?;
@@ -98,31 +98,33 @@ fn draw_batch(protocol: &dyn Protocol, rng: &mut Rng) -> Vec<Command> {
 
 trait Protocol {
     fn draw(&self, rng: &mut Rng) -> Command;
-    /// For memcached (0) or the cluster (1), with something at the end that is always answered.
+    /// Encodes a batch for memcached (`side` 0) or the cluster (1). The last request is always
+    /// answered, so that its reply marks the end.
     fn encode(&self, batch: &[Command], known: &Known, side: usize) -> Vec<u8>;
-    /// What has come so far, when it is everything.
+    /// Parses the replies to a batch; `None` while they are incomplete.
     fn replies(&self, bytes: &[u8]) -> Result<Option<Replies>>;
 }
 
-/// With CAS uniques taken out.
+/// The replies to a batch, with the cas uniques separated from the other bytes.
 #[derive(Default)]
 struct Replies {
     bytes: Vec<u8>,
     cas: Vec<(String, u64)>,
 }
 
-/// A command without the numbers in which the two differ.
+/// A command with a gap for the cas unique, which differs between the two servers.
 struct Command {
     before: Vec<u8>,
     cas: Option<(String, CasWanted)>,
     after: Vec<u8>,
-    /// memcached answers otherwise behind replies that it has not sent yet.
+    /// Whether the command must come first in its batch, because memcached answers it differently
+    /// while earlier replies are unsent.
     first: bool,
 }
 
 #[derive(Clone, Copy)]
 enum CasWanted {
-    /// The last that was seen of this key.
+    /// The last cas unique seen for the key.
     Last,
     Wrong,
     Zero,
@@ -198,16 +200,16 @@ fn key(rng: &mut Rng) -> String {
 }
 
 fn value(rng: &mut Rng) -> Vec<u8> {
-    // None with the highest bit set: memcached 1.6.18 looks for a minus sign behind the end of those.
+    // No number has the highest bit set: memcached 1.6.18 would look for a minus sign past its end.
     let numbers =
         ["0", "7", "99", "100", "0007", "12 ", "1152921504606846976", "18446744073709551616"];
-    // None of blanks alone: there memcached looks for a number behind the end of the value.
+    // No value is all blanks: memcached would look for a number past the end of the value.
     let others = ["", "-1", " 5", "12abc", "END\r\n", "value"];
     match rng.below(8) {
         0..4 => rng.pick(&numbers).into(),
         4..6 => rng.pick(&others).into(),
         6 => vec![b'x'; rng.index(3000)],
-        // Of any bytes, but no blanks alone, and no number that a zero byte ends for memcached.
+        // The letter keeps random bytes from being all blanks, or a number ended by a zero byte.
         _ => {
             let len = rng.index(40);
             [&b"b"[..], &rng.bytes(len)].concat()
@@ -215,12 +217,12 @@ fn value(rng: &mut Rng) -> Vec<u8> {
     }
 }
 
-/// What `append` and `prepend` add: no digits, which would make numbers with the highest bit set, and
-/// no minus sign, because memcached takes "-0" for a number.
+/// A value for `append` and `prepend`. It has no digits, which would make numbers with the highest
+/// bit set, and no minus sign, because memcached takes "-0" for a number.
 fn addition(rng: &mut Rng) -> Vec<u8> {
     rng.pick(&["", "x", "+", "END\r\n", "some more of it"]).into()
 }
 
-/// What a failure shows of what came before it.
+/// The number of earlier batches that a failure prints.
 const BATCHES_SHOWN: usize = 8;
 const REPLY_WITHIN: Duration = Duration::from_secs(5);

@@ -12,9 +12,9 @@ use cluster_tests::{
 
 use crate::operators_day::Page;
 
-/// Method: under load, every later sync of one node fails. The node must end by itself, with
-/// status 1 and the file's name, within a second of the first failed call; whatever was
-/// acknowledged is there. Restarted on its good disk it is whole again.
+/// Method: under load, every later sync of one node fails. The node must exit with status 1 and
+/// name the file, within a second of the first failed call. No acknowledged write may be lost, and
+/// the node must recover when it restarts with a working disk.
 #[test]
 fn a_node_whose_sync_fails_ends_at_once() -> Result<()> {
     let _alone = alone();
@@ -36,7 +36,7 @@ fn a_node_whose_sync_fails_ends_at_once() -> Result<()> {
             let line = said.lines().find(|line| line.starts_with("raftcached: "));
             let line = line.with_context(|| format!("no last word: {said}"))?;
             println!("{}: {line}", cluster.name(node));
-            // The log's next file is written and synced at the same time.
+            // The failed call is not fixed, because the next segment is prepared concurrently.
             for want in ["data directory", "cannot ", " wal-", "Input/output error"] {
                 ensure!(line.contains(want), "no {want:?} in {line}");
             }
@@ -57,8 +57,8 @@ fn a_node_whose_sync_fails_ends_at_once() -> Result<()> {
     cluster.finish()
 }
 
-/// Method: closed-loop writers at the other two nodes; before and with 200 ms for each sync of the
-/// follower.
+/// Method: closed-loop writers measure latency at the other two nodes, first with fast disks, then
+/// with 200 ms for each sync of one follower.
 #[test]
 fn a_follower_with_a_slow_disk_is_not_noticed() -> Result<()> {
     let _alone = alone();
@@ -84,8 +84,8 @@ fn a_follower_with_a_slow_disk_is_not_noticed() -> Result<()> {
     cluster.finish()
 }
 
-/// Method: as above, with the leader's disk. Either leadership moves away or the latency stays
-/// bounded.
+/// Method: closed-loop writers use the followers while each sync of the leader takes 200 ms. The
+/// latency must stay bounded, whether or not leadership moves away.
 #[test]
 fn a_leader_with_a_slow_disk_does_not_hold_everybody_up() -> Result<()> {
     let _alone = alone();
@@ -114,7 +114,7 @@ fn slow_down(cluster: &Cluster, node: usize) -> Result<()> {
     cluster.wait_healthy(HEALTHY_WITHIN).map(drop)
 }
 
-/// Of sets through `nodes`, one connection each, one after the other.
+/// Measures the latency of sequential sets on one connection to each of `nodes`.
 fn latencies(cluster: &Cluster, nodes: &[usize]) -> Result<Figures> {
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -130,7 +130,7 @@ fn latencies(cluster: &Cluster, nodes: &[usize]) -> Result<Figures> {
             Ok(figures)
         };
         let clients: Vec<_> = nodes.iter().map(|node| scope.spawn(move || client(*node))).collect();
-        // The time of the measurement, not a wait for anything.
+        // This sleep is the duration of the measurement.
         thread::sleep(Duration::from_millis(count("MEASURE_MS", 4000, 1500)));
         stop.store(true, Ordering::SeqCst);
         let mut figures = Figures::default();
@@ -155,7 +155,7 @@ fn one_full_disk_is_not_noticed() -> Result<()> {
     for leads in [false, true] {
         cluster.move_leader(usize::from(!leads))?;
         let said = cluster.log(0).len();
-        // A log that is cut just now makes room again.
+        // Retry, because a purge of the log at this moment frees space again.
         let figures = wait_for("no space for the log", FULL_WITHIN, || {
             disk.fill(Some(LEFT))?;
             let figures = flood(&cluster)?;
@@ -177,7 +177,7 @@ fn one_full_disk_is_not_noticed() -> Result<()> {
     cluster.finish()
 }
 
-/// More than a log with a full disk can take, through the second and the third node.
+/// Writes more than a log on a full disk can take, through the second and the third node.
 fn flood(cluster: &Cluster) -> Result<Figures> {
     let connect = |node| TextClient::connect(cluster.client_port(node));
     let mut clients = [connect(1)?, connect(2)?];
@@ -255,7 +255,7 @@ fn check_read_only(cluster: &Cluster, clients: &mut [TextClient], stored: usize)
     Ok(())
 }
 
-/// Each key has the value that was last acknowledged.
+/// Checks that each key has the value that was last acknowledged.
 fn check_all(client: &mut TextClient, stored: usize) -> Result<()> {
     for write in stored.saturating_sub(KEYS)..stored {
         let item = client.get(&format!("last-{}", write % KEYS))?.context("a false miss")?;
@@ -264,13 +264,13 @@ fn check_all(client: &mut TextClient, stored: usize) -> Result<()> {
     Ok(())
 }
 
-/// A value that says which write it is. It cannot be compressed: a snapshot of a few of them has no
-/// place on a full disk.
+/// A value that identifies its write. Values are incompressible, so that a snapshot of a few of
+/// them does not fit on a full disk.
 fn version(write: usize) -> Vec<u8> {
     Rng::new(write as u64).bytes(FLOOD_LEN)
 }
 
-/// Disks of a node's own, or none, loudly, where this machine cannot mount any.
+/// Creates `count` loop disks, or prints that the test is skipped and returns `None`.
 fn disks(dir: &std::path::Path, count: usize) -> Result<Option<Vec<LoopDisk>>> {
     let create = |n| LoopDisk::create(dir, &format!("disk{n}"), FileSystem::Ext4, DISK_LEN);
     match (1..=count).map(create).collect() {
@@ -290,11 +290,11 @@ fn start(data_dirs: Vec<std::path::PathBuf>) -> Result<Cluster> {
 const HEALTHY_WITHIN: Duration = Duration::from_secs(30);
 const FULL_WITHIN: Duration = Duration::from_secs(60);
 const SLOW_SYNC: Duration = Duration::from_millis(200);
-/// What a busy machine may do to any percentile; far below what waiting for a slow sync does.
+/// The latency that a busy machine may cause at any percentile; far below that of a slow sync.
 const NOISE: Duration = Duration::from_millis(50);
 const OPERATION_MAX: Duration = Duration::from_millis(1000);
 const DISK_LEN: u64 = 1024 * 1024 * 1024;
-/// Some space stays: a file system that has none at all cannot even say where its files are.
+/// The free space on a "full" disk, which the file system needs for its metadata.
 const LEFT: u64 = 64 * 1024;
 const FLOOD: usize = 1000;
 const KEYS: usize = 50;

@@ -1,4 +1,5 @@
-//! A node that is told to end sends its clients away in good order; nobody else notices.
+//! A draining node closes its client connections in good order, and other nodes' clients see only a
+//! short pause.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
@@ -13,8 +14,9 @@ use cluster_tests::{
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// Method: open-loop writers at the two nodes that stay, while the leader is drained by the tool
-/// and then, started again, a follower by SIGTERM. No error, and the longest write is printed.
+/// Method: open-loop writers use the two nodes that stay while the leader is drained by
+/// `raftcached drain`, and in a second cluster a follower by SIGTERM. No request may fail, or take
+/// longer than [`PAUSE_MAX`].
 #[test]
 fn clients_of_other_nodes_see_a_short_pause() -> Result<()> {
     let _alone = alone();
@@ -80,7 +82,7 @@ fn not_ready_comes_first_and_connections_close_bit_by_bit() -> Result<()> {
 fn crowd(port: u16) -> Result<Vec<TcpStream>> {
     let connect = |_| {
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
-        // Served, and not only accepted by the kernel.
+        // A reply proves that the node has accepted the connection, and not only the kernel.
         ensure!(is_served(&stream), "no answer");
         Ok(stream)
     };
@@ -95,8 +97,8 @@ fn is_served(mut stream: &TcpStream) -> bool {
 
 /// To move or switch off machines, an operator stops all nodes, one after the other.
 ///
-/// Method: three nodes with data directories are drained in turn, the second one first with the option
-/// of scripts that must keep the quorum. Then all start again.
+/// Method: three nodes with data directories are drained in turn, and then all start again. With
+/// `--strict-quorum-check`, the drain of the second node must be refused.
 #[test]
 fn all_nodes_with_data_directories_can_be_drained() -> Result<()> {
     let _alone = alone();
@@ -117,8 +119,9 @@ fn all_nodes_with_data_directories_can_be_drained() -> Result<()> {
     fleet.finish()
 }
 
-/// Method: as above, but one of the nodes has its items only in memory. Without it the others would
-/// not be a quorum after a restart.
+/// Method: two nodes have data directories, the third is in memory, and the first is killed.
+/// Neither survivor may be drained, because the quorum depends on a node that a restart would leave
+/// empty.
 #[test]
 fn a_node_in_memory_keeps_its_quorum() -> Result<()> {
     let _alone = alone();
@@ -140,7 +143,7 @@ fn on_disk(fleet: &Fleet, node: usize) -> String {
     format!("{} --data-dir {}", fleet.join(3), dir.display())
 }
 
-/// Whoever sends a second signal does not want to wait.
+/// An operator who sends a second signal does not want to wait for the drain.
 #[test]
 fn a_second_signal_ends_it_at_once() -> Result<()> {
     let _alone = alone();
@@ -163,8 +166,8 @@ fn a_second_signal_ends_it_at_once() -> Result<()> {
     Ok(())
 }
 
-/// Method: a socket where a service manager would listen; it must hear READY, the watchdog, and
-/// STOPPING, in this order.
+/// Method: the test listens on `NOTIFY_SOCKET` like a service manager, and must receive READY,
+/// WATCHDOG and STOPPING, in this order.
 #[test]
 fn a_service_manager_is_told() -> Result<()> {
     let _alone = alone();

@@ -1,4 +1,4 @@
-//! In the place of memcached: its command line, its files, its exit codes, its signals.
+//! raftcached accepts memcached's command line, files and signals, and has its exit codes.
 
 use std::ffi::OsString;
 use std::fs;
@@ -15,8 +15,8 @@ use cluster_tests::{Process, TextClient, binary, free_port, wait_for};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, geteuid};
 
-/// Method: command lines that cannot be, each with the status that memcached's scripts know and a
-/// word that has to be on standard error.
+/// Method: each invalid command line must give memcached's exit status, and a certain text on
+/// standard error.
 #[test]
 fn refusals_have_memcacheds_exit_codes() -> Result<()> {
     let dir = tempfile::tempdir()?;
@@ -33,7 +33,7 @@ fn refusals_have_memcacheds_exit_codes() -> Result<()> {
         (&["-o", "hashpower=11"], 1, "hashpower"),
         (&["-l", "no.such.host.invalid"], 71, "no.such.host.invalid"),
         (&["-p", &taken], 71, "already in use"),
-        // The terminal hears what is wrong, although the node would have gone into the background.
+        // The error must reach the terminal even with `-d`.
         (&["-d", "-p", &taken], 71, "already in use"),
         (&["-s", "no/such/directory"], 71, "no/such/directory"),
         (&["-Y", "no-such-file"], 1, "no-such-file"),
@@ -48,7 +48,8 @@ fn refusals_have_memcacheds_exit_codes() -> Result<()> {
     Ok(())
 }
 
-/// Method: root without `-u`, and with one that there is not. Only root can see it.
+/// Method: root starts a node without `-u`, with an unknown user, and with `-u nobody`. The test
+/// needs root.
 #[test]
 fn root_says_whom_to_become() -> Result<()> {
     if !geteuid().is_root() {
@@ -72,8 +73,8 @@ fn root_says_whom_to_become() -> Result<()> {
     Ok(())
 }
 
-/// Method: `-d` with relative paths. What was started ends with 0, the file has the process that
-/// answers, and both files are gone when that has been told to end.
+/// Method: a node starts with `-d` and relative paths. The parent must exit with 0, the pidfile
+/// must name the serving process, and SIGTERM must remove the pidfile and the socket.
 #[test]
 fn a_daemon_is_found_by_its_pidfile() -> Result<()> {
     let dir = tempfile::tempdir()?;
@@ -102,8 +103,8 @@ fn a_daemon_is_found_by_its_pidfile() -> Result<()> {
     Ok(())
 }
 
-/// Method: free ports on two addresses and a Unix socket; the file with the ports appears when clients
-/// can connect, and what is stored through one is read through the others.
+/// Method: free ports on two addresses and a Unix socket; the file with the ports appears when
+/// clients can connect, and what is stored through one is read through the others.
 #[test]
 fn several_addresses_and_the_file_with_their_ports() -> Result<()> {
     let dir = tempfile::tempdir()?;
@@ -121,14 +122,14 @@ fn several_addresses_and_the_file_with_their_ports() -> Result<()> {
     let want = "VALUE k 0 1\r\nv\r\nEND\r\n";
     ensure!(ask(|| TcpStream::connect(("127.0.0.2", *two)), "get k\r\nquit\r\n")? == want);
     ensure!(ask(|| UnixStream::connect(&path), "get k\r\nquit\r\n")? == want);
-    // memcached's graceful end.
+    // SIGUSR1 is memcached's signal for a graceful stop.
     node.signal(Signal::SIGUSR1)?;
     ensure!(node.wait(SOON)?.code() == Some(0), "{}", node.output()?);
     Ok(())
 }
 
-/// Method: two nodes of no cluster, each with a socket and no port. Both serve, and the one that
-/// found the usual ports taken says where it went.
+/// Method: two standalone nodes start, each with a Unix socket and no client port. Both must serve,
+/// and the second must log the peer and admin addresses that it uses in place of the defaults.
 #[test]
 fn several_on_one_machine() -> Result<()> {
     let dir = tempfile::tempdir()?;
@@ -146,8 +147,8 @@ fn several_on_one_machine() -> Result<()> {
     Ok(())
 }
 
-/// Method: two clients where two may be. The third is told so; or, where memcached would let it wait,
-/// is answered when one of them has gone, and the wait is counted.
+/// Method: a third client connects under `-c 2`, and must get an error. With `no_maxconns_fast` the
+/// client must wait until another one leaves, and `listen_disabled_num` must count the wait.
 #[test]
 fn one_client_too_many_is_told_or_waits() -> Result<()> {
     for waits in [false, true] {
@@ -174,7 +175,7 @@ fn one_client_too_many_is_told_or_waits() -> Result<()> {
             three.set_read_timeout(Some(SOON))?;
             drop(two);
         }
-        // The end may come as a reset: it has sent what nobody has read.
+        // The close may be a reset, because the node has not read the client's request.
         let ended = three.read_to_string(&mut reply);
         let want = if waits { "VERSION " } else { "ERROR Too many open connections\r\n" };
         ensure!(reply.starts_with(want), "{reply:?} {ended:?}");
@@ -182,7 +183,8 @@ fn one_client_too_many_is_told_or_waits() -> Result<()> {
     Ok(())
 }
 
-/// Method: the file of `-Y` changes; SIGHUP is answered in the log, and ends nothing.
+/// Method: SIGHUP reloads the file of `-Y`, first a valid and then an invalid one. The node must
+/// log both results and keep running.
 #[test]
 fn sighup_reads_the_users_again() -> Result<()> {
     let dir = tempfile::tempdir()?;
@@ -199,8 +201,8 @@ fn sighup_reads_the_users_again() -> Result<()> {
     Ok(())
 }
 
-/// Method: Debian's file is converted, and a node starts with the result; one with what memcached does
-/// not know is refused by its line.
+/// Method: Debian's `memcached.conf` is converted, and a node starts with the result. A file with
+/// an unknown option must be refused with the line number.
 #[test]
 fn memcacheds_file_becomes_one_of_ours() -> Result<()> {
     let dir = tempfile::tempdir()?;
@@ -215,7 +217,7 @@ fn memcacheds_file_becomes_one_of_ours() -> Result<()> {
     let convert = ["config", "convert", "memcached.conf"];
     let output = command(dir.path(), &convert, &[])?.output()?;
     ensure!(output.status.code() == Some(0), "{output:?}");
-    // The directory is this user's.
+    // The node must not switch users, because the directory belongs to the test's user.
     let toml = String::from_utf8(output.stdout)?.replace("user = \"nobody\"\n", "");
     fs::write(dir.path().join("ours.toml"), &toml)?;
     let node = start(dir.path(), &["--config", "ours.toml"], &[])?;
@@ -232,7 +234,7 @@ fn memcacheds_file_becomes_one_of_ours() -> Result<()> {
     Ok(())
 }
 
-/// Method: what memcached's tests and other scripts look for in it.
+/// Method: checks the words in `-h` by which memcached's tests and other scripts detect features.
 #[test]
 fn help_says_what_a_memcached_can_do() -> Result<()> {
     let output = Command::new(binary()?).arg("-h").output()?;
@@ -252,17 +254,17 @@ fn help_says_what_a_memcached_can_do() -> Result<()> {
     Ok(())
 }
 
-/// A process that is nobody's child.
+/// A daemonized process, which is killed on drop.
 struct Daemon(Pid);
 
 impl Drop for Daemon {
     fn drop(&mut self) {
-        // It is gone, if all went well.
+        // If the test passed, the process has exited already.
         let _ = kill(self.0, Signal::SIGKILL);
     }
 }
 
-/// The program in `dir`, called with these words; the environment says nothing else to it.
+/// A command that runs the binary in `dir`, without inherited `RAFTCACHED_*` variables.
 fn command(dir: &Path, words: &[&str], env: &[(&str, &str)]) -> Result<Command> {
     fs::create_dir_all(dir)?;
     let mut command = Command::new(binary()?);
@@ -276,13 +278,13 @@ fn command(dir: &Path, words: &[&str], env: &[(&str, &str)]) -> Result<Command> 
     Ok(command)
 }
 
-/// Calls it as memcached is called, and waits for its end.
+/// Runs the binary with memcached's command line, and waits for it to exit.
 fn call(dir: &Path, words: &[&str], env: &[(&str, &str)]) -> Result<Output> {
     let mut command = command(dir, words, env)?;
     Ok(command.args(stays_who_it_is()).output()?)
 }
 
-/// Starts it as memcached is started.
+/// Starts the binary with memcached's command line.
 fn start(dir: &Path, words: &[&str], env: &[(&str, &str)]) -> Result<Process> {
     fs::create_dir_all(dir)?;
     let mut all: Vec<OsString> = vec!["-C".into(), dir.into()];
@@ -293,12 +295,12 @@ fn start(dir: &Path, words: &[&str], env: &[(&str, &str)]) -> Result<Process> {
     Process::spawn(Path::new("env"), &all, &dir.join("log"))
 }
 
-/// As root, memcached wants to be told whom to become.
+/// `-u root` if the test runs as root, because memcached's command line requires `-u` then.
 fn stays_who_it_is() -> impl Iterator<Item = &'static str> {
     ["-u", "root"].into_iter().filter(|_| geteuid().is_root())
 }
 
-/// Connects as soon as that can be, and returns all that is answered before the end.
+/// Connects, with retries, sends `request`, and returns all replies up to the close.
 fn ask<S: Read + Write>(connect: impl Fn() -> std::io::Result<S>, request: &str) -> Result<String> {
     let mut stream = wait_for("somebody who listens", SOON, || Ok(connect()?))?;
     stream.write_all(request.as_bytes())?;

@@ -23,7 +23,7 @@ enum Step {
     LockShared(usize),
 }
 
-/// What all threads share.
+/// The state that all threads share.
 struct Run {
     plan: Vec<Step>,
     /// Operations of the plan taken so far, and done so far.
@@ -32,12 +32,12 @@ struct Run {
     /// How far into the plan the workers may go, so that each kill meets operations in flight.
     allowed: AtomicU64,
     tally: Mutex<Tally>,
-    /// Whether somebody is inside each shared lock: what the locks are for.
+    /// Whether a worker holds each shared lock, to check mutual exclusion.
     inside: [AtomicBool; KEYS],
     violations: Violations,
 }
 
-/// What was acknowledged.
+/// The acknowledged operations.
 #[derive(Default)]
 struct Tally {
     /// Replies to `incr`, by key.
@@ -89,7 +89,7 @@ fn acknowledged_operations_happen_once() -> Result<()> {
             scope.spawn(move || {
                 let mut worker = Worker { number, run, router, rng, tokens: 0, own_cas: 0 };
                 let ended = worker.work();
-                // After the first failure the nodes are left as they are: the rest are echoes.
+                // Only the first failure is recorded, because later ones follow from it.
                 if let Err(error) = ended
                     && run.violations.none()
                 {
@@ -247,11 +247,12 @@ impl Worker<'_> {
         let value = String::from_utf8(item.value)?.parse::<u64>()? + 1;
         let text = value.to_string();
         let cas = |client: &mut TextClient| client.cas(key, text.as_bytes(), item.cas_unique);
-        // Through another node: the version must be the same everywhere.
+        // Use another node, because the cas unique must be the same on all nodes.
         Ok((value, self.router.call(via + 1, cas)?))
     }
 
-    /// A lock nobody else wants: refused, it would be an orphan of the worker itself.
+    /// Takes and releases a lock that no other worker uses. A refusal means that one of this
+    /// worker's own commands was repeated or lost.
     fn lock_own(&mut self, via: usize) -> Result<()> {
         let key = format!("lock-{}", self.number);
         let reply = self.router.call(via, |client| client.add(&key, 0, 0, b"locked"))?;

@@ -1,4 +1,5 @@
-//! What a client of a surviving node notices when the leader is killed, or moved.
+//! Measures the pause that clients of a surviving node see when the leader is killed, or leadership
+//! is transferred.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
@@ -55,7 +56,7 @@ fn kill_leaders(
         journal.watch();
         let first = wait_for("the first write after the kill", Duration::from_secs(20), || {
             let first = journal.watched();
-            // A broken promise ends the writers: nothing more to wait for.
+            // A violation stops its writer, so a write may never come.
             ensure!(first.is_some() || !violations.none(), "round {round}: none acknowledged");
             Ok(first)
         })?;
@@ -96,7 +97,7 @@ fn a_planned_move_is_hardly_noticed() -> Result<()> {
             let moved = move_leader(&cluster, target, acknowledged);
             stop.store(true, Ordering::SeqCst);
             let instants = writer.join().map_err(|_| anyhow!("the writer panicked"))?;
-            // The writer's failure first: it is why the move seems to have stalled.
+            // Report the writer's error first, because it makes the transfer look stalled.
             Ok((instants?, moved?))
         })?;
         let leads = cluster.leader()? == target;
@@ -111,7 +112,7 @@ fn a_planned_move_is_hardly_noticed() -> Result<()> {
     }
     println!("gap at a planned move:     {gaps}");
     println!("longest gap before it:     {quiet}");
-    // Half of the shortest time in which a dead leader would be suspected.
+    // The limit is half of the shortest time in which a dead leader would be suspected.
     gaps.judge(50, Duration::from_millis(25))?;
     cluster.finish()
 }

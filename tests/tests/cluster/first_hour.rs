@@ -1,4 +1,4 @@
-//! What an operator does in the first hour, mistakes included: no session is forgotten over it.
+//! An operator's first steps, mistakes included, lose no session.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -10,8 +10,8 @@ use cluster_tests::{Fleet, TextClient, lacks, wait_for};
 use nix::sys::signal::Signal;
 use nix::unistd::geteuid;
 
-/// Method: a node is told of another one that does not answer yet. To begin a cluster of its own would
-/// be to tell its clients that there are no sessions.
+/// Method: a node's `--join` names only another node, which is not running yet. The node must wait,
+/// because a cluster of its own would answer with false misses.
 #[test]
 fn who_is_told_of_others_alone_waits_for_them() -> Result<()> {
     let fleet = Fleet::new(2)?;
@@ -26,7 +26,7 @@ fn who_is_told_of_others_alone_waits_for_them() -> Result<()> {
 }
 
 /// Method: a node listens on all addresses, is not in its own `--join`, and has a host name that no
-/// other machine can resolve. As root.
+/// other machine can resolve. The test needs root.
 #[test]
 fn a_node_with_an_unknown_host_name_can_join() -> Result<()> {
     if !geteuid().is_root() || lacks("unshare") {
@@ -44,7 +44,7 @@ fn a_node_with_an_unknown_host_name_can_join() -> Result<()> {
     fleet.finish()
 }
 
-/// Method: each machine's name has two addresses, as one in two networks has. As root.
+/// Method: each host name has two addresses, as for a machine in two networks. The test needs root.
 #[test]
 fn a_host_name_with_two_addresses_is_one_machine() -> Result<()> {
     if !geteuid().is_root() || lacks("unshare") {
@@ -68,7 +68,7 @@ fn a_host_name_with_two_addresses_is_one_machine() -> Result<()> {
     fleet.finish()
 }
 
-/// Method: a node joins with an address at which nobody can reach it.
+/// Method: a node joins with an unreachable advertised address.
 #[test]
 fn a_wrong_address_is_named() -> Result<()> {
     let fleet = Fleet::new(2)?;
@@ -78,7 +78,8 @@ fn a_wrong_address_is_named() -> Result<()> {
     fleet.finish()
 }
 
-/// Method: one node in memory grows to two and to three, and each time the new ones are stopped again.
+/// Method: one node in memory grows to two and to three, and each time the new ones are stopped
+/// again.
 #[test]
 fn nodes_that_are_tried_and_stopped_take_nothing_with_them() -> Result<()> {
     let fleet = Fleet::new(3)?;
@@ -119,8 +120,9 @@ fn a_renamed_node_takes_its_old_place() -> Result<()> {
     fleet.finish()
 }
 
-/// Method: of three nodes with disks two die, an operator begins anew with the third, and then the two
-/// come back with their old files, as machines do that restart by themselves. They are a majority.
+/// Method: of three nodes with disks two die, and an operator runs `member recover` on the third.
+/// Then the two restart with their old files. They are a quorum of the old cluster, but must join
+/// the new one.
 #[test]
 fn a_cluster_that_was_succeeded_never_serves_again() -> Result<()> {
     let fleet = Fleet::new(3)?;
@@ -173,7 +175,7 @@ fn drain_does_not_end_the_quorum_without_a_word() -> Result<()> {
     fleet.finish()
 }
 
-/// Method: another user of the machine starts a node that joins, and asks a node to stop. As root.
+/// Method: another user of the machine tries to join a node, and to drain one. The test needs root.
 #[test]
 fn other_users_of_the_machine_are_strangers() -> Result<()> {
     if !geteuid().is_root() || lacks("setpriv") {
@@ -193,8 +195,8 @@ fn other_users_of_the_machine_are_strangers() -> Result<()> {
     fleet.finish()
 }
 
-/// Method: a browser asks for the status under names that lead to the node. A web page could give its
-/// own name the node's address, so that only names count that the operator has given.
+/// Method: the status is requested with several `Host` headers. Only names that the operator has
+/// allowed are accepted, because a web page could point its own name at the node (DNS rebinding).
 #[test]
 fn the_admin_port_has_the_names_that_it_was_given() -> Result<()> {
     let fleet = Fleet::new(1)?;
@@ -218,8 +220,8 @@ fn the_admin_port_has_the_names_that_it_was_given() -> Result<()> {
     fleet.finish()
 }
 
-/// Method: more connections than the admin port may have, which say nothing. An orchestrator would
-/// replace a node for a health check that fails.
+/// Method: health checks must pass while silent connections exceed the admin port's limit, because
+/// an orchestrator replaces a node whose health check fails.
 #[test]
 fn silent_connections_do_not_make_a_node_unhealthy() -> Result<()> {
     let fleet = Fleet::new(1)?;
@@ -235,8 +237,8 @@ fn silent_connections_do_not_make_a_node_unhealthy() -> Result<()> {
     fleet.finish()
 }
 
-/// Method: who listens in place of a dead follower counts the leader's calls. It must not spend its
-/// time on them.
+/// Method: the test listens on a dead follower's address and counts incoming connections. The
+/// leader must back off between its retries.
 #[test]
 fn a_dead_follower_is_not_called_all_the_time() -> Result<()> {
     let fleet = Fleet::new(3)?;

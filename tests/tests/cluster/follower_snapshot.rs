@@ -1,4 +1,4 @@
-//! A follower that was away until the log it needs was gone gets a snapshot, while clients write.
+//! A follower whose missing entries have been purged gets a snapshot, while clients write.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -21,8 +21,8 @@ fn with_a_data_directory() -> Result<()> {
 }
 
 /// Method: in each round a follower is stopped, by a pause or by SIGKILL in turn, until the others
-/// have written more than any log keeps; it comes back under load. It must have got a snapshot,
-/// which it says, and in the end have what the others have.
+/// have written more than any log keeps. The follower comes back under load, must log that it
+/// received a snapshot, and must end with the same state as the others.
 fn follow_again_and_again(data: Option<Durability>) -> Result<()> {
     let _alone = alone();
     let cluster = Cluster::start_with(ClusterOptions { data, ..ClusterOptions::default() })?;
@@ -70,8 +70,8 @@ fn follow_again_and_again(data: Option<Durability>) -> Result<()> {
     cluster.finish()
 }
 
-/// Writes until no other node has the entries any more that `follower` lacks: a log in memory is
-/// short, and on a disk its old segments can be seen to go.
+/// Writes until all other nodes have purged the entries that `follower` lacks. One pass suffices in
+/// memory; on disk, the writes go on until the old segments are deleted.
 fn outgrow_the_log(cluster: &Cluster, leader: usize, follower: usize, durable: bool) -> Result<()> {
     let mut client = TextClient::connect(cluster.client_port(leader))?;
     let others: Vec<_> = (0..cluster.nodes()).filter(|node| *node != follower).collect();
@@ -98,6 +98,5 @@ fn snapshots_received(cluster: &Cluster, node: usize) -> usize {
 
 const HEALTHY_WITHIN: Duration = Duration::from_secs(30);
 const VALUE_LEN: usize = 100_000;
-/// More than a log in memory keeps (12 MiB), with all that may be on its way to a node that is
-/// paused.
+/// More bytes than a log in memory keeps (12 MiB), plus all that may be in flight to a paused node.
 const OUTGROWN_LEN: usize = 64 * 1024 * 1024;

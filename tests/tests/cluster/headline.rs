@@ -8,11 +8,11 @@ use cluster_tests::{
     Client, Cluster, Fleet, Protocol, StockMemcached, alone, lacks, millis, quick,
 };
 
-/// What both the cluster and the control can do.
+/// The operations that the cluster and stock memcached have in common.
 trait Nodes {
     fn client_port(&self, node: usize) -> u16;
     fn kill(&self, node: usize) -> Result<()>;
-    /// Starts a node and waits until it is as good as before.
+    /// Restarts a node and waits until it is healthy.
     fn bring_back(&self, node: usize) -> Result<()>;
 }
 
@@ -162,9 +162,9 @@ fn session(key: &str, version: &str) -> Vec<u8> {
     format!("{key}={version};").into_bytes().into_iter().cycle().take(20_000).collect()
 }
 
-/// Who goes down first, who second, who stays.
+/// The node that goes down first, the one that goes down second, and the one that stays.
 const ORDERS: [[usize; 3]; 6] = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
-/// What memcached-session-manager 1.x stores for a serialised session.
+/// The flags that memcached-session-manager 1.x stores with a serialised session.
 const FLAGS: u32 = 2048;
-/// Half an hour, Tomcat's default, and a minute.
+/// Tomcat's default session timeout of half an hour, plus a minute.
 const EXPTIME: i32 = 1860;

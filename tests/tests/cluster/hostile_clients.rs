@@ -14,28 +14,29 @@ use cluster_tests::{
     pause,
 };
 
-/// What has to come back, on a connection that then sends no more.
+/// The expected reply to an input, up to the close of the connection.
 enum Want {
-    /// Exactly this, and the end.
+    /// Exactly this text.
     Exactly(&'static str),
-    /// A beginning, and the end.
+    /// Any reply with this prefix.
     Begins(&'static [u8]),
-    /// Nothing, and the end.
+    /// No bytes at all.
     Nothing,
-    /// No success; whatever else, and the end.
+    /// Any reply but a success.
     NoSuccess,
 }
 
 /// One bad input.
 struct Case {
-    /// Where it is from.
+    /// The source of the input.
     name: &'static str,
     input: Vec<u8>,
     want: Want,
 }
 
-/// Method: each input alone, to each node; its answer is judged, the node's memory after all of
-/// them, and that it serves. Source: memcached's fixed vulnerabilities, and what its tests send.
+/// Method: each input goes to one node on its own connection. The test checks the reply, that the
+/// node still serves, and finally the node's memory. The inputs come from memcached's fixed
+/// vulnerabilities and from its tests.
 #[test]
 fn each_is_answered_or_closed_and_costs_nothing() -> Result<()> {
     let _alone = alone();
@@ -59,10 +60,10 @@ fn each_is_answered_or_closed_and_costs_nothing() -> Result<()> {
     cluster.finish()
 }
 
-/// Method: rounds alone, beside two friendly clients and beside two hostile ones take turns; in each,
-/// one client reads and writes, and its 99th percentile is taken. The medians of the rounds are
-/// compared. The friendly ones send as much as often, and take processor time, too. All are served by
-/// one thread.
+/// Method: one client measures the 99th percentile of its latency in alternating rounds: alone,
+/// beside two friendly clients, and beside two hostile ones. The medians of the rounds are
+/// compared. The friendly clients send as much and as often as the hostile ones, so that they take
+/// processor time too. One thread serves all clients.
 #[test]
 fn others_hardly_notice() -> Result<()> {
     let _alone = alone();
@@ -111,8 +112,8 @@ fn others_hardly_notice() -> Result<()> {
     cluster.finish()
 }
 
-/// Method: at the same moment, hundreds of clients of two nodes fetch and touch one value of 1 MB. The
-/// third one leads, and must not hold a copy for each of them.
+/// Method: at the same moment, hundreds of clients of the two followers fetch and touch one value
+/// of 1 MB. The leader must not hold a copy for each client.
 #[test]
 fn many_who_touch_a_large_value_do_not_exhaust_the_leader() -> Result<()> {
     let _alone = alone();
@@ -176,7 +177,7 @@ fn overwritten_values_that_nobody_reads_fit_into_a_small_container() -> Result<(
     cluster.finish()
 }
 
-/// Takes a value of 1 MB in pieces.
+/// Reads a value of 1 MB in pieces, with pauses.
 fn read_slowly(port: u16) -> Result<()> {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
     stream.set_read_timeout(Some(SOON))?;
@@ -193,7 +194,8 @@ fn read_slowly(port: u16) -> Result<()> {
 }
 
 /// Method: 40,000 ordinary keys, and then as many whose hashes are equal in every program that has
-/// xxh3's public constants. All replicas apply them, and neither may take much longer than the other.
+/// xxh3's public constants. All replicas apply them, and neither may take much longer than the
+/// other.
 #[test]
 fn keys_that_were_made_to_collide_are_ordinary_ones() -> Result<()> {
     let _alone = alone();
@@ -209,9 +211,9 @@ fn keys_that_were_made_to_collide_are_ordinary_ones() -> Result<()> {
     cluster.finish()
 }
 
-/// Method: for a while, everything at once that one client can do to make a node work or hold memory,
-/// through all nodes, while another client reads and writes. Nobody may be elected for it, and no node
-/// may need more than a container of 320 MB has.
+/// Method: five kinds of clients that make a node work or hold memory run at once, spread over all
+/// nodes, while another client reads and writes. No election may happen, and each node must fit
+/// into a container of 320 MB.
 #[test]
 fn all_enemies_at_once_do_not_move_the_cluster() -> Result<()> {
     let _alone = alone();
@@ -265,8 +267,8 @@ fn all_enemies_at_once_do_not_move_the_cluster() -> Result<()> {
     cluster.finish()
 }
 
-/// Hundreds of connections ask for large values, and read nothing; each value is then replaced, so that
-/// only their replies keep it.
+/// Hundreds of connections ask for large values, and read nothing; each value is then replaced, so
+/// that only their replies keep it.
 fn read_nothing(port: u16, stop: &AtomicBool) -> Result<()> {
     let (mut writer, mut silent) = (TextClient::connect(port)?, Vec::new());
     for number in 0..300_u32 {
@@ -284,7 +286,7 @@ fn read_nothing(port: u16, stop: &AtomicBool) -> Result<()> {
     Ok(())
 }
 
-/// A byte at a time behind a large value.
+/// Appends one byte at a time to a large value.
 fn append_for_ever(port: u16, _stop: &AtomicBool) -> Result<()> {
     let mut client = TextClient::connect(port)?;
     client.set("grows", 0, 0, &vec![b'g'; 900_000])?;
@@ -293,12 +295,12 @@ fn append_for_ever(port: u16, _stop: &AtomicBool) -> Result<()> {
     Ok(())
 }
 
-/// Keys whose hashes are equal wherever xxh3 has no secret.
+/// Stores keys whose hashes collide if xxh3 has no secret.
 fn collide(port: u16, _stop: &AtomicBool) -> Result<()> {
     set_many(&mut TextClient::connect(port)?, COLLIDING, 20_000)
 }
 
-/// Sets so many keys that begin with `prefix`.
+/// Sets `count` keys that begin with `prefix`.
 fn set_many(client: &mut TextClient, prefix: &[u8; 8], count: usize) -> Result<()> {
     for first in (0..count).step_by(1000) {
         let mut request = Vec::new();
@@ -312,7 +314,7 @@ fn set_many(client: &mut TextClient, prefix: &[u8; 8], count: usize) -> Result<(
     Ok(())
 }
 
-/// Values that never come to their end.
+/// Starts hundreds of sets, and never finishes their values.
 fn send_halves(port: u16, stop: &AtomicBool) -> Result<()> {
     let mut silent = Vec::new();
     while silent.len() < 300 && !stop.load(Ordering::Relaxed) {
@@ -325,7 +327,7 @@ fn send_halves(port: u16, stop: &AtomicBool) -> Result<()> {
     Ok(())
 }
 
-/// Many fetch and touch one large value at the same moment.
+/// A hundred clients fetch and touch one large value at the same moment.
 fn fetch_together(port: u16, _stop: &AtomicBool) -> Result<()> {
     TextClient::connect(port)?.set("fetched", 0, 0, &vec![b'f'; 900_000])?;
     let clients = (0..100).map(|_| TcpStream::connect((Ipv4Addr::LOCALHOST, port)));
@@ -338,14 +340,14 @@ fn fetch_together(port: u16, _stop: &AtomicBool) -> Result<()> {
     Ok(())
 }
 
-/// A store that is as long as this, or as short as there are some.
+/// A valid `set` request whose length is close to `len`.
 fn well_formed(len: usize) -> Vec<u8> {
     let value_len = len.saturating_sub("set friend 0 0 9999\r\n\r\n".len()).clamp(1, 1_000_000);
     let value = "v".repeat(value_len);
     format!("set friend 0 0 {value_len}\r\n{value}\r\n").into_bytes()
 }
 
-/// A second of reads and writes, one after the other.
+/// Writes and reads in turn for a second, and returns the 99th percentile of the latency.
 fn probe(port: u16) -> Result<Duration> {
     let mut client = TextClient::connect(port)?;
     let (started, mut figures) = (Instant::now(), Figures::default());
@@ -363,7 +365,7 @@ fn send(port: u16, input: &[u8]) -> Result<Vec<u8>> {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
     stream.set_read_timeout(Some(SOON))?;
     stream.set_write_timeout(Some(SOON))?;
-    // Closed in the middle of it is a reaction, too.
+    // The node may close the connection before all input is sent.
     let _ = stream.write_all(input);
     let _ = stream.shutdown(Shutdown::Write);
     let mut reply = Vec::new();
@@ -379,7 +381,7 @@ impl Want {
             Self::Exactly(want) => reply == want.as_bytes(),
             Self::Begins(want) => reply.starts_with(want),
             Self::Nothing => reply.is_empty(),
-            // STORED, a value, or a binary reply of status 0.
+            // A success is `STORED`, a value, or a binary reply with status 0.
             Self::NoSuccess => {
                 let binary = reply.first() == Some(&0x81) && reply.get(6..8) == Some(&[0, 0]);
                 !binary && !reply.starts_with(b"STORED") && !reply.starts_with(b"VALUE")
@@ -388,7 +390,7 @@ impl Want {
     }
 }
 
-/// A binary request whose header says what it likes.
+/// A binary request whose header lengths need not match its body.
 fn binary(opcode: u8, key_len: u16, extras_len: u8, body_len: u32, body: &[u8]) -> Vec<u8> {
     let mut request = vec![0x80, opcode];
     request.extend(key_len.to_be_bytes());
@@ -468,11 +470,11 @@ fn cases() -> Vec<Case> {
     cases
 }
 
-/// Whatever follows does not change the hash of a key that begins like this, if xxh3 has no secret.
+/// The keys of [`set_many`] with this prefix all have the same hash, if xxh3 has no secret.
 const COLLIDING: &[u8; 8] = b"\xb8\xfel9#\xa4K\xbe";
 const ROUND: Duration = Duration::from_secs(1);
-/// More than half of an election timeout.
+/// The stolen time that excuses an election: about half of an election timeout.
 const STANDSTILL: Duration = Duration::from_millis(40);
 const SOON: Duration = Duration::from_secs(20);
-/// What a shared machine's scheduler does to a 99th percentile anyway.
+/// The noise that a shared machine's scheduler adds to a 99th percentile.
 const TICK: Duration = Duration::from_millis(2);

@@ -14,9 +14,9 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-/// Method: one node; a hundred connections first, so that what is made once is there; then ten
-/// thousand, each of which stores and reads an item, so that it has had its buffers; and the
-/// difference of resident memory, divided.
+/// Method: a hundred connections warm up one node, so that one-time allocations do not count. Ten
+/// thousand more each store and read an item, so that they have used their buffers. The growth of
+/// resident memory is divided by their number.
 #[test]
 fn ten_thousand_of_them_take_10_kib_each() -> Result<()> {
     let _alone = alone();
@@ -27,8 +27,8 @@ fn ten_thousand_of_them_take_10_kib_each() -> Result<()> {
     Ok(())
 }
 
-/// As above over TLS, with fewer, because each costs both sides a handshake. The figure is only
-/// shown: nothing is promised for it but that it is bounded.
+/// Method: measures the memory of idle TLS connections, with fewer of them because handshakes are
+/// slow. The limit is loose, because the only promise is that the memory is bounded.
 #[test]
 fn those_over_tls_take_more() -> Result<()> {
     let _alone = alone();
@@ -50,7 +50,7 @@ fn those_over_tls_take_more() -> Result<()> {
     Ok(())
 }
 
-/// Bytes of a node's resident memory for each of so many connections.
+/// The growth of a node's resident memory per idle connection, in bytes.
 fn measure<S: Read + Write + Send>(
     connections: usize,
     args: &str,
@@ -68,7 +68,7 @@ fn measure<S: Read + Write + Send>(
     let undisturbed = Undisturbed::now();
     let before = cluster.resources(0)?.resident;
     let mut clients = many(connections, || connect(port))?;
-    // What was freed goes back to the system by and by: until it does not change any more.
+    // The allocator returns freed memory gradually, so wait until the size is stable.
     let mut last = u64::MAX;
     let after = wait_for("memory to be given back", SOON, || {
         let now = cluster.resources(0)?.resident;
@@ -78,7 +78,7 @@ fn measure<S: Read + Write + Send>(
         Ok(now)
     })?;
     println!("{before} bytes before, {after} after; stolen {:?}", undisturbed.stolen());
-    // And they are all served, still.
+    // The idle connections must still be served.
     for client in clients.iter_mut().step_by(100) {
         ask(client)?;
     }
@@ -86,7 +86,7 @@ fn measure<S: Read + Write + Send>(
     Ok(after.saturating_sub(before) / connections as u64)
 }
 
-/// So many, a few at a time.
+/// Calls `make` `count` times, on [`AT_A_TIME`] threads.
 fn many<S: Send>(count: usize, make: impl Fn() -> Result<S> + Sync) -> Result<Vec<S>> {
     let share = || (0..count / AT_A_TIME).map(|_| make()).collect::<Result<Vec<_>>>();
     thread::scope(|scope| {

@@ -1,4 +1,4 @@
-//! Moving in from servers that ask for more than an address, or are older than the meta commands.
+//! Import from servers that need TLS and a password, or that lack the meta commands.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _, copy};
@@ -11,7 +11,7 @@ use cluster_tests::{
     Agent, Certificates, Cluster, ClusterOptions, StockMemcached, TextClient, alone, binary, lacks,
 };
 
-/// Method: a proxy in front of a memcached knows no meta command, as version 1.4 and 1.5 do.
+/// Method: a proxy in front of a memcached refuses the probe `mn`, as versions 1.4 and 1.5 do.
 #[test]
 fn a_memcached_without_meta_commands() -> Result<()> {
     if lacks("memcached") {
@@ -78,7 +78,7 @@ fn a_server_with_tls_and_a_password() -> Result<()> {
     let login = format!("--from-password={}", password.display());
     import(&cluster, &[from, tls, login])?;
 
-    // An agent says that an item is nowhere only if the old server has replied.
+    // An agent reports a miss only if the old server has confirmed it.
     let from = format!("localhost:{}", source.client_port(0));
     let options = format!("--move-from {from} --move-from-ca {}", path("ca", "crt"));
     let no_password = Agent::start(&cluster.peers(3), cluster.dir(), &options)?;

@@ -27,11 +27,10 @@ fn nothing_acknowledged_is_lost_with_os() -> Result<()> {
     kill_all_again_and_again(Durability::Os)
 }
 
-/// Method: in each round writers at all nodes are cut off in the middle by SIGKILL to all nodes at
-/// once. After the restart, and before anybody writes again, every acknowledged write of all
-/// rounds is read through every node; the digests must agree; versions for `cas` taken before the
-/// kill must still be good for exactly one `cas`; short-lived items of all rounds must be as alive
-/// or dead as the clock says.
+/// Method: in each round all nodes get SIGKILL at once, under write load. After the restart, and
+/// before writes resume, every acknowledged write of all rounds is read through every node, and the
+/// digests must agree. A cas unique from before the kill must be good for exactly one `cas`.
+/// Short-lived items of all rounds must expire on time.
 fn kill_all_again_and_again(durability: Durability) -> Result<()> {
     let _alone = alone();
     let rounds = count("ROUNDS", 8, 3);
@@ -84,7 +83,7 @@ fn kill_all_again_and_again(durability: Durability) -> Result<()> {
     cluster.finish()
 }
 
-/// The version from before the kill is the item's until somebody uses it.
+/// Checks that a cas unique from before the kill is good for exactly one `cas`.
 fn check_versions(client: &mut TextClient, key: &str, version: u64, first: bool) -> Result<()> {
     if first {
         let have = client.gets(key)?.with_context(|| format!("{key} is gone"))?;
@@ -104,7 +103,7 @@ impl Mortal {
         Ok(Self { key, issued_at, acknowledged_at: Instant::now(), seen_dead: false })
     }
 
-    /// Alive before its time, dead after it, and dead for ever.
+    /// Checks that the item exists before its deadline, is gone afterwards, and never reappears.
     fn check(&mut self, client: &mut TextClient) -> Result<()> {
         let Self { key, seen_dead, .. } = self;
         let life = Duration::from_secs(MORTAL_S.unsigned_abs().into());
@@ -119,9 +118,9 @@ impl Mortal {
     }
 }
 
-/// Method: two items, one of which dies while all nodes are down, and one later. The first must be
-/// gone when the first node answers again, and the second must die at its time: neither at the
-/// restart nor by the length of the outage later.
+/// Method: one item expires while all nodes are down, and a second one later. The first must be
+/// gone when the nodes answer again. The second must expire at its deadline: not at the restart,
+/// and not delayed by the outage.
 #[test]
 fn a_ttl_goes_on_while_all_are_down() -> Result<()> {
     let _alone = alone();
@@ -156,8 +155,8 @@ fn a_ttl_goes_on_while_all_are_down() -> Result<()> {
     Ok(())
 }
 
-/// Method: 100 MB of items in one go; all nodes killed; the time runs from the first process being
-/// started to the last node saying it is ready, and a write and a read of old data through each.
+/// Method: all nodes are killed while they hold 100 MB of items. The time runs from the restart
+/// until every node is ready, and has served a write and a read of old data.
 #[test]
 fn a_hundred_megabytes_serve_within_five_seconds() -> Result<()> {
     let _alone = alone();
@@ -184,7 +183,7 @@ fn a_hundred_megabytes_serve_within_five_seconds() -> Result<()> {
     cluster.finish()
 }
 
-/// A set whose outcome is unknown is sent again: on a slow disk, filling is not what is measured.
+/// Stores the items, and retries on errors, so that a slow disk does not fail the setup.
 fn fill(port: u16) -> Result<()> {
     let value = vec![b'v'; ITEM_LEN];
     for first in (0..ITEMS).step_by(PIPELINE) {

@@ -1,7 +1,7 @@
-//! Tests with real processes: clusters, their clients, and what befalls them.
+//! Tests with real processes: clusters, their clients, and faults.
 //!
-//! All of them are one program, which is linked once. `tests/run cluster:NAME` runs a file of them;
-//! each has the machine for itself.
+//! All tests are in one binary, so that they are linked once. `tests/run cluster:NAME` runs the
+//! tests of one file; each has the machine to itself.
 
 mod agent;
 mod as_written;

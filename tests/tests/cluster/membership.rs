@@ -1,4 +1,4 @@
-//! Members come and go under load, and what is unsafe is refused.
+//! Members join and leave under load, and unsafe changes are refused.
 
 use std::time::Duration;
 
@@ -100,7 +100,7 @@ fn what_is_unsafe_or_wrong_is_refused() -> Result<()> {
     let _alone = alone();
     let fleet = Fleet::new(5)?;
     fleet.form(3)?;
-    // A cluster of its own, and a node that waits under another name than it is called by.
+    // n4 forms a cluster of its own. n5 waits, and will be invited under a wrong name.
     fleet.start(3, "")?;
     fleet.wait_members(&[3], SOON)?;
     fleet.start(4, "--bootstrap-expect 0")?;
@@ -175,8 +175,8 @@ fn refused_by_http(fleet: &Fleet) -> Result<()> {
 }
 
 /// Method: of three nodes without disks two are killed together and started again empty. They must
-/// not form a second cluster; the operator is told what to type, and what he types brings back
-/// everything that the survivor held, with CAS uniques that go on growing.
+/// not form a second cluster. The status must name the command for recovery, which must bring back
+/// all items of the survivor, with cas uniques that go on growing.
 #[test]
 fn a_survivor_begins_again() -> Result<()> {
     let _alone = alone();
@@ -191,7 +191,7 @@ fn a_survivor_begins_again() -> Result<()> {
 
     let verdict = |via: usize| -> Result<String> { Ok(fleet.status(via)?.verdict) };
     let command = format!("member recover --from n1 --cluster 127.0.0.1:{}", fleet.admin_port(0));
-    // Only the survivor can know that it is one; the others name it.
+    // Only the survivor can advise recovery; the other nodes refer to the survivor.
     let ask = format!("raftcached status --cluster 127.0.0.1:{}", fleet.admin_port(0));
     for via in 0..3 {
         wait_for("the way out in the verdict", SOON, || {
@@ -239,7 +239,7 @@ fn kill_and_restart_empty(fleet: &Fleet) -> Result<()> {
     fleet.start(2, &fleet.join(3))
 }
 
-/// Nobody is left to remember: an empty cluster forms by itself.
+/// When no node remembers the old cluster, an empty one forms without an operator.
 #[test]
 fn three_killed_together_form_a_new_cluster() -> Result<()> {
     let _alone = alone();

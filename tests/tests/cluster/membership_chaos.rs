@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{Fleet, Partitions, Rng, Said, Writers, count, http, seed, wait_for};
 
-/// What the operator wants.
+/// A membership change that the operator requests.
 #[derive(Debug, Clone, Copy)]
 enum Change {
     Add { new: usize },
@@ -17,20 +17,20 @@ enum Change {
     Replace { old: usize, new: usize },
 }
 
-/// What happens meanwhile.
+/// The fault that happens during a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
-    /// SIGKILL; started again a little later.
+    /// The node gets SIGKILL, and is restarted later.
     Kill,
-    /// Cut off from all others in both directions.
+    /// The node is cut off from all others in both directions.
     Cut,
-    /// Cut off in one direction: it hears the others.
+    /// The node's outgoing packets are dropped.
     Mute,
-    /// Cut off in the other direction: it is heard.
+    /// The node's incoming packets are dropped.
     Deafen,
 }
 
-/// Whom it happens to.
+/// The node that a fault targets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Victim {
     Leader,
@@ -46,15 +46,15 @@ struct Chaos<'a> {
     disks: bool,
     members: BTreeSet<usize>,
     rng: Rng,
-    /// How often each node was started blank: each time in a new directory, which stays its own.
+    /// How often each node has started empty. The count is part of its data directory's name.
     blanks: [usize; POOL],
 }
 
-/// Method: open-loop clients that go wherever they are served. In each round a change is asked of
-/// a random node and at a random moment of it one node, the leader for the most part, is killed or
-/// cut off. When that is over, the change must be done or not done in the eyes of all members,
-/// another one must work, everything acknowledged must be there and all digests must be equal. Add,
-/// remove and replace meet a killed leader in every run.
+/// Method: roaming open-loop clients run throughout. In each round a random node is asked for a
+/// change, and at a random moment one node, usually the leader, is killed or cut off. Afterwards
+/// all members must agree whether the change happened, another change must work, no acknowledged
+/// write may be lost, and all digests must be equal. Every run tests add, remove and replace with a
+/// killed leader.
 #[test]
 fn changes_of_members_survive_kills_and_partitions() -> Result<()> {
     let Some(partitions) = Partitions::prepare_if_possible(POOL) else { return Ok(()) };
@@ -154,7 +154,7 @@ impl Chaos<'_> {
         let fleet = self.fleet;
         let (victim, said) = thread::scope(|scope| {
             let tool = scope.spawn(move || fleet.member(via, &format!("{words} --timeout 8")));
-            // No condition to wait for: the fault is to meet the change anywhere on its way.
+            // The random delay lets the fault hit any phase of the change.
             thread::sleep(moment);
             let victim = self.inflict(change, victim, fault, lasts);
             (victim, tool.join())
@@ -167,7 +167,7 @@ impl Chaos<'_> {
         if fault == Fault::Kill {
             self.start_again(victim, change)?;
             if !self.disks {
-                // A node that has lost its memory asks to be taken in, whatever was decided.
+                // A node that restarts empty asks to join, whatever the change has decided.
                 outcomes.push(outcomes.iter().flatten().copied().collect());
             }
         }
@@ -178,7 +178,7 @@ impl Chaos<'_> {
         self.change_once_more()
     }
 
-    /// Starts a node that is to come and says what the operator types, and who the members are then.
+    /// Starts the newcomer, if any. Returns the arguments of `member`, and the resulting members.
     fn prepare(&mut self, change: Change) -> Result<(String, BTreeSet<usize>)> {
         let mut after = self.members.clone();
         let name = |node| self.fleet.name(node);
@@ -208,7 +208,7 @@ impl Chaos<'_> {
         Ok((words, after))
     }
 
-    /// Lets a fault happen from the beginning to the end, but for the start of a killed node.
+    /// Injects a fault and returns the victim. A cut is healed here; a killed node stays down.
     fn inflict(
         &mut self,
         change: Change,
@@ -227,7 +227,7 @@ impl Chaos<'_> {
         };
         match fault {
             Fault::Kill => {
-                // It may have been removed by now, and have ended.
+                // The victim may have been removed by now, and have exited.
                 let _ = self.fleet.kill(victim);
                 return Ok(victim);
             }
@@ -243,7 +243,7 @@ impl Chaos<'_> {
         Ok(victim)
     }
 
-    /// Starts a killed node as its operator would: unless it was to go, and has gone.
+    /// Restarts a killed node, unless it has no disk and the change has removed it.
     fn start_again(&mut self, victim: usize, change: Change) -> Result<()> {
         let to_go = match change {
             Change::Remove { old } | Change::Replace { old, .. } => old == victim,
@@ -257,7 +257,7 @@ impl Chaos<'_> {
         self.fleet.start(victim, &format!("--bootstrap-expect 0 {join} {options}"))
     }
 
-    /// The members in the eyes of a node that leads or follows.
+    /// The members according to a running node, other than `not`, that knows a leader.
     fn seen_members(&self, not: usize) -> Result<BTreeSet<usize>> {
         wait_for("a node that knows the members", SOON, || {
             let mut up = (0..POOL).filter(|node| *node != not && self.fleet.is_up(*node));
@@ -269,7 +269,7 @@ impl Chaos<'_> {
         })
     }
 
-    /// Waits until the members are one of `outcomes` in the eyes of all of them.
+    /// Waits until all members agree on a membership that is one of `outcomes`.
     fn settle(&mut self, outcomes: &[BTreeSet<usize>], victim: usize) -> Result<()> {
         self.members = wait_for("done or not done", SOON, || {
             let mut refused = String::new();
@@ -286,8 +286,8 @@ impl Chaos<'_> {
         Ok(())
     }
 
-    /// A newcomer that was not taken in may still be asking for it: the operator ends it, and has
-    /// the members forget it if they have just taken it in.
+    /// Kills a newcomer that has not become a member, because it may still be asking to join.
+    /// Removes the newcomer too, in case it was admitted at the last moment.
     fn give_up_newcomer(
         &mut self,
         change: Change,
@@ -309,7 +309,7 @@ impl Chaos<'_> {
         self.settle(&outcomes.iter().map(without).collect::<Vec<_>>(), victim)
     }
 
-    /// Whoever was removed ends by itself.
+    /// Checks that every removed node exits by itself with status 0.
     fn clear_away(&self) -> Result<()> {
         for node in (0..POOL).filter(|node| !self.members.contains(node)) {
             if self.fleet.is_up(node) {
@@ -320,7 +320,7 @@ impl Chaos<'_> {
         Ok(())
     }
 
-    /// Back to as many members as there were: one more, one less, or another one.
+    /// Makes one change without a fault, which leaves [`MEMBERS`] members.
     fn change_once_more(&mut self) -> Result<()> {
         let old = self.pick_member();
         let new = (0..POOL).find(|node| !self.members.contains(node));
@@ -330,10 +330,10 @@ impl Chaos<'_> {
             _ => Change::Remove { old },
         };
         let (words, after) = self.prepare(change)?;
-        // A node that is removed ends, and could not tell how it went on.
+        // Ask a node that stays, because a removed node exits before it can report the result.
         let via = *self.members.intersection(&after).next().context("somebody stays")?;
-        // Refused while the newcomer is not up yet, or the leader's connection to its address is
-        // one that a cut has left half made; then nothing was done.
+        // Retry, because the change is refused, without effect, while the newcomer is not up yet or
+        // a cut has left the leader's connection to its address half open.
         let change = || {
             let said = self.fleet.member(via, &format!("{words} --timeout 30"))?;
             said.check(0, "OK: ").context("nothing is wrong any more")
@@ -363,10 +363,10 @@ impl Chaos<'_> {
     }
 }
 
-/// At the beginning of a round: three are left when one is removed, so that one may be killed.
+/// The members at the start of a round. Three remain after a removal, so that one may be killed.
 const MEMBERS: usize = 4;
-/// Nodes in all, members or not; as many clients.
+/// The number of nodes, members or not.
 const POOL: usize = 5;
-/// A change is done well before this long.
+/// The latest start of a fault. An undisturbed change takes far less time.
 const MOMENT_MAX_MS: u64 = 150;
 const SOON: Duration = Duration::from_secs(30);

@@ -12,15 +12,14 @@ use cluster_tests::{
 };
 use nix::sys::signal::Signal;
 
-/// Ten million sets.
 #[test]
 fn the_limit_holds_for_items_and_for_the_process() -> Result<()> {
     let cluster = fill(count("SETS", 10_000_000, 300_000), |_, _| Ok(()))?;
     cluster.finish()
 }
 
-/// A node whose processor is needed elsewhere for some hundred milliseconds must not lose the log
-/// over that: it would need a snapshot, and then it has all items twice for a moment.
+/// The leader must keep the log for a node that stalls for some hundred milliseconds. Otherwise the
+/// node would need a snapshot, and would hold all items twice for a moment.
 #[test]
 fn the_limit_holds_while_nodes_stand_still_for_a_moment() -> Result<()> {
     let mut rng = Rng::new(seed());
@@ -44,8 +43,8 @@ fn the_limit_holds_while_nodes_stand_still_for_a_moment() -> Result<()> {
     cluster.finish()
 }
 
-/// Method: one application stores far more than there is memory for, and reads none of it. Each session of
-/// another one is read through all nodes and an agent in turn.
+/// Method: one application stores far more than there is memory for, and reads none of it. Each
+/// session of another one is read through all nodes and an agent in turn.
 #[test]
 fn items_that_are_read_outlive_those_that_are_not() -> Result<()> {
     let cluster = fill(count("SETS_BESIDE_SESSIONS", 1_000_000, 300_000), |cluster, done| {
@@ -78,7 +77,7 @@ fn items_that_are_read_outlive_those_that_are_not() -> Result<()> {
     cluster.finish()
 }
 
-/// `-k` once locked the whole GiB that the allocator reserves, which took seconds.
+/// `-k` must not lock the whole GiB that the allocator reserves, which would take seconds.
 #[test]
 fn locked_memory_is_what_a_node_uses() -> Result<()> {
     let fleet = Fleet::new(1)?;
@@ -96,7 +95,7 @@ fn locked_memory_is_what_a_node_uses() -> Result<()> {
     fleet.finish()
 }
 
-/// 36,000 sessions became 12,614 when a node that was started without `-m` came to lead.
+/// A node with a smaller `-m` must not evict items when it becomes the leader.
 ///
 /// Method: two of three nodes get a larger `-m`, and then more items than fit into the smaller one.
 /// Each node leads once, and has compared the options when it has logged that they differ: all
@@ -184,7 +183,7 @@ fn fill(
             })
             .collect();
         for writer in writers {
-            // A panic is passed on when the scope ends.
+            // The result is an error only after a panic, whose message has been printed.
             let _ = writer.join();
         }
         done.store(true, Ordering::SeqCst);
@@ -211,7 +210,7 @@ fn write(port: u16, next: &AtomicU64, sets: u64, violations: &Violations) -> Res
         request.clear();
         for key in first..last {
             request.extend_from_slice(format!("set m-{key} 0 0 {VALUE_LEN}\r\n").as_bytes());
-            // Told apart by its number; padding by `format!` would cost more than the cluster.
+            // The number identifies the value. Padding by `format!` would be the bottleneck.
             request.extend_from_slice(format!("{key:0NUMBER_LEN$}").as_bytes());
             request.extend_from_slice(&[b'-'; VALUE_LEN - NUMBER_LEN]);
             request.extend_from_slice(b"\r\n");
@@ -232,7 +231,7 @@ fn sample_until(done: &AtomicBool, cluster: &Cluster, violations: &Violations) -
             let (bytes, limit) = (stat(client, "bytes")?, stat(client, "limit_maxbytes")?);
             ensure!(limit == LIMIT, "limit_maxbytes is {limit}");
             ensure!(bytes <= limit, "{}: {bytes} bytes of items", cluster.name(node));
-            // The largest so far, which the kernel remembers, also between two samples.
+            // The kernel's high-water mark also catches peaks between two samples.
             let resident = cluster.resources(node)?.resident_max;
             let name = cluster.name(node);
             ensure!(resident <= RESIDENT_MAX, "{name}: resident {}", mebibytes(resident));
@@ -247,7 +246,7 @@ fn sample_until(done: &AtomicBool, cluster: &Cluster, violations: &Violations) -
     Ok(())
 }
 
-/// Returns earlier when `done`.
+/// Sleeps for `time`, or until `done`.
 fn rest(done: &AtomicBool, time: Duration) {
     let due = Instant::now() + time;
     while Instant::now() < due && !done.load(Ordering::SeqCst) {
@@ -255,7 +254,7 @@ fn rest(done: &AtomicBool, time: Duration) {
     }
 }
 
-/// Every node must have the same of the newest keys, and of some far older ones none or the same.
+/// Checks that all nodes return the same items for the newest keys and a sample of older ones.
 fn same_items(cluster: &Cluster, sets: u64) -> Result<()> {
     let newest = sets.saturating_sub(1000)..sets;
     let older = (0..1000).map(|step| step * sets / 1000);
@@ -296,7 +295,7 @@ const LIMIT: u64 = 64 * MIB;
 /// The limit, thirty per cent for what an allocator wastes, and 48 MiB for everything else.
 const RESIDENT_MAX: u64 = LIMIT * 13 / 10 + 48 * MIB;
 const VALUE_LEN: usize = 1024;
-/// Items of this length that take more than the limit, and less than four times as much.
+/// This many items need more memory than [`LIMIT`], and less than four times as much.
 const TOO_MANY: u64 = 80_000;
 const SESSIONS: u64 = 200;
 const SOON: Duration = Duration::from_secs(30);

@@ -13,8 +13,8 @@ use cluster_tests::{Cluster, StockMemcached, Store, TextClient, wait_for};
 use self::exporter::Exporter;
 use self::scrape::Scrape;
 
-/// Method: each node is asked for something else through one connection, then every node is
-/// scraped. What clients asked for is the node's own; items are everybody's; one node leads.
+/// Method: each node gets a different number of requests on one connection, and is then scraped.
+/// Request counters must be per node, item counts the same on all nodes, and one node must lead.
 #[test]
 fn every_node_shows_its_clients_and_one_that_it_leads() -> Result<()> {
     let cluster = Cluster::start(3)?;
@@ -50,8 +50,8 @@ fn every_node_shows_its_clients_and_one_that_it_leads() -> Result<()> {
     cluster.finish()
 }
 
-/// Method: the exporter asks each node, and what it tells Prometheus must be what the node's own
-/// `/metrics` says, series by series and in both directions; and no more than it tells of a stock
+/// Method: the exporter's output for each node must match the node's own `/metrics`, series by
+/// series and in both directions. The output must have no metric that it lacks for a stock
 /// memcached.
 #[test]
 fn the_exporter_says_the_same() -> Result<()> {
@@ -64,7 +64,7 @@ fn the_exporter_says_the_same() -> Result<()> {
     for node in 0..cluster.nodes() {
         let port = cluster.client_port(node);
         let (exporter, mut client) = (Exporter::start(&program, port)?, TextClient::connect(port)?);
-        // Of no item first: there is no class then.
+        // The first scrape of the first node covers an empty cache, which has no slab class.
         for _ in 0..2 {
             let said = exporter.scrape().with_context(|| cluster.name(node).to_owned())?;
             let own = Scrape::of(cluster.admin_port(node))?;
@@ -79,7 +79,7 @@ fn the_exporter_says_the_same() -> Result<()> {
     cluster.finish()
 }
 
-/// Every mode of it.
+/// Method: runs every mode of memcached-tool.
 #[test]
 fn memcached_tool_reads_a_node() -> Result<()> {
     let cluster = Cluster::start(3)?;
@@ -104,7 +104,7 @@ fn memcached_tool_reads_a_node() -> Result<()> {
     let class = shown.lines().nth(1).context("no class is shown")?;
     let words: Vec<_> = class.split_whitespace().collect();
     let items = client.stats()?.get("curr_items").cloned().context("no curr_items")?;
-    // Number, size, age, pages, items.
+    // The columns are class number, size, age, pages and items.
     let wanted = words.first() == Some(&"1") && words.get(4) == Some(&items.as_str());
     ensure!(shown.lines().count() == 2 && wanted, "{shown}");
     let mut client = TextClient::connect(port)?;
@@ -126,8 +126,8 @@ fn tool(port: u16, mode: &str) -> Result<String> {
     Ok(text)
 }
 
-/// Each kind of command and how it can end, each kind another number of times; some once more for
-/// each number of a node.
+/// Sends each kind of command with each outcome. The counts vary by kind, and some by `node`, so
+/// that a mix-up of counters shows.
 fn ask_for_everything(client: &mut TextClient, node: usize) -> Result<()> {
     let key = |name: &str| format!("{name}-{node}");
     let (hit, number, gone) = (key("hit"), key("number"), key("gone"));
@@ -175,7 +175,7 @@ fn ask_for_everything(client: &mut TextClient, node: usize) -> Result<()> {
     Ok(())
 }
 
-/// What [`ask_for_everything`] makes of the counters.
+/// Checks the counters that [`ask_for_everything`] must have produced.
 fn check_commands(scrape: &Scrape, node: usize) -> Result<()> {
     let node = node as u64;
     let wanted = [
@@ -217,7 +217,7 @@ fn check_commands(scrape: &Scrape, node: usize) -> Result<()> {
     Ok(())
 }
 
-/// Two items of each client are left, and stay two whoever asks.
+/// Checks that the node reports all six items: each of the three clients leaves two.
 fn check_items(scrape: &Scrape, bytes: u64) -> Result<()> {
     ensure!(0 < bytes, "no bytes");
     scrape.expect(&[

@@ -6,8 +6,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{Agent, Cluster, StockMemcached, Store, TextClient, alone, lacks, wait_for};
 
-/// Method: a thousand users have sessions in a memcached and click. In the middle, their application gets
-/// two agents instead. All sessions and clicks must survive, and deleted sessions must stay deleted.
+/// Method: a thousand users have sessions in a memcached and click. In the middle, their
+/// application gets two agents instead. All sessions and clicks must survive, and deleted sessions
+/// must stay deleted.
 #[test]
 fn a_thousand_users_move_while_they_click() -> Result<()> {
     if lacks("memcached") {
@@ -33,7 +34,7 @@ fn a_thousand_users_move_while_they_click() -> Result<()> {
     cluster.finish()
 }
 
-/// Users of one browser, one click after the other.
+/// Plays the users of one browser, one click after the other.
 fn click(browser: usize, (stock, agents): (u16, [u16; 2])) -> Result<()> {
     let mut old = TextClient::connect(stock)?;
     let [mut one, mut other] = [TextClient::connect(agents[0])?, TextClient::connect(agents[1])?];
@@ -70,7 +71,8 @@ fn click(browser: usize, (stock, agents): (u16, [u16; 2])) -> Result<()> {
     Ok(())
 }
 
-/// Method: each command is the first that the cluster hears of an item of the memcached. Then that one ends.
+/// Method: each command is the first access to an item that only memcached holds. Then memcached is
+/// killed: moved items must still work, and an unknown key must give an error, not a miss.
 #[test]
 fn each_command_finds_what_is_in_the_old_server() -> Result<()> {
     if lacks("memcached") {
@@ -96,7 +98,6 @@ fn each_command_finds_what_is_in_the_old_server() -> Result<()> {
     ensure!(old.get("overwritten")?.is_none(), "the old item would come back one day");
     let many = new.get_many(&["read", "touched", "none"])?;
     ensure!(many.len() == 2, "{many:?}");
-    // Where memcached says when an item ends, it ends then.
     ensure!(new.get("read")?.is_some_and(|item| item.value == b"41"), "not moved");
 
     stock.kill(0)?;

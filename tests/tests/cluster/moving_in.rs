@@ -10,9 +10,9 @@ use cluster_tests::{
     free_port, lacks, wait_for,
 };
 
-/// Method: a memcached has items of every kind. They are copied with `--follow`, and from then on both
-/// sides change: what the memcached's clients do arrives, unless a client of the cluster has written to the
-/// same item.
+/// Method: a memcached has items of every kind. They are copied with `--follow`, and from then on
+/// both sides change: what the memcached's clients do arrives, unless a client of the cluster has
+/// written to the same item.
 #[test]
 fn a_memcached_moves_in_while_it_is_used() -> Result<()> {
     if lacks("memcached") {
@@ -29,7 +29,7 @@ fn a_memcached_moves_in_while_it_is_used() -> Result<()> {
     old.set("ends", 0, 100, b"soon")?;
     old.set("touched", 0, 100, b"")?;
     old.set("\u{e9}", 0, 0, b"")?;
-    // "a key", which text cannot name.
+    // The key is "a key" in base64; classic commands cannot name a key with a blank.
     ensure!(ask(&mut old, "ms YSBrZXk= 1 b\r\n1\r\n")? == "HD", "not stored");
     old.set("both", 0, 0, b"old")?;
     new.set("both", 0, 0, b"new")?;
@@ -37,7 +37,7 @@ fn a_memcached_moves_in_while_it_is_used() -> Result<()> {
     let from = format!("--from=127.0.0.1:{}", stock.client_port(0));
     let to = format!("--to=127.0.0.1:{}", cluster.client_port(2));
     let args = ["import", &from, &to, "--follow"];
-    // An earlier one that has ended is no hindrance.
+    // An earlier, finished import must not disturb the next one.
     ensure!(Command::new(binary()?).args(&args[..3]).output()?.status.success(), "not copied");
     let mut import = Process::spawn(binary()?, args, &cluster.dir().join("import.log"))?;
     let log = || Ok(fs::read_to_string(cluster.dir().join("import.log"))?);
@@ -80,7 +80,7 @@ fn changes_arrive(old: &mut TextClient, new: &mut TextClient) -> Result<()> {
 }
 
 fn what_memcached_forgets_stays(old: &mut TextClient, new: &mut TextClient) -> Result<()> {
-    // It is in use in the cluster, and memcached forgets it.
+    // This item is touched in the cluster, and expires in memcached.
     old.set("expires", 0, 4, b"")?;
     wait_for("a copy", SOON, || {
         ensure!(ask(new, "touch expires 5000\r\n")? == "TOUCHED", "not yet");
@@ -90,7 +90,7 @@ fn what_memcached_forgets_stays(old: &mut TextClient, new: &mut TextClient) -> R
         ensure!(old.get("expires")?.is_none(), "it is there");
         Ok(())
     })?;
-    // The next round has seen it.
+    // When this change arrives, a round of the import has seen the expiry.
     old.set("session:4", 0, 0, b"cart=2")?;
     wait_for("another change", SOON, || {
         ensure!(new.get("session:4")?.is_some_and(|item| item.value == b"cart=2"), "not yet");
@@ -98,7 +98,7 @@ fn what_memcached_forgets_stays(old: &mut TextClient, new: &mut TextClient) -> R
     })?;
     ensure!(new.get("expires")?.is_some(), "a session in use was deleted");
     ensure!(new.get("\u{e9}")?.is_some(), "a key that is no ASCII");
-    // A flushed memcached takes nothing with it.
+    // A flush of memcached must not be copied to the cluster.
     ensure!(ask(old, "flush_all\r\n")? == "OK", "not flushed");
     old.set("session:5", 0, 0, b"cart=2")?;
     wait_for("the last change", SOON, || {
@@ -118,7 +118,7 @@ fn wrong_clocks_log_nobody_out() -> Result<()> {
         return Ok(());
     }
     let _alone = alone();
-    // In seconds.
+    // The clock offsets of memcached, import and node, in seconds.
     for errors in [[90, 0, 0], [-3600, 0, 0], [0, 3600, -3600], [0, -90, 3600]] {
         let moving = Moving::start(errors).with_context(|| format!("{errors:?}"))?;
         moving.play().with_context(|| format!("clocks wrong by {errors:?} s"))?;
@@ -155,7 +155,7 @@ impl Moving {
         Ok(Self { clocks, fleet, port, _memcached })
     }
 
-    /// Returns when everything has been copied.
+    /// Starts `import --follow`, and returns when its first round has copied all items.
     fn import(&self, name: &str) -> Result<Process> {
         let (program, [_, clock, _]) = (binary()?, &self.clocks);
         let (from, to) = (self.port, self.fleet.client_port(0));
@@ -205,7 +205,7 @@ impl Moving {
         }
         ensure!(5000 - left(&mut new, "reads-both")? < 100, "the shorter life counts");
 
-        // Pages are read while no import runs.
+        // A session is touched while no import runs.
         import.kill()?;
         ensure!(ask(&mut old, "touch reads-old 5000\r\n")? == "TOUCHED", "not touched");
         import = self.import("second")?;

@@ -1,5 +1,5 @@
-//! A session manager takes a miss for "log the user out": no node may ever say it of an item that
-//! is there, least of all a node that has just come back.
+//! A session manager takes a miss for "log the user out". No node may report a miss for an existing
+//! item, not even right after a restart.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
@@ -11,21 +11,21 @@ use cluster_tests::{
     wait_for,
 };
 
-/// The versions of the items, as far as somebody knows them. An item's version only grows.
+/// The bounds on each item's version, which only grows.
 struct Versions {
-    /// Sent to a node.
+    /// The highest version sent to a node.
     issued: Vec<AtomicU64>,
-    /// Acknowledged by a node, or read from one: no later read may see less.
+    /// The highest version acknowledged or read; no later read may see a lower one.
     known: Vec<AtomicU64>,
 }
 
-/// What all threads share.
+/// The state that all threads share.
 struct Run {
     versions: Versions,
     liveness: Liveness,
     violations: Violations,
     stop: AtomicBool,
-    /// Reads and writes answered, by node; the writer has the last place.
+    /// The replies to each node's reader and, in the last element, to the writer.
     answered: [AtomicU64; 4],
 }
 
@@ -133,7 +133,7 @@ fn read_until(run: &Run, node: usize, port: u16, rng: &mut Rng) {
             });
         match ended {
             Ok(()) => return,
-            // A wrong answer is wrong whoever is down; the rest may come from the kill.
+            // No fault excuses a wrong answer. Other errors may come from the kill.
             Err(why) if why.is::<WrongAnswer>() || !run.liveness.may_fail(node, epoch) => {
                 run.violations.record(format!("node {node}: {why:#}"));
             }

@@ -12,8 +12,9 @@ fn on_disk(fleet: &Fleet, node: usize) -> String {
     format!("{} --data-dir {}", fleet.join(3), fleet.dir().join(node.to_string()).display())
 }
 
-/// Method: each of three nodes with a data directory is started again at another address, the leader among
-/// them; at last all of them at once. The others' `--join` has the addresses of their own start.
+/// Method: each of three nodes with a data directory is started again at another address, the
+/// leader among them; at last all of them at once. The others' `--join` has the addresses of their
+/// own start.
 #[test]
 fn machines_get_new_addresses() -> Result<()> {
     let mut fleet = Fleet::new(3)?;
@@ -34,8 +35,8 @@ fn machines_get_new_addresses() -> Result<()> {
     fleet.finish()
 }
 
-/// Method: the data directory of a node is copied, and a second node is started with the copy, at first while
-/// the other one stands still. Two nodes with one vote could elect two leaders.
+/// Method: a second node starts from a copy of a node's data directory while the original is
+/// paused. The copy must be refused, because two nodes with one vote could elect two leaders.
 #[test]
 fn a_copy_of_a_node_is_refused() -> Result<()> {
     let fleet = Fleet::new(3)?;
@@ -75,8 +76,9 @@ fn a_removed_node_stays_away_wherever_it_is() -> Result<()> {
     fleet.finish()
 }
 
-/// Method: a node that lacks many items comes back at another address, and is killed as soon as the others know
-/// it: it has not heard of that itself. Then it returns to its first address.
+/// Method: a node that lacks many items restarts at another address. The node is killed as soon as
+/// the others know the new address, before its own log has the change, and returns to its first
+/// address.
 #[test]
 fn a_node_returns_to_its_old_address() -> Result<()> {
     let mut fleet = Fleet::new(3)?;
@@ -104,9 +106,9 @@ fn a_node_returns_to_its_old_address() -> Result<()> {
     fleet.finish()
 }
 
-/// Method: a node in memory that was started alone reads in its file that there are others, and takes them
-/// in. A client writes and reads all the time on one connection. Then the first node dies, and comes back
-/// with the same file.
+/// Method: a standalone node in memory gets peer options in its file and `member open`, and two
+/// nodes join. A client writes and reads all the time on one connection. Then the first node dies,
+/// and comes back with the same file.
 #[test]
 fn a_node_on_its_own_takes_others() -> Result<()> {
     let fleet = Fleet::new(3)?;

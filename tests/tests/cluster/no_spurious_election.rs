@@ -1,4 +1,4 @@
-//! Load alone moves nothing: a term that grows without a fault is a pause that nobody ordered.
+//! Load alone causes no election, which would be a needless pause for clients.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
@@ -55,9 +55,9 @@ fn full_load_elects_nobody() -> Result<()> {
     cluster.finish()
 }
 
-/// Method: through one node, a client appends a byte to a large value a thousand times, and then lowers
-/// the memory limit below what hundreds of thousands of small items take. Meanwhile another client
-/// writes through another node, one value after the other.
+/// Method: through one node, a client appends a byte to a large value a thousand times, and then
+/// lowers the memory limit below what hundreds of thousands of small items take. Meanwhile another
+/// client writes through another node, one value after the other.
 #[test]
 fn expensive_commands_hold_up_nobody() -> Result<()> {
     let _alone = alone();
@@ -157,10 +157,10 @@ fn watch(
     Ok(looks)
 }
 
-/// Stolen time is looked at over this long.
+/// The window over which stolen time is summed.
 const WINDOW: Duration = Duration::from_secs(2);
 
-/// Half of an election timeout, stolen within `WINDOW`.
+/// The stolen time within `WINDOW` that excuses an election: about half of an election timeout.
 const STANDSTILL: Duration = Duration::from_millis(40);
 
 const CONNECTIONS: usize = 6;

@@ -1,5 +1,4 @@
-//! An operator's years in minutes: whatever the documentation allows, in random order, and a session
-//! that is always there.
+//! Runs the documented operating procedures in random order, while a session must never be lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -24,7 +23,7 @@ enum Step {
     Shrink,
     /// A node is stopped in order, and started again; without a disk perhaps under another name.
     Restart,
-    /// `drain`, and started again.
+    /// A node is stopped with `drain`, and started again.
     Drain,
     /// A machine loses its power and comes back before its network does.
     Reboot,
@@ -32,44 +31,46 @@ enum Step {
     Replace,
     /// A machine gets an earlier image of its disk, taken now or some steps ago.
     SetBack,
-    /// A node dies, and half of a file of its log is lost. If it ends over that, it gets an empty disk.
+    /// A node dies, and its newest log segment is cut in half. If the node then refuses to start,
+    /// it gets an empty disk.
     CutShort,
     /// The power fails everywhere, and the machines come back in any order.
     Blackout,
     /// A disk is full for a while.
     FillDisk,
-    /// The cluster is given an earlier version of the program, node by node, and then this one again.
+    /// The cluster is given an earlier version of the program, node by node, and then this one
+    /// again.
     Upgrade,
-    /// All machines but one are lost for good, as far as the operator knows, and it begins anew; then
-    /// the others come back.
+    /// All machines but one seem lost for good, and the operator runs `member recover` on the
+    /// survivor. Then the others come back.
     Recover,
 }
 
 struct Operator<'a> {
     fleet: &'a Fleet,
     partitions: &'a Partitions,
-    /// Where nodes have data directories, if they have.
+    /// The disk of each node; empty if the nodes have no data directories.
     disks: Vec<LoopDisk>,
     /// Images of disks, by node.
     images: BTreeMap<usize, PathBuf>,
     /// An earlier version of the program.
     earlier: Option<PathBuf>,
     members: BTreeSet<usize>,
-    /// What each node is called now.
+    /// The current names of renamed nodes.
     names: BTreeMap<usize, String>,
     rng: Rng,
-    /// What the session says: never less again.
+    /// The last acknowledged value of the session; no later read may return less.
     written: &'a AtomicU64,
 }
 
-/// Method: after each step the cluster must be whole again in the eyes of all nodes, without anything
-/// but what the documentation says. Meanwhile clients ask each node for one session, again and again.
-/// It is there, and it never says what it said before.
+/// Method: after each step all nodes must report a healthy cluster again, with only the documented
+/// actions. Meanwhile clients keep reading one session through each node. No read may miss or be
+/// stale.
 #[test]
 fn years_of_operation_forget_nothing() -> Result<()> {
     let version = include_str!("../../versions.txt").lines().find(|line| !line.starts_with('#'));
     let version = version.and_then(|line| line.split_whitespace().next());
-    // To build it takes minutes, and needs what is not to be had in the nodes' network.
+    // Build first, because the nodes' network reaches no package registry. The build takes minutes.
     let earlier = match version {
         Some(version) if count("UPGRADES", 1, 0) != 0 => previous_binary(version)?,
         Some(_) | None => None,
@@ -122,7 +123,7 @@ fn years_of_operation_forget_nothing() -> Result<()> {
     Ok(())
 }
 
-/// One client, which connects anew when its node fails it.
+/// Reads and checks the session until `stop`, and reconnects after an error.
 fn ask_again_and_again(port: u16, stop: &AtomicBool, written: &AtomicU64, violations: &Violations) {
     while !stop.load(Ordering::SeqCst) {
         pause();
@@ -141,7 +142,7 @@ fn ask_again_and_again(port: u16, stop: &AtomicBool, written: &AtomicU64, violat
 }
 
 impl Operator<'_> {
-    /// Three nodes at once, in any order, or a first one alone.
+    /// Starts either one node, or three in random order.
     fn begin(&mut self) -> Result<()> {
         let first = if self.rng.below(2) == 0 { vec![0] } else { self.shuffled(&[0, 1, 2]) };
         self.members = first.iter().copied().collect();
@@ -239,7 +240,8 @@ impl Operator<'_> {
         Ok(())
     }
 
-    /// The others have gone on meanwhile, and notice it.
+    /// Takes an image of the node's data or, if there is one, restarts the node from that image.
+    /// The other nodes must notice the rollback.
     fn set_back(&mut self, node: usize) -> Result<()> {
         let dir = self.data_dir(node).context("no disk")?;
         self.fleet.kill(node)?;
@@ -257,7 +259,7 @@ impl Operator<'_> {
         remove_old(&dir)
     }
 
-    /// The node may serve, or ask for an empty disk.
+    /// Truncates a node's log. The node may serve, or exit and be restarted with an empty disk.
     fn cut_short(&mut self, node: usize) -> Result<()> {
         self.fleet.kill(node)?;
         cut_log(&self.data_dir(node).context("no disk")?)?;
@@ -272,7 +274,7 @@ impl Operator<'_> {
         Ok(())
     }
 
-    /// The others go on, and the node does when there is room again.
+    /// Fills a node's disk, checks that writes through another node succeed, and frees the space.
     fn fill_disk(&mut self, node: usize) -> Result<()> {
         let disk = self.disks.get(node).context("no disk")?;
         disk.fill(Some(0))?;
@@ -316,7 +318,7 @@ impl Operator<'_> {
         lost.iter().filter_map(|node| self.data_dir(*node)).try_for_each(|dir| remove_old(&dir))
     }
 
-    /// As the documentation says: its own name, and all members in `--join`.
+    /// Starts a node as documented: with its own name, and all members in `--join`.
     fn start(&self, node: usize) -> Result<()> {
         self.start_version(node, None)
     }
@@ -387,7 +389,7 @@ impl Operator<'_> {
         shuffled
     }
 
-    /// People and machines take their time, and no condition says how much.
+    /// Sleeps for a random time, as people and machines do between steps.
     fn hesitate(&mut self) {
         thread::sleep(Duration::from_millis(self.rng.below(1500)));
     }
@@ -413,9 +415,9 @@ fn remove_old(data_dir: &Path) -> Result<()> {
 
 const POOL: usize = 5;
 const SESSION: &str = "session";
-/// More than a segment of a log.
+/// Enough filler writes to exceed a log segment.
 const FILLER_COUNT: usize = 100;
-/// They fit beside the session.
+/// Few enough filler keys that the session is not evicted.
 const FILLER_KEYS: usize = 30;
 const FILLER_LEN: usize = 1_000_000;
 const DISK_LEN: u64 = 1024 * 1024 * 1024;

@@ -1,4 +1,5 @@
-//! Plays the pages in `docs/operating`: `status` must say what a page shows, and its commands must help.
+//! Plays the pages in `docs/operating`: `status` must say what a page shows, and its commands must
+//! help.
 
 use std::fs;
 use std::path::Path;
@@ -43,7 +44,7 @@ fn two_of_three_are_down() -> Result<()> {
     wait_for("a majority", SOON, || fleet.expect(&[0, 1], b"alice"))?;
     fleet.kill(1)?;
     page.check_status(&fleet, 0)?;
-    // Nobody is there to be asked.
+    // The flag replaces the confirmation prompt, because there is no terminal.
     fleet.member(0, "recover --from n1 --yes-some-writes-may-be-lost")?.check(0, "n1")?;
     (1..3).try_for_each(|node| start(&fleet, node, &data))?;
     whole(&fleet)?;
@@ -76,7 +77,7 @@ fn a_machine_is_replaced() -> Result<()> {
     let fleet = three(&[])?;
     fleet.kill(1)?;
     page.check_status(&fleet, 0)?;
-    // Without a data directory it is as empty as a new machine.
+    // A node without a data directory restarts as empty as a new machine.
     start(&fleet, 1, &[])?;
     whole(&fleet)?;
     fleet.kill(1)?;
@@ -148,8 +149,8 @@ fn one_client_harms_the_others() -> Result<()> {
     fleet.finish()
 }
 
-/// `disk_faults.rs` plays the page that needs a disk of its own, and `watch.py` those of alerts that need a
-/// Prometheus.
+/// `disk_faults.rs` plays the page that needs a disk of its own, and `watch.py` those of alerts
+/// that need a Prometheus.
 #[test]
 fn every_page_is_played() -> Result<()> {
     let played = ["operators_day.rs", "disk_faults.rs", "../../monitoring/watch.py"]
@@ -163,7 +164,7 @@ fn every_page_is_played() -> Result<()> {
     Ok(())
 }
 
-/// What a page says in its blocks.
+/// The contents of a page's code blocks.
 pub(crate) struct Page {
     /// Lines that the operator sees.
     pub(crate) says: Vec<String>,
@@ -187,7 +188,7 @@ impl Page {
         Ok(page)
     }
 
-    /// Waits until `status` says what stands on the page.
+    /// Waits until the first line of `status` is the one on the page.
     fn check_status(&self, fleet: &Fleet, node: usize) -> Result<()> {
         let want = on_this_machine(fleet, self.says.first().context("what status says")?);
         let status = format!("status --cluster 127.0.0.1:{}", fleet.admin_port(node));

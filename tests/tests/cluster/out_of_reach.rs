@@ -1,4 +1,4 @@
-//! What an operator is told of nodes that cannot be reached: no advice gives up what a living node holds.
+//! Reports about unreachable nodes never advise giving up the data of a living node.
 
 use std::fs;
 use std::time::Duration;
@@ -8,7 +8,8 @@ use cluster_tests::{Fleet, lacks, wait_for};
 use nix::sys::signal::Signal;
 use nix::unistd::geteuid;
 
-/// Method: n2 cannot resolve the name of n3, which comes to lead; then n1 dies. As root.
+/// Method: n2 cannot resolve the name of n3, which becomes the leader; then n1 dies. The test needs
+/// root.
 #[test]
 fn a_peer_that_cannot_be_reached_is_named() -> Result<()> {
     if !geteuid().is_root() || lacks("unshare") {
@@ -60,8 +61,8 @@ fn a_peer_that_cannot_be_reached_is_named() -> Result<()> {
     fleet.finish()
 }
 
-/// Method: two of four nodes die. The operator recovers from one of the others, and has to say that the
-/// last one may be given up.
+/// Method: two of four nodes die. Recovery from one survivor must be refused until the operator
+/// names the other survivor in `--discard`.
 #[test]
 fn a_living_node_is_not_given_up_unasked() -> Result<()> {
     let fleet = Fleet::new(4)?;
@@ -80,8 +81,8 @@ fn a_living_node_is_not_given_up_unasked() -> Result<()> {
     fleet.finish()
 }
 
-/// Method: one of three nodes without a data directory is stopped in order. It is missed until it is back,
-/// or until the operator removes it.
+/// Method: one of three nodes without a data directory gets SIGTERM. The status must report the
+/// node as down until it returns or is removed.
 #[test]
 fn a_node_that_has_left_is_missed() -> Result<()> {
     let fleet = Fleet::new(3)?;

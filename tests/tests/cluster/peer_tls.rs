@@ -1,4 +1,5 @@
-//! Nodes with certificates serve as others do, and let no stranger in.
+//! A cluster with TLS between its nodes serves as usual, and refuses peers without its
+//! certificates.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -42,8 +43,8 @@ fn a_cluster_with_tls_survives_its_leader() -> Result<()> {
     cluster.finish()
 }
 
-/// Method: whoever has no certificate of the cluster tries to speak or to join. The node that is
-/// asked must say so in its log, and the cluster must not notice otherwise.
+/// Method: peers without a certificate of the cluster try to connect or to join. Each refusal must
+/// be logged, and the cluster must stay undisturbed.
 #[test]
 fn strangers_are_refused_and_named() -> Result<()> {
     let _alone = alone();
@@ -54,7 +55,7 @@ fn strangers_are_refused_and_named() -> Result<()> {
     plain.set_read_timeout(Some(Duration::from_secs(10)))?;
     plain.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0")?;
     let mut reply = Vec::new();
-    // Reset or closed, with at most an alert before.
+    // The node resets or closes the connection, after a TLS alert at most.
     let _ = plain.read_to_end(&mut reply);
     ensure!(reply.len() < 16, "answered {reply:?}");
     cluster.wait_log(0, "the peer does not use TLS")?;
@@ -65,7 +66,7 @@ fn strangers_are_refused_and_named() -> Result<()> {
 
     let foreign = Certificates::init(&cluster.dir().join("foreign"))?;
     foreign.issue("n9")?;
-    // Trusts the cluster, so that it is the cluster that refuses.
+    // The newcomer trusts the cluster's CA too, so that the refusal comes from the cluster.
     let ours = cluster.certificates()?;
     let both = [fs::read(foreign.path("ca", "crt"))?, fs::read(ours.path("ca", "crt"))?];
     fs::write(foreign.path("ca", "crt"), both.concat())?;
@@ -73,7 +74,7 @@ fn strangers_are_refused_and_named() -> Result<()> {
     cluster.wait_log(2, "is not signed by the CA in use")?;
     drop(joining);
 
-    // Its own CA does not know the cluster: it says so itself.
+    // This newcomer does not trust the cluster's CA, and must log the refusal itself.
     let alien = Certificates::init(&cluster.dir().join("alien"))?;
     alien.issue("n7")?;
     let mut joining = join(&cluster, "n7", &alien.options("n7"))?;
@@ -85,7 +86,7 @@ fn strangers_are_refused_and_named() -> Result<()> {
     })?;
 
     let status = cluster.wait_healthy(Duration::from_secs(10))?;
-    // A machine that stands still for longer than an election timeout has its own elections.
+    // A stall of the machine for longer than an election timeout excuses an election.
     let calm = status.terms() == terms;
     ensure!(calm || !undisturbed.holds(), "terms {:?}, before {terms:?}", status.terms());
     cluster.finish()
@@ -116,9 +117,9 @@ fn a_certificate_that_does_not_fit_is_refused_at_the_start() -> Result<()> {
     Ok(())
 }
 
-/// Method: the CA itself is replaced, as an operator does it: all nodes trust both, get certificates
-/// of the new one, and trust that alone. Each step must be taken without a restart. A node that is
-/// restarted then believes nobody who still uses what was there before. A bad file changes nothing.
+/// Method: the CA is replaced in three steps, without a restart: all nodes trust both CAs, get
+/// certificates from the new one, and trust only the new one. Then each node restarts, and would
+/// refuse any peer that still used its old certificate. An invalid file must change nothing.
 #[test]
 fn certificates_rotate_without_a_restart() -> Result<()> {
     let _alone = alone();
@@ -160,9 +161,9 @@ fn certificates_rotate_without_a_restart() -> Result<()> {
     cluster.finish()
 }
 
-/// Method: an operator says so, by HTTP and by SIGHUP, once nothing has changed, once the CA's file
-/// is new, and once it is a bad one. Each time the node must say what it did, and live. The
-/// files are looked at every two seconds as well: so what is new may be in force already.
+/// Method: a reload is requested, by HTTP or SIGHUP, with unchanged files, with a changed CA file,
+/// and with an invalid certificate. Each time the node must report the result and keep running. The
+/// node also polls the files every two seconds, so a change may be loaded before the request.
 #[test]
 fn certificates_are_loaded_when_an_operator_says_so() -> Result<()> {
     let _alone = alone();
@@ -178,12 +179,12 @@ fn certificates_are_loaded_when_an_operator_says_so() -> Result<()> {
     cluster.signal(0, Signal::SIGHUP)?;
     cluster.wait_log(0, "SIGHUP: certificates for peers reloaded changed=false")?;
 
-    // Other bytes of the same certificates are new as well.
+    // Any change to the file's bytes counts, even if the certificates are the same.
     let ca = certificates.path("ca", "crt");
     fs::write(&ca, [fs::read(&ca)?, b"\n".to_vec()].concat())?;
     let reply = reload(0)?;
     ensure!(reply.code == 200, "{} {}", reply.code, reply.body);
-    // In force when the answer is there, whoever has seen it first.
+    // The files are loaded by the time of the reply, whether by the request or by polling.
     ensure!(cluster.log(0).contains(TAKEN), "{}", cluster.log(0));
 
     fs::write(certificates.path("n1", "crt"), "no certificate")?;
@@ -195,7 +196,8 @@ fn certificates_are_loaded_when_an_operator_says_so() -> Result<()> {
     cluster.finish()
 }
 
-/// Method: the same without certificates: there is nothing to load, and the node lives.
+/// Method: a node without certificates is asked to reload them. The node must report that it has
+/// none, and keep running.
 #[test]
 fn without_certificates_there_is_nothing_to_load() -> Result<()> {
     let _alone = alone();
@@ -208,7 +210,7 @@ fn without_certificates_there_is_nothing_to_load() -> Result<()> {
     cluster.finish()
 }
 
-/// Starts a process that asks the cluster to let it in.
+/// Starts a node that tries to join the cluster.
 fn join(cluster: &Cluster, name: &str, tls: &str) -> Result<Process> {
     let log = cluster.dir().join(format!("{name}.log"));
     Process::start_node(name, &format!("{} {tls}", cluster.join(3)), &log)

@@ -1,5 +1,5 @@
-//! Power goes: what was synced is on the disk, the rest is not. Each node that suffers it has a file
-//! system of its own, on an image that is cut off below the file system.
+//! In a power loss, only synced data survives. Each affected node has a file system of its own on
+//! an image, which is shut down without a flush.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -53,8 +53,8 @@ fn all_nodes_lose_power(file_system: FileSystem) -> Result<()> {
     cluster.finish()
 }
 
-/// Method: one node after the other, the leader as often as chance has it, while writers go on at
-/// the others. It comes back as the replica it was.
+/// Method: each node in turn loses power, whatever its role, while writers go on at the others. The
+/// node must come back as the same replica.
 #[test]
 fn one_node_loses_power_and_is_itself_again() -> Result<()> {
     let _alone = alone();
@@ -144,11 +144,11 @@ fn start(durability: Durability, disks: &[LoopDisk]) -> Result<Cluster> {
     Cluster::start_with(options)
 }
 
-/// Where the images are; goes when the test ends.
+/// The temporary directory of the disk images.
 struct World(TempDir);
 
 impl World {
-    /// None, loudly, where this machine cannot mount an image.
+    /// Prints that the test is skipped and returns `None` if this machine cannot mount an image.
     fn begin() -> Result<Option<Self>> {
         let dir = tempfile::Builder::new().prefix("power-loss-").tempdir()?;
         let tried = LoopDisk::create(dir.path(), "trial", FileSystem::Ext4, IMAGE_LEN)

@@ -1,4 +1,4 @@
-//! What README.md shows works: every command in it is run, and every link leads to something.
+//! Every command in README.md works, and every link in the documents has a target.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use crate::dev::Dev;
 const RUN_ELSEWHERE: &[(&str, &str)] = &[
     ("cargo build --profile dist --package raftcached", "tests/run"),
     ("docker compose up -d", "tests/docker/run.sh"),
-    // It runs this test.
+    // `tests/quick` runs this test, so calling it here would recurse.
     ("tests/quick", "tests/quick"),
 ];
 
@@ -49,13 +49,13 @@ fn every_command_works() -> Result<()> {
     Ok(())
 }
 
-/// Somebody who does what the README says.
+/// A simulated reader who follows the README.
 struct Reader {
     nodes: Vec<Process>,
     /// Ports for clients and admin ports, by node. On separate machines they would be the same.
     ports: Vec<(u16, u16)>,
     peer_port: u16,
-    /// Last, so that the processes are gone before their files.
+    /// This field is dropped last, so that the processes end before their files are removed.
     dir: TempDir,
 }
 
@@ -87,13 +87,13 @@ impl Reader {
         ensure!(replies.contains("leader"), "dev prints no command that shows the leader:\n{said}");
         for line in blocks(readme, "text").concat() {
             let is_real = match line.strip_prefix("$ ") {
-                // Directory and ports differ, and the program that sends a request.
+                // Compare only a part: directory, ports and the sending program may differ.
                 Some(command) => said.contains(command.split('\'').nth(1).unwrap_or("kill -9 $(")),
                 None => replies.lines().any(|reply| reply.trim_end() == line),
             };
             ensure!(is_real, "README.md shows `{line}`, but this happens:\n{said}\n{replies}");
         }
-        // In order, so that it removes its files.
+        // Stop `dev` gracefully, so that it removes its files.
         dev.process.signal(Signal::SIGTERM)?;
         let status = dev.process.wait(SOON)?;
         ensure!(status.success(), "dev ends with {status}");
@@ -179,7 +179,7 @@ impl Reader {
         Ok((output.status.code(), said))
     }
 
-    /// Addresses of this machine for the host names of the README.
+    /// Replaces the README's host names and peer port with local ones.
     fn on_this_machine(&self, line: &str) -> String {
         let hosts = MACHINES.iter().enumerate();
         let line = hosts.fold(line.to_owned(), |line, (node, machine)| {
@@ -194,7 +194,8 @@ impl Reader {
     }
 }
 
-/// Method: each link of each document that has no scheme must name a file, and its anchor a heading.
+/// Method: each link of each document that has no scheme must name a file, and its anchor a
+/// heading.
 #[test]
 fn every_link_leads_somewhere() -> Result<()> {
     let mut broken = Vec::new();
@@ -217,8 +218,8 @@ fn every_link_leads_somewhere() -> Result<()> {
     Ok(())
 }
 
-/// docker-compose reads `docker-compose.override.yml` by itself, so the file belongs to the user. When
-/// the repository had one, `git pull` failed for users with a file of their own.
+/// docker-compose reads `docker-compose.override.yml` by itself, so the file belongs to the user.
+/// If the repository had one, `git pull` would fail for users with a file of their own.
 #[test]
 fn the_override_of_docker_compose_is_left_to_the_user() -> Result<()> {
     let mut git = Command::new("git");
@@ -318,6 +319,6 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// Where n1, n2 and n3 are.
+/// The addresses of n1, n2 and n3.
 const MACHINES: [&str; 3] = ["127.0.0.2", "127.0.0.3", "127.0.0.4"];
 const SOON: Duration = Duration::from_secs(30);

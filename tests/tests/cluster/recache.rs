@@ -12,19 +12,19 @@ fn one_of_a_thousand_wins() -> Result<()> {
     storms(false)
 }
 
-/// Nobody wins twice because the leader died before it could say who has won.
+/// There must be no second winner if the leader dies before it replies to the first.
 #[test]
 fn one_of_a_thousand_wins_while_the_leader_is_killed() -> Result<()> {
     storms(true)
 }
 
-/// Method: in each round an item is marked stale; then every client sends an `mg`, and only then are
-/// the replies read. In every other round the item is not there, and is to be made (`N`). With
-/// `kill`, the leader is killed when half of the clients have asked; whoever loses the connection to
-/// it asks no more, and may have been the one.
+/// Method: in each round an item is marked stale; then every client sends an `mg`, and only then
+/// are the replies read. In every other round the item is missing, and `N` creates it. With `kill`,
+/// the leader is killed when half of the clients have asked. The leader's clients do not retry, and
+/// one of them may have been the winner.
 fn storms(kill: bool) -> Result<()> {
     let _alone = alone();
-    // As many clients as there often may be open files.
+    // The clients need about as many descriptors as the usual soft limit allows.
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, soft.max(hard.min(2 * CLIENTS as u64)), hard)?;
     let cluster = Cluster::start(3)?;
@@ -86,13 +86,12 @@ fn storms(kill: bool) -> Result<()> {
     cluster.finish()
 }
 
-/// One connection.
 struct Client {
     node: usize,
     text: TextClient,
 }
 
-/// The same number to each node.
+/// Connects all clients, spread evenly over the nodes.
 fn connect_all(cluster: &Cluster) -> Result<Vec<Client>> {
     (0..CLIENTS)
         .map(|number| {

@@ -1,7 +1,9 @@
-//! What people and their programs use of the released raftcached is still there: options, keys of the option
-//! file, environment variables, exit statuses, paths and JSON of the admin port, metrics and statistics.
+//! The public interface of the released raftcached is still there: options, keys of the option
+//! file, environment variables, exit statuses, paths and JSON of the admin port, metrics and
+//! statistics.
 //!
-//! `tests/fixtures/released.txt` has what the released program showed, and says how to write it anew.
+//! `tests/fixtures/released.txt` has what the released program showed, and says how to write it
+//! anew.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -13,12 +15,13 @@ use anyhow::{Context as _, Result, ensure};
 use cluster_tests::{Cluster, TextClient, alone, binary, free_port, http, wait_for};
 use serde_json::Value;
 
-/// Facts about the program by their subject, such as `--output` of `options of status`. A fact has no blanks.
+/// Facts about the program by their subject, such as `--output` of `options of status`. A fact has
+/// no blanks.
 #[derive(Default)]
 struct Interface(BTreeMap<String, BTreeSet<String>>);
 
-/// Method: the program under test is asked for everything that the fixture is about, its help as well as a
-/// cluster of three nodes. Each fact of the fixture must be among the answers; there may be others.
+/// Method: the interface is collected from `--help` and from a cluster of three nodes. Every fact
+/// of the fixture must be present; additional facts are allowed.
 #[test]
 fn all_that_was_released_is_still_there() -> Result<()> {
     let _alone = alone();
@@ -49,7 +52,7 @@ fn all_that_was_released_is_still_there() -> Result<()> {
 }
 
 impl Interface {
-    /// Asks the program under test.
+    /// Collects the interface of the program under test.
     fn of_program() -> Result<Self> {
         let program = binary()?;
         let mut all = Self::default();
@@ -74,7 +77,7 @@ impl Interface {
         Ok(all)
     }
 
-    /// Whether a fact is there, or a field of this name that has no value now.
+    /// Whether a fact is present. A JSON field that is `null` matches any type.
     fn has(&self, subject: &str, fact: &str) -> bool {
         let field = fact.split(':').next().unwrap_or_default();
         let facts = self.0.get(subject);
@@ -156,7 +159,7 @@ impl Interface {
         let options = self.0.get("options of raftcached server").context("no options")?.clone();
         let file = tempfile::NamedTempFile::new()?;
         for key in options.iter().filter_map(|option| option.strip_prefix("--")) {
-            // No option is a table.
+            // No option accepts a table, so every key gives an error.
             fs::write(file.path(), format!("{key} = {{}}"))?;
             let refused =
                 Command::new(program).args(["server", "--config"]).arg(file.path()).output()?;
@@ -241,7 +244,8 @@ impl Interface {
         Ok(())
     }
 
-    /// Executes commands at the same time and adds their exit statuses, and the fields of their JSON.
+    /// Executes commands at the same time and adds their exit statuses, and the fields of their
+    /// JSON.
     fn add_commands(
         &mut self,
         when: &str,
@@ -291,8 +295,8 @@ impl Interface {
     }
 }
 
-/// What is asked of the admin port of n1; nothing is changed. `NOBODY` stands for an address where nothing
-/// listens.
+/// Requests to the admin port of n1, which change nothing. `NOBODY` stands for an address where
+/// nothing listens.
 const REQUESTS: &str = r#"GET /
 GET /livez
 GET /readyz
@@ -340,7 +344,7 @@ status --cluster NOBODY
 top --once --cluster ADMIN1 -o json
 top --once --cluster NOBODY";
 
-/// The same for those that need the others, or end a node.
+/// Commands that run after [`HEALTHY`], because they need its results or stop a node.
 const LAST_OF_HEALTHY: &str = "\
 drain --admin ADMIN3
 restore items --to CLIENT1";

@@ -20,7 +20,8 @@ fn a_rolling_restart_goes_unnoticed_with_disks() -> Result<()> {
     roll(Some(Durability::Fsync), &same, &rounds(|_| same.clone()))
 }
 
-/// Each restart is then a new replica, which takes its predecessor's vote before it is ready.
+/// In memory, each restart makes a new replica, which takes its predecessor's vote before it is
+/// ready.
 #[test]
 fn a_rolling_restart_goes_unnoticed_in_memory() -> Result<()> {
     let same = binary()?;
@@ -73,13 +74,13 @@ fn a_rolling_upgrade_and_downgrade_goes_unnoticed() -> Result<()> {
     Ok(())
 }
 
-/// One command that the old version does not know would have ended all nodes that still had it.
+/// A log entry with a command that the old version does not know would stop all old nodes.
 ///
-/// Method: the last release begins, and its nodes get a program that has one command more: `gat`
-/// counts as that. It is refused, with what to do, until all nodes have the new program and the
-/// operator has said so. Before that, all nodes go back to the old one once, with their data
-/// directories. After it, a node with the old program is refused, whether it has a data directory
-/// or not, and the others go on.
+/// Method: a cluster of [`FIRST_RELEASE`] is upgraded to a build in which `gat` counts as a new
+/// command. `gat` must be refused, with advice, until all nodes are upgraded and the operator runs
+/// `finish-upgrade`. Before that step, all nodes are downgraded once, with their data directories.
+/// After that step, a node with the old program must be refused, with or without its data, while
+/// the others keep serving.
 #[test]
 fn a_new_command_waits_until_the_upgrade_is_finished() -> Result<()> {
     let _alone = alone();
@@ -116,7 +117,7 @@ fn a_new_command_waits_until_the_upgrade_is_finished() -> Result<()> {
     let status = http::get(cluster.admin_port(1), "/v1/status")?.body;
     ensure!(status.contains("type raftcached member finish-upgrade"), "{status}");
 
-    // An agent does not know what the nodes can read, so that it is the leader who refuses.
+    // An agent does not know which commands the nodes can read, so the leader must refuse.
     let agent = Agent::start_as(&new, &cluster.peers(3), cluster.dir(), "")?;
     let mut by_agent = TextClient::connect(agent.port())?;
     by_agent.send(b"gat 0 greeting\r\n")?;
@@ -149,7 +150,7 @@ fn a_new_command_waits_until_the_upgrade_is_finished() -> Result<()> {
     cluster.finish()
 }
 
-/// There is no old version to go back to, so nobody has to say that the upgrade is finished.
+/// A new cluster has no old version to go back to, and so needs no `finish-upgrade`.
 #[test]
 fn a_new_cluster_takes_every_command() -> Result<()> {
     let _alone = alone();
@@ -158,7 +159,7 @@ fn a_new_cluster_takes_every_command() -> Result<()> {
         return Ok(());
     };
     let cluster = Cluster::start_with(ClusterOptions { binary: Some(new), ..Default::default() })?;
-    // A follower hears a moment later that the cluster takes it.
+    // A follower learns a moment later than the leader that the new command is enabled.
     wait_for("the new command", SOON, || {
         let mut client = TextClient::connect(cluster.client_port(1))?;
         client.send(b"gat 0 greeting\r\n")?;
@@ -173,10 +174,10 @@ fn rounds(binary: impl Fn(u64) -> PathBuf) -> Vec<PathBuf> {
     (0..count("ROUNDS", 3, 1)).map(binary).collect()
 }
 
-/// Method: two clients at home on each node, with open-loop sets and gets. In each round every
-/// node in turn is told to end (SIGTERM) and started as the round's binary; the next one follows
-/// as soon as it says that it is ready and some requests have been answered. Everything that is
-/// not a good answer in good order fails the test; at the end every write is read everywhere.
+/// Method: two roaming clients per node make open-loop sets and gets. In each round every node in
+/// turn gets SIGTERM and restarts with the round's binary. The next node follows once the restarted
+/// one is ready and some writes have been acknowledged. Any error or disorderly close fails the
+/// test. At the end every write is read through every node.
 fn roll(data: Option<Durability>, first: &PathBuf, rounds: &[PathBuf]) -> Result<()> {
     let _alone = alone();
     let tested = &binary()?;
@@ -185,7 +186,7 @@ fn roll(data: Option<Durability>, first: &PathBuf, rounds: &[PathBuf]) -> Result
     let writers = Writers::roaming(cluster.client_ports());
     let Writers { journal, partings, forgiving, .. } = &writers;
     let mut pauses = Figures::default();
-    // While no time was stolen.
+    // These counts cover only restarts during which no time was stolen.
     let (mut closed, mut crossed) = (0, 0);
     writers.during("w", || {
         writers.wait_more(200)?;
@@ -195,13 +196,13 @@ fn roll(data: Option<Durability>, first: &PathBuf, rounds: &[PathBuf]) -> Result
                 let steady = Undisturbed::now();
                 let before = (partings.closed(), partings.crossed());
                 journal.take_longest();
-                // How the previous version ends is not this one's doing.
+                // Failures are tolerated while an earlier version stops, which is not under test.
                 forgiving.store(*runs != *tested, Ordering::SeqCst);
                 replace(&cluster, node, binary)?;
                 writers.wait_more(200)?;
                 forgiving.store(false, Ordering::SeqCst);
                 pauses.push_undisturbed(journal.take_longest(), steady);
-                // A client whose processor is taken asks long after it has looked.
+                // A stalled client sends long after it saw the connection open, and crosses closes.
                 if steady.holds() {
                     closed += partings.closed() - before.0;
                     crossed += partings.crossed() - before.1;

@@ -1,4 +1,4 @@
-//! Several clusters behind one agent hold more items together, and neither passes for the other.
+//! Several clusters behind one agent share the keys, and no cluster answers for another's keys.
 
 use std::time::{Duration, Instant};
 
@@ -17,14 +17,15 @@ fn refusal(first: &Cluster, clusters: &[&Cluster]) -> Result<String> {
     Ok(std::fs::read_to_string(log)?)
 }
 
-/// Method: an agent of two clusters writes forty items. Both clusters must have some; a node must answer with
-/// an error for those that it does not have, and agents with another list must not start. Then one cluster
-/// dies with all it has: nobody but its own keys is concerned, and it is used again when it comes back.
+/// Method: an agent of two clusters writes forty items. Both clusters must have some; a node must
+/// answer with an error for the other cluster's keys, and agents with another list must not start.
+/// Then one cluster dies with all its items. Only its keys may fail, and they must work again after
+/// its restart.
 #[test]
 fn two_clusters_share_the_keys() -> Result<()> {
     let _alone = alone();
     let (first, second) = (Cluster::start(3)?, Cluster::start(3)?);
-    // Whoever means the nodes of one cluster must not divide it.
+    // Repeating `--cluster` for one cluster by mistake must not split that cluster's keys.
     let said = refusal(&first, &[&first, &first])?;
     ensure!(said.contains("is named twice"), "{said}");
     let agent = Agent::start(&format!("{};{}", first.peers(1), second.peers(1)), first.dir(), "")?;
@@ -82,18 +83,18 @@ fn two_clusters_share_the_keys() -> Result<()> {
     second.finish()
 }
 
-/// Method: one of two clusters loses the memory of all its nodes again and again, and a new agent starts at
-/// the same moment. Its clients must always get the items of the other cluster, and soon those of the lost one
-/// as well, because an older agent has known both. Without an older agent, the new one cannot tell whether the
-/// empty cluster belongs to the other: only the keys of the other cluster may work. Both clusters lose their
-/// memory at last, and all agents must agree on where the keys are.
+/// Method: one of two clusters restarts empty, and a new agent starts at the same moment. The agent
+/// must always serve the other cluster's keys, and soon the empty cluster's too, because an older
+/// agent knows both. Then both clusters restart empty, and the agents must agree on where the keys
+/// are. Finally there is no older agent: a new one cannot tell whether an empty cluster belongs to
+/// the other, and must serve only the other cluster's keys.
 #[test]
 fn a_new_agent_starts_while_a_cluster_comes_back_empty() -> Result<()> {
     let _alone = alone();
     let (first, second) = (Cluster::start(1)?, Cluster::start(1)?);
     let lists = format!("{};{}", first.peers(1), second.peers(1));
     let start = || Agent::start(&lists, first.dir(), "");
-    // The first one is in the first cluster, the other one in the second.
+    // `here` belongs to the first cluster, `there` to the second.
     let (here, there) = ("session:2", "session:1");
     let old = start()?;
     let mut old_client = TextClient::connect(old.port())?;
@@ -143,5 +144,5 @@ fn a_new_agent_starts_while_a_cluster_comes_back_empty() -> Result<()> {
     second.finish()
 }
 
-/// As long as a client waits for an answer.
+/// The agent's operation budget.
 const BUDGET: Duration = Duration::from_secs(2);

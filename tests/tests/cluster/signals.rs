@@ -6,9 +6,9 @@ use anyhow::{Result, ensure};
 use cluster_tests::{Cluster, Figures, Undisturbed, Writers, count};
 use nix::sys::signal::Signal;
 
-/// Method: open-loop writers at all nodes; the leader gets SIGTERM, ends with status 0, is started
-/// again; and so on. The longest write through any node measures the pause: far below an election
-/// timeout, it shows that leadership was moved and not missed.
+/// Method: open-loop writers use all nodes. In each round the leader gets SIGTERM, must exit with
+/// status 0, and is restarted. The longest request measures the pause. A pause far below the
+/// election timeout shows that leadership was transferred.
 #[test]
 fn sigterm_moves_the_leader_first() -> Result<()> {
     let rounds = count("ROUNDS", 10, 3);
@@ -52,7 +52,7 @@ fn terminate_leaders(
     Ok((pauses, exits))
 }
 
-/// The planned move's 10 ms, and the scheduler's share on cores that everything shares.
+/// The median pause allows 10 ms for the transfer, and the rest for scheduling on shared cores.
 const PAUSE_P50_MAX: Duration = Duration::from_millis(30);
-/// No worse than a crash.
+/// The longest pause must be no worse than after a crash.
 const PAUSE_MAX: Duration = Duration::from_millis(250);

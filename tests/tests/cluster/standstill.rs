@@ -1,4 +1,4 @@
-//! What clients sent while an endpoint stood still does not undo what was stored meanwhile.
+//! Requests sent to a suspended endpoint do not overwrite items that were stored meanwhile.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -7,7 +7,7 @@ use anyhow::{Context, Result, bail, ensure};
 use cluster_tests::{Agent, ClientError, Cluster, TextClient, alone, pause, wait_for};
 use nix::sys::signal::Signal;
 
-/// Method: the leader is stopped while clients of it write; see [`stand_still`].
+/// Method: the leader is suspended while its clients write; see [`stand_still`].
 #[test]
 fn a_node_that_stood_still_executes_nothing_old() -> Result<()> {
     let _alone = alone();
@@ -20,7 +20,7 @@ fn a_node_that_stood_still_executes_nothing_old() -> Result<()> {
     cluster.finish()
 }
 
-/// Method: as above, with an agent.
+/// Method: an agent is suspended while its clients write; see [`stand_still`].
 #[test]
 fn an_agent_that_stood_still_executes_nothing_old() -> Result<()> {
     let _alone = alone();
@@ -31,9 +31,9 @@ fn an_agent_that_stood_still_executes_nothing_old() -> Result<()> {
     cluster.finish()
 }
 
-/// Stops the endpoint at `port`. One client waits there for a reply, one has hung up, and one
-/// connects only now. What they wrote is then overwritten through the endpoint at `other`, and the
-/// first one goes on.
+/// Suspends the endpoint at `port` and sends it three writes: from a client that waits, one that
+/// hangs up, and one that connects late. The same keys are then written through `other`. When the
+/// endpoint resumes, it must execute none of the old writes.
 fn stand_still(
     pid: u32,
     port: u16,
@@ -94,6 +94,7 @@ fn threads_have_stopped(pid: u32) -> Result<()> {
 
 const KEYS: [&str; 3] = ["waiting", "gone", "late"];
 const REFUSED: &str = "SERVER_ERROR endpoint was suspended, nothing was done";
-/// Longer than the operation budget, which is 4.5 s in these clusters, by some seconds.
+/// The suspension lasts some seconds longer than the operation budget, which is 4.5 s in these
+/// clusters.
 const STANDSTILL: Duration = Duration::from_secs(8);
 const SERVES_WITHIN: Duration = Duration::from_secs(30);

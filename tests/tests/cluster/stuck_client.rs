@@ -1,4 +1,4 @@
-//! One client that asks for the same missing session for ever is in nobody's way.
+//! A client that keeps polling for a missing session disturbs neither the leader nor other clients.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
@@ -10,8 +10,8 @@ use cluster_tests::{
 };
 
 /// Method: at each node in turn a client makes 2,500 misses a second for some seconds. Ten times a
-/// second leader and terms are looked at, as all three nodes see them, and the leader's lease, which
-/// runs out when heartbeats are late; and a write goes through another node.
+/// second the test checks leader and terms on all nodes, checks the leader's lease (which expires
+/// when heartbeats are late), and writes through another node.
 #[test]
 fn a_stuck_client_moves_no_leadership() -> Result<()> {
     let _alone = alone();
@@ -47,7 +47,7 @@ fn a_stuck_client_moves_no_leadership() -> Result<()> {
     cluster.finish()
 }
 
-/// Asks for what is not there, on one connection: all that is due at once, then reads the answers.
+/// Gets a missing key at a fixed rate on one connection, and pipelines all requests that are due.
 fn ask_for_ever(port: u16, stop: &AtomicBool, misses: &AtomicU64) -> Result<()> {
     let mut client = TextClient::connect(port)?;
     let (started, mut asked) = (Instant::now(), 0);
@@ -69,7 +69,7 @@ fn ask_for_ever(port: u16, stop: &AtomicBool, misses: &AtomicU64) -> Result<()> 
     Ok(())
 }
 
-/// Fails as soon as leader or terms are others, unless the machine stood still.
+/// Fails if the leader or a term changes, or the lease expires, unless the machine stalled.
 fn watch(
     cluster: &Cluster,
     writer: usize,
@@ -93,7 +93,7 @@ fn watch(
                 steady.stolen(),
             );
         }
-        // Valid for three fifths of what followers granted when they last heard a heartbeat.
+        // The lease lasts three fifths of the time that followers granted at the last heartbeat.
         let metrics = http::get(cluster.admin_port(leader), "/metrics")?.body;
         let lease = metrics.lines().find_map(|line| line.strip_prefix("raftcached_lease_valid "));
         lapses += u32::from(lease.context("no raftcached_lease_valid")? != "1");
@@ -109,7 +109,7 @@ fn watch(
     Ok(writes)
 }
 
-/// What memcached-session-manager was seen to do while it waited for a session's lock.
+/// The rate at which memcached-session-manager was seen to poll for a session's lock.
 const PER_SECOND: u64 = 2_500;
-/// Half of an election timeout, stolen.
+/// The stolen time that excuses an election: about half of an election timeout.
 const STANDSTILL: Duration = Duration::from_millis(40);

@@ -1,4 +1,4 @@
-//! Writes that nobody reads: so that logs grow, and snapshots take their place.
+//! Writes that are never read, and only make the log grow so that snapshots are taken.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::Result;
 use cluster_tests::{Rng, TextClient, pause};
 
-/// Writes through one node after the other, until `stop`; what becomes of it is nobody's business
-/// but that of the digests.
+/// Writes through a random node until `stop`, and picks another after an error. Only the comparison
+/// of digests checks these writes.
 pub(crate) fn ballast(ports: &[u16], rng: &mut Rng, stop: &AtomicBool) {
     while !stop.load(Ordering::SeqCst) {
         let port = ports.get(rng.index(ports.len())).copied().unwrap_or_default();
@@ -21,13 +21,13 @@ pub(crate) fn ballast(ports: &[u16], rng: &mut Rng, stop: &AtomicBool) {
             if client.set(&key, 0, 0, &rng.bytes(VALUE_LEN)).is_err() {
                 break;
             }
-            // A pace, not a wait.
+            // This sleep limits the rate.
             thread::sleep(PERIOD);
         }
     }
 }
 
-/// Writes so many bytes through one node, at once.
+/// Writes `len` bytes through one node at full speed.
 pub(crate) fn write(port: u16, len: usize) -> Result<()> {
     let mut client = TextClient::connect(port)?;
     let mut rng = Rng::new(0);
@@ -38,7 +38,8 @@ pub(crate) fn write(port: u16, len: usize) -> Result<()> {
 }
 
 const KEYS: u64 = 16;
-/// They cannot be compressed. With the period, a megabyte and a half each second.
+/// Values are random and so incompressible. One value per [`PERIOD`] makes about 1.5 MiB per
+/// second.
 const VALUE_LEN: usize = 64 * 1024;
 const PERIOD: Duration = Duration::from_millis(40);
 const PATIENCE: Duration = Duration::from_millis(2500);

@@ -1,4 +1,4 @@
-//! A client that records what it asked and what it was told.
+//! Clients that record their requests and replies.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -12,20 +12,20 @@ use oracle::{Input, Operation, Output};
 use super::requests::{EVERY_KEY, Requests};
 use super::wire::{Fate, Wire};
 
-/// What all clients of a round told, and what no node may say.
+/// The history of all clients of a round, and the invalid replies that they received.
 #[derive(Debug)]
 pub(crate) struct Recorder {
-    /// Begins the names of all keys: a cluster may have those of an earlier history.
+    /// The prefix of all keys, because a cluster may still hold the keys of an earlier history.
     prefix: String,
     began: Instant,
     operations: Mutex<Vec<Operation>>,
     violations: Violations,
 }
 
-/// Clients of every node, each with one request at a time.
+/// Runs clients of all endpoints until `stop`, each with one request at a time.
 ///
-/// One whose connection has failed, or who was told nothing for as long as it has patience, goes to
-/// another endpoint; some go there for no reason. They ask in turns in text and in binary.
+/// A client reconnects to a random endpoint after a failure or a timeout, and sometimes by chance.
+/// Half of the clients use the text protocol, and half the binary one.
 pub(crate) fn load(ports: &[u16], rng: &mut Rng, recorder: &Recorder, stop: &AtomicBool) {
     thread::scope(|scope| {
         for id in 0..CLIENTS {
@@ -40,7 +40,7 @@ pub(crate) fn load(ports: &[u16], rng: &mut Rng, recorder: &Recorder, stop: &Ato
                         .get(usize::try_from(requests.below(97)).unwrap_or(0) % ports.len())
                         .unwrap_or(&0);
                     if wire.is_none() {
-                        // The next process may be another one, which proves nothing of the last.
+                        // A new connection may reach another process, whose replies settle nothing.
                         recorder.add(unsettled.drain(..));
                         wire = Wire::connect(protocol, port, patience).ok();
                     }
@@ -52,7 +52,7 @@ pub(crate) fn load(ports: &[u16], rng: &mut Rng, recorder: &Recorder, stop: &Ato
                     if !good || unsettled.is_empty() && requests.below(40) == 0 {
                         wire = None;
                     }
-                    // A pace, not a wait.
+                    // This sleep limits the rate.
                     thread::sleep(Duration::from_micros(requests.below(PACE_US)));
                 }
                 recorder.add(unsettled);
@@ -62,7 +62,7 @@ pub(crate) fn load(ports: &[u16], rng: &mut Rng, recorder: &Recorder, stop: &Ato
 }
 
 impl Recorder {
-    /// Nothing yet; the clock of the history starts.
+    /// Starts an empty history and its clock.
     pub(crate) fn new(prefix: &str) -> Self {
         Self {
             prefix: prefix.to_owned(),
@@ -72,11 +72,11 @@ impl Recorder {
         }
     }
 
-    /// What was recorded.
+    /// Returns the recorded history.
     ///
     /// # Errors
     ///
-    /// When a reply was none that a node may give.
+    /// When a client received an invalid reply.
     pub(crate) fn take(self) -> Result<Vec<Operation>> {
         self.violations.check()?;
         let keys: Vec<_> = Requests::keys(&self.prefix, self.elapsed()).collect();
@@ -103,7 +103,7 @@ impl Recorder {
         self.began.elapsed()
     }
 
-    /// Reads every key through the node at each of `ports`, when nobody else asks anything.
+    /// Reads every key through each of `ports`. All other clients must have stopped.
     ///
     /// # Errors
     ///
@@ -154,7 +154,7 @@ impl Recorder {
         Duration::from_micros(u64::try_from(gaps.max().unwrap_or_default()).unwrap_or(u64::MAX))
     }
 
-    /// Asks for one thing; false if the client is to go elsewhere.
+    /// Makes and records one request; returns false if the client must reconnect.
     ///
     /// If the endpoint does not know the outcome, the request goes to `unsettled`, and the client
     /// stays on its connection: once the same process has answered a later request, the earlier one
@@ -203,11 +203,11 @@ impl Recorder {
     }
 }
 
-/// As many in text as in binary.
+/// An even number, so that both protocols have equally many clients.
 const CLIENTS: u32 = 16;
-/// Of the first pairs of clients: less than the two seconds that an endpoint may take. The others
-/// wait until it says that it does not know the outcome.
+/// The timeouts of the first pairs of clients, below an endpoint's operation budget of two seconds.
+/// The other clients wait until the endpoint reports an unknown outcome.
 const PATIENCE: [Duration; 2] = [Duration::from_millis(300), Duration::from_millis(900)];
 const PATIENCE_LAST: Duration = Duration::from_secs(3);
-/// Between a reply and the next request, at most.
+/// The longest pause between a reply and the next request.
 const PACE_US: u64 = 24_000;

@@ -1,4 +1,4 @@
-//! What goes wrong: the rows of the fault matrix that real processes can be made to suffer.
+//! The faults of the fault matrix that can be injected into real processes.
 
 mod clients;
 mod clocks;
@@ -21,22 +21,22 @@ use super::ground::{Ground, Shape};
 /// One kind of fault.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Fault {
-    /// Of the row of the matrix, if it has one.
+    /// The number of the fault's row in the matrix, if it has one.
     row: &'static str,
     pub(crate) name: &'static str,
     needs: Needs,
     inflict: fn(&mut Site<'_>) -> Result<()>,
-    /// Whether the cluster must serve all the time, so that nothing else may happen.
+    /// Whether the fault must be the only one in its round, because the cluster must keep serving.
     pub(crate) alone: bool,
 }
 
-/// What a cluster must have for a fault.
+/// The property that a cluster must have for a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Needs {
     Nothing,
     /// Data directories.
     Directories,
-    /// Disks of the nodes' own.
+    /// A loop disk for each node.
     Disks,
     /// Disks that can be slow.
     SlowSyncs,
@@ -44,28 +44,28 @@ enum Needs {
     Clocks,
     /// More than three nodes.
     Five,
-    /// Nodes that forget who they were.
+    /// Nodes without data directories, which restart as new replicas.
     Memory,
 }
 
-/// One fault on its way.
+/// The context of one running fault.
 pub(crate) struct Site<'a> {
     pub(crate) ground: &'a Ground<'a>,
     pub(crate) rng: Rng,
-    /// How long it lasts.
+    /// The duration of the fault.
     lasts: Duration,
     fault: Fault,
     diary: &'a Diary<'a>,
 }
 
-/// What happened when, for people.
+/// A readable timeline of the events in a round.
 pub(crate) struct Diary<'a> {
     lines: Mutex<Vec<String>>,
     recorder: &'a Recorder,
 }
 
 impl Fault {
-    /// All that can happen to a cluster; of those, if `FAULT` is set, the ones with it in the name.
+    /// The faults that fit a cluster and, if `FAULT` is set, have its value in their names.
     pub(crate) fn all_of(ground: &Ground<'_>) -> Vec<Self> {
         let fits = |fault: &&Self| match fault.needs {
             Needs::Nothing => true,
@@ -80,12 +80,12 @@ impl Fault {
         FAULTS.iter().filter(fits).filter(|fault| fault.name.contains(&told)).copied().collect()
     }
 
-    /// Lets it happen from its beginning to its end.
+    /// Injects the fault after a random delay, and returns when the fault is over.
     pub(crate) fn happen(self, ground: &Ground<'_>, mut rng: Rng, diary: &Diary<'_>) -> Result<()> {
         let begins = Duration::from_millis(rng.below(BEGINS_MAX_MS));
         let long = if ground.patient && rng.below(10) == 0 { LONG_FACTOR } else { 1 };
         let lasts = Duration::from_millis(LASTS_MIN_MS + rng.below(LASTS_MORE_MS * long));
-        // Not a wait: when it begins is what was drawn.
+        // This sleep staggers the faults of a round.
         thread::sleep(begins);
         let mut site = Site { ground, rng, lasts, fault: self, diary };
         (self.inflict)(&mut site)
@@ -99,24 +99,24 @@ impl std::fmt::Display for Fault {
 }
 
 impl Site<'_> {
-    /// Lets the fault last.
+    /// Sleeps for the duration of the fault.
     fn last(&self) {
         thread::sleep(self.lasts);
     }
 
-    /// One of `all` at least.
+    /// A random, non-empty subset of `all`.
     fn some(&mut self, all: Range<usize>) -> Vec<usize> {
         let certain = all.start + self.rng.index(all.len());
         all.filter(|one| *one == certain || self.rng.below(2) == 0).collect()
     }
 
-    /// Says what has just been done, and to whom.
+    /// Records an action of this fault, and the affected node, in the diary.
     fn note(&self, node: Option<usize>, what: &str) {
         let name = node.map_or("", |node| self.ground.fleet.name(node));
         self.diary.note(&format!("{}: {name} {what}", self.fault));
     }
 
-    /// Says that the fault found nobody.
+    /// Records that no node was available for the fault.
     fn nobody(&self) -> Result<()> {
         self.note(None, "nobody is left for it");
         Ok(())
@@ -124,18 +124,16 @@ impl Site<'_> {
 }
 
 impl<'a> Diary<'a> {
-    /// An empty one, with the clock of what clients are told.
+    /// An empty diary that shares the clock of the clients' history.
     pub(crate) fn new(recorder: &'a Recorder) -> Self {
         Self { lines: Mutex::default(), recorder }
     }
 
-    /// Writes down something.
     pub(crate) fn note(&self, what: &str) {
         let line = format!("{:8.3} s {what}", self.recorder.elapsed().as_secs_f64());
         self.lines.lock().unwrap_or_else(PoisonError::into_inner).push(line);
     }
 
-    /// All of it.
     pub(crate) fn text(&self) -> String {
         self.lines.lock().unwrap_or_else(PoisonError::into_inner).join("\n")
     }
@@ -150,7 +148,7 @@ const fn fault(
     Fault { row, name, needs, inflict, alone: false }
 }
 
-/// The numbers are those of the rows of the fault matrix; some faults came after it.
+/// The numbers are rows of the fault matrix, which does not list every fault.
 const FAULTS: &[Fault] = &[
     fault("1", "kill the leader", Needs::Nothing, processes::kill_leader),
     fault("2", "kill a follower", Needs::Nothing, processes::kill_follower),
@@ -196,5 +194,5 @@ const FAULTS: &[Fault] = &[
 const BEGINS_MAX_MS: u64 = 3000;
 const LASTS_MIN_MS: u64 = 300;
 const LASTS_MORE_MS: u64 = 3700;
-/// How much longer some faults last in a long run.
+/// The factor by which some faults last longer in a long run.
 const LONG_FACTOR: u64 = 8;

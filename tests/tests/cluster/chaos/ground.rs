@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use super::ballast;
 
-/// Nodes, and what they stand on.
+/// The nodes and agents, with their network, disks and clocks.
 #[derive(Debug)]
 pub(crate) struct Ground<'a> {
     pub(crate) fleet: Fleet,
@@ -23,35 +23,35 @@ pub(crate) struct Ground<'a> {
     pub(crate) clocks: bool,
     /// Whether some faults last long.
     pub(crate) patient: bool,
-    /// Held by the fault that a node's process suffers from.
+    /// One lock per node, held by the fault that acts on the node's process.
     claims: Vec<Mutex<()>>,
-    /// Held while a node has lost what it had: not more than one may.
+    /// This lock is held while a node lacks its data, because only one node at a time may.
     losing: Mutex<()>,
-    /// Held while wall clocks are wrong, and while all nodes are down: the first to come back
-    /// believes its own.
+    /// This lock is held while wall clocks are wrong, and while all nodes are down. The two must
+    /// not overlap, because after a full restart the first leader trusts its wall clock.
     timing: Mutex<()>,
     disks: Vec<LoopDisk>,
-    /// Of each node, where disks can be slow.
+    /// The sync delay of each node; empty if the disks cannot be slow.
     syncs: Vec<SlowSyncs>,
     agents: Vec<Agent>,
-    /// Whether clients ask the agents alone.
+    /// Whether clients use only the agents.
     pub(crate) through_agents: bool,
-    /// Last: files go after those who use them.
+    /// This field is dropped last, so that the files outlive the processes and mounts.
     dir: TempDir,
 }
 
-/// What a cluster is made of.
+/// The size and storage of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shape {
     /// Three nodes, each with a disk of its own, which can lose power.
     Disks,
     /// Three nodes in memory.
     Memory,
-    /// Five nodes with directories, acknowledged when the operating system has it.
+    /// Five nodes with data directories and `--durability os`.
     Five,
 }
 
-/// Whom a fault is for.
+/// The role of the node that a fault targets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Whom {
     Leader,
@@ -59,14 +59,14 @@ pub(crate) enum Whom {
     Anyone,
 }
 
-/// The right to do something to a node's process.
+/// Exclusive access to a node's process.
 pub(crate) struct Claim<'a> {
     pub(crate) node: usize,
     _guard: MutexGuard<'a, ()>,
 }
 
 impl<'a> Ground<'a> {
-    /// Starts a cluster and waits until it is whole.
+    /// Starts a cluster and waits until it is healthy.
     pub(crate) fn form(
         shape: Shape,
         clocks: bool,
@@ -85,7 +85,7 @@ impl<'a> Ground<'a> {
         let free = || (0..shape.nodes()).map(|_| Mutex::new(())).collect();
         let mut syncs = Vec::new();
         for node in 0..shape.nodes() {
-            // Both need a library of their own before the C library, and there can be one.
+            // Wrong clocks and slow syncs each set `LD_PRELOAD`, so a node cannot have both.
             if clocks {
                 fleet.wrap(node, &clock(&dir, node).words());
             } else if shape != Shape::Memory {
@@ -123,14 +123,12 @@ impl<'a> Ground<'a> {
         let agents = agents.map(|number| Agent::start_apart(number, &peers, ground.dir()));
         ground.agents = agents.collect::<Result<_>>()?;
         if shape == Shape::Memory {
-            // From here on the log does not go back to the beginning: whoever comes back with
-            // nothing needs a snapshot.
+            // Force a purge of the log, so that a node that restarts empty needs a snapshot.
             ballast::write(ground.fleet.client_port(0), MEMORY_LOG_LEN)?;
         }
         Ok(ground)
     }
 
-    /// All nodes.
     pub(crate) fn nodes(&self) -> std::ops::Range<usize> {
         0..self.shape.nodes()
     }
@@ -163,7 +161,7 @@ impl<'a> Ground<'a> {
         self.fleet.wait_ready(node, WHOLE_WITHIN)
     }
 
-    /// Waits until every node is a member that votes and serves, in the eyes of all.
+    /// Waits until all nodes are ready, and report each other as voters.
     pub(crate) fn wait_whole(&self) -> Result<()> {
         self.fleet.wait_members(&self.fleet.all(), WHOLE_WITHIN)
     }
@@ -173,13 +171,13 @@ impl<'a> Ground<'a> {
         self.fleet.wait_equal(&self.fleet.all(), WHOLE_WITHIN)
     }
 
-    /// Whoever leads, as far as anybody says so now.
+    /// The leader according to the first unclaimed node that knows one.
     pub(crate) fn leader(&self) -> Option<usize> {
         let mut free = self.nodes().filter(|node| self.try_claim(*node).is_some());
         free.find_map(|node| self.fleet.seen_leader(node).ok())
     }
 
-    /// A node of that kind that nothing else is done to; none if there is none.
+    /// Claims a random unclaimed node with the role `whom`, if there is such a node.
     pub(crate) fn claim(&self, whom: Whom, rng: &mut Rng) -> Option<Claim<'_>> {
         let leader = self.leader();
         let fits = |node: usize| match whom {
@@ -192,34 +190,32 @@ impl<'a> Ground<'a> {
         nodes.find_map(|node| self.try_claim(node).filter(|_| fits(node)))
     }
 
-    /// All nodes, or none if something else goes on for long.
+    /// Claims all nodes; fails if another fault holds one for too long.
     pub(crate) fn claim_all(&self) -> Result<Vec<Claim<'_>>> {
         self.nodes().map(|node| self.claim_one(node)).collect()
     }
 
-    /// One certain node, when nothing else is done to it any more.
+    /// Claims `node`, waiting until no other fault holds it.
     pub(crate) fn claim_one(&self, node: usize) -> Result<Claim<'_>> {
         wait_for("a node that is left alone", WHOLE_WITHIN, || {
             self.try_claim(node).with_context(|| self.fleet.name(node).to_owned())
         })
     }
 
-    /// The right to have one node lose what it has.
+    /// Takes the lock that a fault needs to make a node lose its data.
     pub(crate) fn may_lose(&self) -> MutexGuard<'_, ()> {
         self.losing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The right to set clocks, or to have them believed.
+    /// Takes the lock that a fault needs to set clocks, or to restart all nodes at once.
     pub(crate) fn may_time(&self) -> MutexGuard<'_, ()> {
         self.timing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The disk of a node.
     pub(crate) fn disk(&self, node: usize) -> Result<&LoopDisk> {
         self.disks.get(node).context("it has no disk of its own")
     }
 
-    /// The data directory of a node.
     pub(crate) fn data_dir(&self, node: usize) -> PathBuf {
         let own = || self.dir.path().join(format!("data{node}"));
         self.disks.get(node).map_or_else(own, |disk| disk.path().join("data"))
@@ -230,12 +226,12 @@ impl<'a> Ground<'a> {
         self.dir.path()
     }
 
-    /// Sets the wall clock of a node so far ahead or back; it sees that at once.
+    /// Sets a node's wall clock ahead by `by`, or behind if `back`, with immediate effect.
     pub(crate) fn set_clock(&self, node: usize, by: Duration, back: bool) -> Result<()> {
         if self.clocks { clock(&self.dir, node).set(by, back) } else { Ok(()) }
     }
 
-    /// Lets each sync of a node take so much longer.
+    /// Delays each later sync of a node by `delay`.
     pub(crate) fn set_syncs(&self, node: usize, delay: Duration) -> Result<()> {
         self.syncs.get(node).context("its disk cannot be slow")?.set(delay)
     }
@@ -245,7 +241,7 @@ impl<'a> Ground<'a> {
         !self.syncs.is_empty()
     }
 
-    /// Ends whatever may still go on, when all faults have ended.
+    /// Undoes leftover partitions, clock offsets and pauses, after all faults have ended.
     pub(crate) fn heal(&self) -> Result<()> {
         self.partitions.heal()?;
         for node in self.nodes() {
@@ -255,7 +251,7 @@ impl<'a> Ground<'a> {
         Ok(())
     }
 
-    /// Ends a cluster that did well.
+    /// Checks that no node has exited or panicked, and stops the cluster.
     pub(crate) fn finish(self) -> Result<()> {
         for node in self.nodes() {
             ensure!(self.fleet.is_up(node), "{} has ended", self.fleet.name(node));
@@ -282,10 +278,9 @@ impl<'a> Ground<'a> {
 }
 
 impl Shape {
-    /// In the order in which they are played.
+    /// All shapes, in the order in which they are tested.
     pub(crate) const ALL: [Self; 3] = [Self::Disks, Self::Memory, Self::Five];
 
-    /// How many nodes.
     pub(crate) fn nodes(self) -> usize {
         match self {
             Self::Disks | Self::Memory => 3,
@@ -298,10 +293,10 @@ fn clock(dir: &TempDir, node: usize) -> WallClock {
     WallClock::new(dir.path().join(format!("clock{node}")))
 }
 
-/// Some may be cut off, and there are others.
+/// There are enough agents that some can be cut off while others serve.
 pub(crate) const AGENTS: usize = 4;
-/// Far more than it needs: the machine may be busy, and correctness is what is judged.
+/// A generous timeout, because the machine may be busy and only correctness is tested.
 const WHOLE_WITHIN: Duration = Duration::from_secs(60);
-/// More than a log in memory may be.
+/// More bytes than a log in memory keeps.
 const MEMORY_LOG_LEN: usize = 16 * 1024 * 1024;
 const DISK_LEN: u64 = 512 * 1024 * 1024;

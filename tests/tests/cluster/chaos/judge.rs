@@ -1,4 +1,4 @@
-//! Whether a history can be explained: the quick judge, and then the judge of record.
+//! Checks that a history is linearizable, first with `oracle::check` and then with Porcupine.
 
 use std::fs::{self, File};
 use std::io::BufWriter;
@@ -10,26 +10,26 @@ use oracle::porcupine::{Judgement, Porcupine, PorcupineError};
 use oracle::{Limits, Operation, Verdict, write_jsonl};
 use tempfile::TempDir;
 
-/// Both judges.
+/// The two linearizability checkers.
 #[derive(Debug)]
 pub(crate) struct Judge {
-    /// None without Go.
+    /// Porcupine is available only if Go is installed.
     porcupine: Option<Porcupine>,
     dir: TempDir,
     clock_slack_us: u64,
 }
 
-/// What they say.
+/// The combined verdict of the checkers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Finding {
     Linearizable,
-    /// One of them gave up, and the other found nothing.
+    /// No violation was found, but the last checker to run gave up.
     Undecided(String),
     Violation(String),
 }
 
 impl Judge {
-    /// Builds porcupine where there is Go.
+    /// Builds Porcupine if Go is installed.
     pub(crate) fn build() -> Result<Self> {
         let dir = tempfile::tempdir()?;
         let porcupine = match Porcupine::build(dir.path()) {
@@ -43,12 +43,11 @@ impl Judge {
         Ok(Self { porcupine, dir, clock_slack_us: CLOCK_SLACK_US })
     }
 
-    /// With another idea of how far an expiry may be from what was asked for.
+    /// Sets how far the time of an expiry may differ from the requested one.
     pub(crate) fn with_slack(self, clock_slack_us: u64) -> Self {
         Self { clock_slack_us, ..self }
     }
 
-    /// Judges one history.
     pub(crate) fn judge(&self, history: &[Operation]) -> Result<Finding> {
         let limits = Limits { clock_slack_us: self.clock_slack_us, ..Limits::default() };
         let undecided = match oracle::check(history, limits) {
@@ -76,7 +75,7 @@ impl Judge {
     }
 }
 
-/// Keeps a history, and what the nodes said, for people, in the target directory; says where.
+/// Saves a history and the nodes' logs in the target directory, and returns the path.
 pub(crate) fn keep(
     name: &str,
     history: &[Operation],
@@ -97,7 +96,8 @@ fn write(file: &Path, history: &[Operation]) -> Result<()> {
     Ok(write_jsonl(BufWriter::new(to), history)?)
 }
 
-/// A deadline is exact to the millisecond, in cluster time. That goes with the leader's monotonic
-/// clock, and may fall behind by what a message needs that sets the clock of a node that started.
+/// The tolerance for expiry. A deadline is exact to the millisecond in cluster time, which follows
+/// the leader's monotonic clock. Cluster time may fall behind by the latency of the message that
+/// sets the clock of a restarted node.
 const CLOCK_SLACK_US: u64 = 1_000_000;
 const PORCUPINE_MS: u64 = 60_000;

@@ -1,4 +1,4 @@
-//! What clients ask: everything, on few keys, so that requests meet.
+//! Random requests of all kinds, on few keys so that they conflict.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,19 +11,19 @@ use oracle::{Input, Output, Ttl};
 #[derive(Debug)]
 pub(crate) struct Requests {
     client: u32,
-    /// Begins the names of all keys.
+    /// The prefix of all keys.
     prefix: String,
     rng: Rng,
-    /// Binary has no exptime in the past.
+    /// The protocol matters because the binary one has no negative exptime.
     protocol: Protocol,
-    /// Makes values that nobody else writes.
+    /// A counter that makes each written value unique.
     written: u64,
-    /// The token that this client saw last under a key.
+    /// The last cas unique that this client saw for each key.
     tokens: BTreeMap<String, u64>,
 }
 
 impl Requests {
-    /// For one client, which draws from `rng`; `prefix` is that of all keys of a history.
+    /// All clients of a history must have the same `prefix`.
     pub(crate) fn new(client: u32, prefix: &str, rng: Rng, protocol: Protocol) -> Self {
         Self {
             client,
@@ -35,10 +35,10 @@ impl Requests {
         }
     }
 
-    /// The next one, at a time since the load began.
+    /// Draws the next request; `at` is the time since the load began.
     ///
-    /// The keys are others every few seconds, and the ones before for some of the requests: short
-    /// histories are judged fast, and what one fault leaves unknown is soon left behind.
+    /// The set of keys changes every [`ERA_S`] seconds, because short histories are checked fast
+    /// and unknown outcomes are soon left behind. Some requests use the previous set.
     pub(crate) fn draw(&mut self, at: Duration) -> (String, Input) {
         self.written += 1;
         let value = format!("v{}-{}", self.client, self.written);
@@ -65,7 +65,7 @@ impl Requests {
         }
     }
 
-    /// All keys that anybody can have asked for so long after the load began.
+    /// All keys that clients can have used up to the time `at`.
     pub(crate) fn keys(prefix: &str, at: Duration) -> impl Iterator<Item = String> {
         let names = [("counter", 2), ("text", 2), ("key", 6)];
         let names = names.into_iter().flat_map(|(name, count)| (0..count).map(move |n| (name, n)));
@@ -75,12 +75,12 @@ impl Requests {
         })
     }
 
-    /// Below `bound`, from the same source.
+    /// A random number below `bound`, from this client's generator.
     pub(crate) fn below(&mut self, bound: u64) -> u64 {
         self.rng.below(bound)
     }
 
-    /// Remembers a token for a later cas.
+    /// Remembers a cas unique for a later `cas`.
     pub(crate) fn take_in(&mut self, key: &str, output: &Output) {
         if let Output::Value { cas: Some(cas), .. } = output {
             self.tokens.insert(key.to_owned(), *cas);
@@ -94,7 +94,7 @@ impl Requests {
             _ => Ttl::Millis(1000 * (1 + self.rng.below(4))),
         };
         if self.rng.below(80) == 0 {
-            // Mostly it is no number.
+            // These keys rarely hold a number, so this request tests the error reply.
             return Input::Incr { by: 7 };
         }
         let token = self.tokens.get(key).copied();
@@ -102,8 +102,8 @@ impl Requests {
     }
 }
 
-/// In place of a key: the request is a `flush_all`.
+/// The pseudo key that marks a request as `flush_all`.
 pub(crate) const EVERY_KEY: &str = "*";
-/// Of one client's requests.
+/// On average, one in this many requests of a text client is a `flush_all`.
 const FLUSH_EVERY: u64 = 1000;
 const ERA_S: u64 = 3;

@@ -1,5 +1,5 @@
-//! One round: clients ask, some faults happen, all heals, everything is read once more, and what
-//! everybody was told is judged.
+//! One round: faults happen under load, the cluster heals, every key is read once more, and the
+//! history is checked.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -15,21 +15,21 @@ use super::ground::{Ground, Shape};
 use super::judge::{Finding, Judge, keep};
 use super::wait_for_answers;
 
-/// What a round came to.
+/// The result of a round.
 #[derive(Debug, Clone)]
 pub(crate) struct Told {
-    /// Answers a second, while clients asked.
+    /// Replies per second while the load ran.
     pub(crate) rate: f64,
     pub(crate) answered: usize,
     pub(crate) unknown: usize,
     pub(crate) finding: Finding,
 }
 
-/// Plays a round; `name` is for people.
+/// Plays a round. `name` labels its output and is the prefix of its keys.
 ///
 /// # Errors
 ///
-/// When the cluster does not become whole, or a reply cannot be explained.
+/// When the cluster does not become healthy, or the history is not linearizable.
 pub(crate) fn play(
     name: &str,
     ground: &Ground<'_>,
@@ -68,7 +68,7 @@ pub(crate) fn play(
     Ok(told)
 }
 
-/// Returns how many answers there were a second.
+/// Runs the faults under load, and returns the replies per second.
 fn under_load(
     ground: &Ground<'_>,
     faults: &[Fault],
@@ -114,7 +114,7 @@ fn under_load(
 }
 
 impl Told {
-    /// Whether the history was judged whole.
+    /// Whether the history was proven linearizable, and not left undecided.
     pub(crate) fn counts(&self) -> bool {
         self.finding == Finding::Linearizable
     }
@@ -128,6 +128,6 @@ impl std::fmt::Display for Told {
     }
 }
 
-/// Answers after everything has healed.
+/// The number of replies to wait for after the cluster has healed.
 const MORE: usize = 500;
 const ANSWERS_WITHIN: Duration = Duration::from_secs(30);

@@ -7,30 +7,30 @@ use oracle::{Input, Output, Ttl};
 
 use super::requests::EVERY_KEY;
 
-/// One connection, which asks one thing at a time.
+/// A connection with one request in flight at a time.
 #[derive(Debug)]
 pub(crate) enum Wire {
     Text(TextClient),
     Binary(BinaryClient),
 }
 
-/// What is known of a request that has no good reply.
+/// The fate of a request that failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Fate {
-    /// It was not done, and never will be: the node has said so.
+    /// The request has not taken effect, and never will.
     NotDone,
-    /// The endpoint cannot say whether it was done.
+    /// The endpoint replied that the outcome is unknown.
     Unknown,
-    /// It may have been done, or be done one day.
+    /// No reply arrived: the request may have taken effect, or may do so at any later time.
     Unanswered,
-    /// No node may say this.
+    /// The reply is invalid.
     Broken(String),
 }
 
 type Result<T> = std::result::Result<T, ClientError>;
 
 impl Wire {
-    /// Connects to a port of this machine, for replies within `patience`.
+    /// Connects to a port of this machine, with `patience` as the timeout for replies.
     pub(crate) fn connect(protocol: Protocol, port: u16, patience: Duration) -> Result<Self> {
         match protocol {
             Protocol::Text => TextClient::connect_within(port, patience).map(Self::Text),
@@ -38,7 +38,7 @@ impl Wire {
         }
     }
 
-    /// Asks, and waits for the reply.
+    /// Sends a request and waits for the reply.
     pub(crate) fn ask(&mut self, key: &str, input: &Input) -> Result<Output> {
         match self {
             Self::Text(client) => text(client, key, input),
@@ -48,7 +48,6 @@ impl Wire {
 }
 
 impl Fate {
-    /// What an error leaves known.
     pub(crate) fn of(error: &ClientError) -> Self {
         match error {
             ClientError::Connect(_) => Self::NotDone,
@@ -131,7 +130,7 @@ fn binary(client: &mut BinaryClient, key: &str, input: &Input) -> Result<Output>
     meaning(input, &reply).ok_or_else(|| reply.refused())
 }
 
-/// `None` for an error.
+/// Translates a binary reply; `None` for an error status.
 fn meaning(input: &Input, reply: &BinaryReply) -> Option<Output> {
     let reads = matches!(input, Input::Get | Input::Gets | Input::Gat { .. });
     let stores_new = matches!(input, Input::Add { .. });
@@ -159,12 +158,13 @@ fn meaning(input: &Input, reply: &BinaryReply) -> Option<Output> {
     Some(output)
 }
 
-/// Delta, an initial value, and the exptime that asks for none to be stored.
+/// The extras of incr and decr: delta, initial value, and the exptime that forbids creating an
+/// item.
 fn no_initial(by: u64) -> Vec<u8> {
     [&by.to_be_bytes()[..], &[0; 8], &[0xff; 4]].concat()
 }
 
-/// Whole seconds.
+/// The exptime for `ttl`, rounded down to seconds.
 fn exptime(ttl: Ttl) -> i32 {
     match ttl {
         Ttl::Never => 0,
@@ -173,7 +173,7 @@ fn exptime(ttl: Ttl) -> i32 {
     }
 }
 
-/// What a node says that has done nothing and never will.
+/// The error texts that guarantee that a request never takes effect.
 const NOT_DONE: [&str; 4] = [
     "node is shutting down",
     "no quorum",

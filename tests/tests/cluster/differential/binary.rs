@@ -1,4 +1,4 @@
-//! Commands of the binary protocol, and what comes back.
+//! Generates commands of the binary protocol, and parses the replies.
 
 use anyhow::{Context, Result, bail, ensure};
 use cluster_tests::Rng;
@@ -8,8 +8,8 @@ use super::{CasWanted, Command, Known, Protocol, Replies, addition, key, value};
 pub(crate) struct Binary;
 
 impl Binary {
-    /// Get, getk, gat, gatk; set, add, replace; append, prepend; delete; incr, decr, with their quiet
-    /// forms; touch; noop; two that nobody knows. Some more than once.
+    /// Get, getk, gat, gatk; set, add, replace; append, prepend; delete; incr, decr, with their
+    /// quiet forms; touch; noop; two unknown opcodes. Repeated opcodes are drawn more often.
     const OPCODES: [u8; 34] = [
         0x00, 0x09, 0x0c, 0x0d, 0x1d, 0x1e, 0x23, 0x24, 0x01, 0x11, 0x02, 0x12, 0x03, 0x13, 0x0e,
         0x19, 0x0f, 0x1a, 0x04, 0x14, 0x05, 0x15, 0x06, 0x16, 0x1c, 0x0a, 0x1b, 0x30, 0x01, 0x01,
@@ -37,7 +37,7 @@ impl Protocol for Binary {
         match opcode {
             0x01..=0x03 | 0x11..=0x13 => {
                 extras.extend(u32::try_from(rng.below(3)).unwrap_or(0).to_be_bytes());
-                // An add of what is over already is answered here like a read, without a CAS unique.
+                // The cluster answers an add of an expired item like a read, without a cas unique.
                 let expiry = match (opcode, Self::expiry(rng)) {
                     (0x02 | 0x12, LONG_AGO) => 0,
                     (_, expiry) => expiry,
@@ -52,7 +52,7 @@ impl Protocol for Binary {
             }
             0x0e | 0x0f | 0x19 | 0x1a => data = addition(rng),
             0x1c..=0x1e | 0x23 | 0x24 => extras.extend(Self::expiry(rng).to_be_bytes()),
-            // memcached 1.6.18 stops listening behind an unknown opcode with a body.
+            // memcached 1.6.18 stops reading after an unknown opcode with a body.
             0x08 | 0x18 | 0x0a | 0x1b | 0x30 => key.clear(),
             _ => {}
         }
@@ -68,7 +68,7 @@ impl Protocol for Binary {
             _ => CasWanted::Zero,
         };
         let after = [extras, key.clone().into_bytes(), data].concat();
-        // Where a key is missing, memcached makes a counter although another CAS was named; we do not.
+        // memcached creates a missing counter even if a cas unique is given; the cluster does not.
         let counts = matches!(opcode, 0x05 | 0x06 | 0x15 | 0x16);
         let wanted = if counts { CasWanted::Zero } else { wanted };
         Command { before, cas: Some((key, wanted)), after, first: counts }
@@ -82,7 +82,7 @@ impl Protocol for Binary {
             bytes.extend(cas.to_be_bytes());
             bytes.extend(after);
         }
-        // Keys are asked for by name, so that every version's CAS is seen.
+        // Read the keys with getkq, whose reply has the key, to learn their cas uniques.
         for key in (0..6).map(|number| format!("k{number}")) {
             bytes.extend([
                 0x80, 0x0d, 0, 2, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,

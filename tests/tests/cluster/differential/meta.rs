@@ -1,8 +1,8 @@
-//! Meta commands, and what comes back.
+//! Generates meta commands, and parses the replies.
 //!
-//! Drawn as memcached 1.6.18 understands them: without what 1.6.45 added (`E`, `x`, `N` of `ms`, `C`
-//! of `mg`) and without errors, for which it has other words. Not asked for either: `h` and `l`, which
-//! a node knows of itself alone.
+//! The commands suit memcached 1.6.18. They avoid the flags that 1.6.45 has in addition (`E`, `x`,
+//! `N` of `ms`, `C` of `mg`), and errors, whose texts differ. They also avoid `h` and `l`, because
+//! a node knows only its own accesses.
 
 use anyhow::{Context, Result};
 use cluster_tests::Rng;
@@ -16,7 +16,7 @@ impl Meta {
         let (key, base64) = Self::key(rng);
         let change = match rng.below(12) {
             0 => rng.pick(&[" T100", " T0", " T1893456000"]),
-            // memcached calls what it makes by the bytes of its key, whatever they are.
+            // memcached returns the key of an item created by `N` as raw bytes, not in base64.
             1 | 2 if base64.is_empty() => rng.pick(&[" N100", " N0"]),
             3 | 4 => rng.pick(&[" R60", " R200", " R0"]),
             _ => "",
@@ -27,7 +27,7 @@ impl Meta {
 
     fn store(rng: &mut Rng) -> Command {
         let (key, base64) = Self::key(rng);
-        // memcached forgets what an item is called when something is appended to it.
+        // memcached forgets that a key is base64 when a value is appended or prepended.
         let modes: &[_] = match base64 {
             "" => &["", " MS", " ME", " MR", " MA", " MP"],
             _ => &["", " MS", " ME", " MR"],
@@ -53,7 +53,8 @@ impl Meta {
         Self::command(format!("md {key}{base64}{shown}{stale}"), Self::cas(rng, &key))
     }
 
-    /// On keys of its own: memcached forgets that an item was stale when its number gets longer.
+    /// Arithmetic has its own keys, because memcached forgets that an item was stale when its
+    /// number gets longer.
     fn arithmetic(rng: &mut Rng) -> Command {
         let key = rng.pick(&["n0", "n1"]);
         match rng.below(8) {
@@ -71,7 +72,7 @@ impl Meta {
         let delta = rng.pick(&["", " D1", " D100", " D1000"]);
         let create = rng.pick(&["", "", " N0", " N100 J13", " J5"]);
         let shown = Self::shown(rng, &[" v", " t", " q"]);
-        // Without T: when a number gets longer, memcached sets the deadline of the item that was.
+        // `T` is not used: when a number gets longer, memcached sets the deadline on the old item.
         let line = format!("ma {key}{shown}{mode}{delta}{create}");
         Command { first: true, ..Self::command(line, Self::cas(rng, key)) }
     }
@@ -93,7 +94,7 @@ impl Meta {
         Command { before: line.into_bytes(), cas, after: b"\r\n".to_vec(), first: false }
     }
 
-    /// And the flag for one in base64. Each is always called the same.
+    /// A key, and the flag ` b` if the key is in base64. Each key always has the same encoding.
     fn key(rng: &mut Rng) -> (String, &'static str) {
         match rng.below(16) {
             // "a key" and "b\nkey".
@@ -104,7 +105,7 @@ impl Meta {
         }
     }
 
-    /// Some of what can be shown, in any order; the version always with its key.
+    /// Random return flags in random order. `c` comes with `k`, so that a cas unique has its key.
     fn shown(rng: &mut Rng, more: &[&'static str]) -> String {
         let mut all = [" k", " c"].to_vec();
         all.extend(more);
@@ -177,7 +178,7 @@ impl Protocol for Meta {
                         replies.bytes.extend_from_slice(b"cCAS ");
                         replies.cas.push((key.to_owned(), cas.parse()?));
                     }
-                    // They count seconds from different moments.
+                    // The two servers count seconds from different moments.
                     Some(("t", left)) if left.parse::<u64>().is_ok() => {
                         replies.bytes.extend_from_slice(b"tLEFT ");
                     }

@@ -1,4 +1,4 @@
-//! Commands of the text protocol, and what comes back.
+//! Generates commands of the text protocol, and parses the replies.
 
 use anyhow::{Context, Result};
 use cluster_tests::Rng;
@@ -58,7 +58,7 @@ impl Text {
             14..16 => format!("decr {key} {}{noreply}", Self::delta(rng)),
             16..18 => format!("delete {key}{}{noreply}", rng.pick(&["", "", " 0", " 5", " a b"])),
             18..20 => format!("touch {key} {}{noreply}", Self::expiry(rng)),
-            // None for later: in memcached 1.6.18 that takes back the one before.
+            // No flush is delayed, because in memcached 1.6.18 that undoes the previous flush.
             20 => match rng.below(8) {
                 0 => format!("flush_all{}", rng.pick(&["", " 0", " noreply", " -1", " abc"])),
                 _ => format!("get {key}"),
@@ -106,8 +106,8 @@ impl Protocol for Text {
         }
         let end = rng.pick(&["\r\n", "\r\n", "\r\n", "\n"]);
         let before = format!("{}{end}", Self::other(rng)).into_bytes();
-        // A get with a key that is too long makes it forget them; and as long as one of them holds a
-        // value, arithmetic does not pad the new one to the old one's length.
+        // A get with an overlong key makes memcached discard its unsent replies. While an unsent
+        // reply references a value, arithmetic does not pad the new value to the old length.
         let first =
             before.len() > 251 || before.starts_with(b"incr") || before.starts_with(b"decr");
         Command { before, cas: None, after: Vec::new(), first }
@@ -122,7 +122,7 @@ impl Protocol for Text {
             }
             bytes.extend(after);
         }
-        // A value that is too short takes what follows: enough of it that the end is still read.
+        // A value that is too short consumes the next bytes. This filler protects the end marker.
         bytes.extend_from_slice(&b"get nobody\r\n".repeat(4));
         bytes.extend_from_slice(
             b"gets k0 k1 k2 k3 k4 k5\r\nset end 0 0 3 noreply\r\nEND\r\nget end\r\n",

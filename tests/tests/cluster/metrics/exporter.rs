@@ -1,6 +1,6 @@
-//! prometheus/memcached_exporter itself, which asks a server's client port and tells Prometheus.
+//! Runs prometheus/memcached_exporter, which turns a server's `stats` into Prometheus metrics.
 //!
-//! Built by the `go` in PATH from `tests/exporter`, which says of what.
+//! The `go` in `PATH` builds the version that `tests/exporter/go.mod` pins.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use super::scrape::{Scrape, family};
 
-/// One that runs, and the server it asks.
+/// A running exporter.
 pub(crate) struct Exporter {
     port: u16,
     process: Process,
@@ -35,7 +35,7 @@ impl Exporter {
         Ok(program)
     }
 
-    /// Starts it for the server at a client port.
+    /// Starts an exporter for the server at the client port `server`.
     pub(crate) fn start(program: &Path, server: u16) -> Result<Self> {
         let (port, log) = (free_port()?, tempfile::tempdir()?);
         let args = [
@@ -50,7 +50,7 @@ impl Exporter {
         Ok(exporter)
     }
 
-    /// What it tells of the server; that it found nothing wrong is checked.
+    /// Returns the exporter's metrics about the server, and checks that `memcached_up` is 1.
     pub(crate) fn scrape(&self) -> Result<Scrape> {
         let reply = http::get(self.port, "/metrics")?;
         ensure!(reply.code == 200, "{} {}", reply.code, reply.body);
@@ -66,7 +66,7 @@ impl Exporter {
     }
 }
 
-/// Checks that a node says of itself what the exporter says of it, and nothing else under its names.
+/// Checks that a node's own `memcached_*` series match the exporter's, in both directions.
 pub(crate) fn expect_same(exporter: &Scrape, own: &Scrape) -> Result<()> {
     for series in exporter.series() {
         let (theirs, value) = (exporter.value(series)?, own.value(series)?);
@@ -83,10 +83,10 @@ pub(crate) fn expect_same(exporter: &Scrape, own: &Scrape) -> Result<()> {
     Ok(())
 }
 
-/// Of 0.15, which this is not.
+/// Series of exporter 0.15 that the pinned version lacks.
 const NEWER: [&str; 1] = ["memcached_direct_reclaims_total"];
 
-/// Go on between two looks, or by looking: it connects each time.
+/// Series that change between two scrapes, with time or through the exporter's own connection.
 const MOVING: [&str; 7] = [
     "memcached_current_connections",
     "memcached_uptime_seconds",

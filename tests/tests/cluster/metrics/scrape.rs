@@ -14,14 +14,14 @@ pub(crate) struct Scrape {
 }
 
 impl Scrape {
-    /// Asks an admin port.
+    /// Scrapes an admin port.
     pub(crate) fn of(port: u16) -> Result<Self> {
         let reply = http::get(port, "/metrics")?;
         ensure!(reply.code == 200, "{} {}", reply.code, reply.body);
         Self::parse(reply.body)
     }
 
-    /// Whatever Prometheus would refuse, and a family without HELP and TYPE, is an error.
+    /// Parses the text format. Malformed lines, duplicates and missing HELP or TYPE are errors.
     pub(crate) fn parse(text: String) -> Result<Self> {
         let (mut series, mut types) = (BTreeMap::new(), BTreeMap::new());
         let mut helped = None;
@@ -60,12 +60,12 @@ impl Scrape {
         self.types.get(family(series)).map(String::as_str)
     }
 
-    /// Every series there is.
+    /// The names of all series.
     pub(crate) fn series(&self) -> impl Iterator<Item = &str> {
         self.series.keys().map(String::as_str)
     }
 
-    /// Checks some whole numbers.
+    /// Checks that each series has the given integer value.
     pub(crate) fn expect(&self, wanted: &[(&str, u64)]) -> Result<()> {
         for (series, want) in wanted {
             let have = self.value(series)?;
@@ -82,7 +82,7 @@ pub(crate) fn family(series: &str) -> &str {
     series.split('{').next().unwrap_or_default()
 }
 
-/// Their order means nothing.
+/// Sorts the labels of a series, because their order has no meaning.
 fn with_sorted_labels(series: &str) -> String {
     let Some((name, labels)) = series.split_once('{') else { return series.to_owned() };
     let mut labels: Vec<_> = labels.trim_end_matches('}').split(',').collect();

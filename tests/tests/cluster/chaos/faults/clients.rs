@@ -1,4 +1,4 @@
-//! Clients that nobody would invite: many at once, with large values, or with nothing to say.
+//! Faults caused by clients: crowds that use a large value, and silent connections.
 
 use std::io::Write;
 use std::net::TcpStream;
@@ -17,7 +17,7 @@ pub(super) fn crowd(site: &mut Site<'_>) -> Result<()> {
     site.note(Some(node), "has a crowd of clients");
     let began = Instant::now();
     while began.elapsed() < site.lasts {
-        // Whatever a node says to them, it must be well.
+        // Errors are ignored: the only requirement is that the node stays healthy.
         let stored = TextClient::connect(port)
             .and_then(|mut client| client.set(LARGE, 0, 0, &vec![b'x'; LARGE_LEN]));
         if stored.is_err() {
@@ -33,14 +33,14 @@ pub(super) fn crowd(site: &mut Site<'_>) -> Result<()> {
             };
             let _ = client.write_all(request.as_bytes());
         }
-        // A pace: they have gone before most of them are answered.
+        // The clients disconnect after this pause, before most of them have a reply.
         thread::sleep(CROWD_STAYS);
     }
     site.note(Some(node), "has its clients back");
     Ok(())
 }
 
-/// Connections to all three ports of a node that never say anything.
+/// Opens connections to all three ports of a node, and sends nothing on them.
 pub(super) fn silence(site: &mut Site<'_>) -> Result<()> {
     let node = site.rng.index(site.ground.nodes().len());
     let fleet = &site.ground.fleet;

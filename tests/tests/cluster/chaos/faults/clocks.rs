@@ -1,4 +1,4 @@
-//! Faults of wall clocks. The monotonic ones go on.
+//! Faults of wall clocks. Monotonic clocks are not affected.
 
 use std::thread;
 use std::time::{Duration, Instant};

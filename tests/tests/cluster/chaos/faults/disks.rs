@@ -1,4 +1,4 @@
-//! Faults of disks, and of what is on them.
+//! Faults of disks and data directories.
 
 use std::fs;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use nix::sys::signal::Signal;
 use super::Site;
 use crate::chaos::ground::{Claim, Whom};
 
-/// What is synced is on the disk; the rest is gone.
+/// One node loses power, and with it all data that was not synced.
 pub(super) fn power_loss_of_one(site: &mut Site<'_>) -> Result<()> {
     let Some(claim) = site.ground.claim(Whom::Anyone, &mut site.rng) else { return site.nobody() };
     let disk = site.ground.disk(claim.node)?;
@@ -30,7 +30,8 @@ pub(super) fn power_loss_of_all(site: &mut Site<'_>) -> Result<()> {
     lose_all_power(site, &claims)
 }
 
-/// As long as a sync takes, much waits for it: whoever answers before it is over is found out.
+/// Slow syncs keep many writes waiting, which exposes a node that acknowledges before its sync
+/// ends.
 pub(super) fn power_loss_in_slow_syncs(site: &mut Site<'_>) -> Result<()> {
     let _timing = site.ground.may_time();
     let claims = site.ground.claim_all()?;
@@ -43,7 +44,8 @@ pub(super) fn power_loss_in_slow_syncs(site: &mut Site<'_>) -> Result<()> {
     lose_all_power(site, &claims)
 }
 
-/// Half of the times the disks go first, and nodes may still say what they have not on the disk.
+/// Half of the time the disks are cut before the nodes die, so that a faulty node has time to
+/// acknowledge writes that are not on its disk.
 fn lose_all_power(site: &mut Site<'_>, claims: &[Claim<'_>]) -> Result<()> {
     if site.rng.below(2) == 0 {
         site.ground.nodes().try_for_each(|node| site.ground.fleet.signal(node, Signal::SIGKILL))?;
@@ -84,7 +86,7 @@ pub(super) fn all_full(site: &mut Site<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The node must end, and comes back on a good disk.
+/// The syncs of one node fail. The node must exit, and is restarted with a working disk.
 pub(super) fn sync_fails(site: &mut Site<'_>) -> Result<()> {
     let Some(claim) = site.ground.claim(Whom::Anyone, &mut site.rng) else { return site.nobody() };
     let fleet = &site.ground.fleet;
@@ -119,7 +121,7 @@ pub(super) fn all_slow(site: &mut Site<'_>) -> Result<()> {
     slow(site, &site.ground.nodes().collect::<Vec<_>>())
 }
 
-/// As disks in a cloud that have used up what they may do for a while.
+/// Delays each sync by 20 to 100 ms, like a throttled cloud disk.
 fn slow(site: &mut Site<'_>, nodes: &[usize]) -> Result<()> {
     for node in nodes {
         let delay = Duration::from_millis(20 + site.rng.below(81));
@@ -132,7 +134,7 @@ fn slow(site: &mut Site<'_>, nodes: &[usize]) -> Result<()> {
     Ok(())
 }
 
-/// A node comes back with nothing: as another replica, which must not vote in the old one's name.
+/// A node restarts without its data, as a new replica that must not use the old replica's vote.
 pub(super) fn wipe(site: &mut Site<'_>) -> Result<()> {
     let _losing = site.ground.may_lose();
     let Some(claim) = site.ground.claim(Whom::Anyone, &mut site.rng) else { return site.nobody() };
@@ -143,7 +145,7 @@ pub(super) fn wipe(site: &mut Site<'_>) -> Result<()> {
     site.last();
     site.ground.start(claim.node)?;
     site.note(Some(claim.node), "started");
-    // Another one may only lose what it has when this one has it again.
+    // No other node may lose its data before this node has caught up.
     site.ground.wait_whole()
 }
 

@@ -8,7 +8,7 @@ use cluster_tests::{Rule, Undisturbed};
 
 use super::Site;
 
-/// With one node out of reach, or half of the others: fewer than a majority beside the leader.
+/// Partitions the cluster so that the leader's side is one node short of a quorum.
 pub(super) fn leader_in_minority(site: &mut Site<'_>) -> Result<()> {
     let (leader, others) = leader_first(site);
     let with = (others.len() - 1) / 2;
@@ -37,25 +37,25 @@ pub(super) fn deafen_leader(site: &mut Site<'_>) -> Result<()> {
     under(site, &rules, &format!("n{} hears nobody", leader + 1))
 }
 
-/// Two nodes, the leader mostly one of them, do not see each other, and the others see both.
+/// Cuts the link between the leader and one follower. The other nodes reach both.
 pub(super) fn bridge(site: &mut Site<'_>) -> Result<()> {
     let (leader, others) = leader_first(site);
     let Some(other) = others.first() else { return site.nobody() };
     apart(site, &[leader], &[*other])
 }
 
-/// Two and two, and one that sees all.
+/// Separates two pairs of nodes. The fifth node reaches both pairs.
 pub(super) fn bridge_of_halves(site: &mut Site<'_>) -> Result<()> {
     let (leader, others) = leader_first(site);
     let [second, third, fourth, ..] = others.as_slice() else { return site.nobody() };
     apart(site, &[leader, *second], &[*third, *fourth])
 }
 
-/// Clients must be served while the nodes of a majority hear each other, whichever ways between
-/// them and one more node are cut. Of five nodes, the fifth is down.
+/// Clients must be served while a quorum is fully connected, whichever links between the quorum and
+/// one more node are cut. In a cluster of five, the remaining node is down.
 pub(super) fn partial_links(site: &mut Site<'_>) -> Result<()> {
     let (leader, mut order) = leader_first(site);
-    // Mostly the leader is not of the majority.
+    // In three of four cases the leader is outside the connected quorum.
     order.insert(if site.rng.below(4) == 0 { 0 } else { order.len() }, leader);
     let (majority, others) = order.split_at(order.len() / 2 + 1);
     let down = others.first().filter(|_| 1 < others.len());
@@ -74,7 +74,7 @@ pub(super) fn partial_links(site: &mut Site<'_>) -> Result<()> {
     }
     under(site, &rules, &format!("n{} leads, without {}", leader + 1, ways.join(" ")))?;
     let silence = recorder.longest_silence(began);
-    // A busy machine explains some of it, but not all.
+    // Stolen time extends the limit, to twice its length at most.
     let allowed = SILENCE_MAX + steady.stolen().min(SILENCE_MAX);
     site.note(None, &format!("no write was answered for {silence:.1?}"));
     ensure!(
@@ -107,7 +107,7 @@ pub(super) fn much_loss(site: &mut Site<'_>) -> Result<()> {
     under(site, &[Rule::lose(20)], "begins")
 }
 
-/// Every 200 ms all connections of a node break, or can be made again.
+/// Resets the peer connections of one node for 200 ms and leaves them alone for 200 ms, repeatedly.
 pub(super) fn resets(site: &mut Site<'_>) -> Result<()> {
     let node = site.rng.index(site.ground.nodes().len());
     let rule = Rule::reset(node);
@@ -123,21 +123,21 @@ pub(super) fn resets(site: &mut Site<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Whatever clients send to a node resets their connections; the node does not know.
+/// Resets the client's side of the connections to one node, which does not notice.
 pub(super) fn reset_clients(site: &mut Site<'_>) -> Result<()> {
     let node = site.rng.index(site.ground.nodes().len());
     let rule = Rule::reset_clients(site.ground.fleet.client_port(node));
     under(site, &[rule], &format!("of n{}", node + 1))
 }
 
-/// Whatever clients send to a node, or it to them, is dropped.
+/// Drops all packets between one node and its clients.
 pub(super) fn cut_clients(site: &mut Site<'_>) -> Result<()> {
     let node = site.rng.index(site.ground.nodes().len());
     let rules = Rule::cut_clients(site.ground.fleet.client_port(node));
     under(site, &rules, &format!("of n{}", node + 1))
 }
 
-/// All packets queue up for a narrow way, and some find no room.
+/// Limits the bandwidth, so that packets queue up and some are dropped.
 pub(super) fn slow(site: &mut Site<'_>) -> Result<()> {
     let Some(_narrow) = site.ground.partitions.narrow(NARROW_KBIT)? else {
         site.note(None, "not with this kernel");
@@ -149,7 +149,7 @@ pub(super) fn slow(site: &mut Site<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The leader, or anybody if none is known, and the others in some order.
+/// The leader (a random node if no leader is known), and the other nodes in a random rotation.
 fn leader_first(site: &mut Site<'_>) -> (usize, Vec<usize>) {
     let count = site.ground.nodes().len();
     let leader = site.ground.leader().unwrap_or_else(|| site.rng.index(count));
@@ -158,7 +158,7 @@ fn leader_first(site: &mut Site<'_>) -> (usize, Vec<usize>) {
     (leader, others.collect())
 }
 
-/// No node of the one side hears one of the other.
+/// Cuts all links between two groups of nodes, in both directions.
 fn apart(site: &Site<'_>, one: &[usize], other: &[usize]) -> Result<()> {
     let pairs = one.iter().flat_map(|from| other.iter().map(move |to| (*from, *to)));
     let rules: Vec<_> =
@@ -179,12 +179,13 @@ fn under(site: &Site<'_>, rules: &[Rule], what: &str) -> Result<()> {
     Ok(())
 }
 
-/// Less than the load needs.
+/// The bandwidth of the slow network, which is less than the load needs.
 const NARROW_KBIT: u32 = 3000;
 const OPERATION_BUDGET: Duration = Duration::from_secs(2);
 const LATE_MORE_MS: u64 = 1500;
-/// The kernel waits twice as long before each time that it sends a packet again.
+/// The timeout for late packets, long because TCP retransmits with exponential backoff.
 const LATE_MAX: Duration = Duration::from_secs(10);
-/// A request that is under way when the leader is lost may take as long.
+/// The longest allowed time without an answered write. A request that is in flight when the leader
+/// is lost may use its whole budget.
 const SILENCE_MAX: Duration = OPERATION_BUDGET;
 const FLAP: Duration = Duration::from_millis(200);

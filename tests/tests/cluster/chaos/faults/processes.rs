@@ -1,4 +1,4 @@
-//! Faults of processes: killed, ended, paused, and short of something.
+//! Faults of processes: killed, stopped, paused, or short of resources.
 
 use std::os::unix::fs::MetadataExt;
 use std::process::Command;
@@ -19,7 +19,7 @@ pub(super) fn kill_follower(site: &mut Site<'_>) -> Result<()> {
     kill(site, Whom::Follower)
 }
 
-/// In memory a node loses what it had, and may not be missed before it has it again.
+/// A node in memory loses its data, and must catch up before another node may lose its own.
 fn kill(site: &mut Site<'_>, whom: Whom) -> Result<()> {
     let in_memory = site.ground.shape == Shape::Memory;
     let losing = in_memory.then(|| site.ground.may_lose());
@@ -43,7 +43,7 @@ pub(super) fn kill_all(site: &mut Site<'_>) -> Result<()> {
     site.note(None, "killed");
     site.ground.nodes().try_for_each(|node| site.ground.start(node))?;
     site.note(None, "started");
-    // Whoever leads first says what time it is.
+    // Clock faults stay locked out, because the first leader's wall clock sets cluster time.
     site.ground.wait_whole()
 }
 
@@ -52,8 +52,8 @@ pub(super) fn rolling_restart(site: &mut Site<'_>) -> Result<()> {
     let _losing = in_memory.then(|| site.ground.may_lose());
     for node in site.ground.nodes() {
         let _claim = site.ground.claim_one(node)?;
-        // As an operator does before the next one. A node that has just been started may not know
-        // the signal yet, and dies of it.
+        // Wait before each restart, as an operator does. A node that has just started may have no
+        // signal handler yet, and SIGTERM would kill it.
         site.ground.wait_whole()?;
         site.ground.fleet.signal(node, Signal::SIGTERM)?;
         let ended = site.ground.fleet.wait_exit(node, ENDS_WITHIN)?;
@@ -88,7 +88,7 @@ pub(super) fn remove(site: &mut Site<'_>) -> Result<()> {
     let said = site.ground.fleet.member(via, &words)?;
     site.note(Some(claim.node), &format!("to be removed: {}", said.text.trim()));
     if said.check(0, "removed").is_err() {
-        // It may happen yet, or be refused because of another fault.
+        // The removal may still happen, or may have been refused because of another fault.
         return Ok(());
     }
     site.ground.fleet.wait_exit(claim.node, ENDS_WITHIN)?;
@@ -98,7 +98,7 @@ pub(super) fn remove(site: &mut Site<'_>) -> Result<()> {
     site.ground.wait_whole()
 }
 
-/// May be refused: then nothing moves.
+/// Requests three leadership transfers. A refusal is not an error.
 pub(super) fn move_leader(site: &mut Site<'_>) -> Result<()> {
     for _ in 0..3 {
         let (via, to) =
@@ -123,7 +123,8 @@ pub(super) fn pause_leader(site: &mut Site<'_>) -> Result<()> {
     Ok(())
 }
 
-/// One after the other goes on: for a while there are old leader and new majority.
+/// Pauses the followers, and resumes them one by one, so that the old leader and a new quorum may
+/// exist side by side for a while.
 pub(super) fn pause_followers(site: &mut Site<'_>) -> Result<()> {
     let mut claims = Vec::new();
     while let Some(claim) = site.ground.claim(Whom::Follower, &mut site.rng) {
@@ -143,7 +144,7 @@ pub(super) fn pause_followers(site: &mut Site<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Runs for a tenth of the time, as under a quota.
+/// Lets a node run for only a tenth of the time, as under a CPU quota.
 pub(super) fn starve(site: &mut Site<'_>) -> Result<()> {
     let Some(claim) = site.ground.claim(Whom::Anyone, &mut site.rng) else { return site.nobody() };
     site.note(Some(claim.node), "starves");
@@ -172,14 +173,14 @@ pub(super) fn no_descriptors(site: &mut Site<'_>) -> Result<()> {
     Ok(())
 }
 
-/// The soft limit.
+/// The soft limit on open files.
 fn limit_of(pid: u32) -> Result<String> {
     let text = std::fs::read_to_string(format!("/proc/{pid}/limits"))?;
     let line = text.lines().find_map(|line| line.strip_prefix("Max open files"));
     Ok(line.and_then(|line| line.split_whitespace().next()).context("no limit")?.to_owned())
 }
 
-/// As the node's own group: the limits of another one's processes are for the privileged.
+/// Runs `prlimit` in the node's group, because changing limits across groups needs a capability.
 fn prlimit(pid: u32, nofile: &str) -> Result<()> {
     let group = std::fs::metadata(format!("/proc/{pid}"))?.gid();
     let words =
