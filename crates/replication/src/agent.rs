@@ -1,5 +1,5 @@
-//! An endpoint for clients without a copy of the items: writes take the way of a node's, and what is
-//! read is fetched from a replica.
+//! An endpoint without a copy of the items: writes take the same path as in a node, and reads are
+//! fetched from a replica.
 //!
 //! Nodes come and go, and an agent stays: an application that talks to an agent beside it keeps its
 //! connection whichever node dies.
@@ -32,16 +32,16 @@ use crate::time::timing::Timing;
 
 use sharing::Sharing;
 
-/// Everything that an agent must be told.
+/// The configuration of an agent.
 pub struct AgentConfig {
-    /// Peer addresses of some nodes, cluster by cluster; the agent learns the other nodes from them. Several
-    /// clusters share the keys, and every agent must have them in the same order.
+    /// Peer addresses of some nodes, cluster by cluster; the agent learns the other nodes from
+    /// them. Several clusters share the keys, and every agent must have them in the same order.
     pub clusters: Vec<Vec<String>>,
-    /// The agent's certificate and the CA of the nodes; none: nodes are believed what they say.
+    /// The agent's certificate and the CA of the nodes; `None`: nodes are not authenticated.
     pub tls: Option<Arc<PeerTls>>,
-    /// As for the nodes.
+    /// Periods and timeouts, with the same meaning as on a node.
     pub timing: Timing,
-    /// The way to the nodes.
+    /// Opens connections to the nodes.
     pub net: Arc<dyn Net>,
 }
 
@@ -59,7 +59,7 @@ impl Agent {
     ///
     /// # Errors
     ///
-    /// If no thread can be had.
+    /// If no thread can be started.
     pub fn start(config: AgentConfig) -> io::Result<Self> {
         let worker = Worker::start("cluster", BESIDE_CLIENTS)?;
         let runtime = worker.handle().clone();
@@ -76,13 +76,13 @@ impl Agent {
         build(config, None)
     }
 
-    /// The runtime of the agent's own thread. With its clients on it as well, a request wakes no other
-    /// thread, and what they send at the same time goes to the cluster together.
+    /// The runtime of the agent's own thread. If clients are served on this runtime as well, a
+    /// request wakes no other thread, and concurrent requests go to the cluster together.
     pub fn runtime(&self) -> Option<Handle> {
         self.worker.as_ref().map(|worker| worker.handle().clone())
     }
 
-    /// Why these clusters cannot be used together; waits until that is known, for ever if they can.
+    /// Resolves with the reason why the clusters cannot be used together; never if they can.
     pub async fn mismatch(&self) -> String {
         let mut mismatch = self.mismatch.clone();
         match mismatch.wait_for(Option::is_some).await.map(|why| why.clone()) {
@@ -91,8 +91,8 @@ impl Agent {
         }
     }
 
-    /// Fetches what is `wanted` for a linearizable read that starts now: of the first one at
-    /// least, and of as many others as fit into a message.
+    /// Fetches items for a linearizable read that starts now: at least the first of `wanted`, and
+    /// as many others as fit into a message.
     ///
     /// # Errors
     ///
@@ -123,7 +123,7 @@ impl Agent {
         self.writes.router().ready().await;
     }
 
-    /// The figures that the clusters told last, together.
+    /// The sums of the figures that the clusters reported last.
     pub fn engine_stats(&self) -> EngineStats {
         let mut sums = EngineStats::default();
         for link in &self.writes.router().routes().links {
@@ -141,7 +141,7 @@ impl Agent {
     ///
     /// # Errors
     ///
-    /// [`NoStatus`], if no node says it or there are several clusters without a map.
+    /// [`NoStatus`], if no node reports the status or there are several clusters without a map.
     pub async fn status(&self) -> Result<String, NoStatus> {
         let routes = self.writes.router().routes();
         if routes.map.is_none() && 1 < routes.links.len() {

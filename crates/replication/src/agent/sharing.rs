@@ -1,15 +1,18 @@
-//! The clusters of an agent's list share the keys by parts, until one of them has a map of the keys.
+//! The clusters of an agent's list share the keys by parts, until one of them has a map of the
+//! keys.
 //!
 //! ```text
 //!  Lookout of each cluster ──what it hears──▶ Sharing ──what may be used──▶ Proposer, FetchKeeper
 //! ```
 //!
-//! A cluster may be used as soon as it holds the part that is its own in this agent's list. An agent
-//! with another list finds other parts, and is refused before it looks for a key in the wrong place.
+//! A cluster may be used as soon as it holds the part that is its own in this agent's list. An
+//! agent with another list finds other parts, and is refused before it looks for a key in the wrong
+//! place.
 //!
-//! A cluster whose nodes have all lost their memory comes back as a new one, without a part. It gets the
-//! part again from an agent that has known the clusters since before. Another agent cannot tell whether the
-//! new cluster belongs to the others, so it waits. All agents go on with the other clusters.
+//! A cluster whose nodes have all lost their memory comes back as a new one, without a part. It
+//! gets the part again from an agent that has known the clusters since before. Another agent cannot
+//! tell whether the new cluster belongs to the others, so it waits. All agents go on with the other
+//! clusters.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,11 +33,11 @@ pub(super) struct Sharing {
     /// In the order of the operator's list.
     clusters: Vec<Arc<Link>>,
     dialer: Dialer,
-    /// The number `whole` of their parts, once this agent knows that they belong together.
+    /// The number `whole` of the clusters' parts, once this agent knows that they belong together.
     whole: Option<u64>,
-    /// Why they cannot be used together, once that is known.
+    /// Why the clusters cannot be used together, once that is known.
     mismatch: watch::Sender<Option<String>>,
-    /// The last cluster of which the log says that it cannot be used.
+    /// The last cluster that was logged as unusable, so that the warning is not repeated.
     told: u64,
 }
 
@@ -47,12 +50,14 @@ impl Sharing {
         Self { clusters, dialer, whole: None, mismatch, told: 0 }
     }
 
-    /// Runs until a cluster has a map, and returns the map. `None`: the clusters do not belong together.
+    /// Runs until a cluster has a map, and returns the map. `None`: the clusters do not belong
+    /// together.
     pub(super) async fn run(mut self, news: &Notify) -> Option<Arc<KeyMap>> {
         if let [cluster] = &self.clusters[..] {
             return Some(self.use_alone(cluster, news).await);
         }
-        // At most one at a time, so that two agents with different lists meet at the first.
+        // At most one part is assigned at a time, so that two agents with different lists conflict
+        // at the first cluster.
         let mut holding = FuturesUnordered::<BoxFuture<'static, Result<(), String>>>::new();
         let mut looks_since = None;
         loop {
@@ -65,8 +70,9 @@ impl Sharing {
                 self.whole = whole.or(self.whole);
                 self.use_fitting(&views, whole);
             }
-            // Neither a part nor a refusal can be taken back, so the views must be fresh. When several clusters
-            // have been lost, all agents must know that before one of them gives the first part.
+            // Neither a part nor a refusal can be taken back, so the views must be fresh. When
+            // several clusters have been lost, all agents must know that before one of them gives
+            // the first part.
             let step =
                 whole.map(|whole| next_to_hold(&views, whole?).filter(|_| holding.is_empty()));
             let since = *looks_since.get_or_insert_with(Instant::now);
@@ -102,7 +108,8 @@ impl Sharing {
         }
     }
 
-    /// Uses the clusters that hold their part of `whole`, or a part in its place if that is not known.
+    /// Uses the clusters that hold their part of `whole`. While `whole` is unknown, any part counts
+    /// that matches the cluster's position in the list.
     fn use_fitting(&mut self, views: &[ClusterView], whole: Option<u64>) {
         let begun = views.iter().any(|view| view.part.is_some());
         for ((number, cluster), view) in (0..).zip(&self.clusters).zip(views) {
@@ -122,8 +129,8 @@ impl Sharing {
         }
     }
 
-    /// Uses the only cluster, whatever it holds: clients can be told of each key that is not here, as by a
-    /// node.
+    /// Uses the only cluster, whichever part it holds. Clients get the same reply for a key outside
+    /// that part as from a node.
     async fn use_alone(&self, cluster: &Link, news: &Notify) -> Arc<KeyMap> {
         loop {
             let view = cluster.heard.borrow().clone();
@@ -138,7 +145,7 @@ impl Sharing {
         }
     }
 
-    /// Has the cluster hold `part` and no other keys; an error if it never will.
+    /// Assigns `part`, and no other keys, to the cluster. Fails if the cluster has items.
     fn hold(
         &self,
         cluster: &Link,
@@ -156,7 +163,8 @@ impl Sharing {
                     view.addresses()
                 ));
             }
-            // The next look at the nodes shows whether the command took effect. If not, it is sent again.
+            // The next look at the nodes shows whether the command took effect. If not, it is sent
+            // again.
             watch.doubt();
             sleep(LOOK_AGAIN_AFTER).await;
             Ok(())
@@ -164,12 +172,12 @@ impl Sharing {
     }
 }
 
-/// The number `whole` that the parts of these clusters have, or are to get; `None` while this agent cannot
-/// know whether the clusters belong together.
+/// The number `whole` that the parts of these clusters have, or are to get; `None` while this agent
+/// cannot know whether the clusters belong together.
 ///
 /// # Errors
 ///
-/// Why they cannot be used as this list has them.
+/// The reason why the clusters cannot be used as listed.
 fn whole_of(views: &[ClusterView], known: Option<u64>) -> Result<Option<u64>, String> {
     let holds = |whole| {
         let parts = (0..).map(|number| Some(part_of(views, whole, number)));
@@ -243,13 +251,13 @@ fn is_fresh(view: &ClusterView) -> bool {
     view.heard_at.is_none_or(|at| at.elapsed() < FRESH_FOR)
 }
 
-/// The nodes need a moment to say what they hold.
+/// Nodes need a moment before they report a new part.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(50);
-/// Nodes take about as long to form a cluster.
+/// About the time that nodes take to form a cluster.
 const FRESH_FOR: Duration = Duration::from_millis(500);
-/// A cluster that says nothing for so long is not waited for.
+/// The longest wait for a fresh view of a silent cluster.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// After a new cluster has refused its part because it has items.
+/// The pause after a new cluster has refused its part because it has items.
 const TRY_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
@@ -291,8 +299,8 @@ mod tests {
         assert_eq!(whole_of(&[first, unknown], None), Ok(None));
     }
 
-    /// A new agent that was started while one of the clusters came back empty used to end, and the keys of the
-    /// other cluster with it.
+    /// An agent that starts while one cluster comes back empty must not exit, because the keys of
+    /// the other cluster would be unavailable too.
     #[test]
     fn a_lost_cluster_gets_its_part_from_an_agent_that_knows_the_list() {
         let old = Part::whole_of([5, 6]);
@@ -309,7 +317,7 @@ mod tests {
             let views = [first.clone(), view(7, Some(part))];
             assert_eq!(whole_of(&views, Some(old)), Ok(Some(old)));
         }
-        // When all are lost, old and new agents begin alike.
+        // When all clusters are lost, old and new agents begin alike.
         let views = [view(8, None), lost];
         let new = Part::whole_of([8, 7]);
         assert_eq!(whole_of(&views, Some(old)), Ok(Some(new)));
