@@ -1,4 +1,4 @@
-//! This replica's state: applies entries to the engine, and tells how far it has got.
+//! This replica's state: applies entries to the engine, and publishes the applied index.
 //!
 //! ```text
 //!   raft ──entry──▶ applier ──▶ engine::StateMachine ──▶ applied ──▶ readers, status

@@ -14,16 +14,15 @@ use crate::peer::member::ReplicaId;
 /// The result that readers behind a barrier wait for: the time at which they judge expiry.
 pub(crate) type ReadCell = Cell<Result<UnixMillis, Unavailable>>;
 
-/// Written by the applier, read by all threads.
+/// The progress of this replica: written by the applier, read by all threads.
 #[derive(Debug, Default)]
 pub(crate) struct AppliedIndex {
-    /// The replica that applies.
     replica: ReplicaId,
     index: AtomicU64,
-    /// The outcomes of the batches that this replica has sent and had no answer to, and under which origin.
+    /// The outcomes of this replica's own unacknowledged batches, each with its origin.
     outcomes: Mutex<VecDeque<(Origin, SharedOutcomes)>>,
     waiters: Mutex<Vec<Waiter>>,
-    /// Digests at the last indices, newest at the back: replicas are compared at equal ones.
+    /// Digests at the last indices, newest at the back: replicas are compared at equal indices.
     digests: Mutex<VecDeque<(u64, u64)>>,
     /// By sender: the newest epoch of which a batch was applied lately.
     epochs: Mutex<BTreeMap<u64, u64>>,
@@ -45,7 +44,8 @@ impl AppliedIndex {
         Self { replica, ..Self::default() }
     }
 
-    /// Called by apply with what became of a batch, before the index is published.
+    /// Keeps the outcomes of a batch that this replica has sent. The applier calls this before it
+    /// publishes the index.
     pub(crate) fn keep(&self, body: &[u8], outcomes: &SharedOutcomes) {
         if let Ok(BatchHeader { origin, acked, command_count, .. }) = BatchHeader::decode(body)
             && origin.node == self.replica
@@ -57,8 +57,8 @@ impl AppliedIndex {
         }
     }
 
-    /// Waits until `index` is applied; then the outcomes of batch `seq` of `origin`, if it came through the
-    /// log. Numbers begin anew with each epoch.
+    /// Waits until `index` is applied, then returns the outcomes of batch `seq` of `origin`, if it
+    /// came through the log. Numbers begin anew with each epoch.
     pub(crate) async fn outcomes(
         &self,
         index: u64,
@@ -76,12 +76,12 @@ impl AppliedIndex {
         kept.remove(position).map(|(_, outcomes)| outcomes)
     }
 
-    /// Called by apply before the index is published.
+    /// The applier calls this before it publishes the index.
     pub(crate) fn set_epochs(&self, newest: BTreeMap<u64, u64>) {
         *self.epochs.lock() = newest;
     }
 
-    /// The newest epoch of which a batch of `sender` was applied; none if none was for long.
+    /// The newest epoch of which a batch of `sender` was applied; `None` after a long silence.
     pub(crate) fn newest_epoch(&self, sender: ReplicaId) -> Option<u64> {
         self.epochs.lock().get(&sender).copied()
     }
@@ -91,20 +91,19 @@ impl AppliedIndex {
         self.index.load(Ordering::Acquire)
     }
 
-    /// Whether the state may take a batch: either all members can read it, or it has no commands
-    /// and says that they can.
+    /// Whether a batch may be applied: either all members can read its version, or the batch is
+    /// empty and raises the version.
     pub(crate) fn takes(&self, body: &[u8]) -> bool {
         let version = self.version.load(Ordering::Acquire).max(STATE_VERSION_FIRST);
         BatchHeader::decode(body)
             .is_ok_and(|batch| batch.version <= version || batch.command_count == 0)
     }
 
-    /// Called by apply with the version that the state may use.
     pub(crate) fn set_version(&self, version: u8) {
         self.version.store(version, Ordering::Release);
     }
 
-    /// Called by apply, after the state has changed.
+    /// Publishes the applied index and wakes its waiters. The state must have changed already.
     pub(crate) fn publish(&self, index: u64, digest: u64) {
         {
             let mut digests = self.digests.lock();
@@ -136,7 +135,7 @@ impl AppliedIndex {
         }
     }
 
-    /// Gives up on readers that have waited since before `before`; says whether some are left.
+    /// Fails the readers that began to wait before `before`. Returns whether other readers remain.
     pub(crate) fn expire(&self, before: Instant) -> bool {
         let mut waiters = self.waiters.lock();
         waiters.retain(|waiter| {
@@ -155,7 +154,7 @@ impl AppliedIndex {
     }
 }
 
-/// Replicas under load are apart by a few batches; this many are compared.
+/// Replicas under load are a few batches apart, so this many digests are kept for comparison.
 const DIGEST_COUNT: usize = 64;
 
 #[cfg(test)]

@@ -33,11 +33,11 @@ impl Applier {
         Self { engine: Arc::new(Mutex::new(engine)), applied, clock, offload, unbroken: 0 }
     }
 
-    /// Applies the batch `body` as the entry `index`. An expensive one is applied on another thread,
-    /// because heartbeats share this one.
+    /// Applies the batch `body` as the entry `index`. An expensive one is applied on another
+    /// thread, because heartbeats share this one.
     ///
-    /// A batch that cannot be read has passed the leader's check, so the leader's program knows
-    /// more than this one: to skip it would be to lose what other replicas have applied.
+    /// An unreadable batch is an error. It has passed the leader's check, so the leader runs a
+    /// newer version, and skipping the batch would lose writes that other replicas have applied.
     pub(crate) async fn apply(
         &mut self,
         index: LogIndex,
@@ -63,7 +63,7 @@ impl Applier {
         Ok(applied)
     }
 
-    /// For readers: the index of the last applied entry, and the items.
+    /// The handles for readers: the applied index, and the items.
     pub(crate) fn shown(&self) -> (Arc<AppliedIndex>, engine::Reader) {
         (Arc::clone(&self.applied), self.engine.lock().reader())
     }
@@ -79,12 +79,12 @@ impl Applier {
         self.publish();
     }
 
-    /// A frozen view of the state; copies nothing until a write meets it.
+    /// Takes a copy-on-write view of the state.
     pub(crate) fn freeze(&self) -> engine::Frozen {
         self.engine.lock().freeze()
     }
 
-    /// Tells readers how far the state has got.
+    /// Publishes the applied index to readers, with the epochs, time and version of the state.
     pub(crate) fn publish(&self) {
         let mut engine = self.engine.lock();
         if let Some(newest) = engine.take_newest_epochs() {
