@@ -33,7 +33,7 @@ pub(crate) mod trim_log;
 
 use due::{Due, due, successor};
 
-/// The loop, and what it keeps right.
+/// The task that maintains the lease, the disk space flags and the set of voters.
 pub(crate) struct Duties {
     pub(crate) members: Arc<Members>,
 }
@@ -50,7 +50,8 @@ impl Duties {
             tokio::select! {
                 biased;
                 () = alarm.wait(look_at) => {}
-                // The thread is awake already. So the timer of a follower rings only if no heartbeat comes.
+                // The thread is awake already. So the timer of a follower rings only if no
+                // heartbeat comes.
                 () = signals.heartbeat_heard.notified() => {}
                 () = signals.quiet.ended() => {}
                 pause = finished(&mut under_way) => {
@@ -76,7 +77,7 @@ impl Duties {
         }
     }
 
-    /// When there is something to do again, at the latest.
+    /// The latest time at which the loop must run again.
     fn next_look(&self, view: &RaftView, now: Instant) -> Instant {
         let Replica { signals, timing, .. } = &*self.members.replica;
         if view.leads() {
@@ -88,8 +89,8 @@ impl Duties {
         if now < overdue { overdue } else { now + timing.heartbeat }
     }
 
-    /// Sends the heartbeats of a leader. A follower's election timer runs from when the next one is
-    /// overdue.
+    /// Sends the heartbeats of a leader. A follower's election timer runs from when the next
+    /// heartbeat is overdue.
     async fn keep_leading(&self, view: &RaftView, is_due: bool) {
         let replica = &self.members.replica;
         replica.watch_timers(!view.leads() && replica.overdue() <= Instant::now());
@@ -97,14 +98,14 @@ impl Duties {
         replica.signals.set_silent(is_silent);
         if view.leads() && is_due {
             replica.set_pace(view);
-            // Fails only when raft has stopped, which others notice.
+            // Sending fails only when raft has stopped, which `watch_life` notices.
             let _ = replica.send_heartbeat().await;
         }
     }
 
-    /// Whether this leader keeps silent, because it has had no quorum for long: followers that hear it would
-    /// vote for no other candidate, although they may be a quorum with others. Now and then it calls again,
-    /// because its log may be the longest.
+    /// Whether this leader suspends its heartbeats after a long time without a quorum. Followers
+    /// that hear heartbeats vote for no other candidate, although they may form a quorum with other
+    /// nodes. Heartbeats resume periodically, because this leader's log may be the longest.
     fn is_silent(&self) -> bool {
         let Replica { contact, timing, signals, .. } = &*self.members.replica;
         if Canary::LeaderNeverSilent.is_planted() {
@@ -114,13 +115,13 @@ impl Duties {
             return false;
         };
         let call = timing.heartbeat * CALL_HEARTBEATS;
-        // Others wait for a leader that comes late for as long as that.
+        // The silence must outlast the longest time for which followers wait for a late leader.
         let silence = signals.patience.most() + timing.quorum_lost();
         lost.as_millis() % (silence + call).as_millis() < silence.as_millis()
     }
 
-    /// Tells the others whether this node's disk has room. A leader finds out which entries all have, and
-    /// whether the cluster takes writes; what else it has to do is returned.
+    /// Publishes whether this node's disk has room. On a leader, also notes which entries all
+    /// members have and whether the cluster accepts writes, and returns the next duty.
     fn look_at_disks(&self, view: &RaftView) -> Option<Due> {
         let space = &self.members.replica.signals.disk_space;
         let is_short = self.members.replica.log.is_short();
@@ -146,12 +147,13 @@ async fn finished(under_way: &mut Option<BoxFuture<'static, Duration>>) -> Durat
     }
 }
 
-/// Does what is due, and returns how long to wait before the next.
+/// Carries out a duty, and returns the pause before the next duty.
 async fn fulfil(members: Arc<Members>, view: RaftView, due: Due) -> Duration {
     match due {
         Due::Voters(voters) => {
             for id in voters.difference(&view.voters()) {
-                // With one that has just died there might be no quorum, and no leader to take its vote back.
+                // Promoting a learner that has just died could cost the quorum, and leave no leader
+                // to undo the change.
                 let member = view.member(*id).cloned().unwrap_or_default();
                 if !members.is_alive(*id, &member).await {
                     return VOTE_PAUSE;
@@ -206,7 +208,7 @@ async fn has_changed(members: &Members, view: &RaftView, change: Change) -> bool
 
 /// How often a leader looks at its lease for each heartbeat.
 const LOOKS_PER_HEARTBEAT: u32 = 2;
-/// A leader without a quorum calls so often before it is silent again.
+/// A leader without a quorum sends heartbeats for this many intervals between two silences.
 const CALL_HEARTBEATS: u32 = 3;
 const TRANSFER_PAUSE: Duration = Duration::from_millis(200);
 const CHANGE_PAUSE: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! Compares this node's copy with the others: where they differ, only one of them may serve.
+//! Compares this node's copy with the other replicas, so that a diverged replica stops serving.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,5 +21,5 @@ pub(crate) async fn compare_copies(reporter: Arc<Reporter>) {
     }
 }
 
-/// Each time, every node asks all others.
+/// Each comparison costs a call from every node to all other nodes.
 const COMPARE_EVERY: Duration = Duration::from_secs(5);

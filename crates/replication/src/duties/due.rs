@@ -7,7 +7,7 @@ use crate::peer::member::ReplicaId;
 use crate::raft::disk_space::DiskSpace;
 use crate::raft::view::RaftView;
 
-/// One thing to do.
+/// A duty of the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Due {
     /// Make these replicas the voters.
@@ -18,8 +18,8 @@ pub(super) enum Due {
     Transfer { to: Option<String>, why: &'static str },
 }
 
-/// The next thing to do, if there is one. `successor` is to lead instead of a node whose disk is
-/// full; a replica that has not answered `lately` gets no vote.
+/// The leader's next duty, if any. `successor` takes over from a leader whose disk is full. A
+/// learner that has not answered within `lately` is not promoted.
 pub(super) fn due(view: &RaftView, successor: Option<String>, lately: Duration) -> Option<Due> {
     if !view.leads() {
         return None;
@@ -34,8 +34,8 @@ pub(super) fn due(view: &RaftView, successor: Option<String>, lately: Duration) 
     Some(if is_replaced { transfer } else { Due::Voters(voters) })
 }
 
-/// The voters that are due, if others than now: a caught-up learner takes the vote of its dead
-/// namesake, or gets one of its own; a change that was cut off in its joint phase is completed.
+/// The new set of voters, if a change is due. A caught-up learner replaces its predecessor, or
+/// becomes an additional voter. A change that was interrupted in its joint phase is completed.
 fn due_voters(view: &RaftView, lately: Duration) -> Option<BTreeSet<ReplicaId>> {
     if !view.is_settled() {
         return None;
@@ -69,7 +69,7 @@ pub(super) fn successor(view: &RaftView, space: &DiskSpace, lately: Duration) ->
     view.member(*id).map(|member| member.name.clone())
 }
 
-/// A learner this close to the leader's log needs no snapshot and no patience.
+/// A learner that lags by at most this many entries needs no snapshot and counts as caught up.
 const CAUGHT_UP_ENTRIES: u64 = 64;
 
 #[cfg(test)]
@@ -106,7 +106,7 @@ mod tests {
         assert!(view.is_changing());
     }
 
-    /// Any leader gives it the vote when it has caught up: the intent is in the membership.
+    /// Any leader can promote the learner, because the membership names the voter to replace.
     #[test]
     fn a_learner_takes_the_vote_it_was_invited_to_take() {
         let members = [(1, "n1", LAST), (2, "n2", LAST), (3, "n3", LAST), (4, "n4", LAST)];
@@ -125,15 +125,15 @@ mod tests {
         assert_eq!(voters(&view(&[&[1]], &members)), Some(vec![1, 2]));
     }
 
-    /// The first node would never have a quorum again. Found by the simulation.
+    /// Otherwise, the first node would never have a quorum again.
     #[test]
     fn a_learner_that_has_died_gets_no_vote() {
         let members = [(1, "n1", LAST), (2, "n2", LAST)];
         assert_eq!(voters(&view(&[&[1]], &members).heard_from(&[1])), None);
     }
 
-    /// A leader that lost its lease between the two steps left the cluster in its joint phase,
-    /// which no later leader ended: no dead node could be replaced any more.
+    /// A leader may be deposed between the two steps. Unless a later leader ends the joint phase,
+    /// no dead node can be replaced.
     #[test]
     fn a_change_cut_off_in_its_joint_phase_is_completed() {
         let members = [(1, "n1", LAST), (2, "n2", LAST), (3, "n3", 5), (4, "n3", LAST)];
@@ -158,7 +158,7 @@ mod tests {
         assert!(!view.is_changing());
     }
 
-    /// The next leader ends what is under way.
+    /// The next leader completes the change.
     #[test]
     fn a_leader_that_is_replaced_hands_over_first() {
         let members = [(1, "n1", LAST), (2, "n2", LAST), (3, "n1", LAST)];

@@ -69,7 +69,7 @@ async fn stand(replica: &Replica, dead: &Peer) {
     }
 }
 
-/// This node's place among the voters that are left, so that they do not all stand at once.
+/// This node's rank among the remaining voters, which staggers their candidacies.
 fn rank(view: &RaftView, dead: ReplicaId) -> u32 {
     let voters = view.voters().into_iter();
     let ahead = voters.filter(|id| *id != dead && view.id() < *id);
@@ -81,7 +81,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
 const CONNECT_TRIES: u32 = 10;
 const CONNECT_PAUSE: Duration = Duration::from_millis(3);
 
-/// Others may have heard from the leader a little later than this node did.
+/// Other followers may have heard from the leader a little later than this node did.
 const MARGIN: Duration = Duration::from_millis(3);
 
 /// A round of votes takes a few milliseconds.

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use crate::raft::replica::Replica;
 use crate::raft::view::RaftView;
 
-/// Updates the lease, the quorum and the right to stand for election by `view`, which is of `now`.
+/// Updates the lease, the quorum and the right to stand for election from `view`, taken at `now`.
 pub(super) fn renew(replica: &Replica, view: &RaftView, now: Instant) {
     let Replica { signals, contact, timing, .. } = replica;
     replica.allow_elections(signals.patience.limit() <= contact.heard().elapsed());
@@ -31,7 +31,7 @@ pub(super) fn renew(replica: &Replica, view: &RaftView, now: Instant) {
     }
 }
 
-/// How long the leader itself trusts a confirmation: shorter than what was granted, so that clocks
+/// How long the leader itself trusts a confirmation: shorter than the granted lease, so that clocks
 /// may drift apart by two fifths within one lease.
 fn read_lease(granted: Duration) -> Duration {
     granted * 3 / 5

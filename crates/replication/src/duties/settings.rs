@@ -1,5 +1,5 @@
-//! Asks the members what they were started with and what they can read, and keeps the cluster's
-//! limits right while this node leads.
+//! Asks the members for their options and state versions, and updates the cluster's limits while
+//! this node leads.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,9 +19,11 @@ pub(crate) async fn keep_settings(reporter: Arc<Reporter>, writer: Arc<Writer>) 
     let mut told = Vec::new();
     loop {
         let leads = replica.view().leads();
-        // During an upgrade, every node tells its clients which one is too old for a new command.
+        // During an upgrade, every node tells its clients which member is too old for a new
+        // command.
         if leads || reader.state_version() < STATE_VERSION {
-            // The members are asked again and again, because a restarted node may have other options.
+            // The members are asked again and again, because a restarted node may have other
+            // options.
             let members = reporter.ask_members().await;
             let settings = reporter.agreed(&members);
             if leads && reader.settings() != settings && replica.view().leads() {
@@ -41,7 +43,7 @@ pub(crate) async fn keep_settings(reporter: Arc<Reporter>, writer: Arc<Writer>) 
             told.clear();
         }
         if matches!(timeout(ASK_EVERY, changes.changed()).await, Ok(Err(_))) {
-            // Raft has stopped; to look again at once would take all of the thread's time.
+            // Raft has stopped, so the loop would spin.
             return;
         }
     }

@@ -1,4 +1,4 @@
-//! Tells the log which items clients have read here, as far as that keeps them from being evicted.
+//! Replicates which items clients have read on this node, where that protects them from eviction.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,5 +29,6 @@ pub(crate) async fn tell_uses(writer: Arc<Writer>) {
     }
 }
 
-/// Hundreds of uses then cost as little as one, and arrive long before their items would be evicted.
+/// Long enough to batch hundreds of uses, which still arrive long before their items would be
+/// evicted.
 const GATHER_FOR: Duration = Duration::from_millis(20);

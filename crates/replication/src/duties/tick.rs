@@ -1,5 +1,5 @@
-//! Once-a-second duties: time passes without writes, and every node shows that it is there, because
-//! the state forgets origins that are silent for ten minutes.
+//! Proposes ticks, so that cluster time advances without writes. Every node also proposes a tick
+//! once a minute, because the state forgets origins that are silent for ten minutes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub(crate) async fn tick(replica: Arc<Replica>, writer: Arc<Writer>) {
             applied_before = replica.applied.index();
         }
         if matches!(timeout(TICK_EVERY, changes.changed()).await, Ok(Err(_))) {
-            // Raft has stopped; to look again at once would take all of the thread's time.
+            // Raft has stopped, so the loop would spin.
             return;
         }
     }

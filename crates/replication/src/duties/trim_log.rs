@@ -13,8 +13,9 @@ use crate::raft::view::RaftView;
 
 /// Keeps the log in memory short: nothing that every member has is kept for long.
 ///
-/// While a follower is behind, the log grows. When it has almost reached its limit, writers are slowed down
-/// for a moment, so that a live follower can catch up. After that, the follower needs a snapshot.
+/// While a follower is behind, the log grows. When it has almost reached its limit, writers are
+/// slowed down for a moment, so that a live follower can catch up. After that, the follower needs a
+/// snapshot.
 pub(crate) struct MemoryTrimmer {
     pub(crate) replica: Arc<Replica>,
     /// Bytes of the log that stay although all replicas have them.
@@ -40,7 +41,7 @@ impl MemoryTrimmer {
                 return;
             }
             if common.is_some() || self.replica.log.bytes() < self.bytes_max / 4 * 3 {
-                // Raft purges a little later, and to look through the log takes a moment.
+                // Raft purges asynchronously, and scanning the log is too costly to repeat at once.
                 sleep(PURGE_PAUSE).await;
                 continue;
             }
@@ -57,15 +58,16 @@ impl MemoryTrimmer {
         }
     }
 
-    /// openraft purges only entries that a snapshot covers. This snapshot is a view, which is dropped at once.
+    /// openraft purges only entries that a snapshot covers. This snapshot is a view, which is
+    /// dropped at once.
     async fn purge(&self, point: u64) -> Result<(), Stopped> {
         self.replica.make_snapshot().await?;
         self.replica.purge(point).await
     }
 
-    /// Waits until all live followers have the entries up to `point`. Meanwhile, writers are slowed down.
-    /// When the log has reached its limit, writers are stopped, but only for followers that have answered
-    /// this leader.
+    /// Waits until all live followers have the entries up to `point`. Meanwhile, writers are slowed
+    /// down. When the log has reached its limit, writers are stopped, but only for followers that
+    /// have answered this leader.
     async fn wait_for_followers(&self, point: u64) {
         let hold = self.backpressure.slow_down();
         let may_be_there = |view: &RaftView, id| {
@@ -118,8 +120,9 @@ impl MemoryTrimmer {
     }
 }
 
-/// Keeps the log on disk short: writes a snapshot whenever the log is longer than the last one, and then
-/// removes the entries before it that no live follower needs.
+/// Keeps the log on disk short: writes a snapshot whenever the log has grown by `snapshot_every`
+/// bytes and by at least the size of the last snapshot, and then removes the entries before it that
+/// no live follower needs.
 pub(crate) async fn trim_disk_log(
     replica: Arc<Replica>,
     snapshots: Arc<SnapshotStore>,
@@ -139,8 +142,8 @@ pub(crate) async fn trim_disk_log(
             if replica.make_snapshot().await.is_err() {
                 return;
             }
-            // The request is repeated, because openraft ignores it if nothing was applied since the last
-            // snapshot, or while one is being written.
+            // The request is repeated, because openraft ignores it if nothing was applied since the
+            // last snapshot, or while one is being written.
             let saved = snapshots.newer_than(before.index);
             if let Ok(saved) = timeout(SNAPSHOT_ASKED_EVERY, saved).await {
                 break saved;
@@ -169,8 +172,8 @@ pub(crate) async fn trim_disk_log(
     }
 }
 
-/// The index up to which all replicas have the log for which `counts` is true; no limit on a node that does not
-/// lead.
+/// The lowest matched index of the replicas for which `counts` is true; `u64::MAX` on a node that
+/// does not lead.
 fn slowest_matched(view: &RaftView, counts: impl Fn(ReplicaId) -> bool) -> u64 {
     let replicas = view.replicas().filter(|(id, _)| counts(*id));
     replicas.map(|(_, matched)| matched).min().unwrap_or(u64::MAX)
