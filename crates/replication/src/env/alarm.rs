@@ -1,10 +1,11 @@
 //! A timer for many short waits, of which few last to the end.
 //!
-//! A new timer for each wait would wake the thread each time, to tell it of an earlier deadline. This one
-//! stays as it was set, if that is not much too early, and is set anew when it rings.
+//! A new timer for each wait would wake the thread each time, to register an earlier deadline. An
+//! alarm keeps its deadline unless that is much too early, and is set again when it fires.
 //!
-//! tokio's timers have steps of a millisecond, which is as long as a message takes to another machine and
-//! back, and wake a thread twice for each wait of some milliseconds. A timer of the kernel does neither.
+//! tokio's timers have steps of a millisecond, which is as long as a message takes to another
+//! machine and back, and wake a thread twice for each wait of some milliseconds. A timer of the
+//! kernel does neither.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -16,32 +17,31 @@ use rustix::time::{
 use tokio::net::unix::pipe::Receiver;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// The timer; one wait at a time.
+/// A reusable timer, for one wait at a time.
 pub(crate) enum Alarm {
-    /// One of tokio's.
+    /// A tokio timer.
     Coarse(Pin<Box<Sleep>>),
     Precise(Precise),
 }
 
-/// A timer of the kernel, which is read as a pipe is.
+/// A Linux timerfd, which is read like a pipe.
 pub(crate) struct Precise {
     timer: Receiver,
     rings_at: Option<Instant>,
 }
 
 impl Alarm {
-    /// Rings up to two milliseconds late.
+    /// An alarm that fires up to two milliseconds late.
     pub(crate) fn coarse() -> Self {
         Self::Coarse(Box::pin(sleep_until(Instant::now())))
     }
 
-    /// Rings in time, if the kernel has a timer for it. The caller is a task of a runtime with sockets, and
-    /// time is real.
+    /// An alarm that fires on time, or a coarse alarm if no timerfd is available. Needs a runtime
+    /// with I/O enabled, and time that is not simulated.
     pub(crate) fn precise() -> Self {
         Precise::new().map_or_else(Self::coarse, Self::Precise)
     }
 
-    /// Waits until then.
     pub(crate) async fn wait(&mut self, until: Instant) {
         while Instant::now() < until {
             match self {
@@ -64,7 +64,7 @@ impl Precise {
         Some(Self { timer: Receiver::from_owned_fd_unchecked(timer).ok()?, rings_at: None })
     }
 
-    /// Waits until then, or for less.
+    /// May return before `until`.
     async fn wait(&mut self, until: Instant) {
         if self.rings_at.is_none_or(|at| until < at || at + EARLY_MAX < until) {
             // A time of zero would stop the timer.
@@ -83,10 +83,11 @@ impl Precise {
     }
 }
 
-/// To wake an idle thread costs more than to set the timer, but not while the thread works.
+/// A timer that would fire more than this too early is set again. Waking an idle thread costs more
+/// than setting the timer, but an early event is cheap for a busy thread.
 const EARLY_MAX: Duration = Duration::from_millis(5);
 
-/// Waits until then; for ever, if there is no such time.
+/// Waits for ever if `until` is `None`.
 pub(crate) async fn ring(alarm: &mut Alarm, until: Option<Instant>) {
     match until {
         Some(until) => alarm.wait(until).await,
@@ -118,7 +119,7 @@ mod tests {
         alarm.wait(begun + Duration::from_millis(12)).await;
         assert_eq!(begun.elapsed(), Duration::from_millis(12), "an earlier one than it was set to");
     }
-    /// In real time. On a busy machine it often rings late.
+    /// Runs in real time, and retries because the alarm is often late on a busy machine.
     #[tokio::test]
     async fn a_precise_alarm_rings_between_the_steps_of_a_coarse_one() {
         let (mut alarm, wait) = (Alarm::precise(), STEP / 5);

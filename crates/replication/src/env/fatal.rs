@@ -5,50 +5,50 @@ use tokio::sync::watch;
 /// Why a node must stop: it cannot ever serve, or not any more.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Fatal {
-    /// The cluster will not have this node.
+    /// The cluster refuses this node.
     #[error("the cluster refuses this node: {0}")]
     Refused(String),
     /// The peers named in `join` contradict each other or this node.
     #[error("cannot form a cluster: {0}")]
     Formation(String),
-    /// The disk cannot be trusted any more; names the file.
+    /// The disk cannot be trusted any more. The text names the file.
     #[error("the data directory failed: {0}")]
     Disk(String),
-    /// The raft side has died.
+    /// Raft has stopped with an error.
     #[error("raft has stopped: {0}")]
     Raft(String),
     /// An operator has removed this node from the cluster.
     #[error("this node was removed from the cluster")]
     Removed,
-    /// This node has begun a cluster of its own, and another one turns out to miss it.
+    /// This node has formed a cluster of its own, but another cluster expects it as a member.
     #[error("the cluster of {join} misses this node, which has begun another one by itself")]
     Missed {
         /// Peer address of the node that has called.
         join: String,
     },
-    /// This node is to begin a cluster, and cannot: it has voted in one that came to nothing, because its first
-    /// leader ended before anybody had an entry. It holds nothing.
+    /// This node cannot form a cluster, because it has voted in a cluster whose first leader died
+    /// before replicating an entry. The node holds no items.
     #[error("this node has voted in a cluster that came to nothing")]
     Voted,
-    /// The cluster has as many voters as it is to have, and this node would be one more.
+    /// The cluster already has the maximum number of voters.
     #[error("the cluster has {voters} voters, which is as many as --voters allows")]
     Enough {
-        /// How many.
+        /// The number of voters.
         voters: u32,
-        /// Peer address of the member that has said so.
+        /// Peer address of the member that refused this node.
         by: String,
     },
-    /// An operator has begun another cluster with a copy of this one.
+    /// An operator has recovered a new cluster from a copy of this node's cluster.
     #[error("the cluster of {by} has taken the place of this node's one")]
     Succeeded {
-        /// Peer address of one of its members.
+        /// Peer address of a member of the new cluster.
         by: String,
     },
-    /// This replica is not what it was to its cluster: an older image of its directory was brought back, or
-    /// its items differ. Says what is known.
+    /// This replica has diverged from its cluster: for example, an older image of its directory was
+    /// restored, or its items differ. The text gives the evidence.
     #[error("this node does not fit its cluster any more: {0}")]
     Strayed(String),
-    /// Another node speaks of what this program does not know: going on would lose it.
+    /// Another node has sent data that this version cannot read, and that must not be skipped.
     #[error("version {version} of raftcached is too old for this cluster: {what}")]
     TooOld {
         /// The message or entry that this program does not know.
@@ -58,7 +58,7 @@ pub enum Fatal {
     },
 }
 
-/// Holds the first reason; there is no way back.
+/// Holds the first fatal error, and is never reset.
 #[derive(Debug)]
 pub(crate) struct FatalSignal(watch::Sender<Option<Fatal>>);
 
@@ -67,7 +67,6 @@ impl FatalSignal {
         Self(watch::Sender::new(None))
     }
 
-    /// The node must stop.
     pub(crate) fn raise(&self, fatal: Fatal) {
         self.0.send_if_modified(|first| {
             let is_first = first.is_none();
@@ -78,18 +77,17 @@ impl FatalSignal {
         });
     }
 
-    /// Whether it must.
     pub(crate) fn is_raised(&self) -> bool {
         self.0.borrow().is_some()
     }
 
-    /// Waits until it must.
+    /// Waits for the first fatal error.
     pub(crate) async fn raised(&self) -> Fatal {
         let mut receiver = self.0.subscribe();
         let fatal = receiver.wait_for(Option::is_some).await.ok().and_then(|fatal| fatal.clone());
         match fatal {
             Some(fatal) => fatal,
-            // The sender is `self`: the wait does not end without a reason.
+            // Not reached, because `self` owns the sender.
             None => std::future::pending().await,
         }
     }

@@ -8,12 +8,12 @@ use std::io;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-/// Runs `work` on a thread that stands back as `nice` says. What is dropped in `work` is dropped
-/// there.
+/// Runs `work` on a new thread with the niceness `nice`. Values that `work` drops are freed on that
+/// thread.
 ///
 /// # Errors
 ///
-/// If no thread can be had, or it panicked.
+/// If no thread can be started, or `work` panicked.
 pub(crate) async fn run<T: Send + 'static>(
     name: &str,
     nice: i32,
@@ -29,7 +29,7 @@ pub(crate) async fn run<T: Send + 'static>(
     done.await.map_err(io::Error::other)
 }
 
-/// A thread of its own for many small tasks, for as long as this lives.
+/// A dedicated thread for many small tasks, which ends when the worker is dropped.
 #[derive(Debug)]
 pub(crate) struct Worker {
     handle: Handle,
@@ -39,7 +39,7 @@ pub(crate) struct Worker {
 impl Worker {
     /// # Errors
     ///
-    /// If no thread can be had.
+    /// If no thread can be started.
     pub(crate) fn start(name: &str, nice: i32) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let handle = runtime.handle().clone();
@@ -57,7 +57,7 @@ impl Worker {
     }
 }
 
-/// Lower is always allowed.
+/// Lowers the calling thread's priority to `nice`. Never raises it, so no privilege is needed.
 fn stand_back(nice: i32) {
     let me = Some(rustix::thread::gettid());
     if rustix::process::getpriority_process(me).is_ok_and(|own| own < nice) {
@@ -65,9 +65,9 @@ fn stand_back(nice: i32) {
     }
 }
 
-/// As much as a thread that serves clients gets.
+/// The niceness of threads that serve clients.
 pub(crate) const BESIDE_CLIENTS: i32 = 0;
-/// About a third of that while both want a processor.
+/// Under contention, this niceness gets about a third of the processor time of a client thread.
 pub(crate) const BEHIND_CLIENTS: i32 = 5;
 
 #[cfg(test)]

@@ -1,17 +1,19 @@
-//! When requests that wait leave together, and how many such dispatches are under way.
+//! Decides when waiting requests are sent together, and how many such dispatches are in flight.
 //!
-//! A dispatch is a batch of writes, or one question for many reads. It costs as much as dozens of requests,
-//! whatever it carries, so it should carry many. But a request should not wait long for the answer to others.
+//! A dispatch is a batch of writes, or one question for many reads. It costs as much as dozens of
+//! requests, whatever it carries, so it should carry many. But a request should not wait long for
+//! the answer to others.
 //!
 //! Clients that have had an answer mostly ask again at once. So the next dispatch waits for them:
 //!
-//! | The answer comes | after it, the next dispatch leaves | another one leaves before it |
-//! |---|---|---|
-//! | within [`NEAR`] | when each thread has passed on its answers, and taken what has come meanwhile (`env::rounds`) | after 2 ms |
-//! | later, as from another machine | when as many requests have come as were answered, if they usually do | after about a millisecond, or 5/8 of the usual time if that is shorter |
+//! - If answers come within [`NEAR`], the next dispatch leaves when each thread has passed on its
+//!   answers and read its new requests (`env::rounds`). Without an answer, it leaves after 2 ms.
+//! - If answers take longer, as from another machine, the next dispatch leaves when as many
+//!   requests have come as were answered, provided that they usually do. Without an answer, it
+//!   leaves after about a millisecond, or 5/8 of the usual answer time if that is shorter.
 //!
-//! An answer that takes longer than the distance explains has waited in a queue. More dispatches would make the
-//! queue longer, so the pause between them grows with it.
+//! An answer that takes longer than the distance explains has waited in a queue. More dispatches
+//! would make the queue longer, so the pause between them grows with it.
 
 use std::time::Duration;
 
@@ -25,9 +27,9 @@ pub(crate) struct Pace<T> {
     /// The threads with requests in the last dispatch.
     served: Shares<T>,
     left_at: Instant,
-    /// Whether an answer has come since then.
+    /// Whether an answer has come since `left_at`.
     has_answer: bool,
-    /// When the next dispatch leaves at the latest, once it has been told to wait.
+    /// The latest time at which a held dispatch leaves.
     held_until: Option<Instant>,
     answers: AnswerTimes,
     returning: Returning,
@@ -37,8 +39,8 @@ pub(crate) struct Pace<T> {
 #[derive(Debug, Default)]
 pub(crate) struct AnswerTimes {
     usual: Duration,
-    /// The shortest in this period, and in the one before. One that is short shows that the leader is near:
-    /// long ones come from busy processors, too.
+    /// The shortest answer time of this period and of the previous period. Only the minimum shows
+    /// the distance to the leader, because busy processors cause long times too.
     shortest: [Option<Duration>; 2],
     since: Option<Instant>,
 }
@@ -56,23 +58,25 @@ struct Returning {
 /// The clients that were answered last.
 #[derive(Debug)]
 struct Awaited {
-    /// The value of `asked` when they were answered, and when all of them have asked again.
+    /// `from` is the value of `asked` when the clients were answered, and `to` its value once all
+    /// have asked again.
     from: u64,
     to: u64,
     until: Instant,
 }
 
 impl<T> Pace<T> {
-    /// Notes a request. `true`: a dispatch that was told to wait may leave now.
+    /// Notes a request. Returns whether a held dispatch may leave now.
     pub(crate) fn ask(&mut self) -> bool {
         self.returning.ask() && self.held_until.is_some()
     }
 
-    /// Lets a dispatch leave while `under_way` have no answer. One that is full waits for no more requests.
+    /// Checks whether a dispatch may leave while `under_way` others are unanswered. A full dispatch
+    /// does not wait for more requests.
     ///
     /// # Errors
     ///
-    /// When it may leave at the latest, unless an answer or a request changes that.
+    /// The time until which the dispatch is held, unless an answer or a request releases it.
     pub(crate) fn check(&mut self, under_way: usize, is_full: bool) -> Result<(), Instant> {
         let until = if self.answers.are_near() {
             if under_way != 0 {
@@ -98,13 +102,13 @@ impl<T> Pace<T> {
         self.held_until.is_some() && !self.served.are_in_round()
     }
 
-    /// A dispatch leaves, with requests of these threads.
+    /// Notes that a dispatch leaves with requests of the threads in `served`.
     pub(crate) fn leave(&mut self, served: Shares<T>) {
         self.served = served;
         (self.left_at, self.has_answer, self.held_until) = (Instant::now(), false, None);
     }
 
-    /// A dispatch of `count` requests has been answered after this time.
+    /// Notes that a dispatch of `count` requests was answered after `took`.
     pub(crate) fn answered(&mut self, took: Duration, count: usize) {
         (self.has_answer, self.held_until) = (true, None);
         self.answers.note(took);
@@ -195,16 +199,17 @@ const NEAR: Duration = Duration::from_micros(400);
 const PERIOD: Duration = Duration::from_secs(5);
 /// An answer of this machine that takes longer is held up by something else.
 const NEAR_GAP: Duration = Duration::from_millis(2);
-/// A thread that gets no processor holds up others for this long.
+/// The longest time for which a stalled thread delays the requests of other threads.
 const ROUND_MAX: Duration = Duration::from_millis(1);
 /// A dispatch a millisecond costs each node a tenth of a processor.
 const GAP: Duration = Duration::from_millis(1);
-/// To answer a dispatch keeps the processors busy for as long.
+/// About the processor time needed to answer one dispatch.
 const GAP_MIN: Duration = Duration::from_micros(150);
-/// Clients that ask again do so within this time, and this for each of them.
+/// Clients that ask again do so within this time, plus `BACK_WITHIN_EACH` per client.
 const BACK_WITHIN: Duration = Duration::from_micros(400);
 const BACK_WITHIN_EACH: Duration = Duration::from_micros(20);
-/// Clients that ask at any time come to two thirds of this.
+/// A dispatch waits for answered clients if at least this share usually asks again. Clients that
+/// ask at random times reach about two thirds of the threshold.
 const USUAL_SHARE: f32 = 0.85;
 
 #[cfg(test)]

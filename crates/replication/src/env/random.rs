@@ -13,7 +13,7 @@ pub fn seed_thread(seed: u64) {
     SEED.set(Some(seed));
 }
 
-/// A generator of its own for each call.
+/// Returns a new generator on each call.
 pub(crate) fn rng() -> StdRng {
     match SEED.get() {
         None => StdRng::from_rng(&mut rand::rng()),
@@ -24,7 +24,7 @@ pub(crate) fn rng() -> StdRng {
     }
 }
 
-/// A number for a replica or a cluster: not 0, and never drawn again.
+/// A random id for a replica or a cluster: never 0, and unique in practice.
 pub(crate) fn id() -> u64 {
     rng().random_range(1..=u64::MAX)
 }
@@ -33,7 +33,7 @@ thread_local! {
     static SEED: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
-/// Odd, so that no seed comes again.
+/// The step is odd, so that no seed repeats.
 const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! The threads whose tasks wait for one result.
 //!
-//! To wake a thread costs a system call, so that each is woken once, and not for each of its tasks. And it
-//! says when all of them have gone on: clients that have just had an answer mostly ask again, and their
-//! requests can then leave together. That is a round.
+//! Waking a thread costs a system call, so each thread is woken once for all of its tasks. The
+//! thread's round ends when all those tasks have run. Clients that have just had an answer mostly
+//! ask again within the round, and their requests can then leave together.
 
 use std::sync::{Arc, Weak};
 use std::thread::{self, ThreadId};
@@ -25,8 +25,8 @@ struct Share<T> {
 }
 
 impl<T: Clone + Send + 'static> Shares<T> {
-    /// Where this thread finds the result that `all` will have. `ended` is called when its round is over.
-    /// The caller is a task of a runtime with one thread.
+    /// Returns this thread's cell for the result of `all`. The callback `ended` runs when the
+    /// thread's round is over. The caller must be a task of a single-threaded runtime.
     pub(crate) fn join(
         &mut self,
         all: &Arc<Cell<T>>,
@@ -41,7 +41,8 @@ impl<T: Clone + Send + 'static> Shares<T> {
         let (all, mine) = (Arc::clone(all), Arc::clone(&cell));
         tokio::spawn(async move {
             mine.complete(all.wait().await);
-            // This task continues after all tasks that are ready, and after those whose sockets become ready.
+            // This task continues after all tasks that are ready, and after those whose sockets
+            // become ready.
             tokio::task::yield_now().await;
             drop(round);
             ended();
@@ -51,7 +52,7 @@ impl<T: Clone + Send + 'static> Shares<T> {
 }
 
 impl<T> Shares<T> {
-    /// Whether the round of a thread is not over.
+    /// Whether any thread is still in its round.
     pub(crate) fn are_in_round(&self) -> bool {
         self.0.iter().any(|share| share.round.strong_count() != 0)
     }

@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Waker};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
-/// Completed once; every waiter gets a clone of the result.
+/// A cell that is completed once; every waiter gets a clone of the result.
 #[derive(Debug)]
 pub(crate) struct Cell<T> {
     state: Mutex<State<T>>,
@@ -19,7 +19,6 @@ struct State<T> {
 }
 
 impl<T: Clone> Cell<T> {
-    /// An empty cell.
     pub(crate) fn new() -> Arc<Self> {
         Arc::new(Self { state: Mutex::new(State { result: None, wakers: SmallVec::new() }) })
     }
@@ -37,7 +36,8 @@ impl<T: Clone> Cell<T> {
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    /// The result, or a promise to wake. `place` belongs to the waiter and starts as `None`.
+    /// Returns the result, or registers the waker. `place` is the waiter's slot and starts as
+    /// `None`.
     pub(crate) fn poll(&self, cx: &Context<'_>, place: &mut Option<usize>) -> Poll<T> {
         let mut state = self.state.lock();
         if let Some(result) = &state.result {
@@ -53,7 +53,6 @@ impl<T: Clone> Cell<T> {
         Poll::Pending
     }
 
-    /// Waits for the result.
     pub(crate) async fn wait(&self) -> T {
         let mut place = None;
         std::future::poll_fn(|cx| self.poll(cx, &mut place)).await

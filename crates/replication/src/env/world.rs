@@ -21,14 +21,14 @@ use tokio::runtime::Handle;
 
 use crate::env::low_priority::{self, BEHIND_CLIENTS, BESIDE_CLIENTS, Worker};
 
-/// Everything outside of the process that a node needs. A clone is the same.
+/// Everything outside of the process that a node needs. Clones share the same resources.
 #[derive(Clone)]
 pub struct World {
     /// Connections to peers.
     pub net: Arc<dyn Net>,
     /// The wall clock.
     pub wall: WallClock,
-    /// Where data directories are.
+    /// The file system that holds data directories.
     pub files: Arc<dyn Files>,
     /// Runs long work.
     pub offload: Offload,
@@ -37,8 +37,8 @@ pub struct World {
 /// Milliseconds since 1970, as a wall clock shows them: it may jump, in both directions.
 pub type WallClock = Arc<dyn Fn() -> u64 + Send + Sync>;
 
-/// Decides where long work is done: applying a large entry, writing a snapshot, reading the log from the
-/// disk.
+/// Decides where long work is done: applying a large entry, writing a snapshot, reading the log
+/// from the disk.
 #[derive(Debug, Clone)]
 pub enum Offload {
     /// Threads beside the raft thread.
@@ -52,18 +52,18 @@ pub enum Offload {
 #[derive(Debug, Clone)]
 pub struct Effort {
     nanos_per_byte: u64,
-    /// Since [`Effort::take`].
+    /// Nanoseconds of work since the last [`Effort::take`].
     nanos: Arc<AtomicU64>,
 }
 
 impl Effort {
-    /// Counts for a machine that takes this long to store a byte; a real one takes about a
+    /// Models a machine that takes `nanos_per_byte` to store a byte. A real machine takes about a
     /// nanosecond.
     pub fn new(nanos_per_byte: u64) -> Self {
         Self { nanos_per_byte, nanos: Arc::default() }
     }
 
-    /// For how long the raft thread has worked since this was last asked.
+    /// Returns how long the raft thread has worked since the last call.
     pub fn take(&self) -> Duration {
         Duration::from_nanos(self.nanos.swap(0, Ordering::Relaxed))
     }
@@ -79,20 +79,21 @@ pub trait Net: Send + Sync {
         false
     }
 
-    /// The machines that `host:port` stands for; itself, if there is nothing to resolve.
+    /// Resolves `host:port` to one address per machine. Returns `address` itself if there is
+    /// nothing to resolve.
     fn resolve(&self, address: &str) -> BoxFuture<'static, Vec<String>> {
         let address = address.to_owned();
         Box::pin(async move { vec![address] })
     }
 }
 
-/// Takes connections of peers at one address.
+/// Accepts connections of peers at one address.
 pub trait Listen: Send + Sync {
-    /// The next connection, and where it comes from. Cancelling it loses none.
+    /// Accepts the next connection, and returns it with the remote address. Cancel safe.
     fn accept(&mut self) -> BoxFuture<'_, io::Result<(Wire, SocketAddr)>>;
 }
 
-/// Where peers connect.
+/// The listener for connections of peers.
 pub enum Listener {
     /// A socket, bound by the caller.
     Tcp(std::net::TcpListener),
@@ -115,35 +116,35 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
 /// Directories, each a [`wal::Disk`].
 pub trait Files: Send + Sync {
-    /// Takes a directory for this process; creates it if there is none.
+    /// Locks a directory for this process, and creates the directory if it is missing.
     ///
     /// # Errors
     ///
-    /// [`wal::Error::InUse`] if another process has it, and what the system says.
+    /// [`wal::Error::InUse`] if another process holds the lock, or the I/O error.
     fn open(&self, path: &Path) -> Result<Arc<dyn wal::Disk>, wal::Error>;
 
-    /// Whether there is a directory.
+    /// Whether `path` is a directory.
     fn is_dir(&self, path: &Path) -> bool;
 
     /// The names in a directory.
     ///
     /// # Errors
     ///
-    /// The error of the system.
+    /// The I/O error.
     fn names(&self, path: &Path) -> io::Result<Vec<String>>;
 
-    /// Removes a directory and all in it; there may be none.
+    /// Removes a directory recursively. A missing directory is not an error.
     ///
     /// # Errors
     ///
-    /// The error of the system.
+    /// The I/O error.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
     /// A text that changes whenever the operating system is started.
     ///
     /// # Errors
     ///
-    /// The error of the system.
+    /// The I/O error.
     fn boot_id(&self) -> io::Result<String>;
 
     /// The threads that write and sync the log.
@@ -182,7 +183,7 @@ impl Offload {
     ///
     /// # Errors
     ///
-    /// If no thread can be had, or it panicked.
+    /// If no thread can be started, or `work` panicked.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         name: &str,
@@ -201,7 +202,7 @@ impl Offload {
     ///
     /// # Errors
     ///
-    /// If no thread can be had, or it panicked.
+    /// If no thread can be started, or `work` panicked.
     pub(crate) async fn run_for_clients<T: Send + 'static>(
         &self,
         bytes: u64,
@@ -231,7 +232,7 @@ impl Offload {
     ///
     /// # Errors
     ///
-    /// If it panicked.
+    /// If `work` panicked.
     pub(crate) async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -244,11 +245,11 @@ impl Offload {
 }
 
 impl Offload {
-    /// Another thread for many small tasks, if there is more than one.
+    /// Starts a thread for many small tasks; `None` in a simulation.
     ///
     /// # Errors
     ///
-    /// If no thread can be had.
+    /// If no thread can be started.
     pub(crate) fn worker(&self, name: &str) -> io::Result<Option<Worker>> {
         match self {
             Self::Threads => Worker::start(name, BESIDE_CLIENTS).map(Some),
@@ -258,7 +259,7 @@ impl Offload {
 }
 
 impl Wire {
-    /// Whether the other end begins with `byte`, which is then taken from the stream.
+    /// Returns whether the first byte received is `byte`. The byte is consumed only if it matches.
     pub(crate) async fn begins_with(self, byte: u8) -> io::Result<(bool, Self)> {
         let mut first = [0];
         match self {
@@ -284,7 +285,7 @@ impl Wire {
         }
     }
 
-    /// The same connection, whose events wake the runtime of `handle` from now on.
+    /// Registers the connection with the runtime of `handle`.
     pub(crate) fn moved_to(self, handle: &Handle) -> io::Result<Self> {
         match self {
             Self::Tcp(stream) => {
@@ -305,7 +306,8 @@ pub(crate) fn system_wall() -> WallClock {
     })
 }
 
-/// Sends small messages at once, and ends the connection when the other machine has gone.
+/// Disables Nagle's algorithm, and sets a timeout that ends the connection when the other machine
+/// has gone.
 pub(crate) fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     Ok(rustix::net::sockopt::set_tcp_user_timeout(stream, UNANSWERED_MS)?)
@@ -323,8 +325,8 @@ impl Net for RealNet {
         })
     }
 
-    /// A machine may have an address of each family, and a name of several machines has several of
-    /// one.
+    /// Counts the addresses of one family only, because a single machine may have both an IPv4 and
+    /// an IPv6 address.
     fn resolve(&self, address: &str) -> BoxFuture<'static, Vec<String>> {
         let address = address.to_owned();
         Box::pin(async move {
@@ -436,11 +438,11 @@ impl AsyncWrite for Wire {
     }
 }
 
-/// Milliseconds for which the other machine's kernel may leave bytes unanswered. The system's own limit is a
-/// quarter of an hour.
+/// `TCP_USER_TIMEOUT`: milliseconds for which sent bytes may stay unacknowledged. The system's
+/// default is a quarter of an hour.
 const UNANSWERED_MS: u32 = 10_000;
 
-/// A heartbeat may be this late.
+/// Work that takes this long leaves the raft thread, because it would delay heartbeats.
 const LONG_NANOS: u64 = 1_000_000;
 
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
