@@ -11,8 +11,8 @@ use crate::peer::member::{ReplicaId, unshare};
 /// A request to the leader.
 #[derive(Debug, Clone)]
 pub(crate) enum Request {
-    /// Asks the leader to have a batch applied. `seq` is its number under its origin. The sender gives the
-    /// batch up at the cluster time `until`, if there is one.
+    /// Asks the leader to have a batch applied. `seq` is its number under its origin. The sender
+    /// gives the batch up at the cluster time `until`, if there is one.
     Batch { seq: u64, body: Bytes, until: Option<UnixMillis> },
     /// Asks the leader to prove that it leads, for reads that wait.
     Barrier { number: u64 },
@@ -30,14 +30,15 @@ pub(crate) enum Reply {
 pub(crate) enum Verdict {
     /// The batch was applied, now or when it came before, with these outcomes.
     Done(SharedOutcomes),
-    /// Applied; the sender's own replica has the outcomes once it has applied the log up to `index`.
+    /// The batch was applied; the sender's own replica has the outcomes once it has applied the log
+    /// up to `index`.
     ReadLocally { index: u64 },
-    /// Applied and acknowledged so long ago that the outcomes are gone.
+    /// The batch was applied and acknowledged so long ago that the outcomes are gone.
     Forgotten,
     /// The batch was not applied, because an earlier one is missing: send again from this number.
     Gap { next_seq: u64 },
-    /// The leader does not know the fate of the batch: send it again, perhaps to another leader. A batch is
-    /// never applied twice.
+    /// The leader does not know the fate of the batch: send it again, perhaps to another leader. A
+    /// batch is never applied twice.
     Retry,
 }
 
@@ -62,8 +63,9 @@ impl From<Request> for pb::ForwardRequest {
 }
 
 impl Request {
-    /// Reads a request of `sender`. `None` for an unreadable batch, which every replica would have to refuse,
-    /// and for a batch under the origin of another sender, whose numbers it would use up.
+    /// Reads a request of `sender`. `None` for an unreadable batch, which every replica would have
+    /// to refuse, and for a batch under the origin of another sender, whose numbers it would use
+    /// up.
     pub(crate) fn read(request: pb::ForwardRequest, sender: ReplicaId) -> Option<Self> {
         use pb::forward_request::What;
         let until = (request.until != 0).then_some(UnixMillis(request.until));

@@ -22,7 +22,7 @@ use crate::peer::member::ReplicaId;
 pub(crate) struct Forward {
     pub(crate) channels: Arc<Channels>,
     pub(crate) leader: LeaderWatch,
-    /// Serves a stream on this node, for as long as either side of it is there.
+    /// Serves a stream on this node until either end is closed.
     pub(crate) serve_here: Arc<dyn Fn(LeadersEnd) -> BoxFuture<'static, ()> + Send + Sync>,
 }
 
@@ -45,8 +45,8 @@ enum Replies {
 pub(crate) struct LeadersEnd {
     pub(crate) requests: BoxStream<'static, Request>,
     pub(crate) replies: mpsc::Sender<Reply>,
-    /// Whether the sender has a replica in which it finds the outcomes of a batch. Otherwise, outcomes are
-    /// sent, however large they are.
+    /// Whether the sender has a replica in which it finds the outcomes of a batch. Otherwise,
+    /// outcomes are sent, however large they are.
     pub(crate) finds_outcomes: bool,
 }
 
@@ -79,7 +79,8 @@ impl Forward {
 }
 
 impl Stream {
-    /// Cluster time at `moment`, or a little less, because the message of the leader took some time.
+    /// Cluster time at `moment`, or a little less, because the message of the leader took some
+    /// time.
     pub(crate) fn cluster_time(&self, moment: Instant) -> Option<UnixMillis> {
         let (said, heard_at) = self.clock?;
         let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
@@ -88,12 +89,12 @@ impl Stream {
         Some(UnixMillis((said.0 + later).saturating_sub(earlier)))
     }
 
-    /// Sends a request; `false`: the stream is broken, or its leader takes nothing any more.
+    /// Sends a request. Returns `false` if the stream is broken or its queue is full.
     pub(crate) fn send(&self, request: Request) -> bool {
         self.requests.try_send(request).is_ok()
     }
 
-    /// The next reply; `None`: the stream is broken. Cancelling it loses none.
+    /// The next reply; `None`: the stream is broken. Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<Reply> {
         match &mut self.replies {
             Replies::Here(replies, serving) => tokio::select! {
@@ -123,7 +124,7 @@ impl LeadersEnd {
     }
 }
 
-/// Everything that a node has in flight, sent again a few times.
+/// Room for all requests that a node has in flight, and a few retries of each.
 const REQUESTS_MAX: usize = 64;
 /// Replies that wait for the network.
 const REPLIES_MAX: usize = 64;
