@@ -17,7 +17,7 @@ use backpressure::Backpressure;
 use given_up::GivenUp;
 use rounds::Rounds;
 
-/// The leader's part of this node; cheap to clone. It refuses while another node leads.
+/// The leader's role on this node; cheap to clone. Requests are refused while another node leads.
 #[derive(Clone)]
 pub(crate) struct Lead {
     pub(crate) replica: Arc<Replica>,

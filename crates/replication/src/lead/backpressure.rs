@@ -1,17 +1,17 @@
-//! Delays answers to writers while the log in memory has reached its limit: first for a moment each, then until
+//! Delays answers to writers while the log in memory is near its limit: first briefly, then until
 //! there is room.
 //!
-//! A follower that stands still for some hundred milliseconds is healthy. Its processor was busy with other
-//! programs. It must not lose the log over that, because a snapshot of everything would cost both
-//! sides far more memory than the log. An endpoint whose answers wait sends ever fewer batches
-//! (`env::pace`), and nothing when 16 have no answer.
+//! A follower that stands still for some hundred milliseconds is healthy. Its processor was busy
+//! with other programs. It must not lose the log over that, because a snapshot of everything would
+//! cost both sides far more memory than the log. An endpoint whose answers wait sends ever fewer
+//! batches (`env::pace`), and nothing when 16 have no answer.
 
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-/// Whether answers wait now.
+/// Whether answers to writers are delayed.
 #[derive(Debug)]
 pub(crate) struct Backpressure(watch::Sender<Pace>);
 
@@ -29,30 +29,30 @@ impl Default for Backpressure {
 }
 
 impl Backpressure {
-    /// Each answer waits for a moment, until the guard is dropped.
+    /// Delays each answer by `MOMENT`, until the guard is dropped.
     pub(crate) fn slow_down(&self) -> Hold<'_> {
         self.0.send_replace(Pace::Slow);
         Hold(self)
     }
 
-    /// Answers wait until `hold` is dropped.
+    /// Holds all answers back until the guard is dropped.
     pub(crate) fn stop(&self, _hold: &Hold<'_>) {
         self.0.send_replace(Pace::Stopped);
     }
 
-    /// Waits while answers must wait.
+    /// Waits until an answer may be sent.
     pub(crate) async fn passed(&self) {
         if *self.0.borrow() == Pace::Free {
             return;
         }
         let mut pace = self.0.subscribe();
-        // Both end only with the sender, which `self` has.
+        // Neither `wait_for` can fail, because `self` owns the sender.
         let _ = timeout(MOMENT, pace.wait_for(|pace| *pace != Pace::Slow)).await;
         let _ = pace.wait_for(|pace| *pace != Pace::Stopped).await;
     }
 }
 
-/// One time of waiting.
+/// A guard that ends the backpressure when dropped.
 pub(crate) struct Hold<'a>(&'a Backpressure);
 
 impl Drop for Hold<'_> {
@@ -61,8 +61,8 @@ impl Drop for Hold<'_> {
     }
 }
 
-/// Every node then soon writes no more than some thirty batches a second: some megabytes, while a follower
-/// stands still or is filled.
+/// This delay soon limits each node to about thirty batches a second, which adds a few megabytes to
+/// the log while a follower stalls or catches up.
 const MOMENT: Duration = Duration::from_millis(50);
 
 #[cfg(test)]

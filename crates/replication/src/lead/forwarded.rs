@@ -11,7 +11,7 @@ use crate::forward::message::{Reply, Request, Verdict};
 use crate::forward::stream::LeadersEnd;
 use crate::lead::Lead;
 
-/// One node's stream, with everything that it waits for.
+/// One endpoint's stream, with its pending requests.
 struct Forwarded {
     lead: Lead,
     end: LeadersEnd,
@@ -19,7 +19,7 @@ struct Forwarded {
 }
 
 impl Lead {
-    /// Serves a stream for as long as either side of it is there.
+    /// Serves a stream until either end is closed.
     pub(crate) async fn serve(self, end: LeadersEnd) {
         Forwarded { lead: self, end, pending: FuturesUnordered::new() }.run().await;
     }
@@ -67,7 +67,7 @@ impl Forwarded {
     }
 
     fn barrier(&mut self, number: u64) -> Option<Reply> {
-        // The usual case without a future.
+        // The usual case needs no future.
         if let Some(proof) = self.lead.prove_by_lease() {
             self.lead.replica.signals.streams.hurry(proof.index);
             return Some(Reply::Barrier { number, proof: Some(proof) });
@@ -82,7 +82,7 @@ impl Forwarded {
     }
 }
 
-/// Item bytes in the outcomes of a batch that is answered whole.
+/// Outcomes with more item bytes are not sent to a node that can find them in its own replica.
 const ITEMS_SENT_MAX: u64 = 64 * 1024;
 
 /// Batches and barriers of one node under way on the leader.

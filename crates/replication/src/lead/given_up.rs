@@ -1,12 +1,12 @@
 //! Keeps batches out of the log that their sender has given up.
 //!
-//! An endpoint that has waited for too long tells its clients of an error and goes on under a new epoch.
-//! The old batch may still be on its way: a kernel sends it again for minutes, also on a connection that
-//! its program has closed. If it was applied after a later one, an old value would take the place of one that
-//! was acknowledged.
+//! An endpoint that has waited for too long tells its clients of an error and goes on under a new
+//! epoch. The old batch may still be on its way: a kernel sends it again for minutes, also on a
+//! connection that its program has closed. If it was applied after a later one, an old value would
+//! take the place of one that was acknowledged.
 //!
-//! So a leader takes no batch of an epoch if it knows a newer one of the same sender: from the state, which
-//! remembers its senders, or because it has handed such a batch to raft itself.
+//! So a leader takes no batch of an epoch if it knows a newer one of the same sender: from the
+//! state, which remembers its senders, or because it has handed such a batch to raft itself.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,7 +37,8 @@ pub(crate) struct Entering<'a> {
 }
 
 impl GivenUp {
-    /// Lets a batch of `origin` in. `applied` is the newest epoch of the same sender that was applied.
+    /// Admits a batch of `origin` to the log. `applied` is the newest epoch of the same sender that
+    /// was applied.
     ///
     /// # Errors
     ///
@@ -78,8 +79,8 @@ impl Drop for Entering<'_> {
     }
 }
 
-/// Above this many senders, those are forgotten that were not heard of for `REMEMBERED`: what they sent was
-/// applied long ago, and the state knows it.
+/// From this many senders on, senders that were silent for `REMEMBERED` are forgotten. Their
+/// batches were applied long ago, so the state knows their epochs.
 const SENDERS_MAX: usize = 1024;
 const REMEMBERED: Duration = Duration::from_secs(60);
 

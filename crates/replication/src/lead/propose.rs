@@ -1,4 +1,4 @@
-//! The leader's side of a batch: stamp it, propose it, say what became of it.
+//! Stamps and proposes batches on the leader, and returns their verdicts.
 
 use bytes::Bytes;
 use canary::Canary;
@@ -9,13 +9,13 @@ use crate::lead::Lead;
 use crate::raft::view::RaftView;
 
 impl Lead {
-    /// Stamps a batch with cluster time and hands it to raft; waits for its outcomes, and for room for
-    /// the next one. One that comes after the cluster time `until` is refused, and so is one whose sender
-    /// has given it up: see [`GivenUp`](crate::lead::given_up::GivenUp).
+    /// Stamps a batch with cluster time and hands it to raft; waits for its outcomes, and for room
+    /// for the next batch. A batch that arrives after the cluster time `until` is refused, and so
+    /// is one whose sender has given it up: see [`GivenUp`](crate::lead::given_up::GivenUp).
     pub(crate) async fn propose(&self, body: Bytes, until: Option<UnixMillis>) -> Verdict {
         if !self.replica.applied.takes(&body) {
-            // Not all members can read it. Nodes know that by their copy of the state, but agents
-            // do not: an agent gives the batch up after this verdict.
+            // Not all members can read the batch. Nodes know that by their copy of the state, but
+            // agents do not: an agent gives the batch up after this verdict.
             let is_up_to_date = self.prove().await.is_some();
             let is_too_new = is_up_to_date && !self.replica.applied.takes(&body);
             return if is_too_new { Verdict::Gap { next_seq: 0 } } else { Verdict::Retry };
@@ -50,10 +50,10 @@ impl Lead {
         }
     }
 
-    /// Waits until this leader has applied an entry of its own term, and so all that came before; false
-    /// if it does not lead.
+    /// Waits until this leader has applied an entry of its own term, and so all earlier entries.
+    /// Returns `false` if this node does not lead.
     async fn has_applied_past(&self) -> bool {
-        // The lease is valid only after that.
+        // The lease is valid only after an entry of this term has been applied.
         if self.replica.signals.lease.is_valid() {
             return true;
         }

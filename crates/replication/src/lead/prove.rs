@@ -1,4 +1,5 @@
-//! The leader's side of a read barrier: a proof that it still leads, and what a reader must see.
+//! The leader's side of a read barrier: a proof that it still leads, and the index that a reader
+//! must wait for.
 
 use engine::UnixMillis;
 use tokio::time::{Instant, sleep};
@@ -14,11 +15,11 @@ impl Lead {
         self.replica.signals.lease.allows_reads().then_some(at)
     }
 
-    /// The proof at once, in the usual case: the lease is valid.
+    /// Returns a proof without waiting if the lease is valid, which is the usual case.
     pub(crate) fn prove_by_lease(&self) -> Option<Proof> {
-        // In this order: what is stamped before that time is applied, or comes to nothing; what is
-        // acknowledged is applied here, and a valid lease says that no other leader has acknowledged
-        // anything since.
+        // The order matters. Batches stamped before `at` are applied or have failed. The applied
+        // index covers all writes acknowledged here. A valid lease then shows that no other leader
+        // has acknowledged a write since.
         let at = self.stamps.read_time()?;
         let proof = Proof { index: self.replica.applied.index(), at };
         self.replica.signals.lease.allows_reads().then_some(proof)
@@ -36,8 +37,8 @@ impl Lead {
         }
     }
 
-    /// Resolves when this node does not lead: no follower confirms it any more, and readers ask the next
-    /// leader.
+    /// Resolves when this node does not lead: no follower confirms it any more, and readers ask the
+    /// next leader.
     async fn deposed(&self) {
         let mut changes = self.replica.watch();
         while self.replica.view().leads() {
@@ -47,10 +48,11 @@ impl Lead {
         }
     }
 
-    /// Asks the others whether this node still leads.
+    /// Asks the followers whether this node still leads.
     async fn prove_by_quorum(&self) -> Option<Proof> {
         let at = self.stamps.settled_time().await;
-        // An entry of its own term is applied, and so all that its predecessors have acknowledged.
+        // Checks that an entry of this term is applied, and so all writes that earlier leaders have
+        // acknowledged.
         self.replica.confirmed_at(&self.replica.view(), Instant::now())?;
         let proof = Proof { index: self.replica.applied.index(), at };
         let asked_at = Instant::now();

@@ -1,8 +1,8 @@
 //! Lets the batches of many senders leave together.
 //!
-//! The few batches of nodes do not wait here. When there are many agents, every further batch waits until
-//! those that are under way have been applied; or one of them, if followers are far away. The waiting
-//! ones then reach the followers in one message instead of one each.
+//! The few batches of nodes do not wait here. When there are many agents, every further batch waits
+//! until those that are under way have been applied; or one of them, if followers are far away. The
+//! waiting ones then reach the followers in one message instead of one each.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ pub(crate) struct Turn {
     begun: Instant,
 }
 
-/// A place in the queue, also of a caller that gives up.
+/// A place in the queue, which is also released if the caller is cancelled.
 struct Place<'a>(&'a Rounds);
 
 impl Rounds {
@@ -63,7 +63,8 @@ impl Drop for Place<'_> {
         let mut counts = self.0.counts.lock();
         counts.waiting -= 1;
         if counts.under_way == 0 {
-            // Batches that came since the round ended wait for one that may have been given up.
+            // Batches that came since the round ended wait for this batch, which may have been
+            // cancelled.
             self.0.ended.notify_waiters();
         }
     }
@@ -80,9 +81,9 @@ impl Drop for Turn {
     }
 }
 
-/// As many nodes as most clusters have, each with one batch.
+/// Batches in flight with near followers: one for each node of a usual cluster.
 const NEAR_MAX: usize = 4;
-/// The same with several batches each.
+/// Batches in flight with distant followers: several for each node.
 const FAR_MAX: usize = 16;
 
 #[cfg(test)]
