@@ -1,4 +1,4 @@
-//! The way to a cluster from outside: for agents, and for nodes of other clusters.
+//! The connection to a cluster from outside: for agents, and for nodes of other clusters.
 //!
 //! ```text
 //!  commands ──▶ Batcher ──▶ Proposer ──▶ leader
@@ -43,7 +43,7 @@ pub(crate) struct Link {
     /// The cluster as its nodes describe it.
     pub(crate) heard: watch::Receiver<ClusterView>,
     pub(crate) sought: Arc<Mutex<Sought>>,
-    /// A doubt makes the lookout ask again.
+    /// [`LeaderWatch::doubt`] makes the lookout ask the nodes again.
     pub(crate) watch: LeaderWatch,
     pub(crate) channels: Arc<Channels>,
     /// The same as `heard` while the cluster may be used, otherwise empty.
@@ -53,8 +53,8 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    /// Looks for a cluster at the `given` addresses, or for the cluster of a map that `holder` describes.
-    /// `news` is notified whenever a node has replied.
+    /// Looks for a cluster at the `given` addresses, or for the cluster of a map that `holder`
+    /// describes. `news` is notified whenever a node has replied.
     pub(crate) fn open(
         dialer: &Dialer,
         given: &[String],
@@ -123,7 +123,7 @@ impl Link {
     }
 }
 
-/// Why an agent cannot say how its cluster is.
+/// Why an agent cannot report the status of its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NoStatus {
     /// No node replies.
@@ -132,12 +132,12 @@ pub enum NoStatus {
     /// The nodes that respond are too old to report the status of the cluster.
     #[error("the nodes run an older version: ask one of them with --cluster HOST:PORT")]
     Old,
-    /// There is one status for each cluster.
+    /// The agent has several clusters, each with its own status.
     #[error("this agent has several clusters: ask a node of each with --cluster HOST:PORT")]
     Several,
 }
 
-/// Opens connections that nodes take for those of an agent.
+/// Opens connections that identify the caller as an agent.
 #[derive(Clone)]
 pub(crate) struct Dialer {
     pub(crate) tls: Option<Arc<PeerTls>>,
@@ -178,14 +178,14 @@ impl Dialer {
 }
 
 /// Sends the batches of `batcher` to the leader. An agent never leads, and has no copy in which to
-/// find outcomes: all of them are sent.
+/// find outcomes: the leader sends all outcomes.
 fn propose_to(channels: Arc<Channels>, leader: LeaderWatch, batcher: Arc<Batcher>) -> Proposer {
     let forward =
         Forward { channels, leader, serve_here: Arc::new(|_| Box::pin(std::future::ready(()))) };
     Proposer::new(batcher, forward, None)
 }
 
-/// Says at the beginning of each connection that an agent calls.
+/// Begins each connection with the byte that identifies an agent.
 struct AgentNet(Arc<dyn Net>);
 
 impl Net for AgentNet {

@@ -4,8 +4,8 @@
 //!  sessions ──keys──▶ Fetcher ──▶ FetchKeeper ──▶ the leader; another replica if that takes long
 //! ```
 //!
-//! A replica answers by the rules that hold for its own clients, after the read began. So a reply may be
-//! lost, or come twice, and the read is still linearizable.
+//! A replica answers by the rules that hold for its own clients, after the read began. So a reply
+//! may be lost, or come twice, and the read is still linearizable.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -35,12 +35,13 @@ use crate::peer::member::{Peer, ReplicaId};
 pub struct Fetched {
     /// Expiry was judged at this time.
     pub at: UnixMillis,
-    /// In the order in which they were asked for.
+    /// The keys with their results, in the order of the request.
     pub known: VecDeque<(Box<[u8]>, Lookup)>,
 }
 
 impl Fetched {
-    /// Takes the first reply, with its deadline as seen from `at`, which may be another cluster's time.
+    /// Takes the first reply, with its deadline as seen from `at`, which may be another cluster's
+    /// time.
     pub(crate) fn pop(&mut self, at: UnixMillis) -> Option<(Box<[u8]>, Lookup)> {
         let mut first = self.known.pop_front()?;
         if let (_, Lookup::Hit(item, _)) = &mut first {
@@ -50,7 +51,7 @@ impl Fetched {
     }
 }
 
-/// Where sessions gather.
+/// The queue of reads that wait to be sent.
 #[derive(Debug, Default)]
 pub(crate) struct Fetcher {
     queue: Mutex<Queue>,
@@ -87,8 +88,8 @@ impl Fetcher {
         }
     }
 
-    /// Takes the oldest waiting reads, as many as one request has room for, if the request may leave while
-    /// `under_way` others have no answer.
+    /// Takes the oldest waiting reads, as many as one request has room for, if the request may
+    /// leave while `under_way` others have no answer.
     ///
     /// # Errors
     ///
@@ -117,7 +118,7 @@ impl Fetcher {
     }
 }
 
-/// The task that fetches.
+/// The task that sends the reads of a [`Fetcher`] to replicas.
 pub(crate) struct FetchKeeper {
     fetcher: Arc<Fetcher>,
     replicas: Replicas,
@@ -181,8 +182,8 @@ impl FetchKeeper {
 }
 
 impl Replicas {
-    /// Answers waiting reads, as far as one reply goes. Returns the others, and a stream to be used
-    /// again.
+    /// Answers as many waiting reads as one reply covers. Returns a stream for reuse, and the
+    /// remaining reads.
     async fn serve(
         self,
         mut waiting: VecDeque<Waiting>,
@@ -224,7 +225,7 @@ impl Replicas {
         (None, waiting)
     }
 
-    /// The leader first, and then the others in turn.
+    /// The replica for attempt `count`: the leader first, then the other members in turn.
     fn choose(&self, count: usize) -> Option<Arc<Peer>> {
         let leader = match self.leader.current() {
             Leader::Peer(peer) => Some(peer),
@@ -250,7 +251,7 @@ fn request<'a>(wanted: impl Iterator<Item = &'a Wanted>) -> pb::ReadRequest {
     request
 }
 
-/// Asks one replica; `None`: it does not answer, or cannot prove anything.
+/// Asks one replica; `None` if the replica fails or cannot prove that it is up to date.
 async fn ask(
     channels: Arc<Channels>,
     replica: Arc<Peer>,
@@ -286,10 +287,11 @@ fn answer(waiting: &mut VecDeque<Waiting>, at: UnixMillis, lookups: Vec<Lookup>)
 
 /// Rounds under way at the same time, each on a stream of its own.
 const ROUNDS_MAX: usize = 8;
-/// A link that swallows packets is noticed much later.
+/// Another replica is asked after this time, because a link that drops packets times out much
+/// later.
 const ASK_ANOTHER_AFTER: Duration = Duration::from_millis(100);
 const RETRY_AFTER: Duration = Duration::from_millis(2);
-/// The keys of a request; a node takes twice as much.
+/// Limit for the keys of one request, in bytes. A node accepts twice as much.
 const REQUEST_LEN_MAX: usize = 32 * 1024;
 /// Tag and length of a key on the wire, and its position in `looks`.
 const KEY_OVERHEAD: usize = 8;

@@ -1,6 +1,6 @@
 //! Asks all nodes for the members of the cluster and its leader.
 //!
-//! Now and then while all is well, and without a pause while the leader does not answer.
+//! Nodes are polled every few seconds, and almost without a pause while the leader does not answer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::peer::trouble::why;
 /// The cluster, as the nodes described it last.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ClusterView {
-    /// 0: no node has answered yet.
+    /// The cluster id; 0 if no node has answered yet.
     pub(crate) cluster: u64,
     pub(crate) term: u64,
     /// The leader of this term; 0: not known.
@@ -32,12 +32,12 @@ pub(crate) struct ClusterView {
     pub(crate) items: u64,
     pub(crate) bytes: u64,
     pub(crate) memory_limit: u64,
-    /// The only keys that it holds, if others hold the rest.
+    /// The part of the keys that the cluster holds, if other clusters hold the rest.
     pub(crate) part: Option<Part>,
-    /// Its copy of the map of the keys, if it has one, after the log entry `share_at`.
+    /// The cluster's copy of the map of the keys, if any, as of the log index `share_at`.
     pub(crate) share: Option<Arc<Share>>,
     pub(crate) share_at: u64,
-    /// When a node described it so; `None`: no node has answered yet.
+    /// When a node reported this view; `None`: no node has answered yet.
     pub(crate) heard_at: Option<Instant>,
 }
 
@@ -53,7 +53,7 @@ impl ClusterView {
         self.share.as_ref().map_or(self.cluster, |share| share.id)
     }
 
-    /// Where its nodes are, for a person.
+    /// The peer addresses of the nodes, for messages.
     pub(crate) fn addresses(&self) -> String {
         peers_of(self.members.values()).join(",")
     }
@@ -65,11 +65,12 @@ pub(crate) struct Sought {
     pub(crate) given: Vec<String>,
     /// The cluster's entry in the map of the keys. Other clusters at its addresses are ignored.
     pub(crate) holder: Option<Holder>,
-    /// Set when a node without a map has replied, which may belong to a cluster that came back empty.
+    /// Set when a node without a map has replied, which may belong to a cluster that came back
+    /// empty.
     pub(crate) is_unmapped: bool,
 }
 
-/// The task that asks.
+/// The task that polls the nodes of one cluster.
 pub(crate) struct Lookout {
     channels: Arc<Channels>,
     sought: Arc<Mutex<Sought>>,
@@ -77,7 +78,7 @@ pub(crate) struct Lookout {
     view: watch::Sender<ClusterView>,
     /// When a node of the cluster last answered.
     heard_at: Instant,
-    /// The cluster for which a node answered last; 0: it was not the node that must answer there.
+    /// The cluster id that each contact reported last; 0 if an unexpected node answered.
     answers: BTreeMap<Contact, u64>,
     /// Why the addresses do not answer, until the cluster is found.
     silent: Silent,
@@ -110,7 +111,7 @@ impl Lookout {
                     asked.push(ask(channels, watch, contact, pause));
                 }
             }
-            // There is a contact at any time, so one is asked.
+            // There is always a contact, so `asked` is never empty.
             let Some((contact, reply)) = asked.next().await else { return };
             under_way.remove(&contact);
             match reply {
@@ -155,7 +156,7 @@ impl Lookout {
             return;
         }
         let known = self.view.borrow().clone();
-        // Another node may have got the address of one that lives elsewhere now.
+        // A member may have moved, and another node may have its old address.
         let is_known_node = contact.1.as_ref().is_none_or(|known| *known == name);
         let answer = if is_known_node { cluster } else { 0 };
         let is_news = self.answers.insert(contact, answer) != Some(answer);
@@ -163,7 +164,7 @@ impl Lookout {
         self.answers.retain(|contact, _| contacts.contains(contact));
         if !self.follows(cluster, &members, &known) {
             if is_news {
-                // Its other nodes may have lost their memory, too.
+                // The cluster's other nodes may have lost their memory, too.
                 self.watch.doubt();
             }
             return;
@@ -181,7 +182,7 @@ impl Lookout {
         let is_newer = is_other || known.share_at <= reply.applied;
         let (share, share_at) =
             if is_newer { (share, reply.applied) } else { (known.share, known.share_at) };
-        // A node that knows no leader knows less than one that does.
+        // A node in an older term, or without a leader, must not overwrite the known leader.
         if !is_other && (term < known.term || leader == 0) {
             self.view.send_modify(|view| (view.share, view.share_at) = (share, share_at));
             return;
@@ -194,7 +195,7 @@ impl Lookout {
             items,
             bytes,
             memory_limit,
-            // A node that is behind does not know of it yet.
+            // A lagging node may not know the part yet.
             part: part.or(known.part.filter(|_| !is_other)),
             share,
             share_at,
@@ -210,8 +211,8 @@ impl Lookout {
         holder.id == share.map_or(cluster, |share| share.id)
     }
 
-    /// Whether the cluster that a node belongs to is the one that is known, or takes its place: an
-    /// operator has begun it with a copy of the items, or the other one is gone.
+    /// Whether `cluster` is the known cluster or replaces it: either an operator has recovered
+    /// `cluster` from a copy of the items, or the known cluster is gone.
     fn follows(
         &self,
         cluster: u64,
@@ -222,7 +223,7 @@ impl Lookout {
         [0, cluster].contains(&known.cluster)
             || members.values().any(|member| member.succeeds == known.cluster)
             || GONE_AFTER <= self.heard_at.elapsed()
-            // All of its nodes have lost their memory.
+            // All nodes of the known cluster have lost their memory.
             || self.contacts().iter().all(is_replaced)
     }
 }
@@ -240,7 +241,8 @@ struct Silent {
 }
 
 impl Silent {
-    /// Logs the reasons when they change; not in the first seconds, since the nodes may start, too.
+    /// Logs the reasons when they change, except in the first seconds, when the nodes may still be
+    /// starting.
     fn note(&mut self, address: String, status: &Status, since: Instant) {
         self.why.insert(address, why(status));
         let all = self.why.iter().map(|(address, why)| {
@@ -278,7 +280,7 @@ async fn ask(
 
 const SILENT_AFTER: Duration = Duration::from_secs(2);
 const ASK_EVERY: Duration = Duration::from_secs(5);
-/// While the leader does not answer.
+/// The polling interval while the leader does not answer.
 const ASK_AGAIN: Duration = Duration::from_millis(5);
 /// A cluster of which no node answers for so long may be forgotten for another one.
 const GONE_AFTER: Duration = Duration::from_secs(15);
