@@ -36,10 +36,10 @@ use silent::Silence;
 /// Limits for voters that this node applies while it leads.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct VoterRules {
-    /// Maximum number of members with a copy of the items. A node that joins beyond it serves its clients
-    /// without one.
+    /// Maximum number of members with a copy of the items. A node that joins beyond it serves its
+    /// clients without one.
     pub(crate) count_max: usize,
-    /// A voter without a data directory that is silent for so long is given up.
+    /// A voter without a data directory that is silent for this long is removed.
     pub(crate) silent_max: Duration,
 }
 
@@ -61,7 +61,6 @@ impl Members {
         Self { replica, waiting, callers, absent, silence, rules, changing }
     }
 
-    /// The identity of this replica.
     pub(crate) fn identity(&self) -> &Identity {
         &self.replica.channels.identity
     }

@@ -1,7 +1,8 @@
-//! Members without a data directory that have given up their votes at their end, and are expected back.
+//! Members without a data directory that have given up their votes at their end, and are expected
+//! back.
 //!
-//! The leader knows these members, because they asked it to take their votes. The other nodes learn them from
-//! the status of the leader. A node that an operator removes is no longer expected.
+//! The leader knows these members, because they asked it to take their votes. The other nodes learn
+//! them from the status of the leader. A node that an operator removes is no longer expected.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +31,8 @@ impl Absent {
         *self.0.lock() = leaders.map(|member| (member.name.clone(), member)).collect();
     }
 
-    /// Members that have left and are not back, under their own name or with another one at their address.
+    /// Members that have left and are not back, under their own name or with another one at their
+    /// address.
     pub(crate) fn list(&self, view: &RaftView) -> Vec<Member> {
         let mut absent = self.0.lock();
         let is_back = |left: &Member| {

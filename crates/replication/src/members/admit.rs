@@ -15,7 +15,7 @@ use crate::raft::view::RaftView;
 /// Why a replica was not taken in.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum NotAdmitted {
-    /// The leader is busy or has no quorum: ask again.
+    /// The leader is busy or has no quorum: retry.
     Later,
     /// Ask again when the leader can reach the replica.
     Unreachable,
@@ -26,15 +26,16 @@ pub(crate) enum NotAdmitted {
 }
 
 impl Members {
-    /// Adds a replica as a learner, and returns the cluster. Doing it twice is fine.
+    /// Adds a replica as a learner, and returns the cluster id. Idempotent.
     pub(crate) async fn admit(&self, id: ReplicaId, member: Member) -> Result<u64, NotAdmitted> {
         let (cluster, view) = (self.identity().cluster(), self.replica.view());
         if view.voters().contains(&id) {
-            // Even without a quorum: a founder that was started again before it heard from the leader may be
-            // the one that is missing.
+            // A voter is accepted even without a quorum, because a founder that restarted before it
+            // heard from the leader may be the voter that the quorum lacks.
             return Ok(cluster);
         }
-        // Not decided by the lease of reads, because followers of an earlier version grant none.
+        // The read lease cannot decide this, because followers of an earlier version grant no
+        // lease.
         if self.replica.timing.lease <= self.replica.contact.without_quorum() {
             // Without a quorum, the change could never be committed.
             return Err(NotAdmitted::Later);
@@ -66,7 +67,8 @@ impl Members {
             }
         }
         if !self.is_alive(id, &member).await {
-            // An unreachable node could never catch up, and must not get a vote by claiming an address.
+            // An unreachable node could never catch up, and must not get a vote by claiming an
+            // address.
             return Err(NotAdmitted::Unreachable);
         }
         let voters = view.voters();
@@ -82,7 +84,7 @@ impl Members {
         if !takes_a_place && self.rules.count_max <= view.members().count() - earlier.len() {
             return Err(NotAdmitted::Enough);
         }
-        // Learners never got to vote; only voters must be replaced, not removed.
+        // Earlier learners never voted and are simply removed. An earlier voter must be replaced.
         let stale = earlier.iter().map(|(old, _)| *old).filter(|old| !voters.contains(old));
         let stale = stale.filter(|_| !Canary::OlderLearnerStays.is_planted()).collect();
         let succeeds = view.members().map(|(_, member)| member.succeeds).max().unwrap_or_default();
@@ -95,7 +97,6 @@ impl Members {
         Ok(cluster)
     }
 
-    /// How many replicas vote now.
     pub(crate) fn voter_count(&self) -> u32 {
         u32::try_from(self.replica.view().voters().len()).unwrap_or(u32::MAX)
     }
@@ -107,7 +108,6 @@ impl Members {
     }
 }
 
-/// Whether a voter is called `name`.
 fn has_voter(view: &RaftView, name: &str) -> bool {
     let voters: BTreeSet<_> = view.voters();
     voters.iter().any(|id| view.member(*id).is_some_and(|member| member.name == name))

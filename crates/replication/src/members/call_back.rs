@@ -1,5 +1,5 @@
-//! Calls members that are silent, because one that has lost its memory need not know that it has a
-//! cluster; and finds out whether this replica's cluster has a successor.
+//! Calls silent members, because a member that has lost its memory may not know its cluster. Also
+//! finds out whether this replica's cluster has a successor.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -14,13 +14,13 @@ use crate::pb;
 use crate::peer::member::{Member, ReplicaId};
 use crate::raft::view::RaftView;
 
-/// Calls members that are silent. One that has lost its memory is at its old address with a new id,
-/// and need not know that it has a cluster: a first node, started again as it was the first time, would
-/// begin another one.
+/// Invites silent members back. A member that has lost its memory is at its old address with a new
+/// id, and may not know its cluster: a first node, restarted with its original options, would form
+/// a second cluster.
 ///
-/// The same is true of one that has left, but there only if it has its old name: an operator may have
-/// given its address to another node. One that never begins a cluster is left to its operator, whose
-/// invitation may say whom it is to replace.
+/// A former member is invited too, but only under its old name, because an operator may have given
+/// its address to another node. A former member that never forms a cluster is left to the operator,
+/// whose invitation may name a voter to replace.
 pub(crate) async fn call_back(members: Arc<Members>) {
     let mut former = Former::default();
     loop {
@@ -29,13 +29,13 @@ pub(crate) async fn call_back(members: Arc<Members>) {
         former.look(&view);
         let silent = members.silent(&view);
         let silent = silent.iter().map(|(id, member)| members.call(*id, member, false));
-        // The leader may have joined after they had left.
+        // Every node calls former members, because the leader may have joined after they left.
         let left = former.left.iter().map(|(id, member)| members.call(*id, member, true));
         tokio::join!(join_all(silent), join_all(left));
     }
 }
 
-/// Members that have gone while this node was there.
+/// Members that have left since this node started.
 #[derive(Default)]
 struct Former {
     /// The members at the last look.
@@ -62,8 +62,8 @@ impl Former {
 }
 
 impl Members {
-    /// The members that this node has to call: a leader calls those that do not answer; a node that has
-    /// heard of no leader lately, all others.
+    /// The members that this node has to call: a leader calls those that do not answer; a node that
+    /// has heard of no leader lately, all others.
     fn silent(&self, view: &RaftView) -> Vec<(ReplicaId, Member)> {
         let call_after = self.replica.timing.alive_within();
         let is_led = !view.leads() && self.replica.contact.heard().elapsed() < call_after;
@@ -92,24 +92,24 @@ impl Members {
             // Another node has the address now, and a cluster of its own.
             return;
         }
-        // The node may already have been on its way when it ended: it then has its id, and knows no member.
+        // The node may have stopped while joining: it then has its id, but knows no member.
         let replaces = if hello.id == id { member.replaces.clone() } else { String::new() };
         let (id, peer, join) = (hello.id, member.peer.clone(), String::new());
         let request = pb::InviteRequest { id, join, replaces, peer, misses_it: cluster };
         let _ = self.invite(request, self.replica.timing.call_back()).await;
     }
 
-    /// Before this replica may help to elect a leader, asks the other members and the nodes in `join`
-    /// whether an operator has begun another cluster with a copy of this one, and whether this replica
-    /// had more than its `past`.
+    /// Before this replica may help to elect a leader, asks the other members and the nodes in
+    /// `join` whether an operator has begun another cluster with a copy of this one, and whether
+    /// this replica had more than its `past`.
     pub(crate) async fn check_past(&self, past: pb::Past, join: &[String]) {
         let addresses = self.addresses_of_others(&self.replica.view(), join).await;
         let limit = self.replica.timing.question();
         join_all(addresses.iter().map(|address| self.look(address, Some(past), limit))).await;
     }
 
-    /// Asks the node at `address` for its cluster. If that is a member of the cluster that succeeds this one,
-    /// or knows that this replica had more than its `past`, this replica ends.
+    /// Asks the node at `address` for its cluster. Stops this replica if that node belongs to a
+    /// successor cluster, or knows that this replica's log was ahead of `past`.
     async fn look(
         &self,
         address: &str,

@@ -1,4 +1,5 @@
-//! An operator's changes of the members. Any node takes the request, and the leader makes the change.
+//! An operator's changes of the members. Any node takes the request, and the leader makes the
+//! change.
 
 use std::time::Duration;
 
@@ -18,16 +19,16 @@ use crate::raft::view::MembershipId;
 /// The progress of a change that this node was asked for.
 #[derive(Debug)]
 pub(crate) enum ChangeProgress {
-    /// Begun, or with `dry_run` found possible; the steps for the operator.
+    /// The change has begun, or with `dry_run` is possible. Holds the steps for the operator.
     Begun(Vec<String>),
     /// This node does not lead. The text says what it has done before it found out; empty: nothing.
     Elsewhere(String),
 }
 
 impl Members {
-    /// Finds the leader and has it make the change; from any node.
+    /// Finds the leader and has it make the change. Works on any node.
     ///
-    /// Says only that the change has begun: a new member votes once it has caught up.
+    /// Success means only that the change has begun: a new member votes once it has caught up.
     pub(crate) async fn change(
         &self,
         change: &MemberChange,
@@ -136,8 +137,8 @@ impl Members {
         }
     }
 
-    /// Invites the node that waits at `peer`, and waits until it is a learner; with `dry_run`, only looks
-    /// whether it could be invited.
+    /// Invites the node that waits at `peer`, and waits until it is a learner; with `dry_run`, only
+    /// looks whether it could be invited.
     async fn take_in(
         &self,
         name: &str,
@@ -167,11 +168,11 @@ impl Members {
         absent.iter().any(|member| member.name == *name).then_some(name)
     }
 
-    /// The members as this leader sees them, each asked whether it is there, and which membership that
-    /// was; `None` if it does not lead.
+    /// Probes each member, and returns the results with the id of the membership; `None` if this
+    /// node does not lead.
     ///
-    /// A heartbeat that was answered a moment ago is not enough: a node that died since would be counted, and
-    /// a change that needs it could never be committed.
+    /// A heartbeat that was answered a moment ago is not enough: a node that died since would be
+    /// counted, and a change that needs it could never be committed.
     async fn survey(&self) -> Option<(MemberTable, MembershipId)> {
         let view = self.replica.view();
         if !view.leads() {
@@ -197,7 +198,7 @@ impl Members {
         Some((MemberTable { leader: view.id(), seats, settled }, view.membership_id()))
     }
 
-    /// The replica that waits at `peer`, if it is the one that is meant.
+    /// The id of the node at `peer`, if that node is blank and is called `name`.
     async fn greet_blank(&self, name: &str, peer: &str) -> Result<ReplicaId, MemberError> {
         let nobody = || MemberError::Refused(format!("no raftcached node responds at {peer}"));
         let (replica, limit) = (&self.replica, self.replica.timing.errand());
@@ -239,7 +240,8 @@ impl Members {
         if reply.refused.is_empty() { Ok(()) } else { Err(MemberError::Refused(reply.refused)) }
     }
 
-    /// Afterwards, the membership itself shows the progress of the change.
+    /// Waits until `id` is a learner. From then on, the membership shows the progress of the
+    /// change.
     async fn wait_for_learner(&self, id: ReplicaId, name: &str) -> Result<(), MemberError> {
         let came = self.replica.wait_until(|view| view.member(id).is_some());
         match timeout(JOIN_TIMEOUT, came).await {
@@ -269,7 +271,6 @@ impl Members {
     }
 }
 
-/// An operator's change for the wire.
 pub(crate) fn change_to(from: &MemberChange, dry_run: bool) -> pb::ChangeMemberRequest {
     use pb::change_member_request::Change;
     let change = match from.clone() {
@@ -283,7 +284,7 @@ pub(crate) fn change_to(from: &MemberChange, dry_run: bool) -> pb::ChangeMemberR
     pb::ChangeMemberRequest { change: Some(change), dry_run }
 }
 
-/// An operator's change from the wire, and whether it is only to be tried.
+/// Decodes an operator's change and its `dry_run` flag.
 pub(crate) fn change_from(
     from: pb::ChangeMemberRequest,
 ) -> Result<(MemberChange, bool), InvalidMessage> {

@@ -8,19 +8,22 @@ use tokio::time::Instant;
 
 use crate::peer::member::ReplicaId;
 
-/// A network may come up late. After this time, the operator must have noticed the new cluster.
+/// For this long, a node gives up a cluster that it formed alone when its old cluster calls,
+/// because a network may come up late. Later, the operator must have noticed the new cluster.
 const JUST_BEGUN: Duration = Duration::from_secs(600);
 /// A cluster that misses a node calls it several times a second.
 const MISSED_FOR: Duration = Duration::from_secs(5);
 
-/// Written by the formation and by the peer server, read by `status`.
+/// The state of a node that seeks a cluster: written by the formation and the peer server, read by
+/// `status`.
 #[derive(Debug, Default)]
 pub(crate) struct Waiting {
     reason: Mutex<String>,
     invitation: Mutex<Option<Invitation>>,
-    /// The last look at how long ago this node began a cluster, if it was alone then, and when that was.
+    /// The age of the cluster that this node formed alone, if any, and when that age was noted.
     began_alone: Mutex<Option<(Duration, Instant)>>,
-    /// The last call of another cluster that misses this node: the caller's address, and when it came.
+    /// The last call of another cluster that misses this node: the caller's address, and when it
+    /// came.
     missed_by: Mutex<Option<(String, Instant)>>,
     /// Replicas reached at the addresses that the operator gave.
     met: Mutex<BTreeSet<ReplicaId>>,
@@ -29,17 +32,19 @@ pub(crate) struct Waiting {
 /// An invitation to join a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Invitation {
-    /// Peer address to ask at.
+    /// The peer address to join through.
     pub(crate) join: String,
-    /// The name of the voter whose vote this node is to take; empty: the one of the same name, or none.
+    /// The name of the voter whose vote this node is to take; empty: the one of the same name, or
+    /// none.
     pub(crate) replaces: String,
-    /// The address at which the cluster has reached this node; empty if the cluster did not send it.
+    /// The address at which the cluster has reached this node; empty if the cluster did not send
+    /// it.
     pub(crate) peer: String,
 }
 
 impl Waiting {
-    /// Sets the reason for waiting, as it stands behind "waiting", and logs a new one. Empty once there is a
-    /// cluster.
+    /// Sets the reason for waiting, which continues the word "waiting", and logs it if it has
+    /// changed. The reason is empty once the node has a cluster.
     pub(crate) fn explain(&self, reason: String) {
         let mut current = self.reason.lock();
         if *current != reason {
@@ -66,7 +71,7 @@ impl Waiting {
         begun.is_some_and(|(ago, at)| ago.saturating_add(at.elapsed()) < JUST_BEGUN)
     }
 
-    /// Notes that the cluster of the node at `peer` misses this one, which keeps its own.
+    /// Notes that the cluster of `peer` expects this node, which stays in its own cluster.
     pub(crate) fn miss(&self, peer: String) {
         let before = self.missed_by.lock().replace((peer, Instant::now()));
         if let (None, Some(note)) = (before, self.missed()) {
@@ -91,13 +96,13 @@ impl Waiting {
         *self.met.lock() = replicas;
     }
 
-    /// Whether `replica` was reached at one of these addresses the last time.
+    /// Whether the last round reached `replica` at an address that the operator gave.
     pub(crate) fn has_met(&self, replica: ReplicaId) -> bool {
         self.met.lock().contains(&replica)
     }
 
-    /// Replaces an earlier invitation. Logs the first one: several members may invite in turn,
-    /// for as long as no leader can take this node in.
+    /// Replaces an earlier invitation. Only the first invitation is logged, because several members
+    /// may invite in turn, for as long as no leader can take this node in.
     pub(crate) fn invite(&self, invitation: Invitation) {
         let mut current = self.invitation.lock();
         if current.is_none() {

@@ -1,5 +1,4 @@
-//! How a blank node finds its cluster: forms the first one, or asks to be taken into the one
-//! there is.
+//! How a blank node finds its cluster: it forms a new cluster, or asks to join an existing one.
 //!
 //! ```text
 //!             all blank, N of us, my name is lowest
@@ -8,8 +7,9 @@
 //!     └──── a peer has a cluster ────▶ joining ──learner, then voter─────────────┘
 //! ```
 //!
-//! A lost cluster is not recovered here: where a majority of memories is gone, it still has an id,
-//! and no second one is formed beside it. Only an operator can know that the others are lost.
+//! A lost cluster is not recovered here. A cluster whose majority has lost its memory still has an
+//! id, and no second cluster is formed beside it. Only an operator can know that the other nodes
+//! are lost for good.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -36,8 +36,8 @@ use crate::peer::version::Versions;
 pub(crate) struct Formation {
     /// Peer addresses; this node's own may be among them.
     pub(crate) join: Vec<String>,
-    /// How many blank nodes make a new cluster; 0: this node never forms one; `None`: as many as `join` has
-    /// addresses.
+    /// How many blank nodes make a new cluster; 0: this node never forms one; `None`: as many as
+    /// `join` has addresses.
     pub(crate) expect: Option<usize>,
 }
 
@@ -57,7 +57,8 @@ struct Round {
     others: Vec<FoundPeer>,
     /// Whether one of the addresses is this node's own.
     lists_me: bool,
-    /// Entries of `--join` without any reply, and silent addresses of host names that several machines share.
+    /// Entries of `--join` without any reply, and silent addresses of host names that several
+    /// machines share.
     silent: Vec<String>,
     /// A host name with the addresses of several machines.
     shared: Option<String>,
@@ -66,8 +67,8 @@ struct Round {
 impl Round {
     /// Notes which addresses of an entry are silent, and whether several machines have its name.
     ///
-    /// Some addresses of a machine may be unreachable from here. A machine is the only one with this name if it
-    /// reports that the entry is its own.
+    /// Some addresses of a machine may be unreachable from here. A machine is the only one with
+    /// this name if it reports that the entry is its own.
     fn add(&mut self, entry: &String, addresses: &[String], found: &BTreeMap<&str, FoundPeer>) {
         let here = || addresses.iter().filter_map(|address| found.get(address.as_str()));
         let ids: BTreeSet<_> = here().map(|found| found.id).collect();
@@ -83,7 +84,7 @@ impl Round {
 }
 
 impl Members {
-    /// Resolves once this replica is a member of a cluster, and says whether it has formed that.
+    /// Resolves once this replica is a member of a cluster. Returns whether this replica formed it.
     pub(crate) async fn enter_cluster(&self, formation: &Formation) -> Result<bool, Fatal> {
         let (mut promised, mut leaderless, mut has_formed) = (None, None, false);
         let listens_until = Instant::now() + self.listening_time(formation);
@@ -113,8 +114,8 @@ impl Members {
         }
     }
 
-    /// How long a node that is alone listens before it begins a cluster. No peer calls a single
-    /// memcached.
+    /// How long a lone node waits for a call of its old cluster before it forms a new cluster. A
+    /// standalone node on a loopback address does not wait, because no peer will call.
     fn listening_time(&self, formation: &Formation) -> Duration {
         let peer: Result<SocketAddr, _> = self.identity().me().peer.parse();
         let is_single = formation.join.is_empty() && peer.is_ok_and(|peer| peer.ip().is_loopback());
@@ -189,7 +190,7 @@ impl Members {
         Some(FoundPeer { id: reply.id, member, lists_me: reply.lists_you })
     }
 
-    /// A peer that is not there yet is no news; one that will not talk to this node is.
+    /// Logs a peer that refuses this node, but not a peer that is merely not up yet.
     fn tell_unwelcome(&self, address: &str, status: &Status) {
         let why = match (tls_cause(status), status.code()) {
             (Some(error), _) => reason(error),
@@ -200,7 +201,8 @@ impl Members {
         self.replica.channels.refusals.log(RefusalKind::Unwelcome, why);
     }
 
-    /// Asks the leader to take this replica in, following the trail to it; whether there is one.
+    /// Asks the leader to admit this replica, following redirects. Returns `false` if no leader is
+    /// known or ready.
     async fn join(&self, host: &Member) -> Result<bool, Fatal> {
         use pb::join_reply::Result as R;
         let mut me = self.identity().me();
@@ -238,7 +240,7 @@ impl Members {
         Ok(true)
     }
 
-    /// Forms the cluster if this node is the one to do it, and says whether it has.
+    /// Forms the cluster if this node is its founder, and returns whether the cluster was formed.
     async fn form(&self, formation: &Formation, round: &Round) -> Result<bool, Fatal> {
         let (found, id, me) = (&round.others, self.identity().id, self.identity().me());
         if let Some(namesake) = found.iter().find(|found| found.member.name == me.name) {
@@ -267,7 +269,8 @@ impl Members {
         if self.replica.view().term() != 0 {
             return Err(Fatal::Voted);
         }
-        // The same at every try: the others may have agreed to an earlier one, and hold to it.
+        // The cluster id is the same on every attempt, because other nodes may be bound by their
+        // promise to an earlier attempt.
         let cluster = id;
         let mut members = BTreeMap::from([(id, me)]);
         members.extend(found.iter().map(|found| (found.id, found.member.clone())));
@@ -310,9 +313,9 @@ impl Members {
     }
 }
 
-/// A node that has a cluster, if one was found that this node can be part of.
+/// A found member of a cluster that this node can join, if any.
 ///
-/// A node that has only promised to form one counts as blank.
+/// A node that has only promised to form a cluster counts as blank.
 fn fellow(own: u64, found: &[FoundPeer]) -> Result<Option<&Member>, Fatal> {
     // A cluster that another one has succeeded is about to end.
     let has_ended = |cluster| found.iter().any(|other| other.member.succeeds == cluster);
@@ -337,7 +340,8 @@ pub(crate) fn unreachable(by: &str, peer: &str) -> String {
     )
 }
 
-/// Whether the others are lost for good, a node that has seen one side only cannot know.
+/// Explains the wait for a cluster without a leader. A node that sees only one side of a partition
+/// cannot know whether the other nodes are lost for good.
 fn no_leader(host: &Member) -> String {
     let Member { name, peer, admin, .. } = host;
     format!(
@@ -346,10 +350,10 @@ fn no_leader(host: &Member) -> String {
     )
 }
 
-/// Whether the nodes that are there make a new cluster; if not, what this one waits for.
+/// Checks whether the nodes found may form a new cluster. The error says what this node waits for.
 ///
-/// A node whose `--join` names only others joins them: they may have a cluster, and be silent for the
-/// moment. To begin an empty one beside it would be to forget all items.
+/// A node whose `--join` names only other nodes waits to join them, because they may have a cluster
+/// and be silent for the moment. Forming an empty cluster beside theirs would lose all items.
 fn may_form(formation: &Formation, round: &Round) -> Result<(), String> {
     let Round { others, silent, .. } = round;
     let here = others.len() + 1;
@@ -385,7 +389,7 @@ fn may_form(formation: &Formation, round: &Round) -> Result<(), String> {
     Ok(())
 }
 
-/// A node that agreed to a cluster which never came to be is free again after a while.
+/// Releases this node after `PROMISE_HOLDS` from its promise to a cluster that was never formed.
 fn forget_promise(identity: &Identity, promised: &mut Option<(u64, Instant)>) {
     let cluster = identity.cluster();
     match promised {

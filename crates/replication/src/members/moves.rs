@@ -1,11 +1,13 @@
-//! A member that comes back at another address: it tells the others, and the leader writes it into the log.
+//! Address changes: a member that restarts at another address notifies the other members, and the
+//! leader writes the address into the log.
 //!
 //! ```text
 //!   moved node ── join ──▶ every member: asks who is there, and calls it there from now on
 //!                              └── the leader ── Change::Move ──▶ log
 //! ```
 //!
-//! So no member is lost even if all machines get new addresses at once, as long as `--join` has them.
+//! So no member is lost even if all machines get new addresses at once, as long as `--join` has
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,8 +28,8 @@ use crate::peer::refusals::RefusalKind;
 use crate::raft::membership::Change;
 use crate::raft::view::RaftView;
 
-/// Keeps the addresses of this node in the log up to date, and on the leader those of all members. `join` has
-/// further addresses at which members may be. Runs until raft stops.
+/// Keeps the addresses of this node in the log up to date, and on the leader those of all members.
+/// `join` has further addresses at which members may be. Runs until raft stops.
 pub(crate) async fn tell_moves(members: Arc<Members>, join: Vec<String>) {
     let mut changes = members.replica.watch_members();
     loop {
@@ -75,7 +77,7 @@ impl Members {
         moved.collect()
     }
 
-    /// Whether this node is the only member.
+    /// Fails unless this node leads and is the only member.
     pub(crate) fn check_alone(&self) -> Result<(), MemberError> {
         let view = self.replica.view();
         if view.leads() && view.members().count() == 1 {
@@ -110,7 +112,8 @@ impl Members {
         }
     }
 
-    /// Reports the addresses of this node as those of a member, so that others do not take it for a new node.
+    /// Reports the addresses of this node as those of a member, so that others do not take it for a
+    /// new node.
     async fn tell_own_place(&self, view: &RaftView, join: &[String]) {
         let me = self.identity().member();
         if me.cluster == 0 {
@@ -125,7 +128,8 @@ impl Members {
         }
     }
 
-    /// The addresses at which there may be others: the newest ones of the members, and those in `join`.
+    /// The addresses at which there may be others: the newest ones of the members, and those in
+    /// `join`.
     pub(super) async fn addresses_of_others(
         &self,
         view: &RaftView,
@@ -142,7 +146,8 @@ impl Members {
         addresses
     }
 
-    /// Takes the addresses that a replica reports. If it is a member, it is called there from now on.
+    /// Takes the addresses that a replica reports. If it is a member, it is called there from now
+    /// on.
     pub(crate) async fn hear_of_move(
         &self,
         id: ReplicaId,
@@ -163,8 +168,8 @@ impl Members {
         Ok(())
     }
 
-    /// Before this replica may help to elect a leader: if the log has it at another address, waits until no
-    /// process is there.
+    /// Before this replica may help to elect a leader: if the log has it at another address, waits
+    /// until no process is there.
     pub(crate) async fn wait_for_own_place(&self) {
         let (id, me) = (self.identity().id, self.identity().me());
         let view = self.replica.view();
@@ -177,8 +182,8 @@ impl Members {
         }
     }
 
-    /// Whether the process has ended that was at the addresses of `known`. Two with one vote could elect two
-    /// leaders.
+    /// Checks that the process at the addresses of `known` has ended. Two processes with one vote
+    /// could elect two leaders.
     async fn check_gone(&self, id: ReplicaId, known: &Member) -> Result<(), NotAdmitted> {
         let (Member { name, peer, .. }, limit) = (known, self.replica.timing.question());
         let is_silent = match self.replica.channels.hello(peer, None).await {

@@ -6,7 +6,7 @@
 //!    begun. Only giving up a learner is always allowed, for it never voted.
 //! 2. *Never below the quorum.* The voters that are left and alive must be a majority of those
 //!    that are left.
-//! 3. *What is under way is in the membership itself*, so that the next leader ends it: a learner
+//! 3. *The membership records a change in progress*, so that the next leader ends it: a learner
 //!    is to vote, `Member::replaces` says instead of whom, two sets are to become the second.
 
 use std::collections::BTreeSet;
@@ -20,14 +20,14 @@ use crate::raft::quorum::majority;
 pub enum MemberChange {
     /// The node called `name` that waits at `peer` gets a vote.
     Add {
-        /// Its name.
+        /// The node's name.
         name: String,
-        /// Its peer address, `host:port`.
+        /// The node's peer address, `host:port`.
         peer: String,
     },
     /// The node called `name`, dead or alive, is no member any more.
     Remove {
-        /// Its name.
+        /// The node's name.
         name: String,
     },
     /// The node called `new` that waits at `peer` gets the vote of `old`, in one change.
@@ -36,12 +36,12 @@ pub enum MemberChange {
         old: String,
         /// Name of the node that waits.
         new: String,
-        /// Its peer address, `host:port`.
+        /// The new node's peer address, `host:port`.
         peer: String,
     },
     /// The replica `id` ends and never comes back: it gives up its place.
     Leave {
-        /// Its replica id; its name may have a successor already.
+        /// The replica id, because the name may already belong to a successor.
         id: ReplicaId,
     },
 }
@@ -153,8 +153,8 @@ fn plan_remove(view: &MemberTable, seat: &Seat) -> Result<Plan, MemberError> {
     Ok(Plan { steps: vec![removed], action: Action::Keep(keep) })
 }
 
-/// A node that has lost its memory is a member twice until it has caught up: as a learner, and as the voter
-/// that it was before. The plan removes the learner in any case.
+/// A node that has lost its memory is a member twice until it has caught up: as a learner, and as
+/// the voter that it was before. The plan removes the learner in any case.
 fn plan_remove_both(view: &MemberTable, learner: &Seat, voter: &Seat) -> Plan {
     let Seat { name, peer, .. } = learner;
     let mut rest = view.clone();
@@ -169,8 +169,8 @@ fn plan_remove_both(view: &MemberTable, learner: &Seat, voter: &Seat) -> Plan {
     Plan { steps, action: Action::Forget { id: learner.id, then_voter } }
 }
 
-/// Whether the quorum survives the end of the voter called `name`, one of `voters`, of which `up`
-/// are there; `leaves` says that it gives up its vote first.
+/// Checks that the quorum survives if the voter called `name` stops. There are `voters` voters, and
+/// `up` of them run. With `leaves`, the voter gives up its vote first.
 pub(crate) fn check_end(
     name: &str,
     voters: usize,
@@ -184,7 +184,7 @@ pub(crate) fn check_end(
     keeps_quorum(&format!("stopping {name}"), voters - usize::from(leaves), up - 1)
 }
 
-/// Refuses what would leave `voters` with only `up` of them there.
+/// Refuses an action after which the `up` running voters would be no quorum of `voters`.
 fn keeps_quorum(doing: &str, voters: usize, up: usize) -> Result<(), MemberError> {
     let need = majority(voters);
     if need <= up {
@@ -227,7 +227,7 @@ impl MemberTable {
         self.voters().filter(|seat| seat.alive)
     }
 
-    /// Whether a node that waits may have the name and the address.
+    /// Checks that a new node may use this name and address.
     fn is_free(&self, name: &str, peer: &str) -> Result<(), MemberError> {
         let taken = self.seats.iter().find(|seat| seat.alive && seat.name == name);
         if let Some(seat) = taken {
@@ -291,7 +291,7 @@ pub(crate) fn tolerance(failures: usize) -> String {
 mod tests {
     use super::*;
 
-    /// Voters `alive` and `dead` in the order of their names, n1 leading.
+    /// A table of voters, each given by its name and whether it is alive. The first voter leads.
     fn view(members: &[(&str, bool)]) -> MemberTable {
         let seats = members.iter().zip(1..).map(|((name, alive), id)| Seat {
             id,

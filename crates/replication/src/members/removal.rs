@@ -1,12 +1,13 @@
 //! A replica that hears nothing finds out whether it was removed.
 //!
 //! A removed replica may never get the entry that removes it (Raft dissertation 4.2.2), so it asks.
-//! A peer's reply counts if the membership that the peer knows to be committed is not older than the
-//! one this replica has, committed or not, and this replica is not in it: an id that was removed
-//! never comes back.
+//! A peer's reply counts if the membership that the peer knows to be committed is not older than
+//! the one this replica has, committed or not, and this replica is not in it: an id that was
+//! removed never comes back.
 //!
-//! The others also go on without a replica that is silent for long and has no data directory, see `silent`.
-//! Such a replica starts again as a new one, and so does a removed one if no peer knows the reason.
+//! The others also go on without a replica that is silent for long and has no data directory, see
+//! `silent`. Such a replica starts again as a new one, and so does a removed one if no peer knows
+//! the reason.
 
 use std::time::Duration;
 
@@ -18,8 +19,8 @@ use crate::members::Members;
 use crate::pb;
 
 impl Members {
-    /// Resolves once an operator has removed this replica. `join` are addresses at which there may be
-    /// others: the members may all have moved since.
+    /// Resolves once an operator has removed this replica. `join` are addresses at which there may
+    /// be others: the members may all have moved since.
     pub(crate) async fn removed(&self, join: &[String]) {
         let mut removed_since = None;
         loop {

@@ -1,8 +1,9 @@
-//! Gives up voters that have been silent for long and whose items were in memory.
+//! Removes voters that have been silent for long and have no data directory.
 //!
-//! Such a voter has nothing to bring back, and its machine may never return: an autoscaling group starts
-//! another one under a new name. Each dead voter that stays makes the quorum larger, until the living ones
-//! are none. Without it the membership changes as usual, so that a majority agrees and no write is lost.
+//! Such a voter has nothing to bring back, and its machine may never return: an autoscaling group
+//! starts another one under a new name. Each dead voter that stays makes the quorum larger, until
+//! the live voters are no quorum. The removal is an ordinary membership change, so that a majority
+//! agrees and no write is lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,12 +23,12 @@ use crate::raft::view::RaftView;
 pub(crate) struct Silence {
     /// Whether each member has a data directory.
     disks: Mutex<BTreeMap<ReplicaId, bool>>,
-    /// When this leader last heard from each member.
+    /// Since when this leader has found each silent voter silent.
     since: Mutex<BTreeMap<ReplicaId, Instant>>,
 }
 
-/// Keeps a node's [`Silence`] up to date. Every node asks, because each may lead later, and must then know
-/// whether a dead voter had a data directory.
+/// Keeps a node's [`Silence`] up to date. Every node asks, because each may lead later, and must
+/// then know whether a dead voter had a data directory.
 pub(crate) async fn watch_silence(members: Arc<Members>) {
     loop {
         sleep((members.rules.silent_max / 10).min(LOOK_EVERY)).await;
@@ -52,7 +53,8 @@ impl Silence {
         }
     }
 
-    /// The voters that are left without those that are dead for good, if the quorum is smaller then.
+    /// The voters that remain when permanently dead voters are removed, if the quorum shrinks by
+    /// that.
     fn without_dead(&self, view: &RaftView, silent_max: Duration) -> Option<BTreeSet<ReplicaId>> {
         if !view.leads() || view.is_changing() {
             return None;
@@ -65,8 +67,8 @@ impl Silence {
         let voters = view.voters();
         let left: BTreeSet<_> = voters.iter().copied().filter(|id| !is_dead(id)).collect();
         let (now, then) = (majority(voters.len()), majority(left.len()));
-        // The remaining voters must be a quorum of the present ones, because a dead voter that comes back at
-        // this moment would agree to its own removal.
+        // The remaining voters must be a quorum of the present ones, because a dead voter that
+        // comes back at this moment would agree to its own removal.
         (then < now && now <= left.len()).then_some(left)
     }
 }
@@ -110,8 +112,8 @@ mod tests {
 
     const SILENT_MAX: Duration = Duration::from_secs(60);
 
-    /// The number of voters that are left when the `silent` ones of `count` are given up. Those `on_disk` have
-    /// data directories.
+    /// The number of voters that are left when the `silent` ones of `count` are given up. Those
+    /// `on_disk` have data directories.
     fn left(count: u64, silent: &[ReplicaId], on_disk: &[ReplicaId]) -> Option<usize> {
         let ids: Vec<_> = (1..=count).collect();
         let members: Vec<_> = ids.iter().map(|id| (*id, Member::default(), LAST)).collect();

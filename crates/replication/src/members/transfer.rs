@@ -12,7 +12,7 @@ use crate::pb;
 use crate::peer::member::{Member, Peer, ReplicaId};
 
 impl Members {
-    /// Moves leadership to the voter called `to`, or to the one that is closest; on the leader.
+    /// Moves leadership to the voter called `to`, or to the most up-to-date voter; on the leader.
     /// Returns the name of the node that leads then: if the target is dead, another one is elected.
     pub(crate) async fn move_leader(&self, to: &str) -> Result<String, MemberError> {
         let (target, name) = self.successor(to).await?;
@@ -69,8 +69,9 @@ impl Members {
         Err(late())
     }
 
-    /// The voter called `to`, or the best one that can take over. One that is stopping must not be asked for
-    /// it: openraft has the leader take no write from then on, until there is another leader.
+    /// The voter called `to`, or the best voter that can take over. A stopping voter is never
+    /// chosen, because after a transfer request openraft accepts no write until there is another
+    /// leader.
     async fn successor(&self, to: &str) -> Result<(ReplicaId, String), MemberError> {
         let candidates = self.candidates(to)?;
         let mut silent = None;
@@ -81,7 +82,7 @@ impl Members {
             match self.replica.channels.hello(&peer, Some(&name)).await {
                 Ok(reply) if reply.leaves => {}
                 Ok(reply) if reply.id == id => return Ok((id, name)),
-                // If it is dead, the others elect a leader.
+                // If this voter is dead, the other voters elect a leader.
                 Ok(_) | Err(_) => silent = silent.or(Some((id, name))),
             }
         }
