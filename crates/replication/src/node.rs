@@ -65,7 +65,7 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// [`Fatal`] if it never will.
+    /// [`Fatal`] if the replica will never serve.
     pub async fn serving(&self) -> Result<(), Fatal> {
         let mut state = self.state.clone();
         let state = state.wait_for(|state| *state != NodeState::Starting).await;
@@ -81,7 +81,7 @@ impl Node {
         self.reporter().is_serving() && self.client.accepting()
     }
 
-    /// Resolves if the raft side dies, which it never does in health.
+    /// Resolves with the reason when the node must stop.
     pub async fn stopped(&self) -> Fatal {
         let mut state = self.state.clone();
         match state.wait_for(|state| matches!(state, NodeState::Dead(_))).await.as_deref() {
@@ -92,14 +92,15 @@ impl Node {
         }
     }
 
-    /// The cluster as this node sees it; asks the peers, for half a second or four heartbeats at most.
+    /// The cluster as this node sees it; asks the peers, for half a second or four heartbeats at
+    /// most.
     pub async fn status(&self) -> ClusterStatus {
         let reporter = Arc::clone(self.reporter());
         let status = self.on_raft_thread(async move { reporter.gather().await }).await;
         status.unwrap_or_else(no_status)
     }
 
-    /// Says how the clients of this node are counted; only the first call counts.
+    /// Sets the callback that counts this node's clients. Only the first call has an effect.
     pub fn count_clients_by(&self, count: impl Fn() -> ClientFigures + Send + Sync + 'static) {
         let _ = self.reporter().clients.set(Box::new(count));
     }
@@ -109,8 +110,8 @@ impl Node {
         self.reporter().view()
     }
 
-    /// Moves leadership to the node called `to`, or to the best other voter; from any node. Returns
-    /// the name of the node that leads then, which is another one if `to` does not respond.
+    /// Moves leadership to the node called `to`, or to the best other voter. Works on any node.
+    /// Returns the name of the node that leads then, which is another one if `to` does not respond.
     ///
     /// # Errors
     ///
@@ -128,14 +129,14 @@ impl Node {
         moved.await.unwrap_or(Err(MemberError::NoLeader))
     }
 
-    /// Changes the members as an operator asked; from any node. Returns the steps, in order; with
-    /// `dry_run`, those that would be taken.
+    /// Changes the members as an operator asked. Works on any node. Returns the steps, in order;
+    /// with `dry_run`, those that would be taken.
     ///
-    /// Says only that the change has begun: a new member votes once it has caught up.
+    /// Success means only that the change has begun: a new member votes once it has caught up.
     ///
     /// # Errors
     ///
-    /// [`MemberError`]; only after `Undecided` may something have happened.
+    /// [`MemberError`]; only after `Undecided` may the request have had an effect.
     pub async fn change_members(
         &self,
         change: MemberChange,
@@ -147,11 +148,13 @@ impl Node {
         changed.await.unwrap_or(Err(MemberError::NoLeader))
     }
 
-    /// Plans a move of keys to a new cluster or out of an old one, and begins it; from any node.
+    /// Plans a move of keys to a new cluster or out of an old one, and begins it. Works on any
+    /// node.
     ///
     /// # Errors
     ///
-    /// [`MemberError`]; only after `Undecided` may something have happened, and the request can be repeated.
+    /// [`MemberError`]; only after `Undecided` may the request have had an effect, and the request
+    /// can be repeated.
     pub async fn resize(&self, request: Resize) -> Result<ResizePlan, MemberError> {
         let keeper = self.map_keeper();
         let planned = self.on_raft_thread(async move { keeper.resize(&request).await }.boxed());
@@ -169,8 +172,8 @@ impl Node {
         MapKeeper { home, router, reporter: Arc::clone(self.reporter()) }
     }
 
-    /// Lets other machines join a node that is alone: listens for them at `listen`, which others reach as
-    /// `peer`, and demands certificates if there is `tls`.
+    /// Lets other machines join a node that is alone: listens for them at `listen`, which others
+    /// reach as `peer`, and demands certificates if there is `tls`.
     ///
     /// # Errors
     ///
@@ -211,12 +214,12 @@ impl Node {
             .unwrap_or(Err(MemberError::NoLeader))
     }
 
-    /// Saves what a new cluster can begin with ([`RecoveryImage::read`]), if a majority is gone.
+    /// Saves the state for a new cluster ([`RecoveryImage::read`]), if a majority is gone.
     ///
     /// # Errors
     ///
-    /// [`MemberError::Refused`] while a majority answers, while another node of the cluster lives that is
-    /// not in `discard`, or if the file cannot be written.
+    /// [`MemberError::Refused`] while a majority answers, while another node of the cluster lives
+    /// that is not in `discard`, or if the file cannot be written.
     pub async fn save_survivor(
         &self,
         file: std::fs::File,
@@ -230,8 +233,8 @@ impl Node {
         .unwrap_or(Err(MemberError::NoLeader))
     }
 
-    /// Moves leadership away if it is here, and takes none any more: to be called before the end.
-    /// Votes and copies go on.
+    /// Transfers leadership if this node leads, and refuses leadership from now on. Call this
+    /// before shutdown. The node still votes and replicates.
     ///
     /// # Errors
     ///
@@ -248,7 +251,7 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// [`MemberError::Refused`] says what would be left.
+    /// [`MemberError::Refused`], with the number of voters that would remain.
     pub async fn check_end(&self) -> Result<(), MemberError> {
         let status = self.status().await;
         let voters: Vec<_> = status.nodes.iter().filter(|node| node.voter).collect();
@@ -257,7 +260,7 @@ impl Node {
         if voters.iter().all(|voter| voter.id != id) {
             return Ok(());
         }
-        // Only those that reply to this node, which say their version, are certain to be there.
+        // Only voters that have replied, and so have a version, are certain to be up.
         let up = voters.iter().filter(|voter| !voter.version.is_empty()).count();
         plan::check_end(&identity.me().name, voters.len(), up, self.forgets())
     }
@@ -269,7 +272,6 @@ impl Node {
         self.on_raft_thread(async move { members.are_on_disk().await }).await == Some(true)
     }
 
-    /// The way of batches and barriers to the leader.
     fn forward(&self) -> Forward {
         let replica = &self.members.replica;
         let (channels, leader) = (Arc::clone(&replica.channels), replica.leader.clone());
@@ -282,17 +284,17 @@ impl Node {
         &self.client.parts.reporter
     }
 
-    /// Whether nothing survives the end of this process.
+    /// Whether this replica's state is lost when the process ends.
     fn forgets(&self) -> bool {
         self.storage.disk.is_none()
     }
 
-    /// Resolves once the raft thread has answered: it does not hang.
+    /// Resolves once the raft thread has run a task, which shows that the thread does not hang.
     pub async fn pulse(&self) {
         let _ = self.on_raft_thread(async {}).await;
     }
 
-    /// Moves leadership away if it is here, then stops raft.
+    /// Transfers leadership if this node leads, then stops raft.
     pub async fn shutdown(&self) {
         if self.members.replica.leader.current() == Leader::Me
             && 1 < self.view().voters.len()
@@ -317,7 +319,8 @@ impl Node {
     /// Gives up this replica's vote if its memory ends with the process: its id never comes back,
     /// and the quorum would have to do without it for ever. The last voter stays.
     ///
-    /// Several nodes may leave at the same moment, the leader among them. So a refusal is not final.
+    /// Several nodes may leave at the same moment, the leader among them. So a refusal is not
+    /// final.
     async fn leave(&self) {
         let id = self.members.identity().id;
         let is_removed = *self.state.borrow() == NodeState::Dead(Fatal::Removed);
@@ -352,7 +355,7 @@ impl Node {
         self.client.clone()
     }
 
-    /// Runs on the raft thread's runtime, whatever the caller's is; `None` when it has ended.
+    /// Runs `work` on the raft thread, from any runtime; `None` if the raft thread has ended.
     async fn on_raft_thread<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,

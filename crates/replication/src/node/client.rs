@@ -30,7 +30,8 @@ use crate::write::writer::Writer;
 pub struct Client {
     pub(super) parts: Arc<Parts>,
     pub(super) writes: Writes,
-    /// Set when this connection has asked for a key of another cluster. It then reads as an agent does.
+    /// Set when this connection has asked for a key of another cluster. It then reads as an agent
+    /// does.
     fetches: AtomicBool,
     fetched: Prefetched,
 }

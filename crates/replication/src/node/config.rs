@@ -1,4 +1,4 @@
-//! Everything that a node must be told.
+//! The configuration of a node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,41 +16,43 @@ use crate::time::timing::Timing;
 /// How others reach this node, each as `host:port`.
 #[derive(Debug, Clone)]
 pub struct Addresses {
-    /// memcached clients.
+    /// The address for memcached clients.
     pub client: String,
-    /// Peers.
+    /// The address for peers.
     pub peer: String,
-    /// Admin HTTP.
+    /// The address of the admin HTTP server.
     pub admin: String,
 }
 
-/// Everything a node must be told.
+/// The configuration of a node.
 #[derive(Debug)]
 pub struct NodeConfig {
-    /// Unique in the cluster, stays across restarts.
+    /// The node's name, which is unique in the cluster and stays across restarts.
     pub name: String,
-    /// Where peers connect.
+    /// The listener for connections of peers.
     pub peer_listener: Listener,
-    /// This node's certificate and the CA of its peers; none: peers are believed what they say.
+    /// This node's certificate and the CA of its peers; `None`: peers are not authenticated.
     pub peer_tls: Option<Arc<PeerTls>>,
-    /// The addresses that others are told.
+    /// The addresses that this node advertises.
     pub advertise: Addresses,
     /// Peer addresses of the cluster's first nodes, this one's own perhaps among them. Empty: this
     /// node forms a cluster of its own.
     pub join: Vec<String>,
-    /// How many blank nodes form a new cluster; 0: this node only waits to be taken into one; none:
-    /// all that are in `join`.
+    /// How many blank nodes form a new cluster; 0: this node only joins an existing cluster;
+    /// `None`: all nodes in `join`.
     pub bootstrap_expect: Option<usize>,
     /// While this node leads, a node that joins beyond that many members gets no copy.
     pub voters_max: usize,
-    /// While this node leads, a voter without a data directory that is silent for so long is given up.
+    /// While this node leads, a voter without a data directory that is silent for this long is
+    /// removed.
     pub silent_max: Duration,
     /// How long nodes wait for each other.
     pub timing: Timing,
     /// Whether a leader asks the others before it answers reads. Otherwise it trusts its monotonic
     /// clock, which stands still while some hypervisors suspend a machine.
     pub quorum_reads: bool,
-    /// The cluster has the largest ones of all voters, and evicts only if all of them allow it.
+    /// This node's limits. The cluster uses the largest limits of all voters, and evicts only if
+    /// all voters allow eviction.
     pub settings: Settings,
     /// The program's version, for `status`.
     pub version: String,
@@ -64,14 +66,14 @@ pub struct NodeConfig {
     pub world: World,
 }
 
-/// When logs are cut back, in bytes.
+/// The sizes at which the log is purged, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogLimits {
-    /// Bytes of the log in memory. While a member is behind, it may be a tenth of the items' limit
-    /// where that is more.
+    /// The limit of the log in memory. While a member lags, the log may grow to a tenth of the
+    /// memory limit for items, if that is more.
     pub memory_len_max: usize,
-    /// The log on disk grows by this, or by the length of the last snapshot, before there is
-    /// another one: each costs writing all items.
+    /// The log on disk grows by this much between two snapshots, or by the size of the last
+    /// snapshot if that is more, because each snapshot writes all items.
     pub snapshot_every: u64,
 }
 

@@ -12,7 +12,6 @@ use crate::node::Node;
 use crate::node::client::Parts;
 use crate::peer::leader::Leader;
 
-/// How far a node has come.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum NodeState {
     Starting,
@@ -20,7 +19,7 @@ pub(super) enum NodeState {
     Dead(Fatal),
 }
 
-/// Brings the replica into the cluster, says when it serves, and notices when raft dies.
+/// Brings the replica into the cluster, reports when it serves, and notices when raft dies.
 pub(super) async fn watch_life(node: Node, formation: Formation, state: watch::Sender<NodeState>) {
     let reporter = node.reporter();
     let members = &reporter.members;
@@ -30,10 +29,10 @@ pub(super) async fn watch_life(node: Node, formation: Formation, state: watch::S
             node.storage.note_alone();
         }
         catch_up(&node).await;
-        // Only then may the next node be stopped.
+        // Serving begins only with a vote, because only then may the next node be stopped.
         if !Canary::ServesWithoutVote.is_planted() {
             tokio::join!(members.has_vote(), members.learn_disks());
-            // Another node may have taken its place meanwhile.
+            // Another node may have taken this replica's vote meanwhile.
             members.has_vote().await;
         }
         if is_new && members.replica.reader.state_version() < STATE_VERSION {
@@ -43,7 +42,7 @@ pub(super) async fn watch_life(node: Node, formation: Formation, state: watch::S
         Ok::<(), Fatal>(())
     };
     let removed = async {
-        // A learner that was given up has to notice as well.
+        // A learner has to notice its removal as well.
         members.entered().await;
         members.removed(&formation.join).await;
     };

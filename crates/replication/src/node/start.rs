@@ -1,4 +1,4 @@
-//! Starts a node: opens what it keeps, joins it to its group, and starts its tasks.
+//! Starts a node: opens its storage, joins it to its group, and starts its tasks.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -57,7 +57,7 @@ use crate::write::proposer::Proposer;
 ///
 /// # Errors
 ///
-/// [`StartError`] for timing that openraft refuses, or when no thread can be had.
+/// [`StartError`] for timing that openraft refuses, or when no thread can be started.
 pub fn start(config: NodeConfig) -> Result<Node, StartError> {
     let (ready, started) = std::sync::mpsc::sync_channel(1);
     let thread = std::thread::Builder::new().name("raft".to_owned());
@@ -67,7 +67,8 @@ pub fn start(config: NodeConfig) -> Result<Node, StartError> {
         .map_err(|_| StartError::Thread(std::io::Error::other("it stopped while starting")))?
 }
 
-/// The raft thread: one runtime, ahead of clients' threads where the system allows it.
+/// Runs the raft thread: one runtime, at a higher priority than client threads if the system
+/// allows.
 fn run_thread(config: NodeConfig, ready: &std::sync::mpsc::SyncSender<Result<Node, StartError>>) {
     if let Err(error) =
         rustix::process::setpriority_process(Some(rustix::thread::gettid()), RAFT_NICE)
@@ -110,13 +111,13 @@ pub async fn start_here(
     Ok((node, supervise(tasks, stopped)))
 }
 
-/// Lives until the node is told to stop.
+/// Keeps the tasks running until the node is told to stop.
 async fn supervise(mut tasks: JoinSet<()>, mut stopped: watch::Receiver<bool>) {
     let _ = stopped.wait_for(|stop| *stop).await;
     tasks.shutdown().await;
 }
 
-/// Opens what the node keeps, and starts everything that it does.
+/// Opens the node's storage, and starts all of its tasks.
 async fn build(mut config: NodeConfig) -> Result<(Node, JoinSet<()>), StartError> {
     let begin_from = config.begin_from.take();
     let (replica, storage, leader) = open(&config, begin_from).await?;
@@ -152,7 +153,7 @@ async fn build(mut config: NodeConfig) -> Result<(Node, JoinSet<()>), StartError
 }
 
 /// Opens the data directory, if there is one, and the state: blank, that of the newest snapshot, or
-/// `begin_from`. Then starts raft. Also returns where the leader is to be published.
+/// `begin_from`. Then starts raft. Also returns the sender that publishes the leader.
 async fn open(
     config: &NodeConfig,
     begin_from: Option<RecoveryImage>,
@@ -221,7 +222,7 @@ fn open_state(
 
 /// Reads the cluster of a replica from its log, before the replica takes calls.
 async fn recall_cluster(members: &Members, storage: &Storage, join: &[String]) {
-    // openraft begins with metrics that know nothing, and then shows what is in the log.
+    // openraft's metrics are empty at first, and show the log only later.
     let knows_log = |view: &RaftView| view.leader_id().term != 0;
     if members.replica.log.has_past() && !members.replica.wait_until(knows_log).await {
         return;
@@ -239,7 +240,7 @@ async fn recall_cluster(members: &Members, storage: &Storage, join: &[String]) {
     }
 }
 
-/// Starts everything that a node does without being asked.
+/// Starts the node's background tasks.
 ///
 /// The tasks are boxed: tokio's code for them is compiled once then, and not for each.
 fn spawn_duties(tasks: &mut JoinSet<()>, node: &Node, config: &NodeConfig) {
@@ -278,7 +279,7 @@ fn spawn_duties(tasks: &mut JoinSet<()>, node: &Node, config: &NodeConfig) {
     tasks.spawn(tell_moves(Arc::clone(members), config.join.clone()).boxed());
 }
 
-/// Starts to take calls of peers.
+/// Starts the servers for peers and agents.
 fn spawn_peers(
     tasks: &mut JoinSet<()>,
     node: &Node,
@@ -336,9 +337,9 @@ async fn serve_peers(
 const RAFT_NICE: i32 = -10;
 
 const STREAMS_MAX: u32 = 256;
-/// An envelope and what HTTP adds.
+/// Room for an envelope and the usual HTTP headers.
 const HEADERS_LEN_MAX: u32 = 8 * 1024;
-/// Pings to callers are rare, because each of them wakes an idle machine, and no request waits for a dead
-/// caller.
+/// Pings to callers are rare, because each of them wakes an idle machine, and no request waits for
+/// a dead caller.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(30);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_millis(1000);

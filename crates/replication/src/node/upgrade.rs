@@ -1,4 +1,4 @@
-//! The end of an upgrade: the state may use what is new from now on.
+//! Finishes an upgrade by raising the state version.
 
 use std::time::Duration;
 
@@ -9,9 +9,9 @@ use crate::node::Node;
 use crate::status::upgrade::UpgradeStep;
 
 impl Node {
-    /// Allows what only the new version of the program has; from any node. No member can go back to
-    /// the old version afterwards, because the log then has an entry that only the new one can
-    /// read.
+    /// Enables the features of the new version of the program. Works on any node. No member can go
+    /// back to the old version afterwards, because the log then has an entry that only the new one
+    /// can read.
     ///
     /// # Errors
     ///
