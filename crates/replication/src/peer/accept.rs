@@ -1,8 +1,8 @@
-//! Takes connections of peers; a slow or hostile one does not hold up the others.
+//! Accepts connections of peers, so that a slow or hostile caller does not delay other callers.
 //!
 //! ```text
-//!   listener ──▶ handshakes, each with a deadline ──▶ queue of nodes ───▶ server on the raft thread
-//!                                                 └─▶ queue of agents ──▶ server on another one
+//!   listener ──▶ handshakes, each with a deadline ──▶ queue of nodes ───▶ raft thread
+//!                                                 └─▶ queue of agents ──▶ agents' thread
 //! ```
 //!
 //! So whatever agents ask for, heartbeats are not late.
@@ -32,21 +32,22 @@ use crate::peer::refusals::{RefusalKind, Refusals};
 use crate::peer::stream::PeerStream;
 use crate::peer::tls::{PeerTls, keep_fresh, reason};
 
-/// The one that listens.
+/// The task that listens for peers and runs their handshakes.
 pub(crate) struct PeerAcceptor {
     listener: Box<dyn Listen>,
-    /// Where that is, if it is a socket.
+    /// The address of `listener`, if it is a socket.
     address: Option<SocketAddr>,
     openings: mpsc::Receiver<Opening>,
     tls: Option<Arc<PeerTls>>,
-    /// Looks after the files of `tls`.
+    /// The task that reloads the files of `tls`.
     fresh: JoinSet<()>,
     refusals: Arc<Refusals>,
     permits: Arc<Semaphore>,
-    /// Where handshakes are computed: a client that begins thousands of them must not delay heartbeats.
+    /// The thread for TLS handshakes: a client that begins thousands of them must not delay
+    /// heartbeats.
     worker: Option<Worker>,
     handshakes: JoinSet<()>,
-    /// Oldest in front.
+    /// The handshakes in progress, oldest in front.
     under_way: VecDeque<AbortHandle>,
     ready: mpsc::Sender<PeerStream>,
     agents: Agents,
@@ -54,11 +55,11 @@ pub(crate) struct PeerAcceptor {
     _agents: Option<Worker>,
 }
 
-/// Another address to listen at from now on, and what its callers have to prove.
+/// A request to listen at another address, with the TLS configuration for that address.
 pub(crate) struct Opening {
     pub(crate) address: SocketAddr,
     pub(crate) tls: Option<Arc<PeerTls>>,
-    /// Gets the result; after an error, all is as before.
+    /// Receives the result. After an error, the old address and TLS configuration stay in use.
     pub(crate) done: oneshot::Sender<io::Result<()>>,
 }
 
@@ -66,11 +67,11 @@ pub(crate) struct Opening {
 pub(crate) struct Accepted<S> {
     pub(crate) of_nodes: S,
     pub(crate) of_agents: S,
-    /// Where agents are to be served.
+    /// The runtime that serves agents.
     pub(crate) agents_runtime: Handle,
 }
 
-/// Where agents' connections go.
+/// The runtime and the queue for connections of agents.
 #[derive(Clone)]
 struct Agents {
     runtime: Handle,
@@ -133,8 +134,8 @@ impl PeerAcceptor {
                 accepted = self.listener.accept() => match accepted {
                     Ok((stream, address)) => self.begin(stream, address),
                     Err(error) => {
-                        // Out of descriptors, most likely: they come back, a loop at full speed
-                        // would only take time from heartbeats.
+                        // The likely cause is a temporary lack of file descriptors. Retrying at
+                        // once would only take time from heartbeats.
                         let refusals = &self.refusals;
                         refusals.log(RefusalKind::Accept, format_args!("cannot accept peers: {error}"));
                         sleep(ACCEPT_PAUSE).await;
@@ -156,7 +157,8 @@ impl PeerAcceptor {
         Ok(())
     }
 
-    /// Listens at `address` instead. The old listener is closed first, because it may be in the way.
+    /// Listens at `address` instead. The old listener is closed first, because it may hold the same
+    /// port.
     async fn listen_at(&mut self, address: SocketAddr) -> io::Result<()> {
         let before = self.address;
         self.listener = Box::new(Closed);
@@ -177,7 +179,7 @@ impl PeerAcceptor {
         self.tls = tls;
     }
 
-    /// Does what can fail before certificates are demanded.
+    /// Starts the thread for TLS handshakes. This step can fail, so it comes before `demand`.
     fn prepare_for(&mut self, tls: Option<&Arc<PeerTls>>) -> io::Result<()> {
         if tls.is_some() && self.worker.is_none() {
             self.worker = Some(Worker::start("handshakes", BESIDE_CLIENTS)?);
@@ -199,7 +201,7 @@ impl PeerAcceptor {
         let handshake = async move {
             let shaken = shake_hands(tls.as_deref(), stream, address, permit, &agents.runtime);
             match timeout(HANDSHAKE_TIMEOUT, shaken).await {
-                // The server is gone only when the node is.
+                // Sending fails only when the node has stopped.
                 Ok(Ok(stream)) if stream.caller().is_agent() => {
                     drop(agents.ready.send(stream).await);
                 }
@@ -221,8 +223,8 @@ impl PeerAcceptor {
         self.under_way.push_back(handle);
     }
 
-    /// Gives up on the oldest handshake when there are too many: peers need milliseconds, and a client
-    /// that holds connections without speaking must not keep them out.
+    /// Gives up on the oldest handshake when there are too many: peers need milliseconds, and a
+    /// client that holds connections without speaking must not keep them out.
     fn make_room(&mut self) {
         if self.under_way.len() < HANDSHAKES_MAX {
             return;
@@ -282,8 +284,8 @@ async fn shake_hands(
     Ok(if is_agent { stream.of_agent(address.ip()) } else { stream })
 }
 
-/// Without certificates, every caller from another machine is believed; but not another user of this
-/// machine, from whom a password or the mode of a file may protect the items.
+/// Refuses other users of this machine, because a password or a file mode may protect the items
+/// from them. Without certificates, every caller from another machine is trusted.
 fn check_user(caller: SocketAddr, node: SocketAddr) -> io::Result<()> {
     match LocalUser::at(caller, node) {
         LocalUser::Own | LocalUser::Elsewhere | LocalUser::Unknown => Ok(()),
@@ -297,7 +299,8 @@ fn check_user(caller: SocketAddr, node: SocketAddr) -> io::Result<()> {
 #[error("the caller is another user of this machine: use the user of this node, or --peer-ca")]
 struct Stranger;
 
-/// A caller that hangs up without a word only tested the port, and is not logged.
+/// Logs a refused handshake. A caller that hangs up silently only probed the port, and is not
+/// logged.
 fn tell(refusals: &Refusals, address: SocketAddr, error: &io::Error) {
     if let Some(error) = tls_cause(error) {
         let why = reason(error);
@@ -309,10 +312,12 @@ fn tell(refusals: &Refusals, address: SocketAddr, error: &io::Error) {
     }
 }
 
-/// The first byte of an agent's connection. Others begin with TLS or with the preface of HTTP/2.
+/// The first byte of an agent's connection. Other connections begin with TLS or with the preface of
+/// HTTP/2.
 pub(crate) const AGENT: u8 = b'A';
 
-/// Four for each of 500 agents: see [`Channels::own_connection_to`](crate::peer::channels::Channels).
+/// Four connections for each of 500 agents: see
+/// [`Channels::own_connection_to`](crate::peer::channels::Channels).
 const CONNECTIONS_MAX: usize = 2048;
 const HANDSHAKES_MAX: usize = 64;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);

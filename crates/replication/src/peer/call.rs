@@ -1,6 +1,8 @@
-//! The calls of `proto/peer.proto`, for the caller and for the callee: `pb` has a constant for each.
+//! The calls of `proto/peer.proto`, for the caller and for the callee: `pb` has a constant for
+//! each.
 //!
-//! For tonic, all calls carry the same messages: bytes. It is compiled once then, not for each call.
+//! For tonic, all calls carry the same messages: bytes. So tonic's generic code is compiled once,
+//! not for each call.
 
 use std::marker::PhantomData;
 use std::pin::Pin;
@@ -166,7 +168,7 @@ impl Outgoing {
     }
 }
 
-/// Leaves it to the two sides of a call what its messages mean.
+/// A codec that passes bytes through. Caller and callee decode the messages themselves.
 struct AsBytes;
 
 impl Codec for AsBytes {
@@ -216,7 +218,7 @@ impl<'a> UnaryService<Bytes> for Answer<'a> {
     }
 }
 
-/// The same for many messages.
+/// A function that replies to a stream of messages, as tonic calls it.
 struct AnswerAll<'a>(
     &'a (dyn Fn(Request<Streaming<Bytes>>) -> Replying<'a, Replies> + Send + Sync),
 );

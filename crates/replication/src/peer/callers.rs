@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::peer::member::ReplicaId;
 
-/// By replica: when it last called.
+/// The time of each replica's last call.
 #[derive(Debug, Default)]
 pub(crate) struct Callers(Mutex<BTreeMap<ReplicaId, Instant>>);
 
@@ -26,5 +26,5 @@ impl Callers {
     }
 }
 
-/// A member that misses another one calls it ten times in this time.
+/// A member calls a silent peer ten times within this period.
 const LATELY: Duration = Duration::from_secs(1);

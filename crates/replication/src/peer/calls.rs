@@ -1,4 +1,4 @@
-//! The calls of the service `Cluster` of `proto/peer.proto`, each with a limit of time.
+//! The calls of the service `Cluster` of `proto/peer.proto`, each with a timeout.
 //!
 //! A failure to connect, a refusal and silence are all a [`Status`]; silence is `DeadlineExceeded`.
 
@@ -15,8 +15,8 @@ use crate::peer::channels::{BadAddress, Channels, Traffic, greeting, read_clock}
 use crate::peer::member::{Member, Peer};
 
 impl Channels {
-    /// Asks the node at `address` for its identity. With TLS and a `name`, only the node of that name is
-    /// asked.
+    /// Asks the node at `address` for its identity. With TLS and a `name`, only the node of that
+    /// name is asked.
     pub(crate) async fn hello(
         &self,
         address: &str,
@@ -25,7 +25,8 @@ impl Channels {
         self.hello_within(self.timing.question(), address, name, None).await
     }
 
-    /// The same with another limit, and for a replica that has just been started with this `past`.
+    /// As [`Channels::hello`], with the timeout `limit`. A replica that has just started sends its
+    /// `past`.
     pub(crate) async fn hello_within(
         &self,
         limit: Duration,
@@ -93,12 +94,13 @@ impl Channels {
         self.forget_silent(address, name, reply)
     }
 
-    /// Asks `member` for the status of its cluster in JSON, which is empty if `member` is too old to say it:
-    /// for agents.
+    /// Asks `member` for the status of its cluster in JSON, which is empty if `member` is too old
+    /// to say it: for agents.
     pub(crate) async fn cluster_status(&self, member: &Member) -> Result<String, Status> {
         let channel = self.channel_to(member, Traffic::Forward)?;
         let request = greeting(pb::StatusRequest { wants_cluster: true });
-        // The node asks the other members, and waits that long for those that are down.
+        // The node asks the other members, and waits one `question` timeout for members that are
+        // down.
         let limit = 2 * self.timing.question();
         Ok(self.within(limit, pb::STATUS.ask(channel, request)).await?.cluster)
     }
@@ -125,7 +127,7 @@ impl Channels {
     ) -> Result<pb::MoveLeaderReply, Status> {
         let channel = self.channel_to(&leader.member, Traffic::Forward)?;
         let request = self.identity.envelope(leader.id).wrap(pb::MoveLeaderRequest { to });
-        // The leader itself waits for half of it.
+        // The leader itself waits for half of this timeout.
         self.within(2 * self.timing.transfer(), pb::MOVE_LEADER.ask(channel, request)).await
     }
 
@@ -140,7 +142,8 @@ impl Channels {
         self.within(CHANGE_LIMIT, pb::CHANGE_MEMBER.ask(channel, request)).await
     }
 
-    /// Opens a stream to the leader for batches or read barriers. Also returns the leader's cluster time.
+    /// Opens a stream to the leader for batches or read barriers. Also returns the leader's cluster
+    /// time.
     pub(crate) async fn forward(
         &self,
         leader: &Peer,
@@ -166,9 +169,8 @@ impl Channels {
         }
     }
 
-    /// Has the next call connect anew if there was no answer to this one. A machine that has lost its power
-    /// knows nothing of an old connection, but what is sent on that may wait for a second before it
-    /// is sent again.
+    /// Drops the connection after a timeout, so that the next call reconnects. A machine that has
+    /// lost power has forgotten the old connection, and a retransmission on it may take a second.
     fn forget_silent<T>(
         &self,
         address: &str,
@@ -189,5 +191,5 @@ impl From<BadAddress> for Status {
     }
 }
 
-/// Longer than all that the leader may take for a change of the members.
+/// This timeout has to outlast the leader's work on a membership change.
 const CHANGE_LIMIT: Duration = Duration::from_secs(10);

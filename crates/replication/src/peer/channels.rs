@@ -23,7 +23,7 @@ use crate::peer::trouble::LeaderLink;
 use crate::peer::version::Versions;
 use crate::time::timing::Timing;
 
-/// One connection for what is urgent and one for what is long, per address and node.
+/// The connections to peers: one per address, node name and kind of [`Traffic`].
 pub(crate) struct Channels {
     /// The identity of this node, for the envelopes of its calls.
     pub(crate) identity: Arc<Identity>,
@@ -32,9 +32,9 @@ pub(crate) struct Channels {
     pub(crate) net: Arc<dyn Net>,
     tls: Mutex<Option<Arc<PeerTls>>>,
     pub(crate) refusals: Arc<Refusals>,
-    /// Ordered, so that a simulation closes them in the same order in each run.
+    /// The map is ordered, so that a simulation closes the channels in the same order in each run.
     channels: Mutex<BTreeMap<Target, Channel>>,
-    /// How long a connection may take to open, and a sign of life to be answered.
+    /// The timeout for connecting, and for the answer to a keepalive ping.
     patience: Duration,
 }
 
@@ -47,18 +47,18 @@ struct Target {
     traffic: Traffic,
 }
 
-/// A snapshot must not stand in a heartbeat's way.
+/// Each kind of traffic has its own connection, so that a snapshot cannot delay a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Traffic {
     /// Appends, heartbeats, votes.
     Urgent,
-    /// Batches and read barriers on their way to the leader, questions.
+    /// Batches and read barriers for the leader, and the other calls of the service `Cluster`.
     Forward,
     /// Snapshots.
     Bulk,
 }
 
-/// `host:port` is not one.
+/// An address that is not a valid `host:port`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not a peer address: expected HOST:PORT")]
 pub(crate) struct BadAddress(pub(crate) String);
@@ -105,7 +105,7 @@ impl Channels {
         self.open(&member.peer, Some(&member.name), traffic)
     }
 
-    /// For a call to `member` that lasts, and carries many small messages.
+    /// A dedicated connection to `member`, for a long-lived call with many small messages.
     pub(crate) fn own_connection_to(
         &self,
         member: &Member,
@@ -126,7 +126,7 @@ impl Channels {
         self.open(address, None, traffic)
     }
 
-    /// Connects when it is used, resolves host names each time.
+    /// Returns a shared channel that connects lazily, and resolves the host name on each connect.
     pub(crate) fn open(
         &self,
         address: &str,
@@ -155,7 +155,7 @@ impl Channels {
         Ok(channel)
     }
 
-    /// The next question to `address` goes through another connection.
+    /// Drops the [`Traffic::Forward`] channel to `address`, so that the next call reconnects.
     pub(crate) fn forget(&self, address: &str, name: Option<&str>) {
         let (address, name) = (address.to_owned(), name.map(str::to_owned));
         self.channels.lock().remove(&Target { address, name, traffic: Traffic::Forward });
@@ -181,7 +181,7 @@ impl Envelope {
         request
     }
 
-    /// The envelope of a request, if it has a whole one.
+    /// The envelope of a request, if all of its headers are valid.
     pub(crate) fn read(headers: &HeaderMap) -> Option<Self> {
         let number = |name| headers.get(name)?.to_str().ok()?.parse().ok();
         Some(Self { cluster: number(CLUSTER)?, from: number(FROM)?, to: number(TO)? })
@@ -219,8 +219,8 @@ pub(crate) fn write_clock(metadata: &mut MetadataMap, clock: UnixMillis) {
     metadata.insert(CLOCK, MetadataValue::from(clock.0));
 }
 
-/// The cluster time that [`write_clock`] has put there; none if it was not known, or if the callee is too
-/// old to say it.
+/// The cluster time from [`write_clock`]; `None` if the callee did not know the time, or is too old
+/// to send it.
 pub(crate) fn read_clock(metadata: &MetadataMap) -> Option<UnixMillis> {
     let clock = metadata.get(CLOCK)?.to_str().ok()?.parse().ok()?;
     (clock != 0).then_some(UnixMillis(clock))
@@ -232,10 +232,10 @@ const CLUSTER: &str = "raftcached-cluster";
 const FROM: &str = "raftcached-from";
 const TO: &str = "raftcached-to";
 
-/// For so long, replies to calls that were given up are ignored, up to 50 of them. This is real time in a
-/// simulation, too, so that it must never end there.
+/// Late replies to up to 50 cancelled calls are ignored for this long. The period runs in real
+/// time, so it must outlast any simulation.
 const LATE_REPLIES: Duration = Duration::from_secs(3600);
-/// A link that swallows packets is given up after both together.
+/// A link that drops packets is closed after this interval plus `KEEP_ALIVE_TIMEOUT`.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(1000);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_millis(1000);
 

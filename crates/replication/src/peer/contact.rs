@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use crate::peer::member::ReplicaId;
 use crate::time::timing::Timing;
 
-/// Written by the peer server, read by the failure detector.
+/// The last contact with the leader: written by the peer server, read by the failure detector.
 #[derive(Debug)]
 pub(crate) struct LeaderContact {
     started: Instant,
@@ -33,7 +33,7 @@ impl LeaderContact {
         }
     }
 
-    /// An append from a leader has arrived.
+    /// Notes that an append from a leader has arrived.
     pub(crate) fn hear(&self) {
         self.heard_us.store(self.now_us(), Ordering::Relaxed);
     }
@@ -43,13 +43,13 @@ impl LeaderContact {
         self.started + Duration::from_micros(self.heard_us.load(Ordering::Relaxed))
     }
 
-    /// A stream of appends from `leader` has ended.
+    /// Notes that a stream of appends from `leader` has ended.
     pub(crate) fn stream_closed(&self, leader: ReplicaId) {
         *self.lost.lock() = Some(leader);
         self.lost_changed.notify_one();
     }
 
-    /// Waits until a stream of appends ends, and says whose.
+    /// Waits until a stream of appends ends, and returns the leader that sent them.
     pub(crate) async fn lost(&self) -> ReplicaId {
         loop {
             if let Some(leader) = self.lost.lock().take() {
@@ -59,7 +59,7 @@ impl LeaderContact {
         }
     }
 
-    /// A quorum stands behind a leader now.
+    /// Notes that a quorum follows a leader now.
     pub(crate) fn confirm_quorum(&self) {
         self.quorum_us.store(self.now_us(), Ordering::Relaxed);
     }

@@ -1,4 +1,4 @@
-//! Connects to a peer, and makes sure that it is the one that was meant.
+//! Connects to a peer, and verifies its name.
 
 use std::io;
 use std::pin::Pin;
@@ -16,7 +16,7 @@ use crate::peer::refusals::{RefusalKind, Refusals};
 use crate::peer::stream::{Caller, PeerStream};
 use crate::peer::tls::{PeerTls, reason};
 
-/// Makes the connections of one channel. The channel limits the time.
+/// Makes the connections of one channel. The channel applies the timeout.
 #[derive(Clone)]
 pub(crate) struct Dial {
     /// `host:port`, resolved anew each time.
@@ -56,7 +56,7 @@ impl Dial {
         Ok(stream)
     }
 
-    /// A peer that is gone in the middle of a handshake is no news; a certificate is.
+    /// Logs TLS errors, but not a peer that merely disconnects during the handshake.
     fn tell(&self, error: &io::Error) {
         if let Some(error) = tls_cause(error) {
             let why = reason(error);
@@ -93,7 +93,7 @@ pub(crate) fn tls_cause<'a>(
         if let Some(error) = error.downcast_ref::<rustls::Error>() {
             return Some(error);
         }
-        // An I/O error hides the one it was made of from `source`.
+        // `io::Error::source` skips the wrapped error.
         let inner = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
         next = match inner {
             Some(inner) => Some(inner),

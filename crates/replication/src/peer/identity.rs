@@ -13,14 +13,14 @@ pub(crate) struct Identity {
     pub(crate) id: ReplicaId,
     /// How often this replica has been started, from 1.
     pub(crate) boots: u64,
-    /// Whether files of an earlier replica may be the last copy of something: then no new cluster
-    /// is formed here.
+    /// Whether files of an earlier replica may be the last copy of the items. If so, this node
+    /// forms no new cluster.
     pub(crate) has_predecessor: bool,
     /// Whether this node never begins a cluster.
     pub(crate) only_joins: bool,
-    /// Whether its items survive the end of the process.
+    /// Whether this replica has a data directory.
     pub(crate) on_disk: bool,
-    /// Its `cluster` is 0, see [`Identity::cluster`].
+    /// This node's name and addresses. The field `cluster` stays 0: see [`Identity::cluster`].
     me: Mutex<Member>,
     /// The program's version, for `status`.
     pub(crate) version: String,
@@ -47,14 +47,14 @@ impl Identity {
         self.cluster.load(Ordering::Acquire)
     }
 
-    /// Enters `cluster` if this node is free, and says whether it is in it now.
+    /// Enters `cluster` if this node has no cluster. Returns whether the node is in `cluster` now.
     pub(crate) fn enter(&self, cluster: u64) -> bool {
         let entered =
             self.cluster.compare_exchange(0, cluster, Ordering::AcqRel, Ordering::Acquire);
         entered.is_ok() || entered == Err(cluster)
     }
 
-    /// Leaves a cluster that never came to be.
+    /// Leaves `cluster`, which was never formed or has been replaced.
     pub(crate) fn leave(&self, cluster: u64) {
         let _ = self.cluster.compare_exchange(cluster, 0, Ordering::AcqRel, Ordering::Acquire);
     }
@@ -64,7 +64,7 @@ impl Identity {
         self.me.lock().clone()
     }
 
-    /// Others reach this node at `peer` from now on.
+    /// Sets the advertised peer address.
     pub(crate) fn move_to(&self, peer: String) {
         self.me.lock().peer = peer;
     }

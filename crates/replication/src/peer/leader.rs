@@ -14,7 +14,7 @@ pub(crate) enum Leader {
     Nobody,
 }
 
-/// Follows changes of leadership; each owner has its own.
+/// Follows changes of leadership; each owner needs its own watch.
 #[derive(Clone)]
 pub(crate) struct LeaderWatch {
     leader: watch::Receiver<Leader>,
@@ -28,13 +28,12 @@ impl LeaderWatch {
         (sender, Self { leader, doubted: Arc::default() })
     }
 
-    /// The leader now.
     pub(crate) fn current(&self) -> Leader {
         self.leader.borrow().clone()
     }
 
-    /// A watch of its own for changes from now on. A clone would also tell of those that this one has not
-    /// waited for.
+    /// A new watch that reports only future changes. A clone would also report changes that this
+    /// watch has not seen yet.
     pub(crate) fn fresh(&self) -> Self {
         let mut watch = self.clone();
         watch.leader.mark_unchanged();
@@ -49,7 +48,8 @@ impl LeaderWatch {
         }
     }
 
-    /// The leader does not answer. A node hears from raft who leads; an agent asks around.
+    /// Reports that the leader does not answer. An agent then polls the nodes; a node learns the
+    /// leader from raft anyway.
     pub(crate) fn doubt(&self) {
         self.doubted.notify_waiters();
     }

@@ -1,7 +1,7 @@
 //! Which user of this machine is at the other end of a connection.
 //!
-//! Linux knows the user of each of the machine's sockets and shows it to all users, as `ss -e` does. So
-//! neither operators nor nodes of one machine need a password.
+//! Linux knows the user of each of the machine's sockets and shows it to all users, as `ss -e`
+//! does. So neither operators nor nodes of one machine need a password.
 //!
 //! # Source
 //!
@@ -26,13 +26,13 @@ pub enum LocalUser {
     Gone,
     /// A caller on another machine.
     Elsewhere,
-    /// The system does not say, or root has it translate addresses.
+    /// The system does not report the user, or root has set up address translation.
     Unknown,
 }
 
 impl LocalUser {
-    /// Identifies the user behind a connection from `caller` to `node`, an address of this process, within
-    /// microseconds.
+    /// Identifies the user behind a connection from `caller` to `node`, an address of this process,
+    /// within microseconds.
     pub fn at(caller: SocketAddr, node: SocketAddr) -> Self {
         // Only an address of this machine can be bound; port 0 stands for a free one.
         if UdpSocket::bind((caller.ip(), 0)).is_err() {
@@ -91,7 +91,8 @@ fn request(local: SocketAddr, remote: SocketAddr) -> Vec<u8> {
     bytes
 }
 
-/// The user in a reply, if it is about a socket that is open: a process has it, and it is connected.
+/// The user in a reply, if it is about a socket that is open: a process has it, and it is
+/// connected.
 fn user_in(reply: &[u8]) -> Option<u32> {
     let number = |at: usize| Some(u32::from_ne_bytes(*reply.get(at..)?.first_chunk()?));
     let kind = u16::from_ne_bytes(*reply.get(4..)?.first_chunk()?);
@@ -103,7 +104,7 @@ fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
-/// Whether this system answers such questions at all; asked about a connection of its own, once.
+/// Whether this system reports the users of sockets. Probed once, with a loopback connection.
 fn is_told() -> bool {
     static IS_TOLD: OnceLock<bool> = OnceLock::new();
     let try_out = || {

@@ -9,7 +9,7 @@ use crate::pb;
 /// A replica's id: random, never used twice. The node's name stays, the id does not.
 pub(crate) type ReplicaId = u64;
 
-/// How a member is called and reached; part of the membership in the log.
+/// A member's name and addresses; part of the membership in the log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Member {
     /// The name an operator gave.
@@ -20,21 +20,20 @@ pub(crate) struct Member {
     pub(crate) peer: String,
     /// `host:port` of the admin HTTP.
     pub(crate) admin: String,
-    /// The cluster it belongs to; 0 only in a blank node's own description.
+    /// The member's cluster id; 0 only in a blank node's own description.
     pub(crate) cluster: u64,
     /// The voter whose place a learner takes, if not its namesake's; otherwise empty.
     pub(crate) replaces: String,
-    /// The cluster whose last copy began this member's one; 0: there was none.
+    /// The lost cluster from which this member's cluster was recovered; 0 if there is none.
     pub(crate) succeeds: u64,
 }
 
 impl Member {
-    /// Whether it is reached where `other` is.
     pub(crate) fn is_at_addresses_of(&self, other: &Self) -> bool {
         (&self.client, &self.peer, &self.admin) == (&other.client, &other.peer, &other.admin)
     }
 
-    /// The same member where `other` is.
+    /// This member, with the addresses of `other`.
     pub(crate) fn at_addresses_of(self, other: &Self) -> Self {
         let Self { client, peer, admin, .. } = other.clone();
         Self { client, peer, admin, ..self }
@@ -62,7 +61,6 @@ impl From<&Member> for pb::Member {
     }
 }
 
-/// A member from the wire.
 pub(crate) fn member_from(from: Option<pb::Member>) -> Result<Member, InvalidMessage> {
     let from = required(from, "member")?;
     Ok(Member {
@@ -76,14 +74,12 @@ pub(crate) fn member_from(from: Option<pb::Member>) -> Result<Member, InvalidMes
     })
 }
 
-/// Members with their ids for the wire.
 pub(crate) fn members_to<'a>(
     from: impl Iterator<Item = (&'a ReplicaId, &'a Member)>,
 ) -> Vec<pb::MemberOf> {
     from.map(|(id, member)| pb::MemberOf { id: *id, member: Some(member.into()) }).collect()
 }
 
-/// Members with their ids from the wire.
 pub(crate) fn members_from(
     from: Vec<pb::MemberOf>,
 ) -> Result<BTreeMap<ReplicaId, Member>, InvalidMessage> {
@@ -93,22 +89,22 @@ pub(crate) fn members_from(
 /// A message from a peer that cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum InvalidMessage {
-    /// No log gets there, and the state machine has no log positions for it.
+    /// An index that no log reaches, and for which the state machine has no log positions.
     #[error("log index {0} is out of range")]
     Index(u64),
     /// The membership contradicts itself.
     #[error("membership names a voter without an address")]
     Membership,
-    /// A field that is always there is not.
+    /// A required field is missing.
     #[error("field `{0}` is missing")]
     MissingField(&'static str),
-    /// No cluster gets there by elections. After such a term, there could be no other leader.
+    /// A term that elections never reach, and after which no other leader could be elected.
     #[error("term {0} is out of range")]
     Term(u64),
     /// An entry that a newer program wrote.
     #[error("entry {index} has a type that this version does not support")]
     UnknownEntry {
-        /// As the log counts, from 1.
+        /// The entry's index, counted from 1.
         index: u64,
     },
 }
@@ -124,7 +120,7 @@ pub(crate) fn required<T>(field: Option<T>, name: &'static str) -> Result<T, Inv
     field.ok_or(InvalidMessage::MissingField(name))
 }
 
-/// A copy of its own: what was received is a slice of a receive buffer, and would keep all of it.
+/// Copies received bytes, because a slice would keep the whole receive buffer alive.
 pub(crate) fn unshare(received: &Bytes) -> Bytes {
     Bytes::copy_from_slice(received)
 }

@@ -1,8 +1,9 @@
 //! A gRPC call on a connection of its own, without HTTP/2.
 //!
 //! The calls that last as long as a leader does carry thousands of small messages a second. HTTP/2
-//! costs more than raft for each of them: it has tasks of its own on both sides, windows, and pings.
-//! Here the task that waits for replies also sends the requests, and services do not see the difference.
+//! costs more than raft for each of them: it has tasks of its own on both sides, windows, and
+//! pings. Here the task that waits for replies also sends the requests, and services do not see the
+//! difference.
 //!
 //! ```text
 //!   caller ── path and metadata ──▶ gate ──▶ service
@@ -11,8 +12,9 @@
 //!          ◀─── messages, a sign of life every second, and at the end trailers
 //! ```
 //!
-//! Messages look as in gRPC: a byte and four of length before each. That byte has its first bit set
-//! before metadata, as in gRPC-Web. HTTP/2 begins with another one, so both use the same port.
+//! Messages are framed as in gRPC: one flag byte and four bytes of length. The top bit of the flag
+//! byte marks metadata, as in gRPC-Web. The first byte of HTTP/2 lacks that bit, so both protocols
+//! share a port.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -34,14 +36,14 @@ use tower_service::Service;
 use crate::peer::dial::Dial;
 use crate::peer::stream::PeerStream;
 
-/// Makes calls to one peer, of services that answer before the first message: those that stream both
-/// ways.
+/// Makes calls to one peer. Only bidirectional streaming methods work, because the callee must
+/// answer before the first message.
 #[derive(Clone)]
 pub(crate) struct OwnConnection {
     pub(crate) dial: Dial,
     /// How long a connection may take to open.
     pub(crate) patience: Duration,
-    /// For peers of an earlier version.
+    /// The fallback for peers of an earlier version.
     pub(crate) http2: Channel,
 }
 
@@ -89,7 +91,8 @@ impl OwnConnection {
     }
 }
 
-/// Whether a server for HTTP/2 alone may have been called: it hangs up, some with a last frame.
+/// Whether `error` suggests a server that speaks only HTTP/2. Such a server hangs up, sometimes
+/// after a last frame.
 fn is_of_http2(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionReset, InvalidData, UnexpectedEof};
     matches!(error.kind(), ConnectionReset | InvalidData | UnexpectedEof)
@@ -115,7 +118,7 @@ struct Replies {
     requests: Requests,
     unsent: Bytes,
     heard: Instant,
-    /// A link that swallows packets is given up after this time.
+    /// A link that drops packets is given up after this time.
     silence_max: Duration,
     watch: Interval,
 }
@@ -139,7 +142,7 @@ impl Replies {
         }
     }
 
-    /// Sends what there is, as far as the connection takes it.
+    /// Sends pending requests until the connection would block.
     fn poll_send(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         let mut stream = Pin::new(&mut self.incoming.stream);
         loop {
@@ -160,8 +163,8 @@ impl Replies {
                 }
                 Requests::Ended => return Ok(()),
             };
-            // The task that hands in a request waits for its reply next, so it need not be woken. When the task
-            // has used up its turn, the read that follows asks for another one.
+            // The task that hands in a request waits for its reply next, so it need not be woken.
+            // When the task has used up its tokio budget, the read that follows reschedules it.
             match Pin::new(requests).poll_frame(&mut Context::from_waker(Waker::noop())) {
                 Poll::Ready(Some(frame)) => {
                     let frame = frame.map_err(io::Error::other)?;
@@ -263,7 +266,7 @@ where
     }
 }
 
-/// One direction of a call, taken apart as it arrives.
+/// One direction of a call, parsed as it arrives.
 struct Incoming<R> {
     stream: R,
     buffer: BytesMut,
@@ -298,7 +301,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
             if let Some(part) = self.take()? {
                 return Poll::Ready(Ok(Some(part)));
             }
-            // The rest of a large message at once, if it is there.
+            // Makes room to read the rest of a large message at once.
             self.buffer.reserve(self.message_left.clamp(READ_LEN, READ_LEN_MAX));
             let read = pin!(self.stream.read_buf(&mut self.buffer));
             if ready!(read.poll(context))? == 0 {
@@ -310,7 +313,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
         }
     }
 
-    /// Takes what has arrived of messages, or else metadata once it is whole.
+    /// Takes the buffered message bytes, or else a complete block of metadata.
     fn take(&mut self) -> io::Result<Option<Part>> {
         let mut end = self.message_left.min(self.buffer.len());
         self.message_left -= end;
@@ -348,14 +351,14 @@ impl<R: AsyncRead + Unpin> http_body::Body for Incoming<R> {
     ) -> Poll<Option<Result<Frame<Bytes>, io::Error>>> {
         match ready!(self.poll_part(context))? {
             Some(Part::Messages(bytes)) => Poll::Ready(Some(Ok(Frame::data(bytes)))),
-            // A caller has nothing more to say of its call.
+            // A caller sends metadata only at the start of its call.
             Some(Part::Metadata(_)) => Poll::Ready(Some(Err(io::ErrorKind::InvalidData.into()))),
             None => Poll::Ready(None),
         }
     }
 }
 
-/// The first byte before a message or metadata, and the length behind it.
+/// Parses the flag byte and the length that precede a message or metadata.
 fn prefix(bytes: &[u8]) -> Option<(u8, usize)> {
     let [kind, len @ ..] = bytes.first_chunk::<PREFIX_LEN>()?;
     Some((*kind, u32::from_be_bytes(*len) as usize))
@@ -395,11 +398,11 @@ fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Er
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
-/// The bit that the byte before metadata has, and that before a message has not.
+/// The bit of the flag byte that marks metadata.
 const METADATA: u8 = 0x80;
 const PREFIX_LEN: usize = 5;
 const PATH: HeaderName = HeaderName::from_static("raftcached-path");
-/// An envelope, and the reason of a refusal.
+/// Room for an envelope, or for the reason of a refusal.
 const METADATA_LEN_MAX: usize = 8 * 1024;
 const READ_LEN: usize = 16 * 1024;
 const READ_LEN_MAX: usize = 512 * 1024;

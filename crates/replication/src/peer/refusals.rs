@@ -1,4 +1,4 @@
-//! Says that a peer was refused, and does not let a peer fill the log.
+//! Logs refused peers at a limited rate, so that no peer can flood the log.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tokio::time::Instant;
 /// Why a connection or a call was refused; each kind is counted apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RefusalKind {
-    /// The system gave no connection.
+    /// The system call `accept` failed.
     Accept,
     /// A call without a whole envelope, of another cluster, or for another replica.
     Envelope,
@@ -17,17 +17,17 @@ pub(crate) enum RefusalKind {
     Crowd,
     /// A caller without TLS, or with an invalid certificate.
     Handshake,
-    /// The same, of whom this node connects to.
+    /// A peer that this node has dialled has no TLS, or a wrong certificate.
     Dial,
     /// The caller's certificate is of another node.
     Name,
-    /// A peer will not have this node.
+    /// A peer refuses this node.
     Unwelcome,
     /// No version of the protocol in common.
     Version,
 }
 
-/// One line for each kind every few seconds.
+/// Logs at most one line for each kind of refusal every few seconds.
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
     told: Mutex<[Told; KINDS]>,
@@ -36,7 +36,7 @@ pub(crate) struct Refusals {
 #[derive(Debug, Clone, Copy, Default)]
 struct Told {
     last: Option<Instant>,
-    /// Since then.
+    /// The number of refusals suppressed since `last`.
     unsaid: u64,
 }
 
@@ -48,7 +48,7 @@ impl Refusals {
         }
     }
 
-    /// How many of this kind were not said, if one may be said again.
+    /// If a refusal of this kind may be logged now, returns how many were suppressed before it.
     fn due(&self, kind: RefusalKind, now: Instant) -> Option<u64> {
         let mut told = self.told.lock();
         let told = told.get_mut(kind as usize)?;

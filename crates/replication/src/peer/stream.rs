@@ -18,9 +18,9 @@ use crate::peer::tls::{agent_name, node_name};
 pub(crate) struct PeerStream {
     io: Box<dyn Duplex>,
     caller: Caller,
-    /// The first byte, once it has been looked at.
+    /// The first byte, if it has been peeked and not yet read.
     first: Option<u8>,
-    /// One of the connections that may be open; given back with the stream.
+    /// Counts against the connection limit until the stream is dropped.
     _permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -29,9 +29,10 @@ pub(crate) struct PeerStream {
 pub(crate) enum Caller {
     /// The node of this name, proven by its certificate.
     Certified(String),
-    /// Unknown: there is no TLS.
+    /// An unauthenticated peer, because there is no TLS.
     Anybody,
-    /// An agent, or a node of another cluster, with its address if that is known. It has few rights.
+    /// An agent, or a node of another cluster, with its address if that is known. It has few
+    /// rights.
     Agent(Option<IpAddr>),
 }
 
@@ -74,24 +75,25 @@ impl PeerStream {
         let caller = if certificate.and_then(agent_name).is_some() {
             Caller::Agent(None)
         } else {
-            // The handshake took no certificate without a name; no node has the empty one.
+            // The handshake refuses certificates without a name, and the empty default matches no
+            // node.
             Caller::Certified(certificate.and_then(node_name).unwrap_or_default())
         };
         Self { io: Box::new(stream), caller, first: None, _permit: permit }
     }
 
-    /// The same connection, opened by an agent.
+    /// Marks the connection as opened by an agent.
     pub(crate) fn of_agent(self, address: IpAddr) -> Self {
         Self { caller: Caller::Agent(Some(address)), ..self }
     }
 
-    /// Waits for the first byte, which stays where it is.
+    /// Peeks at the first byte without consuming it.
     pub(crate) async fn look(&mut self) -> io::Result<()> {
         self.first = Some(self.read_u8().await?);
         Ok(())
     }
 
-    /// The first byte, if it has been looked at and not been read.
+    /// The first byte, if it has been peeked and not yet read.
     pub(crate) fn first(&self) -> Option<u8> {
         self.first
     }

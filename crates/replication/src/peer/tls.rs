@@ -2,8 +2,8 @@
 //!
 //! One CA signs the certificates of one cluster's nodes and agents and nothing else. A certificate
 //! carries its node's name as the URI `raftcached://node/NAME`, and may be used for both ends of a
-//! connection; that of an agent, which only calls, says `raftcached://agent/NAME`. Both sides of every
-//! connection demand such a certificate, and speak TLS 1.3.
+//! connection; that of an agent, which only calls, says `raftcached://agent/NAME`. Both sides of
+//! every connection demand such a certificate, and speak TLS 1.3.
 //!
 //! ```text
 //!   files ──load──▶ Material ──▶ new connections
@@ -42,10 +42,11 @@ use verifier::NodeVerifier;
 #[derive(Debug)]
 pub struct PeerTls {
     files: PeerTlsFiles,
-    /// The node's own name, which its certificate must carry; none: it is one of any agent.
+    /// The node's own name, which its certificate must carry; `None` for an agent, whose name is
+    /// not checked.
     name: Option<String>,
     current: Mutex<Arc<Material>>,
-    /// Held while the files are read, so that what was read last is what is in force.
+    /// Serializes reloads, so that the files read last are the ones in use.
     reading: Mutex<()>,
 }
 
@@ -59,8 +60,8 @@ struct Material {
 }
 
 impl PeerTls {
-    /// Reads the files of the node called `name`, or, without one, of an agent, and checks them as a
-    /// peer will.
+    /// Reads the files of the node called `name`, or, without one, of an agent, and checks them as
+    /// a peer will.
     ///
     /// # Errors
     ///
@@ -72,27 +73,26 @@ impl PeerTls {
         Ok(Self { files, name: name.map(str::to_owned), current, reading: Mutex::default() })
     }
 
-    /// Where they are read from.
+    /// The paths of the certificate, the key and the CA.
     pub fn files(&self) -> &PeerTlsFiles {
         &self.files
     }
 
-    /// For connections that peers make from now on.
+    /// The configuration for new incoming connections.
     pub(crate) fn server(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.current.lock().server)
     }
 
-    /// For connections to peers from now on. Which node answers is for the caller to compare.
+    /// The configuration for new outgoing connections. The caller must check the peer's name.
     pub(crate) fn client(&self) -> Arc<ClientConfig> {
         Arc::clone(&self.current.lock().client)
     }
 
-    /// Reads the files again, for connections from now on, and says whether something new is in
-    /// force. Blocks.
+    /// Reloads the files for new connections, and returns whether they have changed. Blocks.
     ///
     /// # Errors
     ///
-    /// As [`PeerTls::load`]; what is in force stays as it is.
+    /// As [`PeerTls::load`]; the previous certificates stay in use.
     pub fn reload(&self) -> Result<bool, TlsError> {
         let _reading = self.reading.lock();
         let bytes = self.files.read()?;
@@ -169,7 +169,8 @@ fn configs(
     server.send_tls13_tickets = 0;
     let mut client = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])?
-        // Stricter than the usual one, but for the host's name: a node is known by its own.
+        // This verifier is stricter than the default, except that it ignores the host name: a node
+        // is identified by its node name.
         .dangerous()
         .with_custom_certificate_verifier(verifier)
         .with_client_cert_resolver(key);

@@ -1,4 +1,5 @@
-//! Why a peer cannot be reached, in words for an operator; and whether this node reaches its leader.
+//! Why a peer cannot be reached, in words for an operator; and whether this node reaches its
+//! leader.
 
 use std::error::Error;
 use std::io;
@@ -51,25 +52,25 @@ fn of_connection(error: &io::Error) -> String {
     if error.kind() == io::ErrorKind::TimedOut {
         return "no connection in time".to_owned();
     }
-    // As the system says it, without its number.
+    // The system's error text, without the error number.
     let text = error.to_string();
     text.split_once(" (os error").map_or(text.as_str(), |(words, _)| words).to_lowercase()
 }
 
-/// The way to the leader. Without it, this node's clients get errors: writes go to the leader, and so does
-/// each read that needs a proof.
+/// Tracks whether this node reaches the leader. If not, clients get errors, because writes and read
+/// barriers go to the leader.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderLink(Mutex<Option<Break>>);
 
 #[derive(Debug)]
 struct Break {
     since: Instant,
-    /// The reason in the log; empty while this may be a change of the leader.
+    /// The reason that was logged; empty while an election may explain the failure.
     told: String,
 }
 
 impl LeaderLink {
-    /// Notes that `leader` could not be called. Logs it when it lasts.
+    /// Notes that `leader` could not be called. Logs the failure if it outlasts an election.
     pub(crate) fn fail(&self, leader: &Member, status: &Status) {
         let mut link = self.0.lock();
         let broken =
@@ -93,7 +94,8 @@ impl LeaderLink {
         }
     }
 
-    /// The reason why this node cannot reach the leader, if that has lasted for longer than an election.
+    /// The reason why this node cannot reach the leader, if that has lasted for longer than an
+    /// election.
     pub(crate) fn trouble(&self) -> Option<String> {
         let link = self.0.lock();
         link.as_ref().map(|broken| &broken.told).filter(|told| !told.is_empty()).cloned()

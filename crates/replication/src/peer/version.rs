@@ -11,8 +11,8 @@ pub(crate) struct Versions {
 }
 
 impl Versions {
-    /// The versions of this program. Version 2 has `applied_at` in the reply to a batch. An agent of
-    /// version 3 follows a map of the keys.
+    /// The versions of this program. Version 2 has `applied_at` in the reply to a batch. An agent
+    /// of version 3 follows a map of the keys.
     pub(crate) const OURS: Self = Self { min: 1, max: 3 };
 
     /// The newest version that both sides speak.
@@ -43,12 +43,12 @@ impl FromStr for Versions {
     }
 }
 
-/// Not `MIN..MAX`.
+/// The text is not of the form `MIN..MAX`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("expected versions as MIN..MAX")]
 pub(crate) struct NotVersions;
 
-/// Two programs that are too far apart to work together.
+/// The version ranges of two programs do not overlap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("no common version of the peer protocol: this node supports {ours}, the peer {theirs}")]
 pub(crate) struct NoCommonVersion {

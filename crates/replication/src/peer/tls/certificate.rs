@@ -4,25 +4,25 @@ use rustls::CertificateError;
 use rustls::pki_types::CertificateDer;
 use webpki::EndEntityCert;
 
-/// How a certificate names the node called `name`: a URI among its alternative names.
+/// The URI that identifies the node `name` among a certificate's subject alternative names.
 ///
-/// A URI and not a host name: names of nodes may have underscores and 64 bytes, and a certificate
-/// that some server has for its host name must never be one of a node.
+/// A host name would not do, because node names may have underscores and 64 bytes, and because an
+/// ordinary server certificate must never pass for that of a node.
 pub fn node_uri(name: &str) -> String {
     format!("{NODE_URI}{name}")
 }
 
-/// How a certificate names the agent called `name`.
+/// The URI that identifies the agent `name` in a certificate.
 pub fn agent_uri(name: &str) -> String {
     format!("{AGENT_URI}{name}")
 }
 
-/// The node that a certificate is for; nothing if it is not one of a node, or of several.
+/// The node that a certificate names; `None` unless it names exactly one node.
 pub(crate) fn node_name(certificate: &CertificateDer<'_>) -> Option<String> {
     name_behind(NODE_URI, certificate)
 }
 
-/// The agent that a certificate is for; nothing if it is not one of an agent, or of several.
+/// The agent that a certificate names; `None` unless it names exactly one agent.
 pub(crate) fn agent_name(certificate: &CertificateDer<'_>) -> Option<String> {
     name_behind(AGENT_URI, certificate)
 }
@@ -42,7 +42,7 @@ pub(crate) fn reason(error: &rustls::Error) -> String {
         return if let CertificateError::Other(error) = error {
             error.0.to_string()
         } else if [UnknownIssuer, BadSignature].contains(error) {
-            // The second one: by another CA of the same name.
+            // `BadSignature` means that another CA of the same name has signed.
             "the certificate is not signed by the CA in use".to_owned()
         } else {
             error.to_string()

@@ -1,4 +1,4 @@
-//! The three files, read with suspicion.
+//! Reads and validates the files of the CA, the certificate and the key.
 
 use std::fmt;
 use std::fs::File;
@@ -14,18 +14,19 @@ use rustls::{InconsistentKeys, RootCertStore};
 
 use super::certificate::reason;
 
-/// Where a node finds its certificate; all of them PEM.
+/// The paths of a node's TLS files, all in PEM.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerTlsFiles {
     /// Certificates of the CA that signs the nodes' certificates; more than one while it changes.
     pub ca: PathBuf,
-    /// The node's own certificate, and what is between it and the CA, if anything.
+    /// The node's own certificate, followed by any intermediate certificates.
     pub certificate: PathBuf,
-    /// The key of that certificate. Only its owner may read it; a group, too, if it belongs to root.
+    /// The key of that certificate. Only its owner may read it; a group, too, if it belongs to
+    /// root.
     pub key: PathBuf,
 }
 
-/// One of the three.
+/// One of the files in [`PeerTlsFiles`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TlsFile {
     /// [`PeerTlsFiles::ca`]
@@ -40,9 +41,9 @@ pub enum TlsFile {
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {why}", .path.display())]
 pub struct TlsError {
-    /// Which one.
+    /// The role of the file.
     pub file: TlsFile,
-    /// Where it is.
+    /// The path of the file.
     pub path: PathBuf,
     /// The defect, in words.
     #[source]
@@ -55,7 +56,7 @@ pub enum BadFile {
     /// The file contains no certificate or key in PEM.
     #[error("the file contains no usable certificate or key: expected PEM")]
     Empty,
-    /// Others than its owner can read the key.
+    /// Users other than the owner can read the key.
     #[error("other users can read the key (mode {mode:04o}): run chmod 600")]
     Exposed {
         /// Permission bits.
@@ -73,15 +74,15 @@ pub enum BadFile {
     /// The certificate is another node's.
     #[error("the certificate is of node `{found}`, but this node is `{wanted}`")]
     OtherNode {
-        /// In the certificate.
+        /// The name in the certificate.
         found: String,
-        /// This node.
+        /// The name of this node.
         wanted: String,
     },
     /// The file cannot be read.
     #[error("cannot be read: {0}")]
     Read(#[source] io::Error),
-    /// Its content would be refused by peers, or by ourselves.
+    /// Peers or this node would refuse the file's content.
     #[error("{0}")]
     Unusable(String),
 }
@@ -166,7 +167,8 @@ impl PeerTlsFiles {
 
     fn read_one(&self, file: TlsFile) -> Result<Vec<u8>, TlsError> {
         let read = || {
-            // The file that is open is the one that is checked.
+            // The mode is read from the open file, so that the file cannot be swapped after the
+            // check.
             let mut open = File::open(self.path(file)).map_err(BadFile::Read)?;
             let metadata = open.metadata().map_err(BadFile::Read)?;
             let mode = metadata.mode() & 0o7777;

@@ -1,8 +1,7 @@
-//! Takes new certificates from the files without a restart.
+//! Reloads certificates without a restart.
 //!
-//! The files are looked at every two seconds, and not only on a signal: whatever replaces
-//! them (a cron job, an agent, a mounted secret) need not know whom to tell. Connections that exist
-//! stay.
+//! The files are polled every two seconds, so that the program that replaces them (a cron job, an
+//! agent, a mounted secret) need not send a signal. Existing connections stay open.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,7 +11,7 @@ use tokio::time::{MissedTickBehavior, interval};
 
 use super::PeerTls;
 
-/// Looks at the files for as long as the task lives.
+/// Polls the files until the task is dropped.
 pub(crate) async fn keep_fresh(tls: Arc<PeerTls>) {
     let mut ticks = interval(LOOK_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -20,7 +19,7 @@ pub(crate) async fn keep_fresh(tls: Arc<PeerTls>) {
     loop {
         ticks.tick().await;
         let looked = Arc::clone(&tls);
-        // Reading a file can take its time, and the raft thread has none.
+        // Reading files may block, which the raft thread must not do.
         let Ok((error, dying)) = tokio::task::spawn_blocking(move || look(&looked)).await else {
             return;
         };
@@ -28,7 +27,8 @@ pub(crate) async fn keep_fresh(tls: Arc<PeerTls>) {
     }
 }
 
-/// The defects of the files, and the certificate in use if it expires soon.
+/// Reloads the files. Returns the error of the reload, and an error if the certificate in use
+/// expires soon.
 fn look(tls: &PeerTls) -> (Option<String>, Option<String>) {
     let error = tls.reload().err().map(|error| error.to_string());
     let before_long = UnixTime::since_unix_epoch(
@@ -47,7 +47,8 @@ struct Seen {
 
 impl Seen {
     fn tell(&mut self, error: Option<String>, dying: Option<String>, now: Instant) {
-        // Seen twice: files that are replaced one after the other do not fit together at first.
+        // An error is logged only when seen twice, because files that are replaced one after the
+        // other do not match at first.
         if error.is_some() && error == self.error && error != self.told {
             let why = error.as_deref().unwrap_or_default();
             tracing::error!(

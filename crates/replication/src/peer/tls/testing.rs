@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use super::{PeerTls, PeerTlsFiles, node_uri};
 
-/// A CA with a directory for what it signs.
+/// A CA with a directory for the certificates that it signs.
 pub(crate) struct TestCa {
     dir: TempDir,
     issuer: Issuer<'static, KeyPair>,
@@ -70,7 +70,7 @@ impl TestCa {
     }
 }
 
-/// The client configuration of the owner of a bad certificate: `good` tells it whom to trust.
+/// A client configuration that presents the certificate in `files` and trusts the CA of `good`.
 pub(crate) fn client_with(good: &PeerTls, files: &PeerTlsFiles) -> Arc<ClientConfig> {
     let provider = rustls::crypto::ring::default_provider();
     let key = files.certified_key(&files.read().unwrap(), &provider).unwrap();
@@ -79,7 +79,7 @@ pub(crate) fn client_with(good: &PeerTls, files: &PeerTlsFiles) -> Arc<ClientCon
     Arc::new(config)
 }
 
-/// Writes a key as it must be, for its owner alone.
+/// Writes a key that only its owner can read.
 pub(crate) fn write_key(path: &Path, bytes: &[u8]) {
     fs::write(path, bytes).unwrap();
     fs::set_permissions(path, fs::Permissions::from_mode(0o600)).unwrap();

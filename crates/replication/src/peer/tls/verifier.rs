@@ -15,14 +15,14 @@ use rustls::{
 
 use super::certificate::{agent_name, node_name};
 
-/// One rule for both ends: signed by the CA, in time, good for a server and for a client, and made
-/// for one node, or, of who calls, for one agent. A certificate that the CA gave to something else is
-/// neither's.
+/// Applies one rule to both ends. A certificate must be signed by the CA, be valid now, allow
+/// server and client use, and name one node or, for a caller, one agent. Other certificates of the
+/// CA are refused.
 #[derive(Debug)]
 pub(super) struct NodeVerifier {
     roots: Arc<RootCertStore>,
     algorithms: WebPkiSupportedAlgorithms,
-    /// The client's half of the rule.
+    /// Verifies a certificate for client use.
     client: Arc<dyn ClientCertVerifier>,
 }
 
@@ -64,7 +64,7 @@ fn not_a_node() -> Error {
     CertificateError::Other(OtherError(Arc::new(NotANode))).into()
 }
 
-/// The CA has signed it, but not for a node.
+/// The CA has signed the certificate, but not for a node.
 #[derive(Debug, thiserror::Error)]
 #[error("the certificate does not belong to a node: it has no name raftcached://node/NAME")]
 struct NotANode;
