@@ -1,4 +1,4 @@
-//! Everything that openraft asks for and gives: its types, network, storage and state machine.
+//! The adapter to openraft: its types, network, storage and state machine.
 
 pub(crate) mod addresses;
 pub(crate) mod append_stream;

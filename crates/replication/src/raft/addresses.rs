@@ -1,4 +1,5 @@
-//! The newest addresses of the members: a node that comes back at another one says so before the log does.
+//! The newest addresses of the members. A node that has moved reports its address before the log
+//! has it.
 
 use std::collections::BTreeMap;
 
@@ -8,8 +9,8 @@ use tokio::sync::Notify;
 use crate::peer::member::{Member, ReplicaId};
 use crate::raft::view::RaftView;
 
-/// The addresses of the members, from the log and from their own reports. openraft keeps those with which it
-/// began.
+/// The addresses of the members, from the log and from their own reports. openraft keeps the
+/// address that a peer had when its client was created.
 #[derive(Debug, Default)]
 pub(crate) struct AddressBook {
     book: Mutex<Book>,
@@ -25,8 +26,8 @@ struct Book {
 }
 
 impl AddressBook {
-    /// Takes the members from the log. If they have changed, earlier reports are forgotten, because a member
-    /// reports its addresses until the log has them.
+    /// Takes the members from the log. If they have changed, earlier reports are forgotten, because
+    /// a member reports its addresses until the log has them.
     pub(super) fn read(&self, view: &RaftView) {
         let mut book = self.book.lock();
         if view.members().ne(book.members.iter().map(|(id, member)| (*id, member))) {
@@ -35,13 +36,13 @@ impl AddressBook {
         }
     }
 
-    /// Notes the addresses of `member`, at which the member `id` has proven to be.
+    /// Notes the verified new addresses of the member `id`.
     pub(crate) fn note(&self, id: ReplicaId, member: Member) {
         self.book.lock().moved.insert(id, member);
         self.noted.notify_one();
     }
 
-    /// Waits for the next note.
+    /// Waits for the next call of [`AddressBook::note`].
     pub(crate) async fn noted(&self) {
         self.noted.notified().await;
     }

@@ -6,9 +6,9 @@
 //!       └──────result───────┴◀─────reply──────┘
 //! ```
 //!
-//! openraft's requests hold a lock of openraft's while one waits for the next, and openraft asks for
-//! the same lock before it begins another stream. So the requests must end together with the stream of
-//! results, even if the peer takes nothing any more. Here both are one value:
+//! openraft's requests hold a lock of openraft's while one waits for the next, and openraft asks
+//! for the same lock before it begins another stream. So the requests must end together with the
+//! stream of results, even if the peer takes nothing any more. Here both are one value:
 //! `crates/sim/regressions/175-stream-not-returned.toml`.
 
 #![expect(clippy::result_large_err, reason = "openraft's type, and the caller's too")]
@@ -41,7 +41,7 @@ pub(super) struct AppendStream<S> {
     alarm: Alarm,
     /// openraft's requests; `None` after the last one.
     input: Option<S>,
-    /// Closed when everything has been sent.
+    /// The sender of messages; `None` once all requests have been sent.
     requests: Option<mpsc::Sender<pb::AppendRequest>>,
     replies: Messages<pb::AppendReply>,
 }
@@ -157,8 +157,8 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
     }
 }
 
-/// Sends the messages that may leave now. Ends the stream if the follower needs purged entries, because
-/// openraft would ask for them again and again.
+/// Sends the messages that may leave now. Ends the stream if the follower needs purged entries,
+/// because openraft would ask for them again and again.
 fn send(
     window: &mut Window,
     registration: &Registration,
@@ -180,5 +180,5 @@ fn send(
     Ok(())
 }
 
-/// More than the window lets through.
+/// More messages than the window ever has in flight.
 const REQUESTS_MAX: usize = 64;

@@ -8,7 +8,7 @@ use openraft::{Config, SnapshotPolicy};
 use crate::raft::error::StartError;
 use crate::time::timing::Timing;
 
-/// openraft's options, valid.
+/// openraft's options, validated.
 pub(crate) type Options = Arc<Config>;
 
 /// The options of a group with these periods.
@@ -24,14 +24,16 @@ pub(crate) fn options(timing: &Timing) -> Result<Options, StartError> {
         election_timeout_min: ms(timing.election_timeout_min),
         election_timeout_max: ms(timing.lease),
         enable_pre_vote: Some(true),
-        // Not before it is known that no other cluster has taken the place of this replica's.
+        // Elections are enabled only after the check that no successor has replaced this replica's
+        // cluster.
         enable_elect: false,
         // A restarted leader without its log must not lead by its old vote.
         enable_leader_restore: Some(false),
-        // A follower whose disk has lost a tail that it had acknowledged gets it again. Else the
-        // leader would die of it, and each one after it. Found by the simulation.
+        // A follower whose disk has lost acknowledged entries gets them again. Otherwise that
+        // follower would crash this leader and every later leader.
         allow_log_reversion: Some(true),
-        // A healed follower is sought at once (the default waits 200 ms), a dead one ever slower.
+        // The first retry is early, so that a recovered follower is found at once (the default
+        // waits 200 ms).
         backoff: "10ms 20ms 40ms ...200ms".to_owned(),
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,

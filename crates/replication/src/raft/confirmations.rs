@@ -1,14 +1,14 @@
 //! Confirmations of this leader by its followers, with the time at which the confirmed message was
 //! sent.
 //!
-//! A follower that accepts a message will not vote for another candidate for the length of a lease, and
-//! has not done so before. So a quorum of answers to messages sent after a moment proves that no other
-//! leader had committed anything by then (Raft dissertation 6.4).
+//! A follower that accepts a message will not vote for another candidate for the length of a lease,
+//! and has not done so before. So a quorum of answers to messages sent after a moment proves that
+//! no other leader had committed anything by then (Raft dissertation 6.4).
 //!
-//! Each answer belongs to one message here: streams are answered in order. openraft's own account
-//! (`last_quorum_acked`, `ReadPolicy`) takes an answer for every message that ends at the same
-//! entry, so that a leader that stood still between two such messages, and was replaced meanwhile,
-//! took the answer to the first for one to the second, and answered reads:
+//! Streams are answered in order, so each answer is matched to exactly one message here. openraft
+//! (`last_quorum_acked`, `ReadPolicy`) counts an answer for every message that ends at the same
+//! entry. A leader that stalls between two such messages, and is replaced meanwhile, would count
+//! the first answer for the second message and serve stale reads:
 //! `crates/sim/regressions/221-answer-counted-twice.toml`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,8 +39,8 @@ pub(crate) struct Confirmations {
 pub(crate) struct Promise {
     /// The time for which the follower votes for no other candidate.
     pub(crate) lease: Duration,
-    /// Whether the follower begins no election before the next message is due. Earlier versions do not know
-    /// when that is.
+    /// Whether the follower begins no election before the next message is due. Earlier versions do
+    /// not know when that is.
     pub(crate) awaits_next: bool,
 }
 
@@ -72,7 +72,7 @@ impl Confirmations {
         self.changed.notify_waiters();
     }
 
-    /// The shortest lease that a follower grants; `own` if there is none. Nodes may have different
+    /// The shortest lease that a follower grants, and at most `own`. Nodes may have different
     /// options, as they do while an operator changes them one by one.
     pub(crate) fn lease(&self, metrics: &Metrics, own: Duration) -> Duration {
         let promises = self.promises.lock();
@@ -81,7 +81,7 @@ impl Confirmations {
         granted.map_or(own, |lease| lease.min(own))
     }
 
-    /// Whether `follower` waits for as long as it is told.
+    /// Whether `follower` waits for the announced heartbeat interval before it begins an election.
     pub(crate) fn awaits_next(&self, follower: ReplicaId) -> bool {
         self.promises.lock().get(&follower).is_some_and(|promise| promise.awaits_next)
     }
@@ -91,8 +91,8 @@ impl Confirmations {
         self.changed.notified()
     }
 
-    /// When what a quorum has confirmed had been sent, at least; `None` if this node does not lead,
-    /// or has not applied an entry of its own term.
+    /// The latest send time up to which a quorum has confirmed this leader; `None` if this node
+    /// does not lead, or has not applied an entry of its own term.
     pub(crate) fn quorum(&self, metrics: &Metrics, now: Instant) -> Option<Instant> {
         let leads = metrics.state == ServerState::Leader && metrics.vote.committed;
         let leader = metrics.vote.leader_id;
@@ -115,7 +115,7 @@ impl Confirmations {
     }
 }
 
-/// The time that a majority has reached.
+/// The latest time that a majority of `voters` has reached.
 fn latest_of_majority(
     voters: &BTreeSet<ReplicaId>,
     reached: impl Fn(&ReplicaId) -> Option<Instant>,

@@ -24,12 +24,10 @@ fn leader_id_from(from: pb::LeaderId) -> LeaderId {
     LeaderId { term: from.term, node_id: from.node }
 }
 
-/// A log id for the wire.
 pub(crate) fn log_id_to(from: &LogId) -> pb::LogId {
     pb::LogId { leader: Some(leader_id_to(&from.leader_id)), index: from.index }
 }
 
-/// A log id from the wire.
 pub(crate) fn log_id_from(from: pb::LogId) -> Result<LogId> {
     let leader = leader_id_from(required(from.leader, "log_id.leader")?);
     if INDEX_MAX < from.index {
@@ -46,12 +44,10 @@ fn log_id_option_from(from: Option<pb::LogId>) -> Result<Option<LogId>> {
     from.map(log_id_from).transpose()
 }
 
-/// A vote for the wire.
 pub(crate) fn vote_to(from: &Vote) -> pb::Vote {
     pb::Vote { leader: Some(leader_id_to(&from.leader_id)), committed: from.committed }
 }
 
-/// A vote from the wire.
 pub(crate) fn vote_from(from: Option<pb::Vote>) -> Result<Vote> {
     let from = required(from, "vote")?;
     let leader_id = leader_id_from(required(from.leader, "vote.leader")?);
@@ -61,7 +57,6 @@ pub(crate) fn vote_from(from: Option<pb::Vote>) -> Result<Vote> {
     Ok(Vote { leader_id, committed: from.committed })
 }
 
-/// A membership for the wire.
 pub(crate) fn membership_to(from: &Membership) -> pb::Membership {
     let configs = from.get_joint_config().iter();
     pb::Membership {
@@ -70,7 +65,6 @@ pub(crate) fn membership_to(from: &Membership) -> pb::Membership {
     }
 }
 
-/// A membership from the wire.
 pub(crate) fn membership_from(from: pb::Membership) -> Result<Membership> {
     let configs = from.configs.into_iter();
     let configs: Vec<BTreeSet<_>> = configs.map(|set| set.ids.into_iter().collect()).collect();
@@ -119,7 +113,6 @@ pub(crate) fn append_to(from: AppendEntriesRequest<TypeConfig>) -> pb::AppendReq
     }
 }
 
-/// An append request from the wire.
 pub(crate) fn append_from(from: pb::AppendRequest) -> Result<AppendEntriesRequest<TypeConfig>> {
     Ok(AppendEntriesRequest {
         vote: vote_from(from.vote)?,
@@ -143,12 +136,11 @@ pub(crate) fn append_result_to(
         Err(StreamAppendError::Conflict(log_id)) => R::Conflict(log_id_to(&log_id)),
         Err(StreamAppendError::HigherVote(vote)) => R::Higher(vote_to(&vote)),
     };
-    // A lease that does not fit is granted for less than it lasts.
+    // Clamping is safe, because the leader then assumes a shorter lease than was granted.
     let lease_ms = u32::try_from(lease.as_millis()).unwrap_or(u32::MAX);
     pb::AppendReply { result: Some(result), short_of_space, lease_ms, awaits_next: true }
 }
 
-/// An append result from the wire.
 pub(crate) fn append_result_from(from: pb::AppendReply) -> Result<AppendResult> {
     use pb::append_reply::Result as R;
     Ok(match required(from.result, "result")? {
@@ -158,7 +150,6 @@ pub(crate) fn append_result_from(from: pb::AppendReply) -> Result<AppendResult> 
     })
 }
 
-/// A vote request for the wire.
 pub(crate) fn vote_request_to(
     from: &VoteRequest<TypeConfig>,
     clock: UnixMillis,
@@ -171,7 +162,6 @@ pub(crate) fn vote_request_to(
     }
 }
 
-/// A vote request from the wire.
 pub(crate) fn vote_request_from(from: pb::VoteRequest) -> Result<VoteRequest<TypeConfig>> {
     Ok(VoteRequest {
         vote: vote_from(from.vote)?,
@@ -180,7 +170,6 @@ pub(crate) fn vote_request_from(from: pb::VoteRequest) -> Result<VoteRequest<Typ
     })
 }
 
-/// A vote reply for the wire.
 pub(crate) fn vote_reply_to(from: &VoteResponse<TypeConfig>, clock: UnixMillis) -> pb::VoteReply {
     pb::VoteReply {
         vote: Some(vote_to(&from.vote)),
@@ -190,13 +179,11 @@ pub(crate) fn vote_reply_to(from: &VoteResponse<TypeConfig>, clock: UnixMillis) 
     }
 }
 
-/// A vote reply from the wire.
 pub(crate) fn vote_reply_from(from: pb::VoteReply) -> Result<VoteResponse<TypeConfig>> {
     let last_log_id = log_id_option_from(from.last_log_id)?;
     Ok(VoteResponse::new(vote_from(from.vote)?, last_log_id, from.granted))
 }
 
-/// A transfer for the wire.
 pub(crate) fn transfer_to(
     from: &TransferLeaderRequest<TypeConfig>,
     clock: UnixMillis,
@@ -209,7 +196,6 @@ pub(crate) fn transfer_to(
     }
 }
 
-/// A transfer from the wire.
 pub(crate) fn transfer_from(
     from: pb::TransferLeaderRequest,
 ) -> Result<TransferLeaderRequest<TypeConfig>> {
@@ -217,12 +203,11 @@ pub(crate) fn transfer_from(
     Ok(TransferLeaderRequest::new(vote_from(from.from)?, from.to, last_log_id))
 }
 
-/// The vote of a snapshot on disk, which is not used.
+/// A placeholder for the unused vote in the header of a snapshot file.
 pub(crate) fn no_vote() -> Vote {
     Vote { leader_id: LeaderId { term: 0, node_id: 0 }, committed: false }
 }
 
-/// A snapshot's header for the wire.
 pub(crate) fn snapshot_header_to(vote: &Vote, meta: &SnapshotMeta) -> pb::SnapshotHeader {
     pb::SnapshotHeader {
         vote: Some(vote_to(vote)),
@@ -232,7 +217,6 @@ pub(crate) fn snapshot_header_to(vote: &Vote, meta: &SnapshotMeta) -> pb::Snapsh
     }
 }
 
-/// A snapshot's header from the wire.
 pub(crate) fn snapshot_header_from(from: pb::SnapshotHeader) -> Result<(Vote, SnapshotMeta)> {
     let membership = membership_from(required(from.membership, "membership")?)?;
     let membership_log_id = log_id_option_from(from.membership_log_id)?;
@@ -243,7 +227,7 @@ pub(crate) fn snapshot_header_from(from: pb::SnapshotHeader) -> Result<(Vote, Sn
     Ok((vote_from(from.vote)?, meta))
 }
 
-/// A thousand elections a second take nine thousand years to get here.
+/// A thousand elections a second take nine thousand years to reach this term.
 const TERM_MAX: u64 = 1 << 48;
 /// openraft counts from 0, the engine from 1, and an index of the engine's has 52 bits.
 const INDEX_MAX: u64 = (1 << 52) - 2;
@@ -257,8 +241,8 @@ mod tests {
         pb::Entry { log_id: Some(log_id), payload }
     }
 
-    /// A newer program's entry has a payload under a number that is skipped here. It used to look
-    /// like a blank entry, and would have been left out of this replica's state in silence.
+    /// Protobuf skips the payload of a newer program's entry as an unknown field. If the entry
+    /// passed for a blank entry, this replica's state would silently lack it.
     #[test]
     fn an_entry_of_unknown_type_is_not_a_blank_one() {
         let unknown = entry_from(entry(None)).unwrap_err();
@@ -268,8 +252,7 @@ mod tests {
         assert_eq!(entry_from(entry_to(blank.clone())).unwrap(), blank);
     }
 
-    /// The largest index became 0 on its way to the engine, which counts from 1, or a panic where
-    /// overflow is checked. (Found by fuzzing, `peer_messages`.)
+    /// The largest index would overflow on its way to the engine, which counts from 1.
     #[test]
     fn an_index_without_log_positions_is_refused() {
         let log_id = |index| {

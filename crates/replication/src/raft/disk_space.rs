@@ -1,10 +1,9 @@
 //! Room on the disks of the cluster.
 //!
-//! A log that cannot grow holds up everything behind it: votes, heartbeats' answers, and so the
-//! leader's right to be read from. So nothing more is written while there is still room for those:
-//! a node is short of space as soon as there is none for the segment after the one in use. When a
-//! majority would not be left, the leader says so and every node refuses writes; reads go on.
-//! A leader whose own disk is short, but not a majority's, lets another one lead.
+//! A log that cannot grow blocks votes and answers to heartbeats, and so the leader's lease. Writes
+//! therefore stop early: a node is short of space as soon as its disk has no room for the next
+//! segment. If no majority has room, the leader announces that and every node refuses writes; reads
+//! go on. If a majority has room but the leader does not, it transfers leadership.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,7 +23,7 @@ pub(crate) struct DiskSpace {
 }
 
 impl DiskSpace {
-    /// Whether this node's disk has no room for more log than it has begun.
+    /// Whether this node's disk has no room for another log segment.
     pub(crate) fn is_short(&self) -> bool {
         self.short_here.load(Ordering::Relaxed)
     }
@@ -68,7 +67,8 @@ impl DiskSpace {
         self.short_there.lock().get(&replica).map_or(unknown, |short| !short)
     }
 
-    /// Whether a majority of `voters` has room; nothing changes by what is not known yet.
+    /// Whether a majority of `voters` has room. A voter that has not reported counts in favour of
+    /// the current decision.
     pub(crate) fn is_writable(&self, voters: &BTreeSet<ReplicaId>, me: ReplicaId) -> bool {
         let unknown = !self.is_closed();
         let roomy = voters.iter().filter(|voter| self.has_room(**voter, me, unknown)).count();
@@ -80,7 +80,8 @@ impl DiskSpace {
 mod tests {
     use super::*;
 
-    /// The voters, those that have said so to be short, and whether writes were refused before.
+    /// `roomy` and `short` are the voters that have reported; `closed` is whether writes were
+    /// refused before.
     fn is_writable(voters: &[u64], roomy: &[u64], short: &[u64], closed: bool) -> bool {
         let space = DiskSpace::default();
         roomy.iter().for_each(|id| space.heard(*id, false));

@@ -10,7 +10,8 @@ use crate::raft::replica::Replica;
 use crate::raft::view::RaftView;
 
 impl RaftView {
-    /// Returns the current leader, or `Leader::Nobody` while the addresses of the leader are unknown.
+    /// Returns the current leader, or `Leader::Nobody` while the addresses of the leader are
+    /// unknown.
     pub(crate) fn current_leader(&self) -> Leader {
         let Some(id) = self.leader() else { return Leader::Nobody };
         if id == self.id() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Published by the lease keeper on the raft thread, read by every I/O thread.
+/// The read lease: renewed by `duties::lease` on the raft thread, read by every I/O thread.
 #[derive(Debug)]
 pub(crate) struct Lease {
     started: Instant,
@@ -13,11 +13,11 @@ pub(crate) struct Lease {
     deadline_us: AtomicU64,
     /// How many votes are under way: nothing renews the lease until they have ended.
     withdrawn: AtomicU64,
-    /// Microseconds since `started` until which nothing renews the lease, because the others have been asked
-    /// to elect another leader.
+    /// Microseconds since `started` until which nothing renews the lease, because the others have
+    /// been asked to elect another leader.
     withheld_us: AtomicU64,
-    /// Whether this node answers reads by its lease. Otherwise it asks the others each time, because
-    /// its monotonic clock may stand still.
+    /// Whether this node answers reads by its lease. Otherwise it asks the others each time,
+    /// because its monotonic clock may stand still.
     pub(crate) is_used: bool,
 }
 
@@ -65,15 +65,16 @@ impl Lease {
         self.deadline_us.store(0, Ordering::SeqCst);
     }
 
-    /// Ends the lease before another leader can be elected; until the value is dropped.
+    /// Ends the lease before another leader can be elected, and blocks renewal until the guard is
+    /// dropped.
     pub(crate) fn withdraw(&self) -> Withdrawn<'_> {
         self.withdrawn.fetch_add(1, Ordering::SeqCst);
         self.end();
         Withdrawn(self)
     }
 
-    /// Ends the lease for `length`, before others are asked to elect another leader. The election may go on
-    /// although the caller has given up.
+    /// Ends the lease for `length`, before others are asked to elect another leader. The election
+    /// may go on although the caller has given up.
     pub(crate) fn withhold(&self, length: Duration) {
         self.withheld_us.store(self.elapsed_us(Instant::now() + length), Ordering::SeqCst);
         self.end();

@@ -15,22 +15,22 @@ use crate::raft::view::MembershipId;
 /// One change of the members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// A new learner; the learners `stale` go, because it takes their place.
+    /// Adds a learner, and removes the `stale` learners that it replaces.
     Admit { id: ReplicaId, member: Member, stale: BTreeSet<ReplicaId> },
-    /// A learner is given up.
+    /// Removes a learner.
     Forget(ReplicaId),
     /// Members that are at other addresses now.
     Move(BTreeMap<ReplicaId, Member>),
     /// These replicas vote from now on. Replicas that lose their vote are no longer members.
     Voters(BTreeSet<ReplicaId>),
-    /// The same, because the others have been silent for long.
+    /// As `Voters`, where the removed voters have been silent for long.
     WithoutSilent(BTreeSet<ReplicaId>),
 }
 
 /// Why a change was not made.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NotChanged {
-    /// Others came first: nothing was done, and the change is to be decided anew.
+    /// Another change came first: nothing was done, and the change is to be decided anew.
     #[error("another change of the members came first")]
     Stale,
     /// The change may still happen. The text says what is known.
@@ -41,16 +41,17 @@ pub(crate) enum NotChanged {
 impl Replica {
     /// Makes `change` if the membership is still the one on which it was decided, `decided_on`.
     ///
-    /// Sets of voters replace each other whole: one that was drawn up before another change would
-    /// take that change back, and remove a new voter.
+    /// A new set of voters replaces the whole old set. A set that was computed before another
+    /// change would undo that change, and could remove a new voter.
     pub(crate) async fn change_members(
         &self,
         decided_on: MembershipId,
         change: Change,
     ) -> Result<(), NotChanged> {
-        // Noted first, because a removed replica asks soon.
+        // The reasons are noted before the change, because a removed replica soon asks for its
+        // reason.
         let view = self.view();
-        // Between the two steps of a change that another leader began, that one knows the reason.
+        // In the joint phase, the leader that began the change has already noted the reason.
         let others = |voters| match view.voter_sets() {
             [now] => now - voters,
             _ => BTreeSet::new(),
@@ -64,8 +65,8 @@ impl Replica {
             Change::Admit { .. } | Change::Move(_) => {}
         }
         let change = match change {
-            // Not openraft's `add_learner`: it keeps voters that are being removed as learners, for
-            // ever.
+            // openraft's `add_learner` is avoided, because it keeps voters that are being removed
+            // as learners, for ever.
             Change::Admit { id, member, stale } => ChangeMembers::Batch(vec![
                 ChangeMembers::RemoveNodes(stale),
                 ChangeMembers::AddNodes([(id, member)].into()),

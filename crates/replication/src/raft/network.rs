@@ -59,7 +59,7 @@ impl Network {
 }
 
 impl Network {
-    /// An append for the wire, with what every one tells a follower.
+    /// Converts an append for the wire, and adds the leader's signals for its followers.
     pub(super) fn message(&self, request: AppendRequest) -> pb::AppendRequest {
         let changes_members = request
             .entries
@@ -106,10 +106,10 @@ enum Purpose {
 pub(crate) struct Link {
     network: Network,
     target: ReplicaId,
-    /// As it was when openraft began to call it.
+    /// The peer's addresses at the time when openraft created this link.
     member: Member,
     purpose: Purpose,
-    /// Stays open between heartbeats.
+    /// The stream that stays open between heartbeats.
     heartbeats: Option<Heartbeats>,
 }
 
@@ -117,7 +117,8 @@ pub(crate) struct Link {
 struct Heartbeats {
     requests: mpsc::Sender<pb::AppendRequest>,
     replies: Messages<pb::AppendReply>,
-    /// openraft gives up on a slow heartbeat, its reply comes later.
+    /// Several heartbeats can be unanswered, because openraft abandons a slow heartbeat whose reply
+    /// still comes.
     unanswered: VecDeque<Message>,
 }
 
@@ -126,7 +127,7 @@ impl Link {
         self.network.channels.identity.envelope(self.target)
     }
 
-    /// The peer, where it is now.
+    /// The peer with its newest addresses.
     fn peer(&self) -> Member {
         self.network.signals.addresses.find(self.target).unwrap_or_else(|| self.member.clone())
     }
@@ -135,10 +136,10 @@ impl Link {
         self.network.channels.channel_to(&self.peer(), traffic).map_err(unreachable)
     }
 
-    /// A stream for as long as openraft replicates on it.
+    /// Opens a stream that lasts as long as openraft replicates on it.
     ///
-    /// openraft waits inside `input`, before its first request, after a peer could not be reached.
-    /// To connect before that would be to try again at once, thousands of times a second.
+    /// After a peer was unreachable, openraft backs off inside `input`, before the first request.
+    /// Connecting earlier would skip the backoff and retry thousands of times a second.
     async fn replicate<S>(
         &mut self,
         mut input: S,
@@ -160,14 +161,14 @@ impl Link {
         Ok(Box::pin(stream::unfold(Some(open.await?), AppendStream::next)))
     }
 
-    /// One heartbeat on the stream that stays.
+    /// Sends one heartbeat on the persistent stream.
     async fn heartbeat(&mut self, request: AppendRequest) -> AppendResult {
         let leader = request.vote.leader_id;
         let request = pb::AppendRequest { only_lease: true, ..self.network.message(request) };
         if self.heartbeats.is_none() {
             self.heartbeats = Some(self.open_heartbeats().await?);
         }
-        // Taken back only when the stream is still good.
+        // The stream is kept for the next heartbeat unless the exchange fails.
         let Some(heartbeats) = &mut self.heartbeats else {
             return Err(RpcError::Unreachable(unreachable(Closed)));
         };
@@ -193,7 +194,8 @@ impl Link {
 }
 
 impl Heartbeats {
-    /// Sends the last of the unanswered; its reply, and whose reply that is.
+    /// Sends `request`, the newest message in `unanswered`. Skips replies to older messages, and
+    /// returns the reply with its message.
     async fn exchange(
         &mut self,
         request: pb::AppendRequest,
@@ -367,7 +369,7 @@ pub(super) fn append_result(
     let lease = Duration::from_millis(reply.lease_ms.into());
     let promise = Promise { lease, awaits_next: reply.awaits_next };
     let result = convert::append_result_from(reply).map_err(invalid)?;
-    // A follower whose log does not fit yet has accepted the leader all the same.
+    // A follower whose log does not match yet has accepted the leader all the same.
     if !matches!(result, Err(StreamAppendError::HigherVote(_)))
         && let Some(answered) = answered
     {
@@ -404,12 +406,12 @@ pub(super) struct Closed;
 #[error("the leader is purging log entries that this follower still needs")]
 pub(super) struct Outrun;
 
-/// openraft sends what `get_current_snapshot` gave it, and that is frozen.
+/// The snapshot to send is not frozen. `get_current_snapshot` never gives openraft such a snapshot.
 #[derive(Debug, thiserror::Error)]
 #[error("snapshot has no data to send")]
 struct NotFrozen;
 
-/// One is in flight; the others are given up and not yet answered.
+/// Room for one current heartbeat, and for abandoned heartbeats that are still unanswered.
 const HEARTBEATS_MAX: usize = 64;
 
 /// Chunks encoded ahead of the network.

@@ -51,7 +51,7 @@ impl Packed {
     }
 }
 
-/// The longest chunk: one record more than `engine`'s 256 KiB, and that has a value of 1 GiB at most.
+/// The longest chunk: `engine`'s 256 KiB plus one record, whose value has at most 1 GiB.
 const RAW_LEN_MAX: u32 = 1100 * 1024 * 1024;
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Remembers how much of the log other replicas had. One that comes back with less has an older image of its
-//! data directory, or a damaged one.
+//! Remembers how much of the log other replicas had. A replica that comes back with less has an
+//! older image of its data directory, or a damaged one.
 //!
 //! ```text
 //!   leader:   what each follower has acknowledged
@@ -13,7 +13,8 @@ use parking_lot::Mutex;
 use crate::pb;
 use crate::peer::member::ReplicaId;
 
-/// Written by leaders and followers, read when a replica has been started.
+/// The known log end of each replica: written by leaders and followers, read when a replica
+/// restarts.
 #[derive(Debug, Default)]
 pub(crate) struct Pasts(Mutex<BTreeMap<ReplicaId, Known>>);
 
@@ -38,14 +39,15 @@ impl Pasts {
         }
     }
 
-    /// Whether replica `id` had more than this `past`. Only a later term could have truncated its log.
+    /// Whether replica `id` once had a later vote or a longer log than `past`. Only a later term
+    /// could have truncated its log.
     pub(crate) fn had_more(&self, id: ReplicaId, past: &pb::Past) -> bool {
         let known = self.0.lock().get(&id).copied();
         known.is_some_and(|Known { term, index }| (past.voted, past.last_index) < (term, index))
     }
 }
 
-/// Replicas without a data directory come back under other ids.
+/// A limit is needed, because replicas without a data directory come back under new ids.
 const KNOWN_MAX: usize = 64;
 
 #[cfg(test)]

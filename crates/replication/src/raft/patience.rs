@@ -2,7 +2,7 @@
 //!
 //! The election timeout is right for machines that never stand still. Where the leader's messages
 //! come late, or this node's own timers do, a leader that has been silent for that long is most
-//! likely there. So this node then waits for several times the longest delay of the last minutes,
+//! likely alive. So this node then waits for several times the longest delay of the last minutes,
 //! before raft's timer may begin an election.
 //!
 //! A leader whose process has ended is replaced earlier: see `duties/failure_detector`.
@@ -18,7 +18,7 @@ use crate::raft::types::LeaderId;
 #[derive(Debug)]
 pub(crate) struct Patience {
     heartbeat: Duration,
-    /// The limit never grows beyond this.
+    /// The upper bound of [`Patience::limit`].
     most: Duration,
     delays: Mutex<Delays>,
 }
@@ -37,22 +37,22 @@ struct Delays {
     /// The last message.
     heard: Option<Heard>,
     since: Instant,
-    /// The longest delay since then.
+    /// The longest delay of the period that began at `since`.
     longest: Duration,
     /// The longest delay of the period before.
     before: Duration,
 }
 
 impl Patience {
-    /// For followers that are told to stand for election after `timeout` at the latest.
+    /// `timeout` is the longest configured election timeout.
     pub(crate) fn new(heartbeat: Duration, timeout: Duration) -> Self {
         let (zero, since) = (Duration::ZERO, Instant::now());
         let delays = Delays { heard: None, since, longest: zero, before: zero };
         Self { heartbeat, most: MOST.max(timeout * 2), delays: Mutex::new(delays) }
     }
 
-    /// Notes an append of `leader`. The next one is due after `next`; 0: an old leader, which does not
-    /// announce it.
+    /// Notes an append of `leader`. The next one is due after `next`; 0: an old leader, which does
+    /// not announce it.
     pub(crate) fn hear(&self, leader: LeaderId, next: Duration) {
         let next = if next.is_zero() { self.heartbeat } else { next.min(self.most) };
         let heard = Heard { leader, at: Instant::now(), next };
@@ -77,13 +77,13 @@ impl Patience {
         delays.longest = delays.longest.max(delay);
     }
 
-    /// The limit never grows beyond this.
+    /// The upper bound of [`Patience::limit`].
     pub(crate) fn most(&self) -> Duration {
         self.most
     }
 
-    /// How long a leader may be silent before this node stands for election; raft's own timeout holds
-    /// as well.
+    /// How long a leader may be silent before this node stands for election; raft's own timeout
+    /// holds as well.
     pub(crate) fn limit(&self) -> Duration {
         let delays = self.delays.lock();
         let longest = delays.longest.max(delays.before);
@@ -100,7 +100,7 @@ const REMEMBERED: Duration = Duration::from_secs(300);
 /// The next delay may be much longer than the longest one so far.
 const TIMES: u32 = 8;
 
-/// As long as etcd waits for its leaders at all times.
+/// The default election timeout of etcd.
 const MOST: Duration = Duration::from_millis(1000);
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
-//! Whether clients leave the cluster alone: its leader then sends heartbeats less often.
+//! Detects an idle cluster, whose leader sends heartbeats less often.
 //!
-//! Heartbeats keep followers from an election, and renew the lease by which a leader answers reads at
-//! once. Without reads the lease is of no use, and its heartbeats would take most of the processor time of
-//! an idle cluster. The first read after a pause waits for one round trip to the followers (`lead::prove`).
+//! Heartbeats keep followers from an election, and renew the lease by which a leader answers reads
+//! at once. Without reads the lease is of no use, and its heartbeats would take most of the
+//! processor time of an idle cluster. The first read after a pause waits for one round trip to the
+//! followers (`lead::prove`).
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
@@ -24,7 +25,6 @@ pub(crate) struct Quiet {
 }
 
 impl Quiet {
-    /// A cluster begins as one that is not quiet.
     pub(crate) fn new() -> Self {
         Self {
             is_asked: AtomicBool::new(true),
@@ -39,8 +39,8 @@ impl Quiet {
         if self.is_asked.load(Ordering::Relaxed) {
             return;
         }
-        // Here and in `look`, each side writes its own value first and then reads the other one, so that at
-        // least one side sees both.
+        // Here and in `look`, each side writes its own value first and then reads the other one, so
+        // that at least one side sees both.
         self.is_asked.store(true, Ordering::SeqCst);
         if self.interval_ms.load(Ordering::SeqCst) != 0 {
             self.ended.notify_one();
@@ -52,8 +52,8 @@ impl Quiet {
         self.ended.notified().await;
     }
 
-    /// The cluster is quiet if no client has asked for anything for `after`, and followers would wait for
-    /// `interval` from one heartbeat to the next.
+    /// Marks the cluster quiet if no client has sent a request for `after`. `interval` is the
+    /// longer heartbeat interval; `None` if a follower would not wait that long.
     pub(crate) fn look(&self, after: Duration, interval: Option<Duration>) {
         let mut last = self.last.lock();
         if self.is_asked.swap(false, Ordering::SeqCst) {

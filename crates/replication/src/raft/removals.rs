@@ -1,7 +1,7 @@
 //! Reasons of removals. A removed replica asks for its reason, and then ends or joins again.
 //!
-//! The leader that changes the members tells the others the reason together with the change, so that
-//! each member that can prove a removal can also explain it after that leader's death.
+//! The leader that changes the members tells the others the reason together with the change, so
+//! that each member that can prove a removal can also explain it after that leader's death.
 
 use parking_lot::Mutex;
 
@@ -17,7 +17,7 @@ pub(crate) enum Removal {
     Silent,
 }
 
-/// The replicas that a leader has removed, or tried to, with the reason of the last time; newest last.
+/// The replicas that a leader has removed, or tried to, with the latest reason; newest last.
 #[derive(Debug, Default)]
 pub(crate) struct Removals(Mutex<Vec<(ReplicaId, Removal)>>);
 
@@ -41,14 +41,14 @@ impl Removals {
         self.0.lock().iter().find(|(id, _)| *id == replica).map(|(_, why)| *why)
     }
 
-    /// All that this node knows, for another member.
+    /// All known removals, for a follower.
     pub(crate) fn tell(&self) -> Vec<pb::Removed> {
         let known = self.0.lock();
         let removed = known.iter();
         removed.map(|&(id, why)| pb::Removed { id, silent: why == Removal::Silent }).collect()
     }
 
-    /// Notes what the leader has told.
+    /// Notes the removals that the leader has sent.
     pub(crate) fn learn(&self, removed: Vec<pb::Removed>) {
         for pb::Removed { id, silent } in removed {
             self.note([id], if silent { Removal::Silent } else { Removal::Wanted });

@@ -1,4 +1,5 @@
-//! This replica: the interface to openraft for the folders above, and the state that its tasks share.
+//! This replica: the interface to openraft for the folders above, and the state that its tasks
+//! share.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -61,8 +62,8 @@ fn stopped<E>(_: E) -> Stopped {
 }
 
 impl Replica {
-    /// Starts raft on what `storage` holds. It stands for no election before it is told to. Also returns where
-    /// the leader is to be published.
+    /// Starts raft on `storage`, with elections disabled. Also returns the sender that publishes
+    /// the leader.
     pub(crate) async fn open(
         storage: &Storage,
         network: Network,
@@ -146,15 +147,15 @@ impl Replica {
         self.raft.initialize(members).await.map_err(|error| error.to_string())
     }
 
-    /// Whether raft's own timer may make this replica stand for election.
+    /// Sets whether raft's own timer may make this replica stand for election.
     pub(crate) fn allow_elections(&self, allowed: bool) {
         let is_free = !self.signals.stands_back() && !self.log.is_electing();
         self.raft.runtime_config().elect(allowed && is_free);
     }
 
-    /// Whether raft looks at its timers, five times between two heartbeats. There is nothing to find
-    /// while there is a leader: this replica, whose duties send the heartbeats, or one that has just been
-    /// heard.
+    /// Sets whether raft checks its timers, five times per heartbeat interval. The checks are
+    /// needless while this replica leads, because `Duties` sends the heartbeats, or has just heard
+    /// its leader.
     pub(crate) fn watch_timers(&self, watched: bool) {
         self.raft.runtime_config().tick(watched);
     }
@@ -165,7 +166,7 @@ impl Replica {
         self.raft.runtime_config().elect(false);
     }
 
-    /// Stands for election now, unless one may be under way.
+    /// Stands for election now, unless an election may be under way.
     pub(crate) async fn campaign(&self) -> Result<(), Stopped> {
         if self.log.is_electing() {
             return Ok(());
@@ -188,7 +189,7 @@ impl Replica {
         self.raft.trigger().heartbeat().await.map_err(stopped)
     }
 
-    /// Has a snapshot made of what is applied. openraft purges nothing that no snapshot covers.
+    /// Triggers a snapshot of the applied state. openraft purges nothing that no snapshot covers.
     pub(crate) async fn make_snapshot(&self) -> Result<(), Stopped> {
         self.raft.trigger().snapshot().await.map_err(stopped)
     }
@@ -214,24 +215,24 @@ impl Replica {
         }
     }
 
-    /// When what a quorum has confirmed had been sent, at least; `None` if this node does not lead,
-    /// or has not applied an entry of its own term.
+    /// The latest send time up to which a quorum has confirmed this leader; `None` if this node
+    /// does not lead, or has not applied an entry of its own term.
     pub(crate) fn confirmed_at(&self, view: &RaftView, now: Instant) -> Option<Instant> {
         self.signals.confirmations.quorum(&view.0, now)
     }
 
-    /// The shortest lease that a follower grants; `own` if there is none.
+    /// The shortest lease that a follower grants, and at most `own`.
     pub(crate) fn granted_lease(&self, view: &RaftView, own: Duration) -> Duration {
         self.signals.confirmations.lease(&view.0, own)
     }
 
-    /// When this replica has waited for its leader's next message for longer than usual.
+    /// The time from which the leader's next message is overdue.
     pub(crate) fn overdue(&self) -> Instant {
         self.contact.heard() + self.signals.patience.next() * 3 / 2
     }
 
-    /// Decides how often this leader sends heartbeats. They are rare only while all members answer, because a
-    /// leader that misses one must notice soon whether it still has a quorum.
+    /// Decides how often this leader sends heartbeats. They are rare only while all members answer,
+    /// because a leader that misses a member must notice soon whether it still has a quorum.
     pub(crate) fn set_pace(&self, view: &RaftView) {
         let Self { signals, timing, .. } = self;
         let would_wait = |id| {
@@ -245,7 +246,6 @@ impl Replica {
         signals.quiet.look(timing.quiet_after, interval);
     }
 
-    /// Stops raft.
     pub(crate) async fn shutdown(&self) {
         let _ = self.raft.shutdown().await;
     }
@@ -259,8 +259,8 @@ fn view(raft: &Raft) -> RaftView {
 pub(crate) struct Proposed(oneshot::Receiver<ClientWriteResult<TypeConfig>>);
 
 impl Proposed {
-    /// The result of applying the batch. `None`: it was not appended, or was lost from view; it may
-    /// be sent again, because each number of an origin is applied once.
+    /// The result of applying the batch. `None`: the batch was not appended, or its fate is
+    /// unknown; it may be sent again, because each number of an origin is applied once.
     pub(crate) async fn applied(self) -> Option<Applied> {
         match self.0.await.ok()?.ok()?.data {
             EntryResult::Applied(applied) => Some(applied),
@@ -269,7 +269,7 @@ impl Proposed {
     }
 }
 
-/// Tells when something that openraft reports has changed.
+/// Watches openraft's metrics for changes.
 pub(crate) struct Watch(Reports);
 
 enum Reports {

@@ -8,14 +8,14 @@ use tokio::sync::oneshot;
 use crate::raft::types::TypeConfig;
 use crate::time::stamps::Stamp;
 
-/// Tells the proposer what became of its batch; from then on the stamp is not pending.
+/// Releases a batch's pending stamp, and sends the result to the proposer.
 pub(crate) struct StampedResponder<T: OptionalSend> {
     stamp: Stamp,
     responder: ProgressResponder<TypeConfig, T>,
 }
 
 impl<T: OptionalSend + 'static> StampedResponder<T> {
-    /// For a batch with this stamp, and the task that waits for its result.
+    /// Returns the responder for a batch with this stamp, and the receiver of the result.
     pub(crate) fn new(stamp: Stamp) -> (Self, oneshot::Receiver<T>) {
         let (responder, result) = ProgressResponder::complete_only();
         (Self { stamp, responder }, result)

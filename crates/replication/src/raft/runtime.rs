@@ -13,7 +13,7 @@ use openraft_rt_tokio::TokioRuntime;
 use rand::rngs::StdRng;
 use tokio::time::{Instant, Sleep};
 
-/// tokio, whose election timeouts follow from a seed where there is one.
+/// The tokio runtime, with election timeouts that follow from the seed in a simulation.
 pub(crate) struct Runtime(TokioRuntime);
 
 impl fmt::Debug for Runtime {
@@ -41,7 +41,8 @@ impl AsyncRuntime for Runtime {
         T: Future + openraft::OptionalSend + 'static,
         T::Output: openraft::OptionalSend + 'static,
     {
-        // In a box, so that tokio's code for tasks is compiled once, and not for each task of openraft.
+        // The future is boxed, so that tokio's code for tasks is compiled once, and not for each
+        // task of openraft.
         TokioRuntime::spawn(future.boxed())
     }
 
@@ -88,10 +89,10 @@ impl AsyncRuntime for Runtime {
     }
 }
 
-/// A future that openraft limits to some time; the future may say that it needs longer.
+/// A future under one of openraft's timeouts, which the future can extend with [`extend_limit`].
 ///
-/// openraft waits for a vote as long as the shortest election timeout lasts. A disk may need longer than
-/// that to make a vote durable, and the cluster would have no leader until it is faster again.
+/// openraft waits for a vote as long as the shortest election timeout lasts. A disk may need longer
+/// than that to make a vote durable, and the cluster would have no leader until it is faster again.
 pub(crate) struct Limited<F> {
     future: Pin<Box<F>>,
     began: Instant,
@@ -114,7 +115,7 @@ impl<F: Future> Future for Limited<F> {
     }
 }
 
-/// Gives the future that is polled on this thread so much time since its start, if openraft limits it.
+/// Sets openraft's timeout, if any, for the future being polled to `limit`, counted from its start.
 pub(super) fn extend_limit(limit: Duration) {
     WANTED.set(Some(limit));
 }

@@ -42,8 +42,8 @@ impl RaftService {
         VoteCheck { from, term: metrics.borrow_watched().vote.leader_id.term }
     }
 
-    /// Whether a message has been on its way for much longer than others. `sent_at` is the caller's cluster
-    /// time, or 0.
+    /// Whether a message has been on its way for much longer than others. `sent_at` is the caller's
+    /// cluster time, or 0.
     fn is_late(&self, sent_at: u64) -> bool {
         let limit = u64::try_from(self.replica.timing.late().as_millis()).unwrap_or(u64::MAX);
         sent_at != 0 && sent_at.saturating_add(limit) < self.replica.clock.say().0
@@ -59,17 +59,17 @@ fn caller<T>(request: &Request<T>) -> Result<ReplicaId, Status> {
     Ok(CalledBy::of(request)?.0)
 }
 
-/// Checks the votes that a peer shows, by what this replica knows.
+/// Validates the votes that a peer sends.
 #[derive(Debug, Clone, Copy)]
 struct VoteCheck {
     from: ReplicaId,
-    /// The newest term here.
+    /// The newest term that this replica knows.
     term: u64,
 }
 
 impl VoteCheck {
-    /// A replica may only show its own vote. And elections take
-    /// the terms one by one. With a term far ahead, a replica could stay the leader for ever.
+    /// Refuses the vote of another replica than the caller, and a term far ahead. Elections raise
+    /// the term by one, and with a huge term a replica could stay the leader for ever.
     fn check(self, vote: &Vote) -> Result<(), Status> {
         let Self { from, term } = self;
         let (node, theirs) = (vote.leader_id.node_id, vote.leader_id.term);
@@ -185,7 +185,7 @@ impl RaftService {
     }
 }
 
-/// The results of one stream, which has heartbeats alone or all else.
+/// The results of one stream, which carries either heartbeats alone or ordinary appends.
 enum Answering {
     Heartbeats(Box<Incoming>),
     Appends(BoxStream<'static, AppendResult>),
@@ -194,7 +194,7 @@ enum Answering {
 type AppendResult = Result<StreamAppendResult<TypeConfig>, RaftFatal<TypeConfig>>;
 
 impl Answering {
-    /// The next result, and what goes on.
+    /// Returns the next result, and the rest of the stream.
     async fn next(self) -> Option<(AppendResult, Self)> {
         let mut appends = match self {
             Self::Appends(appends) => appends,
@@ -217,8 +217,8 @@ impl Answering {
 }
 
 impl RaftService {
-    /// Answers as soon as raft has accepted the leader. Its own answer waits until all that came before is
-    /// on the disk, and the leader would lose its lease while disks are slow.
+    /// Answers as soon as raft has accepted the leader. Raft's own answer waits until all earlier
+    /// entries are on the disk, and the leader would lose its lease while disks are slow.
     async fn answer_heartbeat(&self, request: AppendEntriesRequest<TypeConfig>) -> AppendResult {
         let (raft, vote, prev) = (&self.replica.raft, request.vote, request.prev_log_id);
         let answer = raft.append_entries(request);
@@ -231,7 +231,8 @@ impl RaftService {
                 Ok(false) | Err(_) => std::future::pending().await,
             }
         };
-        // Raft looks at them in this order, too.
+        // Raft receives the two requests in this order: first the append, then the check of the
+        // vote.
         let answer = tokio::select! {
             biased;
             answer = answer => answer,
@@ -250,7 +251,8 @@ impl RaftService {
     }
 }
 
-/// Appends of one leader, watched: each is a sign of life, their end a reason to suspect.
+/// The appends of one leader. Each append is a sign of life, and the end of the stream alerts the
+/// failure detector.
 struct Incoming {
     service: RaftService,
     from: ReplicaId,
@@ -276,8 +278,9 @@ impl Incoming {
             .and_then(|request| votes.check(&request.vote).map(|()| request));
         match checked {
             Ok(request) => {
-                // Raft refuses what a deposed leader sends; its clock must not be believed either. What
-                // was sent long ago is no sign of life: the leader may have been cut off since.
+                // Raft refuses the appends of a deposed leader, whose clock must not be trusted
+                // either. An old append is no sign of life, because the leader may have been cut
+                // off since.
                 if own <= request.vote && !is_old {
                     service.replica.contact.hear();
                     service.replica.signals.patience.hear(request.vote.leader_id, next);
@@ -302,7 +305,8 @@ impl Incoming {
         }
     }
 
-    /// Whether an append is one of a burst of old ones. A leader whose clock is behind goes on sending.
+    /// Whether an append belongs to a burst of delayed appends. If appends keep looking late, the
+    /// leader's clock is behind, and they count as fresh.
     fn is_old(&mut self, sent_at: u64) -> bool {
         if !self.service.is_late(sent_at) {
             self.late_since = None;
@@ -312,8 +316,8 @@ impl Incoming {
         since.elapsed() < self.service.replica.timing.leader_silence()
     }
 
-    /// An entry that this program does not know must not be left out, because the others have
-    /// applied it.
+    /// Stops the node on an entry of unknown type, which must not be skipped because other replicas
+    /// apply it.
     fn unreadable(&self, error: &InvalidMessage) -> Status {
         if let InvalidMessage::UnknownEntry { .. } = error {
             let version = self.service.replica.channels.identity.version.clone();
@@ -360,5 +364,5 @@ async fn receive_snapshot(
     Ok(restored)
 }
 
-/// More elections than there are while a replica is away.
+/// More elections than can happen while a replica is away.
 const TERMS_AHEAD_MAX: u64 = 1 << 20;

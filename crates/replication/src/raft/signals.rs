@@ -33,9 +33,10 @@ pub(crate) struct Signals {
     pub(crate) removals: Removals,
     /// Every member has the log up to this index, as the leader says.
     common: AtomicU64,
-    /// Milliseconds without a leader before this node led; 0 if it has never followed another leader.
+    /// Milliseconds without a leader before this node led; 0 if it has never followed another
+    /// leader.
     gap_ms: AtomicU64,
-    /// Whether this node is about to end: it neither stands for election nor takes leadership.
+    /// Whether this node is shutting down: it neither stands for election nor takes leadership.
     stands_back: AtomicBool,
     /// Whether this leader sends no heartbeats for now.
     silent: AtomicBool,
@@ -67,13 +68,13 @@ impl Signals {
         }
     }
 
-    /// This node looks at its group now.
+    /// Wakes the tasks that wait in [`Signals::next_look`].
     pub(crate) fn look(&self) {
         self.looked.notify_waiters();
     }
 
-    /// Waits until this node looks at its group again, after `pause` at the earliest. Another timer would
-    /// wake an idle node more often.
+    /// Waits until `Duties` looks at the group again, after `pause` at the earliest. Another timer
+    /// would wake an idle node more often.
     pub(crate) async fn next_look(&self, pause: Duration) {
         let begun = Instant::now();
         loop {
@@ -125,12 +126,12 @@ impl Signals {
         self.silent.load(Ordering::Relaxed)
     }
 
-    /// This node is about to end.
+    /// Notes that this node is shutting down.
     pub(super) fn stand_back(&self) {
         self.stands_back.store(true, Ordering::Release);
     }
 
-    /// Whether this node is about to end.
+    /// Whether this node is shutting down.
     pub(crate) fn stands_back(&self) -> bool {
         self.stands_back.load(Ordering::Acquire)
     }

@@ -31,7 +31,6 @@ pub(crate) struct StateMachine {
 }
 
 impl StateMachine {
-    /// A blank state.
     pub(crate) fn new(
         applier: Applier,
         snapshots: Option<Arc<SnapshotStore>>,
@@ -41,21 +40,21 @@ impl StateMachine {
         Self { applier, last_applied: None, membership, snapshots, offload }
     }
 
-    /// For readers: the index of the last applied entry, and the items.
+    /// The handles for readers: the applied index, and the items.
     pub(super) fn shown(&self) -> (Arc<AppliedIndex>, engine::Reader) {
         self.applier.shown()
     }
 
-    /// Starts from a snapshot, or replaces what is here by a newer one.
+    /// Replaces the state by a snapshot, at the start or when the leader has sent a newer state.
     pub(crate) fn install(&mut self, meta: &SnapshotMeta, restored: engine::Restored) {
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.applier.install(restored);
     }
 
-    /// Makes the state that is here, applied up to `last`, the beginning of a new cluster with one
-    /// member. The log goes on behind `last`, so that cas uniques stay valid. It is made durable first
-    /// where there is a data directory.
+    /// Begins a new cluster of one member with the current state, which is applied up to `last`.
+    /// The log continues after `last`, so that cas uniques stay valid. With a data directory, the
+    /// state is made durable first.
     ///
     /// # Errors
     ///
@@ -66,7 +65,7 @@ impl StateMachine {
         id: ReplicaId,
         founder: Member,
     ) -> io::Result<()> {
-        // Term 0: below every vote of the cluster that begins.
+        // Term 0 is below every vote of the new cluster.
         let leader_id = LeaderId { term: 0, node_id: id };
         let last = LogId::new(leader_id, last.0 - 1);
         let nodes = BTreeMap::from([(id, founder)]);
@@ -80,7 +79,7 @@ impl StateMachine {
         Ok(())
     }
 
-    /// A frozen view; copies nothing until a write meets it.
+    /// Takes a copy-on-write view of the state.
     fn snapshot(&self) -> Snapshot {
         let snapshot = SnapshotData::Frozen(Box::new(self.applier.freeze()));
         Snapshot { meta: self.meta(), snapshot }
@@ -154,14 +153,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
-    /// A view of the state as it is now: newer than the one that let the log be purged is fine.
+    /// Returns the current state, which may be newer than the snapshot that allowed the last purge.
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
         Ok(self.last_applied.is_some().then(|| self.snapshot()))
     }
 }
 
-/// A view taken at once. With a data directory it is written there; without, its bytes are made
-/// only when a peer asks for them.
+/// Holds a frozen view of the state. With a data directory, the view is written to disk. Otherwise,
+/// a snapshot is encoded only when a peer needs it.
 pub(crate) struct Builder {
     view: Option<Snapshot>,
     store: Option<Arc<SnapshotStore>>,
@@ -185,8 +184,8 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     }
 }
 
-/// Makes a view durable, on a thread of its own. A full disk is waited for: nothing is lost as long
-/// as the log is there.
+/// Makes a view durable, on a thread of its own. Retries while the disk is full, which is safe
+/// because the log is not purged meanwhile.
 ///
 /// The view is dropped on that thread too: it may be the last that holds all the items that have
 /// been written over meanwhile, and to free them takes longer than a client should wait.
@@ -240,8 +239,8 @@ const FULL_PAUSE: Duration = Duration::from_secs(1);
 mod tests {
     use super::*;
 
-    /// A leader checks the batches that it proposes. So an unreadable one comes from a newer program, which
-    /// has applied it. To skip the batch would make this replica differ.
+    /// A leader checks the batches that it proposes. So an unreadable one comes from a newer
+    /// program, which has applied it. To skip the batch would make this replica differ.
     #[tokio::test]
     async fn a_batch_that_cannot_be_read_is_an_error() {
         use crate::env::world::system_wall;

@@ -34,18 +34,18 @@ pub(crate) struct DiskStorage {
     dir: Mutex<OpenDir>,
     path: PathBuf,
     wall: WallClock,
-    /// Why the disk is given up, once it is.
+    /// The reason why the disk has failed, if it has.
     failure: watch::Receiver<Option<String>>,
 }
 
 impl Storage {
-    /// Opens what `config` names, and reads the newest snapshot; `fresh` is the id of a replica
-    /// that has none, or that is to `renew` its identity; `lease` is what it will grant. Blocks for as
-    /// long as reading the log takes.
+    /// Opens the data directory of `config`, if any, and reads the newest snapshot. `fresh` is the
+    /// id for a new replica, and `renew` forces a new replica. `lease` is the lease that the
+    /// replica will grant. Blocks while the log is read.
     ///
     /// # Errors
     ///
-    /// [`StartError`]: anything but a torn tail stops the node, by file and offset.
+    /// [`StartError`] with file and offset, for any damage other than a torn tail.
     pub(crate) fn open(
         config: Option<&DataDir>,
         world: &World,
@@ -89,9 +89,9 @@ directory to start as a new replica"
         self.disk.as_ref().map(|disk| disk.dir.lock().replica())
     }
 
-    /// Waits until every lease has passed that this replica may have granted before it was started, and
-    /// has forgotten: if it helped to elect a leader earlier, the old one could still answer reads, with
-    /// old values. From then on it grants `lease`.
+    /// Waits out any lease that this replica may have granted before its restart. If the replica
+    /// voted earlier, the old leader could still serve stale reads. Then records `lease` as the
+    /// granted lease.
     ///
     /// # Errors
     ///
@@ -105,7 +105,7 @@ directory to start as a new replica"
         Ok(disk.dir.lock().grant(lease)?)
     }
 
-    /// This replica has what an earlier one had, and takes its place.
+    /// Makes this replica the owner of the data directory, once it has its predecessor's state.
     ///
     /// # Errors
     ///
@@ -128,19 +128,19 @@ directory to start as a new replica"
         }
     }
 
-    /// How long ago it did so, before it was started this time; none if it did not.
+    /// How long ago this replica formed a cluster alone, according to its data directory.
     pub(crate) fn alone_for(&self) -> Option<Duration> {
         let DiskStorage { dir, wall, .. } = self.disk.as_ref()?;
         let since_ms = dir.lock().alone_since_ms()?;
         Some(Duration::from_millis(wall().saturating_sub(since_ms)))
     }
 
-    /// Whether files of an earlier replica may be the last copy of something.
+    /// Whether files of an earlier replica may be the last copy of the items.
     pub(crate) fn has_predecessor(&self) -> bool {
         self.disk.as_ref().is_some_and(|disk| disk.dir.lock().has_predecessor())
     }
 
-    /// This replica has everything; what an earlier one left may go.
+    /// Deletes the files of earlier replicas. This replica must have caught up.
     pub(crate) fn forget_predecessors(&self) {
         if let Some(disk) = &self.disk
             && let Err(error) = disk.dir.lock().forget_predecessors()
@@ -156,18 +156,19 @@ directory to start as a new replica"
         let failed = failure.wait_for(Option::is_some).await;
         match failed.ok().and_then(|why| why.clone()) {
             Some(why) => format!("{}: {why}", disk.path.display()),
-            // Closed in order: nothing will ever fail.
+            // The log was closed cleanly, so it cannot fail any more.
             None => std::future::pending().await,
         }
     }
 
-    /// Why raft died: a disk that fails takes raft with it a moment before it speaks for itself.
+    /// The reason why raft died. Waits briefly, because a disk failure stops raft just before the
+    /// failure itself is reported.
     pub(crate) async fn reason(&self, died: String) -> Fatal {
         let failed = tokio::time::timeout(DISK_SPEAKS_WITHIN, self.failed()).await;
         failed.map_or(Fatal::Raft(died), Fatal::Disk)
     }
 
-    /// Makes everything durable and lets go of the files, after raft has stopped.
+    /// Makes everything durable and closes the files, after raft has stopped.
     pub(crate) async fn close(self: Arc<Self>, offload: &Offload) {
         let closed = offload.run_blocking(move || {
             let Some(disk) = &self.disk else { return };

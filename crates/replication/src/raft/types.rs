@@ -1,4 +1,4 @@
-//! The types openraft is made of here.
+//! The types with which this crate instantiates openraft.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use crate::peer::member::{Member, ReplicaId};
 /// One batch of commands, as an entry of the log.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct BatchEntry {
-    /// Cluster time at which the leader proposed it.
+    /// Cluster time at which the leader proposed the batch.
     pub(crate) stamped_at: UnixMillis,
     /// Byte table: crate `engine`, module `batch`.
     pub(crate) body: Bytes,

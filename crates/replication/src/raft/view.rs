@@ -8,11 +8,13 @@ use openraft::{Instant as _, ServerState};
 use crate::peer::member::{Member, ReplicaId};
 use crate::raft::types::{LeaderId, LogId, Metrics, log_index};
 
-/// The group as one replica sees it at one moment. Indices count from 1; 0 means that there is no entry.
+/// The group as one replica sees it at one moment. Indices count from 1; 0 means that there is no
+/// entry.
 #[derive(Debug, Clone)]
 pub(crate) struct RaftView(pub(super) Metrics);
 
-/// Names one membership of the log. A change is decided on one, and made only while it is the last.
+/// Identifies a membership in the log. A change is made only while the membership that it was
+/// planned on is the latest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct MembershipId(pub(super) Option<LogId>);
 
@@ -22,7 +24,6 @@ impl RaftView {
         self.0.id
     }
 
-    /// Whether this replica leads.
     pub(crate) fn leads(&self) -> bool {
         self.0.state == ServerState::Leader
     }
@@ -37,7 +38,6 @@ impl RaftView {
         format!("{:?}", self.0.state).to_lowercase()
     }
 
-    /// The current term.
     pub(crate) fn term(&self) -> u64 {
         self.0.current_term
     }
@@ -77,7 +77,6 @@ impl RaftView {
         self.0.membership_config.nodes().map(|(id, member)| (*id, member))
     }
 
-    /// The member `id`, if it is one.
     pub(crate) fn member(&self, id: ReplicaId) -> Option<&Member> {
         self.0.membership_config.get_node(&id)
     }
@@ -179,14 +178,14 @@ pub(crate) mod testing {
     }
 
     impl RaftView {
-        /// The same, with answers of these replicas to the last heartbeats.
+        /// This view, with recent heartbeat answers from `replicas`.
         pub(crate) fn heard_from(mut self, replicas: &[ReplicaId]) -> Self {
             let now = || Some(SerdeInstant::new(InstantOf::<TypeConfig>::now()));
             self.0.heartbeat = Some(replicas.iter().map(|id| (*id, now())).collect());
             self
         }
 
-        /// The same, before the last membership is committed.
+        /// This view, with the last membership not yet committed.
         pub(crate) fn unsettled(mut self) -> Self {
             self.0.committed_membership_config = Arc::default();
             self

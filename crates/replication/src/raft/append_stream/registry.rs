@@ -17,17 +17,17 @@ use crate::raft::types::LeaderId;
 
 /// The streams to all followers.
 ///
-/// Raft keeps the log that a stream may still send: while there is one, it does not purge behind
-/// what its follower has. So a follower that stands still would make the log in memory grow without
-/// end, and `cut` ends its stream.
+/// openraft does not purge entries that an open stream has yet to send. A stalled follower would
+/// make the log in memory grow without bound, so `cut` ends its stream.
 #[derive(Debug)]
 pub(crate) struct AppendStreams {
-    /// Behind which index, as openraft counts, the log is about to end.
+    /// The index, counted from 0, up to which the log is about to be purged.
     cut: watch::Sender<u64>,
-    /// How many streams to a follower it has answered on. One that is being opened says nothing: its
-    /// follower may have died long ago.
+    /// The number of open streams on which each follower has answered. A stream without an answer
+    /// does not count, because its follower may have died long ago.
     answered: Mutex<BTreeMap<ReplicaId, usize>>,
-    /// To whom a stream broke before the first answer, and under which leader.
+    /// The followers whose stream broke before the first answer, each with the leader of that
+    /// stream.
     broken: Mutex<BTreeMap<ReplicaId, LeaderId>>,
     /// The two followers, if one answer makes a quorum and both can give it.
     pair: Mutex<Pair>,
@@ -36,18 +36,18 @@ pub(crate) struct AppendStreams {
     hurried: Notify,
 }
 
-/// Two followers of whom one is enough for a quorum: it gets each entry at once. The other one gets
-/// what there is once in a while, which spares a third of the work that a lone write makes.
+/// Two followers, of which one is enough for a quorum and gets each entry at once. The spare
+/// follower gets entries in bulk, which saves a third of the work of a lone write.
 #[derive(Debug, Default)]
 struct Pair {
     followers: BTreeSet<ReplicaId>,
-    /// The one that gets each entry at once, and when the oldest message was sent to it that it has
-    /// not answered.
+    /// The follower that gets each entry at once, and the send time of its oldest unanswered
+    /// message.
     first: Option<(ReplicaId, Option<Instant>)>,
 }
 
 impl AppendStreams {
-    /// From now on these are the voters; `None` while they change.
+    /// Sets the voting followers; `None` while the voters change.
     pub(crate) fn set_followers(&self, followers: Option<BTreeSet<ReplicaId>>) {
         let followers = followers.filter(|followers| followers.len() == 2).unwrap_or_default();
         let mut pair = self.pair.lock();
@@ -56,7 +56,7 @@ impl AppendStreams {
         }
     }
 
-    /// Streams whose followers lack what goes with the entries up to `index` are given up.
+    /// Ends the streams whose followers lack entries up to `index`, which are about to be purged.
     pub(crate) fn cut(&self, index: u64) {
         self.cut.send_replace(index);
     }
@@ -66,12 +66,13 @@ impl AppendStreams {
         self.answered.lock().contains_key(&target)
     }
 
-    /// Whether `target` may be there: it has answered `leader`, or that has just begun to call it.
+    /// Whether `target` may be alive: it has answered, or no stream of `leader` to it has broken
+    /// before the first answer.
     pub(crate) fn hopes_for(&self, target: ReplicaId, leader: LeaderId) -> bool {
         self.expects(target) || self.broken.lock().get(&target) != Some(&leader)
     }
 
-    /// A follower's reader has been promised `index`: it must learn that it is committed.
+    /// Sends the commit of `index` without delay, because a reader on a follower waits for it.
     pub(crate) fn hurry(&self, index: u64) {
         if self.urgent.fetch_max(index, Ordering::AcqRel) < index {
             self.hurried.notify_waiters();
@@ -120,10 +121,10 @@ impl Registration {
         Self { target, leader, streams, cut, has_answer: false, matched: None }
     }
 
-    /// Whether the other follower is enough. `oldest` is when the oldest message was sent that this
-    /// one has not answered.
+    /// Whether the other follower is enough for a quorum. `oldest` is the send time of this
+    /// follower's oldest unanswered message.
     ///
-    /// This one takes the place of another that is gone, or slow.
+    /// This follower becomes the first of the pair if the other follower is gone or slow.
     pub(super) fn is_spare(&self, oldest: Option<Instant>) -> bool {
         let mut pair = self.streams.pair.lock();
         if !pair.followers.contains(&self.target) {
@@ -144,10 +145,11 @@ impl Registration {
         }
     }
 
-    /// The follower has answered, and has the entries up to `matched`, if it says so. `oldest` is when
-    /// the oldest message was sent that is left.
+    /// Notes an answer of the follower, with its `matched` index if reported. `oldest` is the send
+    /// time of the oldest message still unanswered.
     pub(super) fn answered(&mut self, matched: Option<u64>, oldest: Option<Instant>) {
-        // For the other follower, which looks at how long this one has been silent.
+        // Updates the pair, from which the other stream learns how long this follower has been
+        // silent.
         self.is_spare(oldest);
         if !self.has_answer {
             self.has_answer = true;
@@ -156,7 +158,7 @@ impl Registration {
         self.matched = self.matched.max(matched);
     }
 
-    /// Waits until the log is cut behind what the follower has.
+    /// Waits until entries that the follower lacks are about to be purged.
     pub(super) async fn outrun(&mut self) {
         loop {
             if self.cut.changed().await.is_err() {
@@ -240,7 +242,7 @@ mod tests {
         tokio::time::advance(HOLD).await;
         assert!(other.is_spare(None));
 
-        // One that does not answer soon loses its place.
+        // A follower that answers slowly becomes the spare.
         assert!(!one.is_spare(sent_now()));
         tokio::time::advance(HOLD).await;
         assert!(!other.is_spare(None) && one.is_spare(None));
@@ -252,7 +254,8 @@ mod tests {
         assert!(!one.is_spare(None) && !other.is_spare(None), "two of four are needed");
     }
 
-    /// A new leader does not know yet that a follower is dead, and a dead one is not waited for twice.
+    /// A new leader does not know yet that a follower is dead, and a dead one is not waited for
+    /// twice.
     #[test]
     fn there_is_hope_until_a_stream_breaks_without_an_answer() {
         let streams = Arc::new(AppendStreams::default());

@@ -1,14 +1,13 @@
-//! The queue towards one follower: its next message, and those that it has yet to answer, within
-//! bounds.
+//! The send window for one follower: the next message, and a bounded queue of unanswered messages.
 //!
-//! While there is no room nothing more is asked of raft, so that what it has meanwhile becomes one
-//! large message. A follower whose disk takes long for a sync then has a few large appends to sync
+//! While the window is full, raft is not polled, so that new entries accumulate into one large
+//! message. A follower whose disk takes long for a sync then has a few large appends to sync
 //! instead of thousands of small ones, and keeps up.
 //!
-//! openraft sends a message as soon as an entry is committed. Under load the next entry follows within
-//! the same millisecond, and a follower needs the commit only when a client reads from it. So a
-//! message that only says "committed up to here" waits for a moment, for entries to follow, or for a
-//! read barrier.
+//! openraft sends a message as soon as an entry is committed. Under load the next entry follows
+//! within the same millisecond, and a follower needs the commit only when a client reads from it.
+//! So a message that only says "committed up to here" waits for a moment, for entries to follow, or
+//! for a read barrier.
 //!
 //! A follower that is not needed for a quorum gets all entries of a moment in one message, too.
 
@@ -24,11 +23,11 @@ use crate::raft::types::{AppendRequest, entry_len, log_index};
 #[derive(Debug, Default)]
 pub(super) struct Window {
     next: Option<AppendRequest>,
-    /// `next` has only news of a commit, and waits until then.
+    /// The time until which `next` is held, if it only advances the commit index.
     held_until: Option<Instant>,
-    /// Until when raft is not asked, so that what it has meanwhile becomes one message.
+    /// Raft is not polled before this time, so that new entries accumulate into one message.
     rests_until: Option<Instant>,
-    /// Each message without an answer, with the bytes that it takes of the room, the oldest first.
+    /// The unanswered messages, oldest first, each with the bytes that it takes of the window.
     unanswered: VecDeque<(Message, usize)>,
     /// Bytes of all unanswered messages.
     bytes: usize,
@@ -50,26 +49,27 @@ impl Window {
         self.rests_until.is_some_and(|until| now < until) && !self.is_urgent(urgent)
     }
 
-    /// Asks raft for nothing for a moment.
+    /// Stops polling raft for `HOLD`.
     pub(super) fn rest(&mut self, now: Instant) {
         self.rests_until = Some(now + HOLD);
     }
 
-    /// Takes raft's next request. It makes news of a commit superfluous that are held.
+    /// Takes raft's next request, which replaces a held commit notice.
     pub(super) fn offer(&mut self, request: AppendRequest, now: Instant) {
-        // Only news can wait: a probe is answered before anything follows it.
+        // Only a commit notice may be held, because raft sends nothing after a probe until it is
+        // answered.
         let is_news = request.entries.is_empty() && self.told < commit(&request);
         let until = self.held_until.unwrap_or(now + HOLD);
         self.held_until = is_news.then_some(until);
         self.next = Some(request);
     }
 
-    /// Whether a reader of a follower waits for a commit that this one has not been told.
+    /// Whether a reader waits for a commit index that this follower has not been sent.
     pub(super) fn is_urgent(&self, urgent: u64) -> bool {
         self.told < urgent
     }
 
-    /// Until when the next request is held, or raft is not asked for it, if so.
+    /// The end of the current hold or rest, if any.
     pub(super) fn waits_until(&self, now: Instant, urgent: u64) -> Option<Instant> {
         self.held_until.or(self.rests_until.filter(|_| self.rests(now, urgent)))
     }
@@ -79,7 +79,7 @@ impl Window {
         self.unanswered.front().map(|(message, _)| message.sent_at)
     }
 
-    /// Raft has nothing more to send, so nothing that is held will become superfluous.
+    /// Ends the hold, for when no later request is expected to replace the held request.
     pub(super) fn release(&mut self) {
         self.held_until = None;
     }
@@ -101,7 +101,7 @@ impl Window {
         Some(request)
     }
 
-    /// The oldest message has been answered: which one that was.
+    /// Removes and returns the oldest message, which the follower has just answered.
     pub(super) fn answered(&mut self) -> Option<Message> {
         let (message, len) = self.unanswered.pop_front()?;
         self.bytes -= len;
@@ -118,8 +118,8 @@ fn commit(request: &AppendRequest) -> u64 {
     request.leader_commit.as_ref().map_or(0, |log_id| log_index(log_id).0)
 }
 
-/// Bytes that a request takes of the room: at least so many that there are at most 32 messages,
-/// more than a healthy follower ever has on its way.
+/// The bytes that a request takes of the window. The minimum limits the window to 32 messages, more
+/// than a healthy follower ever has in flight.
 fn len(request: &AppendRequest) -> usize {
     request.entries.iter().map(entry_len).sum::<usize>().max(MESSAGE_BYTES_MIN)
 }
@@ -162,7 +162,7 @@ mod tests {
         }
     }
 
-    /// Number of entries, and the commit index, of what leaves.
+    /// Number of entries, and the commit index, of the request that leaves.
     fn take(window: &mut Window, after: Duration, urgent: u64) -> Option<(usize, u64)> {
         let request = window.take(Instant::now() + after, urgent)?;
         Some((request.entries.len(), commit(&request)))

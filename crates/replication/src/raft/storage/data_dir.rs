@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   DIR/lock                   held while a process uses the directory
-//!   DIR/identity               who this is; the text below
+//!   DIR/identity               identifies the replica; see the text below
 //!   DIR/replica-<id, hex>/     log segments (crate `wal`) and snapshots of that replica
 //!
 //!   raftcached data directory, version 1
@@ -12,18 +12,18 @@
 //!   durability os
 //!   boot-id 6f1a…                           the machine's, when the node was last started
 //!   state running                           or: clean, after an orderly end
-//!   lease-ms 75                             for so long the replica may have promised its vote; older
+//!   lease-ms 75                             the lease that the replica may have granted; older
 //!                                           programs do not write it
-//!   alone-since-ms 1798000000000            by the wall clock: it began a cluster without any other
-//!                                           node then; no line: it did not, or an older program ran
+//!   alone-since-ms 1798000000000            wall clock time at which the replica formed a cluster
+//!                                           alone; absent if it did not, or an older program ran
 //!   checksum 89abcdef                       crc32 of all lines above
 //! ```
 //!
 //! A replica id is never used again once its memory may have been lost, because the replica could
 //! vote twice in one term. That is so when `--durability os` met a crash of the operating system:
-//! the machine's boot id has changed, and the node had not ended in order. Such a directory gets a
-//! new replica id; the old replica's files stay until the new one serves, because they may be the
-//! last copy of something.
+//! the machine's boot id has changed, and the node had not shut down cleanly. Such a directory gets
+//! a new replica id; the old replica's files stay until the new one serves, because they may be the
+//! last copy of the items.
 
 #[cfg(fuzzing)]
 pub(crate) mod fuzzing;
@@ -41,10 +41,10 @@ use crate::env::world::Files;
 use crate::peer::member::ReplicaId;
 use crate::raft::storage::snapshot_file::SnapshotStore;
 
-/// Where a node keeps what must survive it, and how carefully.
+/// The location and the options of a node's data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DataDir {
-    /// Created when it is not there.
+    /// The directory, which is created if it is missing.
     pub path: PathBuf,
     /// When a write counts as safe on this node.
     pub durability: Durability,
@@ -53,8 +53,8 @@ pub struct DataDir {
 }
 
 impl DataDir {
-    /// Moves what is in it to a folder beside, whose path is returned: the next start is that of a new
-    /// node. Nothing is deleted. No process may use the directory.
+    /// Moves the identity and all replicas into a new subdirectory, and returns its path. The next
+    /// start creates a new replica. Nothing is deleted. No process may be using the directory.
     ///
     /// # Errors
     ///
@@ -66,7 +66,7 @@ impl DataDir {
         let number = (1..).find(|number| !self.path.join(format!("old-{number}")).exists());
         let aside = self.path.join(format!("old-{}", number.unwrap_or(0)));
         std::fs::create_dir(&aside).map_err(|error| failed(&aside, error))?;
-        // The identity first: without it, no replica is started.
+        // The identity moves first, because no replica starts without it.
         for name in std::iter::once(IDENTITY.into()).chain(names) {
             let moves = name == IDENTITY || name.to_string_lossy().starts_with(REPLICA_PREFIX);
             let from = self.path.join(&name);
@@ -81,9 +81,10 @@ impl DataDir {
 /// When a write counts as safe on one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Durability {
-    /// On the disk: survives a power cut.
+    /// A write is synced to the disk, and survives a power cut.
     Fsync,
-    /// With the operating system, on the disk within a second: survives the process.
+    /// A write is handed to the operating system and synced within a second. It survives a crash of
+    /// the process.
     Os,
 }
 
@@ -99,7 +100,7 @@ impl Durability {
 /// Why a data directory cannot be used. Nothing in it has been changed.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
-    /// The directory is another node's, or not one of ours, or damaged.
+    /// The directory belongs to another node or program, or is damaged.
     #[error("{path}: {why}")]
     Unusable {
         /// The file or directory.
@@ -107,20 +108,20 @@ pub enum DataDirError {
         /// The defect, and what to do about it.
         why: String,
     },
-    /// The log or its lock.
+    /// The log cannot be opened, or the directory cannot be locked.
     #[error("{path}")]
     Wal {
         /// The directory.
         path: PathBuf,
-        /// Names the file and the offset.
+        /// The log's error, with file and offset.
         source: wal::Error,
     },
-    /// The system said no.
+    /// A file operation failed.
     #[error("{path}")]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// The output, or the error, in its own words.
+        /// The error of the operating system.
         source: io::Error,
     },
 }
@@ -155,13 +156,13 @@ struct Identity {
     clean: bool,
     /// For how long this replica may have promised to vote for no other candidate.
     lease: Option<Duration>,
-    /// When it began a cluster without any other node, in milliseconds since 1970.
+    /// When this replica began a cluster without any other node, in milliseconds since 1970.
     alone_since_ms: Option<u64>,
 }
 
 impl OpenDir {
-    /// Opens or creates the directory for the node called `name`; `fresh` is the replica id to
-    /// use if it needs one, and `renew` says that it does: the old replica's state begins a new
+    /// Opens or creates the directory for the node called `name`; `fresh` is the replica id for a
+    /// new replica. `renew` forces a new replica, because the old replica's state begins a new
     /// cluster. Until [`Self::take_over`], the directory is still the old replica's.
     pub(crate) fn open(
         config: &DataDir,
@@ -182,13 +183,15 @@ impl OpenDir {
         let keeps_old = renew && !Canary::RenewedTooSoon.is_planted();
         let durability = config.durability;
         let granted = identity.lease.unwrap_or(lease);
-        // Until the old one has passed, both may be in force.
+        // The longer lease is recorded, because both may be in force until the old lease has run
+        // out.
         let kept = Some(granted.max(lease));
         let mut identity = Identity { durability, boot_id, clean: false, lease: kept, ..identity };
         let replica_path = root.path.join(identity.dir_name());
         let first = identity.boots == 0;
         if first {
-            // Said before there is a log, so that a log that is missing later was taken away.
+            // The identity is written before the log exists, so that an interrupted first start can
+            // be told from a deleted log.
             if !keeps_old {
                 root.write_identity(&identity)?;
             }
@@ -216,12 +219,12 @@ impl OpenDir {
         Ok(Self { root, identity, disk, wal, recovered, granted })
     }
 
-    /// This replica has what the old one had, and takes its place.
+    /// Makes this replica the owner of the data directory, once it has its predecessor's state.
     pub(crate) fn take_over(&self) -> Result<(), DataDirError> {
         self.root.write_identity(&self.identity)
     }
 
-    /// The lease that was granted before the start has passed; from now on this one is.
+    /// Records `lease` as the granted lease. The lease from before the restart must have run out.
     pub(crate) fn grant(&mut self, lease: Duration) -> Result<(), DataDirError> {
         if self.identity.lease == Some(lease) {
             return Ok(());
@@ -236,7 +239,7 @@ impl OpenDir {
         self.root.write_identity(&self.identity)
     }
 
-    /// When that was, in milliseconds since 1970; none if it joined one, or began one with others.
+    /// When this replica formed a cluster alone, in milliseconds since 1970; `None` if it did not.
     pub(crate) fn alone_since_ms(&self) -> Option<u64> {
         self.identity.alone_since_ms
     }
@@ -255,13 +258,13 @@ impl OpenDir {
         self.root.path.join(self.identity.dir_name())
     }
 
-    /// Whether files of an earlier replica are here that may be the last copy of something.
+    /// Whether files of an earlier replica are here that may be the last copy of the items.
     pub(crate) fn has_predecessor(&self) -> bool {
         let own = self.identity.dir_name();
         self.root.replica_names().is_ok_and(|names| names.iter().any(|name| *name != own))
     }
 
-    /// Removes the files of earlier replicas: this one has everything.
+    /// Deletes the files of earlier replicas. This replica must have caught up.
     pub(crate) fn forget_predecessors(&self) -> io::Result<()> {
         let own = self.identity.dir_name();
         for name in self.root.replica_names().map_err(io::Error::other)? {
@@ -359,7 +362,7 @@ impl Root {
         Ok(names)
     }
 
-    /// A whole file, as long as an identity may be.
+    /// Reads a file, up to `IDENTITY_LEN_MAX` bytes.
     fn read(&self, name: &str) -> io::Result<Vec<u8>> {
         let file = self.disk.open(name)?;
         let mut text = vec![0; IDENTITY_LEN_MAX];
@@ -379,7 +382,7 @@ impl Root {
         self.files.remove(&path).map_err(|source| DataDirError::Io { path, source })
     }
 
-    /// Removes earlier replicas that never had an entry: they are no copy of anything.
+    /// Removes earlier replicas that never had a batch, and so hold no items.
     fn forget_blank_predecessors(
         &self,
         own: &Identity,
@@ -399,7 +402,7 @@ impl Root {
         Ok(())
     }
 
-    /// A log without an identity is a log whose replica id is unknown.
+    /// Refuses a log without an identity file, because its replica is unknown.
     fn expect_no_replica(&self) -> Result<(), DataDirError> {
         let names = self.replica_names()?;
         let Some(name) = names.first() else { return Ok(()) };
@@ -426,7 +429,8 @@ impl Identity {
         }
     }
 
-    /// After a crash of the machine, the contents of the page cache are gone.
+    /// Whether acknowledged writes may have been lost with the page cache, in a crash of the
+    /// machine.
     fn may_have_lost(&self, boot_id: &str) -> bool {
         self.durability == Durability::Os && !self.clean && self.boot_id != boot_id
     }
@@ -435,8 +439,8 @@ impl Identity {
         format!("{REPLICA_PREFIX}{:016x}", self.replica)
     }
 
-    /// Whether the replica's files at `path` can be read and hold nothing that a client ever wrote: no
-    /// snapshot, and at most the entries with which a cluster begins.
+    /// Whether the replica's files at `path` can be read and hold nothing that a client ever wrote:
+    /// no snapshot, and at most the entries with which a cluster begins.
     fn is_blank(&self, files: &dyn Files, path: &Path, segment_len: u64) -> bool {
         let open = || {
             let disk = files.open(path).ok()?;
@@ -533,10 +537,11 @@ const IDENTITY: &str = "identity";
 const IDENTITY_TMP: &str = "identity.tmp";
 const TITLE_PREFIX: &str = "raftcached data directory, version ";
 const TITLE: &str = "raftcached data directory, version 1";
-/// Before it are the first membership and the first leader's own entry, as openraft counts.
+/// The index of the first batch, counted from 0. The first membership and the first leader's blank
+/// entry precede it.
 const FIRST_BATCH: u64 = 2;
 const SYNC_EVERY: Duration = Duration::from_secs(1);
-/// A name of 255 bytes and all else fit well.
+/// Ample room for a name of 255 bytes and all other fields.
 const IDENTITY_LEN_MAX: usize = 4096;
 
 #[cfg(test)]
@@ -564,7 +569,6 @@ mod tests {
         open_with(path, durability, fresh, LEASE).map_err(|error| error.to_string())
     }
 
-    /// Ends a replica that has had so many entries.
     fn write_and_close(open: OpenDir, entries: u64) {
         for index in 0..entries {
             open.wal.append(|records| records.entry(index, &[b"entry"]), |_| ());
@@ -591,13 +595,14 @@ mod tests {
         assert_eq!(Identity::parse(fixture.as_bytes()).unwrap().to_text(), fixture);
     }
 
-    /// A node was restarted with a shorter election timeout, and voted while its old leader still answered
-    /// reads.
+    /// A node that restarts with a shorter election timeout must not vote while its old leader
+    /// still answers reads.
     #[test]
     fn a_lease_outlives_the_options_it_was_granted_with() {
         let dir = tempfile::tempdir().unwrap();
         let long = Duration::from_millis(1900);
-        // Started, killed while it waits, started again, and then with the long one once more.
+        // Four starts: with the long lease, with the short lease but killed while waiting, with the
+        // short lease, and with the long lease again.
         for (lease, waits, granted) in
             [(long, true, long), (LEASE, false, long), (LEASE, true, long), (long, true, LEASE)]
         {
@@ -640,7 +645,8 @@ mod tests {
         }
     }
 
-    /// Otherwise, nodes that lost power while their cluster began would wait for another cluster for ever.
+    /// Otherwise, nodes that lost power while their cluster began would wait for another cluster
+    /// for ever.
     #[test]
     fn a_predecessor_without_a_batch_is_no_copy_of_anything() {
         for entries in 0..=FIRST_BATCH {
@@ -720,7 +726,7 @@ mod tests {
         assert!(error.contains("the log is missing"), "{error}");
     }
 
-    /// Every byte, every bit: an identity is itself or refused.
+    /// Method: every bit is flipped, and the file is truncated at every byte.
     #[test]
     fn a_flipped_bit_is_seen() {
         let identity = Identity { boots: 3, ..Identity::new("n1", u64::MAX) };

@@ -1,12 +1,12 @@
 //! A replica's log and its vote, in memory or in a data directory.
 //!
 //! On disk, an append is acknowledged from the writer's thread of crate `wal`, when it is durable;
-//! until then, and for `TAIL_BYTES` behind, entries are in memory too. A peer that needs older ones is
-//! served from the disk.
+//! entries that are not durable yet, and the newest `TAIL_BYTES`, are in memory too. A peer that
+//! needs older ones is served from the disk.
 //!
 //! Without a data directory everything is "durable" the moment it is appended, because nothing
-//! survives the process: such a node comes back under a new replica id, so that a forgotten vote cannot
-//! be given twice.
+//! survives the process: such a node comes back under a new replica id, so that a forgotten vote
+//! cannot be given twice.
 
 #[cfg(fuzzing)]
 pub(crate) mod fuzzing;
@@ -49,10 +49,10 @@ struct SharedLog {
     disk: Option<LogDisk>,
     log: Mutex<Log>,
     grown: Notify,
-    /// Something that was queued has been written.
+    /// Notified when a queued append has been written.
     written: Notify,
     ballot: Mutex<Ballot>,
-    /// Whether a leader has overruled what this replica knew to be committed.
+    /// Whether a leader has overruled an entry that this replica knew to be committed.
     overruled: watch::Sender<bool>,
 }
 
@@ -84,21 +84,22 @@ struct Log {
     tail: Tail,
     /// Bytes appended since the node started.
     appended: u64,
-    /// The last index that the disk can give back; entries behind it must stay in `tail`.
+    /// The last index that can be read from the disk; later entries must stay in `tail`.
     readable: Option<u64>,
-    /// Grows with each truncation: an append from before it says nothing about the indices now.
+    /// Counts truncations, so that the callback of an append from before a truncation does not
+    /// advance `readable`.
     truncations: u64,
 }
 
 /// An entry of the log, as far as it concerns the state.
 pub(crate) struct LoggedEntry {
     pub(crate) index: LogIndex,
-    /// Its stamp and its batch; none in a blank or a membership entry.
+    /// The stamp and the batch; none in a blank or a membership entry.
     pub(crate) batch: Option<(UnixMillis, Bytes)>,
 }
 
 impl ReplicaLog {
-    /// The log on a disk as it was found; `found` is empty for one that has never held anything.
+    /// Opens the log from the records recovered from disk; `found` is empty for a new log.
     ///
     /// # Errors
     ///
@@ -122,7 +123,8 @@ impl ReplicaLog {
             log.last = last.last().map(|entry| entry.log_id).max(log.purged);
             log.readable = Some(*entries.end());
         }
-        // The first entry of all is written before the first vote, and the power may fail in between.
+        // The first entry of all is written before the first vote, and the power may fail in
+        // between.
         if log.vote.is_none() && log.last.is_some_and(|last| last.leader_id.term != 0) {
             let why = "the log has entries but no vote: this node may have voted and forgotten it";
             return Err(io::Error::new(io::ErrorKind::InvalidData, why));
@@ -137,12 +139,14 @@ impl ReplicaLog {
         self.wal().is_some() && self.shared.log.lock().vote.is_some()
     }
 
-    /// The last entry that this replica cannot lose any more, counted from 1; 0 without a data directory.
+    /// The last entry that this replica cannot lose any more, counted from 1; 0 without a data
+    /// directory.
     pub(crate) fn durable(&self) -> u64 {
         self.shared.log.lock().readable.map_or(0, |index| index + 1)
     }
 
-    /// Resolves when a leader overrules what this replica knew to be committed: a majority has lost it.
+    /// Resolves when a leader overrules an entry that this replica knew to be committed: a majority
+    /// has lost it.
     pub(crate) async fn overruled(&self) {
         let mut overruled = self.shared.overruled.subscribe();
         if overruled.wait_for(|overruled| *overruled).await.is_err() {
@@ -150,15 +154,16 @@ impl ReplicaLog {
         }
     }
 
-    /// The newest vote and the end of this log. Others compare them with what they remember.
+    /// The newest vote and the end of this log. Peers compare them with their `Pasts`.
     pub(crate) fn past(&self) -> pb::Past {
         let log = self.shared.log.lock();
         let voted = log.vote.map_or(0, |vote| vote.leader_id.term);
         pb::Past { voted, last_index: log.last.map_or(0, |last| log_index(&last).0) }
     }
 
-    /// Whether an election in which this replica has voted may still be under way: the others need as long
-    /// for their votes as this one did. Another candidate would undo it, again and again.
+    /// Whether an election in which this replica has voted may still be under way, assuming that
+    /// other voters take as long to sync their votes. A new candidacy would disrupt that election,
+    /// again and again.
     pub(crate) fn is_electing(&self) -> bool {
         match *self.shared.ballot.lock() {
             Ballot::None => false,
@@ -193,7 +198,7 @@ impl ReplicaLog {
         self.wal().is_some_and(Wal::is_short)
     }
 
-    /// Bytes that all of it takes on the disk.
+    /// Bytes that the log takes on the disk.
     pub(crate) fn disk_bytes(&self) -> u64 {
         self.wal().map_or(0, Wal::disk_bytes)
     }
@@ -203,7 +208,7 @@ impl ReplicaLog {
         self.shared.grown.notified().await;
     }
 
-    /// Makes everything durable and lets go of the files; nothing may be appended afterwards.
+    /// Makes everything durable and closes the files; nothing may be appended afterwards.
     ///
     /// # Errors
     ///
@@ -212,9 +217,9 @@ impl ReplicaLog {
         self.wal().map_or(Ok(()), Wal::close)
     }
 
-    /// The entries behind `index`.
+    /// The entries after `index`.
     pub(crate) async fn entries_behind(&self, index: LogIndex) -> io::Result<Vec<LoggedEntry>> {
-        // openraft counts from 0: its number of the next entry is this one's.
+        // `index` counts from 1 and openraft from 0, so `index.0` names the next entry.
         let entries = self.read(index.0..u64::MAX, usize::MAX).await?.into_iter();
         let logged = entries.map(|entry| LoggedEntry {
             index: log_index(&entry.log_id),
@@ -262,7 +267,7 @@ impl ReplicaLog {
     }
 }
 
-/// At least one entry if there is one, then up to `bytes_max`.
+/// Reads entries of `range` up to `bytes_max`, but at least one entry if there is any.
 fn read_disk(wal: &Wal, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
     let records = wal.read(range.start, range.end, bytes_max).map_err(io::Error::other)?;
     records.into_iter().map(|(index, bytes)| decode_entry(index, bytes)).collect()
@@ -292,8 +297,8 @@ impl RaftLogReader<TypeConfig> for ReplicaLog {
 
     /// Caps what one message carries, in bytes: `max_payload_entries` only counts entries.
     ///
-    /// Returns no entries if the log does not go back to `start` any more, because the follower would append
-    /// entries after a gap as if there were no gap.
+    /// Returns no entries if the log does not go back to `start` any more, because the follower
+    /// would append entries after a gap as if there were no gap.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
@@ -329,8 +334,8 @@ impl RaftLogStorage<TypeConfig> for ReplicaLog {
             |records: &mut wal::Appender<'_>| records.register(REGISTER_VOTE, &encode_vote(vote));
         wal.append(fill, move |result| drop(sender.send(result)));
         if before.is_some_and(|before| before.leader_id == vote.leader_id) {
-            // The vote was durable before it was committed, so the caller need not wait for this sync.
-            // Otherwise, the next leader would wait for two more syncs.
+            // The vote was durable before it was committed, so the caller need not wait for this
+            // sync. Otherwise, the next leader would wait for two more syncs.
             return Ok(());
         }
         let began = Instant::now();
@@ -417,7 +422,7 @@ impl RaftLogStorage<TypeConfig> for ReplicaLog {
         Ok(())
     }
 
-    /// Durable in its time: purged entries that come back are purged again.
+    /// Does not wait for the disk, because entries that reappear after a crash are purged again.
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
         {
             let mut log = self.shared.log.lock();
@@ -443,7 +448,7 @@ impl Log {
         }
     }
 
-    /// The disk has everything up to `last`; what it can give back may leave memory.
+    /// Notes that the disk has all entries up to `last`, which may then leave memory.
     fn written(&mut self, truncations: u64, last: Option<u64>) {
         if truncations == self.truncations {
             self.readable = self.readable.max(last);
@@ -454,15 +459,16 @@ impl Log {
     }
 }
 
-/// A voter writes its vote behind what its disk has begun, and the leader's first entry follows.
+/// An election takes three syncs: the sync in progress on a voter, its vote, and the leader's first
+/// entry.
 const BALLOTS: u32 = 3;
-/// One append message carries one entry, or several up to this.
+/// One append message carries one entry, or several up to this many bytes.
 const APPEND_BYTES_MAX: usize = 1024 * 1024;
 
-/// Kept in memory for followers and for apply, beside the disk.
+/// Bytes of the newest entries that also stay in memory, for followers and for apply.
 const TAIL_BYTES: usize = 8 * 1024 * 1024;
 
-/// Not yet written.
+/// Appends wait while more bytes than this are queued for the disk.
 const QUEUE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 #[cfg(test)]

@@ -34,29 +34,29 @@ use crate::raft::convert;
 use crate::raft::packed::{Packed, pack};
 use crate::raft::types::{SnapshotMeta, log_index};
 
-/// The snapshots of one replica; one is kept.
+/// The snapshots of one replica; only the newest is kept.
 pub(crate) struct SnapshotStore {
     disk: Arc<dyn Disk>,
-    /// The newest one that is durable.
+    /// The newest durable snapshot.
     latest: Mutex<Latest>,
-    /// Held while one is written.
+    /// Held while a snapshot is written.
     writing: Mutex<()>,
     saved: Notify,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Latest {
-    /// The last entry it contains, as the engine counts; 0: there is none.
+    /// The index of the snapshot's last entry, counted from 1; 0 if there is no snapshot.
     pub(crate) index: u64,
     pub(crate) bytes: u64,
 }
 
-/// How much of the disk writing a snapshot may take.
+/// The share of the disk's time that writing a snapshot may take.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Pace {
-    /// All of it: no client is served before the file is written.
+    /// Full speed, because no client is served before the file is written.
     Full,
-    /// Half of it, in short pieces: acknowledged writes wait for the same disk.
+    /// Half of the time, in short pieces, because clients' writes wait for the same disk.
     Beside,
 }
 
@@ -67,12 +67,12 @@ pub(crate) struct Found {
 }
 
 impl SnapshotStore {
-    /// The store and the newest snapshot in it. What is left of unfinished ones is removed.
+    /// Opens the store, reads the newest snapshot, and removes an unfinished snapshot.
     ///
     /// # Errors
     ///
-    /// A snapshot that is damaged, by file and offset: the log before it is gone, so that the
-    /// replica's state is too.
+    /// A damaged snapshot, with file and offset. The replica's state is then lost, because the log
+    /// before the snapshot is purged.
     pub(crate) fn open(disk: Arc<dyn Disk>) -> io::Result<(Self, Option<Found>)> {
         let names = disk.list()?;
         for name in names.iter().filter(|name| *name == UNFINISHED) {
@@ -117,7 +117,7 @@ impl SnapshotStore {
         *self.latest.lock()
     }
 
-    /// Waits until there is one that contains more than the entry at `index`.
+    /// Waits for a snapshot whose last entry is after `index`.
     pub(crate) async fn newer_than(&self, index: u64) -> Latest {
         loop {
             let saved = self.saved.notified();
@@ -129,8 +129,8 @@ impl SnapshotStore {
         }
     }
 
-    /// Writes a snapshot and makes it durable; older ones are removed. Takes as long as the disk
-    /// needs: not for a thread that has other things to do.
+    /// Writes a snapshot and makes it durable; older ones are removed. Blocks the thread for the
+    /// whole write.
     pub(crate) fn save(
         &self,
         meta: &SnapshotMeta,
@@ -181,7 +181,7 @@ struct Writer<'a> {
     number: u32,
     buffer: Vec<u8>,
     pace: Pace,
-    /// Up to here it is durable.
+    /// The offset up to which the file is durable.
     synced: u64,
 }
 
@@ -199,9 +199,9 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Left to itself the operating system writes a snapshot in one go, and every sync of the log
-    /// waits behind it. So it is synced by the piece, and for as long as that took, the disk is the
-    /// log's alone.
+    /// Syncs the last piece, then leaves the disk to the log for as long as the sync took.
+    /// Otherwise the operating system would flush the whole snapshot at once, and every sync of the
+    /// log would wait.
     fn give_way(&mut self) -> io::Result<()> {
         let begun = Instant::now();
         self.file.sync_data()?;
@@ -274,7 +274,7 @@ impl Reader<'_> {
             bytes.map_or(0, u32::from_le_bytes)
         };
         let (want, number, raw_len, len) = (word(0), word(4), word(8), word(12));
-        // Before the checksum vouches for it, a length is not worth more memory than the file has.
+        // The checksum has not verified the length yet, so the file size bounds the allocation.
         if self.file.len()?.saturating_sub(self.at) < u64::from(len) {
             self.at = start;
             return Err(self.damaged("the file is incomplete"));
@@ -394,7 +394,7 @@ mod tests {
         assert_eq!(written, std::fs::read(fixture).unwrap());
     }
 
-    /// Method: values that do not get shorter, so that the file is of several pieces.
+    /// Method: incompressible values, so that the file has several pieces.
     #[test]
     fn a_snapshot_beside_clients_is_synced_by_the_piece() {
         let mut engine = engine::StateMachine::new();
@@ -414,7 +414,7 @@ mod tests {
         }
         let last_log_id = Some(LogId::new(LeaderId { term: 1, node_id: 1 }, 4));
         let meta = SnapshotMeta { last_log_id, last_membership: StoredMembership::default() };
-        // The last one is of what is left.
+        // The counts include the final sync.
         for (pace, want) in [(Pace::Full, 1), (Pace::Beside, 3)] {
             let disk = wal::testing::SimDisk::new(1);
             let (store, _) = SnapshotStore::open(Arc::new(disk.clone())).unwrap();
@@ -425,7 +425,7 @@ mod tests {
         }
     }
 
-    /// Every byte: cut there, and with one bit flipped.
+    /// Method: at every byte, the file is truncated, and one bit is flipped.
     #[test]
     fn damage_is_refused_by_file_and_offset() {
         let dir = tempfile::tempdir().unwrap();

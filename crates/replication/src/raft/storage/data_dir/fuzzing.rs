@@ -2,11 +2,11 @@
 
 use super::Identity;
 
-/// Reads an identity; with `vouch`, behind a checksum that is right. Whether it was taken.
+/// Parses an identity, and returns whether it is valid. `vouch` appends a correct checksum first.
 ///
 /// # Panics
 ///
-/// If what was taken is something else after it has been written.
+/// If a valid identity does not survive a round trip.
 pub fn identity(text: &[u8], vouch: bool) -> bool {
     let mut text = text.to_vec();
     if vouch {

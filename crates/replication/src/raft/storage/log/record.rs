@@ -46,7 +46,7 @@ const KIND_BLANK: u8 = 1;
 const KIND_BATCH: u8 = 2;
 const KIND_MEMBERSHIP: u8 = 3;
 
-/// An entry in two parts, so that a batch is not copied to stand behind its header.
+/// Encodes an entry as header and body, so that the batch need not be copied.
 pub(super) fn encode_entry(entry: &Entry) -> (Vec<u8>, Bytes) {
     let (kind, stamped_at, body) = match &entry.payload {
         EntryPayload::Blank => (KIND_BLANK, None, Bytes::new()),
@@ -65,7 +65,6 @@ pub(super) fn encode_entry(entry: &Entry) -> (Vec<u8>, Bytes) {
     (head, body)
 }
 
-/// The entry at `index`.
 pub(super) fn decode_entry(index: u64, mut rest: Bytes) -> io::Result<Entry> {
     let corrupt = |what: &str| {
         let why = format!("log entry {index}: {what}");

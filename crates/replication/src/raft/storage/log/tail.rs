@@ -41,14 +41,14 @@ impl Tail {
         fits.cloned().collect()
     }
 
-    /// Drops the entries behind `last`, all of them for none.
+    /// Drops the entries after `last`; all entries if `last` is `None`.
     pub(super) fn truncate_after(&mut self, last: Option<u64>) {
         let keep = last.map_or(0, |last| self.offset(last.saturating_add(1)));
         let dropped: usize = self.entries.drain(keep..).map(|entry| entry_len(&entry)).sum();
         self.bytes -= dropped;
     }
 
-    /// Drops the entries up to and with `through`.
+    /// Drops the entries up to and including `through`.
     pub(super) fn drop_through(&mut self, through: u64) {
         let count = self.offset(through.saturating_add(1));
         let dropped: usize = self.entries.drain(..count).map(|entry| entry_len(&entry)).sum();

@@ -36,7 +36,7 @@ fn entry(index: u64, body_len: usize) -> Entry {
     Entry { log_id: LogId::new(leader_id, index), payload }
 }
 
-/// Appends, and waits until the disk has it, if there is one.
+/// Appends entries, and waits until they are written if the log is on disk.
 async fn append(log: &mut ReplicaLog, entries: impl IntoIterator<Item = Entry>) {
     let entries: Vec<_> = entries.into_iter().collect();
     log.append(entries, IOFlushed::noop()).await.unwrap();
@@ -78,8 +78,8 @@ async fn everything_is_there_after_a_restart() {
     assert_eq!(left, (3..7).map(|index| entry(index, 10)).collect::<Vec<_>>());
 }
 
-/// The first entry of all is there before the first vote; every later one comes from a leader that this
-/// node knew.
+/// The first entry of all is there before the first vote; every later one comes from a leader that
+/// this node knew.
 #[tokio::test]
 async fn only_the_first_entry_may_be_there_without_a_vote() {
     for (term, want) in [(0, true), (1, false)] {
@@ -128,8 +128,8 @@ async fn a_read_is_capped_in_bytes_but_never_empty() {
     assert_eq!(log.try_get_log_entries(4..9).await.unwrap().len(), 0);
 }
 
-/// A leader that cut its log while it read for a follower sent it what came behind the hole: the
-/// follower would have gone on without the entries between. Found by the simulation.
+/// A leader may purge its log while it reads for a follower. If it sent the entries after the gap,
+/// the follower would go on without the purged entries.
 #[tokio::test]
 async fn what_is_sent_has_no_hole() {
     let mut log = in_memory((0..9).map(|index| entry(index, 1))).await;
