@@ -28,7 +28,7 @@ use crate::forward::message::{Proof, Reply, Request};
 use crate::forward::stream::{Forward, Stream};
 use crate::peer::leader::Leader;
 
-/// Where readers gather.
+/// Gathers concurrent readers behind one barrier.
 #[derive(Debug, Default)]
 pub(crate) struct Barrier {
     readers: Mutex<Readers>,
@@ -50,12 +50,13 @@ struct Gathering {
 }
 
 impl Barrier {
-    /// Waits until this replica may answer a read that starts now; the time judges expiry.
+    /// Waits until this replica may answer a read that starts now. Returns the time at which expiry
+    /// is judged.
     pub(crate) async fn pass(self: &Arc<Self>) -> Result<UnixMillis, Unavailable> {
         self.join().wait().await
     }
 
-    /// Adds a reader to those whose barrier has not left.
+    /// Adds a reader to the barrier that has not been sent yet.
     fn join(self: &Arc<Self>) -> Arc<ReadCell> {
         let mut readers = self.readers.lock();
         let is_awaited = readers.pace.ask();
@@ -91,7 +92,7 @@ impl Barrier {
     ///
     /// # Errors
     ///
-    /// When it leaves at the latest, if there are readers.
+    /// The time until which the barrier is held; `None` if no reader waits.
     fn take(&self, under_way: usize) -> Result<Gathering, Option<Instant>> {
         let mut readers = self.readers.lock();
         if readers.open.is_some() {
@@ -148,7 +149,7 @@ impl BarrierKeeper {
         }
     }
 
-    /// Sends new barriers. Returns when one leaves that is held.
+    /// Sends new barriers. Returns the time until which the next barrier is held, if it is.
     fn ask(&mut self) -> Option<Instant> {
         while self.asked.len() < UNDER_WAY_MAX {
             let gathering = match self.barrier.take(self.asked.len()) {
@@ -191,7 +192,7 @@ impl BarrierKeeper {
         false
     }
 
-    /// Lets the cluster find a leader before it is asked again.
+    /// Drops the stream, and waits briefly for a new leader before the retry.
     async fn pause(&mut self) {
         self.stream = None;
         let _ = timeout(RETRY_AFTER, self.forward.leader.changed()).await;
@@ -205,7 +206,8 @@ impl BarrierKeeper {
         barriers.all(|asked| stream.send(Request::Barrier { number: asked.number }))
     }
 
-    /// Opens a stream to the current leader, unless there is one; `false`: the leader cannot be reached.
+    /// Opens a stream to the current leader, unless there is one; `false`: the leader cannot be
+    /// reached.
     async fn follow_leader(&mut self) -> bool {
         let leader = self.forward.leader.current();
         if self.stream.as_ref().is_some_and(|(to, _)| *to == leader) {
@@ -217,7 +219,8 @@ impl BarrierKeeper {
         self.send_from(0)
     }
 
-    /// Lets readers through when this replica has applied the index in the proof; `false`: there is no proof.
+    /// Lets readers through when this replica has applied the index in the proof; `false`: there is
+    /// no proof.
     fn answer(&mut self, number: u64, proof: Option<Proof>) -> bool {
         let Some(proof) = proof else { return false };
         let position = self.asked.iter().position(|asked| asked.number == number);
@@ -249,7 +252,7 @@ impl BarrierKeeper {
     }
 }
 
-/// Barriers without an answer.
+/// The limit for unanswered barriers.
 const UNDER_WAY_MAX: usize = 16;
 const RETRY_AFTER: Duration = Duration::from_millis(2);
 const EXPIRE_EVERY: Duration = Duration::from_millis(100);
