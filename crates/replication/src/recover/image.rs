@@ -4,8 +4,9 @@
 //!   survivor: frozen state + its log behind it ──file──▶ new replica, new cluster, one voter
 //! ```
 //!
-//! The log behind the applied state goes along: some of it was acknowledged by a leader that died
-//! before it could say so. What was not may happen late, which its clients were told.
+//! The image includes the entries after the applied state, because a leader may have acknowledged
+//! some of them and died before announcing the commit. Unacknowledged writes may take effect late,
+//! as their clients were told.
 //!
 //! # Format of the file, version 3
 //!
@@ -13,8 +14,8 @@
 //!
 //! ```text
 //! magic "RCBG", version u16: 3, then frames: tag u8, length u32, crc32 of all else u32, payload
-//!   5 Cluster u64: the one that is lost, and how far its time was ahead of the survivor's wall clock in
-//!             milliseconds, i64; first
+//!   5 Cluster u64: the lost cluster, and how far its time was ahead of the survivor's wall clock
+//!             in milliseconds, i64; first
 //!   1 Chunk   of a snapshot, see crate `engine`, module `snapshot`
 //!   2 Entry   index u64, stamped_at u64, body: see crate `engine`, module `batch`
 //!   3 Skip    index u64: a blank or a membership entry
@@ -34,12 +35,12 @@ use crate::raft::storage::log::LoggedEntry;
 pub struct RecoveryImage {
     /// The cluster that is lost.
     succeeds: u64,
-    /// Its time minus the survivor's wall clock, in milliseconds.
+    /// The lost cluster's time minus the survivor's wall clock, in milliseconds.
     ahead_ms: i64,
     engine: engine::StateMachine,
 }
 
-/// Why a file does not hold a beginning.
+/// Why a recovery file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryImageError {
     /// The file cannot be read.
@@ -55,7 +56,7 @@ fn corrupt(why: impl std::fmt::Display) -> RecoveryImageError {
 }
 
 impl RecoveryImage {
-    /// Reads what [`write`] wrote.
+    /// Reads a recovery file that [`Node::save_survivor`](crate::Node::save_survivor) has written.
     ///
     /// # Errors
     ///
@@ -87,7 +88,8 @@ impl RecoveryImage {
         Ok(Self { succeeds, ahead_ms, engine })
     }
 
-    /// The state, the cluster that it was of, and how far its time was ahead of the wall clock.
+    /// The state, the id of the lost cluster, and the milliseconds by which its time was ahead of
+    /// the wall clock.
     pub(crate) fn into_parts(self) -> (engine::StateMachine, u64, i64) {
         (self.engine, self.succeeds, self.ahead_ms)
     }
@@ -109,7 +111,8 @@ fn replay(
         ENTRY => {
             let (stamped_at, body) = rest.split_first_chunk().ok_or_else(cut)?;
             let stamped_at = UnixMillis(u64::from_le_bytes(*stamped_at));
-            // As on every replica: to skip it would be to lose what it says.
+            // An unreadable entry is an error, as on every replica, because skipping it would lose
+            // writes.
             engine.apply(index, stamped_at, body).map_err(|error| {
                 let index = index.0;
                 corrupt(format!(
@@ -123,7 +126,7 @@ fn replay(
     Ok(())
 }
 
-/// Writes a frozen state and the log behind it; returns once all of it is with the system.
+/// Writes a frozen state and the entries after it, and syncs the file.
 ///
 /// # Errors
 ///
@@ -193,7 +196,8 @@ impl Frames {
         let len = u32::from_le_bytes(self.array()?);
         let crc = u32::from_le_bytes(self.array()?);
         let mut payload = Vec::new();
-        // Grows with what is there, not with what a damaged length promises.
+        // The buffer grows with the bytes read, so that a damaged length cannot cause a huge
+        // allocation.
         self.0.by_ref().take(u64::from(len)).read_to_end(&mut payload)?;
         if payload.len() as u64 != u64::from(len) || checksum(tag, len, &payload) != crc {
             return Err(corrupt("a frame is cut off or changed"));

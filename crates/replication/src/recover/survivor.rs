@@ -17,15 +17,15 @@ use crate::status::heard::MemberStatus;
 pub struct Survivor {
     /// Name of the node.
     pub name: String,
-    /// Index of the last entry of its log.
+    /// Index of the last entry of the node's log.
     pub last_index: u64,
-    /// Term of that entry.
+    /// Term of the last entry that the node has applied.
     pub last_term: u64,
-    /// Index of the last entry that it has applied.
+    /// Index of the last entry that the node has applied.
     pub applied: u64,
     /// Items held.
     pub items: u64,
-    /// Names of the other members: nodes of them that still run must be started again.
+    /// Names of the other members. Any of them that still runs must be restarted.
     pub others: Vec<String>,
     /// The other members that still run. Items that only they hold are lost with the new cluster.
     #[serde(default)]
@@ -37,9 +37,9 @@ pub struct Survivor {
 pub struct Living {
     /// Name of the node.
     pub name: String,
-    /// Items held; none if it cannot be asked.
+    /// Items held; `None` if the node is unreachable.
     pub items: Option<u64>,
-    /// Index of the last entry that it has applied; none if it cannot be asked.
+    /// Index of the last applied entry; `None` if the node is unreachable.
     pub applied: Option<u64>,
 }
 
@@ -97,7 +97,8 @@ pub(crate) async fn survivor(here: &Reporter) -> Result<Survivor, MemberError> {
     })
 }
 
-/// Refuses while a node of the old cluster lives that is not in `discard`: its operator may not know.
+/// Refuses while a live voter of the old cluster is not in `discard`, because the operator may not
+/// know that it is alive.
 async fn may_begin(here: &Reporter, discard: &[String]) -> Result<(), MemberError> {
     let living = survivor(here).await?.living;
     let names: Vec<_> = living.iter().map(|living| living.name.as_str()).collect();
@@ -112,12 +113,12 @@ async fn may_begin(here: &Reporter, discard: &[String]) -> Result<(), MemberErro
     )))
 }
 
-/// Writes this node's state, and the log behind it, to `file`.
+/// Writes this node's state, and the entries after it, to `file`.
 ///
 /// # Errors
 ///
-/// [`MemberError::Refused`] as in [`survivor`], while another node of the cluster lives that is not in
-/// `discard`, or if the file cannot be written.
+/// [`MemberError::Refused`] as in [`survivor`], while another node of the cluster lives that is not
+/// in `discard`, or if the file cannot be written.
 pub(crate) async fn save(
     here: &Reporter,
     offload: &Offload,
@@ -135,6 +136,6 @@ pub(crate) async fn save(
     let write = move || image::write(file, cluster, frozen, &tail);
     let written = offload.run_blocking(write).await;
     written.map_err(|error| failed(&error))?.map_err(|error| failed(&error))?;
-    // A node that came back meanwhile has what this node has, and more.
+    // The check is repeated, because a node that came back meanwhile may have a newer state.
     may_begin(here, discard).await
 }
