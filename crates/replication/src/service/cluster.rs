@@ -1,5 +1,5 @@
-//! Serves the calls of other nodes about the cluster: who it is, who is in it, and, for a leader,
-//! batches and read barriers.
+//! Serves the calls of peers about identity, membership and status, and on a leader batches and
+//! read barriers.
 
 use std::sync::Arc;
 
@@ -78,8 +78,8 @@ impl ClusterService {
         pb::ReadReply { proven: true, at: at.0, findings: findings.into() }
     }
 
-    /// Refuses callers that are no members. Only for calls to the leader: other nodes may not know a new
-    /// member yet.
+    /// Refuses callers that are no members. Only for calls to the leader: other nodes may not know
+    /// a new member yet.
     fn check_member<T>(&self, request: &Request<T>) -> Result<(), Status> {
         let CalledBy(from) = CalledBy::of(request)?;
         let is_member = || self.members.replica.view().member(from).is_some();
@@ -106,7 +106,7 @@ impl ClusterService {
         Status::permission_denied(why)
     }
 
-    /// The leader's peer address, or nothing.
+    /// The leader's peer address; empty if this node leads or knows no leader.
     fn leader_address(&self) -> String {
         match self.members.replica.leader.current() {
             Leader::Peer(peer) => peer.member.peer.clone(),
@@ -133,7 +133,7 @@ impl ClusterService {
         let mut member = identity.member();
         let known = view.member(identity.id);
         if known.is_none() {
-            // A promise to form a cluster is not one yet.
+            // A cluster that this node has only promised to form does not count.
             member.cluster = 0;
         }
         member.succeeds = known.map_or(0, |member| member.succeeds);
@@ -191,7 +191,8 @@ impl ClusterService {
         let peer = member.peer.clone();
         let is_known = || self.members.replica.view().member(request.id).is_some();
         let elsewhere = |leader| Ok(pb::JoinReply { result: Some(R::Leader(leader)) });
-        // A member only says where it is. If it was removed, or has another cluster, it does not come back so.
+        // A caller with a cluster only reports its address. A removed member, or a member of
+        // another cluster, cannot join this way.
         let is_member = member.cluster != 0;
         if is_member && !(member.cluster == identity.cluster() && is_known()) {
             return elsewhere(String::new());
@@ -203,7 +204,8 @@ impl ClusterService {
                     None => self.members.admit(request.id, member).await,
                 }
             }
-            // The founder alone may know this cluster yet: without the others, it can have no leader.
+            // Any node answers a known member, because the founder may be the only node that knows
+            // the cluster, and there can be no leader without the other members.
             Ok(()) if is_known() => Ok(identity.cluster()),
             Ok(()) => return elsewhere(self.leader_address()),
             Err(error) => Err(error),

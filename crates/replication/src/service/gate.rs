@@ -5,8 +5,8 @@
 //!                    └──── refused, one line in the log
 //! ```
 //!
-//! A method need not do anything to be guarded, and cannot be forgotten: what is not listed as
-//! open to nodes without a cluster needs an envelope.
+//! Methods are guarded by default: every call that is not listed as open to nodes without a cluster
+//! needs an envelope.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -41,7 +41,8 @@ pub(crate) struct Gate {
 type Refused = (RefusalKind, Status);
 
 impl Gate {
-    /// Lets the method reply that the request is for. Only streams carry items, so nothing else may be large.
+    /// Dispatches the request to its method. Only streams carry items, so nothing else may be
+    /// large.
     async fn answer(self, request: Request<Body>) -> Response<Body> {
         let (raft, cluster, small) = (&self.raft, &self.cluster, SMALL_LEN_MAX);
         match request.uri().path() {
@@ -104,7 +105,8 @@ impl Gate {
             let why = Status::permission_denied("the call is not for agents");
             return Err((RefusalKind::Name, why));
         }
-        // Agents ask for the status to learn the members of the cluster, so they have no envelope yet.
+        // Agents ask for the status to learn the members of the cluster, so they have no envelope
+        // yet.
         if OPEN.contains(&path) || caller.is_agent() && path == pb::STATUS.path {
             return Ok(());
         }
@@ -118,7 +120,7 @@ impl Gate {
         Ok(())
     }
 
-    /// A call is for this replica in this cluster.
+    /// Checks that the call is for this replica in this cluster.
     fn check_envelope(&self, headers: &HeaderMap) -> Result<Envelope, Refused> {
         let refused = |status| Err((RefusalKind::Envelope, status));
         let Some(envelope) = Envelope::read(headers) else {
@@ -140,9 +142,9 @@ impl Gate {
         Ok(envelope)
     }
 
-    /// The caller's certificate is the one of the member whose id it uses. A member that this
-    /// replica has not heard of yet has no name here; its certificate is still one of a node. An agent
-    /// is no member, and must not use up the numbers of a member's batches.
+    /// Checks that the caller's certificate belongs to the member whose id it uses. A member that
+    /// this replica has not heard of yet has no name here; its certificate is still one of a node.
+    /// An agent is no member, and must not use up the numbers of a member's batches.
     fn check_name(&self, caller: &Caller, from: ReplicaId) -> Result<(), Refused> {
         let view = self.members.replica.view();
         let member = view.member(from);
@@ -154,11 +156,12 @@ impl Gate {
         Err((RefusalKind::Name, Status::permission_denied(why)))
     }
 
-    /// While this node knows of a leader that lives, only members speak for the log: the owner of any
-    /// other certificate, that of a node that was removed for example, could put entries into it.
+    /// Accepts Raft calls only from members while this node knows a live leader. Otherwise the
+    /// owner of any other certificate, such as a removed node, could append entries.
     ///
-    /// Without a leader, this node may have missed how the members changed, and must listen. So must one that
-    /// catches up: its log names the first members before the leader that sends it.
+    /// Without a leader, this node may have missed membership changes, and must accept the call.
+    /// The current leader is always accepted, because the log of a node that catches up may not
+    /// name that leader yet.
     fn check_replica(&self, caller: &Caller, from: ReplicaId) -> Result<(), Refused> {
         let (view, lease) = (self.members.replica.view(), self.members.replica.timing.lease);
         let leads = view.leader() == Some(view.id());
@@ -223,10 +226,10 @@ const AGENTS: [&str; 3] = [pb::FORWARD.path, pb::READ.path, pb::STATUS.path];
 /// Calls of replicas about the log and its leader.
 const RAFT: &str = "/raftcached.peer.v1.Raft/";
 
-/// A member's addresses, a few dozen times.
+/// Room for the addresses of a few dozen members.
 const SMALL_LEN_MAX: usize = 64 * 1024;
 
-/// The largest item, its batch and an entry around it.
+/// Room for an entry with the largest item.
 const LARGE_LEN_MAX: usize = 1100 * 1024 * 1024;
 
 #[cfg(test)]

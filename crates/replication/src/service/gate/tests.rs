@@ -111,7 +111,7 @@ impl Under {
             net: World::real().net,
         };
         let http2 = self.endpoint().connect_with_connector_lazy(dial.clone());
-        // No server is there, so that a call cannot take the other way unseen.
+        // No server listens at this address, so that a call cannot fall back to HTTP/2 unnoticed.
         let nobody = Endpoint::from_static("http://127.0.0.1:1").connect_lazy();
         let own = OwnConnection { dial, patience: Duration::from_secs(5), http2: nobody };
         Ways { http2, own: Some(own) }
@@ -138,7 +138,7 @@ impl From<Channel> for Ways {
     }
 }
 
-/// Connects with TLS and whatever certificate it has.
+/// Connects with TLS and an arbitrary certificate.
 #[derive(Clone)]
 struct Presenting(SocketAddr, Arc<rustls::ClientConfig>);
 
@@ -241,7 +241,8 @@ fn headers(request: tonic::Request<()>) -> HeaderMap {
     request.into_parts().0.into_headers()
 }
 
-/// Invariant 6. Method: every call of the contract by everybody who must not even get a connection.
+/// Invariant 6. Method: every call of the contract by each kind of caller that must not even get a
+/// connection.
 #[tokio::test]
 async fn no_stranger_gets_through() {
     let (ca, other_ca) = (TestCa::new(), TestCa::new());
@@ -251,7 +252,7 @@ async fn no_stranger_gets_through() {
     let presenting = |config| {
         Ways::from(under.endpoint().connect_with_connector_lazy(Presenting(under.address, config)))
     };
-    // They all trust the node: it is the node that must refuse them.
+    // All callers trust the node, so that any refusal comes from the node.
     let with = |files| presenting(client_with(&good, &files));
     let mut nameless = (*good.client()).clone();
     nameless.client_auth_cert_resolver = Arc::new(NoCertificate);
@@ -344,7 +345,6 @@ impl rustls::client::ResolvesClientCert for NoCertificate {
     }
 }
 
-/// Without TLS there is still the envelope.
 #[tokio::test]
 async fn without_tls_a_call_still_needs_its_envelope() {
     let under = Under::start(None).await;
@@ -465,7 +465,7 @@ async fn silent_connections_keep_nobody_out() {
     drop(silent);
 }
 
-/// An entry of a newer program must stop this one, because it may not be left out.
+/// An entry of a newer version must stop the node, because no entry may be skipped.
 #[tokio::test]
 async fn an_entry_of_unknown_type_stops_the_node() {
     let under = Under::start(None).await;
