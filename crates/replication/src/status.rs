@@ -21,7 +21,7 @@ pub(crate) use own::Reporter;
 /// The cluster as one node sees it, gathered from every member that answered in time.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterStatus {
-    /// One line for a person: what is wrong, or that nothing is.
+    /// A one-line summary of the cluster's health, for an operator.
     pub verdict: String,
     /// Further hints for an operator, with what to do: a sentence or two each.
     #[serde(default)]
@@ -48,27 +48,27 @@ pub struct NodeStatus {
     pub id: String,
     /// `leader`, `follower`, `learner`, `candidate`, `joining` or `down`.
     pub state: String,
-    /// Whether it votes; a learner does not yet.
+    /// Whether the node votes; a learner does not.
     #[serde(default)]
     pub voter: bool,
     /// The version of the program; empty when the node is down.
     pub version: String,
-    /// Where clients connect.
+    /// The address for clients.
     pub client: String,
-    /// Where peers connect.
+    /// The address for peers.
     pub peer: String,
-    /// Where the admin HTTP listens.
+    /// The address of the admin HTTP server.
     pub admin: String,
-    /// Items held, expired ones that wait for their reclaim included.
+    /// Items held, including expired items that are not reclaimed yet.
     pub items: u64,
     /// Bytes of item memory, as accounted.
     pub bytes: u64,
     /// Whether the node answers clients.
     pub serving: bool,
-    /// Whether its disk has no room for more log than it has begun.
+    /// Whether the node's disk has no room for another log segment.
     #[serde(default)]
     pub disk_full: bool,
-    /// Bytes of item memory that it may take.
+    /// The memory limit for items, in bytes.
     #[serde(default)]
     pub memory_limit: u64,
     /// Figures of the node's clients.
@@ -76,7 +76,8 @@ pub struct NodeStatus {
     pub clients: ClientFigures,
 }
 
-/// The clients of one node. All but the connections only grow, until a restart or `stats reset`.
+/// The clients of one node. All figures except `connections` only grow, until a restart or
+/// `stats reset`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientFigures {
     /// Open connections.
@@ -100,7 +101,7 @@ pub struct ShardStatus {
     pub leader: Option<String>,
     /// Log index up to which entries are committed.
     pub commit: u64,
-    /// Milliseconds without a leader before this one; 0 if it was the first.
+    /// Milliseconds without a leader before the current leader; 0 for the first leader.
     #[serde(default)]
     pub gap_ms: u64,
     /// Every replica that answered, ordered by node name.

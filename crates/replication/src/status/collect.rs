@@ -1,4 +1,4 @@
-//! Gathers what the members say into one status.
+//! Combines the members' replies into one status.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +54,7 @@ impl Reporter {
         unreachable.collect()
     }
 
-    /// All members, this node among them, each with what it says of itself.
+    /// Asks all members, this node among them, for their status.
     pub(crate) async fn ask_members(&self) -> Vec<MemberStatus> {
         let (view, identity) = (self.members.replica.view(), self.members.identity());
         let voters = view.voters();
@@ -89,7 +89,8 @@ impl Reporter {
         let channels = &self.members.replica.channels;
         match channels.status(peer).await {
             Ok(reply) if reply.id == peer.id => Heard::Status(Box::new(reply)),
-            // Another replica is there. Of the same node: then this one has ended.
+            // Another replica has the address. If it has the same name, the expected replica has
+            // ended.
             Err(status) if status.code() == tonic::Code::NotFound => {
                 let Member { name, peer: address, .. } = &peer.member;
                 let reply = channels.hello(address, Some(name)).await;
@@ -204,7 +205,7 @@ fn node_status(answer: &MemberStatus, leader: Option<ReplicaId>, quorum: bool) -
         admin: answer.member.admin.clone(),
         items: said.items,
         bytes: said.bytes,
-        // Without a quorum it answers with errors.
+        // Without a quorum the node answers with errors.
         serving: said.serving && quorum,
         disk_full: said.short_of_space,
         memory_limit: said.memory_limit,

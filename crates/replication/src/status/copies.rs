@@ -7,8 +7,8 @@ use crate::status::Reporter;
 use crate::status::heard::MemberStatus;
 
 impl Reporter {
-    /// The log entry after which this replica's items are not those of its cluster any more, by what the
-    /// members have just said; none as far as anybody can tell.
+    /// The log index at which this replica differs from its cluster, according to the replies in
+    /// `members`; `None` if no divergence is evident.
     pub(crate) fn differs(&self, members: &[MemberStatus]) -> Option<u64> {
         let view = self.members.replica.view();
         let voters = members.iter().filter(|member| member.voter);
@@ -18,8 +18,8 @@ impl Reporter {
     }
 }
 
-/// Replica `id` is wrong if a majority of all `voters` has other items. Without one for either side, the
-/// leader is right.
+/// Replica `id` is wrong if a majority of all `voters` has other items. Without a majority for
+/// either side, the leader is right.
 fn differs(
     said: &[(ReplicaId, &pb::StatusReply)],
     voters: usize,
@@ -27,7 +27,7 @@ fn differs(
     leader: Option<ReplicaId>,
 ) -> Option<u64> {
     let (_, own) = said.iter().find(|(of, _)| *of == id)?;
-    // Another version may see the same items in another way.
+    // Another version may compute another digest for the same items.
     let others = said.iter().filter(|(of, other)| *of != id && is_like(own, other));
     let (mut alike, mut differing) = (1, Vec::new());
     for (of, other) in others {
@@ -48,7 +48,7 @@ fn is_like(own: &pb::StatusReply, other: &pb::StatusReply) -> bool {
     (&own.version, own.state_version) == (&other.version, other.state_version)
 }
 
-/// The last log entry for which both have a digest, and the other's if it is not the same.
+/// The last index for which both replies have a digest, and the digest of `other` if it differs.
 fn compare(own: &pb::StatusReply, other: &pb::StatusReply) -> Option<(u64, Option<u64>)> {
     own.digests.iter().rev().find_map(|mine| {
         let theirs = other.digests.iter().find(|theirs| theirs.index == mine.index)?;
@@ -60,7 +60,8 @@ fn compare(own: &pb::StatusReply, other: &pb::StatusReply) -> Option<(u64, Optio
 mod tests {
     use super::*;
 
-    /// The digests of replicas 1, 2 and so on after entry 7; 0: silent.
+    /// The replicas that must stop, given the digests of replicas 1, 2 and so on after entry 7; 0
+    /// stands for no reply.
     fn wrong(digests: &[u64], leader: Option<ReplicaId>) -> Vec<ReplicaId> {
         let reply = |digest| pb::StatusReply {
             digests: vec![pb::DigestAt { index: 6, digest: 6 }, pb::DigestAt { index: 7, digest }],

@@ -5,7 +5,7 @@ use engine::Settings;
 use crate::pb;
 use crate::peer::member::{Member, ReplicaId};
 
-/// A member and what it said, if it did.
+/// A member and its reply, if any.
 pub(crate) struct MemberStatus {
     pub(crate) id: ReplicaId,
     pub(crate) member: Member,
@@ -15,13 +15,12 @@ pub(crate) struct MemberStatus {
 
 /// The reply from a member's address.
 pub(super) enum Heard {
-    /// Its own words.
+    /// The member's own report.
     Status(Box<pb::StatusReply>),
-    /// A newer replica of that name answers: what this one held in memory is lost.
+    /// A newer replica of that name answers, so this member's memory is lost.
     Replaced,
     /// There was no reply.
     Unreachable {
-        /// The reason.
         why: String,
         /// The other machine says that no node runs there.
         is_gone: bool,
@@ -44,12 +43,11 @@ impl MemberStatus {
         }
     }
 
-    /// Whether it lives, and this node cannot reach it.
+    /// Whether the member is alive but unreachable from this node.
     pub(super) fn lives_unreached(&self) -> bool {
         matches!(self.said, Heard::Unreachable { lives: true, .. })
     }
 
-    /// Whether it is there.
     pub(crate) fn is_alive(&self) -> bool {
         self.said().is_some() || self.lives_unreached()
     }

@@ -19,28 +19,28 @@ use crate::status::{ClusterStatus, Reporter};
 /// The map of the keys, and the move that is under way.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeysStatus {
-    /// In the order in which they joined.
+    /// The clusters, in the order in which they joined.
     pub clusters: Vec<HolderStatus>,
-    /// `None` if no keys move.
+    /// The move that is under way, if any.
     pub moving: Option<MoveStatus>,
 }
 
 /// One of the clusters that share the keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HolderStatus {
-    /// The peer addresses of its nodes.
+    /// The peer addresses of the cluster's nodes.
     pub peers: Vec<String>,
-    /// Whether the node that was asked belongs to it.
+    /// Whether the node that was asked belongs to this cluster.
     pub is_own: bool,
-    /// Its share of all keys, in millionths.
+    /// The cluster's share of all keys, in millionths.
     pub share_ppm: u64,
     /// Items held.
     pub items: u64,
     /// Bytes of item memory, as accounted.
     pub bytes: u64,
-    /// Bytes of item memory that it may take.
+    /// The memory limit for items, in bytes.
     pub memory_limit: u64,
-    /// The reason why it does not serve its keys.
+    /// The reason why the cluster does not serve its keys.
     pub problem: Option<String>,
 }
 
@@ -77,7 +77,7 @@ impl std::fmt::Display for MoveStatus {
 pub(super) struct MoveFacts {
     /// The reason why this leader cannot give the next slice away.
     pub(super) obstacle: Mutex<Option<&'static str>>,
-    /// When each agent last called that cannot follow a map.
+    /// The time of the last call of each agent that cannot follow a map.
     old_agents: Mutex<BTreeMap<IpAddr, Instant>>,
     /// The connections on which the clusters of the map are asked.
     channels: OnceLock<Channels>,
@@ -190,12 +190,12 @@ impl ClusterStatus {
     }
 }
 
-/// So many millionths of `all`.
+/// Returns `ppm` millionths of `all`.
 pub(crate) fn part_of(all: u64, ppm: u64) -> u64 {
     u64::try_from(u128::from(all) * u128::from(ppm) / u128::from(ALL_PPM)).unwrap_or(all)
 }
 
-/// Millionths, for people.
+/// Formats millionths as a percentage.
 pub fn percent(ppm: u64) -> String {
     format!("{:.1} %", ppm as f64 * 100.0 / ALL_PPM as f64)
 }

@@ -1,7 +1,7 @@
-//! The limits that follow from the options of all voters, and what to say when these differ.
+//! The limits that follow from the options of all voters, and warnings when the options differ.
 //!
-//! The same limits hold under every leader: one that was started without `-m` must not evict what
-//! fits into the memory that the others were given.
+//! The same limits hold under every leader: a leader that was started without `-m` must not evict
+//! items that fit into the memory that the others were given.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,8 @@ impl Reporter {
         let voters = members.iter().filter(|member| member.voter);
         let mut options: Vec<_> = voters.map(MemberStatus::started_with).collect();
         if options.len().is_multiple_of(2) && self.members.replica.reader.stats().items != 0 {
-            // A node without a data directory gives up its vote when it stops, and comes back.
+            // An even number suggests an absent voter: a node without a data directory gives up its
+            // vote when it stops, and comes back.
             options.push(None);
         }
         agree(self.members.replica.reader.settings(), &options)
@@ -99,7 +100,7 @@ mod tests {
     const LARGE: Settings = started(256, true, 2048);
     const SMALL: Settings = started(64, true, 1024);
 
-    /// 36,000 sessions became 12,614 when a node led that had been started without `-m`.
+    /// A leader that was started without `-m` must not make the cluster evict items.
     #[test]
     fn limits_fall_only_when_all_voters_have_the_lower_ones() {
         let strict = started(64, false, 1024);

@@ -15,19 +15,19 @@ use crate::status::ClientFigures;
 use crate::status::keys::MoveFacts;
 use crate::status::upgrade::UpgradeStep;
 
-/// Knows how this node is, and asks the others how they are.
+/// Reports this node's status, and asks the other members for theirs.
 pub(crate) struct Reporter {
     pub(crate) members: Arc<Members>,
     /// This node's options.
     pub(super) started_with: Settings,
-    /// How many nodes its option `--join` names.
+    /// How many nodes the option `--join` names.
     pub(super) named: usize,
     /// The next step of an upgrade, by the last replies of the members.
     pub(super) upgrade: Mutex<Option<UpgradeStep>>,
     pub(super) moves: MoveFacts,
     /// Whether this replica has caught up and answers clients.
     serving: AtomicBool,
-    /// Counts the clients of this node, because this crate does not know them.
+    /// A callback that counts the clients of this node, because this crate does not know them.
     pub(crate) clients: OnceLock<Box<dyn Fn() -> ClientFigures + Send + Sync>>,
 }
 

@@ -7,7 +7,7 @@ use tokio::time::sleep;
 
 use crate::status::Reporter;
 
-/// Logs the verdict each time it changes while there is no quorum, and when there is one again.
+/// Logs the verdict each time it changes while there is no quorum, and when the quorum is back.
 pub(crate) async fn report_isolation(reporter: Arc<Reporter>) {
     let members = &reporter.members;
     let mut said = String::new();
@@ -20,7 +20,7 @@ pub(crate) async fn report_isolation(reporter: Arc<Reporter>) {
             }
             continue;
         }
-        // A node without a cluster says what it waits for by itself.
+        // A node without a cluster logs its reason in `Waiting::explain` instead.
         let status = reporter.gather().await;
         let verdict = status.verdict;
         if !status.quorum && verdict != said && members.waiting.reason().is_empty() {

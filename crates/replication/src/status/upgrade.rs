@@ -29,7 +29,7 @@ impl fmt::Display for UpgradeStep {
 }
 
 impl UpgradeStep {
-    /// For `status`.
+    /// The note that `status` shows for this step.
     pub(crate) fn note(&self) -> String {
         format!(
             "The upgrade is not finished: {self}. Until then, commands that only the new version \
@@ -59,14 +59,14 @@ impl UpgradeStep {
 }
 
 impl MemberStatus {
-    /// The newest state version that it reads; `None` if it does not respond.
+    /// The newest state version that the member reads; `None` if it does not respond.
     fn state_version(&self) -> Option<u8> {
         self.said().map(|said| version_from(said.state_version))
     }
 }
 
 impl Reporter {
-    /// Notes what the members can read.
+    /// Updates the next upgrade step from the members' state versions.
     pub(super) fn note_versions(&self, members: &[MemberStatus]) {
         *self.upgrade.lock() =
             UpgradeStep::next(self.members.replica.reader.state_version(), members);

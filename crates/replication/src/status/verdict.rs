@@ -1,4 +1,4 @@
-//! One line for a person: how the cluster is, and what to do if it does not go on by itself.
+//! The one-line summary of the cluster's health, with advice if the operator has to act.
 
 use std::net::IpAddr;
 
@@ -22,7 +22,7 @@ fn with_quorum(answers: &[MemberStatus], here: &Members, can_lose: usize) -> Str
     let is_full = |answer: &MemberStatus| answer.said().is_some_and(|said| said.short_of_space);
     let full = names(answers, is_full);
     let full_voters = answers.iter().filter(|answer| answer.voter && is_full(answer)).count();
-    // The leader's word, or what will be it in a moment.
+    // The leader refuses writes already, or is about to.
     let closed =
         here.replica.signals.disk_space.is_closed() || voters - full_voters < majority(voters);
     if closed {
@@ -59,10 +59,10 @@ fn without_quorum(answers: &[MemberStatus], here: &Members) -> String {
         return "NO QUORUM: no leader is elected yet".to_owned();
     }
     let voters = answers.iter().filter(|answer| answer.voter);
-    // A learner that was being taken in when the majority went holds nothing to go on with.
+    // Only voters count, because a learner that was still joining has no state to recover from.
     let left = voters.clone().filter(|answer| answer.said().is_some());
     let count = voters.clone().count();
-    // Their leader has just died. There is nothing to recover from.
+    // A quorum is alive and its leader has just died, so no recovery is needed.
     if majority(count) <= left.clone().count() {
         let is = is(&down);
         return format!(
@@ -96,7 +96,7 @@ fn without_quorum(answers: &[MemberStatus], here: &Members) -> String {
     )
 }
 
-/// The command that begins again with what `survivor` holds.
+/// The command that recovers the cluster from `survivor`.
 fn recover(survivor: &MemberStatus, here: &Members) -> String {
     let Member { name, admin, .. } = &survivor.member;
     let place = if survivor.id != here.identity().id && is_loopback(admin) {
@@ -116,7 +116,6 @@ fn is(names: &str) -> &'static str {
     if names.contains(", ") { "are" } else { "is" }
 }
 
-/// Whether an address means another machine on each machine.
 fn is_loopback(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');

@@ -9,25 +9,25 @@ use crate::status::Reporter;
 pub struct View {
     /// The replica's id.
     pub replica: u64,
-    /// Its term.
+    /// The replica's current term.
     pub term: u64,
-    /// Whether it leads in that term.
+    /// Whether the replica leads in `term`.
     pub leads: bool,
-    /// The leader it knows of.
+    /// The leader that the replica knows of.
     pub leader: Option<u64>,
-    /// The last entry of its log.
+    /// The index of the last entry in the log.
     pub last_index: u64,
-    /// The last entry that it knew to be committed in that term.
+    /// The last index that the replica knew to be committed in `term`.
     pub committed: u64,
-    /// The last entry it has applied.
+    /// The index of the last applied entry.
     pub applied: u64,
     /// Index and digest of the state after each of the last entries applied, oldest first.
     pub digests: Vec<(u64, u64)>,
-    /// Replicas that vote, in the last membership it has in its log.
+    /// The voters of the last membership in the replica's log.
     pub voters: BTreeSet<u64>,
-    /// Whether that membership is committed, has one set of voters, and no learners.
+    /// Whether the last membership is committed, has one set of voters, and no learners.
     pub settled: bool,
-    /// Whether it answers clients.
+    /// Whether the replica answers clients.
     pub serving: bool,
 }
 
