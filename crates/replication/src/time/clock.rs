@@ -1,13 +1,13 @@
-//! Cluster time: what the leader stamps, and what followers follow.
+//! Cluster time: the leader stamps entries with it, and followers adopt it.
 //!
-//! Cluster time starts from the first leader's wall clock and then runs on monotonic clocks alone, so that a
-//! wall clock that jumps neither expires nor resurrects anything. The leader lets it drift towards
-//! its wall clock by at most `SLEW_MS_PER_S`.
+//! Cluster time starts from the first leader's wall clock and then runs on monotonic clocks alone,
+//! so that a wall clock that jumps neither expires nor resurrects anything. The leader lets it
+//! drift towards its wall clock by at most `SLEW_MS_PER_S`.
 //!
-//! A node that starts knows only its wall clock, which may be wrong, and what it has applied. It
-//! takes a leader's word for the time as soon as it hears one. A leader that never heard one sets the
-//! time by the earliest clock of those who voted, leaving out those that show a time before what was
-//! applied: so one clock that is wrong neither expires nor resurrects anything.
+//! A starting node knows only its wall clock, which may be wrong, and the stamps that it has
+//! applied. The node adopts the time of the first leader that it hears. A leader that has never
+//! heard another leader takes the earliest clock among its voters, ignoring clocks that are before
+//! the last applied stamp. So one wrong clock neither expires nor resurrects an item.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -22,7 +22,8 @@ use crate::env::world::WallClock;
 pub(crate) struct ClusterClock {
     started: Instant,
     wall: WallClock,
-    /// Cluster time minus the time since `started`, in milliseconds; `UNSET` as long as no node has sent it.
+    /// Cluster time minus the time since `started`, in milliseconds; `UNSET` as long as no node has
+    /// sent it.
     offset_ms: AtomicI64,
     /// When the clock last went backwards, in milliseconds since `started`.
     back_at_ms: AtomicI64,
@@ -45,18 +46,17 @@ impl ClusterClock {
         }
     }
 
-    /// Cluster time now. Before a leader has set it, it is that of the earliest clock, or the newest stamp
-    /// that was applied, if this is later.
+    /// Cluster time now. Until a leader has set the time, this is the guess of `guess_ms`.
     pub(crate) fn now(&self) -> UnixMillis {
         self.known().unwrap_or_else(|| unix(self.guess_ms()))
     }
 
-    /// Cluster time now for others to follow; 0, which says nothing, while it is a guess.
+    /// Cluster time to send to peers; 0, meaning unknown, while the time is only a guess.
     pub(crate) fn say(&self) -> UnixMillis {
         self.known().unwrap_or(UnixMillis(0))
     }
 
-    /// For a candidate: cluster time, or the wall clock's while that is a guess.
+    /// The time to send to a candidate: cluster time if it is known, or else the wall clock.
     pub(crate) fn as_voter(&self) -> UnixMillis {
         self.known().unwrap_or_else(|| unix(self.wall_ms()))
     }
@@ -67,8 +67,8 @@ impl ClusterClock {
         (offset != UNSET).then(|| unix(self.elapsed_ms() + offset))
     }
 
-    /// Takes over the time that the leader has just said, forwards at once and backwards by a
-    /// millisecond now and then: a message may have been long on its way, and many at once.
+    /// Adopts the leader's time: forwards at once, but backwards only by `BACK_MS` every
+    /// `BACK_EVERY_MS`, because messages may be delayed and then arrive in a burst.
     pub(crate) fn follow(&self, leader: UnixMillis) {
         if leader.0 == 0 {
             return;
@@ -83,7 +83,7 @@ impl ClusterClock {
         }
     }
 
-    /// Takes note of the clock of a voter, which counts until a leader speaks.
+    /// Notes a voter's clock, which counts until a leader has set the time.
     pub(crate) fn hear_voter(&self, voter: UnixMillis) {
         if voter.0 != 0 {
             let mut voters = self.voters_ms.lock();
@@ -94,7 +94,7 @@ impl ClusterClock {
         }
     }
 
-    /// The earliest clock that can be right; what was applied if none can.
+    /// The earliest clock that is not before the last applied stamp, or else that stamp.
     fn guess_ms(&self) -> i64 {
         let (applied, elapsed) = (self.applied_ms.load(Ordering::Relaxed), self.elapsed_ms());
         let voters = self.voters_ms.lock();
@@ -103,7 +103,7 @@ impl ClusterClock {
         clocks.min().unwrap_or(applied)
     }
 
-    /// Never behind an entry that was applied.
+    /// Advances the clock to the stamp of an applied entry, if the clock is behind.
     pub(crate) fn at_least(&self, applied: UnixMillis) {
         match self.known() {
             None => {
@@ -114,8 +114,8 @@ impl ClusterClock {
         }
     }
 
-    /// Makes a guess the cluster's time; a leader calls it that has applied all that was committed
-    /// before it came to lead.
+    /// Makes the guess the cluster time. A leader calls this once it has applied all entries of
+    /// earlier terms.
     pub(crate) fn settle(&self) {
         if self.known().is_none() {
             self.follow(self.now());
@@ -127,7 +127,7 @@ impl ClusterClock {
         ms(self.now()) - self.wall_ms()
     }
 
-    /// Goes on with the time of a cluster that was so far ahead of this wall clock.
+    /// Resumes the time of a recovered cluster, which was `ahead_ms` ahead of this wall clock.
     pub(crate) fn resume(&self, ahead_ms: i64) {
         self.follow(unix(self.wall_ms().saturating_add(ahead_ms)));
     }
@@ -158,15 +158,15 @@ fn unix(ms: i64) -> UnixMillis {
 }
 
 const UNSET: i64 = i64::MIN;
-/// More than vote in a cluster.
+/// More than the voters of a cluster.
 const VOTERS_HEARD: usize = 16;
 
 /// A tenth of a percent: an hour of error takes six weeks, and no deadline moves visibly.
 const SLEW_MS_PER_S: i64 = 1;
 
-/// How a follower's clock that is ahead comes back.
+/// The step by which a follower's clock goes back when it is ahead.
 const BACK_MS: i64 = 1;
-/// Enough for a clock that is two percent fast, which none is.
+/// This rate corrects a clock that is two percent fast, which is more than real clocks drift.
 const BACK_EVERY_MS: i64 = 50;
 
 #[cfg(test)]
@@ -185,7 +185,7 @@ mod tests {
         assert!(clock.now().0 >= 5_000_000);
     }
 
-    /// All that a leader had said to a node that was cut off arrived when it was deposed.
+    /// When a partition heals, all delayed messages of a deposed leader arrive at once:
     /// `crates/sim/regressions/2687-clock-goes-back.toml`.
     #[tokio::test(start_paused = true)]
     async fn goes_back_by_a_millisecond_however_many_old_messages_arrive() {
@@ -201,8 +201,7 @@ mod tests {
         assert_eq!(clock.now().0, 1_002_049, "one that is fast comes back");
     }
 
-    /// A node with a wrong clock that starts would move time for all when it comes to lead.
-    /// Found by the simulation.
+    /// Otherwise, a node that starts with a wrong clock would shift cluster time once it leads.
     #[test]
     fn a_wrong_wall_clock_is_forgotten_when_a_leader_speaks() {
         let clock = ClusterClock::new(std::sync::Arc::new(|| 9_000_000));
@@ -213,7 +212,7 @@ mod tests {
         assert!((1_000_500..1_010_000).contains(&now), "{now}");
     }
 
-    /// Found by the simulation: all power lost, and the node whose clock was wrong came to lead.
+    /// After all nodes have lost power, the node with the wrong clock may be elected.
     #[test]
     fn a_wrong_wall_clock_does_not_count_beside_a_voters() {
         let clock = ClusterClock::new(std::sync::Arc::new(|| 9_000_000));
@@ -239,7 +238,7 @@ mod tests {
         assert!((9_000_000..9_010_000).contains(&now), "{now}");
     }
 
-    /// There is no other node whose clock could be right. Found by the simulation.
+    /// A survivor has no other node whose clock could correct its own.
     #[test]
     fn a_recovered_cluster_keeps_its_time_beside_a_wrong_clock() {
         let wall = || ClusterClock::new(std::sync::Arc::new(|| 9_000_000));

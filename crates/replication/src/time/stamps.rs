@@ -1,10 +1,9 @@
 //! Cluster time for reads, while batches are stamped and not applied yet.
 //!
-//! A batch takes effect at the time of its stamp, but can be seen only when it is applied, which
-//! takes as long as a quorum is out of reach. A read that was judged at a later time in between
-//! would find an item gone whose life a batch prolongs that is already on its way: gone, and then
-//! there again. So a read is judged at the oldest stamp that is not applied, or, where that would
-//! be long ago, it waits. Found by the simulation.
+//! A batch takes effect at the time of its stamp, but is visible only once it is applied, which
+//! needs a quorum. A read at a later time could find an item expired whose deadline a pending batch
+//! extends, and the item would then reappear. So a read uses the oldest stamp that is not applied
+//! yet, and waits if that stamp is too old.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,10 +19,10 @@ use crate::time::clock::ClusterClock;
 /// The stamps that this node has given as a leader.
 pub(crate) struct Stamps {
     clock: Arc<ClusterClock>,
-    /// The time of the oldest that is pending, in milliseconds, or a little less; `NONE` if none is.
+    /// The oldest pending stamp in milliseconds, or slightly less; `NONE` if no stamp is pending.
     oldest: AtomicU64,
     pending: Mutex<Pending>,
-    /// One is not pending any more.
+    /// Notified when a stamp is no longer pending.
     changed: Notify,
 }
 
@@ -34,7 +33,7 @@ struct Pending {
     given: u64,
 }
 
-/// Pending until it is dropped.
+/// The time of one batch, which is pending until this value is dropped.
 pub(crate) struct Stamp {
     stamps: Arc<Stamps>,
     key: (UnixMillis, u64),
@@ -50,16 +49,16 @@ impl Stamps {
         }
     }
 
-    /// The time at which a read may be judged that sees everything applied before this call; none
-    /// if that would be too long ago.
+    /// The time at which a read judges expiry: now, or the oldest pending stamp. The read must see
+    /// all entries applied before this call. `None` if the stamp is older than `AGE_MAX_MS`.
     pub(crate) fn read_time(&self) -> Option<UnixMillis> {
-        // In this order: see `stamp`.
+        // The clock must be read before `oldest`: see `stamp`.
         let now = self.clock.now();
         let oldest = self.oldest.load(Ordering::SeqCst);
         (now.0 <= oldest.saturating_add(AGE_MAX_MS)).then_some(now.min(UnixMillis(oldest)))
     }
 
-    /// The same; it waits for what would be too long ago.
+    /// As [`Stamps::read_time`], but waits for pending stamps that are too old.
     pub(crate) async fn settled_time(&self) -> UnixMillis {
         if let Some(at) = self.read_time() {
             return at;
@@ -69,7 +68,7 @@ impl Stamps {
         at
     }
 
-    /// Waits until everything that was stamped before `at` is applied, or has come to nothing.
+    /// Waits until every batch stamped before `at` is applied or has failed.
     async fn passed(&self, at: UnixMillis) {
         loop {
             let changed = self.changed.notified();
@@ -83,11 +82,12 @@ impl Stamps {
         }
     }
 
-    /// The time of a batch: cluster time now.
+    /// Stamps a batch with the current cluster time.
     pub(crate) fn stamp(self: &Arc<Self>) -> Stamp {
         let mut pending = self.pending.lock();
         if pending.stamps.is_empty() && !Canary::PendingStampIgnored.is_planted() {
-            // Before the clock is read: a reader that does not see this has read the clock earlier.
+            // `oldest` is stored before the stamp is taken, so that a reader that misses the store
+            // has read the clock earlier than the stamp.
             self.oldest.store(self.clock.now().0, Ordering::SeqCst);
         }
         pending.given += 1;
@@ -115,8 +115,9 @@ impl Drop for Stamp {
 }
 
 const NONE: u64 = u64::MAX;
-/// Longer than a batch takes on disks that need 100 ms for a sync. An item may be seen for that long after
-/// its deadline; memcached's own clock has steps of a second.
+/// The age up to which reads use a pending stamp: longer than a batch takes on disks that need 100
+/// ms for a sync. An item may be seen for that long after its deadline; memcached's own clock has
+/// steps of a second.
 const AGE_MAX_MS: u64 = 500;
 
 #[cfg(test)]

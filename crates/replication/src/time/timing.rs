@@ -1,16 +1,16 @@
-//! How long things may take, all on monotonic clocks.
+//! Periods and timeouts, all on monotonic clocks.
 //!
-//! An operator sets the heartbeat and the election timeouts. Every other period that is compared with a
-//! heartbeat or with a round trip follows from them here, so that a cluster whose nodes are far apart
-//! needs one option.
+//! An operator sets the heartbeat and the election timeouts. Every other period that is compared
+//! with a heartbeat or with a round trip follows from them here, so that a cluster whose nodes are
+//! far apart needs one option.
 
 use std::time::Duration;
 
-/// The periods that an operator sets, and those that follow from them. The heartbeat is shorter than the
-/// shortest election timeout, this than the lease, and the lease than the budget.
+/// The periods that an operator sets, and those that follow from them. In rising order:
+/// `heartbeat`, `election_timeout_min`, `lease`, `budget`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
-    /// Between two heartbeats.
+    /// The interval between two heartbeats.
     pub heartbeat: Duration,
     /// The shortest election timeout.
     pub election_timeout_min: Duration,
@@ -26,8 +26,8 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// Between two heartbeats while no client asks for anything, under followers that grant `lease`. It is
-    /// shorter than that, so that none of them votes for another candidate meanwhile.
+    /// The heartbeat interval of an idle cluster whose followers grant `lease`. The interval is
+    /// shorter than the lease, so that no follower votes for another candidate meanwhile.
     pub(crate) fn quiet_heartbeat(&self, lease: Duration) -> Duration {
         (self.heartbeat * 7 / 2).min(lease * 9 / 10).max(self.heartbeat)
     }
@@ -37,18 +37,18 @@ impl Timing {
         self.at_least(100)
     }
 
-    /// A connection to a peer has to open within this time, and a sign of life to be answered.
+    /// The timeout for connecting to a peer, and for the answer to a keepalive ping.
     pub(crate) fn connection(&self) -> Duration {
         self.at_least(500)
     }
 
-    /// A question to one peer, to connect included. Nothing waits longer for a peer that is down.
+    /// The timeout of a simple call to one peer, including the time to connect.
     pub(crate) fn question(&self) -> Duration {
         self.at_least(300)
     }
 
-    /// A call to a member that has been silent. A node that has come back listens for three times as
-    /// long before it begins a cluster of its own.
+    /// The timeout of a call to a silent member. A node that has come back listens for three times
+    /// as long before it begins a cluster of its own.
     pub(crate) fn call_back(&self) -> Duration {
         self.at_least(170)
     }
@@ -63,47 +63,47 @@ impl Timing {
         self.at_least(1000)
     }
 
-    /// The leader's proof to a reader. A leader that is alive gives it in a millisecond, and a dead one
-    /// is replaced before this.
+    /// The timeout of a read barrier. A live leader answers in a millisecond, and a dead leader is
+    /// replaced within this time.
     pub(crate) fn proof(&self) -> Duration {
         self.at_least(500)
     }
 
-    /// How long writers wait for a follower that does not get on.
+    /// How long writers wait for a follower that lags behind.
     pub(crate) fn slow_follower(&self) -> Duration {
         self.at_least(500)
     }
 
-    /// A message that was on its way for so long has no effect: its sender has given it up, and a leader
-    /// that asked for a transfer may have its lease again.
+    /// A message that was on its way for so long has no effect: its sender has given it up, and a
+    /// leader that asked for a transfer may have its lease again.
     pub(crate) fn late(&self) -> Duration {
         self.at_least(300)
     }
 
-    /// A vote, with the time that the disks of both sides take to keep it.
+    /// The timeout of a vote request, including the syncs on both sides.
     pub(crate) fn vote(&self) -> Duration {
         self.at_least(1000)
     }
 
-    /// A planned change of the leader, and how long the old one has no lease. The request may arrive late,
-    /// and the votes that follow from it as well; then a lease passes that ended with them.
+    /// The timeout of a transfer, during which the old leader has no lease. It covers a late
+    /// transfer request, the late vote requests that follow, and one lease after them.
     pub(crate) fn transfer(&self) -> Duration {
         self.at_least(1000).max((2 * self.late()).saturating_add(self.lease))
     }
 
-    /// A request that makes the leader ask others in turn, such as to join.
+    /// The timeout of a request that makes the leader ask others in turn, such as to join.
     pub(crate) fn errand(&self) -> Duration {
         self.at_least(2000).max(self.transfer())
     }
 
-    /// A leader without a quorum goes on calling for this long: the others may have stood still for a
-    /// moment.
+    /// A leader without a quorum goes on sending heartbeats for this long, because its followers
+    /// may only have stalled.
     pub(crate) fn quorum_lost(&self) -> Duration {
         self.at_least(500).max(self.lease)
     }
 
-    /// The period in milliseconds, or some heartbeats where those are slow: the operator says so of
-    /// distant machines.
+    /// Returns `ms` milliseconds, or four heartbeat intervals if that is longer. Operators set a
+    /// long interval for distant machines.
     fn at_least(&self, ms: u64) -> Duration {
         Duration::from_millis(ms).max(self.heartbeat * 4)
     }
