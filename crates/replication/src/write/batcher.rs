@@ -1,12 +1,12 @@
 //! Commands of all connections of this node, gathered into batches.
 //!
 //! A batch is full at `BATCH_COMMANDS_MAX` commands or `BATCH_BYTES_MAX` bytes, or when to apply it
-//! copies or returns `BATCH_COST_MAX` bytes of items: all clients wait for that, on all nodes. At most one such
-//! batch waits. A client that has sent hundreds of expensive commands waits for its turn, and the
-//! commands of other clients go between them.
+//! copies or returns `BATCH_COST_MAX` bytes of items: all clients wait for that, on all nodes. At
+//! most one such batch waits. A client that has sent hundreds of expensive commands waits for its
+//! turn, and the commands of other clients go between them.
 //!
-//! A batch that is not full waits for clients that are about to ask again (`env::pace`). A single client never
-//! waits.
+//! A batch that is not full waits for clients that are about to ask again (`env::pace`). A single
+//! client never waits.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -33,7 +33,8 @@ pub(crate) type BatchCell = Cell<Result<Answer, Unavailable>>;
 #[derive(Debug, Clone)]
 pub(crate) struct Answer {
     pub(crate) outcomes: SharedOutcomes,
-    /// Set if one of the outcomes is `Elsewhere`. So a command needs no copy for the case that its key moves.
+    /// The batch itself, if an outcome is `Elsewhere`, so that no command needs a copy in case its
+    /// key moves.
     pub(crate) returned: Option<Box<Returned>>,
 }
 
@@ -52,7 +53,7 @@ pub(crate) struct Batcher {
     room: Notify,
     /// Whether a batch that was given up may still take effect.
     unsettled: AtomicBool,
-    /// Whether a reader waits until no such batch can take effect.
+    /// Whether a reader waits until no batch that was given up can take effect.
     settling: AtomicBool,
     /// Notified when `unsettled` or `settling` changes.
     settled: Notify,
@@ -72,7 +73,7 @@ struct Queue {
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct UnderWay {
     pub(crate) batches: usize,
-    /// Bytes of items that they write anew or return.
+    /// Bytes of items that these batches rewrite or return.
     pub(crate) cost: u64,
 }
 
@@ -81,9 +82,9 @@ pub(crate) struct UnderWay {
 pub(crate) struct OpenBatch {
     pub(crate) builder: BatchBuilder,
     pub(crate) cell: Arc<BatchCell>,
-    /// Bytes of items that it writes anew or returns.
+    /// Bytes of items that the batch rewrites or returns.
     pub(crate) cost: u64,
-    /// When its first command came.
+    /// When the batch's first command arrived.
     pub(crate) born: Instant,
     shares: Shares<Result<Answer, Unavailable>>,
 }
@@ -108,19 +109,21 @@ impl Queue {
         costs.fold(0, u64::saturating_add)
     }
 
-    /// Lets the oldest batch leave now, or says until when it waits; `None`: for an answer.
+    /// Checks whether the oldest batch may leave now. The error is the time until which it is held;
+    /// `None` if it waits for an answer, or there is no batch.
     fn check(&mut self, under_way: UnderWay) -> Result<(), Option<Instant>> {
         let oldest = self.closed.front().or(self.open.as_ref()).ok_or(None)?;
         let (is_full, batches) = (oldest.is_full(), under_way.batches);
-        // Clients wait while it is applied, on all nodes; and after a failover, the cluster must still have the
-        // outcomes of all batches that are sent again.
+        // The cost in flight is limited, because clients on all nodes wait while a batch is
+        // applied, and because after a failover the cluster must still have the outcomes of all
+        // resent batches.
         if 0 < batches && BATCH_COST_MAX < oldest.cost.saturating_add(under_way.cost) {
             return Err(None);
         }
         if self.draining { Ok(()) } else { self.pace.check(batches, is_full).map_err(Some) }
     }
 
-    /// The oldest batch, also one that is held.
+    /// Takes the oldest batch, even if it is held.
     fn pop(&mut self) -> Option<OpenBatch> {
         if let Some(batch) = self.closed.pop_front() {
             self.closed_bytes -= batch.builder.body_len();
@@ -131,8 +134,8 @@ impl Queue {
 }
 
 impl Batcher {
-    /// Adds a command that writes `cost` bytes of an item anew, beside its own, or returns them; calls of one
-    /// task keep their order. The caller is a task of a runtime with one thread.
+    /// Queues a command. `cost` is the number of stored bytes that the command rewrites or returns.
+    /// Calls of one task keep their order. The caller must be a task of a single-threaded runtime.
     ///
     /// # Errors
     ///
@@ -182,7 +185,8 @@ impl Batcher {
         Ok(Proposal { cell, position, place: None })
     }
 
-    /// Where this thread finds the outcomes of `batch`, to which a command has just been added.
+    /// The cell in which this thread finds the outcomes of `batch`, to which a command has just
+    /// been added.
     fn share(self: &Arc<Self>, batch: &mut OpenBatch) -> Arc<BatchCell> {
         // A client that is alone needs neither a task nor a round.
         if batch.builder.command_count() == 1 {
@@ -225,12 +229,12 @@ impl Batcher {
         Ok(batch)
     }
 
-    /// A batch of `count` commands has been answered after this time.
+    /// Notes that a batch of `count` commands was answered after `took`.
     pub(crate) fn answered(&self, took: Duration, count: usize) {
         self.queue.lock().pace.answered(took, count);
     }
 
-    /// Waits until there is something to take. May return once too often.
+    /// Waits until a batch may be ready to take. May wake spuriously.
     pub(crate) async fn filled(&self) {
         self.filled.notified().await;
     }
@@ -253,7 +257,6 @@ impl Batcher {
         }
     }
 
-    /// Whether anything waits.
     pub(crate) fn is_empty(&self) -> bool {
         let queue = self.queue.lock();
         queue.open.is_none() && queue.closed.is_empty()
@@ -267,7 +270,8 @@ impl Batcher {
         self.settled.notify_waiters();
     }
 
-    /// Notes that a later batch was applied, after which no batch that was given up can take effect.
+    /// Notes that a later batch was applied, after which no batch that was given up can take
+    /// effect.
     pub(crate) fn settle(&self) {
         if self.unsettled.load(Ordering::Relaxed) {
             self.unsettled.store(false, Ordering::Release);
@@ -285,12 +289,13 @@ impl Batcher {
         self.unsettled.load(Ordering::Acquire)
     }
 
-    /// Reads when no batch that was given up can take effect any more. A client that reads an item after an
-    /// unknown outcome would otherwise see the old value first, and the new one later.
+    /// Reads when no batch that was given up can take effect any more. A client that reads an item
+    /// after an unknown outcome would otherwise see the old value first, and the new one later.
     ///
     /// # Errors
     ///
-    /// The errors of `read`, and [`Unavailable::NoQuorum`] if both together take longer than `budget`.
+    /// The errors of `read`, and [`Unavailable::NoQuorum`] if waiting and reading together take
+    /// longer than `budget`.
     pub(crate) async fn read<T>(
         self: &Arc<Self>,
         budget: Duration,
@@ -357,8 +362,8 @@ impl Proposal {
         Self { cell, position: 0, place: None }
     }
 
-    /// This command, which was sent to `others` as well. It is done if all have done it, and refused only if
-    /// all have refused it. The caller is a task.
+    /// Joins the proposals of one command to several clusters. The result is an outcome if all
+    /// agree, a refusal if all refuse, and otherwise unknown. The caller must be a task.
     pub(crate) fn with(self, others: Vec<Self>) -> Self {
         if others.is_empty() {
             return self;
@@ -401,12 +406,13 @@ impl Future for Proposal {
 
 const BATCH_COMMANDS_MAX: usize = 256;
 const BATCH_BYTES_MAX: usize = 256 * 1024;
-/// Copied in some milliseconds.
+/// This many bytes are copied in a few milliseconds.
 const BATCH_COST_MAX: u64 = 4 * 1024 * 1024;
-/// The cost of a command that returns an item, for an agent, which does not know the item's size: at most
-/// sixteen of them are answered together.
+/// The cost of a command that returns an item, for an agent, which does not know the item's size:
+/// at most sixteen such commands are answered together.
 pub(crate) const FETCH_COST: u64 = BATCH_COST_MAX / 16;
-/// A command that costs as much as hundreds of others.
+/// From this cost on, a command counts as expensive: it costs as much as hundreds of usual
+/// commands.
 const EXPENSIVE: u64 = 64 * 1024;
 
 /// Limit for closed batches in the queue, in bytes. One batch may exceed it.
@@ -422,7 +428,7 @@ mod tests {
         batcher.propose(&Command::Touch { key: b"k", expiry: Expiry::Never }, 0)
     }
 
-    /// How many commands the oldest batch has, which leaves whatever it waits for.
+    /// Takes the oldest batch, even if it is held, and returns its number of commands.
     fn pop(batcher: &Batcher) -> usize {
         batcher.queue.lock().pop().map_or(0, |batch| batch.builder.command_count())
     }

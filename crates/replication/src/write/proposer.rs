@@ -30,7 +30,7 @@ use crate::peer::identity::Identity;
 use crate::peer::leader::Leader;
 use crate::write::batcher::{Answer, BatchCell, Batcher, OpenBatch, Returned, UnderWay};
 
-/// The task that owns everything in flight.
+/// The task that owns all batches in flight.
 pub(crate) struct Proposer {
     batcher: Arc<Batcher>,
     forward: Forward,
@@ -38,7 +38,7 @@ pub(crate) struct Proposer {
     copy: Option<Arc<AppliedIndex>>,
     origin: Origin,
     next_seq: u64,
-    /// Consecutive numbers, oldest in front.
+    /// The batches in flight, with consecutive numbers, oldest in front.
     in_flight: VecDeque<InFlight>,
     /// The stream to the leader. `None`: opened again after a moment, or when the leader changes.
     stream: Option<Stream>,
@@ -79,8 +79,8 @@ impl Proposer {
         copy: Option<Arc<AppliedIndex>>,
     ) -> Self {
         let Identity { id, boots, .. } = *forward.channels.identity;
-        // Above every epoch of an earlier start. An older image of the data directory comes to the same
-        // number of starts again, so a part is drawn.
+        // The epoch must exceed all epochs of earlier starts. Its low bits are random, because a
+        // restored image of the data directory repeats the same `boots`.
         let is_planted = Canary::OldImageTrusted.is_planted();
         let drawn = if is_planted { 0 } else { u64::from(random::rng().random::<u32>() >> 1) };
         let origin = Origin { node: id, epoch: (boots << 32) + drawn };
@@ -132,10 +132,12 @@ impl Proposer {
         }
     }
 
-    /// Sends new batches while the window has room. Returns when one leaves that is held.
+    /// Sends new batches while the window has room. Returns the time until which the next batch is
+    /// held, if it is.
     fn fill(&mut self) -> Option<Instant> {
         while self.has_room() {
-            // An empty batch settles earlier writes at once, so that a reader does not wait behind new ones.
+            // An empty batch settles earlier writes at once, so that a reader does not wait behind
+            // new ones.
             let settles = self.next_seq == 1 && self.batcher.wants_settling();
             let taken =
                 if settles { Ok(OpenBatch::new()) } else { self.batcher.take(self.under_way()) };
@@ -194,7 +196,7 @@ impl Proposer {
             self.begin_epoch();
         }
         if self.next_seq == 1 && !Canary::OldImageTrusted.is_planted() {
-            // An older image knows nothing of the epochs that came after it.
+            // A restored image of the data directory does not know the epochs that came after it.
             let newest = self.copy.as_ref().and_then(|copy| copy.newest_epoch(self.origin.node));
             self.origin.epoch = self.origin.epoch.max(newest.map_or(0, |newest| newest + 1));
         }
@@ -238,7 +240,8 @@ impl Proposer {
 
     /// Opens a stream to the leader of this moment, and sends everything in flight on it.
     async fn find_leader(&mut self) {
-        // After a standstill of many minutes the cluster has forgotten that it has applied them.
+        // Expired batches must not be resent: after a stall of many minutes, the cluster has
+        // forgotten that it applied them.
         self.expire();
         let mut leader = self.forward.leader.fresh();
         self.routed_to = self.forward.leader.current();
@@ -259,7 +262,7 @@ impl Proposer {
         tick.reset(Instant::now() + RETRY_AFTER);
     }
 
-    /// Says whether everything in flight must be sent again.
+    /// Returns whether all batches in flight must be sent again.
     fn on_verdict(&mut self, seq: u64, verdict: Verdict) -> bool {
         let result = match verdict {
             Verdict::Done(outcomes) => {
@@ -318,11 +321,11 @@ impl Proposer {
         }
     }
 
-    /// Gives up on everything in flight. From the first batch of the new epoch that is applied, no leader
-    /// takes anything of the old one; until then, reads have to wait (`Batcher::read`).
+    /// Gives up all batches in flight. Once a batch of the new epoch is applied, no leader accepts
+    /// a batch of the old epoch; until then, reads have to wait (`Batcher::read`).
     ///
-    /// Its numbers begin anew, so what is still to be answered must not be heard: it would be taken
-    /// for the answer to the new epoch's batch of that number.
+    /// The stream is dropped, because numbers restart with the epoch: a late answer would be taken
+    /// for the answer to the new batch of the same number.
     fn abandon(&mut self) {
         self.stream = None;
         self.finding = FuturesUnordered::new();
@@ -352,14 +355,14 @@ impl Proposer {
     }
 }
 
-/// Batches sent and not answered. With full ones, this is what an endpoint writes in the time of an answer:
-/// 4 MiB.
+/// The limit for unanswered batches. With full batches, an endpoint writes 4 MiB per round trip.
 const IN_FLIGHT_MAX: usize = 16;
 
-/// The cluster forgets an origin after twice as long, and with it which of its batches were applied. A
-/// node is never silent for so long.
+/// After this much silence, a new epoch begins. The cluster forgets an origin, and which of its
+/// batches were applied, after twice as long. Only agents are silent for so long.
 const SILENCE_MAX: Duration = Duration::from_secs(300);
-/// A healthy leader answers sooner.
+/// The leader is doubted when a batch has waited this long, because a healthy leader answers
+/// sooner.
 const DOUBT_AFTER: Duration = Duration::from_millis(100);
 
 const RETRY_AFTER: Duration = Duration::from_millis(1);

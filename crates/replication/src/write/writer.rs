@@ -1,4 +1,4 @@
-//! The way into the log for this node's own commands.
+//! Proposes the commands of this node and of its clients.
 
 use std::sync::Arc;
 
@@ -35,13 +35,15 @@ impl Writer {
         {
             self.approach_limit(memory_limit)?;
         }
-        // The cluster keeps the outcomes of all batches under way, but only some megabytes of items in them.
+        // The cluster keeps the outcomes of all batches under way, but only some megabytes of items
+        // in them.
         let weighty = command.rewrites().or_else(|| command.returns());
         let cost = weighty.map_or(0, |key| self.reader.weigh(key));
         self.batcher.propose_since(command, cost, since)
     }
 
-    /// Proposes a command and waits for its end, whatever that is; the caller looks at the state.
+    /// Proposes a command, waits for it, and ignores the result. The caller checks the state
+    /// instead.
     pub(crate) async fn settle(&self, command: &Command<'_>) {
         loop {
             match self.propose(command, None) {
@@ -55,7 +57,7 @@ impl Writer {
     /// wait for the items of one step to be evicted, and not for all of them.
     fn approach_limit(&self, target: u64) -> Result<(), Full> {
         let bytes = self.reader.stats().bytes;
-        // Without a quorum no step is ever made, and the caller must be told.
+        // Without a quorum no step is ever made, and the caller must get an error.
         let may_step =
             self.reader.settings().evict && self.contact.without_quorum() < self.timing.budget;
         if !may_step || bytes.saturating_sub(target) <= LIMIT_STEP {
@@ -68,5 +70,5 @@ impl Writer {
     }
 }
 
-/// Some ten thousand small items, evicted in some milliseconds.
+/// One step evicts some ten thousand small items, in a few milliseconds.
 const LIMIT_STEP: u64 = 4 * 1024 * 1024;
