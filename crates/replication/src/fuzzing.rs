@@ -61,11 +61,11 @@ pub fn mend_snapshot(file: &mut [u8]) {
     }
 }
 
-/// A chunk of a snapshot as a peer sends it: its bytes, if it is one.
+/// Unpacks a snapshot chunk as a peer sends it; `None` if the chunk is invalid.
 ///
 /// # Panics
 ///
-/// If it cannot be packed again.
+/// If the chunk does not survive a round trip.
 pub fn unpack(raw_len: u32, bytes: &[u8]) -> Option<Vec<u8>> {
     let raw = Packed { raw_len, bytes: Bytes::copy_from_slice(bytes) }.unpack().ok()?;
     let again = packed::pack(&raw).and_then(Packed::unpack);
@@ -73,11 +73,11 @@ pub fn unpack(raw_len: u32, bytes: &[u8]) -> Option<Vec<u8>> {
     Some(raw)
 }
 
-/// One message of `proto/peer.proto`, chosen by `kind`; whether it was taken.
+/// Decodes one message of `proto/peer.proto`, chosen by `kind`. Returns whether it was valid.
 ///
 /// # Panics
 ///
-/// If what was taken is something else after it has been sent on.
+/// If a valid message does not survive a round trip.
 pub fn peer_message(kind: u8, bytes: &[u8]) -> bool {
     type Check = fn(&[u8]) -> Option<()>;
     const CHECKS: [Check; 10] = [
@@ -104,7 +104,7 @@ fn append(bytes: &[u8]) -> Option<()> {
     assert_eq!(again.prev_log_id, request.prev_log_id);
     assert_eq!(again.entries, request.entries);
     assert_eq!(again.leader_commit, request.leader_commit);
-    // Each entry takes this way to the state.
+    // Each entry passes these functions on its way to the state machine.
     for entry in &request.entries {
         crate::raft::types::log_index(&entry.log_id);
         if let openraft::EntryPayload::Normal(proposal) = &entry.payload {

@@ -20,8 +20,9 @@
 //!    entry was applied, or behind a barrier that started after the read did.
 //! 4. *No read behind the state.* A replica answers no client before a barrier has passed once.
 //! 5. *An id is never used twice.* A call for another replica id or another cluster is refused.
-//! 6. *No stranger.* No message is decoded before its caller has passed `Gate`; with TLS, a node has
-//!    a certificate and speaks for itself alone; without, callers of this machine are its own user's.
+//! 6. *No stranger.* No message is decoded before its caller has passed `Gate`; with TLS, a node
+//!    has a certificate and speaks for itself alone; without, callers of this machine are its own
+//!    user's.
 //! 7. *Time.* Cluster time follows the leader, and does not jump when a wall clock does.
 //! 8. *One holder.* No two clusters serve a key at the same time, and a key changes its holder only
 //!    together with its item.
@@ -31,7 +32,7 @@
 //!
 //! # Folders
 //!
-//! Each uses only those below it, which `tests/layers.rs` checks. A `set` passes `write`,
+//! Each folder uses only those below it, which `tests/layers.rs` checks. A `set` passes `write`,
 //! `forward`, `lead`, `raft` and `apply`; a `get` passes `read`.
 //!
 //! | folder | purpose |

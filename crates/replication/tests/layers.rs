@@ -7,27 +7,27 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-/// From the top down. `src/lib.rs` describes each of them.
+/// The layers, from the top down. `src/lib.rs` describes each of them.
 const LAYERS: [&str; 19] = [
     "node", "service", "duties", "resize", "recover", "status", "members", "lead", "read", "agent",
     "route", "link", "write", "forward", "raft", "apply", "peer", "time", "env",
 ];
 
-/// The only folder that may name openraft: whoever upgrades it reads this one.
+/// The only folder that may name openraft, so that an upgrade of openraft touches one folder.
 const OPENRAFT: &str = "raft";
 
-/// These know nothing of Raft, so that a process without a copy of the items can use them.
+/// These folders know nothing of Raft, so that a process without a copy of the items can use them.
 const APART: [&str; 5] = ["agent", "route", "link", "write", "forward"];
 const NOT_BY_THEM: [&str; 2] = ["raft", "lead"];
 
-/// A source file, as `folder/file.rs`, and what it says without comments and tests.
+/// A source file, as `folder/file.rs`, and its code without comments and tests.
 struct Source {
     path: String,
     code: String,
 }
 
 impl Source {
-    /// The folder that the file belongs to: `read/lease.rs` and `read.rs` belong to `read`.
+    /// The folder that the file belongs to: `read/barrier.rs` and `read.rs` belong to `read`.
     fn layer(&self) -> &str {
         let end = self.path.find(['/', '.']).unwrap_or(self.path.len());
         &self.path[..end]
