@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import pathlib
 import re
 import subprocess
 import time
@@ -13,24 +12,16 @@ from concurrent.futures import ThreadPoolExecutor
 
 from clients import Client, enter
 from cluster import Report, wait_until
-from machine import CLOCK, HOME, WORK, Machine, connect
+from machine import CLOCK, HOME, Machine, connect, show_logs
+from shown import ROOT, commands
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
 NODES = ("n1", "n2", "n3")
 NEW_CLUSTERS = (("n4", "n5", "n6"), ("n7", "n8", "n9"))
 START_S = 30
 CUT_S = 2.3
 PROGRESS = 100
 PROGRESS_S = 30
-LINES_SHOWN = 12
 REPORT = Report()
-
-
-def commands(heading: str, page: str = "README.md") -> list[str]:
-    """The shell commands of one chapter of a page."""
-    chapter = (ROOT / page).read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
-    blocks = re.findall(r"```sh\n(.*?)```", chapter, re.DOTALL)
-    return "".join(blocks).replace("\\\n", " ").splitlines()
 
 
 class Site:
@@ -112,10 +103,10 @@ class Site:
                 said = self.machines[name].type("raftcached status || true")
                 if found := re.search(r"^\s*(n\d)\b.*\bleader\b", said, re.MULTILINE):
                     return found[1]
-        raise RuntimeError("nobody leads")
+        raise RuntimeError("no node is the leader")
 
     def during(self, event: str, action: Callable[[], None]) -> None:
-        """Lets something happen that may delay the shop, but not lose what it was told."""
+        """Runs an action that may delay the shop, but must lose no acknowledged write."""
         self.client.errors.clear()
         self.client.longest_s = 0.0
         action()
@@ -126,7 +117,7 @@ class Site:
         self.client.lost.clear()
 
     def late_packets(self) -> None:
-        """What the agent sends to the leader arrives seconds later, when its sender has given up."""
+        """Delays the agent's packets to the leader until the agent has timed out."""
         shop, leader = self.machines["shop"], self.machines[self.leader()]
         leader.drop_from(shop, drops=True)
         time.sleep(CUT_S)
@@ -236,9 +227,7 @@ def main() -> int:
     except Exception:
         REPORT.check("the test goes on", False, traceback.format_exc())
     if REPORT.failed or os.environ.get("SHOW_LOGS"):
-        for log in sorted(WORK.glob("*.log")):
-            for line in log.read_text(errors="replace").splitlines()[-LINES_SHOWN:]:
-                print(f"     {log.stem}: {line}")
+        show_logs()
     return REPORT.finish()
 
 

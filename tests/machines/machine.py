@@ -12,6 +12,7 @@ import subprocess
 WORK = pathlib.Path("/run/machines")
 HOME = "root"
 CLOCK = "/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1"
+LINES_SHOWN = 12
 
 
 def run(*words: object) -> None:
@@ -24,14 +25,21 @@ def connect(names: list[str]) -> dict[str, str]:
     run("mount", "-t", "tmpfs", "machines", "/run")
     WORK.mkdir()
     pathlib.Path("/run/netns").mkdir()
-    # Without an address of its own, a bridge takes another one when a link ends, and packets get lost.
+    # Without a fixed address, a bridge changes its address when a link ends, and loses packets.
     run("ip", "link", "add", "lan", "address", "02:00:00:00:00:01", "type", "bridge")
     run("ip", "link", "set", "lan", "up")
     return {name: f"10.9.0.{number}" for number, name in enumerate(names, 1)}
 
 
+def show_logs() -> None:
+    """Prints the end of each machine's log."""
+    for log in sorted(WORK.glob("*.log")):
+        for line in log.read_text(errors="replace").splitlines()[-LINES_SHOWN:]:
+            print(f"     {log.stem}: {line}")
+
+
 class Machine:
-    """One machine, at which somebody types."""
+    """One machine, with a root shell."""
 
     def __init__(self, name: str, addresses: dict[str, str]) -> None:
         """`addresses` are those of all machines, by name."""
@@ -42,7 +50,7 @@ class Machine:
         for directory in (self.root, *layers):
             directory.mkdir(parents=True)
         upper, work = layers
-        # Its own files alone are new: programs are those of this machine.
+        # An overlay: the machine has the host's programs, and keeps its changes to itself.
         options = f"lowerdir=/,upperdir={upper},workdir={work}"
         run("mount", "-t", "overlay", "-o", options, name, self.root)
         run("mount", "-t", "proc", "proc", self.root / "proc")
@@ -67,10 +75,12 @@ class Machine:
         inside = f"hostname {self.name} && exec chroot {self.root} bash -c {shlex.quote(line)}"
         return ["ip", "netns", "exec", self.name, "unshare", "--uts", "bash", "-c", inside]
 
-    def type(self, line: str) -> str:
+    def type(self, line: str, stdin: int = subprocess.DEVNULL) -> str:
         """Runs a line in the home directory, and returns what it prints."""
         line = f"cd /{HOME} && {line}"
-        done = subprocess.run(self.words(line), capture_output=True, text=True, check=False)
+        done = subprocess.run(
+            self.words(line), stdin=stdin, capture_output=True, text=True, check=False
+        )
         if done.returncode:
             raise RuntimeError(f"{self.name}$ {line}\n{done.stdout}{done.stderr}")
         return done.stdout
@@ -99,7 +109,7 @@ class Machine:
         (self.root / "etc/ld.so.preload").write_text("\n".join([*libraries, ""]))
 
     def drop_from(self, other: Machine, drops: bool) -> None:
-        """Whether packets of another machine get lost: their sender repeats them, so that they are late."""
+        """Starts or stops dropping packets of `other`. TCP retransmits them, so they are late."""
         change = "-A" if drops else "-D"
         rule = ("INPUT", "-s", other.address, "-j", "DROP")
         run("ip", "netns", "exec", self.name, "iptables", change, *rule)

@@ -1,11 +1,13 @@
 #!/bin/bash
-# Types the commands of README.md on bare machines, each with a network and a file system of its own, and
-# then makes these machines worse while an application writes: late packets, slow disks, wrong clocks.
+# Types the commands of the documents on bare machines, each with its own network and file system.
+# checks.py follows README.md and docs/growing.md with late packets, slow disks and wrong clocks.
+# operating.py follows the other pages, and shown.py lists the commands that are not typed.
 #
 # usage: tests/machines/run.sh
 #
 # All processes, networks and files are in namespaces that end with the test. It needs root, iproute2,
-# iptables, libfaketime, a C compiler and python3, and ends with "N passed, N failed".
+# iptables, libfaketime, memcached, nc, curl, openssl, a C compiler and python3. Each part ends
+# with "N passed, N failed".
 set -uo pipefail
 
 cd "$(dirname "$0")/../.." || exit 1
@@ -17,5 +19,10 @@ if ! unshare --mount --net --pid --fork true 2> /dev/null; then
     echo "1 passed, 0 failed"
     exit 0
 fi
-PYTHONPATH=tests/shared:tests/kubernetes exec unshare --mount --net --pid --fork --kill-child --mount-proc \
-    python3 tests/machines/checks.py
+status=0
+for part in checks operating; do
+    PYTHONPATH=tests/shared:tests/kubernetes no_proxy=127.0.0.1 \
+        unshare --mount --net --pid --fork --kill-child --mount-proc \
+        python3 "tests/machines/$part.py" || status=1
+done
+exit "$status"
