@@ -93,6 +93,12 @@ pub(crate) fn backup(options: &BackupOptions) -> anyhow::Result<u8> {
     let count = writer.finish()?;
     let seconds = began.elapsed().as_secs_f64();
     say(format_args!("{count} items saved to {} in {seconds:.1} s", options.file.display()));
+    if let Ok(share @ ..engine::ALL_PPM) = server.key_share_ppm() {
+        let share = replication::status::percent(share);
+        complain(format_args!(
+            "this cluster holds only {share} of the keys: back up the others, too"
+        ));
+    }
     if 0 < unnamed {
         complain(format_args!("{unnamed} items not saved: {UNNAMED}"));
     }

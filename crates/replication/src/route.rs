@@ -7,8 +7,8 @@
 //!            └──────────────────────────────┘ `Elsewhere`
 //! ```
 //!
-//! An endpoint's map is only a hint. A cluster replies `Elsewhere` for each key that it does not serve,
-//! which means that nothing was done, and the request is sent again within its first budget.
+//! An endpoint's map is only a hint. A cluster replies `Elsewhere` for each key that it does not
+//! serve, which means that nothing was done, and the request is sent again within its first budget.
 
 pub(crate) mod directory;
 mod flush;

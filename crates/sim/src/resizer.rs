@@ -1,5 +1,5 @@
-//! An operator who grows and shrinks the clusters, the faults that hit slices, and the invariant that no
-//! two clusters serve a key.
+//! An operator who grows and shrinks the clusters, the faults that hit slices, and the invariant
+//! that no two clusters serve a key.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +24,8 @@ pub(crate) struct Resizer {
     plans_loss: bool,
     /// The keys of the clients, each with the milliseconds for which no cluster has served it.
     keys: BTreeMap<String, u64>,
-    /// By site: the share of the replica that has got furthest, with the site's recoveries and its index.
+    /// By site: the share of the replica that has got furthest, with the site's recoveries and its
+    /// index.
     shares: BTreeMap<usize, ((u64, u64), Arc<Share>)>,
     /// Requests under way, each with the site that is to join or leave.
     requests: Vec<(usize, JoinHandle<Result<ResizePlan, MemberError>>)>,
@@ -119,7 +120,8 @@ impl Resizer {
         Ok(())
     }
 
-    /// Asks a node to add or remove a cluster; now and then while another request or move is under way.
+    /// Asks a node to add or remove a cluster; now and then while another request or move is under
+    /// way.
     fn ask(&mut self, sites: &[Site], now_ms: u64) -> Option<()> {
         if now_ms < self.ask_at_ms || !self.rests() && !self.draw.once_in(400) {
             return None;
@@ -146,8 +148,8 @@ impl Resizer {
         Some(())
     }
 
-    /// Hits the giver or the receiver while a slice with a key of the clients is closed, which faults at
-    /// random times would seldom do.
+    /// Hits the giver or the receiver while a slice with a key of the clients is closed, which
+    /// faults at random times would seldom do.
     fn strike(&mut self, sites: &mut [Site], now_ms: u64) -> Option<()> {
         let mut shares = self.shares.iter().map(|(place, (_, share))| (*place, share));
         let is_closed =

@@ -20,7 +20,8 @@ pub(crate) struct Site {
     pub(crate) is_in_use: bool,
     /// How often the cluster was recovered.
     pub(crate) recoveries: u64,
-    /// The replicas of this cluster, and those of its predecessors, whose states differ by the fence.
+    /// The replicas of this cluster, and those of its predecessors, whose states differ by the
+    /// fence.
     replicas: BTreeSet<u64>,
     given_up: BTreeSet<u64>,
     pub(crate) cluster: Cluster,
@@ -29,18 +30,19 @@ pub(crate) struct Site {
     invariants: Invariants,
     pub(crate) history: Vec<Operation>,
     setup: Setup,
-    /// By host: how often its process had been started, to notice the next time.
+    /// By host: how often its process had been started, so that a restart is noticed.
     starts: Vec<u64>,
-    /// When there will be small items again, in microseconds.
+    /// When the next small items are stored, in microseconds.
     fill_at_us: u64,
     /// When hundreds of clients fetch one value together, in microseconds.
     fetch_at_us: u64,
     /// How many operations of the history have been looked at.
     checked: usize,
     pub(crate) roles: String,
-    /// How long cluster time has stood still, because there was no leader for longer than an election takes.
+    /// How long cluster time has stood still, because there was no leader for longer than an
+    /// election takes.
     pub(crate) still_us: u64,
-    /// The newest entry that was applied anywhere, and since when it is that one.
+    /// The newest entry that was applied anywhere, and when it was first seen.
     newest: (u64, u64),
 }
 
@@ -135,7 +137,7 @@ impl Site {
         Ok(())
     }
 
-    /// A node that ends by itself has a reason, or it is a violation.
+    /// Reports a violation if a node ends by itself without a fault that explains it.
     fn watch_processes(&mut self) -> Result<(), String> {
         for id in 0..self.cluster.hosts.len() {
             let Some(host) = self.cluster.hosts.get_mut(id) else { continue };
@@ -144,7 +146,7 @@ impl Site {
                 let was_given_up = why.contains("gone on without it");
                 let was_removed =
                     (why == "removed" || was_given_up) && self.cluster.take_removed(id);
-                // Its program starts again by itself, with nothing.
+                // The real program restarts itself with an empty state in this case.
                 let has_voted = why.contains("came to nothing");
                 let is_known = was_removed || has_voted || was_given_up;
                 if !is_known && !self.cluster.is_excused(id) {
@@ -193,7 +195,7 @@ impl Site {
         }
     }
 
-    /// No read waits for a disk, however slow that is, while nothing else is wrong.
+    /// Checks that no read waits for a slow disk while nothing else is wrong.
     fn check_reads(&mut self) -> Result<(), String> {
         let calm_us = self.faults.done.last().map_or(0, |last| last.ms * 1000) + CALM_US;
         let checked = std::mem::replace(&mut self.checked, self.history.len());
@@ -212,7 +214,7 @@ impl Site {
         }
     }
 
-    /// A majority that is whole goes on after a while.
+    /// Checks that a connected majority writes entries again soon after a fault.
     fn check_service(&self) -> Result<(), String> {
         let gap_us = match self.setup.drill {
             Some(Drill::PartialLinks) => 2_000_000,
@@ -245,7 +247,7 @@ impl Site {
         Err(format!("nothing was written for {ms} ms, although a majority is whole\n{nodes}"))
     }
 
-    /// No node turns clients away.
+    /// Checks that no node refuses clients.
     fn check_doors(&self) -> Result<(), String> {
         let closed = self.cluster.hosts.iter().find(|host| host.turns_away());
         closed.map_or(Ok(()), |host| {
@@ -257,7 +259,7 @@ impl Site {
         for (host, view) in views {
             let _ = write!(self.roles, "{host}:{}:{}:{} ", view.term, view.leads, view.applied);
         }
-        // Folded, or it would grow without end.
+        // The text is replaced by its digest, so that it stays short.
         if self.roles.len() > 64 * 1024 {
             let digest = fold(0, self.roles.as_bytes());
             self.roles = format!("{digest:016x} ");
@@ -310,9 +312,9 @@ const FILL_EVERY_US: u64 = 700_000;
 const FETCH_EVERY_US: u64 = 2_500_000;
 /// Memory that a node may take in one tick: hundreds of replies with a large value would need more.
 const MEMORY_MAX: u64 = 80_000_000;
-/// After a fault, elections and all that follows are over by then.
+/// The time after a fault by which its elections are over.
 const CALM_US: u64 = 2_500_000;
-/// Longer than a leader is asked for a proof, and shorter than a slow sync.
+/// The limit for a read: longer than a barrier, and shorter than a slow sync.
 const READ_US: u64 = 15_000;
 const CHECK_US: u64 = 10_000;
 /// The oracle allows for cluster time that stands still for so long in any case.

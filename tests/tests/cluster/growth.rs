@@ -131,6 +131,12 @@ fn slips_are_refused_and_a_full_receiver_evicts_only_if_allowed() -> Result<()> 
     let mut node = TextClient::connect(new.client_port(0))?;
     resize(&new, "grow --rate 100", &new)?.check(0, "done: ")?;
     resize(&old, "grow", &new)?.check(0, "no keys have to move")?;
+    let (admin, mixed) = (old.admin_port(0), format!("{},{}", old.peers(3), new.peer(0)));
+    old.run(&format!("shrink --admin 127.0.0.1:{admin} --cluster {mixed}"))?
+        .check(4, "different clusters")?;
+    let (port, file) = (old.client_port(0), old.dir().join("half.items"));
+    old.run(&format!("backup --from 127.0.0.1:{port} {}", file.display()))?
+        .check(0, "only 50.0 % of the keys")?;
 
     resize(&old, "shrink --rate 1 --no-wait", &old)?.check(0, "goes on")?;
     node.send(b"cache_memlimit 8\r\n")?;

@@ -296,6 +296,17 @@ impl Connection {
         deletes.iter().try_for_each(|_| self.stored().map(drop))
     }
 
+    /// The share of all keys that the server's cluster holds, in millionths.
+    pub(super) fn key_share_ppm(&mut self) -> anyhow::Result<u64> {
+        self.send(b"stats cluster\r\n")?;
+        let mut share = None;
+        // The last line is `END`, or `ERROR` from a memcached.
+        while let Some(stat) = self.line()?.strip_prefix(b"STAT ") {
+            share = share.or(stat.strip_prefix(b"key_share_ppm ").and_then(number));
+        }
+        Ok(share.unwrap_or(engine::ALL_PPM))
+    }
+
     pub(super) fn stats(&mut self) -> anyhow::Result<Stats> {
         self.send(b"stats\r\n")?;
         let mut stats = Stats::default();

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::keeper::MapKeeper;
 use super::plan::{Resize, ResizePlan, Situation};
-use super::preconditions::{first_map, holder};
+use super::preconditions::{check_one_cluster, first_map, holder};
 use crate::link::survey::Survey;
 use crate::members::error::MemberError::{self, Refused, Undecided};
 use crate::peer::channels::Channels;
@@ -83,7 +83,10 @@ impl MapKeeper {
         // A cluster without keys can leave although it is gone.
         let mut gone = map.holders.iter().filter(|it| !request.grows && map.share_ppm(it.id) == 0);
         let gone = gone.find(|holder| request.cluster.iter().any(|it| holder.peers.contains(it)));
-        let party = party.or_else(|why| gone.map(|holder| holder.id).ok_or(Refused(why)))?;
+        let party = party.or_else(|why| gone.map(|holder| holder.id).ok_or(why));
+        let hint = "--cluster takes the addresses that stand in that cluster's --join";
+        let party = party.map_err(|why| Refused(format!("{why}; {hint}")))?;
+        named.iter().try_for_each(check_one_cluster).map_err(Refused)?;
         if named.iter().map(Survey::holder_id).any(|id| id != party && map.holder(id).is_none()) {
             return Err(Refused("clusters join one at a time: name one new cluster".to_owned()));
         }
@@ -113,7 +116,8 @@ impl MapKeeper {
         Ok(Situation { map, clusters, own: own_id, party })
     }
 
-    /// Has the author of `map` execute a command that makes a newer map, and gives that to this cluster.
+    /// Has the author of `map` execute a command that makes a newer map, and gives that to this
+    /// cluster.
     async fn at_author(&self, map: &KeyMap, command: MapCommand<'_>) -> Result<(), MemberError> {
         let until = || Instant::now() + self.replica().timing.budget;
         let done = async {
@@ -129,8 +133,8 @@ impl MapKeeper {
         done.await.ok_or_else(interrupted)
     }
 
-    /// Waits until every node has `map`. Any node may be the survivor that its cluster is recovered from,
-    /// and must know then which other clusters to ask.
+    /// Waits until every node has `map`. Any node may be the survivor that its cluster is recovered
+    /// from, and must know then which other clusters to ask.
     async fn tell_all_nodes(&self, channels: &Channels, map: &KeyMap) -> Result<(), MemberError> {
         let until = Instant::now() + 2 * self.replica().timing.budget;
         let is_told = |cluster: Survey| {

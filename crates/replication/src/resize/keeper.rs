@@ -100,13 +100,15 @@ impl MapKeeper {
         }
     }
 
-    /// Writes new addresses into the map, and takes a cluster off it that has left. True if that was done.
+    /// Writes new addresses into the map, and takes a cluster off it that has left. True if that
+    /// was done.
     async fn update_holders(&self, share: &Share, routes: &Routes) -> bool {
         let mut map = share.map.successor();
         map.holders.retain(|holder| !holder.leaves || share.map.receiver().is_some());
         for holder in &mut map.holders {
             let peers = routes.holder(holder.id).map(|target| target.peers()).unwrap_or_default();
-            // Nodes without a disk leave when they stop. Their addresses stay, because they come back there.
+            // Nodes without a disk leave when they stop. Their addresses stay, because they come
+            // back there.
             if peers.iter().any(|peer| !holder.peers.contains(peer)) || MEMBERS_MIN <= peers.len() {
                 holder.peers = peers;
             }
@@ -115,8 +117,8 @@ impl MapKeeper {
             && self.home.confirms(MapCommand::Amend { map: &map.encode() }).await
     }
 
-    /// Sends the newest map to each cluster that seems to lack it. All leaders do that, so that a slice
-    /// which was given away reaches its receiver although the giver has died.
+    /// Sends the newest map to each cluster that seems to lack it. All leaders do that, so that a
+    /// slice which was given away reaches its receiver although the giver has died.
     async fn spread_map(&self) {
         loop {
             let routes = self.router.routes();

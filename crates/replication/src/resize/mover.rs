@@ -39,7 +39,8 @@ impl Mover {
         Self { lanes: LANES_FIRST, slow_count: 0, confirmed: None, due: Instant::now() }
     }
 
-    /// Moves the next slice, and waits until another one is due. A slice that fails is opened again.
+    /// Moves the next slice, and waits until another one is due. A slice that fails is opened
+    /// again.
     pub(super) async fn step(
         &mut self,
         keeper: &MapKeeper,

@@ -9,15 +9,16 @@ use super::preconditions::{check_newcomer, check_versions, holder};
 use crate::link::survey::Survey;
 use crate::status::keys::{mebibytes, part_of, percent};
 
-/// An operator's request. It can be repeated: during its move that sets the limits, and afterwards it
-/// changes nothing.
+/// An operator's request. It can be repeated: during its move that sets the limits, and afterwards
+/// it changes nothing.
 #[derive(Debug, Clone)]
 pub struct Resize {
     /// Whether the cluster gets its share of the keys; otherwise it gives all of them away.
     pub grows: bool,
     /// Peer addresses of the cluster that joins or leaves.
     pub cluster: Vec<String>,
-    /// Peer addresses of other clusters. Needed only if they share the keys by parts, without a map.
+    /// Peer addresses of other clusters. Needed only if they share the keys by parts, without a
+    /// map.
     pub others: Vec<Vec<String>>,
     /// The limits of the move.
     pub limits: MoveLimits,

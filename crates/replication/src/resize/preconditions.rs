@@ -6,6 +6,15 @@ use super::keeper::MEMBERS_MIN;
 use crate::link::lookout::part_from;
 use crate::link::survey::Survey;
 
+/// Checks that the addresses of one `--cluster` leave no doubt about which cluster is meant.
+pub(super) fn check_one_cluster(named: &Survey) -> Result<(), String> {
+    let mut members =
+        named.nodes().filter_map(|node| node.member.as_ref()).filter(|it| it.cluster != 0);
+    let Some(one) = members.next() else { return Ok(()) };
+    let Some(other) = members.find(|it| it.cluster != one.cluster) else { return Ok(()) };
+    Err(format!("{} and {} are in different clusters: name the nodes of one", one.peer, other.peer))
+}
+
 /// Checks that all nodes and agents of a cluster can follow a map.
 pub(super) fn check_versions(cluster: &Survey) -> Result<(), String> {
     if cluster.leader.state_in_use < STATE_VERSION_OF_MAPS.into() {
@@ -55,8 +64,8 @@ pub(super) fn check_newcomer(new: &Survey, own: &Survey, map: &KeyMap) -> Result
     Err(format!("the cluster at {} {problem}", new.peers().join(",")))
 }
 
-/// The first map of `own`. If it holds a part of the keys, the other parts must be among `named`, because
-/// only agents know where those are.
+/// The first map of `own`. If it holds a part of the keys, the other parts must be among `named`,
+/// because only agents know where those are.
 pub(super) fn first_map(own: &Survey, named: &[Survey]) -> Result<KeyMap, String> {
     let part_of = |cluster: &Survey| cluster.leader.part.as_ref().and_then(part_from);
     let Some(part) = part_of(own) else {

@@ -1,8 +1,8 @@
 //! The clusters agree on the map anew, because one of them was recovered or came back empty.
 //!
-//! That cluster may have forgotten a version that it made, and the version may still be on its way to a
-//! receiver. So, as in the first phase of Paxos, all clusters promise to ignore older generations. The
-//! newest map that any of them has then becomes the first of a new generation.
+//! That cluster may have forgotten a version that it made, and the version may still be on its way
+//! to a receiver. So, as in the first phase of Paxos, all clusters promise to ignore older
+//! generations. The newest map that any of them has then becomes the first of a new generation.
 
 use std::sync::Arc;
 
@@ -48,14 +48,15 @@ impl MapKeeper {
         Some(())
     }
 
-    /// The clusters of the map, and this one. All leaders ask in the same order, so that of two which chose
-    /// the same generation, one gets no promise at all.
+    /// The clusters of the map, and this one. All leaders ask in the same order, so that of two
+    /// which chose the same generation, one gets no promise at all.
     fn clusters(&self, routes: &Routes) -> Vec<Arc<dyn Target>> {
         let has_left = routes.links.len() == routes.targets.len();
         routes.targets.iter().chain(has_left.then_some(&self.home)).cloned().collect()
     }
 
-    /// False for an empty cluster that was given an old map, while its namesake lives at other addresses.
+    /// False for an empty cluster that was given an old map, while its namesake lives at other
+    /// addresses.
     fn has_place_in(&self, map: &KeyMap, share: &Share) -> bool {
         let Some(holder) = map.holder(share.id).filter(|_| share.is_fenced) else { return true };
         let view = self.replica().view();

@@ -1,7 +1,8 @@
 //! `flush_all` for the clusters of a map.
 //!
-//! The map stands still meanwhile. Otherwise a slice could move from a cluster that is not flushed yet to
-//! one that is, and keep its items; or the other way, and lose items that were stored in between.
+//! The map stands still meanwhile. Otherwise a slice could move from a cluster that is not flushed
+//! yet to one that is, and keep its items; or the other way, and lose items that were stored in
+//! between.
 
 use std::sync::Arc;
 

@@ -11,8 +11,8 @@ use super::router::{Router, Routes};
 use crate::link::fetcher::Fetched;
 
 impl Router {
-    /// Fetches keys for a linearizable read that starts now: the first one at least, and as many others as
-    /// fit into a message.
+    /// Fetches keys for a linearizable read that starts now: the first one at least, and as many
+    /// others as fit into a message.
     pub(crate) async fn fetch(&self, wanted: Vec<Wanted>) -> Result<Fetched, Unavailable> {
         let since = Instant::now();
         let looks: Vec<_> =

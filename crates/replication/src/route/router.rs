@@ -114,7 +114,8 @@ impl Router {
         None
     }
 
-    /// Waits until a request for `key` that got `Elsewhere` is worth another try. False if it has to fail.
+    /// Waits until a request for `key` that got `Elsewhere` is worth another try. False if it has
+    /// to fail.
     pub(super) async fn await_retry(&self, key: &[u8], since: Instant) -> bool {
         let routes = self.routes();
         let Some(target) = routes.target_of(key) else { return false };
@@ -127,7 +128,8 @@ impl Router {
         Instant::now() < self.last_try(since)
     }
 
-    /// A later try would seldom be answered within the budget, and its outcome would then be unknown.
+    /// A later try would seldom be answered within the budget, and its outcome would then be
+    /// unknown.
     pub(super) fn last_try(&self, since: Instant) -> Instant {
         since + self.budget * 3 / 4
     }

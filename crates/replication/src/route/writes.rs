@@ -1,8 +1,8 @@
 //! The writes of one connection, which keep their order although some are sent a second time.
 //!
-//! While keys move, a connection has one write for each key under way. An endpoint that has not heard of
-//! the move yet may have several. If a later one of them was executed, an earlier one is not sent again
-//! and fails, because it would overwrite the later one.
+//! While keys move, a connection has one write for each key under way. An endpoint that has not
+//! heard of the move yet may have several. If a later one of them was executed, an earlier one is
+//! not sent again and fails, because it would overwrite the later one.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -112,8 +112,8 @@ impl Routes {
         }
         let (first, others) = self.targets.split_first().ok_or(Full)?;
         let proposal = first.propose(command, None)?;
-        // The command is under way in one cluster: if another one cannot take it, the client is told that
-        // the outcome is unknown.
+        // The command is under way in one cluster: if another one cannot take it, the client is
+        // told that the outcome is unknown.
         let others = others.iter().map(|other| {
             other
                 .propose(command, None)
@@ -138,7 +138,8 @@ impl Connection {
         if let Command::FlushAll { after_ms } = command {
             return Arc::clone(&self.router).flush(after_ms, born).await;
         }
-        // Without a pause at first, because the write before this one may have waited for the same map.
+        // Without a pause at first, because the write before this one may have waited for the same
+        // map.
         let mut may_try = Instant::now() < self.router.last_try(born);
         while may_try && let Some(target) = self.router.routes().target_of(command.key()) {
             let outcome = target.enqueue(&command, Some(born)).await.await?;

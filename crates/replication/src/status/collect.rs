@@ -146,6 +146,9 @@ impl Reporter {
         let digest = own.digests.last().copied().unwrap_or_default();
         each("digest", &format_args!("{:016x}", digest.digest));
         each("digest_at", &digest.index);
+        if let Some(share) = self.members.replica.reader.share() {
+            each("key_share_ppm", &share.map.share_ppm(share.id));
+        }
     }
 }
 
