@@ -74,15 +74,36 @@ impl Members {
 
     /// The right to begin a change of the members, unless another change is under way.
     fn take_change_turn(&self) -> Option<ChangeTurn<'_>> {
-        (!self.changing.swap(true, Ordering::AcqRel)).then_some(ChangeTurn(&self.changing))
+        ChangeTurn::take(&self.changing)
     }
 }
 
 /// The right to begin a change of the members, given back when dropped.
 struct ChangeTurn<'a>(&'a AtomicBool);
 
+impl<'a> ChangeTurn<'a> {
+    fn take(changing: &'a AtomicBool) -> Option<Self> {
+        // A refused caller must not build a turn, because to drop it would end the other caller's.
+        if changing.swap(true, Ordering::AcqRel) { None } else { Some(Self(changing)) }
+    }
+}
+
 impl Drop for ChangeTurn<'_> {
     fn drop(&mut self) {
         self.0.store(false, Ordering::Release);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refused_change_does_not_let_the_next_one_in() {
+        let changing = AtomicBool::new(false);
+        let first = ChangeTurn::take(&changing).unwrap();
+        assert!((0..2).all(|_| ChangeTurn::take(&changing).is_none()));
+        drop(first);
+        assert!(ChangeTurn::take(&changing).is_some());
     }
 }
