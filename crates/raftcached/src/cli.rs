@@ -160,7 +160,7 @@ pub(crate) struct AgentOptions {
 fn hide_if_of_nodes(option: Arg) -> Arg {
     let id = option.get_id().as_str();
     let is_of_nodes = matches!(option.get_help_heading(), Some("Cluster" | "Storage"))
-        && id != "admin_listen"
+        && !["admin_listen", "admin_allowed_hosts", "metrics_listen"].contains(&id)
         || [
             "disable_evictions",
             "election_timeout",

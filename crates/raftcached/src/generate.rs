@@ -101,6 +101,7 @@ fn store(page: &str, parts: std::ops::Range<usize>, address: &HostPort) -> Strin
         };
         let code = code
             .replace("127.0.0.1:11211", &address.to_string())
+            .replace("'127.0.0.1', 11211", &format!("'{host}', {port}"))
             .replace("\"127.0.0.1\", 11211", &format!("\"{host}\", {port}"));
         format!("{begin}{sentence}{end}\n{code}")
     });
@@ -175,6 +176,7 @@ mod tests {
         for (page, parts, want) in [
             (TOMCAT, 0..1, "memcachedNodes=\"10.0.0.7:11300\""),
             (TOMCAT, 1..2, "memcachedNodes=\"n1:10.0.0.7:11300\""),
+            (include_str!("../../../docs/sessions/symfony.md"), 0..1, "('10.0.0.7', 11300)"),
             (RAILS, 1..2, "use Rack::Session::Dalli, memcache_server: \"10.0.0.7:11300\""),
             (include_str!("../../../docs/sessions/spring.md"), 0..1, "(\"10.0.0.7\", 11300)"),
         ] {

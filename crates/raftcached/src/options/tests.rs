@@ -205,5 +205,5 @@ line takes precedence over the environment, and the environment over the file.
 [examples/raftcached.toml](examples/raftcached.toml) is such a file. Options without a variable here
 can be set on the command line only, except `verbose`, which the file can have.
 
-This page is generated from the program: `UPDATE=1 cargo test --release --bin raftcached page_of`.
+This page is generated from the program: `UPDATE=1 cargo test --release --lib page_of`.
 ";
