@@ -81,7 +81,7 @@ pub(crate) struct Options {
     #[arg(long, conflicts_with = "assert")]
     pub(crate) control: bool,
 
-    /// The raftcached binary [default: target/release/raftcached beside this program]
+    /// The raftcached binary [default: raftcached beside this program]
     #[arg(long, value_name = "FILE", env = "RAFTCACHED_BIN")]
     pub(crate) raftcached: Option<PathBuf>,
 
@@ -181,9 +181,7 @@ impl Options {
             Some(path) => path.clone(),
             None => {
                 let this = std::env::current_exe().context("finding this program's own path")?;
-                // target/<profile>/cluster-benches, so two steps up is the target directory.
-                let target = this.parent().and_then(|profile| profile.parent());
-                target.context("this program lies in no target directory")?.join(RELEASE_PATH)
+                this.with_file_name("raftcached")
             }
         };
         anyhow::ensure!(
@@ -212,7 +210,6 @@ const SECONDS_MIN: f64 = 0.01;
 const SECONDS_MAX: f64 = 3600.0;
 const SNAPSHOT_MIB: u64 = 1024;
 const QUICK_SNAPSHOT_MIB: u64 = 128;
-const RELEASE_PATH: &str = "release/raftcached";
 
 #[cfg(test)]
 mod tests {
