@@ -94,8 +94,9 @@ fn an_agent_without_a_cluster_says_so_and_goes_on() -> Result<()> {
     }
     cluster.restart_all()?;
     let item = wait_for("the session on the same connection", HEALTHY_WITHIN, || {
-        client.get("session")?.ok_or_else(|| anyhow!("a false miss"))
-    })?;
+        Ok(client.get("session")?)
+    })?
+    .ok_or_else(|| anyhow!("a false miss"))?;
     ensure!(item.value == b"here" && item.flags == 7, "{item:?}");
     cluster.finish()
 }

@@ -183,8 +183,9 @@ fn fill(
             })
             .collect();
         for writer in writers {
-            // The result is an error only after a panic, whose message has been printed.
-            let _ = writer.join();
+            if writer.join().is_err() {
+                violations.record("a writer panicked");
+            }
         }
         done.store(true, Ordering::SeqCst);
     });
