@@ -505,8 +505,8 @@ const ONE_SCREEN: &str = "\
 {about}
 {usage-heading} {usage}
 
+Commands:
 {subcommands}
-
 Without a command, it runs one node, like `server`. Options: --help, --version
 ";
 
