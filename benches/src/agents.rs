@@ -1,6 +1,5 @@
 //! Part `agents`: what a request costs through one of many agents, and through a follower.
 
-use std::fs;
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
@@ -81,14 +80,7 @@ pub(crate) fn start(
 
 /// The total resident memory of the processes.
 fn resident_mib(pids: &[Pid]) -> anyhow::Result<f64> {
-    let resident_kib = |pid: &Pid| {
-        let status = fs::read_to_string(format!("/proc/{pid}/status")).context("its status")?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-        let kib = line.and_then(|line| line.split_whitespace().next()).context("VmRSS")?;
-        kib.parse::<f64>().context("VmRSS")
-    };
-    let sum: f64 = pids.iter().map(resident_kib).sum::<anyhow::Result<_>>()?;
-    Ok(sum / 1024.0)
+    Ok(crate::memory::resident(pids)? as f64 / f64::from(1 << 20))
 }
 
 const AGENT_COUNT: usize = 30;

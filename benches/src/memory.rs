@@ -4,7 +4,8 @@ use std::fmt;
 use std::io::Write as _;
 
 use anyhow::{Context, ensure};
-use cluster_tests::TextClient;
+use cluster_tests::{Resources, TextClient};
+use nix::unistd::Pid;
 use serde::Serialize;
 
 use crate::cluster::{Cluster, Setup};
@@ -52,10 +53,10 @@ fn fill(server: Cluster, counts: &[u64]) -> anyhow::Result<Vec<f64>> {
     let mut client = TextClient::connect(server.client(0)?.port())?;
     // Buffers and the log reach their usual size first, because they do not grow with the items.
     store(&mut client, std::iter::repeat_n(0, WARM_UP_SETS))?;
-    let (before, mut stored) = (resident(&server)?, 0);
+    let (before, mut stored) = (resident(&server.pids()?)?, 0);
     let measure = |count: &u64| {
         store(&mut client, std::mem::replace(&mut stored, *count)..*count)?;
-        Ok(resident(&server)?.saturating_sub(before) as f64 / *count as f64)
+        Ok(resident(&server.pids()?)?.saturating_sub(before) as f64 / *count as f64)
     };
     counts.iter().map(measure).collect()
 }
@@ -79,9 +80,9 @@ fn store(client: &mut TextClient, mut keys: impl Iterator<Item = u64>) -> anyhow
     }
 }
 
-fn resident(server: &Cluster) -> anyhow::Result<u64> {
-    let pid = server.pids()?.pop().context("a process")?;
-    Ok(cluster_tests::Resources::of(pid.as_raw().cast_unsigned())?.resident)
+/// The resident bytes of these processes together.
+pub(crate) fn resident(pids: &[Pid]) -> anyhow::Result<u64> {
+    pids.iter().map(|pid| Ok(Resources::of(pid.as_raw().cast_unsigned())?.resident)).sum()
 }
 
 /// Room for all items, so that no item is evicted.
