@@ -175,11 +175,7 @@ impl Scalars {
             flush_at: Deadline(cursor.u64()?),
         };
         let memory_limit = cursor.u64()?;
-        let evict = match cursor.u8()? {
-            0 => false,
-            1 => true,
-            _ => return None,
-        };
+        let evict = cursor.bool()?;
         let settings = Settings { memory_limit, evict, item_len_max: cursor.u64()? };
         let counters = Counters {
             total_items: cursor.u64()?,
