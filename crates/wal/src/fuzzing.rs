@@ -7,7 +7,7 @@ use crate::disk::Disk;
 use crate::error::Error;
 use crate::frame::FRAME_LEN;
 use crate::reader::read;
-use crate::recovery::recover;
+use crate::recovery::{Crash, recover};
 use crate::segment::{HEADER_SIZE, segment_name};
 
 /// Recovers a log without starting it; returns its contents, bodies included.
@@ -16,7 +16,7 @@ use crate::segment::{HEADER_SIZE, segment_name};
 ///
 /// As `Wal::open` and `Wal::read`.
 pub fn recovered(disk: &dyn Disk, owner: u64) -> Result<(Recovered, Vec<(u64, Bytes)>), Error> {
-    let recovery = recover(disk, owner)?;
+    let recovery = recover(disk, owner, Crash::Machine)?;
     let entries = read(&recovery.log.runs(0, u64::MAX), 0..u64::MAX, usize::MAX)?;
     Ok((Recovered { dropped: recovery.dropped, ..recovery.log.recovered() }, entries))
 }

@@ -23,7 +23,9 @@
 //!    to. So a sealed newest segment has lost its successor, and every older segment must be
 //!    sealed.
 //! 5. *Removal.* Only the oldest segment is removed, when all its entries are purged or truncated,
-//!    and both the records that removed the entries and the next segment's head are durable.
+//!    and both the records that removed the entries and the next segment's head are durable. With
+//!    [`Durability::Os`] those records need only be written, so that a log may be refused after a
+//!    crash of the machine.
 //! 6. *Failure.* After a failed write or sync nothing is written or reported as durable any more.
 //!    A full disk is not such a failure: appends wait until there is space for a new segment.
 //! 7. *Bytes from the disk.* Bytes are either verified to be those written, or refused. No input

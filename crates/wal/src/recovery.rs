@@ -2,7 +2,8 @@
 //!
 //! Every segment is read once, front to back, through a small buffer. If a record that was reported
 //! as durable is missing, the log is refused with file and offset. Only the tail of the newest
-//! segment may be missing or torn, and only the bytes that no later frame's `synced` covers.
+//! segment may be missing or torn, and only the bytes that no later frame's `synced` covers. If only
+//! the process has ended, the tail must also be the first part of one record: see [`Crash`].
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,6 +30,16 @@ pub(crate) struct Recovery {
     pub(crate) dropped: Option<DroppedTail>,
 }
 
+/// The worst failure that may have ended the previous writer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Crash {
+    /// Any sectors that were not synced may be missing.
+    Machine,
+    /// The operating system has kept every write, except that the last one may end early, at the
+    /// boundary of a page.
+    Process,
+}
+
 /// The end of the readable frames of a segment.
 struct Tail {
     /// Whether the frames end with a seal, rather than at invalid bytes.
@@ -42,12 +53,14 @@ struct Tail {
 struct Rest {
     /// Whether a later frame proves that bytes of the unreadable tail were durable.
     proof: bool,
+    /// Whether the bytes contain a frame's header.
+    has_frame: bool,
     /// The end of the last bytes that are not zero, if there are any.
     used_end: Option<u64>,
 }
 
 /// Reads the log of `owner` and repairs its tail.
-pub(crate) fn recover(disk: &dyn Disk, owner: u64) -> Result<Recovery, Error> {
+pub(crate) fn recover(disk: &dyn Disk, owner: u64, crash: Crash) -> Result<Recovery, Error> {
     let mut segments = open_segments(disk, owner)?;
     let oldest = segments.front().map_or(1, |segment| segment.number);
     let mut log = LogState::default();
@@ -65,6 +78,9 @@ pub(crate) fn recover(disk: &dyn Disk, owner: u64) -> Result<Recovery, Error> {
         let rest = look_behind(&segment, tail.offset, tail.offset)?;
         if rest.proof {
             return Err(segment.corrupt(tail.offset, "a durable record is damaged"));
+        }
+        if crash == Crash::Process && !is_cut_write(&segment, tail.offset, &rest)? {
+            return Err(segment.corrupt(tail.offset, "a record is damaged"));
         }
         let next = segments.pop_front();
         if let Some(next) = &next {
@@ -168,7 +184,7 @@ fn replay(segment: &Arc<Segment>, log: &mut LogState, oldest: u64) -> Result<Tai
 /// Scans the segment from `tail` on for a frame whose `synced` is above `durable`.
 fn look_behind(segment: &Segment, tail: u64, durable: u64) -> Result<Rest, Error> {
     let mut window = Window::new(segment, WINDOW_LEN);
-    let mut rest = Rest { proof: false, used_end: None };
+    let mut rest = Rest { proof: false, has_frame: false, used_end: None };
     let mut at = tail;
     while at < segment.len {
         if window.bytes(at, ZEROS.len())? == ZEROS {
@@ -180,14 +196,27 @@ fn look_behind(segment: &Segment, tail: u64, durable: u64) -> Result<Rest, Error
         if bytes.iter().any(|byte| *byte != 0) {
             rest.used_end = Some(at + bytes.len() as u64);
         }
+        let frame = window.frame(at)?;
+        rest.has_frame |= frame.is_some();
         // The payload may be torn, but the header alone proves the durable offset.
-        if window.frame(at)?.is_some_and(|frame| durable < frame.synced) {
+        if frame.is_some_and(|frame| durable < frame.synced) {
             rest.proof = true;
             return Ok(rest);
         }
         at += WORD_LEN as u64;
     }
     Ok(rest)
+}
+
+/// Whether the death of a process can have left the bytes from `tail` on.
+fn is_cut_write(segment: &Segment, tail: u64, rest: &Rest) -> Result<bool, Error> {
+    let mut window = Window::new(segment, FRAME_LEN);
+    if window.bytes(tail, FRAME_LEN)?.iter().all(|byte| *byte == 0) {
+        // The process may have died in `repair`, before it had zeroed the whole torn record.
+        return Ok(!rest.has_frame);
+    }
+    let last = tail + window.frame(tail)?.map_or(FRAME_LEN as u64, |frame| frame.span()) - 1;
+    Ok(rest.used_end.is_none_or(|end| end <= last - last % SECTOR_LEN))
 }
 
 /// Rewrites `from..to` of a segment unchanged. After a failed fsync, the kernel may treat unwritten
@@ -225,6 +254,8 @@ fn repair(
 }
 
 const WORD_LEN: usize = 8;
+/// Every page size is a multiple of this length.
+const SECTOR_LEN: u64 = 512;
 /// Bytes that are skipped at once: most of a new segment is zeros.
 const ZEROS: [u8; 4096] = [0; 4096];
 const WINDOW_LEN: usize = 256 * 1024;

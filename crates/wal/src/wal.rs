@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::preparer::Preparer;
 use crate::queue::Queue;
 use crate::reader::read;
-use crate::recovery::{Recovery, list_segments, recover};
+use crate::recovery::{Crash, Recovery, list_segments, recover};
 use crate::segment::{Segment, segment_name};
 use crate::shared::WalState;
 use crate::state::{LogState, Recovered};
@@ -92,7 +92,25 @@ impl Wal {
     /// [`Error::NoLog`] if there is no segment; [`Error::Corrupt`], [`Error::Missing`],
     /// [`Error::Foreign`], [`Error::Version`] if the log cannot be trusted; [`Error::Io`].
     pub fn open(disk: Arc<dyn Disk>, config: Config) -> Result<(Self, Recovered), Error> {
-        let recovery = recover(&*disk, config.owner)?;
+        Self::open_after(Crash::Machine, disk, config)
+    }
+
+    /// Opens a log of which the operating system has lost no write. Damage to records that were
+    /// never synced is then refused too, because [`Durability::Os`] has reported them as done.
+    ///
+    /// # Errors
+    ///
+    /// The errors of [`Wal::open`].
+    pub fn open_strictly(disk: Arc<dyn Disk>, config: Config) -> Result<(Self, Recovered), Error> {
+        Self::open_after(Crash::Process, disk, config)
+    }
+
+    fn open_after(
+        crash: Crash,
+        disk: Arc<dyn Disk>,
+        config: Config,
+    ) -> Result<(Self, Recovered), Error> {
+        let recovery = recover(&*disk, config.owner, crash)?;
         let dropped = recovery.dropped.clone();
         let recovered = Recovered { dropped, ..recovery.log.recovered() };
         Ok((Self::start(disk, config, recovery)?, recovered))

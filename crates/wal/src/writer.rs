@@ -317,7 +317,7 @@ impl Writer {
     }
 
     /// Asks the preparer to remove the oldest segments whose entries are all purged or truncated.
-    /// The records that removed the entries, and the head that repeats the state, must be durable.
+    /// The head that repeats the state must be durable: see invariant 5.
     fn release(&mut self) {
         if self.active.synced == HEADER_LEN {
             return;

@@ -160,6 +160,53 @@ fn the_last_durable_record_is_not_taken_for_a_torn_tail() {
     assert!(matches!(&error, Error::Corrupt { what: found, .. } if *found == what), "{error}");
 }
 
+/// The files of a killed process that has acknowledged three records, and synced none.
+fn unsynced_log() -> Files {
+    let disk = SimDisk::new(1);
+    let durability = Durability::Os { sync_every: Duration::from_secs(3600) };
+    let config = Config { durability, segment_len: 4096, ..CONFIG };
+    let wal = Wal::create(Arc::new(disk.clone()), config).unwrap();
+    append_entry(&wal, 1, &[b'a'; 350]).unwrap();
+    append_entry(&wal, 2, &[b'b'; 1200]).unwrap();
+    append(&wal, |records| records.register(1, &[0; 16])).unwrap();
+    disk.files().into_iter().take(1).collect()
+}
+
+fn found_after_kill(files: Files) -> Result<Recovered, Error> {
+    let config = Config { work: Work::Steps(crate::Steps::default()), ..CONFIG };
+    Ok(Wal::open_strictly(Arc::new(SimDisk::with_files(0, files)), config)?.1)
+}
+
+#[test]
+fn damage_to_unsynced_records_of_a_killed_process_is_refused() {
+    let files = unsynced_log();
+    let frames = frames(&files);
+    for (at, frame) in &frames {
+        for byte in *at..at + span(frame) {
+            let mut damaged = files.clone();
+            damaged.get_mut(&name(1)).unwrap()[byte] ^= 1 << (byte % 8);
+            let error = found_after_kill(damaged).expect_err(&format!("byte {byte}"));
+            assert_names_the_place(&error, &name(1));
+        }
+    }
+    let mut with_hole = files;
+    with_hole.get_mut(&name(1)).unwrap()[frames[1].0..frames[2].0].fill(0);
+    found_after_kill(with_hole).unwrap_err();
+}
+
+#[test]
+fn a_write_or_a_repair_that_a_kill_has_cut_short_is_dropped() {
+    let files = unsynced_log();
+    let second = frames(&files)[2].0;
+    assert!((second..second + FRAME_LEN).contains(&512), "the header at {second} is not cut");
+    for (cut, repaired) in [(512, second), (1024, second), (1536, second), (1536, 1024)] {
+        let mut torn = files.clone();
+        torn.get_mut(&name(1)).unwrap()[cut..].fill(0);
+        torn.get_mut(&name(1)).unwrap()[second..repaired].fill(0);
+        assert_eq!(found_after_kill(torn).unwrap().entries, Some(1..=1), "cut at {cut}");
+    }
+}
+
 /// A bit that flips while the log is open is noticed by the read that meets it.
 #[test]
 fn a_read_checks_again() {

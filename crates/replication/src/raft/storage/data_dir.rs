@@ -181,6 +181,9 @@ impl OpenDir {
             .map_err(|source| DataDirError::Io { path: "boot id".into(), source })?;
         let identity = root.identify(name, fresh, renew, &boot_id)?;
         let keeps_old = renew && !Canary::RenewedTooSoon.is_planted();
+        // If the machine has crashed under an unsynced log, `identify` has made a new replica.
+        let was_unsynced = identity.durability == Durability::Os && !identity.clean;
+        let open_log = if was_unsynced { Wal::open_strictly } else { Wal::open };
         let durability = config.durability;
         let granted = identity.lease.unwrap_or(lease);
         // The longer lease is recorded, because both may be in force until the old lease has run
@@ -208,7 +211,7 @@ impl OpenDir {
         let (wal, recovered) = if first {
             (Wal::create(Arc::clone(&disk), config).map_err(broken)?, None)
         } else {
-            let (wal, recovered) = Wal::open(Arc::clone(&disk), config).map_err(broken)?;
+            let (wal, recovered) = open_log(Arc::clone(&disk), config).map_err(broken)?;
             (wal, Some(recovered))
         };
         identity.boots += 1;
