@@ -166,7 +166,7 @@ fn unsynced_log() -> Files {
     let durability = Durability::Os { sync_every: Duration::from_secs(3600) };
     let config = Config { durability, segment_len: 4096, ..CONFIG };
     let wal = Wal::create(Arc::new(disk.clone()), config).unwrap();
-    append_entry(&wal, 1, &[b'a'; 350]).unwrap();
+    append_entry(&wal, 1, &[b'a'; 366]).unwrap();
     append_entry(&wal, 2, &[b'b'; 1200]).unwrap();
     append(&wal, |records| records.register(1, &[0; 16])).unwrap();
     disk.files().into_iter().take(1).collect()
