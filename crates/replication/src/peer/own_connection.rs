@@ -153,6 +153,8 @@ impl Replies {
                     Poll::Pending => return Ok(()),
                 }
             }
+            // The encoder can reuse its buffer only if no part of the buffer is still shared.
+            self.unsent = Bytes::new();
             let requests = match &mut self.requests {
                 Requests::Open(requests) => requests,
                 Requests::Ending => {
