@@ -174,7 +174,7 @@ impl BatchHeader {
     }
 }
 
-/// A borrowed body that has been fully validated.
+/// A borrowed body.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Batch<'a> {
     pub(crate) header: BatchHeader,
@@ -182,6 +182,7 @@ pub(crate) struct Batch<'a> {
 }
 
 impl<'a> Batch<'a> {
+    /// Validates every command.
     pub(crate) fn decode(body: &'a [u8]) -> Result<Self, CorruptBatch> {
         let (header, commands) = decode_header(body)?;
         let mut rest = commands;
@@ -196,6 +197,11 @@ impl<'a> Batch<'a> {
         Ok(Self { header, commands })
     }
 
+    /// Reads only the header. The commands of this batch end before the first corrupt one.
+    pub(crate) fn unchecked(body: &'a [u8]) -> Option<Self> {
+        decode_header(body).ok().map(|(header, commands)| Self { header, commands })
+    }
+
     /// The commands in order. Decoding twice is cheaper than collecting the commands in a list.
     pub(crate) fn commands(mut self) -> impl Iterator<Item = Command<'a>> {
         std::iter::from_fn(move || command::decode(&mut self.commands, self.header.version).ok())
@@ -205,8 +211,7 @@ impl<'a> Batch<'a> {
 
 /// The command at `position` of a batch, for a sender that has to send it to another cluster.
 pub fn command_at(body: &[u8], position: usize) -> Option<Command<'_>> {
-    let (header, commands) = decode_header(body).ok()?;
-    Batch { header, commands }.commands().nth(position)
+    Batch::unchecked(body)?.commands().nth(position)
 }
 
 fn decode_header(body: &[u8]) -> Result<(BatchHeader, Cursor<'_>), CorruptBatch> {

@@ -13,6 +13,7 @@ pub struct ClosedSlice {
     attempt: u64,
     times: Times,
     slots: Vec<Slot>,
+    bytes: u64,
     /// The number of items scanned. Each replica scans as many items to drop the slice.
     pub scanned: u64,
 }
@@ -35,18 +36,19 @@ impl Reader {
             slots.extend(stripe.scan().inspect(|_| scanned += 1).filter(moves).cloned());
         }
         slots.sort_unstable_by_key(|slot| slot.order);
-        Some(ClosedSlice { attempt, times, slots, scanned })
+        let bytes = slots.iter().map(|slot| MemoryRules::Compact.item_bytes(slot.data.len())).sum();
+        Some(ClosedSlice { attempt, times, slots, bytes, scanned })
     }
 }
 
 impl ClosedSlice {
     /// The accounted bytes of the items.
     pub fn bytes(&self) -> u64 {
-        self.slots.iter().map(|slot| MemoryRules::Compact.item_bytes(slot.data.len())).sum()
+        self.bytes
     }
 
     /// One command for each item.
-    pub fn copies(&self) -> impl Iterator<Item = MapCommand<'_>> {
+    pub fn copies(&self) -> impl ExactSizeIterator<Item = MapCommand<'_>> {
         self.slots.iter().map(|slot| {
             // The receiver may have joined after a delayed `flush_all`.
             let expiry = match slot.deadline.min(self.times.flush_at) {

@@ -46,11 +46,11 @@ impl Command<'_> {
 }
 
 impl StateMachine {
-    /// About how many bytes are copied when this body is applied next; 0 if it is corrupt.
+    /// About how many bytes are copied when this body is applied next.
     ///
     /// An estimate, which decides on which thread the entry is applied, and never its result.
     pub fn cost(&self, body: &[u8]) -> u64 {
-        let Ok(batch) = Batch::decode(body) else { return 0 };
+        let Some(batch) = Batch::unchecked(body) else { return 0 };
         let cost = |command: Command<'_>| {
             if let Command::Configure(Settings { memory_limit, .. })
             | Command::LimitMemory { memory_limit } = command

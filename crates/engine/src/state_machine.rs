@@ -72,7 +72,9 @@ impl StateMachine {
             Admission::Gap { next_seq } => Applied::Gap { next_seq },
             Admission::Fresh => {
                 if LOAD_MIN <= batch.header.command_count {
-                    self.cache.store.load(batch.commands().map(|command| command.key()));
+                    // The copies of a move have no key here, and go into a few stripes only.
+                    let keys = batch.commands().map(|command| command.key());
+                    self.cache.store.load(keys.take_while(|key| !key.is_empty()));
                 }
                 let positions = (0..).map(|place| LogPosition::new(index, place));
                 let positions = positions.map(|position| {

@@ -18,31 +18,32 @@ use crate::{
 
 impl Cache {
     pub(super) fn execute_map(&mut self, command: &MapCommand<'_>) -> Option<Outcome> {
-        let share = self.share.as_deref().cloned();
+        let current = self.share.clone();
+        let share = || current.as_deref().cloned();
         match *command {
             MapCommand::Join { id, role, map } => self.join(id, role, KeyMap::decode(map)?),
-            MapCommand::Amend { map } => self.amend(share?, KeyMap::decode(map)?),
+            MapCommand::Amend { map } => self.amend(share()?, KeyMap::decode(map)?),
             MapCommand::Limit(limits) => {
-                let mut map = share.as_ref()?.map.successor();
+                let mut map = current.as_ref()?.map.successor();
                 map.limits = limits;
-                self.amend(share?, map)
+                self.amend(share()?, map)
             }
-            MapCommand::Adopt { map } => self.adopt(share?, KeyMap::decode(map)?),
-            MapCommand::Close { version, end } => self.close(share?, version, end),
-            MapCommand::Expect { version, slice } => self.expect(share?, version, slice),
-            MapCommand::Copy(copy) => self.store_copy(&share?, &copy),
-            MapCommand::Give { attempt } => self.give(share?, attempt),
+            MapCommand::Adopt { map } => self.adopt(share()?, KeyMap::decode(map)?),
+            MapCommand::Close { version, end } => self.close(share()?, version, end),
+            MapCommand::Expect { version, slice } => self.expect(share()?, version, slice),
+            MapCommand::Copy(copy) => self.store_copy(current.as_ref()?, &copy),
+            MapCommand::Give { attempt } => self.give(share()?, attempt),
             MapCommand::Open { attempt } => {
-                let share = share.filter(|share| closed(share, attempt).is_some())?;
+                let share = share().filter(|share| closed(share, attempt).is_some())?;
                 Some(self.set_share(opened(share)))
             }
-            MapCommand::Pause { for_ms } => self.pause(share?, for_ms),
-            MapCommand::Flush { version, after_ms } => self.flush(share?, version, after_ms),
+            MapCommand::Pause { for_ms } => self.pause(share()?, for_ms),
+            MapCommand::Flush { version, after_ms } => self.flush(share()?, version, after_ms),
             MapCommand::Promise { generation } => {
-                let share = share.filter(|share| share.promised < generation)?;
+                let share = share().filter(|share| share.promised < generation)?;
                 Some(self.set_share(Share { promised: generation, ..opened(share) }))
             }
-            MapCommand::Resume { map } => self.resume(share?, KeyMap::decode(map)?),
+            MapCommand::Resume { map } => self.resume(share()?, KeyMap::decode(map)?),
         }
     }
 

@@ -1,5 +1,6 @@
 //! The giver's leader moves one slice after the other.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -93,7 +94,10 @@ impl Mover {
         let expect = MapCommand::Expect { version, slice: Slice { attempt, end } };
         // Requests that wait for the slice have time left when it is opened again.
         let patience = keeper.replica().timing.budget / 2 * (1 + self.slow_count);
-        match timeout(patience, copy(receiver, expect, &items)).await {
+        let takes = time_at_rate(&items, map.limits.bytes_per_second);
+        // The rest of the slice's time is for `Give` and `Adopt`. A move that is late does not pause.
+        let period = self.due..self.due + (takes * 3 / 4).min(SPREAD_MAX).min(patience / 4);
+        match timeout(patience, copy(receiver, expect, &items, period)).await {
             _ if Canary::GivenBeforeCopied.is_planted() => {}
             Ok(copied) => copied?,
             Err(_) => {
@@ -121,26 +125,42 @@ impl Mover {
     /// Chooses the width and the time of the next slice by the one that has moved.
     fn pace(&mut self, items: &ClosedSlice, bytes_per_second: u64, begun: Instant) {
         let (lanes, bytes) = (u64::from(self.lanes), items.bytes());
-        let by_bytes =
-            lanes * SLICE_BYTES.min(bytes_per_second / SLICES_PER_SECOND_MIN) / bytes.max(1);
+        let takes = time_at_rate(items, bytes_per_second);
+        // A slice that was a little late shortens the next pause, and a long stop causes no burst.
+        self.due = (self.due + takes).max(begun);
+        // Larger slices need fewer round trips and syncs.
+        let wanted = if self.due == begun { 2 * SLICE_BYTES } else { SLICE_BYTES };
+        let by_bytes = lanes * wanted.min(bytes_per_second / SLICES_PER_SECOND_MIN) / bytes.max(1);
         let by_scan = lanes * SCANNED_MAX / items.scanned.max(1);
         let next = u32::try_from(by_bytes.min(by_scan).min(4 * lanes)).unwrap_or(LANES_MAX);
         (self.lanes, self.slow_count) = (next.clamp(1, LANES_MAX), 0);
-        let takes = Duration::from_micros(bytes * 1_000_000 / bytes_per_second.max(1));
-        // A slice that was a little late shortens the next pause, and a long stop causes no burst.
-        self.due = (self.due + takes).max(begun);
     }
 }
 
-/// Returns when the receiver's log has all items.
+fn time_at_rate(items: &ClosedSlice, bytes_per_second: u64) -> Duration {
+    Duration::from_micros(items.bytes() * 1_000_000 / bytes_per_second.max(1))
+}
+
+/// Sends the items evenly over `period`, so that the receiver's clients never wait behind a whole
+/// slice. Returns when the receiver's log has all items.
 async fn copy(
     receiver: &Arc<dyn Target>,
     expect: MapCommand<'_>,
     items: &ClosedSlice,
+    period: Range<Instant>,
 ) -> Result<(), Obstacle> {
     let mut sent = vec![receiver.enqueue(&Command::Map(expect), None).await];
-    for copy in items.copies() {
-        sent.push(receiver.enqueue(&Command::Map(copy), None).await);
+    let mut copies = items.copies();
+    let bursts = u32::try_from(items.bytes().div_ceil(BURST_BYTES)).unwrap_or(1).max(1);
+    let burst_len = copies.len().div_ceil(bursts as usize);
+    for burst in 0..bursts {
+        let due = period.start + (period.end - period.start) * burst / bursts;
+        if Instant::now() < due {
+            sleep_until(due).await;
+        }
+        for copy in copies.by_ref().take(burst_len) {
+            sent.push(receiver.enqueue(&Command::Map(copy), None).await);
+        }
     }
     for proposal in sent {
         match proposal.await {
@@ -153,8 +173,12 @@ async fn copy(
     Ok(())
 }
 
-/// The accounted bytes of a slice, which is then closed for some ten milliseconds.
-const SLICE_BYTES: u64 = 2 * 1024 * 1024;
+/// The accounted bytes of a slice while the move keeps its rate.
+const SLICE_BYTES: u64 = 1024 * 1024;
+/// Items of this many accounted bytes are sent at once, and about fill a batch.
+const BURST_BYTES: u64 = 300 * 1024;
+/// The longest time for which pauses between bursts keep a slice closed.
+const SPREAD_MAX: Duration = Duration::from_millis(40);
 /// A low rate makes slices smaller, because it may be all that the network has to spare.
 const SLICES_PER_SECOND_MIN: u64 = 10;
 /// A replica looks through this many items in a few milliseconds, while other entries wait.
