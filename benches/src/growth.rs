@@ -1,5 +1,7 @@
 //! Part `growth`: how fast keys move, and what that costs the clients of other keys.
 
+mod bare_copy;
+
 use std::fmt;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -23,6 +25,7 @@ pub(crate) struct Growth(Vec<Move>);
 
 #[derive(Debug, Serialize)]
 struct Move {
+    /// `grow`, `shrink`, or `bare` for a [`bare_copy`] of as many bytes.
     command: &'static str,
     value_len: usize,
     /// The pause of each client between two sessions. Without one, the processors are never idle.
@@ -40,12 +43,14 @@ struct Move {
 ///
 /// If a process does not start, a move fails, or a reply is wrong.
 pub(crate) fn run(options: &Options) -> anyhow::Result<Growth> {
-    let mut moves = measure_moves(options, 1000)?;
-    moves.extend(measure_moves(options, 20_000)?);
+    // `--rate` also counts the overhead of items. These rates move some 30 MB of keys and values.
+    let mut moves = measure_moves(options, 1000, "41")?;
+
+    moves.extend(measure_moves(options, 20_000, "31")?);
     Ok(Growth(moves))
 }
 
-fn measure_moves(options: &Options, len: usize) -> anyhow::Result<Vec<Move>> {
+fn measure_moves(options: &Options, len: usize, rate: &str) -> anyhow::Result<Vec<Move>> {
     let (program, here, there) =
         (options.raftcached_path()?, tempfile::tempdir()?, tempfile::tempdir()?);
     let first = Cluster::start_raftcached(&Hosts::Here, &program, here.path(), Setup::CACHE)?;
@@ -55,7 +60,18 @@ fn measure_moves(options: &Options, len: usize) -> anyhow::Result<Vec<Move>> {
     let keys = fill(agent.port(), if options.quick { BYTES / 10 } else { BYTES } / len, len)?;
     let (staying, moving): (Vec<_>, Vec<_>) =
         keys.into_iter().partition(|key| Part::number_of(key.as_bytes(), 2) == 0);
-    let megabytes = moving.iter().map(|key| key.len() + len).sum::<usize>() as f64 / 1e6;
+    let bytes = vec![1; moving.iter().map(|key| key.len() + len).sum()];
+    let megabytes = bytes.len() as f64 / 1e6;
+    let (admin, peers) = (first.admin()?.to_string(), second.peers()?);
+    let run = |command| {
+        if command == "bare" {
+            return Ok(bare_copy::run(&bytes, Duration::from_secs_f64(megabytes / BARE_RATE))?);
+        }
+        let args = [command, "--admin", &admin, "--cluster", &peers, "--rate", rate];
+        let output = Command::new(&program).args(args).output()?;
+        ensure!(output.status.success(), "{output:?}");
+        Ok(())
+    };
 
     let (replies, stop) = (AtomicU64::new(0), AtomicBool::new(false));
     let pause = AtomicU64::new(0);
@@ -70,11 +86,7 @@ fn measure_moves(options: &Options, len: usize) -> anyhow::Result<Vec<Move>> {
     let measure = |(pause_ms, command)| {
         pause.store(pause_ms, Ordering::Relaxed);
         let (before, begun) = (rest(), Instant::now());
-        let (admin, peers) = (first.admin()?.to_string(), second.peers()?);
-        let output = Command::new(&program)
-            .args([command, "--admin", &admin, "--cluster", &peers])
-            .output()?;
-        ensure!(output.status.success(), "{output:?}");
+        run(command)?;
         let (megabytes_per_second, moving) =
             (megabytes / begun.elapsed().as_secs_f64(), take_rate(begun));
         Ok(Move {
@@ -150,7 +162,10 @@ fn ask(
     Ok(())
 }
 
-const ROUND: [(u64, &str); 4] = [(20, "grow"), (20, "shrink"), (0, "grow"), (0, "shrink")];
+const ROUND: [(u64, &str); 6] =
+    [(20, "grow"), (20, "shrink"), (20, "bare"), (0, "grow"), (0, "shrink"), (0, "bare")];
+/// Megabytes per second.
+const BARE_RATE: f64 = 30.0;
 /// The values of all sessions together.
 const BYTES: usize = 400_000_000;
 const CLIENTS: usize = 50;
