@@ -600,6 +600,9 @@ pub struct StatusRequest {
     /// Whether the reply is to have `cluster`, for which the node asks the others.
     #[prost(bool, tag = "1")]
     pub wants_cluster: bool,
+    /// The id of the cluster that the caller's map of the keys has at this address; 0: there is no map.
+    #[prost(uint64, tag = "2")]
+    pub expected_holder: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StatusReply {
@@ -686,6 +689,10 @@ pub struct StatusReply {
     /// The reason why this leader cannot give the next slice of keys away; else empty.
     #[prost(string, tag = "29")]
     pub move_obstacle: ::prost::alloc::string::String,
+    /// Whether the node keeps clients waiting, because its empty cluster may replace a lost one of a
+    /// map of the keys.
+    #[prost(bool, tag = "30")]
+    pub awaits_map: bool,
 }
 /// The limits of `Settings` in crate `engine`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -184,7 +184,9 @@ fn a_cluster_that_comes_back_empty_gets_its_own_keys_alone() -> Result<()> {
     status(&a)?.check(1, "DEGRADED: requests for 50.0 % of the keys fail")?;
     ensure!(count_sessions(agent.port(), 10).is_err(), "a miss that may be false");
     b.restart_all()?;
-    for port in [agent.port(), a.client_port(1), b.client_port(2)] {
+    // The first reply of a new node, or of an agent that knows only the new nodes, is right.
+    let new_agent = Agent::start(&b.peers(3), b.dir(), "")?;
+    for port in [b.client_port(2), new_agent.port(), agent.port(), a.client_port(1)] {
         ensure!(wait_for("the lost keys", SOON, || count_sessions(port, 1000))? == kept);
     }
 

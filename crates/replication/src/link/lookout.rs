@@ -108,7 +108,8 @@ impl Lookout {
             for contact in self.contacts() {
                 if under_way.insert(contact.clone(), ()).is_none() {
                     let (channels, watch) = (Arc::clone(&self.channels), self.watch.clone());
-                    asked.push(ask(channels, watch, contact, pause));
+                    let holder = self.sought.lock().holder.as_ref().map(|holder| holder.id);
+                    asked.push(ask(channels, watch, contact, holder, pause));
                 }
             }
             // There is always a contact, so `asked` is never empty.
@@ -152,7 +153,7 @@ impl Lookout {
             return;
         }
         let share = Share::decode(&reply.share).map(Arc::new);
-        if !self.is_sought(cluster, share.as_deref()) {
+        if !self.is_sought(cluster, share.as_deref()) || reply.awaits_map {
             return;
         }
         let known = self.view.borrow().clone();
@@ -264,6 +265,7 @@ async fn ask(
     channels: Arc<Channels>,
     watch: LeaderWatch,
     contact: Contact,
+    holder: Option<HolderId>,
     pause: Duration,
 ) -> (Contact, Result<pb::StatusReply, Status>) {
     if !pause.is_zero() {
@@ -274,7 +276,7 @@ async fn ask(
         }
     }
     let (address, name) = &contact;
-    let reply = channels.status_at(address, name.as_deref()).await;
+    let reply = channels.status_at(address, name.as_deref(), holder).await;
     (contact, reply)
 }
 

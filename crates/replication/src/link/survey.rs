@@ -31,7 +31,7 @@ impl Survey {
     /// For an operator: why no leader has replied.
     pub(crate) async fn of(channels: &Channels, addresses: &[String]) -> Result<Self, String> {
         let ask = async |address: String| {
-            let reply = channels.status_at(&address, None).await;
+            let reply = channels.status_at(&address, None, None).await;
             (address, reply.map_err(|status| why(&status)))
         };
         let mut replies = BTreeMap::from_iter(join_all(addresses.iter().cloned().map(ask)).await);
@@ -41,7 +41,7 @@ impl Survey {
         let others: Vec<_> = named.filter(|address| !replies.contains_key(address)).collect();
         replies.extend(join_all(others.into_iter().map(ask)).await);
 
-        let leaders = replies.values().flatten().filter(|it| it.id == it.leader && it.serving);
+        let leaders = replies.values().flatten().filter(|it| it.id == it.leader && is_up(it));
         let Some(leader) = leaders.max_by_key(|reply| reply.term).cloned() else {
             let reasons = replies.iter().map(|(address, reply)| {
                 format!(
@@ -68,7 +68,8 @@ impl Survey {
         self.replies.values().flatten()
     }
 
-    /// Checks that a serving node of this cluster is at each address that was asked.
+    /// Checks that each address that was asked has a node of this cluster, which serves or only
+    /// lacks a map.
     ///
     /// # Errors
     ///
@@ -76,7 +77,10 @@ impl Survey {
     pub(crate) fn check_whole(&self) -> Result<(), String> {
         self.replies.iter().try_for_each(|(address, reply)| match reply {
             Err(why) => Err(format!("{address} does not respond ({why})")),
-            Ok(reply) if !reply.serving => Err(format!("{address} does not serve clients yet")),
+            // A node that has lost its memory also lacks the map, until it has caught up.
+            Ok(reply) if !reply.serving && (!reply.awaits_map || self.leader.items != 0) => {
+                Err(format!("{address} does not serve clients yet"))
+            }
             Ok(reply) if cluster_of(reply) != cluster_of(&self.leader) => {
                 Err(format!("{address} is not in the cluster of {}", self.peers().join(",")))
             }
@@ -96,6 +100,10 @@ impl Survey {
         let join = Command::Map(MapCommand::Join { id, role, map: &map.encode() });
         Ok(dialer.propose_once(cluster_of(&self.leader), leader, &join).await? == Outcome::Done)
     }
+}
+
+fn is_up(reply: &pb::StatusReply) -> bool {
+    reply.serving || reply.awaits_map
 }
 
 fn cluster_of(reply: &pb::StatusReply) -> u64 {

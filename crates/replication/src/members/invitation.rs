@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use engine::HolderId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -11,7 +12,7 @@ use crate::peer::member::ReplicaId;
 /// For this long, a node gives up a cluster that it formed alone when its old cluster calls,
 /// because a network may come up late. Later, the operator must have noticed the new cluster.
 const JUST_BEGUN: Duration = Duration::from_secs(600);
-/// A cluster that misses a node calls it several times a second.
+/// A cluster that misses a node, or another cluster, calls several times a second.
 const MISSED_FOR: Duration = Duration::from_secs(5);
 
 /// The state of a node that seeks a cluster: written by the formation and the peer server, read by
@@ -25,6 +26,8 @@ pub(crate) struct Waiting {
     /// The last call of another cluster that misses this node: the caller's address, and when it
     /// came.
     missed_by: Mutex<Option<(String, Instant)>>,
+    /// The cluster that a caller's map of the keys has at this address, and when the call came.
+    expected_as: Mutex<Option<(HolderId, Instant)>>,
     /// Replicas reached at the addresses that the operator gave.
     met: Mutex<BTreeSet<ReplicaId>>,
 }
@@ -89,6 +92,16 @@ impl Waiting {
              nodes of the other one without their data directories.",
             JUST_BEGUN.as_secs() / 60
         ))
+    }
+
+    /// Notes that a caller's map of the keys has the cluster `holder` at this node's address.
+    pub(crate) fn expect_as(&self, holder: HolderId) {
+        *self.expected_as.lock() = Some((holder, Instant::now()));
+    }
+
+    /// Whether a caller has lately expected another cluster than `own` at this node's address.
+    pub(crate) fn replaces_holder(&self, own: u64) -> bool {
+        self.expected_as.lock().is_some_and(|(id, at)| id != own && at.elapsed() < MISSED_FOR)
     }
 
     /// Notes the replicas that were reached at the addresses that the operator gave.

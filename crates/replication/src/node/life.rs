@@ -11,6 +11,7 @@ use crate::members::join::Formation;
 use crate::node::Node;
 use crate::node::client::Parts;
 use crate::peer::leader::Leader;
+use crate::status::Reporter;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum NodeState {
@@ -39,6 +40,7 @@ pub(super) async fn watch_life(node: Node, formation: Formation, state: watch::S
             // A new cluster has no old version to go back to. Otherwise the operator is asked.
             let _ = node.finish_upgrade().await;
         }
+        wait_for_map(reporter).await;
         Ok::<(), Fatal>(())
     };
     let removed = async {
@@ -98,6 +100,22 @@ async fn catch_up(node: &Node) {
     while barrier.pass().await.is_err() || !is_settled().await {
         tokio::time::sleep(CATCH_UP_EVERY).await;
     }
+}
+
+/// Waits while [`Reporter::awaits_map`] holds.
+async fn wait_for_map(reporter: &Reporter) {
+    let members = &reporter.members;
+    while reporter.awaits_map() {
+        if members.waiting.replaces_holder(members.identity().cluster()) {
+            members.waiting.explain(
+                "for the map of the keys: other clusters or agents miss a cluster at this peer \
+                 address, and send the map when a node runs at each of that cluster's addresses"
+                    .to_owned(),
+            );
+        }
+        tokio::time::sleep(CATCH_UP_EVERY).await;
+    }
+    members.waiting.explain(String::new());
 }
 
 const CATCH_UP_EVERY: Duration = Duration::from_millis(5);

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use engine::{STATE_VERSION, UnixMillis};
+use engine::{HolderId, STATE_VERSION, UnixMillis};
 use futures_util::Stream;
 use tokio::time::timeout;
 use tonic::{Code, Status};
@@ -82,14 +82,17 @@ impl Channels {
         self.within(self.timing.question(), pb::STATUS.ask(channel, request)).await
     }
 
-    /// Asks the node at `address` for its status, without being in its cluster: for agents.
+    /// Asks the node at `address` for its status, without being in its cluster: for agents. The node
+    /// learns which `holder` of a map of the keys the caller expects there.
     pub(crate) async fn status_at(
         &self,
         address: &str,
         name: Option<&str>,
+        holder: Option<HolderId>,
     ) -> Result<pb::StatusReply, Status> {
         let channel = self.open(address, name, Traffic::Forward)?;
-        let request = greeting(pb::StatusRequest::default());
+        let expected_holder = holder.unwrap_or_default();
+        let request = greeting(pb::StatusRequest { expected_holder, wants_cluster: false });
         let reply = self.within(self.timing.question(), pb::STATUS.ask(channel, request)).await;
         self.forget_silent(address, name, reply)
     }
@@ -98,7 +101,7 @@ impl Channels {
     /// to say it: for agents.
     pub(crate) async fn cluster_status(&self, member: &Member) -> Result<String, Status> {
         let channel = self.channel_to(member, Traffic::Forward)?;
-        let request = greeting(pb::StatusRequest { wants_cluster: true });
+        let request = greeting(pb::StatusRequest { wants_cluster: true, expected_holder: 0 });
         // The node asks the other members, and waits one `question` timeout for members that are
         // down.
         let limit = 2 * self.timing.question();

@@ -303,8 +303,12 @@ impl ClusterService {
         {
             self.reporter.note_old_agent(*address);
         }
+        let pb::StatusRequest { wants_cluster, expected_holder } = request.into_inner();
+        if expected_holder != 0 {
+            self.members.waiting.expect_as(expected_holder);
+        }
         let mut reply = self.reporter.own();
-        if request.into_inner().wants_cluster {
+        if wants_cluster {
             let status = serde_json::to_string(&self.reporter.gather().await);
             reply.cluster = status.map_err(|error| Status::internal(error.to_string()))?;
         }

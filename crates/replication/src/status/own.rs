@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use engine::{STATE_VERSION, Settings};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use crate::members::Members;
 use crate::pb;
@@ -27,6 +28,7 @@ pub(crate) struct Reporter {
     pub(super) moves: MoveFacts,
     /// Whether this replica has caught up and answers clients.
     serving: AtomicBool,
+    started_at: Instant,
     /// A callback that counts the clients of this node, because this crate does not know them.
     pub(crate) clients: OnceLock<Box<dyn Fn() -> ClientFigures + Send + Sync>>,
 }
@@ -34,7 +36,8 @@ pub(crate) struct Reporter {
 impl Reporter {
     pub(crate) fn new(members: Arc<Members>, started_with: Settings, named: usize) -> Self {
         let (upgrade, moves, serving, clients) = Default::default();
-        Self { members, started_with, named, upgrade, moves, serving, clients }
+        let started_at = Instant::now();
+        Self { members, started_with, named, upgrade, moves, serving, started_at, clients }
     }
 
     /// Whether this replica has caught up and answers clients, for which it needs the leader.
@@ -46,6 +49,17 @@ impl Reporter {
     /// Notes whether this replica answers clients from now on.
     pub(crate) fn set_serving(&self, serving: bool) {
         self.serving.store(serving, Ordering::Release);
+    }
+
+    /// Whether this node must not begin to serve, because its empty cluster may replace a lost one
+    /// that shared the keys with others. Without the map, their keys would be false misses here.
+    pub(crate) fn awaits_map(&self) -> bool {
+        let Replica { reader, timing, .. } = &*self.members.replica;
+        let listens = self.named != 0 && self.started_at.elapsed() < timing.call_back();
+        !self.serving.load(Ordering::Acquire)
+            && (listens || self.members.waiting.replaces_holder(self.members.identity().cluster()))
+            && reader.share().is_none()
+            && reader.stats().items == 0
     }
 
     /// The replicas that answer this leader.
@@ -98,6 +112,7 @@ impl Reporter {
             share: reader.share().map(|share| share.encode()).unwrap_or_default().into(),
             state_in_use: reader.state_version().into(),
             on_disk: identity.on_disk,
+            awaits_map: self.awaits_map(),
             old_agents: self.moves.old_agents(),
             move_obstacle: self.moves.obstacle.lock().unwrap_or_default().to_owned(),
         }
