@@ -293,7 +293,14 @@ impl Connection {
             push_request("md", key, &format!("C{cas}"), &mut requests);
         }
         self.send(&requests)?;
-        deletes.iter().try_for_each(|_| self.stored().map(drop))
+        // All replies are read first, so that the connection can be used for a retry.
+        let replies: Vec<_> = deletes.iter().map(|_| self.stored()).collect::<Result<_, _>>()?;
+        replies.into_iter().try_for_each(|reply| match reply {
+            Stored::Done(_) | Stored::Kept => Ok(()),
+            Stored::Failed(why) | Stored::Refused(why) => {
+                bail!("{} replies to md: {why}", self.address)
+            }
+        })
     }
 
     /// The share of all keys that the server's cluster holds, in millionths.
@@ -463,6 +470,17 @@ mod tests {
         assert_eq!(ttl(Some(0), time), -1, "0 is never");
         assert_eq!(ttl(Some(TTL_MAX), time), 2_592_000);
         assert_eq!(ttl(Some(TTL_MAX + 1), time), 1_802_592_001, "a date");
+    }
+
+    #[test]
+    fn a_delete_that_the_server_could_not_execute_is_an_error() {
+        let (stream, mut server) = std::os::unix::net::UnixStream::pair().unwrap();
+        server.write_all(b"MN\r\nSERVER_ERROR no quorum\r\nHD\r\nHD\r\nNF\r\n").unwrap();
+        let mut node =
+            Connection::begin(Box::new(stream), "n1".into(), &Access::default()).unwrap();
+        let deletes = [(&b"a"[..], 1), (b"b", 2)];
+        assert!(node.delete(&deletes).unwrap_err().to_string().ends_with("no quorum"));
+        node.delete(&deletes).unwrap();
     }
 
     #[test]
