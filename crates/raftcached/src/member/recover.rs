@@ -104,8 +104,8 @@ fn warn(tool: &Tool<'_>, survivor: &Survivor) {
     let Survivor { name, last_index, last_term, applied, items, .. } = survivor;
     let items = count_of_items(*items);
     tool.tell(&format!(
-        "{name} holds {items}. Its log ends at index {last_index} (term {last_term}), and is \
-         applied up to {applied}.\n\
+        "{name} holds {items}. Its log ends at index {last_index}, and is applied up to \
+         {applied} (term {last_term}).\n\
          If you continue, {name} starts a new cluster from this state. Acknowledged writes that\n\
          {name} has not received ARE LOST. If other nodes of the old cluster can come back with\n\
          their memory or disk, start them instead: then nothing is lost."
