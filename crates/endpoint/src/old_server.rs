@@ -7,7 +7,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::Expiry;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use engine::{Expiry, KEY_LEN_MAX};
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -86,10 +88,6 @@ impl OldServer {
     /// Sends the request on an idle or a new connection. Returns the reply, and whether the request
     /// was retried.
     async fn ask(&self, request: Request, key: &[u8]) -> io::Result<(Reply, bool)> {
-        if key.iter().any(|byte| *byte <= b' ' || *byte == 0x7f) {
-            // The text protocol allows no spaces or control bytes in a key.
-            return Ok((Reply::Nothing, false));
-        }
         // The server may have closed an idle connection, so a failure is retried on a new one.
         let idle = self.idle.lock().pop();
         let is_repeated = idle.is_some();
@@ -134,16 +132,29 @@ impl OldServer {
 
 impl Connection {
     async fn ask(&mut self, request: Request, key: &[u8]) -> io::Result<Reply> {
+        let Some(key) = self.spell(key) else { return Ok(Reply::Nothing) };
         match request {
-            Request::Get => self.get(key).await,
+            Request::Get => self.get(&key).await,
             Request::Delete => {
-                match self.reply(&[b"delete ", key, b"\r\n"].concat()).await?.as_slice() {
-                    b"DELETED" => Ok(Reply::Deleted),
-                    b"NOT_FOUND" => Ok(Reply::Nothing),
+                let command = if key.ends_with(BASE64_FLAG) { &b"md "[..] } else { b"delete " };
+                match self.reply(&[command, &key, b"\r\n"].concat()).await?.as_slice() {
+                    b"DELETED" | b"HD" => Ok(Reply::Deleted),
+                    b"NOT_FOUND" | b"NF" => Ok(Reply::Nothing),
+                    line if is_base64_refused(&key, line) => Ok(Reply::Nothing),
                     line => Err(unexpected(line)),
                 }
             }
         }
+    }
+
+    /// The words that name `key` in a request; `None` if only the binary protocol can name the key.
+    fn spell(&self, key: &[u8]) -> Option<Vec<u8>> {
+        if key.iter().all(|byte| b' ' < *byte && *byte != 0x7f) {
+            return Some(key.to_vec());
+        }
+        let encoded = STANDARD.encode(key);
+        (self.has_meta && encoded.len() <= KEY_LEN_MAX)
+            .then(|| [encoded.as_bytes(), BASE64_FLAG].concat())
     }
 
     async fn get(&mut self, key: &[u8]) -> io::Result<Reply> {
@@ -153,7 +164,7 @@ impl Connection {
             [b"get ", key, b"\r\n"].concat()
         };
         let line = self.reply(&request).await?;
-        if line == b"EN" || line == b"END" {
+        if line == b"EN" || line == b"END" || is_base64_refused(key, &line) {
             return Ok(Reply::Nothing);
         }
         let found = if self.has_meta { meta_header(&line) } else { header(&line) };
@@ -179,6 +190,11 @@ impl Connection {
             None => Err(io::ErrorKind::UnexpectedEof.into()),
         }
     }
+}
+
+/// Early versions of memcached 1.6 have meta commands without base64.
+fn is_base64_refused(key: &[u8], reply: &[u8]) -> bool {
+    key.ends_with(BASE64_FLAG) && reply.starts_with(b"CLIENT_ERROR")
 }
 
 fn unexpected(line: &[u8]) -> io::Error {
@@ -218,6 +234,7 @@ fn checked(len: &str) -> Option<usize> {
 const UNKNOWN_LIFETIME_MS: u64 = 24 * 60 * 60 * 1000;
 /// memcached's own limit for `-I`.
 const VALUE_LEN_MAX: usize = 1 << 30;
+const BASE64_FLAG: &[u8] = b" b";
 const LINE_LEN_MAX: u64 = 2048;
 /// The timeout of one attempt, shorter than a client waits for the cluster.
 const REPLY_WITHIN: Duration = Duration::from_secs(1);
