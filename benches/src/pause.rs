@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
-use load::{Dialect, Histogram, Items, Load, Operation, Seen, Shape, Work};
+use load::{Dialect, Histogram, Items, Load, Operation, Shape, Tally, Work};
 
 use crate::cluster::{Cluster, Setup};
 use crate::hosts::Hosts;
@@ -113,7 +113,7 @@ impl Window {
         Ok(Self { gets: empty.clone(), sets: empty, undisturbed: [0; 2] })
     }
 
-    fn add(&mut self, seen: &Seen, is_disturbed: bool) -> anyhow::Result<()> {
+    fn add(&mut self, seen: &Tally, is_disturbed: bool) -> anyhow::Result<()> {
         self.gets.add(&seen.get_ns)?;
         self.sets.add(&seen.set_ns)?;
         if !is_disturbed {

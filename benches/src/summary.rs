@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
-use load::{Seen, Work};
+use load::{Tally, Work};
 use nix::unistd::Pid;
 use serde::Serialize;
 
@@ -18,8 +18,8 @@ pub(crate) struct Phase {
     pub(crate) latency_ns: Histogram<u64>,
 }
 
-impl From<Seen> for Phase {
-    fn from(seen: Seen) -> Self {
+impl From<Tally> for Phase {
+    fn from(seen: Tally) -> Self {
         let latency_ns = seen.latency_ns();
         Self { reply_count: seen.replies(), elapsed: seen.elapsed, latency_ns }
     }

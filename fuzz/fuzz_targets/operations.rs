@@ -22,8 +22,8 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
         match input.below(16) {
             0 => run.oracle.restart(),
             1 => run.oracle.check(),
-            2 => held = Some(run.oracle.hold()),
-            3 => held.take().into_iter().for_each(engine::fuzzing::Held::check),
+            2 => held = Some(run.oracle.freeze()),
+            3 => held.take().into_iter().for_each(engine::fuzzing::FrozenCheck::check),
             4 => {
                 let len = input.below(64);
                 run.oracle.refuse(run.index + 1, input.bytes(len));
@@ -31,7 +31,7 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
             _ => run.entry(&mut input),
         }
     }
-    held.into_iter().for_each(engine::fuzzing::Held::check);
+    held.into_iter().for_each(engine::fuzzing::FrozenCheck::check);
     run.oracle.check();
 });
 

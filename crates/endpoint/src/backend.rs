@@ -9,26 +9,26 @@ use engine::{
 };
 use replication::{Agent, Fetched, Prefetched, RoutedProposal};
 
-use crate::moving::{Mover, Moving};
+use crate::moving::{ConnectionMigration, Migration};
 
 /// The backend of an agent. Each connection has its own handle, which holds the items that were
 /// fetched for that connection.
 pub(crate) struct AgentBackend {
     agent: Agent,
-    mover: Option<Mover>,
+    mover: Option<ConnectionMigration>,
     fetched: Prefetched,
 }
 
 impl AgentBackend {
     /// `old` names the servers of `--move-from`, if any.
-    pub(crate) fn new(agent: Agent, old: Option<Arc<Moving>>) -> Self {
-        Self { agent, mover: old.map(Mover::new), fetched: Prefetched::default() }
+    pub(crate) fn new(agent: Agent, old: Option<Arc<Migration>>) -> Self {
+        Self { agent, mover: old.map(ConnectionMigration::new), fetched: Prefetched::default() }
     }
 }
 
 impl Clone for AgentBackend {
     fn clone(&self) -> Self {
-        Self::new(self.agent.clone(), self.mover.as_ref().map(Mover::servers))
+        Self::new(self.agent.clone(), self.mover.as_ref().map(ConnectionMigration::servers))
     }
 }
 

@@ -16,7 +16,7 @@ use replication::{Agent, Client};
 use rustls::ClientConfig;
 
 use crate::backend::AgentBackend;
-use crate::moving::Moving;
+use crate::moving::Migration;
 
 /// The memcached servers that items are moved out of, and how to connect to them.
 #[derive(Debug, Clone)]
@@ -54,6 +54,6 @@ pub fn open_agent(
     agent: Agent,
     old_servers: Option<OldServers>,
 ) -> Result<Serving, RunError> {
-    let moving = old_servers.map(|old| Arc::new(Moving::new(&old)));
+    let moving = old_servers.map(|old| Arc::new(Migration::new(&old)));
     server.open(listeners, AgentBackend::new(agent, moving))
 }

@@ -28,15 +28,15 @@ use crate::old_server::{OldItem, OldServer};
 
 /// Moves the items that one connection uses.
 #[derive(Debug)]
-pub(crate) struct Mover {
-    old: Arc<Moving>,
-    next: Mutex<Next>,
+pub(crate) struct ConnectionMigration {
+    old: Arc<Migration>,
+    next: Mutex<PendingWrite>,
 }
 
 /// The state of the connection's next write, which may go to the cluster only when no old server
 /// can hold its item.
 #[derive(Debug, Default)]
-enum Next {
+enum PendingWrite {
     #[default]
     Nothing,
     Asked {
@@ -51,21 +51,21 @@ enum Next {
 
 /// The old servers, which together hold the items that have not been moved yet.
 #[derive(Debug)]
-pub(crate) struct Moving {
+pub(crate) struct Migration {
     servers: Vec<OldServer>,
     /// Hashes of the keys that need no move, so that writes to them skip the old servers.
     settled: Mutex<HashSet<u64>>,
     hasher: RandomState,
     moved: AtomicU64,
-    complained_at: Mutex<Option<Instant>>,
+    warned_at: Mutex<Option<Instant>>,
 }
 
-impl Mover {
-    pub(crate) fn new(old: Arc<Moving>) -> Self {
+impl ConnectionMigration {
+    pub(crate) fn new(old: Arc<Migration>) -> Self {
         Self { old, next: Mutex::default() }
     }
 
-    pub(crate) fn servers(&self) -> Arc<Moving> {
+    pub(crate) fn servers(&self) -> Arc<Migration> {
         Arc::clone(&self.old)
     }
 
@@ -74,7 +74,7 @@ impl Mover {
         self.old.moved.load(Ordering::Relaxed)
     }
 
-    /// Whether the write may go to the cluster. If not, it waits for [`Mover::settle`], because its
+    /// Whether the write may go to the cluster. If not, it waits for [`ConnectionMigration::settle`], because its
     /// item may still have to be moved.
     ///
     /// # Errors
@@ -88,14 +88,14 @@ impl Mover {
             Command::Delete(Delete { cas: None, mark_stale: false, drop_value: false, .. })
         );
         let mut next = self.next.lock();
-        if let Next::Settled { key: settled, result } = std::mem::take(&mut *next)
+        if let PendingWrite::Settled { key: settled, result } = std::mem::take(&mut *next)
             && *settled == *key
         {
             return result.map(|()| true);
         }
         let may_pass = key.is_empty() || !deletes && self.old.is_settled(key);
         if !may_pass {
-            *next = Next::Asked { key: key.into(), deletes };
+            *next = PendingWrite::Asked { key: key.into(), deletes };
         }
         Ok(may_pass)
     }
@@ -103,9 +103,9 @@ impl Mover {
     /// Moves the item of the waiting write, if a write waits.
     pub(crate) async fn settle(&self, agent: &Agent) {
         let asked = std::mem::take(&mut *self.next.lock());
-        if let Next::Asked { key, deletes } = asked {
+        if let PendingWrite::Asked { key, deletes } = asked {
             let result = self.old.settle(agent, &key, deletes).await;
-            *self.next.lock() = Next::Settled { key, result };
+            *self.next.lock() = PendingWrite::Settled { key, result };
         }
     }
 
@@ -127,7 +127,7 @@ impl Mover {
     }
 }
 
-impl Moving {
+impl Migration {
     pub(crate) fn new(old: &OldServers) -> Self {
         let addresses = old.addresses.iter().cloned();
         let open = |address| OldServer::new(address, old.login.clone(), old.tls.clone());
@@ -136,7 +136,7 @@ impl Moving {
             settled: Mutex::default(),
             hasher: RandomState::new(),
             moved: AtomicU64::new(0),
-            complained_at: Mutex::default(),
+            warned_at: Mutex::default(),
         }
     }
 
@@ -160,9 +160,9 @@ impl Moving {
         }
         if deletes {
             let (this, key) = (Arc::clone(self), Box::<[u8]>::from(key));
-            in_time(async move {
+            spawn_and_wait(async move {
                 for server in &this.servers {
-                    this.heard(server, server.delete(&key).await)?;
+                    this.check_reply(server, server.delete(&key).await)?;
                 }
                 Ok(())
             })
@@ -175,18 +175,18 @@ impl Moving {
     /// Moves the item under `key`, which is not in the cluster, if an old server has it.
     async fn move_in(self: &Arc<Self>, agent: &Agent, key: &[u8]) -> Result<(), Unavailable> {
         let (this, agent, key) = (Arc::clone(self), agent.clone(), Box::<[u8]>::from(key));
-        in_time(async move { this.move_now(&agent, &key).await }).await
+        spawn_and_wait(async move { this.move_now(&agent, &key).await }).await
     }
 
     async fn move_now(&self, agent: &Agent, key: &[u8]) -> Result<(), Unavailable> {
         for server in &self.servers {
-            let Some(item) = self.heard(server, server.get(key).await)? else { continue };
+            let Some(item) = self.check_reply(server, server.get(key).await)? else { continue };
             let OldItem { flags, expiry, value } = &item;
             let (flags, expiry, mode) = (*flags, *expiry, StoreMode::Add);
             let add = Store { mode, key, flags, expiry, value, ..Store::default() };
             let stored = propose(agent, &Command::Store(add)).await?;
             if let Outcome::Stored(cas) = stored {
-                if !self.heard(server, server.delete(key).await)? {
+                if !self.check_reply(server, server.delete(key).await)? {
                     let taken_back = Delete { key, cas: Some(cas), ..Delete::default() };
                     propose(agent, &Command::Delete(taken_back)).await?;
                     return Ok(());
@@ -194,7 +194,7 @@ impl Moving {
                 self.moved.fetch_add(1, Ordering::Relaxed);
             } else if stored != Outcome::NotStored {
                 // `NotStored` is no error: another client has moved the item.
-                self.complain(format_args!(
+                self.warn(format_args!(
                     "the cluster refuses an item of {}: {stored:?}",
                     server.address
                 ));
@@ -214,9 +214,9 @@ impl Moving {
         settled.insert(self.hasher.hash_one(key));
     }
 
-    fn heard<T>(&self, server: &OldServer, answer: io::Result<T>) -> Result<T, Unavailable> {
+    fn check_reply<T>(&self, server: &OldServer, answer: io::Result<T>) -> Result<T, Unavailable> {
         answer.map_err(|error| {
-            self.complain(format_args!(
+            self.warn(format_args!(
                 "--move-from {}: {error}: clients get errors for what may be there; without this \
                  server, start the agent without the option",
                 server.address
@@ -225,11 +225,11 @@ impl Moving {
         })
     }
 
-    /// Logs a warning, at most once per `COMPLAIN_EVERY`.
-    fn complain(&self, what: std::fmt::Arguments<'_>) {
-        let mut complained_at = self.complained_at.lock();
-        if complained_at.is_none_or(|at| COMPLAIN_EVERY < at.elapsed()) {
-            *complained_at = Some(Instant::now());
+    /// Logs a warning, at most once per `WARN_EVERY`.
+    fn warn(&self, what: std::fmt::Arguments<'_>) {
+        let mut warned_at = self.warned_at.lock();
+        if warned_at.is_none_or(|at| WARN_EVERY < at.elapsed()) {
+            *warned_at = Some(Instant::now());
             tracing::warn!("{what}");
         }
     }
@@ -237,7 +237,7 @@ impl Moving {
 
 /// Waits at most `WAIT_MAX` for `work`. After a timeout `work` keeps running, because a cancelled
 /// move could bring a deleted item back.
-async fn in_time(
+async fn spawn_and_wait(
     work: impl Future<Output = Result<(), Unavailable>> + Send + 'static,
 ) -> Result<(), Unavailable> {
     match timeout(WAIT_MAX, tokio::spawn(work)).await {
@@ -269,7 +269,7 @@ async fn propose(agent: &Agent, command: &Command<'_>) -> Result<Outcome, Unavai
 /// The timeout for work on old servers. Together with the cluster's own time, it stays below the
 /// timeouts of memcached clients.
 const WAIT_MAX: Duration = Duration::from_millis(1500);
-const COMPLAIN_EVERY: Duration = Duration::from_secs(10);
+const WARN_EVERY: Duration = Duration::from_secs(10);
 /// The set of settled keys is cleared at this size. A key takes 8 bytes plus table overhead.
 const SETTLED_MAX: usize = 100_000;
 
@@ -281,7 +281,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_client_does_not_wait_for_ever() {
-        assert_eq!(in_time(async { Ok(()) }).await, Ok(()));
-        assert_eq!(in_time(pending()).await, Err(Unavailable::OldServer));
+        assert_eq!(spawn_and_wait(async { Ok(()) }).await, Ok(()));
+        assert_eq!(spawn_and_wait(pending()).await, Err(Unavailable::OldServer));
     }
 }

@@ -14,7 +14,7 @@ use crate::item::{Data, Deadline, Marks};
 use crate::order::Segment;
 use crate::outcome::mix;
 use crate::shared::Times;
-use crate::store::{Found, Items, Version, is_drawn};
+use crate::store::{ItemHead, Items, Version, is_drawn};
 use crate::{
     CasUnique, Command, Direction, Expiry, Initial, Item, LogIndex, Outcome, Part, Settings, Share,
     Store, StoreMode, UnixMillis, item_len, number,
@@ -67,7 +67,7 @@ impl Counters {
 
 /// The metadata of an item that is about to be written.
 #[derive(Clone, Copy)]
-struct Made {
+struct Metadata {
     flags: u32,
     deadline: Deadline,
     marks: Marks,
@@ -136,7 +136,7 @@ impl Cache {
                 self.fit();
                 Outcome::Done
             }
-            Command::AssignKeys(part) => self.hold(part),
+            Command::AssignKeys(part) => self.assign_keys(part),
             Command::Protect { key, placed_at } => {
                 // Another node may have reported the same read.
                 if let Some(found) = self.live(key).filter(|found| found.order == placed_at) {
@@ -181,7 +181,7 @@ impl Cache {
 
     /// Executes `AssignKeys`. The cluster must be empty, because clients would look for its
     /// existing items in other clusters.
-    fn hold(&mut self, part: Part) -> Outcome {
+    fn assign_keys(&mut self, part: Part) -> Outcome {
         match self.part {
             Some(held) if held == part => return Outcome::Done,
             None if self.share.is_none() => {}
@@ -238,7 +238,7 @@ impl Cache {
             (StoreMode::Replace, None) => return Outcome::NotStored,
             _ => {}
         }
-        let mut made = Made { flags, ..self.made_of(store, position) };
+        let mut made = Metadata { flags, ..self.metadata_of(store, position) };
         let deadline = match &old {
             Some(old) if is_stale => {
                 let token = old.marks.only(Marks::TOKEN_SENT);
@@ -252,7 +252,7 @@ impl Cache {
             self.counters.total_items += 1;
             return Outcome::Stored(made.cas);
         };
-        if self.write(key, [value, &[]], old.as_ref(), &Made { deadline, ..made }) {
+        if self.write(key, [value, &[]], old.as_ref(), &Metadata { deadline, ..made }) {
             return Outcome::Stored(made.cas);
         }
         if drops_old {
@@ -287,9 +287,9 @@ impl Cache {
         }
         let before = mode == StoreMode::Prepend;
         let value = if before { [piece, old_value] } else { [old_value, piece] };
-        let made = self.made_of(store, position);
+        let made = self.metadata_of(store, position);
         let marks = made.marks.with(old.marks.only(Marks::BASE64));
-        let made = Made { flags: old.flags, deadline: old.deadline, marks, ..made };
+        let made = Metadata { flags: old.flags, deadline: old.deadline, marks, ..made };
         if self.write(key, value, Some(&old), &made) {
             Outcome::Stored(made.cas)
         } else {
@@ -302,7 +302,7 @@ impl Cache {
         &mut self,
         direction: Direction,
         delta: u64,
-        found: &Found,
+        found: &ItemHead,
         (cas, position): (CasUnique, LogPosition),
     ) -> Outcome {
         let Some(slot) = self.store.slot(found) else { return Outcome::NotFound };
@@ -324,8 +324,8 @@ impl Cache {
             return Outcome::Number { value, cas };
         }
         let (key, text) = (slot.data.key(), [digits, &[]]);
-        let Found { flags, deadline, marks, .. } = *found;
-        if self.write(key, text, Some(found), &Made { flags, deadline, marks, cas, position }) {
+        let ItemHead { flags, deadline, marks, .. } = *found;
+        if self.write(key, text, Some(found), &Metadata { flags, deadline, marks, cas, position }) {
             Outcome::Number { value, cas }
         } else {
             Outcome::OutOfMemory
@@ -333,7 +333,7 @@ impl Cache {
     }
 
     /// Creates the counter for an `incr` or `decr` that found no item.
-    fn count_from(&mut self, key: &[u8], initial: Initial, made: Made) -> Outcome {
+    fn count_from(&mut self, key: &[u8], initial: Initial, made: Metadata) -> Outcome {
         let Initial { value, expiry } = initial;
         let mut digits = itoa::Buffer::new();
         let digits = digits.format(value).as_bytes();
@@ -341,7 +341,7 @@ impl Cache {
             return Outcome::TooLarge;
         }
         if let Some(deadline) = self.deadline(expiry)
-            && !self.write(key, [digits, &[]], None, &Made { deadline, ..made })
+            && !self.write(key, [digits, &[]], None, &Metadata { deadline, ..made })
         {
             return Outcome::OutOfMemory;
         }
@@ -357,7 +357,7 @@ impl Cache {
     }
 
     /// Returns the item's new deadline, which is cluster time if the item expires at once.
-    fn touch(&mut self, found: &Found, expiry: Expiry, position: LogPosition) -> Deadline {
+    fn touch(&mut self, found: &ItemHead, expiry: Expiry, position: LogPosition) -> Deadline {
         let Some(deadline) = self.deadline(expiry) else {
             self.store.remove(found);
             return Deadline(self.times.now.0);
@@ -380,17 +380,17 @@ impl Cache {
     }
 
     /// Finds the live item under `key`. A dead item under `key` is reclaimed.
-    fn live(&mut self, key: &[u8]) -> Option<Found> {
+    fn live(&mut self, key: &[u8]) -> Option<ItemHead> {
         let found = self.store.find(hash(key), key)?;
-        if self.times.live(found.order, found.deadline, self.times.now) {
+        if self.times.is_live(found.order, found.deadline, self.times.now) {
             return Some(found);
         }
-        self.take_back(&found);
+        self.reclaim_item(&found);
         None
     }
 
     /// Finds the live item under `key` that matches `cas`. The error is the command's outcome.
-    fn matching(&mut self, key: &[u8], cas: Option<CasUnique>) -> Result<Found, Outcome> {
+    fn matching(&mut self, key: &[u8], cas: Option<CasUnique>) -> Result<ItemHead, Outcome> {
         let found = self.live(key).ok_or(Outcome::NotFound)?;
         if cas.is_some_and(|cas| cas != found.cas) { Err(Outcome::Exists) } else { Ok(found) }
     }
@@ -408,17 +408,28 @@ impl Cache {
     }
 
     /// The metadata of a new item without flags and deadline.
-    fn made(&self, marks: Marks, cas: Option<CasUnique>, position: LogPosition) -> Made {
+    fn new_metadata(
+        &self,
+        marks: Marks,
+        cas: Option<CasUnique>,
+        position: LogPosition,
+    ) -> Metadata {
         let cas = cas.unwrap_or(self.cas_at(position));
-        Made { flags: 0, deadline: Deadline::NEVER, marks, cas, position }
+        Metadata { flags: 0, deadline: Deadline::NEVER, marks, cas, position }
     }
 
-    fn made_of(&self, store: &Store<'_>, position: LogPosition) -> Made {
-        self.made(Marks::when(store.base64, Marks::BASE64), store.new_cas, position)
+    fn metadata_of(&self, store: &Store<'_>, position: LogPosition) -> Metadata {
+        self.new_metadata(Marks::when(store.base64, Marks::BASE64), store.new_cas, position)
     }
 
     /// Stores an item in place of `old`. Returns false, and keeps `old`, if there is no room.
-    fn write(&mut self, key: &[u8], value: [&[u8]; 2], old: Option<&Found>, made: &Made) -> bool {
+    fn write(
+        &mut self,
+        key: &[u8],
+        value: [&[u8]; 2],
+        old: Option<&ItemHead>,
+        made: &Metadata,
+    ) -> bool {
         let value_len = value.iter().map(|piece| piece.len()).sum::<usize>();
         let mut old = old.copied();
         if !self.make_room(old.as_mut(), (key.len() + value_len) as u64, self.settings.evict) {
@@ -426,7 +437,7 @@ impl Cache {
             return false;
         }
         let data = Data::new(&mut self.buffer, key, value);
-        let Made { flags, deadline, marks, cas, position } = *made;
+        let Metadata { flags, deadline, marks, cas, position } = *made;
         let is_protected = old.is_some() || is_drawn(position);
         let segment = if is_protected { self.store.segment_of_used() } else { Segment::Probation };
         let (order, written_at) = (position, self.times.now);

@@ -28,7 +28,8 @@ impl Reader {
         share.slice.filter(|slice| slice.attempt == attempt)?;
         let (times, mut slots, mut scanned) = (self.shared.times(), Vec::new(), 0);
         let moves = |slot: &&Slot| {
-            times.live(slot.order, slot.deadline, times.now) && share.is_in_slice(slot.data.key())
+            times.is_live(slot.order, slot.deadline, times.now)
+                && share.is_in_slice(slot.data.key())
         };
         for stripe in stripes_of(share.lanes()).filter_map(|number| self.shared.stripe_at(number)) {
             // Scan a clone, so that the writer does not wait for the scan.

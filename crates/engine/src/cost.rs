@@ -89,7 +89,7 @@ impl StateMachine {
 
 impl Reader {
     /// About how many bytes the item under `key` takes; 0 if there is none.
-    pub fn weigh(&self, key: &[u8]) -> u64 {
+    pub fn item_bytes(&self, key: &[u8]) -> u64 {
         let hash = hash(key);
         let stripe = self.shared.stripe(hash).read();
         let slot = stripe.find(hash, |slot| slot.data.key() == key);

@@ -114,9 +114,9 @@ impl Oracle {
         assert_eq!(self.steady.digest(), self.restarted.digest());
     }
 
-    /// A view of the state as it is now, to be compared by [`Held::check`] after any writes.
-    pub fn hold(&self) -> Held {
-        Held { frozen: self.steady.freeze(), digest: self.steady.digest() }
+    /// A view of the state as it is now, to be compared by [`FrozenCheck::check`] after any writes.
+    pub fn freeze(&self) -> FrozenCheck {
+        FrozenCheck { frozen: self.steady.freeze(), digest: self.steady.digest() }
     }
 
     /// Recounts the totals of both replicas, and compares the bytes of their snapshots.
@@ -150,12 +150,12 @@ impl Oracle {
 
 /// A frozen view, and the digest that the state had.
 #[derive(Debug)]
-pub struct Held {
+pub struct FrozenCheck {
     frozen: crate::Frozen,
     digest: u64,
 }
 
-impl Held {
+impl FrozenCheck {
     /// Checks that later writes have not changed the view.
     ///
     /// # Panics

@@ -108,7 +108,7 @@ impl Reader {
         let stripe = self.shared.stripe_at(stripe)?;
         let (times, share) = (self.shared.times(), self.share());
         let live = |slot: &&Slot| {
-            times.live(slot.order, slot.deadline, at)
+            times.is_live(slot.order, slot.deadline, at)
                 && share.as_ref().is_none_or(|share| share.holds(slot.data.key()))
         };
         let usage = |slot: &Slot| (slot.item(), slot.bits.usage(at));

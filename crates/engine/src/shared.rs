@@ -74,7 +74,7 @@ pub(crate) struct Times {
 
 impl Times {
     /// Whether a reader at `at` sees an item of this age and deadline.
-    pub(crate) fn live(&self, order: LogPosition, deadline: Deadline, at: UnixMillis) -> bool {
+    pub(crate) fn is_live(&self, order: LogPosition, deadline: Deadline, at: UnixMillis) -> bool {
         let at = at.max(self.now);
         self.watermark <= order && !deadline.passed(at) && !self.flush_at.passed(at)
     }
@@ -106,7 +106,7 @@ impl Stripes {
     }
 
     /// Passes an evicted item to the callback, if a callback is registered.
-    pub(crate) fn show_evicted(&self, slot: &Slot, now: UnixMillis) {
+    pub(crate) fn report_evicted(&self, slot: &Slot, now: UnixMillis) {
         if let Some(show) = self.on_eviction.get() {
             show(&slot.item(), slot.bits.usage(now), now);
         }
@@ -128,7 +128,7 @@ impl Stripes {
             return Err(Lookup::Unknown(Unavailable::Elsewhere));
         }
         let slot = slot.ok_or(Lookup::Miss(Missing::Absent))?;
-        if times.live(slot.order, slot.deadline, at) {
+        if times.is_live(slot.order, slot.deadline, at) {
             Ok(look(slot))
         } else if slot.deadline.passed(at.max(times.now)) {
             Err(Lookup::Miss(Missing::Expired))
@@ -148,14 +148,14 @@ impl Stripes {
         self.share.get().map(|share| Arc::clone(&share.read()))
     }
 
-    pub(crate) fn show_share(&self, share: Arc<Share>) {
+    pub(crate) fn publish_share(&self, share: Arc<Share>) {
         let shown = self.share.get_or_init(|| RwLock::new(Arc::clone(&share)));
         *shown.write() = share;
         self.on_share.get().into_iter().for_each(|call| call());
     }
 
     /// A shared reference to stored data that equals `data`.
-    pub(crate) fn same(&self, hash: u64, data: &Data) -> Option<Data> {
+    pub(crate) fn find_equal(&self, hash: u64, data: &Data) -> Option<Data> {
         let stripe = self.stripe(hash).read();
         stripe.find(hash, |slot| slot.data == *data).map(|slot| slot.data.clone())
     }

@@ -168,7 +168,7 @@ impl StateMachine {
             self.cache.store.shared.set_times(&self.cache.times);
         }
         if let Some(share) = self.cache.share.clone() {
-            self.cache.store.shared.show_share(share);
+            self.cache.store.shared.publish_share(share);
         }
         self.origins = origins;
         if Canary::SnapshotWithoutOrigins.is_planted() {

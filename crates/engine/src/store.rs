@@ -33,7 +33,7 @@ impl fmt::Debug for Items {
 
 /// The fields of an item that a look-up reads without touching the value.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Found {
+pub(crate) struct ItemHead {
     pub(crate) hash: u64,
     pub(crate) cas: CasUnique,
     pub(crate) deadline: Deadline,
@@ -45,7 +45,7 @@ pub(crate) struct Found {
     pub(crate) data_len: u64,
 }
 
-impl Found {
+impl ItemHead {
     fn new(hash: u64, slot: &Slot) -> Self {
         let Slot { cas, deadline, flags, order, .. } = *slot;
         let (marks, data_len) = (slot.bits.marks(), slot.data.len());
@@ -92,9 +92,9 @@ impl Items {
     }
 
     /// The item under `key`, live or dead.
-    pub(crate) fn find(&self, hash: u64, key: &[u8]) -> Option<Found> {
+    pub(crate) fn find(&self, hash: u64, key: &[u8]) -> Option<ItemHead> {
         let stripe = self.shared.stripe(hash).read();
-        stripe.find(hash, |slot| slot.data.key() == key).map(|slot| Found::new(hash, slot))
+        stripe.find(hash, |slot| slot.data.key() == key).map(|slot| ItemHead::new(hash, slot))
     }
 
     /// Prefetches the items under `keys`. In a large cache each access misses the processor's
@@ -120,13 +120,13 @@ impl Items {
     }
 
     /// An item that [`Items::fronts`] contains.
-    pub(crate) fn front(&self, order: LogPosition) -> Option<Found> {
+    pub(crate) fn front(&self, order: LogPosition) -> Option<ItemHead> {
         let stripe = self.shared.stripe_at(self.fronts.leaf_of(order)?)?.read();
-        stripe.front(order).map(|slot| Found::new(hash(slot.data.key()), slot))
+        stripe.front(order).map(|slot| ItemHead::new(hash(slot.data.key()), slot))
     }
 
     /// The item that the command at `now` evicts next; never one that the command has spared.
-    pub(crate) fn victim(&self, now: LogPosition) -> Option<Found> {
+    pub(crate) fn victim(&self, now: LogPosition) -> Option<ItemHead> {
         let oldest = |segment| self.fronts().oldest(segment).filter(|order| *order != now);
         let order = match (oldest(Segment::Probation), oldest(Segment::Protected)) {
             (Some(new), Some(protected)) => {
@@ -139,13 +139,13 @@ impl Items {
     }
 
     /// Keeps the command at `now` from evicting the item that it is about to overwrite.
-    pub(crate) fn spare(&mut self, found: &mut Found, now: LogPosition) {
+    pub(crate) fn spare(&mut self, found: &mut ItemHead, now: LogPosition) {
         self.change(found, |slot| slot.order = now);
         found.order = now;
     }
 
     /// A copy of the slot; its value is shared.
-    pub(crate) fn slot(&self, found: &Found) -> Option<Slot> {
+    pub(crate) fn slot(&self, found: &ItemHead) -> Option<Slot> {
         let stripe = self.shared.stripe(found.hash).read();
         stripe.find(found.hash, |slot| slot.order == found.order).cloned()
     }
@@ -158,13 +158,13 @@ impl Items {
     }
 
     /// Overwrites an item and makes it the newest.
-    pub(crate) fn replace(&mut self, found: &Found, version: Version) {
+    pub(crate) fn replace(&mut self, found: &ItemHead, version: Version) {
         // The old version is returned, so that its memory is freed outside of the lock.
         self.change(found, |slot| std::mem::replace(slot, new_slot(version)));
     }
 
     /// Changes the item's deadline and makes it the newest.
-    pub(crate) fn touch(&mut self, found: &Found, deadline: Deadline, order: LogPosition) {
+    pub(crate) fn touch(&mut self, found: &ItemHead, deadline: Deadline, order: LogPosition) {
         self.update(found, |slot| {
             slot.deadline = deadline;
             slot.order = order;
@@ -176,7 +176,7 @@ impl Items {
     /// `write` fills the bytes in place, or fills a copy if a reader or a frozen view holds them.
     pub(crate) fn rewrite(
         &mut self,
-        found: &Found,
+        found: &ItemHead,
         (cas, order): (CasUnique, LogPosition),
         buffer: &mut Vec<u8>,
         write: impl FnOnce(&mut [u8]),
@@ -191,7 +191,7 @@ impl Items {
     /// Changes the item's cas unique, deadline and marks, and makes the item the newest.
     pub(crate) fn revise(
         &mut self,
-        found: &Found,
+        found: &ItemHead,
         (cas, order): (CasUnique, LogPosition),
         deadline: Deadline,
         marks: Marks,
@@ -204,11 +204,11 @@ impl Items {
     }
 
     /// Changes the item's marks, and nothing else.
-    pub(crate) fn mark(&mut self, found: &Found, marks: Marks) {
+    pub(crate) fn mark(&mut self, found: &ItemHead, marks: Marks) {
         self.change(found, |slot| slot.bits.set_marks(marks));
     }
 
-    pub(crate) fn remove(&mut self, found: &Found) -> Option<Slot> {
+    pub(crate) fn remove(&mut self, found: &ItemHead) -> Option<Slot> {
         let slot = self.with_stripe(found.hash, |stripe| stripe.remove(found.hash, found.order))?;
         self.totals.replace(&Totals::of(&slot), &Totals::default());
         Some(slot)
@@ -219,7 +219,7 @@ impl Items {
         let shared = Arc::clone(&self.shared);
         for stripe in stripes_of(lanes).filter_map(|number| shared.stripe_at(number)) {
             let find = |slot: &Slot| {
-                goes(slot.data.key()).then(|| Found::new(hash(slot.data.key()), slot))
+                goes(slot.data.key()).then(|| ItemHead::new(hash(slot.data.key()), slot))
             };
             let going: Vec<_> = stripe.read().scan().filter_map(find).collect();
             going.iter().for_each(|found| drop(self.remove(found)));
@@ -243,7 +243,7 @@ impl Items {
     }
 
     /// Changes an item, which counts as a use, and makes the item the newest.
-    fn update(&mut self, found: &Found, change: impl FnOnce(&mut Slot)) {
+    fn update(&mut self, found: &ItemHead, change: impl FnOnce(&mut Slot)) {
         let segment = self.segment_of_used();
         self.change(found, |slot| {
             change(slot);
@@ -251,7 +251,7 @@ impl Items {
         });
     }
 
-    fn change<R>(&mut self, found: &Found, change: impl FnOnce(&mut Slot) -> R) -> Option<R> {
+    fn change<R>(&mut self, found: &ItemHead, change: impl FnOnce(&mut Slot) -> R) -> Option<R> {
         let counted = |slot: &mut Slot| (Totals::of(slot), change(slot), Totals::of(slot));
         let (old, result, new) =
             self.with_stripe(found.hash, |stripe| stripe.change(found.hash, found.order, counted))?;

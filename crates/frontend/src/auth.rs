@@ -222,7 +222,7 @@ fn split(line: &[u8]) -> Option<(&[u8], &[u8])> {
 
 /// Whether a file with `text` admits `user` by `-Y` and by SASL; `None` if the file is invalid.
 #[cfg(fuzzing)]
-pub fn lets_in(text: &[u8], user: &[u8], password: &[u8]) -> Option<(bool, bool)> {
+pub fn accepts_login(text: &[u8], user: &[u8], password: &[u8]) -> Option<(bool, bool)> {
     let users = Users::new(text.to_vec(), None, Path::new("file")).ok()?;
     let has = |format| users.has(user, password, format);
     Some((has(Format::Ascii), has(Format::Sasl)))

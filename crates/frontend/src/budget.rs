@@ -32,13 +32,13 @@ pub(crate) struct Budget {
 
 /// Charges a value to the budget for as long as an output holds the value.
 #[derive(Debug)]
-pub(crate) struct Keep {
+pub(crate) struct ValueCharge {
     budget: Arc<Budget>,
     /// Keeps the value alive, so that no other value can have its address.
     item: Item,
 }
 
-impl Drop for Keep {
+impl Drop for ValueCharge {
     fn drop(&mut self) {
         let mut kept = self.budget.kept.lock();
         let value = self.item.value();
@@ -144,14 +144,14 @@ impl Account {
     }
 
     /// Counts the value of `item` until the result is dropped.
-    pub(crate) fn keep(&self, item: &Item) -> Keep {
+    pub(crate) fn keep(&self, item: &Item) -> ValueCharge {
         let mut kept = self.budget.kept.lock();
         let count = kept.entry(item.value().as_ptr().addr()).or_default();
         *count += 1;
         if *count == 1 {
             self.budget.kept_len.fetch_add(item.value().len(), Ordering::Relaxed);
         }
-        Keep { budget: Arc::clone(&self.budget), item: item.clone() }
+        ValueCharge { budget: Arc::clone(&self.budget), item: item.clone() }
     }
 
     /// Whether `len` more bytes of replies may be held. While at most a quarter of the limit is in

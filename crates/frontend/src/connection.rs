@@ -18,7 +18,7 @@ use crate::clock::{boot_ms, coarse_ms, coarse_wall_ms};
 use crate::idle::Idle;
 use crate::output::NO_ROOM;
 use crate::registry::{SocketRecord, SocketState};
-use crate::session::{Need, Passed, Session};
+use crate::session::{Need, Session, WaitResult};
 use crate::stall::Stall;
 use crate::standstill::ARRIVAL;
 use crate::state::{IoThreadState, ServerState};
@@ -71,7 +71,7 @@ pub(crate) async fn serve<B: Backend>(
                 connection.wait(Need::Flush).await?;
                 let wanted = connection.session.wanted_next(connection.input.filled());
                 let passed = connection.session.backend.read_barrier(wanted).await;
-                connection.resume(Passed::Barrier(passed));
+                connection.resume(WaitResult::Barrier(passed));
             }
             Need::Room => {
                 connection.wait(Need::Flush).await?;
@@ -80,7 +80,7 @@ pub(crate) async fn serve<B: Backend>(
             Need::Certs => {
                 connection.wait(Need::Flush).await?;
                 let read = shared.refresh_certs().await;
-                connection.resume(Passed::Certs(read.map_err(|error| error.to_string())));
+                connection.resume(WaitResult::Certs(read.map_err(|error| error.to_string())));
             }
             Need::Watch => connection.watch().await?,
             Need::Yield => {
@@ -249,7 +249,7 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         waits.into_iter().for_each(|waits| waits.add(began.elapsed()));
     }
 
-    fn resume(&mut self, passed: Passed) {
+    fn resume(&mut self, passed: WaitResult) {
         self.session.resume(passed, &self.input);
     }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use crate::waits::{Awaited, WaitCounters, Waits};
+use crate::waits::{RequestKind, WaitCounters, Waits};
 
 /// A number that one thread writes and any thread reads.
 #[derive(Debug, Default)]
@@ -30,8 +30,8 @@ macro_rules! counters {
         #[repr(align(128))]
         pub(crate) struct Counters {
             $($(#[$doc])* pub(crate) $name: Counter,)*
-            /// Wait times by kind of request, in the order of [`Awaited::ALL`].
-            pub(crate) waits: [WaitCounters; Awaited::ALL.len()],
+            /// Wait times by kind of request, in the order of [`RequestKind::ALL`].
+            pub(crate) waits: [WaitCounters; RequestKind::ALL.len()],
         }
 
         /// The counters of all I/O threads together, at one moment; since the last `stats reset`.
@@ -144,9 +144,9 @@ impl AllCounters {
         self.sums().since(*self.zero.lock())
     }
 
-    /// How long clients have waited since the start, as in [`Awaited::ALL`].
-    pub(crate) fn waits(&self) -> [Waits; Awaited::ALL.len()] {
-        let mut waits = [Waits::default(); Awaited::ALL.len()];
+    /// How long clients have waited since the start, as in [`RequestKind::ALL`].
+    pub(crate) fn waits(&self) -> [Waits; RequestKind::ALL.len()] {
+        let mut waits = [Waits::default(); RequestKind::ALL.len()];
         for counters in &self.threads {
             waits.iter_mut().zip(&counters.waits).for_each(|(sum, waits)| sum.add(waits));
         }

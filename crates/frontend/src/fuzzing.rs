@@ -3,7 +3,7 @@
 use engine::{Command, Expiry, Store, UnixMillis};
 use protocol::Request;
 
-pub use crate::auth::lets_in;
+pub use crate::auth::accepts_login;
 use crate::lower;
 
 /// Replaces each date in the request by the lifetime that is left at `now`.

@@ -17,7 +17,7 @@ use crate::listener::Accepted;
 use crate::registry::Registered;
 use crate::slot::ConnectionPermit;
 use crate::state::IoThreadState;
-use crate::tls::{ClientTls, shake_hands};
+use crate::tls::{ClientTls, handshake};
 use crate::udp;
 
 /// A socket for an I/O thread to serve.
@@ -130,7 +130,7 @@ impl<B: Backend> IoThread<B> {
         let (backend, context, entry) = (self.backend.clone(), slot.context(), slot.entry());
         Box::pin(async move {
             // Boxed, so that the memory of the handshake is freed when the handshake ends.
-            let stream = Box::pin(shake_hands(&tls, stream, &context)).await;
+            let stream = Box::pin(handshake(&tls, stream, &context)).await;
             if let Some(mut stream) = stream {
                 let served = connection::serve(&mut stream, backend, context.clone(), entry).await;
                 match served {

@@ -84,7 +84,7 @@ pub use state::{Admissions, Figures};
 pub use stats::OnlyClass;
 pub use stats::settings::MEMCACHEDS_SETTINGS;
 pub use tls::{BadFile, ClientTls, TlsError, TlsOptions, Verify};
-pub use waits::{Awaited, WAIT_BOUNDS_US, Waits};
+pub use waits::{RequestKind, WAIT_BOUNDS_US, Waits};
 
 #[cfg(test)]
 mod tests;

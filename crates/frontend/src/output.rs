@@ -8,7 +8,7 @@ use engine::{CasUnique, Item};
 use protocol::ReplyTo;
 use smallvec::SmallVec;
 
-use crate::budget::{ALWAYS_LEN, Account, Buffers, Keep};
+use crate::budget::{ALWAYS_LEN, Account, Buffers, ValueCharge};
 
 /// Encoded replies not yet sent, in order.
 ///
@@ -22,7 +22,7 @@ pub(crate) struct Output {
     bytes: Vec<u8>,
     /// Bytes of `bytes` that have been sent.
     bytes_sent: usize,
-    large: VecDeque<Large>,
+    large: VecDeque<LargeValue>,
     /// Bytes of the first large value that have been sent.
     large_sent: usize,
     /// Bytes of all large values.
@@ -36,11 +36,11 @@ pub(crate) struct Output {
 /// A value that goes out before the byte at `at`. Holding the item keeps the value as it was when
 /// it was read, whatever happens to the key meanwhile.
 #[derive(Debug)]
-struct Large {
+struct LargeValue {
     at: usize,
     item: Item,
     /// Set when the client has not read the value at once.
-    keep: Option<Keep>,
+    keep: Option<ValueCharge>,
 }
 
 /// The end of an output at one moment.
@@ -108,7 +108,7 @@ impl Output {
     }
 
     /// Removes all bytes and values appended after `end`, which must still be unsent.
-    pub(crate) fn take_back(&mut self, end: End) {
+    pub(crate) fn truncate(&mut self, end: End) {
         self.bytes.truncate(end.bytes_len);
         for large in self.large.drain(end.large_count..) {
             self.large_len -= large.item.value().len();
@@ -141,7 +141,7 @@ impl Output {
         let at = bytes.len();
         bytes.extend_from_slice(trailer);
         self.large_len += item.value().len();
-        self.large.push_back(Large { at, item, keep: None });
+        self.large.push_back(LargeValue { at, item, keep: None });
         if full {
             // The client is behind with reading, so the value is charged to the budget at once.
             self.keep_values();
@@ -234,7 +234,7 @@ impl Output {
 
     /// Bytes of memory held, without large values, which [`Output::keep_values`] counts.
     pub(crate) fn held(&self) -> usize {
-        self.bytes.capacity() + self.large.capacity() * size_of::<Large>()
+        self.bytes.capacity() + self.large.capacity() * size_of::<LargeValue>()
     }
 }
 
@@ -298,7 +298,7 @@ mod tests {
         for len in [10, 20_000, 30_000, 5] {
             output.hit(testing::text_get(), b"k", testing::item(b"k", &vec![b'v'; len]));
         }
-        output.take_back(end);
+        output.truncate(end);
         assert_eq!((output.plain(), output.len()), (Some(&b"before"[..]), 6));
     }
 

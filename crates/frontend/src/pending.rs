@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use engine::{Command, Direction, Item, Outcome, Unavailable};
 use protocol::{ProtocolError, ReplyTo};
 
-use crate::budget::Keep;
+use crate::budget::ValueCharge;
 use crate::counters::Counters;
 use crate::output::{COPY_LEN_MAX, NO_ROOM, Output};
 use crate::state::ServerState;
@@ -21,7 +21,7 @@ pub(crate) mod meta;
 pub(crate) struct Pending<P> {
     queue: VecDeque<(P, PendingReply)>,
     /// Items that a `gat` has read so far, for keys whose proposals are no longer queued.
-    touched: Vec<(Item, Option<Keep>)>,
+    touched: Vec<(Item, Option<ValueCharge>)>,
     /// Why the `gat` under way cannot be answered with items.
     touch_error: Option<&'static str>,
 }
@@ -32,7 +32,7 @@ pub(crate) enum PendingReply {
     /// Send the outcome to the client.
     Tell { reply_to: ReplyTo, kind: Kind },
     /// Show the command to clients that use `watch`, before it is answered.
-    Watched(Box<Watched>, Box<Self>),
+    WatchedWrite(Box<WatchedWrite>, Box<Self>),
     /// Send the outcome as the reply to a meta command.
     Meta(meta::PendingMetaReply),
     /// The new value was refused and the old item is deleted now: send the reason of the refusal.
@@ -48,7 +48,7 @@ pub(crate) enum PendingReply {
 
 /// A store that is shown to clients that use `watch`.
 #[derive(Debug)]
-pub(crate) struct Watched {
+pub(crate) struct WatchedWrite {
     pub(crate) shared: Arc<ServerState>,
     pub(crate) store: WatchedStore,
 }
@@ -65,10 +65,10 @@ impl PendingReply {
     }
 
     /// Wraps the reply, so that `watched` is shown to watchers first.
-    pub(crate) fn watched(self, watched: Option<Box<Watched>>) -> Self {
+    pub(crate) fn watched(self, watched: Option<Box<WatchedWrite>>) -> Self {
         match watched {
             None => self,
-            Some(watched) => Self::Watched(watched, Box::new(self)),
+            Some(watched) => Self::WatchedWrite(watched, Box::new(self)),
         }
     }
 }
@@ -185,7 +185,7 @@ where
             result => result,
         };
         match (answer, result) {
-            (PendingReply::Watched(watched, answer), result) => {
+            (PendingReply::WatchedWrite(watched, answer), result) => {
                 if let Ok(outcome) = &result {
                     watched.shared.watchers.stored(&watched.store, outcome);
                 }
@@ -198,13 +198,15 @@ where
                     (_, outcome) => outcome,
                 };
                 count(kind, &outcome, counters);
-                tell(reply_to, outcome, output);
+                write_reply(reply_to, outcome, output);
             }
             (PendingReply::Refuse { reply_to, error }, Ok(_)) => {
                 counters.store_too_large.add(1);
                 reply_to.error(error, output.bytes());
             }
-            (PendingReply::Meta(answer), Ok(outcome)) => answer.tell(outcome, output, counters),
+            (PendingReply::Meta(answer), Ok(outcome)) => {
+                answer.write_reply(outcome, output, counters)
+            }
             (PendingReply::Meta(answer), Err(error)) => {
                 unavailable(error.text(), ReplyTo::Meta(answer.reply), output, counters);
             }
@@ -280,7 +282,7 @@ pub(crate) fn unavailable(
     reply_to.server_error(error, output.bytes());
 }
 
-fn tell(reply_to: ReplyTo, outcome: Outcome, output: &mut Output) {
+fn write_reply(reply_to: ReplyTo, outcome: Outcome, output: &mut Output) {
     match outcome {
         Outcome::Stored(cas) => reply_to.stored(output.cas(cas), output.bytes()),
         Outcome::NotStored => reply_to.not_stored(output.bytes()),

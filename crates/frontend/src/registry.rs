@@ -149,8 +149,11 @@ impl SocketRecord {
         ConnectionInfo {
             fd: self.fd,
             udp: matches!(self.address, Address::Udp(_)),
-            address: shown(&self.address),
-            listen_address: self.listener.as_ref().map(|listener| shown(&listener.address)),
+            address: format_address(&self.address),
+            listen_address: self
+                .listener
+                .as_ref()
+                .map(|listener| format_address(&listener.address)),
             state: STATES.get(state).copied().unwrap_or_default(),
             idle_s: now_ms.saturating_sub(self.asked_at_ms()) / 1000,
         }
@@ -178,7 +181,7 @@ impl Drop for Registered {
 }
 
 /// memcached's way to write an address.
-fn shown(address: &Address) -> String {
+fn format_address(address: &Address) -> String {
     let (protocol, address) = match address {
         Address::Tcp(address) => ("tcp", address),
         Address::Udp(address) => ("udp", address),
@@ -196,7 +199,7 @@ const STATES: [&str; 5] =
 mod tests {
     use super::*;
 
-    fn shown(registry: &Registry) -> Vec<String> {
+    fn format_address(registry: &Registry) -> Vec<String> {
         let mut lines = Vec::new();
         registry.for_each(|info| {
             let from = info.listen_address.unwrap_or_default();
@@ -218,14 +221,14 @@ mod tests {
             "7 udp:0.0.0.0:11211  conn_read",
             "9 tcp6:[::1]:11211  conn_listening",
         ];
-        assert_eq!(shown(&registry), want);
+        assert_eq!(format_address(&registry), want);
 
         // The kernel reuses the descriptor before its old record is removed.
         let unix =
             registry.add(4, Address::Unix("<AF 1>".into()), Some(Arc::clone(listener.entry())));
         drop((client, udp, listener));
-        assert_eq!(shown(&registry), ["4 unix:<AF 1> tcp6:[::1]:11211 conn_read"]);
+        assert_eq!(format_address(&registry), ["4 unix:<AF 1> tcp6:[::1]:11211 conn_read"]);
         drop(unix);
-        assert!(shown(&registry).is_empty());
+        assert!(format_address(&registry).is_empty());
     }
 }

@@ -57,7 +57,7 @@ impl Server {
             }
             listener.listen(shared.options.backlog)?;
         }
-        shared.show_evictions(&backend);
+        shared.report_evictions(&backend);
         let (done, all_done) = mpsc::channel::<()>(1);
         let mut inboxes = Vec::new();
         for thread in 0..shared.open.len() {

@@ -17,7 +17,7 @@ use crate::output::Output;
 use crate::pending::{Kind, Pending, PendingReply, unavailable};
 use crate::state::IoThreadState;
 use crate::stats::prefixes::PrefixEvent;
-use crate::waits::Awaited;
+use crate::waits::RequestKind;
 use crate::watch::Watcher;
 
 mod admin;
@@ -48,11 +48,11 @@ pub(crate) struct Session<B: Backend> {
     /// Bytes at the front of the input that may have waited there while the process stood still.
     pub(crate) old_len: usize,
     /// The result of the last wait, until the request that waited uses it.
-    passed: Option<Passed>,
+    passed: Option<WaitResult>,
     /// Bytes of the input to which the result in `passed` applies.
     covers: usize,
     /// The progress of the request at the front of the input, if it is half done.
-    partial: Partial,
+    partial: PartialRequest,
     /// Set when the connection closes after the replies that are pending.
     closing: bool,
     /// Whether `closing` was set because of a request that cannot be served.
@@ -68,7 +68,7 @@ pub(crate) struct Session<B: Backend> {
     /// Whether a SASL authentication has begun and waits for the client.
     sasl_started: bool,
     /// The kind of the last request, under which its wait time is counted.
-    pub(crate) awaited: Awaited,
+    pub(crate) awaited: RequestKind,
 }
 
 /// The event that [`Session::step`] waits for.
@@ -78,9 +78,9 @@ pub(crate) enum Need {
     AllAnswers,
     /// Another pending write answered.
     AnAnswer,
-    /// The certificates to be read again; ends with [`Passed::Certs`].
+    /// The certificates to be read again; ends with [`WaitResult::Certs`].
     Certs,
-    /// A read barrier; ends with [`Passed::Barrier`].
+    /// A read barrier; ends with [`WaitResult::Barrier`].
     Barrier,
     /// The end: all requests are executed. Close after the replies to pending writes.
     Close,
@@ -114,7 +114,7 @@ impl From<Need> for Halt {
 
 /// The result of a [`Need`], for the request that waited for it.
 #[derive(Debug)]
-pub(crate) enum Passed {
+pub(crate) enum WaitResult {
     /// The result of a read barrier: the time at which to read.
     Barrier(Result<UnixMillis, Unavailable>),
     /// The result of reloading the certificates: whether they changed, or the error text.
@@ -123,7 +123,7 @@ pub(crate) enum Passed {
 
 /// A request of several keys that is half done.
 #[derive(Debug, Clone, Copy)]
-enum Partial {
+enum PartialRequest {
     None,
     /// The keys in the last `rest_len` bytes of a text get are to be answered yet.
     Get {
@@ -156,7 +156,7 @@ impl<B: Backend> Session<B> {
             old_len: 0,
             passed: None,
             covers: 0,
-            partial: Partial::None,
+            partial: PartialRequest::None,
             closing: false,
             logins_failed: 0,
             refused: false,
@@ -164,7 +164,7 @@ impl<B: Backend> Session<B> {
             fd,
             watcher: None,
             sasl_started: false,
-            awaited: Awaited::Other,
+            awaited: RequestKind::Other,
         }
     }
 
@@ -185,7 +185,7 @@ impl<B: Backend> Session<B> {
     }
 
     /// Records the result of a wait. All of `input` must have arrived before the wait began.
-    pub(crate) fn resume(&mut self, passed: Passed, input: &InputBuffer) {
+    pub(crate) fn resume(&mut self, passed: WaitResult, input: &InputBuffer) {
         (self.passed, self.covers) = (Some(passed), input.len());
     }
 
@@ -196,7 +196,7 @@ impl<B: Backend> Session<B> {
 
     /// Gives up the request that is half done.
     pub(crate) fn abandon_request(&mut self) {
-        self.partial = Partial::None;
+        self.partial = PartialRequest::None;
     }
 
     /// The client's queue of events, if the client uses `watch`.
@@ -255,16 +255,16 @@ impl<B: Backend> Session<B> {
     /// Executes the request at the front and returns the bytes it took, some of which may still
     /// have to arrive.
     fn front(&mut self, input: &[u8]) -> Result<usize, Need> {
-        if let Partial::Get { rest_len, line_len, reply_to, at } = self.partial {
-            if let Some(Passed::Barrier(Err(error))) = self.passed {
-                self.partial = Partial::None;
+        if let PartialRequest::Get { rest_len, line_len, reply_to, at } = self.partial {
+            if let Some(WaitResult::Barrier(Err(error))) = self.passed {
+                self.partial = PartialRequest::None;
                 return self.unavailable(error, reply_to).map(|()| line_len);
             }
             let keys = Keys::resume(input.get(..line_len).unwrap_or_default(), rest_len);
             let read = self.get(keys, line_len, reply_to, at);
             return self.end_read(read, reply_to).map(|()| line_len);
         }
-        if let Partial::Dump(dump) = self.partial {
+        if let PartialRequest::Dump(dump) = self.partial {
             return self.resume_dump(dump);
         }
         match self.parser.parse(input, &self.limits) {
@@ -292,7 +292,7 @@ impl<B: Backend> Session<B> {
         len: usize,
     ) -> Result<(), Need> {
         lower::replace_dates(&mut request, wall_clock);
-        self.awaited = Awaited::of(&request);
+        self.awaited = RequestKind::of(&request);
         match request {
             Request::Get { keys } => {
                 let read = self.read_at(len).and_then(|at| self.get(keys, len, reply_to, at));
@@ -369,7 +369,7 @@ impl<B: Backend> Session<B> {
         let kind = if swaps { Kind::Swap } else { Kind::of(&command) };
         let key = command.key();
         let answer = || PendingReply::of(reply_to, key, kind);
-        if changes_what_is_there(&command) && self.is_missing(key) {
+        if needs_existing_item(&command) && self.is_missing(key) {
             let (output, counters) = (&mut self.output, &self.context.counters);
             self.pending.answer(answer(), Ok(Outcome::NotFound), output, counters);
         } else {
@@ -424,7 +424,7 @@ impl<B: Backend> Session<B> {
     /// and written a newer value elsewhere.
     fn refuse_old(&mut self, reply_to: ReplyTo) -> Result<(), Need> {
         self.in_order()?;
-        (self.partial, self.passed) = (Partial::None, None);
+        (self.partial, self.passed) = (PartialRequest::None, None);
         let counters = &self.context.counters;
         self.pending.abandon_touch(reply_to, STOOD_STILL, &mut self.output, counters);
         Ok(())
@@ -437,7 +437,7 @@ impl<B: Backend> Session<B> {
             return Ok(at);
         }
         match self.passed {
-            Some(Passed::Barrier(result)) if len <= self.covers => {
+            Some(WaitResult::Barrier(result)) if len <= self.covers => {
                 result.map_err(Halt::Unavailable)
             }
             _ => Err(Halt::Need(Need::Barrier)),
@@ -480,7 +480,7 @@ impl<B: Backend> Session<B> {
 }
 
 /// Whether the command is answered with "not found" where there is no item.
-fn changes_what_is_there(command: &Command<'_>) -> bool {
+fn needs_existing_item(command: &Command<'_>) -> bool {
     match command {
         Command::Arithmetic(Arithmetic { initial, .. }) => initial.is_none(),
         Command::Delete(_) | Command::Touch { .. } => true,

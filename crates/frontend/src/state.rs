@@ -15,7 +15,7 @@ use crate::registry::Registry;
 use crate::standstill::Standstills;
 use crate::stats::prefixes::Prefixes;
 use crate::tls::TlsError;
-use crate::waits::{Awaited, Waits};
+use crate::waits::{RequestKind, Waits};
 use crate::watch::Watchers;
 
 /// The numbers of `stats` that are not the backend's, at one moment.
@@ -37,8 +37,8 @@ pub struct Figures {
     pub buffers_len: usize,
     /// Counters of the requests on all connections.
     pub totals: Totals,
-    /// How long clients have waited, as in [`Awaited::ALL`].
-    pub waits: [Waits; Awaited::ALL.len()],
+    /// How long clients have waited, as in [`RequestKind::ALL`].
+    pub waits: [Waits; RequestKind::ALL.len()],
 }
 
 /// Counts of connections that were accepted, and of those that were not.
@@ -110,7 +110,7 @@ impl ServerState {
     }
 
     /// Registers a callback that reports the evictions of `backend` to watchers.
-    pub(crate) fn show_evictions(self: &Arc<Self>, backend: &impl Backend) {
+    pub(crate) fn report_evictions(self: &Arc<Self>, backend: &impl Backend) {
         // The reference is weak, because the replica and its callback outlive the server.
         let shared = Arc::downgrade(self);
         backend.on_eviction(Box::new(move |item, usage, at| {

@@ -28,7 +28,7 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{RootCertStore, ServerConfig, SupportedProtocolVersion};
 
 pub use files::BadFile;
-pub(crate) use handshake::shake_hands;
+pub(crate) use handshake::handshake;
 
 use files::{FileBytes, bad};
 

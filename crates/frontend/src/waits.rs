@@ -14,7 +14,7 @@ pub const WAIT_BOUNDS_US: [u64; 13] = [
 
 /// The kind of request whose reply a client has waited for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Awaited {
+pub enum RequestKind {
     /// `get`, `gets`, `mg` and `me`.
     Get,
     /// `set` and the other storage commands.
@@ -29,7 +29,7 @@ pub enum Awaited {
     Other,
 }
 
-impl Awaited {
+impl RequestKind {
     /// Every kind, in the order of [`crate::Figures::waits`].
     pub const ALL: [Self; 6] =
         [Self::Get, Self::Set, Self::Delete, Self::Incr, Self::Touch, Self::Other];

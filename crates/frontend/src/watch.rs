@@ -92,7 +92,7 @@ impl Watchers {
             Err(Missing::Expired) => ("expired", 0, 0),
             Err(Missing::Flushed) => ("flushed", 0, 0),
         };
-        self.show(WatchTopics::FETCHERS, |line| {
+        self.broadcast(WatchTopics::FETCHERS, |line| {
             line.extend_from_slice(b"type=item_get key=");
             protocol::uri_encode(key, line);
             let rest = format!(" status={status} clsid={class} cfd={fd} size={value_len}");
@@ -104,7 +104,7 @@ impl Watchers {
     pub(crate) fn stored(&self, store: &WatchedStore, outcome: &Outcome) {
         let WatchedStore { key, name, value_len, fd } = store;
         let status = status(outcome);
-        self.show(WatchTopics::MUTATIONS, |line| {
+        self.broadcast(WatchTopics::MUTATIONS, |line| {
             line.extend_from_slice(b"type=item_store key=");
             protocol::uri_encode(key, line);
             let class = u8::from(status == "stored");
@@ -117,7 +117,7 @@ impl Watchers {
 
     /// Reports that this replica, like all others, evicted an item at cluster time `at`.
     pub(crate) fn evicted(&self, item: &Item, usage: Usage, at: UnixMillis) {
-        self.show(WatchTopics::EVICTIONS, |line| {
+        self.broadcast(WatchTopics::EVICTIONS, |line| {
             line.extend_from_slice(b"type=eviction key=");
             protocol::uri_encode(item.key(), line);
             let fetched = if usage.fetched { "yes" } else { "no" };
@@ -133,11 +133,11 @@ impl Watchers {
     /// Reports an opened or closed connection; `what` returns the line without time and event
     /// number.
     pub(crate) fn connection(&self, what: impl FnOnce() -> String) {
-        self.show(WatchTopics::CONNEVENTS, |line| line.extend_from_slice(what().as_bytes()));
+        self.broadcast(WatchTopics::CONNEVENTS, |line| line.extend_from_slice(what().as_bytes()));
     }
 
     /// Queues a line for every watcher of `topic`.
-    fn show(&self, topic: WatchTopics, write: impl FnOnce(&mut Vec<u8>)) {
+    fn broadcast(&self, topic: WatchTopics, write: impl FnOnce(&mut Vec<u8>)) {
         if !self.wants(topic) {
             return;
         }

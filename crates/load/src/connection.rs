@@ -9,7 +9,7 @@ use anyhow::{Context as _, bail};
 
 use crate::dialect::Answer;
 use crate::items::Items;
-use crate::seen::Seen;
+use crate::tally::Tally;
 use crate::{Operation, Random, Work};
 
 #[derive(Debug)]
@@ -117,7 +117,7 @@ impl Connection {
     pub(crate) fn receive(
         &mut self,
         items: &mut Items,
-        seen: &mut Seen,
+        seen: &mut Tally,
         is_strict: bool,
     ) -> anyhow::Result<()> {
         let held = self.input.len();
@@ -177,7 +177,7 @@ fn judge(
     answer: Answer<'_>,
     Pending { index, version, .. }: Pending,
     items: &mut Items,
-    seen: &mut Seen,
+    seen: &mut Tally,
 ) -> Option<String> {
     let counts = &mut seen.counts;
     match answer {

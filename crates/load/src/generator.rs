@@ -11,7 +11,7 @@ use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFl
 
 use crate::connection::Connection;
 use crate::items::Items;
-use crate::seen::Seen;
+use crate::tally::Tally;
 use crate::{Operation, Work};
 
 /// The open connections to one server, or to several that hold the same items.
@@ -91,14 +91,14 @@ impl Load {
         &mut self,
         items: &mut Items,
         duration: Duration,
-        look: &mut dyn FnMut(&Seen) -> anyhow::Result<()>,
-    ) -> anyhow::Result<Seen> {
+        look: &mut dyn FnMut(&Tally) -> anyhow::Result<()>,
+    ) -> anyhow::Result<Tally> {
         let start = Instant::now();
         #[expect(clippy::cast_precision_loss, reason = "a few requests")]
         let period =
             self.work.rate.map(|rate| Duration::from_secs_f64(self.work.depth as f64 / rate));
         let mut schedule = Schedule { due: start, end: start + duration, period };
-        let mut seen = Seen::new()?;
+        let mut seen = Tally::new()?;
         let mut idle: Vec<usize> = (0..self.connections.len()).rev().collect();
         let (mut right_at, mut look_at) = (start, start + LOOK_EVERY);
         let mut events = [EpollEvent::empty(); EVENT_COUNT_MAX];
@@ -166,7 +166,7 @@ impl Load {
         &mut self,
         number: usize,
         items: &mut Items,
-        seen: &mut Seen,
+        seen: &mut Tally,
     ) -> anyhow::Result<bool> {
         let connection = self.connections.get_mut(number).context("no such connection")?;
         // The server may hang up at any time.
@@ -179,7 +179,7 @@ impl Load {
     }
 
     /// Counts the pending requests as errors, and reconnects to the next address that accepts.
-    fn replace(&mut self, number: usize, seen: &mut Seen) -> anyhow::Result<()> {
+    fn replace(&mut self, number: usize, seen: &mut Tally) -> anyhow::Result<()> {
         let connection = self.connections.get_mut(number).context("no such connection")?;
         seen.counts.errors += connection.waiting();
         let last = self.addresses.iter().position(|address| *address == connection.address);
@@ -194,7 +194,7 @@ impl Load {
     }
 
     /// Replaces the connections whose server is silent, and returns their numbers.
-    fn drop_silent(&mut self, now: Instant, seen: &mut Seen) -> anyhow::Result<Vec<usize>> {
+    fn drop_silent(&mut self, now: Instant, seen: &mut Tally) -> anyhow::Result<Vec<usize>> {
         let is_silent = |connection: &Connection| {
             !connection.is_idle() && STALL < now.saturating_duration_since(connection.active_at)
         };
@@ -228,8 +228,8 @@ pub fn visit(
     operation: Operation,
     is_strict: bool,
     look: &mut dyn FnMut(usize) -> anyhow::Result<()>,
-) -> anyhow::Result<Seen> {
-    let (start, mut seen) = (Instant::now(), Seen::new()?);
+) -> anyhow::Result<Tally> {
+    let (start, mut seen) = (Instant::now(), Tally::new()?);
     let mut connection = Connection::open(address, 0)?;
     let depth = (VISIT_BYTES / items.shape.value_len.end()).clamp(1, VISIT_DEPTH);
     for first in (0..items.count()).step_by(depth) {

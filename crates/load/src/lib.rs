@@ -16,14 +16,14 @@ mod dialect;
 mod generator;
 mod items;
 mod random;
-mod seen;
+mod tally;
 
 pub use dialect::Dialect;
 pub use generator::{Load, visit};
 pub use hdrhistogram::Histogram;
 pub use items::{Items, Shape};
 pub use random::Random;
-pub use seen::{Counts, Seen};
+pub use tally::{Counts, Tally};
 
 /// The two operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]

@@ -227,7 +227,7 @@ impl<'a> CommandLine<'a, '_> {
         self.refused(ProtocolError::UnknownCommand, REPLY)
     }
 
-    fn answer(&self, request: Asked<'a>, reply: TextReply) -> Step<'a> {
+    fn answer(&self, request: RequestResult<'a>, reply: TextReply) -> Step<'a> {
         match request {
             Ok(request) => self.done(request, reply),
             Err(error) => self.refused(error, reply),
@@ -244,19 +244,19 @@ impl<'a> CommandLine<'a, '_> {
 }
 
 /// A request, or the error in its arguments.
-type Asked<'a> = Result<Request<'a>, ProtocolError>;
+type RequestResult<'a> = Result<Request<'a>, ProtocolError>;
 
-fn arithmetic<'a>(direction: Direction, arguments: &Arguments<'a>) -> Asked<'a> {
+fn arithmetic<'a>(direction: Direction, arguments: &Arguments<'a>) -> RequestResult<'a> {
     let key = arguments.key()?;
     let delta = parse_u64(arguments.get(1)).ok_or(ProtocolError::BadDelta)?;
     Ok(Request::Arithmetic(Arithmetic { direction, key, delta, ..Arithmetic::default() }))
 }
 
-fn touch<'a>(arguments: &Arguments<'a>) -> Asked<'a> {
+fn touch<'a>(arguments: &Arguments<'a>) -> RequestResult<'a> {
     Ok(Request::Touch { key: arguments.key()?, expiry: expiry(arguments.get(1))? })
 }
 
-fn flush_all<'a>(arguments: &Arguments<'a>) -> Asked<'a> {
+fn flush_all<'a>(arguments: &Arguments<'a>) -> RequestResult<'a> {
     let expiry = match (arguments.count(), arguments.reply().noreply) {
         (0, _) | (1, true) => Expiry::Never,
         _ => expiry(arguments.get(0))?,

@@ -68,7 +68,7 @@ async fn serve_one(
 ) -> std::io::Result<()> {
     let listener =
         BoundedListener { listener: TcpListener::from_std(listener)?, open: VecDeque::new() };
-    let router = router.into_make_service_with_connect_info::<operator::Ends>();
+    let router = router.into_make_service_with_connect_info::<operator::SocketAddresses>();
     axum::serve(listener, router).with_graceful_shutdown(end).await
 }
 

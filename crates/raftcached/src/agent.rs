@@ -25,7 +25,7 @@ use crate::ending::{Ending, Endings};
 use crate::extended::Tuning;
 use crate::failure::Failure;
 use crate::options::Options;
-use crate::setup::{configure, load_peer_tls, warn_of_strangers};
+use crate::setup::{configure, load_peer_tls, warn_of_unprotected};
 use crate::transfer::access;
 use crate::values::{HostPorts, Millis};
 use crate::{environment, process, runtime_files, service};
@@ -53,7 +53,7 @@ pub(crate) fn run(options: AgentOptions) -> Result<u8, Failure> {
     environment::warn();
     process::prepare(&config.process, config.clients.frontend.connections_max)?;
     let tls = load_peer_tls(&config, None).map_err(Failure::bad_option)?;
-    run_until_told(&config, tuning, (&clusters, old_servers), tls)
+    run_until_stopped(&config, tuning, (&clusters, old_servers), tls)
 }
 
 /// Serves clients without a copy of the items. The caller has run `process::prepare`. `old_servers`
@@ -62,7 +62,7 @@ pub(crate) fn run(options: AgentOptions) -> Result<u8, Failure> {
 /// # Errors
 ///
 /// As [`run`].
-pub(crate) fn run_until_told(
+pub(crate) fn run_until_stopped(
     config: &Config,
     tuning: Tuning,
     (clusters, old_servers): (&[HostPorts], Option<OldServers>),
@@ -74,7 +74,7 @@ pub(crate) fn run_until_told(
     let clusters: Vec<Vec<_>> = clusters.iter().map(addresses).collect();
     let shown = clusters.iter().map(|one| one.join(",")).collect::<Vec<_>>().join(";");
     tracing::info!(clients = clients.shown(), cluster = shown, "starting an agent");
-    warn_of_strangers(clients.open_to_strangers());
+    warn_of_unprotected(clients.unprotected_addresses());
 
     let _pidfile = process::settle(config)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -137,7 +137,7 @@ async fn serve(
     let mut http = admin::serve(listeners, handlers.router(), of_monitoring, pending());
     let serving = endpoint::open_agent(server, clients.listeners, agent, old_servers);
     let mut serving = std::pin::pin!(serving.context("clients")?.end_after(drain_started));
-    runtime_files::tell_ports(&tcp, &udp)?;
+    runtime_files::write_ports(&tcp, &udp)?;
     service::ready();
     tracing::info!("listening for clients, looking for the cluster");
     tokio::spawn(async move {

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use clap::ValueEnum;
-use load::{Counts, Dialect, Items, Load, Operation, Seen, Shape, Work, visit};
+use load::{Counts, Dialect, Items, Load, Operation, Shape, Tally, Work, visit};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde::Serialize;
@@ -18,7 +18,7 @@ use serde::Serialize;
 use crate::output::Output;
 use crate::progress::{EXIT_INTERRUPTED, Progress, catch_interrupt, is_interrupted};
 use crate::values::{BadValue, HostPort};
-use crate::{complain, say, status};
+use crate::{print_error, print_line, status};
 
 /// Options of `bench`.
 #[derive(Debug, clap::Args)]
@@ -152,7 +152,7 @@ pub(crate) fn run(options: &BenchOptions) -> anyhow::Result<u8> {
     let (work, mut items) = (options.work(), options.items());
     let is_text = options.output == Output::Text;
     if is_text {
-        say(format_args!("{}", options.title(&work, &items)));
+        print_line(format_args!("{}", options.title(&work, &items)));
     }
     catch_interrupt()?;
     let mut progress = Progress::new(items.count(), "stored");
@@ -166,12 +166,12 @@ pub(crate) fn run(options: &BenchOptions) -> anyhow::Result<u8> {
     let mut load = Load::connect(&addresses, work)?;
     let killing = options.kill_leader.then(|| kill_leader_later(options));
     let duration = Duration::from_secs(options.seconds.into());
-    let mut told = Told::default();
+    let mut told = PrintedTotals::default();
     let shows_progress = is_text && std::io::stdout().is_terminal();
     let mut partial = None;
     let seen = load.run(&mut items, duration, &mut |seen| {
         if shows_progress {
-            told.tell(seen);
+            told.print_progress(seen);
         }
         if is_interrupted() {
             partial = Some(seen.clone());
@@ -187,7 +187,7 @@ pub(crate) fn run(options: &BenchOptions) -> anyhow::Result<u8> {
     if let Some(killing) = killing {
         let killed = killing.recv().context("the leader was not killed")??;
         if is_text {
-            say(format_args!("{killed} was killed"));
+            print_line(format_args!("{killed} was killed"));
         }
     }
     let lost_at_end = options.verify.then(|| verify(&addresses, &mut items)).transpose();
@@ -208,8 +208,8 @@ pub(crate) fn run(options: &BenchOptions) -> anyhow::Result<u8> {
 impl BenchOptions {
     fn print(&self, report: &Report) -> anyhow::Result<()> {
         match self.output {
-            Output::Text => say(format_args!("{}", report.text().trim_end())),
-            Output::Json => say(format_args!("{}", serde_json::to_string(report)?)),
+            Output::Text => print_line(format_args!("{}", report.text().trim_end())),
+            Output::Json => print_line(format_args!("{}", serde_json::to_string(report)?)),
         }
         Ok(())
     }
@@ -278,15 +278,15 @@ impl BenchOptions {
 
 /// The totals that the last progress line was about.
 #[derive(Debug, Default)]
-struct Told {
+struct PrintedTotals {
     seconds: u64,
     replies: u64,
     errors: u64,
 }
 
-impl Told {
+impl PrintedTotals {
     /// Prints a progress line, at most once per second.
-    fn tell(&mut self, seen: &Seen) {
+    fn print_progress(&mut self, seen: &Tally) {
         let seconds = seen.elapsed.as_secs();
         if seconds == self.seconds {
             return;
@@ -294,7 +294,7 @@ impl Told {
         let (replies, errors) = (seen.replies(), seen.counts.errors);
         let per_second = (replies - self.replies) / (seconds - self.seconds);
         let errors_now = errors - self.errors;
-        complain(format_args!("{seconds:>5} s  {per_second:>9}/s  {errors_now} errors"));
+        print_error(format_args!("{seconds:>5} s  {per_second:>9}/s  {errors_now} errors"));
         *self = Self { seconds, replies, errors };
     }
 }
@@ -366,7 +366,7 @@ fn block_on<T>(future: impl Future<Output = anyhow::Result<T>>) -> anyhow::Resul
 }
 
 impl Report {
-    fn new(seen: &Seen, lost_at_end: Option<u64>) -> Self {
+    fn new(seen: &Tally, lost_at_end: Option<u64>) -> Self {
         Self {
             requests_per_second: seen.per_second(),
             seconds: seen.elapsed.as_secs_f64(),

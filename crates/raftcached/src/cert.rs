@@ -47,7 +47,7 @@ fn init(options: &CertInitOptions) -> anyhow::Result<()> {
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     let certificate = params.self_signed(&key)?;
     write_pair(dir, "ca", &certificate.pem(), &key.serialize_pem())?;
-    crate::say(format_args!(
+    crate::print_line(format_args!(
         "created {shown}/ca.crt and {shown}/ca.key. Keep ca.key secret: anybody who has it can\n\
          issue certificates for nodes. Next, for each node:\n\n  \
          raftcached cert issue NODE --dir {shown} --host HOST"
@@ -104,7 +104,7 @@ fn issue(options: &CertIssueOptions) -> anyhow::Result<()> {
     write_pair(dir, node, &certificate.pem(), &key.serialize_pem())?;
     check(dir, node, *agent)?;
     let owner = if *agent { "agent" } else { "node" };
-    crate::say(format_args!(
+    crate::print_line(format_args!(
         "created {shown}/{node}.crt and {shown}/{node}.key, valid until {until}. Copy them and\n\
          {shown}/ca.crt to the {owner}. Let only the user that runs the {owner} read the key (mode\n\
          0600), and configure the {owner} with:\n\n  \

@@ -8,7 +8,7 @@ use crate::addresses::resolve;
 use crate::config::Config;
 use crate::failure::Failure;
 use crate::setup::{check_peer_address, load_peer_tls};
-use crate::{clients, complain, say};
+use crate::{clients, print_error, print_line};
 
 /// Reads every file that a node or an agent with these options would read; `name` is that of a
 /// node.
@@ -28,10 +28,10 @@ pub(crate) fn files(config: &Config, name: Option<&str>) -> Result<u8, Failure> 
     // A name that does not resolve is only a warning, because DNS may not be ready yet.
     for address in &config.join {
         if let Err(error) = resolve(address) {
-            complain(format_args!("warning: --join {address}: {error}"));
+            print_error(format_args!("warning: --join {address}: {error}"));
         }
     }
-    say(format_args!("the options and their files can be used"));
+    print_line(format_args!("the options and their files can be used"));
     Ok(0)
 }
 

@@ -45,7 +45,7 @@ pub(crate) enum CliCommand {
     /// For the machine of an application: clients connect to the agent, which forwards their requests to
     /// the cluster. They keep their connections whichever node dies. An agent has the options of memcached
     /// and needs no other; it may start before the cluster does.
-    #[command(args_override_self = true, mut_args = hide_if_of_nodes)]
+    #[command(args_override_self = true, mut_args = hide_node_option)]
     Agent(AgentOptions),
     /// Show the status of the cluster
     ///
@@ -157,7 +157,7 @@ pub(crate) struct AgentOptions {
 }
 
 /// Hides an option from the help of `agent` if the option applies only to nodes.
-fn hide_if_of_nodes(option: Arg) -> Arg {
+fn hide_node_option(option: Arg) -> Arg {
     let id = option.get_id().as_str();
     let is_of_nodes = matches!(option.get_help_heading(), Some("Cluster" | "Storage"))
         && !["admin_listen", "admin_allowed_hosts", "metrics_listen"].contains(&id)
@@ -261,12 +261,12 @@ pub(crate) struct DevOptions {
     pub(crate) with_page: Option<u16>,
 
     #[command(flatten)]
-    pub(crate) passed_on: PassedOn,
+    pub(crate) passed_on: NodeFlags,
 }
 
 /// Options of `server` that `dev` hands to all three nodes as they are.
 #[derive(Debug, clap::Args)]
-pub(crate) struct PassedOn {
+pub(crate) struct NodeFlags {
     /// Memory of each node for items, in MiB, as for `server`
     #[arg(short = 'm', long, value_name = "MIB", allow_negative_numbers = true)]
     memory_limit: Option<String>,
@@ -293,7 +293,7 @@ pub(crate) struct PassedOn {
     verbose: u8,
 }
 
-impl PassedOn {
+impl NodeFlags {
     /// The options as command-line arguments for `server`.
     pub(crate) fn words(&self) -> Vec<String> {
         let values = [
@@ -439,14 +439,14 @@ pub(crate) enum MemberCommand {
         #[arg(long, value_name = "HOST:PORT")]
         peer: HostPort,
         #[command(flatten)]
-        how: How,
+        how: ChangeOptions,
     },
     /// Remove a node, dead or alive
     Remove {
         /// Name of the node
         name: String,
         #[command(flatten)]
-        how: How,
+        how: ChangeOptions,
     },
     /// Replace a node with one that was started with `--bootstrap-expect 0`
     Replace {
@@ -458,7 +458,7 @@ pub(crate) enum MemberCommand {
         #[arg(long, value_name = "HOST:PORT")]
         peer: HostPort,
         #[command(flatten)]
-        how: How,
+        how: ChangeOptions,
     },
     /// Let other machines join a node that was started alone
     ///
@@ -492,7 +492,7 @@ pub(crate) enum MemberCommand {
 
 /// How a change is made.
 #[derive(Debug, Clone, Copy, clap::Args)]
-pub(crate) struct How {
+pub(crate) struct ChangeOptions {
     /// Show the steps, and change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,

@@ -83,7 +83,7 @@ impl Clients {
     }
 
     /// The addresses that other machines can reach and that have neither TLS nor authentication.
-    pub(crate) fn open_to_strangers(&self) -> Vec<(&'static str, SocketAddr)> {
+    pub(crate) fn unprotected_addresses(&self) -> Vec<(&'static str, SocketAddr)> {
         let is_open = |client: &&Listener| !client.is_tls() && self.users().is_none();
         let tcp =
             self.listeners.iter().filter(is_open).filter_map(|client| match client.address() {

@@ -17,7 +17,7 @@ use toml::Value;
 use crate::cli::{Cli, ConfigCommand};
 use crate::config::Config;
 use crate::options::Options;
-use crate::{complain, say};
+use crate::{print_error, print_line};
 
 /// Prints the file, converted; the exit status is 2 if something in it is unknown.
 ///
@@ -33,14 +33,14 @@ pub(crate) fn run(command: &ConfigCommand) -> anyhow::Result<u8> {
     let text = String::from_utf8_lossy(&text).replace("\r\n", "\n").replace('\r', "\n");
     match convert(text.trim_start_matches('\u{feff}')) {
         Ok(toml) => {
-            say(format_args!(
+            print_line(format_args!(
                 "# Converted from {shown}, for `raftcached server --config`.\n{toml}"
             ));
             Ok(0)
         }
         Err(refusals) => {
             for Refused { line, why } in refusals {
-                complain(format_args!("raftcached: {shown}: line {line}: {why}"));
+                print_error(format_args!("raftcached: {shown}: line {line}: {why}"));
             }
             Ok(2)
         }

@@ -18,7 +18,7 @@ use crate::cli::{Cli, CliCommand, DevOptions};
 use crate::config::{ADMIN_PORT_OFFSET, Config, LOOPBACK, PEER_PORT_OFFSET};
 use crate::failure::Failure;
 use crate::http;
-use crate::say;
+use crate::print_line;
 use crate::status;
 use crate::values::HostPort;
 use commands::Commands;
@@ -65,12 +65,15 @@ pub(crate) fn run(options: &DevOptions) -> Result<(), Failure> {
         drop(events);
         let watched = async {
             let pids = all_ready(&nodes, &mut seen).await?;
-            greet(&nodes, &pids, &dir, &commands, started).await;
+            print_welcome(&nodes, &pids, &dir, &commands, started).await;
             let Some(page) = page else {
                 report(&nodes, &commands, &mut seen).await;
                 return Ok(());
             };
-            say(format_args!("Open {} and kill a node: the page goes on counting.\n", page.url()?));
+            print_line(format_args!(
+                "Open {} and kill a node: the page goes on counting.\n",
+                page.url()?
+            ));
             tokio::select! {
                 () = report(&nodes, &commands, &mut seen) => Ok(()),
                 ended = page.serve(&nodes) => ended,
@@ -211,7 +214,7 @@ async fn all_ready(
                 }
                 Event::Started { .. } => {}
                 Event::Ended { node, how, log, .. } => {
-                    let (shown, words) = (log.display(), last_words(&log));
+                    let (shown, words) = (log.display(), log_tail(&log));
                     anyhow::bail!("{node} stopped before it was ready ({how}); {shown}:\n{words}");
                 }
                 Event::NotStarted { node, why } => anyhow::bail!("cannot start {node}: {why}"),
@@ -229,7 +232,7 @@ async fn all_ready(
 }
 
 /// Prints the address of each node, and commands to paste.
-async fn greet(
+async fn print_welcome(
     nodes: &[NodePlan],
     pids: &[u32],
     dir: &Path,
@@ -252,11 +255,11 @@ async fn greet(
     let others: Vec<_> = nodes.iter().filter(|node| node.name != victim.name).collect();
     let [one, other, ..] = others.as_slice() else { return };
     let seconds = started.elapsed().as_secs_f32();
-    let write = paste(r"set greeting 0 0 5\r\nhello\r\nquit\r\n", &one.client);
-    let read = paste(r"get greeting\r\nquit\r\n", &other.client);
+    let write = shell_command(r"set greeting 0 0 5\r\nhello\r\nquit\r\n", &one.client);
+    let read = shell_command(r"get greeting\r\nquit\r\n", &other.client);
     let (kill, status) = (commands.kill(&victim.name), commands.status(&one.admin));
     let (dir, victim) = (dir.display(), &victim.name);
-    say(format_args!(
+    print_line(format_args!(
         "raftcached: three nodes are ready ({seconds:.1} s)\n\n\
          {table}\n\
          To store a value through {one}, kill the leader {victim}, and read the value through \
@@ -276,7 +279,7 @@ async fn greet(
 }
 
 /// A shell command that sends `request` and shows the reply.
-fn paste(request: &str, to: &HostPort) -> String {
+fn shell_command(request: &str, to: &HostPort) -> String {
     let HostPort { host, port } = to;
     let path = std::env::var_os("PATH").unwrap_or_default();
     if std::env::split_paths(&path).any(|dir| dir.join("nc").is_file()) {
@@ -294,26 +297,28 @@ async fn report(nodes: &[NodePlan], commands: &Commands, seen: &mut mpsc::Receiv
         let event = tokio::select! {
             event = seen.recv() => event,
             // Each event restarts the search, so that the advice reflects the latest failure.
-            leader = who_leads(nodes, commands), if has_lost => {
+            leader = describe_leader(nodes, commands), if has_lost => {
                 has_lost = false;
-                say(format_args!("{leader}"));
+                print_line(format_args!("{leader}"));
                 continue;
             }
         };
         match event {
-            Some(Event::Started { node, pid }) => say(format_args!("{node} restarted, pid {pid}")),
+            Some(Event::Started { node, pid }) => {
+                print_line(format_args!("{node} restarted, pid {pid}"))
+            }
             Some(Event::Ready { node, .. }) => {
-                say(format_args!("{node} has caught up and is ready for clients"));
+                print_line(format_args!("{node} has caught up and is ready for clients"));
             }
             Some(Event::NotStarted { node, why }) => {
-                say(format_args!("cannot start {node}: {why}"));
+                print_line(format_args!("cannot start {node}: {why}"));
             }
             Some(Event::Ended { node, pid, how, again, .. }) => {
                 let again = match again {
                     Some(after) => format!("restarting it in {} s", after.as_secs_f32()),
                     None => "not restarting it".to_owned(),
                 };
-                say(format_args!("{node} (pid {pid}) stopped ({how}); {again}"));
+                print_line(format_args!("{node} (pid {pid}) stopped ({how}); {again}"));
                 has_lost = true;
             }
             None => return,
@@ -322,7 +327,7 @@ async fn report(nodes: &[NodePlan], commands: &Commands, seen: &mut mpsc::Receiv
 }
 
 /// Names the leader after a node has died; without a leader, returns the commands that help.
-async fn who_leads(nodes: &[NodePlan], commands: &Commands) -> String {
+async fn describe_leader(nodes: &[NodePlan], commands: &Commands) -> String {
     let deadline = tokio::time::Instant::now() + LEADER_LIMIT;
     while tokio::time::Instant::now() < deadline {
         for node in nodes {
@@ -359,7 +364,7 @@ async fn is_ready(admin: &HostPort) -> bool {
 
 /// The last words of a node that stopped: the last lines of its log, or those of a panic without
 /// the trace below it.
-fn last_words(log: &Path) -> String {
+fn log_tail(log: &Path) -> String {
     let text = std::fs::read(log).unwrap_or_default();
     let text = String::from_utf8_lossy(&text);
     let lines: Vec<_> = text.lines().collect();

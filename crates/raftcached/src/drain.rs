@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::admin::{FORCE, STRICT};
 use crate::cli::DrainOptions;
 use crate::member::Exit;
-use crate::{complain, http, say};
+use crate::{http, print_error, print_line};
 
 /// Exit status 0 once the node has ended, 4 if the cluster would lose its quorum, else 1; with the
 /// reason.
@@ -24,24 +24,24 @@ async fn drain(options: &DrainOptions) -> anyhow::Result<u8> {
     match http::post(admin, &path, "", REPLY_LIMIT).await {
         Ok(reply) if reply.status == 200 => {
             if let Some(warning) = reply.text("warning") {
-                complain(format_args!(
+                print_error(format_args!(
                     "{admin}: warning: {warning}. Clients get errors until enough nodes run again. \
                      To refuse this, add --strict-quorum-check."
                 ));
             }
-            say(format_args!("{admin}: draining"));
+            print_line(format_args!("{admin}: draining"));
         }
         Ok(reply) => {
             let why = reply.error().unwrap_or_else(|| "it did not say why".to_owned());
-            say(format_args!("{admin}: refused: {why}"));
+            print_line(format_args!("{admin}: refused: {why}"));
             if reply.status == 409 {
-                say(format_args!("To stop it all the same, add --force."));
+                print_line(format_args!("To stop it all the same, add --force."));
                 return Ok(Exit::Unsafe as u8);
             }
             return Ok(Exit::NotDone as u8);
         }
         Err(error) => {
-            say(format_args!("{admin}: {error:#}"));
+            print_line(format_args!("{admin}: {error:#}"));
             return Ok(1);
         }
     }
@@ -49,12 +49,12 @@ async fn drain(options: &DrainOptions) -> anyhow::Result<u8> {
     while Instant::now() < deadline {
         // A node closes its admin port last.
         if http::get(admin, "/livez", REPLY_LIMIT).await.is_err() {
-            say(format_args!("{admin}: stopped"));
+            print_line(format_args!("{admin}: stopped"));
             return Ok(0);
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
-    say(format_args!("{admin}: still running after {} s, see its log", END_LIMIT.as_secs()));
+    print_line(format_args!("{admin}: still running after {} s, see its log", END_LIMIT.as_secs()));
     Ok(1)
 }
 

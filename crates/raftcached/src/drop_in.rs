@@ -8,11 +8,11 @@ use std::ffi::{OsStr, OsString};
 use clap::CommandFactory as _;
 
 use crate::cli::Cli;
-use crate::say;
+use crate::print_line;
 
 /// The meaning of a command line.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Called {
+pub(crate) enum Invocation {
     /// The arguments go to clap without an added command, and may be invalid.
     Command(Vec<OsString>),
     /// For memcached's `-h`: all commands, and the options of a node.
@@ -21,7 +21,7 @@ pub(crate) enum Called {
     AsMemcached(Vec<OsString>),
 }
 
-impl Called {
+impl Invocation {
     /// Decides by the first word behind the program's name.
     pub(crate) fn by(words: impl IntoIterator<Item = OsString>) -> Self {
         let mut words: Vec<_> = words.into_iter().collect();
@@ -48,15 +48,15 @@ impl Called {
 pub(crate) fn help() {
     let mut cli = Cli::command();
     cli.build();
-    say(format_args!("{}", cli.render_help()));
+    print_line(format_args!("{}", cli.render_help()));
     if let Some(server) = cli.find_subcommand_mut("server") {
-        say(format_args!("{}", server.render_help()));
+        print_line(format_args!("{}", server.render_help()));
     }
 }
 
 /// Prints the licence for `-i`.
 pub(crate) fn licence() {
-    say(format_args!(
+    print_line(format_args!(
         "raftcached {}\n\n{}.\n\
          This program contains no code of memcached or libevent.",
         env!("CARGO_PKG_VERSION"),
@@ -83,8 +83,8 @@ fn skip_blanks(word: &mut OsString) {
 mod tests {
     use super::*;
 
-    fn called(line: &[&str]) -> Called {
-        Called::by(["raftcached"].iter().chain(line).map(OsString::from))
+    fn called(line: &[&str]) -> Invocation {
+        Invocation::by(["raftcached"].iter().chain(line).map(OsString::from))
     }
 
     #[test]
@@ -99,14 +99,14 @@ mod tests {
         ];
         for (line, want) in as_memcached {
             let want = want.iter().map(OsString::from).collect();
-            assert_eq!(called(line), Called::AsMemcached(want), "case: {line:?}");
+            assert_eq!(called(line), Invocation::AsMemcached(want), "case: {line:?}");
         }
         for line in
             [&["server", "-m", "64"] as &[&str], &["dev"], &["-V"], &["--help"], &["colour"]]
         {
             let want = ["raftcached"].iter().chain(line).map(OsString::from).collect();
-            assert_eq!(called(line), Called::Command(want), "case: {line:?}");
+            assert_eq!(called(line), Invocation::Command(want), "case: {line:?}");
         }
-        assert_eq!(called(&["-h"]), Called::Help);
+        assert_eq!(called(&["-h"]), Invocation::Help);
     }
 }

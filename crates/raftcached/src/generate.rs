@@ -11,7 +11,7 @@ use replication::status::ClusterStatus;
 
 use crate::cli::{Cli, GenerateOptions, Generated};
 use crate::values::HostPort;
-use crate::{say, status};
+use crate::{print_line, status};
 
 /// Prints the requested configuration, manual page or completions.
 ///
@@ -53,7 +53,7 @@ pub(crate) fn run(options: &GenerateOptions) -> anyhow::Result<u8> {
             store(include_str!("../../../docs/sessions/spring.md"), 0..1, &options.address)
         }
     };
-    say(format_args!("{}", text.trim_end()));
+    print_line(format_args!("{}", text.trim_end()));
     Ok(0)
 }
 

@@ -12,16 +12,16 @@ pub(crate) fn run(options: &HealthOptions) -> anyhow::Result<u8> {
     let (path, good) = if options.live { ("/livez", "live") } else { ("/readyz", "ready") };
     match runtime.block_on(http::get(admin, path, LIMIT)) {
         Ok(reply) if reply.status == 200 => {
-            crate::say(format_args!("{admin}: {good}"));
+            crate::print_line(format_args!("{admin}: {good}"));
             Ok(0)
         }
         Ok(reply) => {
             let reason = String::from_utf8_lossy(&reply.body).trim().to_owned();
-            crate::say(format_args!("{admin}: not {good}: {reason}"));
+            crate::print_line(format_args!("{admin}: not {good}: {reason}"));
             Ok(1)
         }
         Err(error) => {
-            crate::say(format_args!("{admin}: not {good}: {error:#}"));
+            crate::print_line(format_args!("{admin}: not {good}: {error:#}"));
             Ok(1)
         }
     }

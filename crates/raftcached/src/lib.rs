@@ -48,7 +48,7 @@ use std::process::ExitCode;
 use clap::error::ErrorKind;
 
 use crate::cli::{Cli, CliCommand};
-use crate::drop_in::Called;
+use crate::drop_in::Invocation;
 use crate::failure::{EX_USAGE, Failure};
 use crate::options::Options;
 
@@ -65,10 +65,10 @@ pub fn main() -> ExitCode {
     process::do_without_huge_pages();
     abort_on_panic();
     process::take_name();
-    let (words, as_memcached) = match Called::by(std::env::args_os()) {
-        Called::Command(words) => (words, false),
-        Called::AsMemcached(words) => (words, true),
-        Called::Help => {
+    let (words, as_memcached) = match Invocation::by(std::env::args_os()) {
+        Invocation::Command(words) => (words, false),
+        Invocation::AsMemcached(words) => (words, true),
+        Invocation::Help => {
             drop_in::help();
             return ExitCode::SUCCESS;
         }
@@ -103,7 +103,7 @@ pub fn main() -> ExitCode {
         Err(failure) => {
             // `systemctl status` shows no log lines of an attempt that has ended.
             service::status(&failure.to_string());
-            complain(format_args!("raftcached: {failure}"));
+            print_error(format_args!("raftcached: {failure}"));
             ExitCode::from(failure.status)
         }
     }
@@ -135,12 +135,12 @@ fn refused(error: &clap::Error) -> ExitCode {
 }
 
 /// Writes one line to standard output, which may be closed.
-fn say(line: fmt::Arguments<'_>) {
+fn print_line(line: fmt::Arguments<'_>) {
     let mut stdout = std::io::stdout().lock();
     let _ = writeln!(stdout, "{line}").and_then(|()| stdout.flush());
 }
 
 /// Writes one line to standard error, which may be closed.
-fn complain(line: fmt::Arguments<'_>) {
+fn print_error(line: fmt::Arguments<'_>) {
     let _ = writeln!(std::io::stderr().lock(), "{line}");
 }

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use replication::status::{ClusterStatus, NodeStatus};
 use serde_json::{Value, json};
 
-use crate::cli::{How, MemberCommand, MemberOptions};
+use crate::cli::{ChangeOptions, MemberCommand, MemberOptions};
 use crate::output::Output;
 use crate::values::HostPort;
-use crate::{complain, http, say, status};
+use crate::{http, print_error, print_line, status};
 
 /// The exit status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,12 +73,17 @@ struct Change<'a> {
 }
 
 impl Tool<'_> {
-    async fn change(&self, change: &Change<'_>, request: Value, how: How) -> anyhow::Result<Exit> {
+    async fn change(
+        &self,
+        change: &Change<'_>,
+        request: Value,
+        how: ChangeOptions,
+    ) -> anyhow::Result<Exit> {
         let mut request = request;
         if let Some(fields) = request.as_object_mut() {
             fields.insert("dry_run".to_owned(), how.dry_run.into());
         }
-        let Some(address) = self.living().await else {
+        let Some(address) = self.first_alive().await else {
             return Ok(self.end(Exit::NotDone, &json!({ "error": "no node responds" })));
         };
         let witnesses = self.witnesses(change.leaves).await;
@@ -93,27 +98,27 @@ impl Tool<'_> {
         }
         let steps: Vec<_> = steps_of(&answer).collect();
         for step in &steps {
-            self.tell(step);
+            self.print_step(step);
         }
         if how.dry_run {
             let answer = json!({ "steps": steps, "done": false });
-            self.tell("dry run: nothing was changed");
+            self.print_step("dry run: nothing was changed");
             return Ok(self.end(Exit::Done, &answer));
         }
         let (exit, verdict) = self.follow(change, &witnesses, how).await;
-        self.tell(&verdict);
+        self.print_step(&verdict);
         let answer = json!({ "steps": steps, "done": exit == Exit::Done, "verdict": verdict });
         Ok(self.end(exit, &answer))
     }
 
     /// Posts a request without a body to `path`, and prints the steps in the reply.
     async fn post(&self, path: &str) -> anyhow::Result<Exit> {
-        let Some(address) = self.living().await else {
+        let Some(address) = self.first_alive().await else {
             return Ok(self.end(Exit::NotDone, &json!({ "error": "no node responds" })));
         };
         let reply = http::post(address, path, "", CHANGE_LIMIT).await?;
         let (exit, answer) = read(&reply);
-        steps_of(&answer).for_each(|step| self.tell(step));
+        steps_of(&answer).for_each(|step| self.print_step(step));
         Ok(self.end(exit, &answer))
     }
 
@@ -122,7 +127,7 @@ impl Tool<'_> {
         &self,
         change: &Change<'_>,
         witnesses: &[HostPort],
-        how: How,
+        how: ChangeOptions,
     ) -> (Exit, String) {
         let deadline = Instant::now() + Duration::from_secs(how.timeout);
         let mut shown = String::new();
@@ -152,7 +157,7 @@ impl Tool<'_> {
                 }
                 if seen.shown != shown {
                     shown = seen.shown;
-                    self.tell(&shown);
+                    self.print_step(&shown);
                 }
             }
             tokio::time::sleep(LOOK_EVERY).await;
@@ -177,7 +182,7 @@ impl Tool<'_> {
     }
 
     /// The first address at which a node is alive. Probing first lets a change be posted only once.
-    async fn living(&self) -> Option<&HostPort> {
+    async fn first_alive(&self) -> Option<&HostPort> {
         for address in self.cluster {
             if http::get(address, "/livez", LOOK_LIMIT).await.is_ok() {
                 return Some(address);
@@ -186,17 +191,17 @@ impl Tool<'_> {
         None
     }
 
-    fn tell(&self, line: &str) {
+    fn print_step(&self, line: &str) {
         if self.output == Output::Text {
-            say(format_args!("{line}"));
+            print_line(format_args!("{line}"));
         }
     }
 
     /// Prints the result: all of `answer` as JSON, or only its error as text.
     fn end(&self, exit: Exit, answer: &Value) -> Exit {
         match (self.output, answer.get("error").and_then(Value::as_str)) {
-            (Output::Json, _) => say(format_args!("{answer}")),
-            (Output::Text, Some(error)) => complain(format_args!("raftcached: {error}")),
+            (Output::Json, _) => print_line(format_args!("{answer}")),
+            (Output::Text, Some(error)) => print_error(format_args!("raftcached: {error}")),
             (Output::Text, None) => {}
         }
         exit

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::complain;
+use crate::print_error;
 
 /// Counts items that are done, and shows the count on standard error every two seconds.
 pub(crate) struct Progress {
@@ -28,7 +28,7 @@ impl Progress {
         self.done += count as u64;
         if SHOWN_EVERY <= self.shown.elapsed() {
             let Self { done, total, what, .. } = self;
-            complain(format_args!("{done} of {total} items {what}"));
+            print_error(format_args!("{done} of {total} items {what}"));
             self.shown = Instant::now();
         }
     }

@@ -44,7 +44,7 @@ impl Drop for Pidfile {
 /// # Errors
 ///
 /// The error of the system, with the file's name.
-pub(crate) fn tell_ports(tcp: &[SocketAddr], udp: &[SocketAddr]) -> anyhow::Result<()> {
+pub(crate) fn write_ports(tcp: &[SocketAddr], udp: &[SocketAddr]) -> anyhow::Result<()> {
     let Some(path) = std::env::var_os("MEMCACHED_PORT_FILENAME") else { return Ok(()) };
     let path = PathBuf::from(path);
     let what = || format!("MEMCACHED_PORT_FILENAME {}", path.display());

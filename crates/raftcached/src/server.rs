@@ -42,7 +42,7 @@ use crate::options::Options;
 use crate::process;
 use crate::runtime_files;
 use crate::service;
-use crate::setup::{check_peer_address, configure, load_peer_tls, warn_of_strangers};
+use crate::setup::{check_peer_address, configure, load_peer_tls, warn_of_unprotected};
 use crate::values::HostPorts;
 
 /// Runs one node until it is told to end, and returns the exit status.
@@ -68,7 +68,7 @@ pub(crate) fn run(options: Options) -> Result<u8, Failure> {
     if let Some(member) = config.without_copy.clone() {
         // A node that was invited has no --join.
         let cluster = [config.join.clone(), vec![member]].concat();
-        return agent::run_until_told(&config, tuning, (&[HostPorts(cluster)], None), peer_tls);
+        return agent::run_until_stopped(&config, tuning, (&[HostPorts(cluster)], None), peer_tls);
     }
     let clients = Clients::open(&config, tuning)?;
     let listeners = Listeners::bind(&config.listen)?;
@@ -108,7 +108,7 @@ fn start_again(config: &Config, error: anyhow::Error) -> Failure {
         Some(fatal @ Fatal::Enough { by, .. }) => {
             let name = &config.name;
             tracing::warn!("{fatal}: {name} serves its clients without a copy of the items");
-            let words = words_without_beginning().into_iter();
+            let words = args_without_recovery().into_iter();
             process::execute_again(words.chain(["--without-copy".into(), by.into()])).into()
         }
         Some(
@@ -124,7 +124,7 @@ fn start_again(config: &Config, error: anyhow::Error) -> Failure {
                 }
                 Err(error) => return anyhow::Error::from(error).into(),
             }
-            process::execute_again(words_without_beginning()).into()
+            process::execute_again(args_without_recovery()).into()
         }
         _ => error.into(),
     }
@@ -171,28 +171,30 @@ async fn serve(
     let mut http = admin::serve(listeners, admin::of_node(handlers), of_monitoring, ends);
 
     let ended = tokio::select! {
-        ended = live(config, &node, &phase, server, clients, &mut endings) => ended?,
+        ended = serve_until_stopped(config, &node, &phase, server, clients, &mut endings) => ended?,
         Some(ended) = http.join_next() => return ended.context("admin HTTP")?.map(|()| 1),
         () = service::keep_watchdog(node.clone()) => return Ok(1),
     };
     let ended = match ended {
-        Ended::Drained => stop(&node, &mut endings).await.map_or(Ended::Drained, Ended::AtOnce),
-        Ended::AtOnce(_) | Ended::Begin(_) => ended,
+        StopReason::Drained => {
+            stop(&node, &mut endings).await.map_or(StopReason::Drained, StopReason::AtOnce)
+        }
+        StopReason::AtOnce(_) | StopReason::Begin(_) => ended,
     };
     // Pending requests are answered, but slow clients are not waited for.
     drop(end_admin);
     let _ = tokio::time::timeout(ADMIN_END_LIMIT, http.join_next()).await;
     match ended {
-        Ended::Drained => {
+        StopReason::Drained => {
             tracing::info!("stopped");
             Ok(0)
         }
-        Ended::AtOnce(signal) => {
+        StopReason::AtOnce(signal) => {
             tracing::warn!("second signal received: stopping immediately");
             // A shell reports the same status for a process that this signal has killed.
             Ok(u8::try_from(128 + signal.as_raw_value()).unwrap_or(1))
         }
-        Ended::Begin(path) => Err(begin_again(&path)),
+        StopReason::Begin(path) => Err(restart_recovered(&path)),
     }
 }
 
@@ -208,7 +210,7 @@ fn client_figures(server: &frontend::Server) -> ClientFigures {
 }
 
 /// How the node came to its end.
-enum Ended {
+enum StopReason {
     /// Clients are gone; replication is still to be stopped.
     Drained,
     /// A second signal cut the shutdown short.
@@ -218,46 +220,46 @@ enum Ended {
 }
 
 /// Waits until the node has joined, serves clients until the node is told to end, and drains them.
-async fn live(
+async fn serve_until_stopped(
     config: &Config,
     node: &Node,
     phase: &Phase,
     server: frontend::Server,
     clients: Clients,
     endings: &mut Endings,
-) -> anyhow::Result<Ended> {
+) -> anyhow::Result<StopReason> {
     service::status("joining the cluster");
     tokio::select! {
         joined = node.serving() => match joined {
             Err(Fatal::Removed) => {
                 removed(config);
-                return Ok(Ended::Drained);
+                return Ok(StopReason::Drained);
             }
             joined => joined?,
         },
         ending = endings.next() => {
             tracing::info!("stopping before the node was ready");
             return Ok(match ending {
-                Ending::Request(Request::BeginFrom(path)) => Ended::Begin(path),
+                Ending::Request(Request::BeginFrom(path)) => StopReason::Begin(path),
                 Ending::Signal(_) | Ending::Client(_) | Ending::Request(Request::Drain) => {
-                    Ended::Drained
+                    StopReason::Drained
                 }
             });
         }
     }
-    forget_beginning(config);
+    delete_recovery_file(config);
 
     let (drain, drain_started) = oneshot::channel::<()>();
     let drain_started = async { drop(drain_started.await) };
     let (tcp, udp) = (clients.tcp(), clients.udp());
     let serving = endpoint::open_node(server, clients.listeners, node.client());
     let mut clients = std::pin::pin!(serving.context("clients")?.end_after(drain_started));
-    runtime_files::tell_ports(&tcp, &udp)?;
+    runtime_files::write_ports(&tcp, &udp)?;
     phase.enter(Phase::OPEN);
     service::ready();
     tracing::info!(name = config.name, "ready for clients");
     tokio::select! {
-        () = &mut clients => return Ok(Ended::Drained),
+        () = &mut clients => return Ok(StopReason::Drained),
         fatal = node.stopped() => {
             if fatal != Fatal::Removed {
                 return Err(fatal.into());
@@ -265,7 +267,7 @@ async fn live(
             removed(config);
         }
         ending = endings.next() => match ending {
-            Ending::Request(Request::BeginFrom(path)) => return Ok(Ended::Begin(path)),
+            Ending::Request(Request::BeginFrom(path)) => return Ok(StopReason::Begin(path)),
             Ending::Request(Request::Drain) => tracing::info!("drain requested: stopping"),
             Ending::Client(how) => tracing::info!(?how, "shutdown requested by a client: stopping"),
             Ending::Signal(signal) => {
@@ -284,9 +286,9 @@ async fn live(
     };
     tokio::select! {
         () = drained => {}
-        signal = endings.signal() => return Ok(Ended::AtOnce(signal)),
+        signal = endings.signal() => return Ok(StopReason::AtOnce(signal)),
     }
-    Ok(Ended::Drained)
+    Ok(StopReason::Drained)
 }
 
 fn removed(config: &Config) {
@@ -303,7 +305,7 @@ fn removed(config: &Config) {
 }
 
 /// Deletes the file of `member recover`, which is not needed once the node serves clients.
-fn forget_beginning(config: &Config) {
+fn delete_recovery_file(config: &Config) {
     if let Some(path) = &config.begin_from
         && let Err(error) = std::fs::remove_file(path)
     {
@@ -312,9 +314,9 @@ fn forget_beginning(config: &Config) {
 }
 
 /// Re-executes the program with the same options and the state in `path`. Returns only on failure.
-fn begin_again(path: &Path) -> anyhow::Error {
+fn restart_recovered(path: &Path) -> anyhow::Error {
     tracing::warn!("restarting with the recovery file {}", path.display());
-    let words = words_without_beginning().into_iter().chain([BEGIN_FROM.into(), path.into()]);
+    let words = args_without_recovery().into_iter().chain([BEGIN_FROM.into(), path.into()]);
     let path = path.display();
     process::execute_again(words).context(format!(
         "cannot restart; the state is saved: start the node with {BEGIN_FROM} {path}"
@@ -322,7 +324,7 @@ fn begin_again(path: &Path) -> anyhow::Error {
 }
 
 /// The arguments of this process without `--begin-from` and its value.
-fn words_without_beginning() -> Vec<OsString> {
+fn args_without_recovery() -> Vec<OsString> {
     let (mut words, mut kept) = (std::env::args_os().skip(1), Vec::new());
     while let Some(word) = words.next() {
         if word == BEGIN_FROM {
@@ -335,7 +337,7 @@ fn words_without_beginning() -> Vec<OsString> {
 }
 
 async fn move_leader_away(node: &Node) {
-    match tokio::time::timeout(MOVE_LIMIT, node.step_aside()).await {
+    match tokio::time::timeout(MOVE_LIMIT, node.give_up_leadership()).await {
         Ok(Ok(())) => tracing::info!("this node is not the leader any more"),
         // A single node has no other node to transfer leadership to, and still ends in order.
         Ok(Err(MemberError::Refused(why))) => {
@@ -420,13 +422,13 @@ fn describe(config: &Config, clients: &Clients, listeners: &Listeners, advertise
         "starting",
     );
     tracing::info!(target: "details", ?config, ?advertised, "configuration");
-    let mut open = clients.open_to_strangers();
+    let mut open = clients.unprotected_addresses();
     if !matches!(config.peer_security, PeerSecurity::Tls(_)) {
         open.push(("peer", listeners.peer_address));
     }
     open.push(("admin", listeners.admin_address));
     open.retain(|(_, address)| !address.ip().is_loopback());
-    warn_of_strangers(open);
+    warn_of_unprotected(open);
 }
 
 const MOVE_LIMIT: Duration = Duration::from_secs(1);

@@ -9,17 +9,17 @@ use sd_notify::NotifyState;
 
 /// Reports that clients can connect.
 pub(crate) fn ready() {
-    tell(&[NotifyState::Ready, NotifyState::Status("ready for clients")]);
+    notify(&[NotifyState::Ready, NotifyState::Status("ready for clients")]);
 }
 
 /// Reports that the node is stopping, with `how` as the status line.
 pub(crate) fn stopping(how: &str) {
-    tell(&[NotifyState::Stopping, NotifyState::Status(how)]);
+    notify(&[NotifyState::Stopping, NotifyState::Status(how)]);
 }
 
 /// Sets the status line that `systemctl status` shows.
 pub(crate) fn status(what: &str) {
-    tell(&[NotifyState::Status(what)]);
+    notify(&[NotifyState::Status(what)]);
 }
 
 /// Runs blocking `work`, such as loading all items from disk, while another thread feeds the
@@ -30,7 +30,7 @@ pub(crate) fn busy<T>(work: impl FnOnce() -> T) -> T {
     thread::scope(|scope| {
         scope.spawn(move || {
             while ended.recv_timeout((period / 2).max(SHORTEST)) == Err(RecvTimeoutError::Timeout) {
-                tell(&[NotifyState::Watchdog]);
+                notify(&[NotifyState::Watchdog]);
             }
         });
         let result = work();
@@ -46,12 +46,12 @@ pub(crate) async fn keep_watchdog(node: Node) {
     };
     loop {
         node.pulse().await;
-        tell(&[NotifyState::Watchdog]);
+        notify(&[NotifyState::Watchdog]);
         tokio::time::sleep((period / 2).max(SHORTEST)).await;
     }
 }
 
-fn tell(states: &[NotifyState<'_>]) {
+fn notify(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
         tracing::info!(target: "details", %error, "cannot notify the service manager");
     }

@@ -54,7 +54,7 @@ pub(crate) fn check_peer_address(config: &Config, address: SocketAddr) -> anyhow
 }
 
 /// Warns of addresses that other machines can reach without TLS or authentication.
-pub(crate) fn warn_of_strangers(open: Vec<(&'static str, SocketAddr)>) {
+pub(crate) fn warn_of_unprotected(open: Vec<(&'static str, SocketAddr)>) {
     for (purpose, address) in open {
         tracing::warn!(
             "the {purpose} address {address} has no authentication and no TLS: protect it with a \

@@ -8,7 +8,7 @@ use replication::status::{ClusterStatus, HolderStatus, NodeStatus, ShardStatus, 
 
 use crate::http;
 use crate::output::Output;
-use crate::say;
+use crate::print_line;
 use crate::values::HostPort;
 
 /// Options of `status`.
@@ -41,8 +41,8 @@ pub(crate) fn run(options: &StatusOptions) -> anyhow::Result<u8> {
         }
     };
     match options.output {
-        Output::Json => say(format_args!("{}", serde_json::to_string(&status)?)),
-        Output::Text => say(format_args!("{}", text(&status).trim_end())),
+        Output::Json => print_line(format_args!("{}", serde_json::to_string(&status)?)),
+        Output::Text => print_line(format_args!("{}", text(&status).trim_end())),
     }
     Ok(health as u8)
 }

@@ -11,7 +11,7 @@ use replication::status::{ClusterStatus, NodeStatus};
 use serde::Serialize;
 
 use crate::output::Output;
-use crate::say;
+use crate::print_line;
 use crate::status::{self, table};
 use crate::values::HostPort;
 
@@ -53,7 +53,7 @@ enum Sort {
 
 /// All nodes during one second.
 #[derive(Debug, Serialize)]
-struct Seen {
+struct Sample {
     verdict: String,
     notes: Vec<String>,
     nodes: Vec<Row>,
@@ -84,18 +84,18 @@ pub(crate) fn run(options: &TopOptions) -> anyhow::Result<u8> {
         let (mut before, mut asked) = (status::ask(&options.cluster).await?, Instant::now());
         loop {
             tokio::time::sleep(EVERY).await;
-            if keys.as_ref().is_some_and(Keys::want_end) {
+            if keys.as_ref().is_some_and(Keys::is_quit_pressed) {
                 return Ok(0);
             }
             let now = status::ask(&options.cluster).await?;
-            let seen = Seen::new(&before, &now, asked.elapsed(), options.sort);
+            let seen = Sample::new(&before, &now, asked.elapsed(), options.sort);
             (before, asked) = (now, Instant::now());
             match options.output {
-                Output::Json => say(format_args!("{}", serde_json::to_string(&seen)?)),
+                Output::Json => print_line(format_args!("{}", serde_json::to_string(&seen)?)),
                 Output::Text if options.once || !std::io::stdout().is_terminal() => {
-                    say(format_args!("{}", seen.text()));
+                    print_line(format_args!("{}", seen.text()));
                 }
-                Output::Text => say(format_args!("{CLEAR}{}\nq ends this.", seen.text())),
+                Output::Text => print_line(format_args!("{CLEAR}{}\nq ends this.", seen.text())),
             }
             if options.once {
                 return Ok(0);
@@ -127,7 +127,7 @@ impl Keys {
     }
 
     /// Whether one of the keys since the last call was `q`, Ctrl-C or Ctrl-D.
-    fn want_end(&self) -> bool {
+    fn is_quit_pressed(&self) -> bool {
         let mut keys = [0; 64];
         let count = stdin().read(&mut keys).unwrap_or(0);
         keys.iter().take(count).any(|key| [b'q', b'Q', 3, 4].contains(key))
@@ -141,7 +141,7 @@ impl Drop for Keys {
     }
 }
 
-impl Seen {
+impl Sample {
     fn new(before: &ClusterStatus, now: &ClusterStatus, took: Duration, sort: Sort) -> Self {
         let row = |node: &NodeStatus| Row::new(before, now, node, took);
         let mut nodes: Vec<_> = now.nodes.iter().map(row).collect();
@@ -256,7 +256,7 @@ mod tests {
     #[test]
     fn rates_between_two_moments() {
         let (before, now) = (status([100, 0, 0]), status([120, 600, 0]));
-        let seen = Seen::new(&before, &now, Duration::from_secs(2), Sort::Gets);
+        let seen = Sample::new(&before, &now, Duration::from_secs(2), Sort::Gets);
         let want = "\
 DEGRADED: n3 is down
 There is something to do.
@@ -267,7 +267,7 @@ There is something to do.
   n3    down      -       -       -       -        -      -       -
 ";
         assert_eq!(seen.text(), want);
-        let reset = Seen::new(&now, &before, Duration::from_secs(2), Sort::Name);
+        let reset = Sample::new(&now, &before, Duration::from_secs(2), Sort::Name);
         assert_eq!(reset.nodes.first().map(|row| row.gets_per_s), Some(0.0), "after stats reset");
     }
 }

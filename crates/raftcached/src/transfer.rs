@@ -21,10 +21,10 @@ use std::time::{Duration, Instant};
 use crate::process::unix_s;
 use crate::progress::{EXIT_INTERRUPTED, Progress, catch_interrupt, is_interrupted};
 use crate::values::HostPort;
-use crate::{complain, say};
+use crate::{print_error, print_line};
 
 use access::Access;
-use connection::{Condition, Connection, Listed, Stored};
+use connection::{Condition, Connection, ListedItem, Stored};
 use file::{Reader, Writer};
 
 pub(crate) use import::{ImportOptions, run as import};
@@ -92,15 +92,15 @@ pub(crate) fn backup(options: &BackupOptions) -> anyhow::Result<u8> {
     }
     let count = writer.finish()?;
     let seconds = began.elapsed().as_secs_f64();
-    say(format_args!("{count} items saved to {} in {seconds:.1} s", options.file.display()));
+    print_line(format_args!("{count} items saved to {} in {seconds:.1} s", options.file.display()));
     if let Ok(share @ ..engine::ALL_PPM) = server.key_share_ppm() {
         let share = replication::status::percent(share);
-        complain(format_args!(
+        print_error(format_args!(
             "this cluster holds only {share} of the keys: back up the others, too"
         ));
     }
     if 0 < unnamed {
-        complain(format_args!("{unnamed} items not saved: {UNNAMED}"));
+        print_error(format_args!("{unnamed} items not saved: {UNNAMED}"));
     }
     Ok(u8::from(0 < unnamed))
 }
@@ -130,9 +130,9 @@ pub(crate) fn restore(options: &RestoreOptions) -> anyhow::Result<u8> {
     }
     restore_batch(&mut server, &mut batch, &mut tally)?;
     tally.evicted = server.stats()?.evictions.saturating_sub(before.evictions);
-    say(format_args!("{}", tally.text("restored", began.elapsed())));
+    print_line(format_args!("{}", tally.text("restored", began.elapsed())));
     if is_interrupted() {
-        complain(format_args!("interrupted: to restore the other items, run the command again"));
+        print_error(format_args!("interrupted: to restore the other items, run the command again"));
         return Ok(EXIT_INTERRUPTED);
     }
     Ok(tally.status())
@@ -224,11 +224,11 @@ fn now() -> u64 {
 }
 
 /// Splits a listing into batches that are small enough to hold their values in memory.
-fn batches(listed: &[Listed]) -> impl Iterator<Item = &[Listed]> {
+fn batches(listed: &[ListedItem]) -> impl Iterator<Item = &[ListedItem]> {
     let mut rest = listed;
     std::iter::from_fn(move || {
         let mut len = 0;
-        let fits = |item: &&Listed| {
+        let fits = |item: &&ListedItem| {
             len += item.len;
             len <= BATCH_LEN
         };
@@ -251,12 +251,12 @@ mod tests {
 
     #[test]
     fn batches_are_bounded_and_complete() {
-        let listed = |len| Listed { key: b"k".to_vec(), len, ends_at: None, cas: 1 };
+        let listed = |len| ListedItem { key: b"k".to_vec(), len, ends_at: None, cas: 1 };
         let lens = [10, BATCH_LEN, BATCH_LEN + 1, 1, 2].map(listed);
-        let counts: Vec<usize> = batches(&lens).map(<[Listed]>::len).collect();
+        let counts: Vec<usize> = batches(&lens).map(<[ListedItem]>::len).collect();
         assert_eq!(counts, [1, 1, 1, 2]);
         let many = vec![listed(1); BATCH_COUNT + 1];
-        assert_eq!(batches(&many).map(<[Listed]>::len).collect::<Vec<_>>(), [BATCH_COUNT, 1]);
+        assert_eq!(batches(&many).map(<[ListedItem]>::len).collect::<Vec<_>>(), [BATCH_COUNT, 1]);
         assert_eq!(batches(&[]).count(), 0);
     }
 }

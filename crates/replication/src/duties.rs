@@ -26,12 +26,12 @@ pub(crate) mod compare;
 pub(crate) mod due;
 pub(crate) mod failure_detector;
 pub(crate) mod lease;
+pub(crate) mod report_uses;
 pub(crate) mod settings;
-pub(crate) mod tell_uses;
 pub(crate) mod tick;
 pub(crate) mod trim_log;
 
-use due::{Due, due, successor};
+use due::{Duty, due, successor};
 
 /// The task that maintains the lease, the disk space flags and the set of voters.
 pub(crate) struct Duties {
@@ -70,9 +70,9 @@ impl Duties {
             lease::renew(&self.members.replica, &view, now);
             signals.look();
             look_at = self.next_look(&view, now);
-            let due = self.look_at_disks(&view);
+            let due = self.check_disks(&view);
             if under_way.is_none() && pause_until <= now {
-                under_way = due.map(|due| fulfil(Arc::clone(&self.members), view, due).boxed());
+                under_way = due.map(|due| perform(Arc::clone(&self.members), view, due).boxed());
             }
         }
     }
@@ -122,7 +122,7 @@ impl Duties {
 
     /// Publishes whether this node's disk has room. On a leader, also notes which entries all
     /// members have and whether the cluster accepts writes, and returns the next duty.
-    fn look_at_disks(&self, view: &RaftView) -> Option<Due> {
+    fn check_disks(&self, view: &RaftView) -> Option<Duty> {
         let space = &self.members.replica.signals.disk_space;
         let is_short = self.members.replica.log.is_short();
         space.set_short(is_short);
@@ -135,7 +135,7 @@ impl Duties {
         space.close(closed);
         let lately = self.members.replica.timing.alive_within();
         let successor = (is_short && !closed).then(|| successor(view, space, lately)).flatten();
-        let without_dead = || self.members.voters_without_dead(view).map(Due::WithoutDead);
+        let without_dead = || self.members.voters_without_dead(view).map(Duty::WithoutDead);
         due(view, successor, lately).or_else(without_dead)
     }
 }
@@ -148,9 +148,9 @@ async fn finished(under_way: &mut Option<BoxFuture<'static, Duration>>) -> Durat
 }
 
 /// Carries out a duty, and returns the pause before the next duty.
-async fn fulfil(members: Arc<Members>, view: RaftView, due: Due) -> Duration {
+async fn perform(members: Arc<Members>, view: RaftView, due: Duty) -> Duration {
     match due {
-        Due::Voters(voters) => {
+        Duty::Voters(voters) => {
             for id in voters.difference(&view.voters()) {
                 // Promoting a learner that has just died could cost the quorum, and leave no leader
                 // to undo the change.
@@ -167,7 +167,7 @@ async fn fulfil(members: Arc<Members>, view: RaftView, due: Due) -> Duration {
                 CHANGE_PAUSE
             }
         }
-        Due::WithoutDead(left) => {
+        Duty::WithoutDead(left) => {
             let dead: Vec<_> = view.members().filter(|(id, _)| !left.contains(id)).collect();
             let names: Vec<_> = dead.iter().map(|(_, member)| member.name.as_str()).collect();
             tracing::warn!(
@@ -181,7 +181,7 @@ async fn fulfil(members: Arc<Members>, view: RaftView, due: Due) -> Duration {
             }
             CHANGE_PAUSE
         }
-        Due::Transfer { to, why } => {
+        Duty::Transfer { to, why } => {
             tracing::info!(
                 "transferring leadership to {}: {why}",
                 to.as_deref().unwrap_or("another node")

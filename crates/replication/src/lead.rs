@@ -11,11 +11,11 @@ pub(crate) mod forwarded;
 pub(crate) mod given_up;
 pub(crate) mod propose;
 pub(crate) mod prove;
-pub(crate) mod rounds;
+pub(crate) mod window;
 
 use backpressure::Backpressure;
 use given_up::GivenUp;
-use rounds::Rounds;
+use window::ProposalWindow;
 
 /// The leader's role on this node; cheap to clone. Requests are refused while another node leads.
 #[derive(Clone)]
@@ -23,14 +23,14 @@ pub(crate) struct Lead {
     pub(crate) replica: Arc<Replica>,
     pub(crate) backpressure: Arc<Backpressure>,
     given_up: Arc<GivenUp>,
-    rounds: Arc<Rounds>,
+    window: Arc<ProposalWindow>,
     stamps: Arc<Stamps>,
 }
 
 impl Lead {
     pub(crate) fn new(replica: Arc<Replica>) -> Self {
         let stamps = Arc::new(Stamps::new(Arc::clone(&replica.clock)));
-        let (backpressure, given_up, rounds) = Default::default();
-        Self { replica, backpressure, given_up, rounds, stamps }
+        let (backpressure, given_up, window) = Default::default();
+        Self { replica, backpressure, given_up, window, stamps }
     }
 }

@@ -100,7 +100,7 @@ pub use peer::tls;
 pub use raft::StartError;
 pub use raft::storage::data_dir::{DataDir, DataDirError, Durability};
 pub use recover::image::{RecoveryImage, RecoveryImageError};
-pub use recover::survivor::{Living, Survivor};
+pub use recover::survivor::{LiveNode, Survivor};
 pub use resize::plan::{Resize, ResizePlan};
 pub use route::reads::Prefetched;
 pub use route::writes::RoutedProposal;

@@ -23,14 +23,14 @@ pub(crate) mod disks;
 pub(crate) mod error;
 pub(crate) mod invitation;
 pub(crate) mod join;
-pub(crate) mod moves;
+pub(crate) mod new_addresses;
 pub(crate) mod plan;
 pub(crate) mod removal;
 pub(crate) mod silent;
 pub(crate) mod transfer;
 
-use absent::Absent;
-use invitation::Waiting;
+use absent::AbsentMembers;
+use invitation::JoinState;
 use silent::Silence;
 
 /// Limits for voters that this node applies while it leads.
@@ -47,9 +47,9 @@ pub(crate) struct VoterRules {
 /// purposes.
 pub(crate) struct Members {
     pub(crate) replica: Arc<Replica>,
-    pub(crate) waiting: Waiting,
+    pub(crate) waiting: JoinState,
     pub(crate) callers: Callers,
-    pub(crate) absent: Absent,
+    pub(crate) absent: AbsentMembers,
     pub(crate) silence: Silence,
     rules: VoterRules,
     changing: AtomicBool,

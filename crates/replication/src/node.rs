@@ -239,8 +239,8 @@ impl Node {
     /// # Errors
     ///
     /// [`MemberError`] if leadership stays here, as it does on a single node.
-    pub async fn step_aside(&self) -> Result<(), MemberError> {
-        self.members.replica.stand_back();
+    pub async fn give_up_leadership(&self) -> Result<(), MemberError> {
+        self.members.replica.retire();
         if self.members.replica.leader.current() == Leader::Me {
             self.move_leader(None).await?;
         }
@@ -262,7 +262,7 @@ impl Node {
         }
         // Only voters that have replied, and so have a version, are certain to be up.
         let up = voters.iter().filter(|voter| !voter.version.is_empty()).count();
-        plan::check_end(&identity.me().name, voters.len(), up, self.forgets())
+        plan::check_end(&identity.me().name, voters.len(), up, self.is_in_memory())
     }
 
     /// Whether the cluster comes back with all items if all of its nodes stop now, because it has
@@ -285,7 +285,7 @@ impl Node {
     }
 
     /// Whether this replica's state is lost when the process ends.
-    fn forgets(&self) -> bool {
+    fn is_in_memory(&self) -> bool {
         self.storage.disk.is_none()
     }
 
@@ -324,7 +324,7 @@ impl Node {
     async fn leave(&self) {
         let id = self.members.identity().id;
         let is_removed = *self.state.borrow() == NodeState::Dead(Fatal::Removed);
-        if is_removed || !self.forgets() {
+        if is_removed || !self.is_in_memory() {
             return;
         }
         let mut refusal = "there was no answer in time".to_owned();

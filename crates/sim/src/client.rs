@@ -24,14 +24,14 @@ pub struct Client {
     at: HostId,
     /// Whether the client sends all requests to the agent instead of a node.
     has_agent: bool,
-    waiting: Option<Waiting>,
+    waiting: Option<PendingRequest>,
     idle_until_us: u64,
     /// A counter that makes each written value unique.
     written: u64,
     /// The cas unique that this client saw last for each key.
     tokens: BTreeMap<String, u64>,
     /// Operations for which the endpoint replied that the outcome is unknown.
-    unsettled: Vec<(Asked, Operation)>,
+    unsettled: Vec<(EndpointRun, Operation)>,
     load: Load,
     flushes: bool,
     hurries: bool,
@@ -48,7 +48,7 @@ pub struct Client {
 pub struct Reader {
     at: HostId,
     keys: Vec<String>,
-    waiting: Option<Waiting>,
+    waiting: Option<PendingRequest>,
 }
 
 /// Whether and how clients send new requests.
@@ -65,11 +65,11 @@ pub enum Asking {
 }
 
 /// One run of an endpoint's process: the host and its start count.
-type Asked = (HostId, u64);
+type EndpointRun = (HostId, u64);
 
 /// A request in flight.
-struct Waiting {
-    asked: Asked,
+struct PendingRequest {
+    asked: EndpointRun,
     /// One operation for each key of the request.
     operations: Vec<Operation>,
     task: JoinHandle<Vec<Reply>>,
@@ -155,7 +155,7 @@ impl Client {
 
     fn take(
         &mut self,
-        waiting: Waiting,
+        waiting: PendingRequest,
         replies: Vec<Reply>,
         now_us: u64,
         history: &mut Vec<Operation>,
@@ -195,8 +195,8 @@ impl Client {
 
     /// Gives unsettled operations a return time. Once an endpoint has replied to a later request,
     /// its earlier writes with unknown outcome have taken effect, or never will.
-    fn settle(&mut self, asked: Asked, key: &str, now_us: u64, history: &mut Vec<Operation>) {
-        let is_settled = |(of, earlier): &mut (Asked, Operation)| {
+    fn settle(&mut self, asked: EndpointRun, key: &str, now_us: u64, history: &mut Vec<Operation>) {
+        let is_settled = |(of, earlier): &mut (EndpointRun, Operation)| {
             *of == asked && (!self.are_keys_apart || earlier.key == key)
         };
         for (_, mut operation) in self.unsettled.extract_if(.., is_settled) {
@@ -242,7 +242,7 @@ impl Client {
         };
         let operations = requests.into_iter().map(operation).collect();
         let asked = (self.at, cluster.hosts.get(self.at).map_or(0, |host| host.starts));
-        self.waiting = Some(Waiting { asked, operations, task });
+        self.waiting = Some(PendingRequest { asked, operations, task });
     }
 
     fn next_request(&mut self) -> (String, Input) {
@@ -366,7 +366,8 @@ impl Reader {
             input: Input::Get,
             output: Output::Unknown,
         };
-        self.waiting = Some(Waiting { asked: (self.at, 0), operations: vec![operation], task });
+        self.waiting =
+            Some(PendingRequest { asked: (self.at, 0), operations: vec![operation], task });
     }
 }
 

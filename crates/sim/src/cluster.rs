@@ -7,7 +7,7 @@ use tokio::task::JoinHandle;
 
 use crate::endpoint::{AgentHost, Endpoint};
 use crate::host::{Host, WALL_BEGINS_MS};
-use crate::network::{HostId, Network, Weather};
+use crate::network::{HostId, LinkQuality, Network};
 use crate::rng::Draw;
 use crate::scenario::{Drill, Setup, Storage};
 
@@ -49,7 +49,7 @@ impl Cluster {
     ///
     /// If a process cannot have a runtime.
     pub fn start(setup: Setup, network: Network) -> std::io::Result<Self> {
-        network.set_weather(calm(setup.far));
+        network.set_link_quality(calm(setup.far));
         let mut draw = Draw::new(setup.seed, 0x636c);
         let mut hosts: Vec<_> =
             (0..setup.nodes).map(|id| Host::new(id, draw.bits(), &setup, &network)).collect();
@@ -335,9 +335,9 @@ pub struct Dates {
 }
 
 /// The quality of healthy links: within one switch, or with `far` between distant machines.
-pub fn calm(far: bool) -> Weather {
+pub fn calm(far: bool) -> LinkQuality {
     let latency_us = if far { (100_000, 150_000) } else { (200, 1500) };
-    Weather { latency_us, loss_per_mille: 0 }
+    LinkQuality { latency_us, loss_per_mille: 0 }
 }
 
 /// The step of the simulation.

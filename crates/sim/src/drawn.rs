@@ -8,7 +8,7 @@ use replication::View;
 use crate::cluster::{Cluster, calm};
 use crate::faults::{DOWN_MS, TORN_WITHIN_MS};
 use crate::host::{DiskPace, Host};
-use crate::network::Weather;
+use crate::network::LinkQuality;
 use crate::plan::{Fault, Name, Planned};
 use crate::rng::Draw;
 use crate::scenario::{Drill, Joins, Setup, Storage};
@@ -84,7 +84,7 @@ pub enum Kind {
     /// A sync fails.
     SyncFailure,
     /// Links are slow or lose packets for a while.
-    Weather,
+    LinkQuality,
     /// An operator transfers leadership.
     MoveLeader,
     /// An operator removes a member.
@@ -115,7 +115,7 @@ impl Kind {
                 | Self::Pause
                 | Self::Suspend
                 | Self::SuspendMost
-                | Self::Weather
+                | Self::LinkQuality
                 | Self::RemoveMember
                 | Self::Disaster
         )
@@ -339,7 +339,7 @@ impl Drawn {
                 vec![(0, Fault::FullDisk { node }), (self.ms(100, 3000), Fault::FreeDisk { node })]
             }
             Kind::SyncFailure => vec![(0, Fault::SyncFailure { node })],
-            Kind::Weather => self.worsen(cluster.setup.far),
+            Kind::LinkQuality => self.worsen(cluster.setup.far),
             Kind::MoveLeader => self.move_leader(cluster, node, all),
             Kind::RemoveMember if self.is_drill => self.remove_amid_growth(cluster, node),
             Kind::RemoveMember => self.remove_member(&all, &others, node),
@@ -589,7 +589,7 @@ impl Drawn {
         let least = self.draw.between(100, 5000);
         let most = least + self.draw.between(0, 30_000);
         let loss_per_mille = self.draw.pick(&[0, 10, 50, 200]).unwrap_or(0);
-        let bad = Weather { latency_us: (least, most), loss_per_mille };
+        let bad = LinkQuality { latency_us: (least, most), loss_per_mille };
         vec![(0, weather(bad)), (self.ms(500, 4000), weather(calm(far)))]
     }
 
@@ -642,8 +642,8 @@ fn pace(node: Name, DiskPace { least_us, most_us }: DiskPace) -> Fault {
     Fault::DiskPace { node, least_us, most_us }
 }
 
-fn weather(Weather { latency_us: (least_us, most_us), loss_per_mille }: Weather) -> Fault {
-    Fault::Weather { least_us, most_us, loss_per_mille }
+fn weather(LinkQuality { latency_us: (least_us, most_us), loss_per_mille }: LinkQuality) -> Fault {
+    Fault::LinkQuality { least_us, most_us, loss_per_mille }
 }
 
 /// The pace of a disk that is about to die, or that many machines share.

@@ -15,7 +15,7 @@ use replication::Node;
 use crate::cluster::{Cluster, calm};
 use crate::drawn::Drawn;
 use crate::host::{DiskPace, Host};
-use crate::network::Weather;
+use crate::network::LinkQuality;
 use crate::operator::Operator;
 use crate::plan::{Fault, Name, Planned};
 
@@ -183,9 +183,9 @@ impl Faults {
                 host(cluster, node)?.files.fail_sync();
                 cluster.excuse(node.0, EXCUSE_US);
             }
-            Fault::Weather { least_us, most_us, loss_per_mille } => cluster
+            Fault::LinkQuality { least_us, most_us, loss_per_mille } => cluster
                 .network
-                .set_weather(Weather { latency_us: (least_us, most_us), loss_per_mille }),
+                .set_link_quality(LinkQuality { latency_us: (least_us, most_us), loss_per_mille }),
             Fault::MoveLeader { asked } => {
                 // The result does not matter: the invariants hold with and without a transfer.
                 let transfer = |node: Node| async move { node.move_leader(None).await.is_ok() };
@@ -297,7 +297,7 @@ impl Fault {
             | Self::FullDisk { .. }
             | Self::FreeDisk { .. }
             | Self::SyncFailure { .. }
-            | Self::Weather { .. }
+            | Self::LinkQuality { .. }
             | Self::AddMember { .. }
             | Self::MoveLeader { .. } => return true,
         };
@@ -349,7 +349,7 @@ fn tear(cluster: &mut Cluster, node: Name, change: u64) -> Result<()> {
 /// Ends all faults of links and disks, and resumes paused hosts. Starts no process.
 fn repair(cluster: &mut Cluster) {
     cluster.network.heal();
-    cluster.network.set_weather(calm(cluster.setup.far));
+    cluster.network.set_link_quality(calm(cluster.setup.far));
     let (now_us, pace) = (cluster.now_us, DiskPace::usual(&cluster.setup));
     for host in &mut cluster.hosts {
         host.resume(now_us);

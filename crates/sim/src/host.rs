@@ -273,7 +273,7 @@ impl Host {
     }
 
     /// Whether the node refuses new clients because it considers itself isolated.
-    pub fn turns_away(&self) -> bool {
+    pub fn refuses_clients(&self) -> bool {
         let Some(NodeProcess { process, .. }) = &self.process else { return false };
         // `accepting` reads the clock of the process's runtime.
         process.within(|| self.node().is_some_and(|node| !node.client().accepting()))

@@ -40,14 +40,14 @@ pub(crate) struct State {
     connections: BTreeMap<u64, Connection>,
     next_connection: u64,
     cuts: BTreeSet<(HostId, HostId)>,
-    weather: Weather,
+    weather: LinkQuality,
     /// A hash of the time and receiver of all delivered data, equal for equal runs.
     digest: u64,
 }
 
 /// How good the links are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Weather {
+pub struct LinkQuality {
     /// Microseconds from host to host, at least and at most.
     pub latency_us: (u64, u64),
     /// Packets that are lost and sent again, of a thousand.
@@ -68,7 +68,7 @@ struct Connection {
     /// The connecting end and the accepting end.
     ends: [End; 2],
     /// `ways[i]` holds the packets in flight to `ends[i]`.
-    ways: [Way; 2],
+    ways: [Direction; 2],
     opened: Opened,
     connector: Option<Waker>,
 }
@@ -92,7 +92,7 @@ struct End {
 }
 
 #[derive(Default)]
-struct Way {
+struct Direction {
     packets: VecDeque<(u64, Packet)>,
     /// Bytes in `packets`.
     len: usize,
@@ -126,7 +126,7 @@ impl Network {
             connections: BTreeMap::new(),
             next_connection: 0,
             cuts: BTreeSet::new(),
-            weather: Weather { latency_us: (1000, 1000), loss_per_mille: 0 },
+            weather: LinkQuality { latency_us: (1000, 1000), loss_per_mille: 0 },
             digest: 0,
         };
         Self { state: Arc::new(Mutex::new(state)), hosts: 0..hosts }
@@ -149,7 +149,7 @@ impl Network {
     }
 
     /// Changes all links.
-    pub fn set_weather(&self, weather: Weather) {
+    pub fn set_link_quality(&self, weather: LinkQuality) {
         self.state.lock().weather = weather;
     }
 
@@ -241,7 +241,7 @@ impl State {
     }
 
     /// The queue of packets in flight to the end `id`.
-    fn way(&mut self, id: EndId) -> Option<&mut Way> {
+    fn way(&mut self, id: EndId) -> Option<&mut Direction> {
         self.connections.get_mut(&id.connection)?.ways.get_mut(id.side)
     }
 
@@ -252,7 +252,7 @@ impl State {
 
     /// Queues a packet for the end `to`, with random latency and retransmissions.
     fn send(&mut self, to: EndId, packet: Packet) {
-        let Weather { latency_us: (least, most), loss_per_mille } = self.weather;
+        let LinkQuality { latency_us: (least, most), loss_per_mille } = self.weather;
         let mut at = self.now_us + self.rng.random_range(least..=most.max(least));
         let mut lost = 0;
         while lost < LOSSES_MAX && self.rng.random_range(0..1000) < loss_per_mille {

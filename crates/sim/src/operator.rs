@@ -165,7 +165,7 @@ impl Operator {
         let mut told = self.end_removals(cluster);
         if self.look_at_us <= cluster.now_us {
             self.look_at_us = cluster.now_us + LOOKS_EVERY_US;
-            add_who_waits(cluster);
+            add_waiting_nodes(cluster);
         }
         if let Some(recovery) = &mut self.recovery {
             let limit_us = recovery.begun_us + RECOVERY_US;
@@ -191,7 +191,7 @@ impl Operator {
         replacement: Option<Replacement>,
     ) {
         let asked = cluster.hosts.get(asked);
-        let command = asked.and_then(|host| host.ask(|node| insist(node, change)));
+        let command = asked.and_then(|host| host.ask(|node| retry_change(node, change)));
         self.removals.extend(command.map(|command| Removal { gone, command, replacement }));
         cluster.doom(gone);
         cluster.may_be_removed(gone);
@@ -320,7 +320,7 @@ fn begin(cluster: &mut Cluster, survivor: HostId, file: &NamedTempFile) -> Resul
 }
 
 /// Retries a refused membership change, as an operator would.
-async fn insist(node: Node, change: MemberChange) -> Result<Vec<String>, MemberError> {
+async fn retry_change(node: Node, change: MemberChange) -> Result<Vec<String>, MemberError> {
     let mut tries = 0;
     loop {
         let result = node.change_members(change.clone(), false).await;
@@ -343,13 +343,13 @@ fn ask_to_add(cluster: &Cluster, asked: &Host, new: HostId) {
     if let Some(name) = cluster.hosts.get(new).map(Host::name) {
         let change = MemberChange::Add { name, peer: cluster.network.address(new) };
         // The result is ignored, because the run checks at its end that all nodes serve.
-        drop(asked.ask(|node| insist(node, change)));
+        drop(asked.ask(|node| retry_change(node, change)));
     }
 }
 
 /// Adds nodes that have waited long to join, as an operator would who is told to retry or that an
 /// address is unreachable.
-fn add_who_waits(cluster: &Cluster) {
+fn add_waiting_nodes(cluster: &Cluster) {
     let Some(asked) = cluster.leader().and_then(|leader| cluster.hosts.get(leader)) else { return };
     let has_nobody = cluster.setup.joins == Joins::First && cluster.is_away(0);
     let has_waited = |host: &&Host| {

@@ -71,7 +71,7 @@ impl Resizer {
     }
 
     /// The reason why the map is not at rest.
-    pub(crate) fn what_is_missing(&self) -> Option<String> {
+    pub(crate) fn unmet_condition(&self) -> Option<String> {
         let (count, shares) = (self.requests.len(), &self.shares);
         (!self.rests()).then(|| format!("a move or {count} requests do not end\n{shares:?}"))
     }

@@ -111,8 +111,8 @@ impl Run {
         }
         self.step_until(true, |run| {
             let missing =
-                |site: &Site| Some(format!("{}\n{}", site.what_is_missing()?, site.describe()));
-            let moving = || run.resizer.as_ref()?.what_is_missing();
+                |site: &Site| Some(format!("{}\n{}", site.unmet_condition()?, site.describe()));
+            let moving = || run.resizer.as_ref()?.unmet_condition();
             run.sites.iter().find_map(missing).or_else(moving)
         })?;
         self.step_until(false, |run| {

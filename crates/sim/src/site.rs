@@ -236,7 +236,7 @@ impl Site {
         };
         let last_us = self.faults.done.last().map_or(self.cluster.now_us, |last| last.ms * 1000);
         if self.setup.drill == Some(Drill::Standstill) && last_us + gap_us < self.cluster.now_us {
-            self.check_doors()?;
+            self.check_accepting()?;
         }
         let since_us = last_us.max(self.newest.1);
         // A leader without requests writes an entry each second.
@@ -248,8 +248,8 @@ impl Site {
     }
 
     /// Checks that no node refuses clients.
-    fn check_doors(&self) -> Result<(), String> {
-        let closed = self.cluster.hosts.iter().find(|host| host.turns_away());
+    fn check_accepting(&self) -> Result<(), String> {
+        let closed = self.cluster.hosts.iter().find(|host| host.refuses_clients());
         closed.map_or(Ok(()), |host| {
             Err(format!("{} turns clients away, although all nodes are up", host.name()))
         })
@@ -267,7 +267,7 @@ impl Site {
     }
 
     /// The reason why the cluster is not whole.
-    pub(crate) fn what_is_missing(&self) -> Option<String> {
+    pub(crate) fn unmet_condition(&self) -> Option<String> {
         let views = self.cluster.views();
         if views.len() < self.cluster.size() {
             return Some(format!("{} nodes are up", views.len()));

@@ -26,7 +26,7 @@ pub(crate) struct Preparer {
 
 /// The result of one step of the preparer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Turn {
+enum StepResult {
     /// One task was completed.
     Done,
     /// There is no work.
@@ -189,10 +189,10 @@ impl Preparer {
             let turn;
             (state, turn) = self.turn(state)?;
             match turn {
-                Turn::Done => {}
-                Turn::Idle => self.changed.wait(&mut state),
-                Turn::Full => drop(self.changed.wait_for(&mut state, RETRY_DELAY)),
-                Turn::Stopped => return Ok(()),
+                StepResult::Done => {}
+                StepResult::Idle => self.changed.wait(&mut state),
+                StepResult::Full => drop(self.changed.wait_for(&mut state, RETRY_DELAY)),
+                StepResult::Stopped => return Ok(()),
             }
         }
     }
@@ -201,14 +201,14 @@ impl Preparer {
     fn turn<'a>(
         &'a self,
         mut state: MutexGuard<'a, State>,
-    ) -> Result<(MutexGuard<'a, State>, Turn), Error> {
+    ) -> Result<(MutexGuard<'a, State>, StepResult), Error> {
         if state.stopping {
-            return Ok((state, Turn::Stopped));
+            return Ok((state, StepResult::Stopped));
         }
         if let Some((number, len)) = state.old.pop_front() {
             drop(state);
             self.remove_now(number, len)?;
-            return Ok((self.state.lock(), Turn::Done));
+            return Ok((self.state.lock(), StepResult::Done));
         }
         if let Some((segment, end)) = state.unsynced.front().cloned() {
             drop(state);
@@ -221,9 +221,9 @@ impl Preparer {
                 state.unsynced.pop_front();
             }
             self.changed.notify_all();
-            return Ok((state, Turn::Done));
+            return Ok((state, StepResult::Done));
         }
-        let Some((number, len)) = state.wanted else { return Ok((state, Turn::Idle)) };
+        let Some((number, len)) = state.wanted else { return Ok((state, StepResult::Idle)) };
         drop(state);
         let made = Segment::create(&*self.disk, number, self.owner, len);
         state = self.state.lock();
@@ -237,7 +237,7 @@ impl Preparer {
                 state.wanted = None;
                 state.ready = Some(segment);
                 self.changed.notify_all();
-                Ok((state, Turn::Done))
+                Ok((state, StepResult::Done))
             }
             Err(error) if error.is_storage_full() => {
                 if !std::mem::replace(&mut state.full, true) {
@@ -247,7 +247,7 @@ impl Preparer {
                 }
                 state.failed = Some(error);
                 self.changed.notify_all();
-                Ok((state, Turn::Full))
+                Ok((state, StepResult::Full))
             }
             Err(error) => Err(error),
         }
@@ -257,7 +257,7 @@ impl Preparer {
     /// completed.
     pub(crate) fn step(&self, queue: &Queue) -> bool {
         let turn = self.turn(self.state.lock()).map(|(_, turn)| turn);
-        turn.inspect_err(|error| self.fail(error, queue)).is_ok_and(|turn| turn == Turn::Done)
+        turn.inspect_err(|error| self.fail(error, queue)).is_ok_and(|turn| turn == StepResult::Done)
     }
 
     /// Waits for a change of the state. Without a thread, does the next task instead.
@@ -270,8 +270,8 @@ impl Preparer {
             return Ok(state);
         }
         match self.turn(state)? {
-            (state, Turn::Done) => Ok(state),
-            (state, Turn::Full | Turn::Idle | Turn::Stopped) => {
+            (state, StepResult::Done) => Ok(state),
+            (state, StepResult::Full | StepResult::Idle | StepResult::Stopped) => {
                 Err(state.failed.clone().unwrap_or(Error::Closed))
             }
         }

@@ -75,7 +75,7 @@ pub(crate) fn recover(disk: &dyn Disk, owner: u64, crash: Crash) -> Result<Recov
             sealed.push_back((segment.number, segment.len));
             continue;
         }
-        let rest = look_behind(&segment, tail.offset, tail.offset)?;
+        let rest = scan_rest(&segment, tail.offset, tail.offset)?;
         if rest.proof {
             return Err(segment.corrupt(tail.offset, "a durable record is damaged"));
         }
@@ -84,7 +84,7 @@ pub(crate) fn recover(disk: &dyn Disk, owner: u64, crash: Crash) -> Result<Recov
         }
         let next = segments.pop_front();
         if let Some(next) = &next {
-            let unused = !look_behind(next, HEADER_LEN, 0)?.proof;
+            let unused = !scan_rest(next, HEADER_LEN, 0)?.proof;
             if !segments.is_empty() || !unused {
                 let what = "the segment ends without a seal, but a later segment exists";
                 return Err(segment.corrupt(tail.offset, what));
@@ -182,7 +182,7 @@ fn replay(segment: &Arc<Segment>, log: &mut LogState, oldest: u64) -> Result<Tai
 }
 
 /// Scans the segment from `tail` on for a frame whose `synced` is above `durable`.
-fn look_behind(segment: &Segment, tail: u64, durable: u64) -> Result<Rest, Error> {
+fn scan_rest(segment: &Segment, tail: u64, durable: u64) -> Result<Rest, Error> {
     let mut window = Window::new(segment, WINDOW_LEN);
     let mut rest = Rest { proof: false, has_frame: false, used_end: None };
     let mut at = tail;

@@ -54,11 +54,11 @@ pub struct Wal {
 
 struct Handle {
     shared: Arc<WalState>,
-    work: Doing,
+    work: Driver,
 }
 
 /// The running threads or the steps that drive an open log.
-enum Doing {
+enum Driver {
     Threads { running: Mutex<Vec<JoinHandle<()>>>, writer: thread::ThreadId },
     Steps(Steps),
 }
@@ -134,7 +134,7 @@ impl Wal {
         let writer = Writer::new(shared.clone(), durability, segment_len, active, sealed, clock);
         if let Work::Steps(steps) = config.work {
             steps.take_over(Arc::clone(&shared), writer);
-            let work = Doing::Steps(steps);
+            let work = Driver::Steps(steps);
             return Ok(Self { handle: Arc::new(Handle { shared, work }) });
         }
         let for_preparer = shared.clone();
@@ -144,7 +144,7 @@ impl Wal {
             shared.preparer.stop();
         })?;
         let id = writer.thread().id();
-        let work = Doing::Threads { running: Mutex::new(vec![writer, preparer]), writer: id };
+        let work = Driver::Threads { running: Mutex::new(vec![writer, preparer]), writer: id };
         Ok(Self { handle: Arc::new(Handle { shared, work }) })
     }
 
@@ -244,14 +244,14 @@ impl Handle {
         self.shared.queue.close();
         self.shared.preparer.close();
         match &self.work {
-            Doing::Threads { writer, .. } if thread::current().id() == *writer => {}
-            Doing::Threads { running, .. } => {
+            Driver::Threads { writer, .. } if thread::current().id() == *writer => {}
+            Driver::Threads { running, .. } => {
                 for thread in running.lock().drain(..) {
                     // The panic hook has already reported any panic of the thread.
                     drop(thread.join());
                 }
             }
-            Doing::Steps(steps) => steps.finish(),
+            Driver::Steps(steps) => steps.finish(),
         }
     }
 }

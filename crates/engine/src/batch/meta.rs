@@ -57,7 +57,7 @@ pub(super) fn decode<'a>(tag: u8, cursor: &mut Cursor<'a>) -> Result<Command<'a>
     if !(GET..=ARITHMETIC).contains(&tag) {
         return Err("unknown command");
     }
-    let mut given = Given::begin(cursor)?;
+    let mut given = PresentFields::begin(cursor)?;
     match tag {
         GET => Ok(Command::MetaGet(MetaGet {
             touch: given.take(cursor, decode_expiry)?,
@@ -134,9 +134,9 @@ impl<'b> Options<'b> {
 }
 
 /// The options byte, with one bit for each optional field that is present.
-struct Given(u8);
+struct PresentFields(u8);
 
-impl Given {
+impl PresentFields {
     fn begin(cursor: &mut Cursor<'_>) -> Result<Self, &'static str> {
         let options = cursor.u8().ok_or(CUT)?;
         if options < 1 << OPTION_COUNT { Ok(Self(options)) } else { Err("unknown option") }

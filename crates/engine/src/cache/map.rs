@@ -52,7 +52,7 @@ impl Cache {
     pub(crate) fn set_share(&mut self, share: Share) -> Outcome {
         self.share_digest = xxh3_64(&share.encode());
         let share = self.share.insert(Arc::new(share));
-        self.store.shared.show_share(Arc::clone(share));
+        self.store.shared.publish_share(Arc::clone(share));
         Outcome::Done
     }
 

@@ -8,7 +8,7 @@ use crate::accounting::MemoryRules;
 use crate::ids::LogPosition;
 use crate::item::Deadline;
 use crate::order::Segment;
-use crate::store::Found;
+use crate::store::ItemHead;
 
 impl Cache {
     /// Reclaims up to `count` dead items. Only items that are actually removed count, because a
@@ -26,7 +26,7 @@ impl Cache {
     /// Returns whether the item fits (invariant 5).
     pub(super) fn make_room(
         &mut self,
-        old: Option<&mut Found>,
+        old: Option<&mut ItemHead>,
         data_len: u64,
         may_evict: bool,
     ) -> bool {
@@ -80,7 +80,7 @@ impl Cache {
     }
 
     /// Reclaims a dead item, and counts it as expired or flushed.
-    pub(super) fn take_back(&mut self, found: &Found) {
+    pub(super) fn reclaim_item(&mut self, found: &ItemHead) {
         if found.deadline.passed(self.times.now) {
             self.counters.reclaimed += 1;
         } else {
@@ -99,7 +99,7 @@ impl Cache {
         let expired = deadline.passed(self.times.now).then_some(expiring);
         let dead = expired.or(flushed(Segment::Probation)).or(flushed(Segment::Protected));
         let Some(found) = dead.and_then(|order| self.store.front(order)) else { return false };
-        self.take_back(&found);
+        self.reclaim_item(&found);
         true
     }
 
@@ -109,7 +109,7 @@ impl Cache {
         debug_assert!(!found.deadline.passed(self.times.now) || found.deadline == Deadline::NEVER);
         self.counters.evicted_unexpired += 1;
         if let Some(slot) = self.store.remove(&found) {
-            self.store.shared.show_evicted(&slot, self.times.now);
+            self.store.shared.report_evicted(&slot, self.times.now);
         }
         if Canary::LocalEviction.is_planted()
             && canary::count().is_multiple_of(3)

@@ -4,12 +4,12 @@
 //!
 //! memcached 1.6.45, `proto_text.c` and `do_store_item`; `doc/protocol.txt`, "Meta Commands".
 
-use super::{Cache, Made};
+use super::{Cache, Metadata};
 use crate::hash::hash;
 use crate::ids::LogPosition;
 use crate::item::{Deadline, Marks, wins};
 use crate::outcome::MetaOutcome;
-use crate::store::Found;
+use crate::store::ItemHead;
 use crate::{Arithmetic, Delete, Expiry, Item, MetaGet, Outcome};
 
 impl Cache {
@@ -52,7 +52,7 @@ impl Cache {
             self.store.revise(&found, (cas, position), deadline, marks);
             return Outcome::Deleted;
         }
-        let made = Made { flags: 0, deadline, marks, cas, position };
+        let made = Metadata { flags: 0, deadline, marks, cas, position };
         if self.write(key, [&[], &[]], Some(&found), &made) {
             Outcome::Deleted
         } else {
@@ -75,7 +75,7 @@ impl Cache {
             (Err(Outcome::NotFound), Some(initial)) if meta || cas.is_none() => {
                 made = true;
                 let marks = Marks::when(base64, Marks::BASE64);
-                self.count_from(key, initial, self.made(marks, Some(new_cas), position))
+                self.count_from(key, initial, self.new_metadata(marks, Some(new_cas), position))
             }
             (Err(refusal), _) => refusal,
         };
@@ -96,9 +96,9 @@ impl Cache {
     /// Creates an empty item, which the client that asked is to fill.
     fn vivify(&mut self, get: &MetaGet<'_>, expiry: Expiry, position: LogPosition) -> Outcome {
         let base64 = Marks::when(get.base64, Marks::BASE64);
-        let made = self.made(base64.with(Marks::TOKEN_SENT), get.new_cas, position);
+        let made = self.new_metadata(base64.with(Marks::TOKEN_SENT), get.new_cas, position);
         let deadline = self.deadline(expiry);
-        let made = Made { deadline: deadline.unwrap_or(Deadline(self.times.now.0)), ..made };
+        let made = Metadata { deadline: deadline.unwrap_or(Deadline(self.times.now.0)), ..made };
         if !self.write(get.key, [&[], &[]], None, &made) {
             return Outcome::OutOfMemory;
         }
@@ -114,7 +114,7 @@ impl Cache {
     fn touch_if(
         &mut self,
         touch: Option<Expiry>,
-        found: &Found,
+        found: &ItemHead,
         position: LogPosition,
     ) -> Deadline {
         touch.map_or(found.deadline, |expiry| self.touch(found, expiry, position))

@@ -206,7 +206,7 @@ impl Restorer {
         }
         let Item { mut data, flags, mut deadline, cas, marks } = item;
         if let Some(same) =
-            self.present.as_ref().and_then(|present| present.shared.same(hash, &data))
+            self.present.as_ref().and_then(|present| present.shared.find_equal(hash, &data))
         {
             data = same;
         }

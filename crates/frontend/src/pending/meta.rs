@@ -35,7 +35,7 @@ impl PendingMetaReply {
         Self { reply, key, asked }
     }
 
-    pub(super) fn tell(self, outcome: Outcome, output: &mut Output, counters: &Counters) {
+    pub(super) fn write_reply(self, outcome: Outcome, output: &mut Output, counters: &Counters) {
         match self.asked {
             MetaKind::Get { unless_cas, touches, usage } => {
                 count_get(&outcome, touches, counters);
@@ -49,22 +49,22 @@ impl PendingMetaReply {
                 if self.reply.wants_value() && !output.may_keep(found.item.value().len()) {
                     return ReplyTo::Meta(self.reply).server_error(NO_ROOM, output.bytes());
                 }
-                let shown = Shown::of(&found, usage, self.reply);
+                let shown = ReplyExtras::of(&found, usage, self.reply);
                 hit(self.reply, found.item, &shown, unless_cas, output);
             }
             MetaKind::Change(kind) => {
                 count(kind, &outcome, counters);
-                self.tell_change(outcome, output);
+                self.write_change(outcome, output);
             }
         }
     }
 
-    fn tell_change(self, outcome: Outcome, output: &mut Output) {
+    fn write_change(self, outcome: Outcome, output: &mut Output) {
         let Self { reply, key, .. } = self;
         let (reply_to, bytes) = (ReplyTo::Meta(reply), output.bytes());
         let status = match outcome {
             Outcome::Meta(found) => {
-                let shown = Shown::of(&found, Usage::default(), reply);
+                let shown = ReplyExtras::of(&found, Usage::default(), reply);
                 let reply = if found.won { reply.if_made() } else { reply };
                 return reply.number(number(&found.item), &shown.of_item(&found.item), bytes);
             }
@@ -104,13 +104,13 @@ fn unexpected(reply: MetaReply, output: &mut Output) {
 
 /// The parts of a reply that are not in the item itself.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Shown {
+pub(crate) struct ReplyExtras {
     pub(crate) usage: Usage,
     pub(crate) ttl_s: Option<u64>,
     pub(crate) won: bool,
 }
 
-impl Shown {
+impl ReplyExtras {
     /// The fields for an item that was read at `at` and not changed.
     pub(crate) fn read(item: &Item, usage: Usage, at: UnixMillis) -> Self {
         Self { usage, ttl_s: ttl_s(item.deadline(), at), won: false }
@@ -144,7 +144,7 @@ impl Shown {
 pub(crate) fn hit(
     reply: MetaReply,
     item: Item,
-    shown: &Shown,
+    shown: &ReplyExtras,
     unless_cas: Option<CasUnique>,
     output: &mut Output,
 ) {

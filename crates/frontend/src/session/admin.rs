@@ -3,7 +3,7 @@
 use engine::Backend;
 use protocol::{Admin, Compat, ProtocolError, ReplyTo, StatsTopic};
 
-use super::{Need, Passed, Session};
+use super::{Need, Session, WaitResult};
 use crate::options::Shutdown;
 use crate::pending::{Kind, PendingReply};
 use crate::stats::{self, DUMP_ROOM_LEN};
@@ -75,9 +75,9 @@ impl<B: Backend> Session<B> {
             return Ok(());
         }
         match self.passed.take() {
-            Some(Passed::Certs(Ok(_))) => reply_to.done(self.output.bytes()),
-            Some(Passed::Certs(Err(why))) => reply_to.server_error(&why, self.output.bytes()),
-            None | Some(Passed::Barrier(_)) => return Err(Need::Certs),
+            Some(WaitResult::Certs(Ok(_))) => reply_to.done(self.output.bytes()),
+            Some(WaitResult::Certs(Err(why))) => reply_to.server_error(&why, self.output.bytes()),
+            None | Some(WaitResult::Barrier(_)) => return Err(Need::Certs),
         }
         Ok(())
     }

@@ -15,7 +15,7 @@ use crate::options::Auth;
 impl<B: Backend> Session<B> {
     /// The `set` of `-Y`.
     pub(super) fn authenticate(&mut self, user: &[u8], password: &[u8], reply_to: ReplyTo) {
-        if self.is_right(user, password) {
+        if self.check_password(user, password) {
             reply_to.stored(0, self.output.bytes());
         } else {
             reply_to.error(ProtocolError::AuthFailed, self.output.bytes());
@@ -37,7 +37,7 @@ impl<B: Backend> Session<B> {
         let started = std::mem::take(&mut self.sasl_started);
         let said = plain(data).filter(|_| started);
         let (user, password) = said.unwrap_or_default();
-        if self.is_right(user, password) && said.is_some() {
+        if self.check_password(user, password) && said.is_some() {
             reply_to.sasl("Authenticated", self.output.bytes());
         } else {
             reply_to.error(ProtocolError::AuthFailed, self.output.bytes());
@@ -46,7 +46,7 @@ impl<B: Backend> Session<B> {
 
     /// Checks the credentials, and marks the connection as authenticated if they are right. A
     /// failure does not undo an earlier login.
-    fn is_right(&mut self, user: &[u8], password: &[u8]) -> bool {
+    fn check_password(&mut self, user: &[u8], password: &[u8]) -> bool {
         let right = match &self.context.shared.options.auth {
             Auth::Ascii(credentials) | Auth::Sasl(credentials) => credentials.check(user, password),
             Auth::None => false,

@@ -4,7 +4,7 @@
 use engine::{Backend, UnixMillis};
 use protocol::{Compat, DumpClasses, DumpForm, ProtocolError, ReplyTo};
 
-use super::{Halt, Need, Partial, Session};
+use super::{Halt, Need, PartialRequest, Session};
 use crate::clock::wall_clock;
 use crate::lower;
 use crate::stats::DUMP_ROOM_LEN;
@@ -48,7 +48,7 @@ impl<B: Backend> Session<B> {
             DumpClasses::All => 0,
             DumpClasses::Empty => usize::MAX,
         };
-        self.partial = Partial::Dump(Dump { form, stripe, reply_to, line_len, ahead_s });
+        self.partial = PartialRequest::Dump(Dump { form, stripe, reply_to, line_len, ahead_s });
         Err(Need::Flush.into())
     }
 
@@ -59,7 +59,7 @@ impl<B: Backend> Session<B> {
             return Err(Need::Memory(DUMP_ROOM_LEN));
         }
         let Some(items) = self.backend.stripe(stripe) else {
-            self.partial = Partial::None;
+            self.partial = PartialRequest::None;
             reply_to.dump_end(form, self.output.bytes());
             return Ok(line_len);
         };
@@ -81,7 +81,7 @@ impl<B: Backend> Session<B> {
             let with_flags = self.context.shared.options.compat == Compat::V1_6_45;
             reply_to.dump_item(form, &shown, with_flags, self.output.bytes());
         }
-        self.partial = Partial::Dump(Dump { stripe: stripe + 1, ..dump });
+        self.partial = PartialRequest::Dump(Dump { stripe: stripe + 1, ..dump });
         // Pause after each stripe, so that other connections run and the client can read.
         Err(if self.output.must_be_read() { Need::Flush } else { Need::Yield })
     }

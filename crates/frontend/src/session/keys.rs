@@ -3,7 +3,7 @@
 use engine::{Backend, Command, Expiry, KEY_LEN_MAX, Missing, UnixMillis, Wanted};
 use protocol::{Admin, Keys, ReplyTo, Request};
 
-use super::{Halt, Need, Partial, Session};
+use super::{Halt, Need, PartialRequest, Session};
 use crate::clock::wall_clock;
 use crate::lower;
 use crate::pending::PendingReply;
@@ -20,8 +20,8 @@ impl<B: Backend> Session<B> {
             return self.refuse_old(reply_to);
         }
         let done = match self.partial {
-            Partial::GetAndTouch { proposed_count } => proposed_count,
-            Partial::None | Partial::Dump(_) | Partial::Get { .. } => 0,
+            PartialRequest::GetAndTouch { proposed_count } => proposed_count,
+            PartialRequest::None | PartialRequest::Dump(_) | PartialRequest::Get { .. } => 0,
         };
         if done == 0 {
             // Wait for earlier writes, because `Pending` collects the items of one `gat` at a time.
@@ -38,12 +38,12 @@ impl<B: Backend> Session<B> {
             let command = Command::GetAndTouch { key, expiry };
             let answer = || PendingReply::Touch { reply_to, key: name.into(), last };
             if let Err(need) = self.propose(&command, reply_to, answer) {
-                self.partial = Partial::GetAndTouch { proposed_count };
+                self.partial = PartialRequest::GetAndTouch { proposed_count };
                 return Err(need);
             }
             proposed_count += 1;
         }
-        self.partial = Partial::None;
+        self.partial = PartialRequest::None;
         Ok(())
     }
 
@@ -60,7 +60,7 @@ impl<B: Backend> Session<B> {
     ) -> Result<(), Halt> {
         let begun = self.output.end();
         let (mut hit_count, mut miss_count) = (0, 0);
-        self.partial = Partial::None;
+        self.partial = PartialRequest::None;
         let mut rest_len = keys.rest_len();
         let mut halt = None;
         while let Some(key) = keys.next() {
@@ -99,11 +99,11 @@ impl<B: Backend> Session<B> {
         if let Some(halt) = halt {
             // A binary get has one key, so it is restarted instead of resumed.
             if let (Halt::Need(_), ReplyTo::Text(_)) = (halt, reply_to) {
-                self.partial = Partial::Get { rest_len, line_len, reply_to, at };
+                self.partial = PartialRequest::Get { rest_len, line_len, reply_to, at };
             }
             if let Halt::Unavailable(_) = halt {
                 // A client that sees some of the items may take the others for missing.
-                self.output.take_back(begun);
+                self.output.truncate(begun);
             }
             return Err(halt);
         }
@@ -129,7 +129,7 @@ impl<B: Backend> Session<B> {
         if !self.backend.fetches() {
             return wanted;
         }
-        if let Partial::Get { rest_len, line_len, .. } = self.partial {
+        if let PartialRequest::Get { rest_len, line_len, .. } = self.partial {
             let (line, behind) = input.split_at_checked(line_len).unwrap_or_default();
             wanted.extend(Keys::resume(line, rest_len).take(WANTED_MAX).map(used));
             rest = behind;
@@ -163,14 +163,14 @@ impl<B: Backend> Session<B> {
     /// Notes that a key was read, for `watch` and the statistics by prefix.
     pub(super) fn note_hit(&self, key: &[u8], value_len: usize) {
         self.count_prefix(key, PrefixEvent::Hit);
-        self.show_fetch(key, Ok(value_len));
+        self.report_fetch(key, Ok(value_len));
     }
 
     /// Notes a miss for `watch` and the statistics. As in memcached, misses of expired and of
     /// flushed items have their own counters.
     pub(super) fn note_miss(&self, key: &[u8], why: Missing) {
         self.count_prefix(key, PrefixEvent::Miss);
-        self.show_fetch(key, Err(why));
+        self.report_fetch(key, Err(why));
         let counters = &self.context.counters;
         match why {
             Missing::Absent => {}

@@ -7,7 +7,7 @@ use super::{Halt, Session};
 use crate::clock::wall_clock;
 use crate::lower;
 use crate::pending::PendingReply;
-use crate::pending::meta::{MetaKind, PendingMetaReply, Shown, hit};
+use crate::pending::meta::{MetaKind, PendingMetaReply, ReplyExtras, hit};
 
 impl<B: Backend> Session<B> {
     /// Executes `mg` as a read, or through the log if it may change or create the item.
@@ -37,7 +37,7 @@ impl<B: Backend> Session<B> {
                     }
                     self.count_meta_get(true);
                     self.note_hit(key, item.value().len());
-                    let shown = Shown::read(&item, usage, at);
+                    let shown = ReplyExtras::read(&item, usage, at);
                     hit(reply, item, &shown, unless_cas, &mut self.output);
                     return Ok(());
                 }
@@ -72,7 +72,7 @@ impl<B: Backend> Session<B> {
         match found {
             Err(_) => reply.status(MetaStatus::En, key, bytes),
             Ok((item, usage)) => {
-                let shown = Shown::read(&item, usage, at);
+                let shown = ReplyExtras::read(&item, usage, at);
                 reply.debug_item(&shown.of_item(&item), THE_CLASS, lower::total_len(&item), bytes);
             }
         }

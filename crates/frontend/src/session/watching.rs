@@ -6,7 +6,7 @@ use engine::{Backend, Command, Missing, Store};
 use protocol::{ProtocolError, ReplyTo, WatchTopics};
 
 use super::{Need, Session};
-use crate::pending::Watched;
+use crate::pending::WatchedWrite;
 use crate::watch::{self, WatchedStore};
 
 impl<B: Backend> Session<B> {
@@ -35,12 +35,12 @@ impl<B: Backend> Session<B> {
     }
 
     /// Reports a read to watchers. `found` is the length of the value, or the reason for the miss.
-    pub(super) fn show_fetch(&self, key: &[u8], found: Result<usize, Missing>) {
+    pub(super) fn report_fetch(&self, key: &[u8], found: Result<usize, Missing>) {
         self.context.shared.watchers.fetched(key, found, self.fd);
     }
 
     /// The event to show once the outcome of a store is known; none without a watcher.
-    pub(super) fn watched(&self, command: &Command<'_>) -> Option<Box<Watched>> {
+    pub(super) fn watched(&self, command: &Command<'_>) -> Option<Box<WatchedWrite>> {
         let shared = &self.context.shared;
         if !shared.watchers.wants(WatchTopics::MUTATIONS) {
             return None;
@@ -48,6 +48,6 @@ impl<B: Backend> Session<B> {
         let Command::Store(Store { mode, key, value, cas, .. }) = *command else { return None };
         let name = watch::name_of(mode, cas.is_some());
         let store = WatchedStore { key: key.into(), name, value_len: value.len(), fd: self.fd };
-        Some(Box::new(Watched { shared: Arc::clone(shared), store }))
+        Some(Box::new(WatchedWrite { shared: Arc::clone(shared), store }))
     }
 }

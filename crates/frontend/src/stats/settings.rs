@@ -12,7 +12,7 @@ use crate::tls::TlsOptions;
 impl Stats<'_> {
     pub(super) fn settings<B: Backend>(&mut self, backend: &B, shared: &ServerState) {
         let options = &shared.options;
-        let told = |name: &str| told(options, name);
+        let given = |name: &str| given(options, name);
         let yes_no = |yes: bool| if yes { "yes" } else { "no" };
         let tls = options.tls.as_ref().map(|tls| tls.options());
         for (name, fallback) in MEMCACHEDS_SETTINGS {
@@ -46,12 +46,12 @@ impl Stats<'_> {
                 },
                 "ssl_enabled" => &yes_no(tls.is_some()),
                 // This option has no effect, and is shown as the operator gave it.
-                "ssl_wbuf_size" => &told("ssl_wbuf_size").unwrap_or(fallback).to_owned(),
+                "ssl_wbuf_size" => &given("ssl_wbuf_size").unwrap_or(fallback).to_owned(),
                 name if name.starts_with("ssl_") && tls.is_some() => {
                     &tls.map(|tls| ssl(name, tls)).unwrap_or_default()
                 }
-                name => match told(name) {
-                    Some(told) => &told.to_owned(),
+                name => match given(name) {
+                    Some(given) => &given.to_owned(),
                     None => fallback,
                 },
             };
@@ -68,12 +68,12 @@ impl Stats<'_> {
 /// The value shown for a setting without effect: the operator's, or else memcached's default.
 pub(crate) fn idle_setting<'a>(options: &'a FrontendConfig, name: &str) -> Option<&'a str> {
     let fallback = || MEMCACHEDS_SETTINGS.iter().find(|(known, _)| *known == name);
-    told(options, name).or_else(|| fallback().map(|(_, value)| *value))
+    given(options, name).or_else(|| fallback().map(|(_, value)| *value))
 }
 
-fn told<'a>(options: &'a FrontendConfig, name: &str) -> Option<&'a str> {
-    let told = options.settings.iter().find(|(known, _)| known == name);
-    told.map(|(_, value)| value.as_str())
+fn given<'a>(options: &'a FrontendConfig, name: &str) -> Option<&'a str> {
+    let given = options.settings.iter().find(|(known, _)| known == name);
+    given.map(|(_, value)| value.as_str())
 }
 
 /// The value of an `ssl_` setting when TLS is enabled.

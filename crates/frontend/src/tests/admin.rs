@@ -339,7 +339,7 @@ async fn a_watcher_sees_reads_and_stores_of_others() {
 #[tokio::test]
 async fn a_watcher_sees_what_is_evicted() {
     let fixture = Fixture::new();
-    fixture.shared.show_evictions(&fixture.node);
+    fixture.shared.report_evictions(&fixture.node);
     let mut watcher = fixture.connect(64);
     watcher.write_all(b"watch evictions\r\n").await.unwrap();
     expect(&mut watcher, "OK\r\n").await;

@@ -15,7 +15,7 @@ use crate::state::IoThreadState;
 ///
 /// The client has [`HANDSHAKE_TIMEOUT`], and rustls buffers at most 64 KiB of its input. A drain
 /// cancels the handshake.
-pub(crate) async fn shake_hands<S: ClientStream>(
+pub(crate) async fn handshake<S: ClientStream>(
     tls: &ClientTls,
     stream: S,
     context: &IoThreadState,

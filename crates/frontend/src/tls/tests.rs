@@ -158,7 +158,7 @@ async fn the_end_of_a_reply_is_not_kept() {
     let context = IoThreadState::new(&shared, 0);
     let (client, server) = tokio::io::duplex(100);
     let serve = tokio::spawn(async move {
-        let mut stream = shake_hands(&tls, server, &context).await.unwrap();
+        let mut stream = handshake(&tls, server, &context).await.unwrap();
         let entry = Arc::new(SocketRecord::new(-1, Address::Unix("client".into()), None));
         connection::serve(&mut stream, OneNode::default(), context, entry).await.unwrap();
     });

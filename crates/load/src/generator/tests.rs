@@ -52,7 +52,7 @@ fn server(
 fn run(
     work: Work,
     reply: impl Fn(usize, Vec<u8>) -> Vec<u8> + Send + 'static,
-) -> anyhow::Result<Seen> {
+) -> anyhow::Result<Tally> {
     let (address, serving) = server(reply);
     let seen = {
         let mut load = Load::connect(&[address], work)?;
@@ -94,7 +94,7 @@ fn every_wrong_byte_ends_a_strict_run() {
 #[test]
 fn a_strict_run_ends_with_the_cause_and_another_one_counts() {
     type Reply = fn(usize, Vec<u8>) -> Vec<u8>;
-    type Count = fn(&Seen) -> u64;
+    type Count = fn(&Tally) -> u64;
     let cases: &[(&str, Reply, &str, Count)] = &[
         ("miss", |_, _| b"END\r\n".to_vec(), "it is lost", |seen| seen.counts.lost),
         (

@@ -86,7 +86,7 @@ impl Closing<'_> {
                 self.arrive(after, levels)?;
             }
             // An operation whose result does not depend on the old state needs no predecessor.
-            if state.is_none() || !leaves_the_same(&open.op.action) {
+            if state.is_none() || !overwrites_state(&open.op.action) {
                 wanting.push(open);
             }
         }
@@ -204,8 +204,8 @@ impl Closing<'_> {
         returning.into_iter().chain(others).copied().collect()
     }
 
-    fn seen(&self) -> Seen {
-        Seen { configs: BTreeMap::new(), event: self.event, now: self.op.ret }
+    fn seen(&self) -> VisitedConfigs {
+        VisitedConfigs { configs: BTreeMap::new(), event: self.event, now: self.op.ret }
     }
 
     fn after(&mut self, config: &Config, open: &Open, state: State) -> Config {
@@ -330,13 +330,13 @@ impl Levels {
 }
 
 /// Configs, by the known operations that took effect.
-struct Seen {
+struct VisitedConfigs {
     configs: BTreeMap<u64, Vec<(State, Slots)>>,
     event: u32,
     now: u64,
 }
 
-impl Seen {
+impl VisitedConfigs {
     /// Adds `config` unless an earlier config covers it, and returns whether it was added.
     fn add(&mut self, config: &Config, model: &Model) -> bool {
         let covered = self.covers(config, model);
@@ -373,7 +373,7 @@ fn is_read(action: &Action, state: &State) -> bool {
 }
 
 /// Whether the state after a legal `action` is independent of the state before.
-fn leaves_the_same(action: &Action) -> bool {
+fn overwrites_state(action: &Action) -> bool {
     match action {
         Action::Gone | Action::Put { .. } | Action::Remove => true,
         Action::Read { .. }

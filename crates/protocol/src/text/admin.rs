@@ -2,7 +2,7 @@
 
 use super::arguments::Arguments;
 use super::number::{parse_i32, parse_u32};
-use super::{Asked, CommandLine, REPLY};
+use super::{CommandLine, REPLY, RequestResult};
 use crate::step::Step;
 use crate::words::Words;
 use crate::{
@@ -28,7 +28,7 @@ impl<'a> CommandLine<'a, '_> {
 }
 
 /// Accepts a valid command without effect, and refuses an invalid one as unknown.
-fn no_effect<'a>(understood: bool) -> Asked<'a> {
+fn no_effect<'a>(understood: bool) -> RequestResult<'a> {
     if understood {
         Ok(Request::Admin(Admin::NoEffect))
     } else {
@@ -36,11 +36,11 @@ fn no_effect<'a>(understood: bool) -> Asked<'a> {
     }
 }
 
-pub(super) fn verbosity<'a>(arguments: &Arguments<'a>) -> Asked<'a> {
+pub(super) fn verbosity<'a>(arguments: &Arguments<'a>) -> RequestResult<'a> {
     Ok(Request::Admin(Admin::Verbosity { level: number(arguments.get(0))? }))
 }
 
-pub(super) fn cache_memlimit<'a>(arguments: &Arguments<'a>) -> Asked<'a> {
+pub(super) fn cache_memlimit<'a>(arguments: &Arguments<'a>) -> RequestResult<'a> {
     match parse_u32(arguments.get(0)) {
         None => Err(ProtocolError::UnknownCommand),
         Some(..8) => Err(ProtocolError::MemlimitTooSmall),
@@ -75,7 +75,7 @@ pub(super) fn watched(mut words: Words<'_>) -> Option<WatchTopics> {
 }
 
 /// Parses `lru_crawler`. Only the dumps have an effect, because there is no crawler thread.
-pub(super) fn lru_crawler<'a>(arguments: &Arguments<'a>) -> Asked<'a> {
+pub(super) fn lru_crawler<'a>(arguments: &Arguments<'a>) -> RequestResult<'a> {
     let argument = arguments.get(1);
     let form = match (arguments.get(0), arguments.count()) {
         (b"disable" | b"enable", 1) => return Ok(Request::Admin(Admin::NoEffect)),
@@ -93,7 +93,7 @@ pub(super) fn lru_crawler<'a>(arguments: &Arguments<'a>) -> Asked<'a> {
     Ok(Request::Dump { form, classes: dump_classes(argument)? })
 }
 
-pub(super) fn lru<'a>(arguments: &Arguments<'a>) -> Asked<'a> {
+pub(super) fn lru<'a>(arguments: &Arguments<'a>) -> RequestResult<'a> {
     match (arguments.get(0), arguments.count()) {
         (b"tune", 5..) => {
             let share = |index| parse_u32(arguments.get(index));
@@ -120,7 +120,7 @@ pub(super) fn lru<'a>(arguments: &Arguments<'a>) -> Asked<'a> {
     }
 }
 
-pub(super) fn stats<'a>(arguments: &Arguments<'a>) -> Asked<'a> {
+pub(super) fn stats<'a>(arguments: &Arguments<'a>) -> RequestResult<'a> {
     let topic = match arguments.get(0) {
         b"" => StatsTopic::General,
         b"cachedump" if arguments.count() < 3 => return Err(ProtocolError::BadCommandLine),

@@ -71,9 +71,9 @@ impl<'a> CommandLine<'a, '_> {
 }
 
 /// A parsed meta request with the form of its reply.
-type Answered<'a> = Result<(Request<'a>, MetaReply), ProtocolError>;
+type MetaResult<'a> = Result<(Request<'a>, MetaReply), ProtocolError>;
 
-fn get<'a>(words: Words<'a>) -> Answered<'a> {
+fn get<'a>(words: Words<'a>) -> MetaResult<'a> {
     let flags = key_and_flags(words)?;
     let get = MetaGet {
         key: flags.key,
@@ -87,7 +87,7 @@ fn get<'a>(words: Words<'a>) -> Answered<'a> {
     Ok((request, reply(MetaCommand::Get, &flags)?))
 }
 
-fn delete<'a>(words: Words<'a>) -> Answered<'a> {
+fn delete<'a>(words: Words<'a>) -> MetaResult<'a> {
     let flags = key_and_flags(words)?;
     let stays = flags.invalidate || flags.drop_value;
     let delete = Delete {
@@ -103,7 +103,7 @@ fn delete<'a>(words: Words<'a>) -> Answered<'a> {
     Ok((Request::Delete(delete), reply(MetaCommand::Delete, &flags)?))
 }
 
-fn arithmetic<'a>(mut words: Words<'a>) -> Answered<'a> {
+fn arithmetic<'a>(mut words: Words<'a>) -> MetaResult<'a> {
     let key = words.next().ok_or(ProtocolError::BadFormat)?;
     check(key, &words, TOKENS_MAX - 2)?;
     // `ma` has one error text for all bad flags.
@@ -129,7 +129,7 @@ fn arithmetic<'a>(mut words: Words<'a>) -> Answered<'a> {
 }
 
 /// Parses `me`, whose only flag is a `b` right after the key; other words are ignored.
-fn debug<'a>(mut words: Words<'a>) -> Answered<'a> {
+fn debug<'a>(mut words: Words<'a>) -> MetaResult<'a> {
     let key = words.next().filter(|key| key.len() <= KEY_LEN_MAX);
     let key = key.ok_or(ProtocolError::BadFormat)?;
     let is_base64 = words.next() == Some(b"b");

@@ -10,7 +10,7 @@ use super::state::Admin;
 use crate::addresses::{advertised_peer, socket_address};
 use crate::cli::{Cli, CliCommand};
 use crate::config::Config;
-use crate::drop_in::Called;
+use crate::drop_in::Invocation;
 use crate::setup::{check_peer_address, configure, load_peer_tls};
 
 /// Opens the node to peers, and returns lines with the result and the operator's next step.
@@ -54,7 +54,8 @@ pub(crate) async fn open(admin: Admin) -> anyhow::Result<Vec<String>> {
 
 /// The configuration from this process's command line and the current content of `--config`.
 fn own_config() -> anyhow::Result<Config> {
-    let (Called::Command(words) | Called::AsMemcached(words)) = Called::by(std::env::args_os())
+    let (Invocation::Command(words) | Invocation::AsMemcached(words)) =
+        Invocation::by(std::env::args_os())
     else {
         anyhow::bail!("this process is no node")
     };

@@ -16,12 +16,12 @@ use super::{BoundedListener, failed};
 
 /// Both ends of a connection.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Ends {
+pub(super) struct SocketAddresses {
     caller: SocketAddr,
     node: Option<SocketAddr>,
 }
 
-impl Connected<IncomingStream<'_, BoundedListener>> for Ends {
+impl Connected<IncomingStream<'_, BoundedListener>> for SocketAddresses {
     fn connect_info(stream: IncomingStream<'_, BoundedListener>) -> Self {
         Self { caller: *stream.remote_addr(), node: stream.io().local_addr() }
     }
@@ -29,7 +29,7 @@ impl Connected<IncomingStream<'_, BoundedListener>> for Ends {
 
 /// Refuses changes that do not come from an operator.
 pub(super) async fn check(
-    ConnectInfo(ends): ConnectInfo<Ends>,
+    ConnectInfo(ends): ConnectInfo<SocketAddresses>,
     request: Request,
     next: Next,
 ) -> Response {
@@ -42,7 +42,7 @@ pub(super) async fn check(
     )
 }
 
-fn is_operator(ends: Ends) -> bool {
+fn is_operator(ends: SocketAddresses) -> bool {
     let user = ends.node.map(|node| LocalUser::at(ends.caller, node));
     matches!(user, Some(LocalUser::Own | LocalUser::Unknown))
 }

@@ -58,7 +58,7 @@ impl Supervisor {
                 },
                 Err(error) => {
                     let why = format!("{error:#}");
-                    self.tell(Event::NotStarted { node: self.node.name.clone(), why }).await;
+                    self.send_event(Event::NotStarted { node: self.node.name.clone(), why }).await;
                 }
             }
             let Some(after) = self.respawn else { return };
@@ -96,7 +96,7 @@ impl Supervisor {
         let node = || self.node.name.clone();
         // `Child::wait` would close this pipe first, and so end the node.
         let _pipe = child.stdin.take();
-        self.tell(Event::Started { node: node(), pid }).await;
+        self.send_event(Event::Started { node: node(), pid }).await;
         let ready = async {
             while !is_ready(&self.node.admin).await {
                 tokio::time::sleep(POLL).await;
@@ -105,13 +105,13 @@ impl Supervisor {
         let ended = tokio::select! {
             ended = child.wait() => ended,
             () = ready => {
-                self.tell(Event::Ready { node: node(), pid }).await;
+                self.send_event(Event::Ready { node: node(), pid }).await;
                 child.wait().await
             }
         };
-        let how = ended.map_or_else(|error| error.to_string(), how);
+        let how = ended.map_or_else(|error| error.to_string(), describe_exit);
         let event = Event::Ended { node: node(), pid, how, log: self.log(), again: self.respawn };
-        self.tell(event).await;
+        self.send_event(event).await;
     }
 
     /// Scripts read the file at any moment, so it is never half written.
@@ -125,7 +125,7 @@ impl Supervisor {
         self.dir.join("log")
     }
 
-    async fn tell(&self, event: Event) {
+    async fn send_event(&self, event: Event) {
         // Fails only when the program is ending.
         let _ = self.events.send(event).await;
     }
@@ -135,7 +135,7 @@ impl Supervisor {
 /// daemon would escape its supervisor.
 const NOT_FOR_THREE: [&str; 4] = ["DAEMON", "PIDFILE", "UDP_PORT", "UNIX_SOCKET"];
 
-fn how(status: ExitStatus) -> String {
+fn describe_exit(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("exit status {code}"),
         (None, Some(signal)) => format!("killed by signal {signal}"),

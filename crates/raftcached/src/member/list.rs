@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::{Exit, Tool, lag};
 use crate::output::Output;
-use crate::{say, status};
+use crate::{print_line, status};
 
 /// Prints the verdict, and a line for each member.
 pub(super) async fn show(tool: &Tool<'_>) -> anyhow::Result<Exit> {
@@ -19,7 +19,7 @@ pub(super) async fn show(tool: &Tool<'_>) -> anyhow::Result<Exit> {
     match tool.output {
         Output::Json => Ok(tool.end(exit, &members(&status))),
         Output::Text => {
-            say(format_args!("{}", text(&status).trim_end()));
+            print_line(format_args!("{}", text(&status).trim_end()));
             Ok(exit)
         }
     }

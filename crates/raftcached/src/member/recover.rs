@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{Exit, LOOK_EVERY, Tool, read};
 use crate::values::HostPort;
-use crate::{complain, http, status};
+use crate::{http, print_error, status};
 
 /// Shows the state of the node called `from`, and after confirmation starts a new cluster from it.
 pub(super) async fn recover(
@@ -26,7 +26,7 @@ pub(super) async fn recover(
     };
     warn(tool, &survivor);
     if dry_run {
-        tool.tell("dry run: nothing was changed");
+        tool.print_step("dry run: nothing was changed");
         return Ok(tool.end(Exit::Done, &answer));
     }
     if !yes && !confirmed(from) {
@@ -39,9 +39,9 @@ pub(super) async fn recover(
         return Ok(tool.end(exit, &answer));
     }
     let (exit, verdict) = wait_for_leader(address, from).await;
-    tool.tell(&verdict);
+    tool.print_step(&verdict);
     if exit == Exit::Done && !survivor.others.is_empty() {
-        tool.tell(&next_steps(&survivor.others));
+        tool.print_step(&next_steps(&survivor.others));
     }
     let begun = json!({
         "survivor": answer.get("survivor"),
@@ -103,14 +103,14 @@ fn count_of_items(count: u64) -> String {
 fn warn(tool: &Tool<'_>, survivor: &Survivor) {
     let Survivor { name, last_index, last_term, applied, items, .. } = survivor;
     let items = count_of_items(*items);
-    tool.tell(&format!(
+    tool.print_step(&format!(
         "{name} holds {items}. Its log ends at index {last_index}, and is applied up to \
          {applied} (term {last_term}).\n\
          If you continue, {name} starts a new cluster from this state. Acknowledged writes that\n\
          {name} has not received ARE LOST. If other nodes of the old cluster can come back with\n\
          their memory or disk, start them instead: then nothing is lost."
     ));
-    survivor.living.iter().for_each(|living| tool.tell(&living.to_string()));
+    survivor.living.iter().for_each(|living| tool.print_step(&living.to_string()));
 }
 
 /// Whether the user has typed the name at a terminal.
@@ -118,7 +118,7 @@ fn confirmed(name: &str) -> bool {
     if !std::io::stdin().is_terminal() {
         return false;
     }
-    complain(format_args!("To continue, type the name of the node ({name}):"));
+    print_error(format_args!("To continue, type the name of the node ({name}):"));
     let mut typed = String::new();
     std::io::stdin().lock().read_line(&mut typed).is_ok() && typed.trim() == name
 }

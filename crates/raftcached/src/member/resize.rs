@@ -57,7 +57,7 @@ pub(crate) fn run(command: &str, options: &ResizeOptions) -> anyhow::Result<u8> 
 }
 
 async fn resize(tool: &Tool<'_>, command: &str, options: &ResizeOptions) -> anyhow::Result<Exit> {
-    let Some(address) = tool.living().await else {
+    let Some(address) = tool.first_alive().await else {
         let why = "no node responds: run the command on the machine of a node, or add --admin";
         return Ok(tool.end(Exit::NotDone, &json!({ "error": why })));
     };
@@ -75,10 +75,10 @@ async fn resize(tool: &Tool<'_>, command: &str, options: &ResizeOptions) -> anyh
     if exit != Exit::Done {
         return Ok(tool.end(exit, &answer));
     }
-    steps_of(&answer).for_each(|step| tool.tell(step));
+    steps_of(&answer).for_each(|step| tool.print_step(step));
     let waits = !options.dry_run && !options.no_wait;
     let is_done = waits && follow(tool, &witnesses).await;
-    tool.tell(match (is_done, command) {
+    tool.print_step(match (is_done, command) {
         (false, _) if options.dry_run => "dry run: nothing was changed",
         (false, _) => "the move goes on by itself: raftcached status shows its progress",
         (true, "grow") => "done: the new cluster holds its share of the keys",
@@ -104,7 +104,7 @@ async fn follow(tool: &Tool<'_>, witnesses: &[HostPort]) -> bool {
                 return true;
             }
             if SHOW_EVERY <= shown.elapsed() {
-                tool.tell(&keys.moving.map_or(verdict, |moving| moving.to_string()));
+                tool.print_step(&keys.moving.map_or(verdict, |moving| moving.to_string()));
                 shown = Instant::now();
             }
         }

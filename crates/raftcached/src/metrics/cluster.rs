@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use frontend::Awaited;
+use frontend::RequestKind;
 use replication::status::{KeysStatus, ShardStatus};
 
 use super::Metrics;
@@ -88,7 +88,7 @@ fn node(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Result {
     families.waits(
         "raftcached_request_seconds",
         "Time from the execution of a client's requests to the last reply, by the last of those sent at once.",
-        Awaited::ALL.iter().zip(clients.waits).map(|(of, waits)| ([("command", of.name())], waits)),
+        RequestKind::ALL.iter().zip(clients.waits).map(|(of, waits)| ([("command", of.name())], waits)),
     )?;
     families.gauge(
         "raftcached_resident_bytes",

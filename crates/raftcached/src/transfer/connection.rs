@@ -27,7 +27,7 @@ pub(super) struct Connection {
 
 /// An item as a listing names it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Listed {
+pub(super) struct ListedItem {
     pub(super) key: Vec<u8>,
     /// Bytes that the item takes in the server.
     pub(super) len: usize,
@@ -40,7 +40,7 @@ pub(super) struct Listed {
 
 /// The number of items that no request can name: their keys need base64, and are too long for it or
 /// on a server without meta commands.
-pub(super) type Unnamed = u64;
+pub(super) type UnnamedCount = u64;
 
 /// Figures that a server reports by `stats`.
 #[derive(Debug, Clone, Copy, Default)]
@@ -128,7 +128,7 @@ impl Connection {
     }
 
     /// All items that the server has.
-    pub(super) fn list(&mut self) -> anyhow::Result<(Vec<Listed>, Unnamed)> {
+    pub(super) fn list(&mut self) -> anyhow::Result<(Vec<ListedItem>, UnnamedCount)> {
         // Prefer a walk of the hash table, where an item does not move when a client uses it.
         let list = if self.has_meta {
             &b"lru_crawler metadump hash\r\n"[..]
@@ -170,12 +170,13 @@ impl Connection {
     }
 
     /// The items under these keys, as they are now.
-    pub(super) fn read(&mut self, listed: &[Listed]) -> anyhow::Result<Vec<Option<Item>>> {
+    pub(super) fn read(&mut self, listed: &[ListedItem]) -> anyhow::Result<Vec<Option<Item>>> {
         let mut items = self.get(listed.iter().map(|listed| listed.key.as_slice()), "v f t c")?;
         if !self.has_meta {
             // Without meta commands, only the listing has the deadline.
-            let ends =
-                |listed: &Listed| listed.ends_at.map(|at| at.saturating_add_signed(self.ahead_s));
+            let ends = |listed: &ListedItem| {
+                listed.ends_at.map(|at| at.saturating_add_signed(self.ahead_s))
+            };
             for (item, listed) in items.iter_mut().zip(listed) {
                 item.iter_mut().for_each(|item| item.ends_at = ends(listed));
             }
@@ -377,10 +378,10 @@ fn item_from<'a>(key: &[u8], words: impl Iterator<Item = &'a [u8]>) -> Option<It
 }
 
 /// `key=<percent-encoded> exp=... la=... cas=N fetch=... cls=N size=N`.
-fn listed_from(line: &[u8]) -> Option<Listed> {
+fn listed_from(line: &[u8]) -> Option<ListedItem> {
     let mut words = line.split(|byte| *byte == b' ');
     let key = decoded(words.next()?.strip_prefix(b"key=")?)?;
-    let mut listed = Listed { key, len: 0, ends_at: None, cas: 0 };
+    let mut listed = ListedItem { key, len: 0, ends_at: None, cas: 0 };
     for word in words {
         if let Some(cas) = word.strip_prefix(b"cas=") {
             listed.cas = number(cas)?;
@@ -493,7 +494,8 @@ mod tests {
     #[test]
     fn a_line_of_a_listing() {
         let line = b"key=a%20b exp=1797851850 la=1797851750 cas=4 fetch=no cls=1 size=69";
-        let want = Listed { key: b"a b".to_vec(), len: 69, ends_at: Some(1_797_851_850), cas: 4 };
+        let want =
+            ListedItem { key: b"a b".to_vec(), len: 69, ends_at: Some(1_797_851_850), cas: 4 };
         assert_eq!(listed_from(line), Some(want));
         assert_eq!(listed_from(b"ERROR"), None);
         assert_eq!(listed_from(b"key=a%2"), None);

@@ -15,13 +15,13 @@ use std::time::{Duration, Instant};
 use super::access::Access;
 use super::connection::Stats;
 use super::{
-    BATCH_COUNT, Condition, Connection, Item, Listed, Stored, Tally, UNNAMED, batches, now,
+    BATCH_COUNT, Condition, Connection, Item, ListedItem, Stored, Tally, UNNAMED, batches, now,
 };
 use crate::progress::{
     EXIT_INTERRUPTED, Progress, catch_interrupt, is_interrupted, sleep_unless_interrupted,
 };
 use crate::values::HostPort;
-use crate::{complain, say};
+use crate::{print_error, print_line};
 
 /// Options of `import`.
 #[derive(Debug, clap::Args)]
@@ -44,7 +44,7 @@ pub(crate) struct ImportOptions {
 
 /// An item as it was when it was copied.
 #[derive(Debug, Clone, Copy)]
-struct Copied {
+struct CopiedItem {
     /// The item's cas unique in the memcached.
     from: u64,
     /// The item's deadline in the memcached, by that server's clock. A touch changes nothing else.
@@ -57,7 +57,7 @@ struct Copied {
     at: u64,
 }
 
-impl Copied {
+impl CopiedItem {
     /// Whether the copy's deadline `ends_at` differs from the deadline that import has set.
     fn is_moved(&self, ends_at: Option<u64>) -> bool {
         differ(self.ends_at, ends_at, self.inaccuracy())
@@ -79,7 +79,7 @@ struct Import {
     from: Connection,
     to: Connection,
     to_address: HostPort,
-    copied: HashMap<Vec<u8>, Copied>,
+    copied: HashMap<Vec<u8>, CopiedItem>,
     /// The figures of the memcached: `removals` before the last listing, the others before the
     /// first.
     stats: Stats,
@@ -97,9 +97,9 @@ pub(crate) fn run(options: &ImportOptions) -> anyhow::Result<u8> {
     catch_interrupt()?;
     import.round(&mut tally)?;
     tally.evicted = import.to.stats()?.evictions.saturating_sub(before.evictions);
-    say(format_args!("{}", tally.text("copied", began.elapsed())));
+    print_line(format_args!("{}", tally.text("copied", began.elapsed())));
     if is_interrupted() {
-        complain(format_args!("interrupted: to copy the other items, run the command again"));
+        print_error(format_args!("interrupted: to copy the other items, run the command again"));
         return Ok(EXIT_INTERRUPTED);
     }
     loop {
@@ -107,7 +107,7 @@ pub(crate) fn run(options: &ImportOptions) -> anyhow::Result<u8> {
         let deleted = import.round(&mut changes)?;
         let missing = changes.refused + changes.failed;
         if 0 < changes.stored + deleted + missing {
-            complain(format_args!(
+            print_error(format_args!(
                 "{} items changed since then, {deleted} deleted, {missing} not stored",
                 changes.stored
             ));
@@ -133,10 +133,10 @@ impl Import {
             tally.refused += unnamed;
             tally.example.get_or_insert_with(|| UNNAMED.to_owned());
         }
-        let is_copied = |item: &Listed| {
+        let is_copied = |item: &ListedItem| {
             let copied = self.copied.get(&item.key);
             let is_same =
-                |copied: &Copied| (copied.from, copied.listed) == (item.cas, item.ends_at);
+                |copied: &CopiedItem| (copied.from, copied.listed) == (item.cas, item.ends_at);
             item.cas != 0 && copied.is_some_and(is_same)
         };
         let changed: Vec<_> = listed.iter().filter(|item| !is_copied(item)).cloned().collect();
@@ -155,7 +155,11 @@ impl Import {
         Ok(deleted)
     }
 
-    fn store(&mut self, items: &mut [(&Listed, Item)], tally: &mut Tally) -> anyhow::Result<()> {
+    fn store(
+        &mut self,
+        items: &mut [(&ListedItem, Item)],
+        tally: &mut Tally,
+    ) -> anyhow::Result<()> {
         let conditions = self.conditions(items)?;
         let writes: Vec<_> = items.iter().map(|(_, item)| item).zip(conditions).collect();
         let mut stored = self.in_cluster(|to| to.write(&writes))?;
@@ -169,14 +173,15 @@ impl Import {
                 Stored::Failed(_) => continue,
             };
             let (from, listed, ends_at) = (item.cas, listed.ends_at, item.ends_at);
-            self.copied.insert(item.key.clone(), Copied { from, listed, to, ends_at, at: now() });
+            self.copied
+                .insert(item.key.clone(), CopiedItem { from, listed, to, ends_at, at: now() });
         }
         Ok(())
     }
 
     /// Returns the write condition of each item. An item that a client of the cluster has touched
     /// gets the later of its two deadlines.
-    fn conditions(&mut self, items: &mut [(&Listed, Item)]) -> anyhow::Result<Vec<Condition>> {
+    fn conditions(&mut self, items: &mut [(&ListedItem, Item)]) -> anyhow::Result<Vec<Condition>> {
         let known = items.iter().map(|(_, item)| item.key.as_slice());
         let known: Vec<_> = known.filter(|key| self.copied.contains_key(*key)).collect();
         let mut there = self.look(&known)?.into_iter();
@@ -203,7 +208,7 @@ impl Import {
     /// reconnect. Extends the copy's deadline if the item has since been touched in the memcached.
     fn adopt(
         &mut self,
-        items: &mut [(&Listed, Item)],
+        items: &mut [(&ListedItem, Item)],
         stored: &mut [Stored],
     ) -> anyhow::Result<()> {
         let kept = items.iter_mut().zip(stored).filter(|(_, stored)| **stored == Stored::Kept);
@@ -229,7 +234,7 @@ impl Import {
     }
 
     /// Deletes copies of items that clients of the memcached have deleted.
-    fn delete(&mut self, listed: &[Listed]) -> anyhow::Result<u64> {
+    fn delete(&mut self, listed: &[ListedItem]) -> anyhow::Result<u64> {
         let there: HashSet<&[u8]> = listed.iter().map(|item| item.key.as_slice()).collect();
         let missing = self.copied.keys().filter(|key| !there.contains(key.as_slice()));
         let missing: Vec<_> = missing.cloned().collect();
@@ -260,7 +265,7 @@ impl Import {
     }
 
     /// Deletes those of these copies that no client of the cluster has prolonged.
-    fn delete_unmoved(&mut self, copies: &[(&[u8], Copied)]) -> anyhow::Result<u64> {
+    fn delete_unmoved(&mut self, copies: &[(&[u8], CopiedItem)]) -> anyhow::Result<u64> {
         let keys: Vec<_> = copies.iter().map(|(key, _)| *key).collect();
         let there = self.look(&keys)?;
         let unmoved = copies.iter().zip(there).filter(|((_, copied), there)| {

@@ -74,14 +74,16 @@ impl Sharing {
             // several clusters have been lost, all agents must know that before one of them gives
             // the first part.
             let step =
-                whole.map(|whole| next_to_hold(&views, whole?).filter(|_| holding.is_empty()));
+                whole.map(|whole| next_to_assign(&views, whole?).filter(|_| holding.is_empty()));
             let since = *looks_since.get_or_insert_with(Instant::now);
             let is_sure = views.iter().all(is_fresh) || PATIENCE <= since.elapsed();
             let looks = !is_sure && step != Ok(None);
             match step {
                 Ok(None) => looks_since = None,
                 Ok(Some((place, part))) if is_sure => {
-                    holding.extend(self.clusters.get(place).map(|it| self.hold(it, part).boxed()));
+                    holding.extend(
+                        self.clusters.get(place).map(|it| self.assign_part(it, part).boxed()),
+                    );
                 }
                 Err(why) if is_sure => {
                     self.mismatch.send_replace(Some(why));
@@ -146,7 +148,7 @@ impl Sharing {
     }
 
     /// Assigns `part`, and no other keys, to the cluster. Fails if the cluster has items.
-    fn hold(
+    fn assign_part(
         &self,
         cluster: &Link,
         part: Part,
@@ -239,7 +241,7 @@ fn part_of(views: &[ClusterView], whole: u64, number: u16) -> Part {
 }
 
 /// The first cluster without a part, in an order that is the same for every list, and its part.
-fn next_to_hold(views: &[ClusterView], whole: u64) -> Option<(usize, Part)> {
+fn next_to_assign(views: &[ClusterView], whole: u64) -> Option<(usize, Part)> {
     let free =
         views.iter().enumerate().filter(|(_, view)| view.cluster != 0 && view.part.is_none());
     let (place, _) = free.min_by_key(|(_, view)| view.cluster)?;
@@ -310,7 +312,7 @@ mod tests {
         assert_eq!(whole_of(&views, None), Ok(None));
         assert_eq!(whole_of(&views, Some(old)), Ok(Some(old)));
         let part = Part { whole: old, number: 1, count: 2 };
-        assert_eq!(next_to_hold(&views, old), Some((1, part)));
+        assert_eq!(next_to_assign(&views, old), Some((1, part)));
 
         // The first cluster holds its part, whichever part the new cluster has.
         for part in [(old + 1, 1, 2), (old + 1, 0, 3)] {

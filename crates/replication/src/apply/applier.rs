@@ -64,7 +64,7 @@ impl Applier {
     }
 
     /// The handles for readers: the applied index, and the items.
-    pub(crate) fn shown(&self) -> (Arc<AppliedIndex>, engine::Reader) {
+    pub(crate) fn read_handles(&self) -> (Arc<AppliedIndex>, engine::Reader) {
         (Arc::clone(&self.applied), self.engine.lock().reader())
     }
 
@@ -96,7 +96,7 @@ impl Applier {
     }
 
     /// Lets heartbeats have a turn after about a millisecond of applying.
-    pub(crate) async fn give_way(&mut self) {
+    pub(crate) async fn yield_if_due(&mut self) {
         if YIELD_BYTES < self.unbroken {
             self.unbroken = 0;
             tokio::task::yield_now().await;

@@ -9,7 +9,7 @@ use crate::raft::view::RaftView;
 
 /// A duty of the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Due {
+pub(super) enum Duty {
     /// Make these replicas the voters.
     Voters(BTreeSet<ReplicaId>),
     /// Make these replicas the voters, because the others will not return.
@@ -20,18 +20,18 @@ pub(super) enum Due {
 
 /// The leader's next duty, if any. `successor` takes over from a leader whose disk is full. A
 /// learner that has not answered within `lately` is not promoted.
-pub(super) fn due(view: &RaftView, successor: Option<String>, lately: Duration) -> Option<Due> {
+pub(super) fn due(view: &RaftView, successor: Option<String>, lately: Duration) -> Option<Duty> {
     if !view.leads() {
         return None;
     }
     if successor.is_some() {
-        return Some(Due::Transfer { to: successor, why: "disk full" });
+        return Some(Duty::Transfer { to: successor, why: "disk full" });
     }
     let voters = due_voters(view, lately)?;
     // The next leader completes the change that is under way.
     let is_replaced = !voters.contains(&view.id());
-    let transfer = Due::Transfer { to: None, why: "this node is being replaced" };
-    Some(if is_replaced { transfer } else { Due::Voters(voters) })
+    let transfer = Duty::Transfer { to: None, why: "this node is being replaced" };
+    Some(if is_replaced { transfer } else { Duty::Voters(voters) })
 }
 
 /// The new set of voters, if a change is due. A caught-up learner replaces its predecessor, or
@@ -91,8 +91,8 @@ mod tests {
 
     fn voters(view: &RaftView) -> Option<Vec<ReplicaId>> {
         match due(view, None, LATELY)? {
-            Due::Voters(voters) => Some(voters.into_iter().collect()),
-            other @ (Due::WithoutDead(_) | Due::Transfer { .. }) => panic!("{other:?}"),
+            Duty::Voters(voters) => Some(voters.into_iter().collect()),
+            other @ (Duty::WithoutDead(_) | Duty::Transfer { .. }) => panic!("{other:?}"),
         }
     }
 
@@ -163,7 +163,7 @@ mod tests {
     fn a_leader_that_is_replaced_hands_over_first() {
         let members = [(1, "n1", LAST), (2, "n2", LAST), (3, "n1", LAST)];
         let due = due(&view(&[&[1, 2]], &members), None, LATELY);
-        assert!(matches!(due, Some(Due::Transfer { to: None, .. })), "{due:?}");
+        assert!(matches!(due, Some(Duty::Transfer { to: None, .. })), "{due:?}");
     }
 
     #[test]
@@ -177,6 +177,6 @@ mod tests {
         space.heard(3, false);
         assert_eq!(successor(&space).as_deref(), Some("n3"));
         let due = due(&view, successor(&space), LATELY);
-        assert!(matches!(due, Some(Due::Transfer { to: Some(to), .. }) if to == "n3"));
+        assert!(matches!(due, Some(Duty::Transfer { to: Some(to), .. }) if to == "n3"));
     }
 }

@@ -31,7 +31,7 @@ pub(crate) async fn replace_dead_leader(replica: Arc<Replica>) {
                 leader = peer.member.name,
                 "the leader refuses connections: starting an election"
             );
-            stand(&replica, &peer).await;
+            campaign(&replica, &peer).await;
         }
     }
 }
@@ -52,11 +52,11 @@ async fn is_refused(replica: &Replica, peer: &Peer) -> bool {
 }
 
 /// Stands for election until another replica than `dead` leads, or the timers have taken over.
-async fn stand(replica: &Replica, dead: &Peer) {
+async fn campaign(replica: &Replica, dead: &Peer) {
     let (lease, turn) = (replica.timing.lease, STAGGER * rank(&replica.view(), dead.id));
     sleep_until(replica.contact.heard() + lease + MARGIN + turn).await;
     let give_up = Instant::now() + lease * 4;
-    while Instant::now() < give_up && !replica.signals.stands_back() {
+    while Instant::now() < give_up && !replica.signals.is_retiring() {
         match replica.leader.current() {
             Leader::Me => return,
             Leader::Peer(peer) if peer.id != dead.id => return,

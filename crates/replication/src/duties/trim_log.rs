@@ -72,7 +72,7 @@ impl MemoryTrimmer {
         let hold = self.backpressure.slow_down();
         let may_be_there = |view: &RaftView, id| {
             let streams = &self.replica.signals.streams;
-            streams.hopes_for(id, view.leader_id()) || self.is_live(view, id)
+            streams.may_be_alive(id, view.leader_id()) || self.is_live(view, id)
         };
         let too_long = async {
             while self.replica.log.bytes() < self.bytes_max {

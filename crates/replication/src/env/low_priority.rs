@@ -22,7 +22,7 @@ pub(crate) async fn run<T: Send + 'static>(
     let (sender, done) = oneshot::channel();
     let thread = std::thread::Builder::new().name(name.to_owned());
     thread.spawn(move || {
-        stand_back(nice);
+        lower_priority(nice);
         // The caller may have gone.
         let _ = sender.send(work());
     })?;
@@ -45,7 +45,7 @@ impl Worker {
         let handle = runtime.handle().clone();
         let (alive, ended) = oneshot::channel::<()>();
         std::thread::Builder::new().name(name.to_owned()).spawn(move || {
-            stand_back(nice);
+            lower_priority(nice);
             // The worker drops its sender to end this thread; it never sends anything.
             let _ = runtime.block_on(ended);
         })?;
@@ -58,7 +58,7 @@ impl Worker {
 }
 
 /// Lowers the calling thread's priority to `nice`. Never raises it, so no privilege is needed.
-fn stand_back(nice: i32) {
+fn lower_priority(nice: i32) {
     let me = Some(rustix::thread::gettid());
     if rustix::process::getpriority_process(me).is_ok_and(|own| own < nice) {
         let _ = rustix::process::setpriority_process(me, nice);

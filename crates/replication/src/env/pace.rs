@@ -19,20 +19,20 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::env::rounds::Shares;
+use crate::env::rounds::ThreadCells;
 
 /// The pace of one endpoint's writes, or of its reads.
 #[derive(Debug)]
 pub(crate) struct Pace<T> {
     /// The threads with requests in the last dispatch.
-    served: Shares<T>,
+    served: ThreadCells<T>,
     left_at: Instant,
     /// Whether an answer has come since `left_at`.
     has_answer: bool,
     /// The latest time at which a held dispatch leaves.
     held_until: Option<Instant>,
     answers: AnswerTimes,
-    returning: Returning,
+    returning: ReturningClients,
 }
 
 /// How long answers take.
@@ -47,17 +47,17 @@ pub(crate) struct AnswerTimes {
 
 /// Whether clients ask again when they have an answer.
 #[derive(Debug, Default)]
-struct Returning {
+struct ReturningClients {
     /// Requests so far.
     asked: u64,
-    awaited: Option<Awaited>,
+    awaited: Option<AwaitedClients>,
     /// The usual share of the answered clients that ask again in time.
     share: f32,
 }
 
 /// The clients that were answered last.
 #[derive(Debug)]
-struct Awaited {
+struct AwaitedClients {
     /// `from` is the value of `asked` when the clients were answered, and `to` its value once all
     /// have asked again.
     from: u64,
@@ -103,7 +103,7 @@ impl<T> Pace<T> {
     }
 
     /// Notes that a dispatch leaves with requests of the threads in `served`.
-    pub(crate) fn leave(&mut self, served: Shares<T>) {
+    pub(crate) fn leave(&mut self, served: ThreadCells<T>) {
         self.served = served;
         (self.left_at, self.has_answer, self.held_until) = (Instant::now(), false, None);
     }
@@ -121,12 +121,12 @@ impl<T> Pace<T> {
 impl<T> Default for Pace<T> {
     fn default() -> Self {
         Self {
-            served: Shares::default(),
+            served: ThreadCells::default(),
             left_at: Instant::now(),
             has_answer: false,
             held_until: None,
             answers: AnswerTimes::default(),
-            returning: Returning::default(),
+            returning: ReturningClients::default(),
         }
     }
 }
@@ -157,7 +157,7 @@ impl AnswerTimes {
     }
 }
 
-impl Returning {
+impl ReturningClients {
     /// Notes a request; says whether it is the last one that was awaited.
     fn ask(&mut self) -> bool {
         if self.awaited.as_ref().is_some_and(|awaited| awaited.until < Instant::now()) {
@@ -173,7 +173,7 @@ impl Returning {
         let time = BACK_WITHIN + BACK_WITHIN_EACH.saturating_mul(count);
         let until = Instant::now() + time.min(usual / 2);
         if count != 0 {
-            self.awaited = Some(Awaited { from, to: from + u64::from(count), until });
+            self.awaited = Some(AwaitedClients { from, to: from + u64::from(count), until });
         }
     }
 
@@ -186,7 +186,7 @@ impl Returning {
     /// Updates `share` by the clients that were awaited.
     #[expect(clippy::cast_precision_loss, reason = "some hundred")]
     fn conclude(&mut self) {
-        if let Some(Awaited { from, to, .. }) = self.awaited.take() {
+        if let Some(AwaitedClients { from, to, .. }) = self.awaited.take() {
             let back = (self.asked - from).min(to - from) as f32 / (to - from) as f32;
             self.share = (self.share * 3.0 + back) / 4.0;
         }
@@ -225,7 +225,7 @@ mod tests {
         for _ in 0..count {
             pace.ask();
         }
-        pace.leave(Shares::default());
+        pace.leave(ThreadCells::default());
         advance(time).await;
         pace.answered(time, count);
     }
@@ -234,7 +234,7 @@ mod tests {
     async fn one_dispatch_is_under_way_to_a_near_leader() {
         let mut pace = Pace::default();
         exchange(&mut pace, 1, NEAR / 2).await;
-        pace.leave(Shares::default());
+        pace.leave(ThreadCells::default());
         assert!(pace.check(1, false).is_err() && pace.check(1, true).is_err());
         assert_eq!(pace.check(0, false), Ok(()), "it has been answered");
         advance(NEAR_GAP).await;
@@ -245,7 +245,7 @@ mod tests {
     async fn several_are_under_way_to_a_distant_leader() {
         let mut pace = Pace::default();
         exchange(&mut pace, 1, DISTANCE).await;
-        pace.leave(Shares::default());
+        pace.leave(ThreadCells::default());
         let left_at = Instant::now();
         assert_eq!(pace.check(1, true), Ok(()), "a full one does not wait");
         assert_eq!(pace.check(1, false), Err(left_at + GAP));
@@ -253,7 +253,7 @@ mod tests {
         assert_eq!(pace.check(1, false), Ok(()));
         // Answers that take longer come from a queue.
         pace.answered(DISTANCE * 9, 1);
-        pace.leave(Shares::default());
+        pace.leave(ThreadCells::default());
         assert_eq!(pace.check(1, false), Err(Instant::now() + GAP + DISTANCE));
     }
 

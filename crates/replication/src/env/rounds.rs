@@ -13,10 +13,10 @@ use crate::env::shared_result::Cell;
 
 /// One share for each thread.
 #[derive(Debug)]
-pub(crate) struct Shares<T>(SmallVec<[Share<T>; 4]>);
+pub(crate) struct ThreadCells<T>(SmallVec<[ThreadCell<T>; 4]>);
 
 #[derive(Debug)]
-struct Share<T> {
+struct ThreadCell<T> {
     thread: ThreadId,
     /// The result for tasks that wait on this thread.
     cell: Arc<Cell<T>>,
@@ -24,7 +24,7 @@ struct Share<T> {
     round: Weak<()>,
 }
 
-impl<T: Clone + Send + 'static> Shares<T> {
+impl<T: Clone + Send + 'static> ThreadCells<T> {
     /// Returns this thread's cell for the result of `all`. The callback `ended` runs when the
     /// thread's round is over. The caller must be a task of a single-threaded runtime.
     pub(crate) fn join(
@@ -37,7 +37,7 @@ impl<T: Clone + Send + 'static> Shares<T> {
             return Arc::clone(&share.cell);
         }
         let (cell, round) = (Cell::new(), Arc::new(()));
-        self.0.push(Share { thread, cell: Arc::clone(&cell), round: Arc::downgrade(&round) });
+        self.0.push(ThreadCell { thread, cell: Arc::clone(&cell), round: Arc::downgrade(&round) });
         let (all, mine) = (Arc::clone(all), Arc::clone(&cell));
         tokio::spawn(async move {
             mine.complete(all.wait().await);
@@ -51,14 +51,14 @@ impl<T: Clone + Send + 'static> Shares<T> {
     }
 }
 
-impl<T> Shares<T> {
+impl<T> ThreadCells<T> {
     /// Whether any thread is still in its round.
     pub(crate) fn are_in_round(&self) -> bool {
         self.0.iter().any(|share| share.round.strong_count() != 0)
     }
 }
 
-impl<T> Default for Shares<T> {
+impl<T> Default for ThreadCells<T> {
     fn default() -> Self {
         Self(SmallVec::new())
     }

@@ -13,10 +13,10 @@ use tokio::time::timeout;
 
 /// Whether answers to writers are delayed.
 #[derive(Debug)]
-pub(crate) struct Backpressure(watch::Sender<Pace>);
+pub(crate) struct Backpressure(watch::Sender<Throttle>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Pace {
+enum Throttle {
     Free,
     Slow,
     Stopped,
@@ -24,40 +24,40 @@ enum Pace {
 
 impl Default for Backpressure {
     fn default() -> Self {
-        Self(watch::Sender::new(Pace::Free))
+        Self(watch::Sender::new(Throttle::Free))
     }
 }
 
 impl Backpressure {
     /// Delays each answer by `MOMENT`, until the guard is dropped.
-    pub(crate) fn slow_down(&self) -> Hold<'_> {
-        self.0.send_replace(Pace::Slow);
-        Hold(self)
+    pub(crate) fn slow_down(&self) -> BackpressureGuard<'_> {
+        self.0.send_replace(Throttle::Slow);
+        BackpressureGuard(self)
     }
 
     /// Holds all answers back until the guard is dropped.
-    pub(crate) fn stop(&self, _hold: &Hold<'_>) {
-        self.0.send_replace(Pace::Stopped);
+    pub(crate) fn stop(&self, _hold: &BackpressureGuard<'_>) {
+        self.0.send_replace(Throttle::Stopped);
     }
 
     /// Waits until an answer may be sent.
     pub(crate) async fn passed(&self) {
-        if *self.0.borrow() == Pace::Free {
+        if *self.0.borrow() == Throttle::Free {
             return;
         }
         let mut pace = self.0.subscribe();
         // Neither `wait_for` can fail, because `self` owns the sender.
-        let _ = timeout(MOMENT, pace.wait_for(|pace| *pace != Pace::Slow)).await;
-        let _ = pace.wait_for(|pace| *pace != Pace::Stopped).await;
+        let _ = timeout(MOMENT, pace.wait_for(|pace| *pace != Throttle::Slow)).await;
+        let _ = pace.wait_for(|pace| *pace != Throttle::Stopped).await;
     }
 }
 
 /// A guard that ends the backpressure when dropped.
-pub(crate) struct Hold<'a>(&'a Backpressure);
+pub(crate) struct BackpressureGuard<'a>(&'a Backpressure);
 
-impl Drop for Hold<'_> {
+impl Drop for BackpressureGuard<'_> {
     fn drop(&mut self) {
-        self.0.0.send_replace(Pace::Free);
+        self.0.0.send_replace(Throttle::Free);
     }
 }
 

@@ -12,7 +12,7 @@ use crate::forward::stream::LeadersEnd;
 use crate::lead::Lead;
 
 /// One endpoint's stream, with its pending requests.
-struct Forwarded {
+struct ForwardedStream {
     lead: Lead,
     end: LeadersEnd,
     pending: FuturesUnordered<BoxFuture<'static, Reply>>,
@@ -21,11 +21,11 @@ struct Forwarded {
 impl Lead {
     /// Serves a stream until either end is closed.
     pub(crate) async fn serve(self, end: LeadersEnd) {
-        Forwarded { lead: self, end, pending: FuturesUnordered::new() }.run().await;
+        ForwardedStream { lead: self, end, pending: FuturesUnordered::new() }.run().await;
     }
 }
 
-impl Forwarded {
+impl ForwardedStream {
     async fn run(mut self) {
         loop {
             let has_room = self.pending.len() < PENDING_MAX;

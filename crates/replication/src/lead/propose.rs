@@ -20,7 +20,7 @@ impl Lead {
             let is_too_new = is_up_to_date && !self.replica.applied.takes(&body);
             return if is_too_new { Verdict::Gap { next_seq: 0 } } else { Verdict::Retry };
         }
-        let turn = self.rounds.join().await;
+        let turn = self.window.join().await;
         // The log may have a batch of the same origin with a newer epoch, from an earlier leader.
         if !self.has_applied_past().await {
             return Verdict::Retry;

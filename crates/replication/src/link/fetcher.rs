@@ -23,7 +23,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::lookout::ClusterView;
 use crate::env::alarm::ring;
 use crate::env::pace::Pace;
-use crate::env::rounds::Shares;
+use crate::env::rounds::ThreadCells;
 use crate::pb;
 use crate::peer::call::Messages;
 use crate::peer::channels::Channels;
@@ -60,12 +60,12 @@ pub(crate) struct Fetcher {
 
 #[derive(Debug, Default)]
 struct Queue {
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<PendingRead>,
     pace: Pace<()>,
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct PendingRead {
     wanted: Vec<Wanted>,
     born: Instant,
     answer: oneshot::Sender<Result<Fetched, Unavailable>>,
@@ -74,12 +74,12 @@ struct Waiting {
 impl Fetcher {
     pub(crate) async fn fetch(&self, wanted: Vec<Wanted>) -> Result<Fetched, Unavailable> {
         let (answer, answered) = oneshot::channel();
-        self.add(Waiting { wanted, born: Instant::now(), answer });
+        self.add(PendingRead { wanted, born: Instant::now(), answer });
         // The keeper is gone only when the process ends.
         answered.await.unwrap_or(Err(Unavailable::Draining))
     }
 
-    fn add(&self, waiting: Waiting) {
+    fn add(&self, waiting: PendingRead) {
         let mut queue = self.queue.lock();
         let is_first = queue.waiting.is_empty();
         queue.waiting.push_back(waiting);
@@ -94,13 +94,13 @@ impl Fetcher {
     /// # Errors
     ///
     /// When the request leaves at the latest; `None` if no read waits.
-    fn take(&self, under_way: usize) -> Result<VecDeque<Waiting>, Option<Instant>> {
+    fn take(&self, under_way: usize) -> Result<VecDeque<PendingRead>, Option<Instant>> {
         let mut queue = self.queue.lock();
         if queue.waiting.is_empty() {
             return Err(None);
         }
         queue.pace.check(under_way, false).map_err(Some)?;
-        queue.pace.leave(Shares::default());
+        queue.pace.leave(ThreadCells::default());
         let (waiting, mut len) = (&mut queue.waiting, 0);
         let fits = waiting.iter().take_while(|waiting| {
             let is_first = len == 0;
@@ -112,7 +112,7 @@ impl Fetcher {
         Ok(waiting.drain(..count).collect())
     }
 
-    fn put_back(&self, rest: VecDeque<Waiting>) {
+    fn put_back(&self, rest: VecDeque<PendingRead>) {
         let mut queue = self.queue.lock();
         rest.into_iter().rev().for_each(|one| queue.waiting.push_front(one));
     }
@@ -186,9 +186,9 @@ impl Replicas {
     /// remaining reads.
     async fn serve(
         self,
-        mut waiting: VecDeque<Waiting>,
+        mut waiting: VecDeque<PendingRead>,
         mut idle: Option<Box<ReadStream>>,
-    ) -> (Option<Box<ReadStream>>, VecDeque<Waiting>) {
+    ) -> (Option<Box<ReadStream>>, VecDeque<PendingRead>) {
         let request = request(waiting.iter().flat_map(|waiting| &waiting.wanted));
         let budget = self.channels.timing.budget;
         let mut leader = self.leader.fresh();
@@ -275,10 +275,10 @@ async fn open(channels: Arc<Channels>, replica: Arc<Peer>) -> Option<Box<ReadStr
 }
 
 /// Gives each waiting read its results, in order. Reads without a result stay in `waiting`.
-fn answer(waiting: &mut VecDeque<Waiting>, at: UnixMillis, lookups: Vec<Lookup>) {
+fn answer(waiting: &mut VecDeque<PendingRead>, at: UnixMillis, lookups: Vec<Lookup>) {
     let mut lookups = lookups.into_iter().peekable();
     while lookups.peek().is_some()
-        && let Some(Waiting { wanted, answer, .. }) = waiting.pop_front()
+        && let Some(PendingRead { wanted, answer, .. }) = waiting.pop_front()
     {
         let keys = wanted.into_iter().map(|wanted| wanted.key);
         let _ = answer.send(Ok(Fetched { at, known: keys.zip(&mut lookups).collect() }));

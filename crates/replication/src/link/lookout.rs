@@ -81,7 +81,7 @@ pub(crate) struct Lookout {
     /// The cluster id that each contact reported last; 0 if an unexpected node answered.
     answers: BTreeMap<Contact, u64>,
     /// Why the addresses do not answer, until the cluster is found.
-    silent: Silent,
+    silent: SilentAddresses,
 }
 
 /// An address, and the node that must answer there, if it is known.
@@ -95,7 +95,7 @@ impl Lookout {
         view: watch::Sender<ClusterView>,
     ) -> Self {
         let heard_at = Instant::now();
-        let (answers, silent) = (BTreeMap::new(), Silent::default());
+        let (answers, silent) = (BTreeMap::new(), SilentAddresses::default());
         Self { channels, sought, watch, view, heard_at, answers, silent }
     }
 
@@ -236,12 +236,12 @@ pub(crate) fn part_from(part: &pb::Part) -> Option<Part> {
 
 /// The addresses that do not answer an agent which has not found its cluster.
 #[derive(Default)]
-struct Silent {
+struct SilentAddresses {
     why: BTreeMap<String, String>,
     told: String,
 }
 
-impl Silent {
+impl SilentAddresses {
     /// Logs the reasons when they change, except in the first seconds, when the nodes may still be
     /// starting.
     fn note(&mut self, address: String, status: &Status, since: Instant) {

@@ -13,9 +13,9 @@ use crate::raft::view::RaftView;
 
 /// The members by name.
 #[derive(Debug, Default)]
-pub(crate) struct Absent(Mutex<BTreeMap<String, Member>>);
+pub(crate) struct AbsentMembers(Mutex<BTreeMap<String, Member>>);
 
-impl Absent {
+impl AbsentMembers {
     /// Notes that a member has left.
     pub(crate) fn leave(&self, member: Member) {
         self.0.lock().insert(member.name.clone(), member);

@@ -22,7 +22,7 @@ use crate::raft::view::RaftView;
 /// its address to another node. A former member that never forms a cluster is left to the operator,
 /// whose invitation may name a voter to replace.
 pub(crate) async fn call_back(members: Arc<Members>) {
-    let mut former = Former::default();
+    let mut former = FormerMembers::default();
     loop {
         members.replica.signals.next_look(CALL_EVERY).await;
         let view = members.replica.view();
@@ -37,13 +37,13 @@ pub(crate) async fn call_back(members: Arc<Members>) {
 
 /// Members that have left since this node started.
 #[derive(Default)]
-struct Former {
+struct FormerMembers {
     /// The members at the last look.
     members: BTreeMap<ReplicaId, Member>,
     left: VecDeque<(ReplicaId, Member)>,
 }
 
-impl Former {
+impl FormerMembers {
     fn look(&mut self, view: &RaftView) {
         let members: BTreeMap<_, _> =
             view.members().map(|(id, member)| (id, member.clone())).collect();
@@ -104,7 +104,7 @@ impl Members {
     /// this replica had more than its `past`.
     pub(crate) async fn check_past(&self, past: pb::Past, join: &[String]) {
         let addresses = self.addresses_of_others(&self.replica.view(), join).await;
-        let limit = self.replica.timing.question();
+        let limit = self.replica.timing.call();
         join_all(addresses.iter().map(|address| self.look(address, Some(past), limit))).await;
     }
 

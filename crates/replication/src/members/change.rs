@@ -9,7 +9,7 @@ use tonic::Code;
 
 use crate::members::Members;
 use crate::members::error::MemberError;
-use crate::members::plan::{Action, MemberChange, MemberTable, Plan, Seat, plan};
+use crate::members::plan::{Action, MemberChange, MemberRow, MemberTable, Plan, plan};
 use crate::pb;
 use crate::peer::leader::Leader;
 use crate::peer::member::{InvalidMessage, Member, Peer, ReplicaId, required};
@@ -97,9 +97,9 @@ impl Members {
         let mut done = Vec::new();
         loop {
             let Some((view, decided_on)) = self.survey().await else { return later() };
-            let leaver = self.leaver(change);
+            let leaver = self.leaving_member(change);
             let Plan { steps, action } = match plan(&view, change) {
-                Err(MemberError::Unknown(_)) if let Some(name) = self.absentee(change) => {
+                Err(MemberError::Unknown(_)) if let Some(name) = self.absent_member(change) => {
                     if !dry_run {
                         self.absent.dismiss(name);
                     }
@@ -111,7 +111,7 @@ impl Members {
             let goes_on = matches!(action, Action::Forget { then_voter: true, .. }) && !dry_run;
             let change = match action {
                 Action::Invite { name, peer, replaces } => {
-                    self.take_in(&name, peer, replaces, dry_run).await?;
+                    self.add_learner(&name, peer, replaces, dry_run).await?;
                     None
                 }
                 _ if dry_run => None,
@@ -139,7 +139,7 @@ impl Members {
 
     /// Invites the node that waits at `peer`, and waits until it is a learner; with `dry_run`, only
     /// looks whether it could be invited.
-    async fn take_in(
+    async fn add_learner(
         &self,
         name: &str,
         peer: String,
@@ -151,18 +151,18 @@ impl Members {
             return Ok(());
         }
         let request = pb::InviteRequest { id, peer, replaces, ..Default::default() };
-        self.invite(request, self.replica.timing.errand()).await?;
+        self.invite(request, self.replica.timing.relayed_call()).await?;
         self.wait_for_learner(id, name).await
     }
 
     /// The member that gives up its place by itself.
-    fn leaver(&self, change: &MemberChange) -> Option<Member> {
+    fn leaving_member(&self, change: &MemberChange) -> Option<Member> {
         let MemberChange::Leave { id } = change else { return None };
         self.replica.view().member(*id).cloned()
     }
 
     /// The node that is to be removed, if it has left already.
-    fn absentee<'a>(&self, change: &'a MemberChange) -> Option<&'a str> {
+    fn absent_member<'a>(&self, change: &'a MemberChange) -> Option<&'a str> {
         let MemberChange::Remove { name } = change else { return None };
         let absent = self.absent.list(&self.replica.view());
         absent.iter().any(|member| member.name == *name).then_some(name)
@@ -183,7 +183,7 @@ impl Members {
             let (votes, lag) = (voters.contains(&id), view.lag(id));
             let lag = lag.unwrap_or_else(|| view.last_index().saturating_sub(1));
             async move {
-                Seat {
+                MemberRow {
                     id,
                     name: member.name.clone(),
                     peer: member.peer.clone(),
@@ -201,7 +201,7 @@ impl Members {
     /// The id of the node at `peer`, if that node is blank and is called `name`.
     async fn greet_blank(&self, name: &str, peer: &str) -> Result<ReplicaId, MemberError> {
         let nobody = || MemberError::Refused(format!("no raftcached node responds at {peer}"));
-        let (replica, limit) = (&self.replica, self.replica.timing.errand());
+        let (replica, limit) = (&self.replica, self.replica.timing.relayed_call());
         let hello =
             replica.channels.hello_within(limit, peer, None, None).await.map_err(|_| nobody())?;
         let refuse = |why: &str| Err(MemberError::Refused(format!("the node at {peer} {why}")));

@@ -18,7 +18,7 @@ const MISSED_FOR: Duration = Duration::from_secs(5);
 /// The state of a node that seeks a cluster: written by the formation and the peer server, read by
 /// `status`.
 #[derive(Debug, Default)]
-pub(crate) struct Waiting {
+pub(crate) struct JoinState {
     reason: Mutex<String>,
     invitation: Mutex<Option<Invitation>>,
     /// The age of the cluster that this node formed alone, if any, and when that age was noted.
@@ -45,7 +45,7 @@ pub(crate) struct Invitation {
     pub(crate) peer: String,
 }
 
-impl Waiting {
+impl JoinState {
     /// Sets the reason for waiting, which continues the word "waiting", and logs it if it has
     /// changed. The reason is empty once the node has a cluster.
     pub(crate) fn explain(&self, reason: String) {

@@ -97,7 +97,7 @@ impl Members {
             let invited = self.waiting.invitation().map(|invitation| invitation.join);
             let addresses = formation.join.iter().chain(&invited);
             let round = self.greet_all(addresses).await;
-            if let Some(host) = fellow(self.identity().cluster(), &round.others)? {
+            if let Some(host) = joinable_member(self.identity().cluster(), &round.others)? {
                 let has_leader = self.join(host).await?;
                 leaderless = (!has_leader).then(|| leaderless.unwrap_or_else(Instant::now));
                 if leaderless.is_some_and(|since| ELECTION_TAKES < since.elapsed()) {
@@ -171,13 +171,13 @@ impl Members {
     pub(super) async fn resolve(&self, entry: &str) -> Vec<String> {
         // A name server that does not answer must not keep this node from the others.
         let resolved =
-            timeout(self.replica.timing.question(), self.replica.channels.net.resolve(entry)).await;
+            timeout(self.replica.timing.call(), self.replica.channels.net.resolve(entry)).await;
         resolved.unwrap_or_else(|_| vec![entry.to_owned()])
     }
 
     async fn greet(&self, address: &str) -> Option<FoundPeer> {
         let reply = self.replica.channels.hello(address, None).await;
-        let reply = reply.inspect_err(|status| self.tell_unwelcome(address, status)).ok()?;
+        let reply = reply.inspect_err(|status| self.log_refusal(address, status)).ok()?;
         let theirs = Versions { min: reply.version_min, max: reply.version_max };
         if let Err(error) = Versions::OURS.common(theirs) {
             self.replica
@@ -191,7 +191,7 @@ impl Members {
     }
 
     /// Logs a peer that refuses this node, but not a peer that is merely not up yet.
-    fn tell_unwelcome(&self, address: &str, status: &Status) {
+    fn log_refusal(&self, address: &str, status: &Status) {
         let why = match (tls_cause(status), status.code()) {
             (Some(error), _) => reason(error),
             (None, Code::Unavailable | Code::DeadlineExceeded) => return,
@@ -316,7 +316,7 @@ impl Members {
 /// A found member of a cluster that this node can join, if any.
 ///
 /// A node that has only promised to form a cluster counts as blank.
-fn fellow(own: u64, found: &[FoundPeer]) -> Result<Option<&Member>, Fatal> {
+fn joinable_member(own: u64, found: &[FoundPeer]) -> Result<Option<&Member>, Fatal> {
     // A cluster that another one has succeeded is about to end.
     let has_ended = |cluster| found.iter().any(|other| other.member.succeeds == cluster);
     let members = found.iter().filter(|found| found.member.cluster != 0);

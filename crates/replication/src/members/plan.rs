@@ -48,7 +48,7 @@ pub enum MemberChange {
 
 /// One member, as the leader sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Seat {
+pub(crate) struct MemberRow {
     pub(crate) id: ReplicaId,
     pub(crate) name: String,
     pub(crate) peer: String,
@@ -63,7 +63,7 @@ pub(crate) struct Seat {
 pub(crate) struct MemberTable {
     pub(crate) leader: ReplicaId,
     /// The members, ordered by id.
-    pub(crate) seats: Vec<Seat>,
+    pub(crate) seats: Vec<MemberRow>,
     /// Whether there is one set of voters and it is committed.
     pub(crate) settled: bool,
 }
@@ -126,7 +126,7 @@ fn plan_add(view: &MemberTable, name: &str, peer: &str) -> Result<Plan, MemberEr
     Ok(Plan { steps, action: Action::Invite { name, peer, replaces: String::new() } })
 }
 
-fn plan_remove(view: &MemberTable, seat: &Seat) -> Result<Plan, MemberError> {
+fn plan_remove(view: &MemberTable, seat: &MemberRow) -> Result<Plan, MemberError> {
     let name = &seat.name;
     if !seat.votes {
         let steps = vec![format!("{name} is removed; it was not a voter yet")];
@@ -155,8 +155,8 @@ fn plan_remove(view: &MemberTable, seat: &Seat) -> Result<Plan, MemberError> {
 
 /// A node that has lost its memory is a member twice until it has caught up: as a learner, and as
 /// the voter that it was before. The plan removes the learner in any case.
-fn plan_remove_both(view: &MemberTable, learner: &Seat, voter: &Seat) -> Plan {
-    let Seat { name, peer, .. } = learner;
+fn plan_remove_both(view: &MemberTable, learner: &MemberRow, voter: &MemberRow) -> Plan {
+    let MemberRow { name, peer, .. } = learner;
     let mut rest = view.clone();
     rest.seats.retain(|seat| seat.id != learner.id);
     let voter = plan_remove(&rest, voter);
@@ -219,11 +219,11 @@ fn plan_replace(view: &MemberTable, old: &str, new: &str, peer: &str) -> Result<
 }
 
 impl MemberTable {
-    fn voters(&self) -> impl Iterator<Item = &Seat> {
+    fn voters(&self) -> impl Iterator<Item = &MemberRow> {
         self.seats.iter().filter(|seat| seat.votes)
     }
 
-    fn alive(&self) -> impl Iterator<Item = &Seat> {
+    fn alive(&self) -> impl Iterator<Item = &MemberRow> {
         self.voters().filter(|seat| seat.alive)
     }
 
@@ -248,7 +248,7 @@ impl MemberTable {
     /// Refuses while another change is under way.
     pub(crate) fn check_idle(&self) -> Result<(), MemberError> {
         if let Some(learner) = self.seats.iter().find(|seat| !seat.votes) {
-            let Seat { name, lag, alive, .. } = learner;
+            let MemberRow { name, lag, alive, .. } = learner;
             let how = if *alive {
                 format!("{name} is catching up, {lag} entries behind")
             } else {
@@ -293,7 +293,7 @@ mod tests {
 
     /// A table of voters, each given by its name and whether it is alive. The first voter leads.
     fn view(members: &[(&str, bool)]) -> MemberTable {
-        let seats = members.iter().zip(1..).map(|((name, alive), id)| Seat {
+        let seats = members.iter().zip(1..).map(|((name, alive), id)| MemberRow {
             id,
             name: (*name).to_owned(),
             peer: format!("h{id}:1"),
@@ -304,9 +304,9 @@ mod tests {
         MemberTable { leader: 1, seats: seats.collect(), settled: true }
     }
 
-    fn learner(alive: bool) -> Seat {
+    fn learner(alive: bool) -> MemberRow {
         let (name, peer) = ("n9".to_owned(), "h9:1".to_owned());
-        Seat { id: 9, name, peer, votes: false, alive, lag: 12 }
+        MemberRow { id: 9, name, peer, votes: false, alive, lag: 12 }
     }
 
     fn add(name: &str, peer: &str) -> MemberChange {
@@ -435,7 +435,7 @@ mod tests {
     fn a_name_that_is_there_twice_goes_wholly() {
         let with_learner = |members| {
             let mut view = view(members);
-            view.seats.push(Seat { name: "n3".to_owned(), ..learner(false) });
+            view.seats.push(MemberRow { name: "n3".to_owned(), ..learner(false) });
             view
         };
         let both = plan(&with_learner(N3_DEAD), &remove("n3")).unwrap();

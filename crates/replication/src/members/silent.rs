@@ -34,12 +34,12 @@ pub(crate) async fn watch_silence(members: Arc<Members>) {
         sleep((members.rules.silent_max / 10).min(LOOK_EVERY)).await;
         members.learn_disks().await;
         let view = members.replica.view();
-        members.silence.look(&view, members.replica.timing.alive_within());
+        members.silence.update(&view, members.replica.timing.alive_within());
     }
 }
 
 impl Silence {
-    fn look(&self, view: &RaftView, lately: Duration) {
+    fn update(&self, view: &RaftView, lately: Duration) {
         let mut since = self.since.lock();
         if !view.leads() {
             since.clear();
@@ -121,7 +121,7 @@ mod tests {
         let view = leading(&[&ids], &members).heard_from(&alive);
         let silence = Silence::default();
         silence.disks.lock().extend(ids.iter().map(|id| (*id, on_disk.contains(id))));
-        silence.look(&view, SILENT_MAX);
+        silence.update(&view, SILENT_MAX);
         assert_eq!(silence.without_dead(&view, SILENT_MAX), None, "not before the time");
         silence.without_dead(&view, Duration::ZERO).map(|left| left.len())
     }

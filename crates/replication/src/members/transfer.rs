@@ -42,7 +42,7 @@ impl Members {
         let reply = self.replica.channels.move_leader(leader, to).await;
         let reply = reply.map_err(|status| {
             let is_late = status.code() == Code::DeadlineExceeded;
-            if is_late { late() } else { MemberError::NoLeader }
+            if is_late { timed_out() } else { MemberError::NoLeader }
         })?;
         match reply.result {
             Some(R::Moved(name)) => Ok(name),
@@ -66,7 +66,7 @@ impl Members {
                 return Err(MemberError::NoLeader);
             }
         }
-        Err(late())
+        Err(timed_out())
     }
 
     /// The voter called `to`, or the best voter that can take over. A stopping voter is never
@@ -119,6 +119,6 @@ impl Members {
     }
 }
 
-fn late() -> MemberError {
+fn timed_out() -> MemberError {
     MemberError::Undecided("leadership was not transferred in time".to_owned())
 }

@@ -82,7 +82,7 @@ pub(super) async fn watch_life(node: Node, formation: Formation, state: watch::S
         fatal = broken => fatal,
         () = removed => {
             reporter.set_serving(false);
-            members.replica.stand_back();
+            members.replica.retire();
             Fatal::Removed
         }
     };

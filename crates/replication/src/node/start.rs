@@ -14,7 +14,7 @@ use crate::apply::applied::AppliedIndex;
 use crate::apply::applier::Applier;
 use crate::duties::compare::compare_copies;
 use crate::duties::failure_detector::replace_dead_leader;
-use crate::duties::tell_uses::tell_uses;
+use crate::duties::report_uses::report_uses;
 use crate::duties::trim_log::{MemoryTrimmer, trim_disk_log};
 use crate::duties::{Duties, settings, tick};
 use crate::env::random;
@@ -22,7 +22,7 @@ use crate::env::world::{Listener, World};
 use crate::members::Members;
 use crate::members::call_back::call_back;
 use crate::members::join::Formation;
-use crate::members::moves::tell_moves;
+use crate::members::new_addresses::announce_addresses;
 use crate::members::silent::watch_silence;
 use crate::node::Node;
 use crate::node::client::{Client, Parts};
@@ -236,7 +236,7 @@ async fn recall_cluster(members: &Members, storage: &Storage, join: &[String]) {
         members.check_past(members.replica.log.past(), join).await;
     }
     if cluster.is_some() {
-        members.wait_for_own_place().await;
+        members.wait_for_own_addresses().await;
     }
 }
 
@@ -268,7 +268,7 @@ fn spawn_duties(tasks: &mut JoinSet<()>, node: &Node, config: &NodeConfig) {
     }
     tasks.spawn(replace_dead_leader(replica()).boxed());
     tasks.spawn(tick::tick(replica(), Arc::clone(writer)).boxed());
-    tasks.spawn(tell_uses(Arc::clone(writer)).boxed());
+    tasks.spawn(report_uses(Arc::clone(writer)).boxed());
     tasks.spawn(settings::keep_settings(Arc::clone(reporter), Arc::clone(writer)).boxed());
     tasks.spawn(report_isolation(Arc::clone(reporter)).boxed());
     tasks.spawn(compare_copies(Arc::clone(reporter)).boxed());
@@ -276,7 +276,7 @@ fn spawn_duties(tasks: &mut JoinSet<()>, node: &Node, config: &NodeConfig) {
     tasks.spawn(node.map_keeper().run(node.offload.clone()).boxed());
     tasks.spawn(call_back(Arc::clone(members)).boxed());
     tasks.spawn(watch_silence(Arc::clone(members)).boxed());
-    tasks.spawn(tell_moves(Arc::clone(members), config.join.clone()).boxed());
+    tasks.spawn(announce_addresses(Arc::clone(members), config.join.clone()).boxed());
 }
 
 /// Starts the servers for peers and agents.

@@ -30,7 +30,7 @@ use crate::peer::dial::tls_cause;
 use crate::peer::local_user::LocalUser;
 use crate::peer::refusals::{RefusalKind, Refusals};
 use crate::peer::stream::PeerStream;
-use crate::peer::tls::{PeerTls, keep_fresh, reason};
+use crate::peer::tls::{PeerTls, reason, reload_on_change};
 
 /// The task that listens for peers and runs their handshakes.
 pub(crate) struct PeerAcceptor {
@@ -121,7 +121,7 @@ impl PeerAcceptor {
             _agents: agents_thread,
         };
         acceptor.prepare_for(tls.as_ref())?;
-        acceptor.demand(tls);
+        acceptor.require_tls(tls);
         let [of_nodes, of_agents] =
             [of_nodes, of_agents].map(|streams| ReceiverStream::new(streams).map(Ok));
         Ok((acceptor, Accepted { of_nodes, of_agents, agents_runtime }))
@@ -153,7 +153,7 @@ impl PeerAcceptor {
     async fn open(&mut self, address: SocketAddr, tls: Option<Arc<PeerTls>>) -> io::Result<()> {
         self.prepare_for(tls.as_ref())?;
         self.listen_at(address).await?;
-        self.demand(tls);
+        self.require_tls(tls);
         Ok(())
     }
 
@@ -161,7 +161,7 @@ impl PeerAcceptor {
     /// port.
     async fn listen_at(&mut self, address: SocketAddr) -> io::Result<()> {
         let before = self.address;
-        self.listener = Box::new(Closed);
+        self.listener = Box::new(ClosedListener);
         let opened = TcpListener::bind(address).await;
         let (listener, error) = match (opened, before) {
             (Ok(listener), _) => (listener, None),
@@ -174,12 +174,12 @@ impl PeerAcceptor {
     }
 
     /// Certificates are demanded of callers from now on, if there is `tls`.
-    fn demand(&mut self, tls: Option<Arc<PeerTls>>) {
-        self.fresh = tls.iter().map(|tls| keep_fresh(Arc::clone(tls)).boxed()).collect();
+    fn require_tls(&mut self, tls: Option<Arc<PeerTls>>) {
+        self.fresh = tls.iter().map(|tls| reload_on_change(Arc::clone(tls)).boxed()).collect();
         self.tls = tls;
     }
 
-    /// Starts the thread for TLS handshakes. This step can fail, so it comes before `demand`.
+    /// Starts the thread for TLS handshakes. This step can fail, so it comes before `require_tls`.
     fn prepare_for(&mut self, tls: Option<&Arc<PeerTls>>) -> io::Result<()> {
         if tls.is_some() && self.worker.is_none() {
             self.worker = Some(Worker::start("handshakes", BESIDE_CLIENTS)?);
@@ -199,14 +199,14 @@ impl PeerAcceptor {
         let (tls, refusals) = (self.tls.clone(), Arc::clone(&self.refusals));
         let (ready, agents) = (self.ready.clone(), self.agents.clone());
         let handshake = async move {
-            let shaken = shake_hands(tls.as_deref(), stream, address, permit, &agents.runtime);
+            let shaken = handshake(tls.as_deref(), stream, address, permit, &agents.runtime);
             match timeout(HANDSHAKE_TIMEOUT, shaken).await {
                 // Sending fails only when the node has stopped.
                 Ok(Ok(stream)) if stream.caller().is_agent() => {
                     drop(agents.ready.send(stream).await);
                 }
                 Ok(Ok(stream)) => drop(ready.send(stream).await),
-                Ok(Err(error)) => tell(&refusals, address, &error),
+                Ok(Err(error)) => log_failure(&refusals, address, &error),
                 Err(_) => {
                     let why = format_args!(
                         "connection from {address} closed: no handshake in {HANDSHAKE_TIMEOUT:?}"
@@ -241,9 +241,9 @@ impl PeerAcceptor {
 }
 
 /// A listener that accepts no connection, while the address changes.
-struct Closed;
+struct ClosedListener;
 
-impl Listen for Closed {
+impl Listen for ClosedListener {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<(Wire, SocketAddr)>> {
         Box::pin(std::future::pending())
     }
@@ -259,7 +259,7 @@ impl Listen for TcpListener {
     }
 }
 
-async fn shake_hands(
+async fn handshake(
     tls: Option<&PeerTls>,
     stream: Wire,
     address: SocketAddr,
@@ -280,7 +280,7 @@ async fn shake_hands(
             PeerStream::tls(stream, Some(permit))
         }
     };
-    stream.look().await?;
+    stream.peek().await?;
     Ok(if is_agent { stream.of_agent(address.ip()) } else { stream })
 }
 
@@ -290,18 +290,18 @@ fn check_user(caller: SocketAddr, node: SocketAddr) -> io::Result<()> {
     match LocalUser::at(caller, node) {
         LocalUser::Own | LocalUser::Elsewhere | LocalUser::Unknown => Ok(()),
         LocalUser::Gone => Err(io::ErrorKind::NotConnected.into()),
-        LocalUser::Stranger => Err(io::Error::new(io::ErrorKind::PermissionDenied, Stranger)),
+        LocalUser::OtherUser => Err(io::Error::new(io::ErrorKind::PermissionDenied, OtherUser)),
     }
 }
 
 /// A process of another user has called.
 #[derive(Debug, thiserror::Error)]
 #[error("the caller is another user of this machine: use the user of this node, or --peer-ca")]
-struct Stranger;
+struct OtherUser;
 
 /// Logs a refused handshake. A caller that hangs up silently only probed the port, and is not
 /// logged.
-fn tell(refusals: &Refusals, address: SocketAddr, error: &io::Error) {
+fn log_failure(refusals: &Refusals, address: SocketAddr, error: &io::Error) {
     if let Some(error) = tls_cause(error) {
         let why = reason(error);
         refusals

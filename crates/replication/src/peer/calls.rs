@@ -22,7 +22,7 @@ impl Channels {
         address: &str,
         name: Option<&str>,
     ) -> Result<pb::HelloReply, Status> {
-        self.hello_within(self.timing.question(), address, name, None).await
+        self.hello_within(self.timing.call(), address, name, None).await
     }
 
     /// As [`Channels::hello`], with the timeout `limit`. A replica that has just started sends its
@@ -62,7 +62,7 @@ impl Channels {
         let channel = self.channel(address, Traffic::Forward)?;
         let (id, member) = (self.identity.id, Some(member.into()));
         let request = pb::JoinRequest { id, member, state_version: STATE_VERSION.into() };
-        self.within(self.timing.errand(), pb::JOIN.ask(channel, greeting(request))).await
+        self.within(self.timing.relayed_call(), pb::JOIN.ask(channel, greeting(request))).await
     }
 
     /// Asks `member` to form a new cluster together.
@@ -72,14 +72,14 @@ impl Channels {
         request: pb::FormRequest,
     ) -> Result<pb::FormReply, Status> {
         let channel = self.channel_to(member, Traffic::Forward)?;
-        self.within(self.timing.question(), pb::FORM.ask(channel, greeting(request))).await
+        self.within(self.timing.call(), pb::FORM.ask(channel, greeting(request))).await
     }
 
     /// Asks a member of this cluster for its status.
     pub(crate) async fn status(&self, of: &Peer) -> Result<pb::StatusReply, Status> {
         let channel = self.channel_to(&of.member, Traffic::Forward)?;
         let request = self.identity.envelope(of.id).wrap(pb::StatusRequest::default());
-        self.within(self.timing.question(), pb::STATUS.ask(channel, request)).await
+        self.within(self.timing.call(), pb::STATUS.ask(channel, request)).await
     }
 
     /// Asks the node at `address` for its status, without being in its cluster: for agents. The node
@@ -93,7 +93,7 @@ impl Channels {
         let channel = self.open(address, name, Traffic::Forward)?;
         let expected_holder = holder.unwrap_or_default();
         let request = greeting(pb::StatusRequest { expected_holder, wants_cluster: false });
-        let reply = self.within(self.timing.question(), pb::STATUS.ask(channel, request)).await;
+        let reply = self.within(self.timing.call(), pb::STATUS.ask(channel, request)).await;
         self.forget_silent(address, name, reply)
     }
 
@@ -102,9 +102,9 @@ impl Channels {
     pub(crate) async fn cluster_status(&self, member: &Member) -> Result<String, Status> {
         let channel = self.channel_to(member, Traffic::Forward)?;
         let request = greeting(pb::StatusRequest { wants_cluster: true, expected_holder: 0 });
-        // The node asks the other members, and waits one `question` timeout for members that are
+        // The node asks the other members, and waits one `call` timeout for members that are
         // down.
-        let limit = 2 * self.timing.question();
+        let limit = 2 * self.timing.call();
         Ok(self.within(limit, pb::STATUS.ask(channel, request)).await?.cluster)
     }
 
@@ -116,10 +116,7 @@ impl Channels {
     ) -> Result<Messages<pb::ReadReply>, Status> {
         let connection = self.own_connection_to(&replica.member, Traffic::Forward)?;
         let request = self.identity.envelope(replica.id).wrap(requests);
-        Ok(self
-            .within(self.timing.question(), pb::READ.open(connection, request))
-            .await?
-            .into_inner())
+        Ok(self.within(self.timing.call(), pb::READ.open(connection, request)).await?.into_inner())
     }
 
     /// Asks the leader to hand leadership over to the voter called `to`; empty: to the best one.
@@ -154,8 +151,7 @@ impl Channels {
     ) -> Result<(Messages<pb::ForwardReply>, Option<UnixMillis>), Status> {
         let connection = self.own_connection_to(&leader.member, Traffic::Forward)?;
         let request = self.identity.envelope(leader.id).wrap(requests);
-        let reply =
-            self.within(self.timing.question(), pb::FORWARD.open(connection, request)).await?;
+        let reply = self.within(self.timing.call(), pb::FORWARD.open(connection, request)).await?;
         let clock = read_clock(reply.metadata());
         Ok((reply.into_inner(), clock))
     }

@@ -41,7 +41,7 @@ impl Dial {
         };
         let nobody = ServerName::IpAddress(std::net::Ipv4Addr::UNSPECIFIED.into());
         let connected = TlsConnector::from(tls.client()).connect(nobody, stream).await;
-        let stream = connected.inspect_err(|error| self.tell(error))?;
+        let stream = connected.inspect_err(|error| self.log_failure(error))?;
         let stream = PeerStream::tls(stream, None);
         if let (Some(wanted), Caller::Certified(found)) = (&self.name, stream.caller())
             && found != *wanted
@@ -57,7 +57,7 @@ impl Dial {
     }
 
     /// Logs TLS errors, but not a peer that merely disconnects during the handshake.
-    fn tell(&self, error: &io::Error) {
+    fn log_failure(&self, error: &io::Error) {
         if let Some(error) = tls_cause(error) {
             let why = reason(error);
             let address = &self.address;

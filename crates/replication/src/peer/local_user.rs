@@ -21,7 +21,7 @@ pub enum LocalUser {
     /// Root, or the user that runs this process.
     Own,
     /// Another user of this machine.
-    Stranger,
+    OtherUser,
     /// A process of this machine that has hung up.
     Gone,
     /// A caller on another machine.
@@ -41,9 +41,9 @@ impl LocalUser {
         let own = rustix::process::geteuid().as_raw();
         match user_of(caller, node) {
             Ok(Some(user)) if user == 0 || user == own => Self::Own,
-            Ok(Some(_)) => Self::Stranger,
+            Ok(Some(_)) => Self::OtherUser,
             // This process's end of a connection is open for as long as the other one.
-            Ok(None) if matches!(user_of(node, caller), Ok(None)) && is_told() => Self::Gone,
+            Ok(None) if matches!(user_of(node, caller), Ok(None)) && is_supported() => Self::Gone,
             Ok(None) | Err(_) => Self::Unknown,
         }
     }
@@ -105,7 +105,7 @@ fn canonical(address: SocketAddr) -> SocketAddr {
 }
 
 /// Whether this system reports the users of sockets. Probed once, with a loopback connection.
-fn is_told() -> bool {
+fn is_supported() -> bool {
     static IS_TOLD: OnceLock<bool> = OnceLock::new();
     let try_out = || {
         let listener = TcpListener::bind(("127.0.0.1", 0))?;

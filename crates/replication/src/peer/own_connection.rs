@@ -85,7 +85,7 @@ impl OwnConnection {
         let mut incoming = Incoming::new(stream);
         match incoming.metadata().await {
             Ok(metadata) => Ok(Some((metadata, incoming))),
-            Err(error) if is_of_http2(&error) => Ok(None),
+            Err(error) if suggests_http2_only(&error) => Ok(None),
             Err(error) => Err(error),
         }
     }
@@ -93,7 +93,7 @@ impl OwnConnection {
 
 /// Whether `error` suggests a server that speaks only HTTP/2. Such a server hangs up, sometimes
 /// after a last frame.
-fn is_of_http2(error: &io::Error) -> bool {
+fn suggests_http2_only(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionReset, InvalidData, UnexpectedEof};
     matches!(error.kind(), ConnectionReset | InvalidData | UnexpectedEof)
 }
@@ -206,15 +206,15 @@ impl http_body::Body for Replies {
     ) -> Poll<Option<Result<Frame<Bytes>, io::Error>>> {
         self.poll_send(context)?;
         loop {
-            let Poll::Ready(part) = self.incoming.poll_part(context)? else {
+            let Poll::Ready(part) = self.incoming.poll_chunk(context)? else {
                 self.poll_alive(context)?;
                 return Poll::Pending;
             };
             self.heard = Instant::now();
             match part {
-                Some(Part::Messages(bytes)) => return Poll::Ready(Some(Ok(Frame::data(bytes)))),
-                Some(Part::Metadata(sign)) if sign.is_empty() => {}
-                Some(Part::Metadata(trailers)) => {
+                Some(Chunk::Messages(bytes)) => return Poll::Ready(Some(Ok(Frame::data(bytes)))),
+                Some(Chunk::Metadata(sign)) if sign.is_empty() => {}
+                Some(Chunk::Metadata(trailers)) => {
                     return Poll::Ready(Some(Ok(Frame::trailers(trailers))));
                 }
                 None => return Poll::Ready(None),
@@ -276,7 +276,7 @@ struct Incoming<R> {
     message_left: usize,
 }
 
-enum Part {
+enum Chunk {
     /// Messages with their prefixes, the last one perhaps in part.
     Messages(Bytes),
     /// Metadata; it is empty in a sign of life.
@@ -290,15 +290,15 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
 
     /// The metadata that must come first.
     async fn metadata(&mut self) -> io::Result<HeaderMap> {
-        match poll_fn(|context| self.poll_part(context)).await? {
-            Some(Part::Metadata(metadata)) => Ok(metadata),
-            Some(Part::Messages(_)) => Err(io::ErrorKind::InvalidData.into()),
+        match poll_fn(|context| self.poll_chunk(context)).await? {
+            Some(Chunk::Metadata(metadata)) => Ok(metadata),
+            Some(Chunk::Messages(_)) => Err(io::ErrorKind::InvalidData.into()),
             None => Err(io::ErrorKind::UnexpectedEof.into()),
         }
     }
 
     /// The next part; none at the end.
-    fn poll_part(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Option<Part>>> {
+    fn poll_chunk(&mut self, context: &mut Context<'_>) -> Poll<io::Result<Option<Chunk>>> {
         loop {
             if let Some(part) = self.take()? {
                 return Poll::Ready(Ok(Some(part)));
@@ -316,7 +316,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
     }
 
     /// Takes the buffered message bytes, or else a complete block of metadata.
-    fn take(&mut self) -> io::Result<Option<Part>> {
+    fn take(&mut self) -> io::Result<Option<Chunk>> {
         let mut end = self.message_left.min(self.buffer.len());
         self.message_left -= end;
         while self.message_left == 0
@@ -328,7 +328,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
             end += here;
         }
         if 0 < end {
-            return Ok(Some(Part::Messages(self.buffer.split_to(end).freeze())));
+            return Ok(Some(Chunk::Messages(self.buffer.split_to(end).freeze())));
         }
         let Some((_, len)) = prefix(&self.buffer) else { return Ok(None) };
         if METADATA_LEN_MAX < len {
@@ -339,7 +339,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
         }
         self.buffer.advance(PREFIX_LEN);
         let metadata = read_metadata(&self.buffer.split_to(len))?;
-        Ok(Some(Part::Metadata(metadata)))
+        Ok(Some(Chunk::Metadata(metadata)))
     }
 }
 
@@ -351,10 +351,10 @@ impl<R: AsyncRead + Unpin> http_body::Body for Incoming<R> {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, io::Error>>> {
-        match ready!(self.poll_part(context))? {
-            Some(Part::Messages(bytes)) => Poll::Ready(Some(Ok(Frame::data(bytes)))),
+        match ready!(self.poll_chunk(context))? {
+            Some(Chunk::Messages(bytes)) => Poll::Ready(Some(Ok(Frame::data(bytes)))),
             // A caller sends metadata only at the start of its call.
-            Some(Part::Metadata(_)) => Poll::Ready(Some(Err(io::ErrorKind::InvalidData.into()))),
+            Some(Chunk::Metadata(_)) => Poll::Ready(Some(Err(io::ErrorKind::InvalidData.into()))),
             None => Poll::Ready(None),
         }
     }
@@ -425,10 +425,10 @@ mod tests {
         let (first, second) = bytes.split_at(cut);
         let mut incoming = Incoming::new(AsyncReadExt::chain(first, second));
         let (mut headers, mut messages) = (Vec::new(), Vec::new());
-        while let Some(part) = poll_fn(|context| incoming.poll_part(context)).await? {
+        while let Some(part) = poll_fn(|context| incoming.poll_chunk(context)).await? {
             match part {
-                Part::Messages(bytes) => messages.extend(bytes),
-                Part::Metadata(metadata) => headers.push(metadata),
+                Chunk::Messages(bytes) => messages.extend(bytes),
+                Chunk::Metadata(metadata) => headers.push(metadata),
             }
         }
         Ok((headers, messages))

@@ -30,11 +30,11 @@ pub(crate) enum RefusalKind {
 /// Logs at most one line for each kind of refusal every few seconds.
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
-    told: Mutex<[Told; KINDS]>,
+    told: Mutex<[LastLogged; KINDS]>,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-struct Told {
+struct LastLogged {
     last: Option<Instant>,
     /// The number of refusals suppressed since `last`.
     unsaid: u64,

@@ -88,7 +88,7 @@ impl PeerStream {
     }
 
     /// Peeks at the first byte without consuming it.
-    pub(crate) async fn look(&mut self) -> io::Result<()> {
+    pub(crate) async fn peek(&mut self) -> io::Result<()> {
         self.first = Some(self.read_u8().await?);
         Ok(())
     }

@@ -33,7 +33,7 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 pub(crate) use certificate::{agent_name, node_name, reason};
 pub use certificate::{agent_uri, node_uri};
 pub use files::{BadFile, PeerTlsFiles, TlsError, TlsFile};
-pub(crate) use reload::keep_fresh;
+pub(crate) use reload::reload_on_change;
 
 use files::FileBytes;
 use verifier::NodeVerifier;

@@ -60,10 +60,10 @@ fn of_connection(error: &io::Error) -> String {
 /// Tracks whether this node reaches the leader. If not, clients get errors, because writes and read
 /// barriers go to the leader.
 #[derive(Debug, Default)]
-pub(crate) struct LeaderLink(Mutex<Option<Break>>);
+pub(crate) struct LeaderLink(Mutex<Option<Outage>>);
 
 #[derive(Debug)]
-struct Break {
+struct Outage {
     since: Instant,
     /// The reason that was logged; empty while an election may explain the failure.
     told: String,
@@ -74,7 +74,7 @@ impl LeaderLink {
     pub(crate) fn fail(&self, leader: &Member, status: &Status) {
         let mut link = self.0.lock();
         let broken =
-            link.get_or_insert_with(|| Break { since: Instant::now(), told: String::new() });
+            link.get_or_insert_with(|| Outage { since: Instant::now(), told: String::new() });
         if broken.since.elapsed() < ELECTION_MAX {
             return;
         }

@@ -65,11 +65,11 @@ impl Network {
             .entries
             .iter()
             .any(|entry| matches!(entry.payload, EntryPayload::Membership(_)));
-        let removed = if changes_members { self.signals.removals.tell() } else { Vec::new() };
+        let removed = if changes_members { self.signals.removals.all() } else { Vec::new() };
         let next = self.signals.quiet.interval().unwrap_or(self.channels.timing.heartbeat);
         pb::AppendRequest {
             removed,
-            clock: self.clock.say().0,
+            clock: self.clock.for_peers().0,
             closed: self.signals.disk_space.is_closed(),
             common: self.signals.common(),
             durable: self.log.durable(),
@@ -257,7 +257,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         if !Canary::VoteNotWaitedFor.is_planted() {
             extend_limit(self.network.channels.timing.vote());
         }
-        let request = convert::vote_request_to(&request, self.network.clock.say());
+        let request = convert::vote_request_to(&request, self.network.clock.for_peers());
         let request = self.envelope().wrap(request);
         let channel = self.channel(Traffic::Urgent)?;
         let reply = pb::VOTE.ask(channel, request).await.map_err(refused)?;
@@ -270,8 +270,9 @@ impl RaftNetworkV2<TypeConfig> for Link {
         request: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        let request =
-            self.envelope().wrap(convert::vote_request_to(&request, self.network.clock.say()));
+        let request = self
+            .envelope()
+            .wrap(convert::vote_request_to(&request, self.network.clock.for_peers()));
         let channel = self.channel(Traffic::Urgent)?;
         let reply = pb::PRE_VOTE.ask(channel, request).await.map_err(refused)?;
         convert::vote_reply_from(reply).map_err(invalid)
@@ -308,7 +309,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         // The successor answers when its log is durable.
         extend_limit(self.network.channels.timing.late());
-        let request = convert::transfer_to(&request, self.network.clock.say());
+        let request = convert::transfer_to(&request, self.network.clock.for_peers());
         let request = self.envelope().wrap(request);
         let channel = self.channel(Traffic::Urgent)?;
         let reply = pb::TRANSFER_LEADER.ask(channel, request).await.map_err(refused)?;

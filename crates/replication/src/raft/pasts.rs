@@ -16,11 +16,11 @@ use crate::peer::member::ReplicaId;
 /// The known log end of each replica: written by leaders and followers, read when a replica
 /// restarts.
 #[derive(Debug, Default)]
-pub(crate) struct Pasts(Mutex<BTreeMap<ReplicaId, Known>>);
+pub(crate) struct Pasts(Mutex<BTreeMap<ReplicaId, LogExtent>>);
 
 /// The index up to which a replica had its log in `term`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Known {
+struct LogExtent {
     term: u64,
     index: u64,
 }
@@ -29,7 +29,7 @@ impl Pasts {
     /// Notes that replica `id` has its log up to `index` in `term`.
     pub(crate) fn note(&self, id: ReplicaId, term: u64, index: u64) {
         let mut pasts = self.0.lock();
-        let known = Known { term, index };
+        let known = LogExtent { term, index };
         pasts.entry(id).and_modify(|before| *before = known.max(*before)).or_insert(known);
         if KNOWN_MAX < pasts.len()
             && let Some((oldest, _)) = pasts.iter().min_by_key(|(_, known)| **known)
@@ -43,7 +43,7 @@ impl Pasts {
     /// could have truncated its log.
     pub(crate) fn had_more(&self, id: ReplicaId, past: &pb::Past) -> bool {
         let known = self.0.lock().get(&id).copied();
-        known.is_some_and(|Known { term, index }| (past.voted, past.last_index) < (term, index))
+        known.is_some_and(|LogExtent { term, index }| (past.voted, past.last_index) < (term, index))
     }
 }
 

@@ -25,7 +25,7 @@ pub(crate) struct Patience {
 
 /// A leader's message.
 #[derive(Debug, Clone, Copy)]
-struct Heard {
+struct LeaderMessage {
     leader: LeaderId,
     at: Instant,
     /// The time after which the next message was due.
@@ -35,7 +35,7 @@ struct Heard {
 #[derive(Debug)]
 struct Delays {
     /// The last message.
-    heard: Option<Heard>,
+    heard: Option<LeaderMessage>,
     since: Instant,
     /// The longest delay of the period that began at `since`.
     longest: Duration,
@@ -55,7 +55,7 @@ impl Patience {
     /// not announce it.
     pub(crate) fn hear(&self, leader: LeaderId, next: Duration) {
         let next = if next.is_zero() { self.heartbeat } else { next.min(self.most) };
-        let heard = Heard { leader, at: Instant::now(), next };
+        let heard = LeaderMessage { leader, at: Instant::now(), next };
         let before = self.delays.lock().heard.replace(heard);
         if let Some(before) = before.filter(|before| before.leader == leader) {
             self.delay(heard.at.saturating_duration_since(before.at).saturating_sub(before.next));

@@ -42,7 +42,7 @@ impl Removals {
     }
 
     /// All known removals, for a follower.
-    pub(crate) fn tell(&self) -> Vec<pb::Removed> {
+    pub(crate) fn all(&self) -> Vec<pb::Removed> {
         let known = self.0.lock();
         let removed = known.iter();
         removed.map(|&(id, why)| pb::Removed { id, silent: why == Removal::Silent }).collect()
@@ -65,7 +65,7 @@ mod tests {
         let (leader, follower) = (Removals::default(), Removals::default());
         leader.note([1, 2], Removal::Silent);
         leader.note([2], Removal::Wanted);
-        follower.learn(leader.tell());
+        follower.learn(leader.all());
         assert_eq!(follower.reason(1), Some(Removal::Silent));
         assert_eq!(follower.reason(2), Some(Removal::Wanted));
         assert_eq!(follower.reason(3), None);
@@ -76,6 +76,6 @@ mod tests {
         let removals = Removals::default();
         removals.note(0..=KEPT as u64, Removal::Wanted);
         assert_eq!(removals.reason(0), None);
-        assert_eq!(removals.tell().len(), KEPT);
+        assert_eq!(removals.all().len(), KEPT);
     }
 }

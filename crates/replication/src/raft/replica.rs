@@ -71,7 +71,7 @@ impl Replica {
     ) -> Result<(Self, watch::Sender<Leader>), StartError> {
         let Network { channels, signals, clock, log, .. } = network.clone();
         let (id, timing) = (channels.identity.id, channels.timing);
-        let (applied, reader) = state_machine.shown();
+        let (applied, reader) = state_machine.read_handles();
         let options = options(&timing)?;
         let raft = Raft::new(id, options, network, log.clone(), state_machine).await;
         let raft = raft.map_err(|error| storage.error(&error))?;
@@ -149,7 +149,7 @@ impl Replica {
 
     /// Sets whether raft's own timer may make this replica stand for election.
     pub(crate) fn allow_elections(&self, allowed: bool) {
-        let is_free = !self.signals.stands_back() && !self.log.is_electing();
+        let is_free = !self.signals.is_retiring() && !self.log.is_electing();
         self.raft.runtime_config().elect(allowed && is_free);
     }
 
@@ -161,8 +161,8 @@ impl Replica {
     }
 
     /// Stands for no election any more and takes no leadership, because this node is about to end.
-    pub(crate) fn stand_back(&self) {
-        self.signals.stand_back();
+    pub(crate) fn retire(&self) {
+        self.signals.retire();
         self.raft.runtime_config().elect(false);
     }
 

@@ -29,7 +29,7 @@ impl AsyncRuntime for Runtime {
     type Sleep = <TokioRuntime as AsyncRuntime>::Sleep;
     type Instant = <TokioRuntime as AsyncRuntime>::Instant;
     type TimeoutError = TimedOut;
-    type Timeout<R, T: Future<Output = R> + openraft::OptionalSend> = Limited<T>;
+    type Timeout<R, T: Future<Output = R> + openraft::OptionalSend> = ExtendableTimeout<T>;
     type ThreadLocalRng = StdRng;
     type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
     type Watch = <TokioRuntime as AsyncRuntime>::Watch;
@@ -59,7 +59,7 @@ impl AsyncRuntime for Runtime {
         future: F,
     ) -> Self::Timeout<R, F> {
         let limit = Box::pin(tokio::time::sleep(duration));
-        Limited { future: Box::pin(future), began: Instant::now(), limit }
+        ExtendableTimeout { future: Box::pin(future), began: Instant::now(), limit }
     }
 
     fn timeout_at<R, F: Future<Output = R> + openraft::OptionalSend>(
@@ -93,13 +93,13 @@ impl AsyncRuntime for Runtime {
 ///
 /// openraft waits for a vote as long as the shortest election timeout lasts. A disk may need longer
 /// than that to make a vote durable, and the cluster would have no leader until it is faster again.
-pub(crate) struct Limited<F> {
+pub(crate) struct ExtendableTimeout<F> {
     future: Pin<Box<F>>,
     began: Instant,
     limit: Pin<Box<Sleep>>,
 }
 
-impl<F: Future> Future for Limited<F> {
+impl<F: Future> Future for ExtendableTimeout<F> {
     type Output = Result<F::Output, TimedOut>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {

@@ -46,7 +46,7 @@ impl RaftService {
     /// cluster time, or 0.
     fn is_late(&self, sent_at: u64) -> bool {
         let limit = u64::try_from(self.replica.timing.late().as_millis()).unwrap_or(u64::MAX);
-        sent_at != 0 && sent_at.saturating_add(limit) < self.replica.clock.say().0
+        sent_at != 0 && sent_at.saturating_add(limit) < self.replica.clock.for_peers().0
     }
 }
 
@@ -98,7 +98,7 @@ impl RaftService {
             requests: request.into_inner(),
             late_since: None,
         };
-        let results = unfold(Answering::Heartbeats(Box::new(incoming)), Answering::next);
+        let results = unfold(AppendResults::Heartbeats(Box::new(incoming)), AppendResults::next);
         let (signals, lease) = (Arc::clone(&self.replica.signals), self.replica.timing.lease);
         let replies = results.map(move |result| match result {
             Ok(result) => {
@@ -150,7 +150,7 @@ impl RaftService {
         let is_late = self.is_late(request.get_ref().clock);
         let request = convert::transfer_from(request.into_inner())?;
         self.votes_of(from).check(request.from_leader())?;
-        if is_late || self.replica.signals.stands_back() {
+        if is_late || self.replica.signals.is_retiring() {
             let why =
                 if is_late { "the request came too late" } else { "the node is shutting down" };
             return Ok(pb::TransferLeaderReply { refused: why.to_owned() });
@@ -186,14 +186,14 @@ impl RaftService {
 }
 
 /// The results of one stream, which carries either heartbeats alone or ordinary appends.
-enum Answering {
+enum AppendResults {
     Heartbeats(Box<Incoming>),
     Appends(BoxStream<'static, AppendResult>),
 }
 
 type AppendResult = Result<StreamAppendResult<TypeConfig>, RaftFatal<TypeConfig>>;
 
-impl Answering {
+impl AppendResults {
     /// Returns the next result, and the rest of the stream.
     async fn next(self) -> Option<(AppendResult, Self)> {
         let mut appends = match self {

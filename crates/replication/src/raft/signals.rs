@@ -37,7 +37,7 @@ pub(crate) struct Signals {
     /// leader.
     gap_ms: AtomicU64,
     /// Whether this node is shutting down: it neither stands for election nor takes leadership.
-    stands_back: AtomicBool,
+    is_retiring: AtomicBool,
     /// Whether this leader sends no heartbeats for now.
     silent: AtomicBool,
     /// Notified at each heartbeat of a leader.
@@ -61,7 +61,7 @@ impl Signals {
             removals: Removals::default(),
             common: AtomicU64::new(0),
             gap_ms: AtomicU64::new(0),
-            stands_back: AtomicBool::new(false),
+            is_retiring: AtomicBool::new(false),
             silent: AtomicBool::new(false),
             heartbeat_heard: Notify::new(),
             looked: Notify::new(),
@@ -127,12 +127,12 @@ impl Signals {
     }
 
     /// Notes that this node is shutting down.
-    pub(super) fn stand_back(&self) {
-        self.stands_back.store(true, Ordering::Release);
+    pub(super) fn retire(&self) {
+        self.is_retiring.store(true, Ordering::Release);
     }
 
     /// Whether this node is shutting down.
-    pub(crate) fn stands_back(&self) -> bool {
-        self.stands_back.load(Ordering::Acquire)
+    pub(crate) fn is_retiring(&self) -> bool {
+        self.is_retiring.load(Ordering::Acquire)
     }
 }

@@ -14,7 +14,7 @@ use crate::apply::applied::AppliedIndex;
 use crate::apply::applier::Applier;
 use crate::env::world::Offload;
 use crate::peer::member::{Member, ReplicaId};
-use crate::raft::storage::snapshot_file::{Pace, SnapshotStore};
+use crate::raft::storage::snapshot_file::{SnapshotStore, WriteSpeed};
 use crate::raft::types::{
     BatchEntry, Entry, EntryResult, LeaderId, LogId, Membership, Snapshot, SnapshotData,
     SnapshotMeta, StoredMembership, TypeConfig, log_index,
@@ -41,8 +41,8 @@ impl StateMachine {
     }
 
     /// The handles for readers: the applied index, and the items.
-    pub(super) fn shown(&self) -> (Arc<AppliedIndex>, engine::Reader) {
-        self.applier.shown()
+    pub(super) fn read_handles(&self) -> (Arc<AppliedIndex>, engine::Reader) {
+        self.applier.read_handles()
     }
 
     /// Replaces the state by a snapshot, at the start or when the leader has sent a newer state.
@@ -73,7 +73,7 @@ impl StateMachine {
         self.last_applied = Some(last);
         self.membership = StoredMembership::new(Some(last), membership);
         if let Some(store) = &self.snapshots {
-            store.save(&self.meta(), self.applier.freeze(), Pace::Full)?;
+            store.save(&self.meta(), self.applier.freeze(), WriteSpeed::Full)?;
         }
         self.applier.publish();
         Ok(())
@@ -131,7 +131,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             if let Some(responder) = responder {
                 responder.send(answer);
             }
-            self.applier.give_way().await;
+            self.applier.yield_if_due().await;
         }
         Ok(())
     }
@@ -148,7 +148,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     ) -> Result<(), io::Error> {
         self.install(meta, restore(snapshot)?);
         if let Some(store) = &self.snapshots {
-            save(Arc::clone(store), self.snapshot(), Pace::Full, &self.offload).await?;
+            save(Arc::clone(store), self.snapshot(), WriteSpeed::Full, &self.offload).await?;
         }
         Ok(())
     }
@@ -177,7 +177,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             None => Ok(view),
             Some(store) => {
                 let meta = view.meta.clone();
-                save(store, view, Pace::Beside, &self.offload).await?;
+                save(store, view, WriteSpeed::Beside, &self.offload).await?;
                 Ok(Snapshot { meta, snapshot: SnapshotData::Saved })
             }
         }
@@ -192,7 +192,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
 async fn save(
     store: Arc<SnapshotStore>,
     view: Snapshot,
-    pace: Pace,
+    pace: WriteSpeed,
     offload: &Offload,
 ) -> Result<(), io::Error> {
     let SnapshotData::Frozen(mut frozen) = view.snapshot else { return Ok(()) };

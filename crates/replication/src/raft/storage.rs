@@ -17,7 +17,7 @@ use crate::peer::member::ReplicaId;
 use crate::raft::error::StartError;
 use crate::raft::storage::data_dir::{DataDir, DataDirError, OpenDir};
 use crate::raft::storage::log::ReplicaLog;
-use crate::raft::storage::snapshot_file::{Found, SnapshotStore};
+use crate::raft::storage::snapshot_file::{LoadedSnapshot, SnapshotStore};
 use crate::raft::types::log_index;
 
 /// One replica's log, vote and snapshots.
@@ -53,7 +53,7 @@ impl Storage {
         fresh: ReplicaId,
         renew: bool,
         lease: Duration,
-    ) -> Result<(Self, Option<Found>), StartError> {
+    ) -> Result<(Self, Option<LoadedSnapshot>), StartError> {
         let Some(config) = config else { return Ok((Self::default(), None)) };
         let mut dir = OpenDir::open(config, &world.files, name, fresh, renew, lease)?;
         let path = dir.replica_path();

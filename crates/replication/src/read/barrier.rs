@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use crate::apply::applied::{AppliedIndex, ReadCell, Waiter};
 use crate::env::alarm::ring;
 use crate::env::pace::Pace;
-use crate::env::rounds::Shares;
+use crate::env::rounds::ThreadCells;
 use crate::env::shared_result::Cell;
 use crate::forward::message::{Proof, Reply, Request};
 use crate::forward::stream::{Forward, Stream};
@@ -37,16 +37,16 @@ pub(crate) struct Barrier {
 
 #[derive(Debug, Default)]
 struct Readers {
-    open: Option<Gathering>,
+    open: Option<ReadGroup>,
     pace: Pace<Result<UnixMillis, Unavailable>>,
 }
 
 #[derive(Debug)]
-struct Gathering {
+struct ReadGroup {
     cell: Arc<ReadCell>,
     born: Instant,
     count: usize,
-    threads: Shares<Result<UnixMillis, Unavailable>>,
+    threads: ThreadCells<Result<UnixMillis, Unavailable>>,
 }
 
 impl Barrier {
@@ -71,7 +71,8 @@ impl Barrier {
             None => {
                 let (cell, born) = (Cell::new(), Instant::now());
                 let all = Arc::clone(&cell);
-                readers.open = Some(Gathering { cell, born, count: 1, threads: Shares::default() });
+                readers.open =
+                    Some(ReadGroup { cell, born, count: 1, threads: ThreadCells::default() });
                 (all, true)
             }
         };
@@ -93,7 +94,7 @@ impl Barrier {
     /// # Errors
     ///
     /// The time until which the barrier is held; `None` if no reader waits.
-    fn take(&self, under_way: usize) -> Result<Gathering, Option<Instant>> {
+    fn take(&self, under_way: usize) -> Result<ReadGroup, Option<Instant>> {
         let mut readers = self.readers.lock();
         if readers.open.is_some() {
             readers.pace.check(under_way, false).map_err(Some)?;
@@ -112,14 +113,14 @@ pub(crate) struct BarrierKeeper {
     /// The stream, and the leader at its other end.
     stream: Option<(Leader, Stream)>,
     /// Barriers without an answer, oldest in front.
-    asked: VecDeque<Asked>,
+    asked: VecDeque<SentBarrier>,
     number: u64,
 }
 
-struct Asked {
+struct SentBarrier {
     number: u64,
     sent_at: Instant,
-    gathering: Gathering,
+    gathering: ReadGroup,
 }
 
 impl BarrierKeeper {
@@ -157,7 +158,7 @@ impl BarrierKeeper {
                 Err(until) => return until,
             };
             self.number += 1;
-            let asked = Asked { number: self.number, sent_at: Instant::now(), gathering };
+            let asked = SentBarrier { number: self.number, sent_at: Instant::now(), gathering };
             self.asked.push_back(asked);
             self.send_from(self.asked.len() - 1);
         }
@@ -227,7 +228,7 @@ impl BarrierKeeper {
         let Some(asked) = position.and_then(|position| self.asked.remove(position)) else {
             return true;
         };
-        let Gathering { cell, born, count, .. } = asked.gathering;
+        let ReadGroup { cell, born, count, .. } = asked.gathering;
         self.barrier.readers.lock().pace.answered(asked.sent_at.elapsed(), count);
         if Canary::ServeBeforeReplay.is_planted() {
             cell.complete(Ok(proof.at));

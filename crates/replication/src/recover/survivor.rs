@@ -29,12 +29,12 @@ pub struct Survivor {
     pub others: Vec<String>,
     /// The other members that still run. Items that only they hold are lost with the new cluster.
     #[serde(default)]
-    pub living: Vec<Living>,
+    pub living: Vec<LiveNode>,
 }
 
 /// Another node of the old cluster that is not dead.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Living {
+pub struct LiveNode {
     /// Name of the node.
     pub name: String,
     /// Items held; `None` if the node is unreachable.
@@ -43,14 +43,14 @@ pub struct Living {
     pub applied: Option<u64>,
 }
 
-impl From<&MemberStatus> for Living {
+impl From<&MemberStatus> for LiveNode {
     fn from(member: &MemberStatus) -> Self {
-        let (name, said) = (member.member.name.clone(), member.said());
+        let (name, said) = (member.member.name.clone(), member.reply());
         Self { name, items: said.map(|said| said.items), applied: said.map(|said| said.applied) }
     }
 }
 
-impl fmt::Display for Living {
+impl fmt::Display for LiveNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { name, items, applied } = self;
         match (items, applied) {
@@ -93,7 +93,7 @@ pub(crate) async fn survivor(here: &Reporter) -> Result<Survivor, MemberError> {
         applied: here.members.replica.applied.index(),
         items: here.members.replica.reader.stats().items,
         others: others.map(|other| other.member.name.clone()).collect(),
-        living: living.map(Living::from).collect(),
+        living: living.map(LiveNode::from).collect(),
     })
 }
 
@@ -105,7 +105,7 @@ async fn may_begin(here: &Reporter, discard: &[String]) -> Result<(), MemberErro
     if names.iter().all(|name| discard.iter().any(|other| other == name)) {
         return Ok(());
     }
-    let alive: Vec<_> = living.iter().map(Living::to_string).collect();
+    let alive: Vec<_> = living.iter().map(LiveNode::to_string).collect();
     let (alive, options) = (alive.join("; "), names.join(" --discard "));
     Err(MemberError::Refused(format!(
         "{alive}. Connect the nodes again, or recover from the one that holds most. To give up what \

@@ -17,7 +17,7 @@ use crate::peer::leader::Leader;
 impl MapKeeper {
     pub(crate) async fn resize(&self, request: &Resize) -> Result<ResizePlan, MemberError> {
         let channels = self.dialer().channels();
-        let situation = self.look_around(&channels, request).await?;
+        let situation = self.survey_clusters(&channels, request).await?;
         let Situation { map, clusters, party, own } = &situation;
         let mut planned = situation.plan(request).map_err(Refused)?;
         let shown = situation.describe(&planned);
@@ -46,7 +46,7 @@ impl MapKeeper {
             self.at_author(map, MapCommand::Amend { map: &listed.encode() }).await?;
         }
         if situation.needs_all_nodes(request) {
-            self.tell_all_nodes(&channels, &listed).await?;
+            self.wait_for_map_on_all_nodes(&channels, &listed).await?;
         }
         planned.version = listed.successor().version;
         self.at_author(&listed, MapCommand::Amend { map: &planned.encode() }).await?;
@@ -54,7 +54,7 @@ impl MapKeeper {
         Ok(shown)
     }
 
-    async fn look_around(
+    async fn survey_clusters(
         &self,
         channels: &Channels,
         request: &Resize,
@@ -135,15 +135,19 @@ impl MapKeeper {
 
     /// Waits until every node has `map`. Any node may be the survivor that its cluster is recovered
     /// from, and must know then which other clusters to ask.
-    async fn tell_all_nodes(&self, channels: &Channels, map: &KeyMap) -> Result<(), MemberError> {
+    async fn wait_for_map_on_all_nodes(
+        &self,
+        channels: &Channels,
+        map: &KeyMap,
+    ) -> Result<(), MemberError> {
         let until = Instant::now() + 2 * self.replica().timing.budget;
-        let is_told = |cluster: Survey| {
+        let is_supported = |cluster: Survey| {
             let mut shares = cluster.nodes().map(|node| Share::decode(&node.share));
             cluster.check_whole().is_ok()
                 && shares.all(|share| share.is_some_and(|it| map.version <= it.map.version))
         };
         for holder in &map.holders {
-            while !Survey::of(channels, &holder.peers).await.is_ok_and(is_told) {
+            while !Survey::of(channels, &holder.peers).await.is_ok_and(is_supported) {
                 if until < Instant::now() {
                     return Err(interrupted());
                 }

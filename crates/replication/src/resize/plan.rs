@@ -103,7 +103,7 @@ impl Situation {
         Ok(map)
     }
 
-    /// Whether some node may not know all clusters yet: see `tell_all_nodes`.
+    /// Whether some node may not know all clusters yet: see `wait_for_map_on_all_nodes`.
     pub(super) fn needs_all_nodes(&self, request: &Resize) -> bool {
         request.grows || self.map.version.step == 0
     }

@@ -39,7 +39,7 @@ impl MapKeeper {
             };
             self.clusters(routes).iter().all(|cluster| cluster.share().is_some_and(agrees))
         };
-        let until = Instant::now() + self.replica().timing.question();
+        let until = Instant::now() + self.replica().timing.call();
         let mut map = self.router.learn(until, is_final).await?.1.successor();
         map.version.generation = generation;
         self.has_place_in(&map, share).then_some(())?;

@@ -152,7 +152,7 @@ impl ClusterService {
             only_joins: identity.only_joins,
             had_more,
             on_disk: identity.on_disk,
-            leaves: self.members.replica.signals.stands_back(),
+            leaves: self.members.replica.signals.is_retiring(),
             gave_you_up: removal == Some(Removal::Silent),
             removed_you: removal == Some(Removal::Wanted),
         })
@@ -197,7 +197,7 @@ impl ClusterService {
         if is_member && !(member.cluster == identity.cluster() && is_known()) {
             return elsewhere(String::new());
         }
-        let admitted = match self.members.hear_of_move(request.id, &member).await {
+        let admitted = match self.members.note_new_addresses(request.id, &member).await {
             Ok(()) if self.members.replica.leader.current() == Leader::Me && !is_member => {
                 match self.reporter.too_old(request.state_version) {
                     Some(why) => Err(NotAdmitted::Never(why)),
@@ -278,7 +278,7 @@ impl ClusterService {
         end.requests = end.requests.inspect(move |_| replica.signals.quiet.end()).boxed();
         self.runtime.spawn(self.lead.clone().serve(end));
         let mut reply = Response::new(replies.map(Ok));
-        write_clock(reply.metadata_mut(), self.lead.replica.clock.say());
+        write_clock(reply.metadata_mut(), self.lead.replica.clock.for_peers());
         Ok(reply)
     }
 

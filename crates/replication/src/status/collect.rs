@@ -73,7 +73,7 @@ impl Reporter {
         });
         let mut answers = join_all(answers).await;
         sort_by_name(&mut answers);
-        let said = answers.iter().filter_map(MemberStatus::said);
+        let said = answers.iter().filter_map(MemberStatus::reply);
         let answered: Vec<_> = said.flat_map(|said| said.answered.iter().copied()).collect();
         for answer in &mut answers {
             if let Heard::Unreachable { lives, is_gone: false, .. } = &mut answer.said {
@@ -122,7 +122,7 @@ impl Reporter {
     fn note_absent(&self, members: &[MemberStatus]) {
         let view = self.members.replica.view();
         let leader = members.iter().find(|member| Some(member.id) == view.leader());
-        if let Some(said) = leader.filter(|leader| leader.id != view.id()).and_then(|it| it.said())
+        if let Some(said) = leader.filter(|leader| leader.id != view.id()).and_then(|it| it.reply())
         {
             let absent = said.absent.iter().cloned().map(|member| member_from(Some(member)));
             self.members.absent.follow(absent.filter_map(Result::ok));
@@ -157,12 +157,12 @@ fn sort_by_name(members: &mut [MemberStatus]) {
 }
 
 fn summarize(answers: &[MemberStatus], here: &Members) -> ClusterStatus {
-    let term = answers.iter().filter_map(MemberStatus::said).map(|said| said.term).max();
+    let term = answers.iter().filter_map(MemberStatus::reply).map(|said| said.term).max();
     let term = term.unwrap_or_default();
-    let newest = answers.iter().filter_map(MemberStatus::said).filter(|said| said.term == term);
+    let newest = answers.iter().filter_map(MemberStatus::reply).filter(|said| said.term == term);
     let leader_id = newest.map(|said| said.leader).find(|leader| *leader != 0);
     let leader = answers.iter().find(|answer| Some(answer.id) == leader_id && answer.is_alive());
-    let commit = answers.iter().filter_map(MemberStatus::said).map(|said| said.commit).max();
+    let commit = answers.iter().filter_map(MemberStatus::reply).map(|said| said.commit).max();
 
     let voters = answers.iter().filter(|answer| answer.voter).count();
     let alive = answers.iter().filter(|answer| answer.voter && answer.is_alive()).count();
@@ -174,7 +174,7 @@ fn summarize(answers: &[MemberStatus], here: &Members) -> ClusterStatus {
         term,
         leader: leader.map(|leader| leader.member.name.clone()),
         commit: commit.unwrap_or_default(),
-        gap_ms: leader.and_then(MemberStatus::said).map_or(0, |said| said.gap_ms),
+        gap_ms: leader.and_then(MemberStatus::reply).map_or(0, |said| said.gap_ms),
         replicas: replicas(answers),
     };
     ClusterStatus {
@@ -189,11 +189,13 @@ fn summarize(answers: &[MemberStatus], here: &Members) -> ClusterStatus {
 }
 
 fn node_status(answer: &MemberStatus, leader: Option<ReplicaId>, quorum: bool) -> NodeStatus {
-    let said = answer.said().cloned().unwrap_or_default();
-    let state = match answer.said() {
+    let said = answer.reply().cloned().unwrap_or_default();
+    let state = match answer.reply() {
         Some(_) => said.state,
-        None if answer.lives_unreached() && Some(answer.id) == leader => "leader".to_owned(),
-        None if answer.lives_unreached() => "follower".to_owned(),
+        None if answer.is_alive_but_unreachable() && Some(answer.id) == leader => {
+            "leader".to_owned()
+        }
+        None if answer.is_alive_but_unreachable() => "follower".to_owned(),
         None => "down".to_owned(),
     };
     let pb::ClientFigures { connections, gets, hits, sets } = said.clients.unwrap_or_default();
@@ -218,7 +220,7 @@ fn node_status(answer: &MemberStatus, leader: Option<ReplicaId>, quorum: bool) -
 
 /// Digests at the newest index for which all members have one, so that they can be compared.
 fn replicas(answers: &[MemberStatus]) -> Vec<ReplicaStatus> {
-    let said: Vec<_> = answers.iter().filter_map(|a| Some((&a.member.name, a.said()?))).collect();
+    let said: Vec<_> = answers.iter().filter_map(|a| Some((&a.member.name, a.reply()?))).collect();
     let has = |said: &pb::StatusReply, index| said.digests.iter().any(|at| at.index == index);
     let first = said.first().map(|(_, said)| said.digests.as_slice()).unwrap_or_default();
     let common = first.iter().rev().map(|at| at.index);

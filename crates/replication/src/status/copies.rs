@@ -13,7 +13,7 @@ impl Reporter {
         let view = self.members.replica.view();
         let voters = members.iter().filter(|member| member.voter);
         let count = voters.clone().count();
-        let said = voters.filter_map(|member| Some((member.id, member.said()?)));
+        let said = voters.filter_map(|member| Some((member.id, member.reply()?)));
         differs(&said.collect::<Vec<_>>(), count, view.id(), view.leader())
     }
 }

@@ -36,7 +36,7 @@ impl Heard {
 }
 
 impl MemberStatus {
-    pub(crate) fn said(&self) -> Option<&pb::StatusReply> {
+    pub(crate) fn reply(&self) -> Option<&pb::StatusReply> {
         match &self.said {
             Heard::Status(said) => Some(said),
             Heard::Replaced | Heard::Unreachable { .. } => None,
@@ -44,16 +44,16 @@ impl MemberStatus {
     }
 
     /// Whether the member is alive but unreachable from this node.
-    pub(super) fn lives_unreached(&self) -> bool {
+    pub(super) fn is_alive_but_unreachable(&self) -> bool {
         matches!(self.said, Heard::Unreachable { lives: true, .. })
     }
 
     pub(crate) fn is_alive(&self) -> bool {
-        self.said().is_some() || self.lives_unreached()
+        self.reply().is_some() || self.is_alive_but_unreachable()
     }
 
     /// The options with which the member was started, if it reports them.
     pub(super) fn started_with(&self) -> Option<Settings> {
-        self.said()?.started_with.map(Settings::from)
+        self.reply()?.started_with.map(Settings::from)
     }
 }

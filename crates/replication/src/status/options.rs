@@ -48,7 +48,7 @@ pub(crate) fn differences(now: Settings, members: &[MemberStatus]) -> Vec<String
     let voters = members.iter().filter(|member| member.voter);
     let known = voters.filter_map(|voter| Some((&*voter.member.name, voter.started_with()?)));
     let known: Vec<_> = known.collect();
-    let line = |(option, spell): (&str, Spell)| {
+    let line = |(option, spell): (&str, FormatOption)| {
         let mut nodes = BTreeMap::<_, Vec<_>>::new();
         for (name, settings) in &known {
             nodes.entry(spell(settings)).or_default().push(*name);
@@ -67,9 +67,9 @@ pub(crate) fn differences(now: Settings, members: &[MemberStatus]) -> Vec<String
 }
 
 /// Writes an option as it is typed.
-type Spell = fn(&Settings) -> String;
+type FormatOption = fn(&Settings) -> String;
 
-const OPTIONS: [(&str, Spell); 3] = [
+const OPTIONS: [(&str, FormatOption); 3] = [
     ("-m", |settings| format!("-m {}", settings.memory_limit >> 20)),
     ("-M", |settings| if settings.evict { "no -M" } else { "-M" }.to_owned()),
     ("-I", |settings| format!("-I {}", settings.item_len_max)),

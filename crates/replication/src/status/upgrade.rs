@@ -61,7 +61,7 @@ impl UpgradeStep {
 impl MemberStatus {
     /// The newest state version that the member reads; `None` if it does not respond.
     fn state_version(&self) -> Option<u8> {
-        self.said().map(|said| version_from(said.state_version))
+        self.reply().map(|said| version_from(said.state_version))
     }
 }
 

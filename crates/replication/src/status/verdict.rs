@@ -19,7 +19,7 @@ pub(super) fn verdict(
 
 fn with_quorum(answers: &[MemberStatus], here: &Members, can_lose: usize) -> String {
     let voters = answers.iter().filter(|answer| answer.voter).count();
-    let is_full = |answer: &MemberStatus| answer.said().is_some_and(|said| said.short_of_space);
+    let is_full = |answer: &MemberStatus| answer.reply().is_some_and(|said| said.short_of_space);
     let full = names(answers, is_full);
     let full_voters = answers.iter().filter(|answer| answer.voter && is_full(answer)).count();
     // The leader refuses writes already, or is about to.
@@ -30,10 +30,10 @@ fn with_quorum(answers: &[MemberStatus], here: &Members, can_lose: usize) -> Str
     }
     let tolerance = tolerance(can_lose);
     let down = names(answers, |answer| !answer.is_alive());
-    let idle = names(answers, |answer| answer.said().is_some_and(|said| !said.serving));
-    let unreachable = names(answers, MemberStatus::lives_unreached);
+    let idle = names(answers, |answer| answer.reply().is_some_and(|said| !said.serving));
+    let unreachable = names(answers, MemberStatus::is_alive_but_unreachable);
     if !down.is_empty() {
-        format!("DEGRADED: {down} {} down; {tolerance}", is(&down))
+        format!("DEGRADED: {down} {} down; {tolerance}", is_or_are(&down))
     } else if !full.is_empty() {
         format!("DEGRADED: no space on the disk of {full}")
     } else if !idle.is_empty() {
@@ -54,24 +54,24 @@ fn without_quorum(answers: &[MemberStatus], here: &Members) -> String {
     if !waiting.is_empty() {
         return format!("NO QUORUM: {me} is waiting {waiting}");
     }
-    let down = names(answers, |answer| answer.said().is_none());
+    let down = names(answers, |answer| answer.reply().is_none());
     if down.is_empty() {
         return "NO QUORUM: no leader is elected yet".to_owned();
     }
     let voters = answers.iter().filter(|answer| answer.voter);
     // Only voters count, because a learner that was still joining has no state to recover from.
-    let left = voters.clone().filter(|answer| answer.said().is_some());
+    let left = voters.clone().filter(|answer| answer.reply().is_some());
     let count = voters.clone().count();
     // A quorum is alive and its leader has just died, so no recovery is needed.
     if majority(count) <= left.clone().count() {
-        let is = is(&down);
+        let is = is_or_are(&down);
         return format!(
             "NO QUORUM: {down} {is} down, and the others have not elected a leader yet"
         );
     }
-    let alive = names(answers, |answer| answer.voter && answer.lives_unreached());
+    let alive = names(answers, |answer| answer.voter && answer.is_alive_but_unreachable());
     if !alive.is_empty() {
-        let is = is(&alive);
+        let is = is_or_are(&alive);
         return format!(
             "NO QUORUM: {me} cannot reach {down}; {alive} {is} alive: first repair the connection from \
              {me}"
@@ -84,7 +84,7 @@ fn without_quorum(answers: &[MemberStatus], here: &Members) -> String {
     let is_gone = |answer: &MemberStatus| answer.voter && matches!(answer.said, Heard::Replaced);
     if count - answers.iter().filter(|answer| is_gone(answer)).count() < majority(count) {
         let gone = names(answers, is_gone);
-        let left = names(answers, |answer| answer.voter && answer.said().is_some());
+        let left = names(answers, |answer| answer.voter && answer.reply().is_some());
         return format!(
             "NO QUORUM: {gone} came back with empty memory, and only {left} still has items; to \
              continue with these: {recover}"
@@ -112,7 +112,7 @@ fn names(answers: &[MemberStatus], wanted: impl Fn(&MemberStatus) -> bool) -> St
     names.map(|answer| answer.member.name.as_str()).collect::<Vec<_>>().join(", ")
 }
 
-fn is(names: &str) -> &'static str {
+fn is_or_are(names: &str) -> &'static str {
     if names.contains(", ") { "are" } else { "is" }
 }
 

@@ -52,7 +52,7 @@ impl ClusterClock {
     }
 
     /// Cluster time to send to peers; 0, meaning unknown, while the time is only a guess.
-    pub(crate) fn say(&self) -> UnixMillis {
+    pub(crate) fn for_peers(&self) -> UnixMillis {
         self.known().unwrap_or(UnixMillis(0))
     }
 
@@ -232,9 +232,9 @@ mod tests {
         clock.at_least(UnixMillis(9_000_000));
         assert_eq!(clock.now().0, 9_000_000, "what was applied is not in the future");
         clock.slew();
-        assert_eq!(clock.say().0, 0, "it is a guess");
+        assert_eq!(clock.for_peers().0, 0, "it is a guess");
         clock.settle();
-        let now = clock.say().0;
+        let now = clock.for_peers().0;
         assert!((9_000_000..9_010_000).contains(&now), "{now}");
     }
 

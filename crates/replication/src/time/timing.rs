@@ -43,7 +43,7 @@ impl Timing {
     }
 
     /// The timeout of a simple call to one peer, including the time to connect.
-    pub(crate) fn question(&self) -> Duration {
+    pub(crate) fn call(&self) -> Duration {
         self.at_least(300)
     }
 
@@ -92,7 +92,7 @@ impl Timing {
     }
 
     /// The timeout of a request that makes the leader ask others in turn, such as to join.
-    pub(crate) fn errand(&self) -> Duration {
+    pub(crate) fn relayed_call(&self) -> Duration {
         self.at_least(2000).max(self.transfer())
     }
 
@@ -134,15 +134,15 @@ mod tests {
             let seldom = timing.quiet_heartbeat(Duration::from_secs(3600));
             assert!(seldom < timing.alive_within(), "a live member is taken for a dead one");
             assert!(timing.alive_within() <= timing.call_back(), "members call those that answer");
-            assert!(timing.call_back() <= timing.question());
-            assert!(timing.question() <= timing.transfer(), "the leader gives up on its successor");
-            assert!(timing.transfer() <= timing.errand());
+            assert!(timing.call_back() <= timing.call());
+            assert!(timing.call() <= timing.transfer(), "the leader gives up on its successor");
+            assert!(timing.transfer() <= timing.relayed_call());
             assert!(timing.leader_silence() <= timing.leader_gone());
             for lease in [75, 450, 1900, 30_000].map(Duration::from_millis) {
                 let timing = Timing { lease, ..timing };
                 let ended = timing.late() * 2 + lease;
                 assert!(ended <= timing.transfer(), "a leader has its lease beside its successor");
-                assert!(timing.transfer() <= timing.errand());
+                assert!(timing.transfer() <= timing.relayed_call());
             }
         }
     }

@@ -23,7 +23,7 @@ use tokio::sync::Notify;
 use tokio::time::{Duration, Instant, timeout};
 
 use crate::env::pace::Pace;
-use crate::env::rounds::Shares;
+use crate::env::rounds::ThreadCells;
 use crate::env::shared_result::Cell;
 
 /// The result that all commands of a batch wait for.
@@ -86,12 +86,12 @@ pub(crate) struct OpenBatch {
     pub(crate) cost: u64,
     /// When the batch's first command arrived.
     pub(crate) born: Instant,
-    shares: Shares<Result<Answer, Unavailable>>,
+    shares: ThreadCells<Result<Answer, Unavailable>>,
 }
 
 impl OpenBatch {
     pub(crate) fn new() -> Self {
-        let (builder, cell, shares) = (BatchBuilder::new(), Cell::new(), Shares::default());
+        let (builder, cell, shares) = (BatchBuilder::new(), Cell::new(), ThreadCells::default());
         Self { builder, cell, cost: 0, born: Instant::now(), shares }
     }
 

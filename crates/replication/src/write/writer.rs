@@ -38,7 +38,7 @@ impl Writer {
         // The cluster keeps the outcomes of all batches under way, but only some megabytes of items
         // in them.
         let weighty = command.rewrites().or_else(|| command.returns());
-        let cost = weighty.map_or(0, |key| self.reader.weigh(key));
+        let cost = weighty.map_or(0, |key| self.reader.item_bytes(key));
         self.batcher.propose_since(command, cost, since)
     }
 

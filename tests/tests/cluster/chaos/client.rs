@@ -171,7 +171,7 @@ impl Recorder {
         let asked = Operation { client, key, call_us, return_us: None, input, output };
         let error = match wire.ask(&asked.key, &asked.input) {
             Ok(output) => {
-                requests.take_in(&asked.key, &output);
+                requests.add_learner(&asked.key, &output);
                 let return_us = Some(self.now_us());
                 let settled = unsettled.drain(..).chain([Operation { output, ..asked }]);
                 self.add(settled.map(|operation| Operation { return_us, ..operation }));

@@ -81,7 +81,7 @@ impl Requests {
     }
 
     /// Remembers a cas unique for a later `cas`.
-    pub(crate) fn take_in(&mut self, key: &str, output: &Output) {
+    pub(crate) fn add_learner(&mut self, key: &str, output: &Output) {
         if let Output::Value { cas: Some(cas), .. } = output {
             self.tokens.insert(key.to_owned(), *cas);
         }

@@ -12,24 +12,25 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::PeerTls;
 
 /// Polls the files until the task is dropped.
-pub(crate) async fn keep_fresh(tls: Arc<PeerTls>) {
+pub(crate) async fn reload_on_change(tls: Arc<PeerTls>) {
     let mut ticks = interval(LOOK_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut seen = Seen::default();
+    let mut seen = ReloadState::default();
     loop {
         ticks.tick().await;
         let looked = Arc::clone(&tls);
         // Reading files may block, which the raft thread must not do.
-        let Ok((error, dying)) = tokio::task::spawn_blocking(move || look(&looked)).await else {
+        let Ok((error, dying)) = tokio::task::spawn_blocking(move || check_files(&looked)).await
+        else {
             return;
         };
-        seen.tell(error, dying, Instant::now());
+        seen.warn_once(error, dying, Instant::now());
     }
 }
 
 /// Reloads the files. Returns the error of the reload, and an error if the certificate in use
 /// expires soon.
-fn look(tls: &PeerTls) -> (Option<String>, Option<String>) {
+fn check_files(tls: &PeerTls) -> (Option<String>, Option<String>) {
     let error = tls.reload().err().map(|error| error.to_string());
     let before_long = UnixTime::since_unix_epoch(
         Duration::from_secs(UnixTime::now().as_secs()).saturating_add(WARN_AHEAD),
@@ -39,14 +40,14 @@ fn look(tls: &PeerTls) -> (Option<String>, Option<String>) {
 
 /// The result of the last look, and the warnings that have been logged.
 #[derive(Debug, Default)]
-struct Seen {
+struct ReloadState {
     error: Option<String>,
     told: Option<String>,
     warned: Option<Instant>,
 }
 
-impl Seen {
-    fn tell(&mut self, error: Option<String>, dying: Option<String>, now: Instant) {
+impl ReloadState {
+    fn warn_once(&mut self, error: Option<String>, dying: Option<String>, now: Instant) {
         // An error is logged only when seen twice, because files that are replaced one after the
         // other do not match at first.
         if error.is_some() && error == self.error && error != self.told {

@@ -68,7 +68,7 @@ impl AppendStreams {
 
     /// Whether `target` may be alive: it has answered, or no stream of `leader` to it has broken
     /// before the first answer.
-    pub(crate) fn hopes_for(&self, target: ReplicaId, leader: LeaderId) -> bool {
+    pub(crate) fn may_be_alive(&self, target: ReplicaId, leader: LeaderId) -> bool {
         self.expects(target) || self.broken.lock().get(&target) != Some(&leader)
     }
 
@@ -260,11 +260,11 @@ mod tests {
     fn there_is_hope_until_a_stream_breaks_without_an_answer() {
         let streams = Arc::new(AppendStreams::default());
         let next = LeaderId { term: 2, node_id: 3 };
-        assert!(streams.hopes_for(2, LEADER));
+        assert!(streams.may_be_alive(2, LEADER));
         drop(Registration::new(&streams, 2, LEADER));
-        assert!(!streams.hopes_for(2, LEADER) && streams.hopes_for(2, next));
+        assert!(!streams.may_be_alive(2, LEADER) && streams.may_be_alive(2, next));
         let mut stream = Registration::new(&streams, 2, LEADER);
         stream.answered(None, None);
-        assert!(streams.hopes_for(2, LEADER));
+        assert!(streams.may_be_alive(2, LEADER));
     }
 }

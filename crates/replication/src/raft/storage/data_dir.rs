@@ -447,7 +447,8 @@ impl Identity {
     fn is_blank(&self, files: &dyn Files, path: &Path, segment_len: u64) -> bool {
         let open = || {
             let disk = files.open(path).ok()?;
-            let has_snapshot = disk.list().ok()?.iter().any(|name| SnapshotStore::is_one(name));
+            let has_snapshot =
+                disk.list().ok()?.iter().any(|name| SnapshotStore::is_snapshot_name(name));
             // The log is only read, so it needs no threads.
             let work = wal::Work::Steps(wal::Steps::default());
             let config = wal::Config { work, ..self.wal_config(files, segment_len) };

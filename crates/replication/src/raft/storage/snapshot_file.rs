@@ -53,7 +53,7 @@ pub(crate) struct Latest {
 
 /// The share of the disk's time that writing a snapshot may take.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Pace {
+pub(crate) enum WriteSpeed {
     /// Full speed, because no client is served before the file is written.
     Full,
     /// Half of the time, in short pieces, because clients' writes wait for the same disk.
@@ -61,7 +61,7 @@ pub(crate) enum Pace {
 }
 
 /// A snapshot that was found, with the state in it.
-pub(crate) struct Found {
+pub(crate) struct LoadedSnapshot {
     pub(crate) meta: SnapshotMeta,
     pub(crate) restored: engine::Restored,
 }
@@ -73,7 +73,7 @@ impl SnapshotStore {
     ///
     /// A damaged snapshot, with file and offset. The replica's state is then lost, because the log
     /// before the snapshot is purged.
-    pub(crate) fn open(disk: Arc<dyn Disk>) -> io::Result<(Self, Option<Found>)> {
+    pub(crate) fn open(disk: Arc<dyn Disk>) -> io::Result<(Self, Option<LoadedSnapshot>)> {
         let names = disk.list()?;
         for name in names.iter().filter(|name| *name == UNFINISHED) {
             disk.remove(name)?;
@@ -108,7 +108,7 @@ impl SnapshotStore {
     }
 
     /// Whether a file of this name is a whole snapshot.
-    pub(crate) fn is_one(name: &str) -> bool {
+    pub(crate) fn is_snapshot_name(name: &str) -> bool {
         name.starts_with(PREFIX)
     }
 
@@ -135,7 +135,7 @@ impl SnapshotStore {
         &self,
         meta: &SnapshotMeta,
         frozen: engine::Frozen,
-        pace: Pace,
+        pace: WriteSpeed,
     ) -> io::Result<Latest> {
         let _writing = self.writing.lock();
         let index = log_of(meta);
@@ -180,21 +180,21 @@ struct Writer<'a> {
     at: u64,
     number: u32,
     buffer: Vec<u8>,
-    pace: Pace,
+    pace: WriteSpeed,
     /// The offset up to which the file is durable.
     synced: u64,
 }
 
 impl<'a> Writer<'a> {
-    fn new(file: &'a dyn File, pace: Pace) -> Self {
+    fn new(file: &'a dyn File, pace: WriteSpeed) -> Self {
         Self { file, at: 0, number: 0, buffer: Vec::new(), pace, synced: 0 }
     }
 
     fn put(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all_at(bytes, self.at)?;
         self.at += bytes.len() as u64;
-        if self.pace == Pace::Beside && SYNC_EVERY_BYTES <= self.at - self.synced {
-            self.give_way()?;
+        if self.pace == WriteSpeed::Beside && SYNC_EVERY_BYTES <= self.at - self.synced {
+            self.pause_for_log()?;
         }
         Ok(())
     }
@@ -202,7 +202,7 @@ impl<'a> Writer<'a> {
     /// Syncs the last piece, then leaves the disk to the log for as long as the sync took.
     /// Otherwise the operating system would flush the whole snapshot at once, and every sync of the
     /// log would wait.
-    fn give_way(&mut self) -> io::Result<()> {
+    fn pause_for_log(&mut self) -> io::Result<()> {
         let begun = Instant::now();
         self.file.sync_data()?;
         self.synced = self.at;
@@ -238,7 +238,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn read(&mut self) -> io::Result<Found> {
+    fn read(&mut self) -> io::Result<LoadedSnapshot> {
         let head = self.take(8)?;
         if !head.starts_with(MAGIC) {
             return Err(self.damaged("the file is not a snapshot"));
@@ -263,7 +263,7 @@ impl Reader<'_> {
         if self.at != self.file.len()? {
             return Err(self.damaged("unexpected data after the end"));
         }
-        Ok(Found { meta, restored })
+        Ok(LoadedSnapshot { meta, restored })
     }
 
     fn block(&mut self) -> io::Result<Vec<u8>> {
@@ -362,7 +362,7 @@ mod tests {
         assert!(found.is_none());
         for index in [7, 9, 8] {
             let (meta, engine) = state(index);
-            store.save(&meta, engine.freeze(), Pace::Beside).unwrap();
+            store.save(&meta, engine.freeze(), WriteSpeed::Beside).unwrap();
         }
         assert_eq!(store.latest().index, 9);
         drop(store);
@@ -385,7 +385,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (store, _) = SnapshotStore::open(disk(dir.path())).unwrap();
         let (meta, engine) = state(9);
-        store.save(&meta, engine.freeze(), Pace::Full).unwrap();
+        store.save(&meta, engine.freeze(), WriteSpeed::Full).unwrap();
         let written = std::fs::read(dir.path().join("snapshot-0000000000000009")).unwrap();
         let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/snapshot-file-v1.bin");
         if std::env::var_os("UPDATE").is_some() {
@@ -415,7 +415,7 @@ mod tests {
         let last_log_id = Some(LogId::new(LeaderId { term: 1, node_id: 1 }, 4));
         let meta = SnapshotMeta { last_log_id, last_membership: StoredMembership::default() };
         // The counts include the final sync.
-        for (pace, want) in [(Pace::Full, 1), (Pace::Beside, 3)] {
+        for (pace, want) in [(WriteSpeed::Full, 1), (WriteSpeed::Beside, 3)] {
             let disk = wal::testing::SimDisk::new(1);
             let (store, _) = SnapshotStore::open(Arc::new(disk.clone())).unwrap();
             let before = disk.sync_count();
@@ -431,7 +431,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (store, _) = SnapshotStore::open(disk(dir.path())).unwrap();
         let (meta, engine) = state(9);
-        store.save(&meta, engine.freeze(), Pace::Beside).unwrap();
+        store.save(&meta, engine.freeze(), WriteSpeed::Beside).unwrap();
         drop(store);
         let path = dir.path().join("snapshot-0000000000000009");
         let whole = std::fs::read(&path).unwrap();

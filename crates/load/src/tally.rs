@@ -9,7 +9,7 @@ use crate::Operation;
 
 /// The replies of one run.
 #[derive(Debug, Clone)]
-pub struct Seen {
+pub struct Tally {
     /// Numbers of replies of each kind.
     pub counts: Counts,
     /// From the first request to the last reply.
@@ -39,7 +39,7 @@ pub struct Counts {
     pub stale: u64,
 }
 
-impl Seen {
+impl Tally {
     /// A run without replies.
     ///
     /// # Errors

@@ -30,11 +30,12 @@ use crate::raft::view::RaftView;
 
 /// Keeps the addresses of this node in the log up to date, and on the leader those of all members.
 /// `join` has further addresses at which members may be. Runs until raft stops.
-pub(crate) async fn tell_moves(members: Arc<Members>, join: Vec<String>) {
+pub(crate) async fn announce_addresses(members: Arc<Members>, join: Vec<String>) {
     let mut changes = members.replica.watch_members();
     loop {
         let view = members.replica.view();
-        let pause = if members.tell_moves(&view, &join).await { TELL_AGAIN } else { LOOK_AGAIN };
+        let pause =
+            if members.announce_addresses(&view, &join).await { TELL_AGAIN } else { LOOK_AGAIN };
         tokio::select! {
             () = sleep(pause) => {}
             () = members.replica.signals.addresses.noted() => {}
@@ -45,7 +46,7 @@ pub(crate) async fn tell_moves(members: Arc<Members>, join: Vec<String>) {
 
 impl Members {
     /// Tells other members the addresses that the log lacks, and says whether there are any.
-    async fn tell_moves(&self, view: &RaftView, join: &[String]) -> bool {
+    async fn announce_addresses(&self, view: &RaftView, join: &[String]) -> bool {
         let moved = self.moved(view);
         let (has_moved, is_moved) = (!moved.is_empty(), moved.contains_key(&view.id()));
         if !view.leads() {
@@ -53,7 +54,7 @@ impl Members {
             let is_lost =
                 self.replica.timing.leader_silence() < self.replica.contact.heard().elapsed();
             if is_moved || is_lost {
-                self.tell_own_place(view, join).await;
+                self.announce_own_addresses(view, join).await;
             }
         } else if has_moved && view.is_settled() && view.voter_sets().len() == 1 {
             for member in moved.values() {
@@ -61,7 +62,7 @@ impl Members {
             }
             // The next look shows whether the change was made.
             let change = self.replica.change_members(view.membership_id(), Change::Move(moved));
-            let _ = timeout(self.replica.timing.errand(), change).await;
+            let _ = timeout(self.replica.timing.relayed_call(), change).await;
         }
         has_moved
     }
@@ -103,7 +104,7 @@ impl Members {
         self.replica.signals.addresses.note(id, me.clone());
         let is_here = |known: &Member| known.is_at_addresses_of(&me);
         let is_in_log = self.replica.wait_until(|view| view.member(id).is_some_and(is_here));
-        match timeout(self.replica.timing.errand(), is_in_log).await {
+        match timeout(self.replica.timing.relayed_call(), is_in_log).await {
             Ok(true) => Ok(()),
             Ok(false) | Err(_) => {
                 let why = "the new address is not in the log yet: try again".to_owned();
@@ -114,7 +115,7 @@ impl Members {
 
     /// Reports the addresses of this node as those of a member, so that others do not take it for a
     /// new node.
-    async fn tell_own_place(&self, view: &RaftView, join: &[String]) {
+    async fn announce_own_addresses(&self, view: &RaftView, join: &[String]) {
         let me = self.identity().member();
         if me.cluster == 0 {
             return;
@@ -148,7 +149,7 @@ impl Members {
 
     /// Takes the addresses that a replica reports. If it is a member, it is called there from now
     /// on.
-    pub(crate) async fn hear_of_move(
+    pub(crate) async fn note_new_addresses(
         &self,
         id: ReplicaId,
         member: &Member,
@@ -170,7 +171,7 @@ impl Members {
 
     /// Before this replica may help to elect a leader: if the log has it at another address, waits
     /// until no process is there.
-    pub(crate) async fn wait_for_own_place(&self) {
+    pub(crate) async fn wait_for_own_addresses(&self) {
         let (id, me) = (self.identity().id, self.identity().me());
         let view = self.replica.view();
         let Some(known) = view.member(id).filter(|known| known.peer != me.peer) else { return };
@@ -185,7 +186,7 @@ impl Members {
     /// Checks that the process at the addresses of `known` has ended. Two processes with one vote
     /// could elect two leaders.
     async fn check_gone(&self, id: ReplicaId, known: &Member) -> Result<(), NotAdmitted> {
-        let (Member { name, peer, .. }, limit) = (known, self.replica.timing.question());
+        let (Member { name, peer, .. }, limit) = (known, self.replica.timing.call());
         let is_silent = match self.replica.channels.hello(peer, None).await {
             Ok(there) => {
                 let says_peer = there.member.as_ref().map(|there| &there.peer);

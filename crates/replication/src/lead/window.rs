@@ -14,7 +14,7 @@ use crate::env::pace::AnswerTimes;
 
 /// The batches that the leader has handed to raft, and those that wait for their turn.
 #[derive(Debug, Default)]
-pub(crate) struct Rounds {
+pub(crate) struct ProposalWindow {
     counts: Mutex<Counts>,
     ended: Notify,
 }
@@ -28,14 +28,14 @@ struct Counts {
 
 /// One batch under way, until it is dropped.
 pub(crate) struct Turn {
-    rounds: Arc<Rounds>,
+    window: Arc<ProposalWindow>,
     begun: Instant,
 }
 
 /// A place in the queue, which is also released if the caller is cancelled.
-struct Place<'a>(&'a Rounds);
+struct QueuePlace<'a>(&'a ProposalWindow);
 
-impl Rounds {
+impl ProposalWindow {
     /// Waits until a batch may leave.
     pub(crate) async fn join(self: &Arc<Self>) -> Turn {
         let ended = self.ended.notified();
@@ -49,16 +49,16 @@ impl Rounds {
             waits
         };
         if waits {
-            let place = Place(self);
+            let place = QueuePlace(self);
             ended.await;
             drop(place);
             self.counts.lock().under_way += 1;
         }
-        Turn { rounds: Arc::clone(self), begun: Instant::now() }
+        Turn { window: Arc::clone(self), begun: Instant::now() }
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for QueuePlace<'_> {
     fn drop(&mut self) {
         let mut counts = self.0.counts.lock();
         counts.waiting -= 1;
@@ -72,11 +72,11 @@ impl Drop for Place<'_> {
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        let mut counts = self.rounds.counts.lock();
+        let mut counts = self.window.counts.lock();
         counts.under_way -= 1;
         counts.times.note(self.begun.elapsed());
         if counts.under_way == 0 || !counts.times.are_near() {
-            self.rounds.ended.notify_waiters();
+            self.window.ended.notify_waiters();
         }
     }
 }
@@ -94,11 +94,11 @@ mod tests {
 
     #[test]
     fn further_batches_leave_together() {
-        let rounds = Arc::new(Rounds::default());
-        let join = || rounds.join().now_or_never();
+        let window = Arc::new(ProposalWindow::default());
+        let join = || window.join().now_or_never();
         let first: Vec<_> = (0..NEAR_MAX).map_while(|_| join()).collect();
         assert_eq!(first.len(), NEAR_MAX);
-        let mut waiting: Vec<_> = (0..9).map(|_| Box::pin(rounds.join())).collect();
+        let mut waiting: Vec<_> = (0..9).map(|_| Box::pin(window.join())).collect();
         assert!(waiting.iter_mut().all(|turn| turn.now_or_never().is_none()));
         // A caller that gives up does not hold up the others.
         waiting.pop();

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use crate::write::writer::Writer;
 
 /// Runs until the task is dropped.
-pub(crate) async fn tell_uses(writer: Arc<Writer>) {
+pub(crate) async fn report_uses(writer: Arc<Writer>) {
     let gathered = Arc::new(Notify::new());
     let wake = Arc::clone(&gathered);
     writer.reader.on_use(Box::new(move || wake.notify_one()));
