@@ -217,8 +217,8 @@ impl Migration {
     fn check_reply<T>(&self, server: &OldServer, answer: io::Result<T>) -> Result<T, Unavailable> {
         answer.map_err(|error| {
             self.warn(format_args!(
-                "--move-from {}: {error}: clients get errors for what may be there; without this \
-                 server, start the agent without the option",
+                "--move-from {}: {error}: clients get errors for items that may be there; \
+                 without this server, start the agent without the option",
                 server.address
             ));
             Unavailable::OldServer

@@ -122,7 +122,7 @@ impl OldServer {
         if let Some(login) = &self.login {
             let reply = connection.reply(login).await?;
             if reply != b"STORED" {
-                return Err(io::Error::other("it refuses the password"));
+                return Err(io::Error::other("the server refuses the password"));
             }
         }
         connection.has_meta = connection.reply(b"mn\r\n").await? == b"MN";

@@ -172,7 +172,8 @@ impl Outcomes {
             return Err(CorruptOutcomes { reason: "too many outcomes" });
         }
         let outcomes = (0..count).map(|_| Outcome::decode(&mut cursor)).collect::<Option<Vec<_>>>();
-        let outcomes = outcomes.ok_or(CorruptOutcomes { reason: "unknown or cut outcome" })?;
+        let outcomes =
+            outcomes.ok_or(CorruptOutcomes { reason: "unknown or truncated outcome" })?;
         if !cursor.is_empty() {
             return Err(CorruptOutcomes { reason: "trailing bytes" });
         }

@@ -182,7 +182,7 @@ impl Output {
 
     /// Drops `len` bytes that have been sent.
     pub(crate) fn sent(&mut self, mut len: usize) {
-        assert!(len <= self.len(), "sent more than there was");
+        assert!(len <= self.len(), "more bytes were sent than the output holds");
         while let Some(first) = self.large.front() {
             let before = len.min(first.at - self.bytes_sent);
             self.bytes_sent += before;

@@ -189,7 +189,7 @@ fn judge(
         Answer::Missing => {
             counts.misses += 1;
             counts.lost += u64::from(0 < version);
-            (0 < version).then(|| format!("it is lost, version {version} was acknowledged"))
+            (0 < version).then(|| format!("the item is lost, version {version} was acknowledged"))
         }
         Answer::Found(value) => {
             let Some(found) = items.version(index, value) else {

@@ -32,11 +32,11 @@ pub(crate) struct BenchOptions {
     #[arg(short = 'w', long, value_enum, value_name = "KIND", default_value = "cache")]
     workload: Workload,
 
-    /// How many of a hundred requests are gets, instead of what the workload says
+    /// Percentage of gets; overrides the workload
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(0..=100))]
     gets: Option<u32>,
 
-    /// Size of the values in bytes, or a range, instead of what the workload says
+    /// Size of the values in bytes, or a range; overrides the workload
     #[arg(long, value_name = "BYTES|MIN..MAX", value_parser = value_size)]
     value_size: Option<RangeInclusive<usize>>,
 
@@ -59,7 +59,7 @@ pub(crate) struct BenchOptions {
     #[arg(long)]
     skewed: bool,
 
-    /// Requests per second, whatever the server takes [default: as many as it answers]
+    /// Requests per second, however slow the server is [default: as many as it answers]
     ///
     /// A request that is sent late because others take long counts from the moment at which it was due.
     #[arg(short = 'r', long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
@@ -427,7 +427,7 @@ impl Report {
 
 impl Latency {
     fn new(histogram: &load::Histogram<u64>) -> Self {
-        #[expect(clippy::cast_precision_loss, reason = "a figure to look at")]
+        #[expect(clippy::cast_precision_loss, reason = "the figure is only displayed")]
         let ms = |ns: u64| ns as f64 / 1e6;
         let at = |quantile| ms(histogram.value_at_quantile(quantile));
         Self {

@@ -51,7 +51,7 @@ pub(crate) enum CliCommand {
     ///
     /// The first line is a summary. Exit status: 0 ok, 1 unhealthy, 2 usage, 3 no quorum.
     Status(StatusOptions),
-    /// Show what the nodes do, second by second
+    /// Show the load of each node, every second
     ///
     /// Exit status: 0 done, 1 no node responds, 2 usage.
     Top(TopOptions),
@@ -79,14 +79,14 @@ pub(crate) enum CliCommand {
     Drain(DrainOptions),
     /// Copy the items of a running memcached to the cluster
     ///
-    /// Clients may go on using the memcached. To move without forgetting anything, run this command with
+    /// Clients may go on using the memcached. To move without losing an item, run this command with
     /// --follow, let the clients connect to the cluster, and end it with Ctrl-C. An item that clients of the
     /// cluster have stored is never overwritten. Exit status: 0 done, 1 an item was refused, or no
     /// server, 2 usage.
     Import(ImportOptions),
     /// Save all items to a file
     ///
-    /// The file has each item as it is when its turn comes, with its deadline. Only its owner can read
+    /// Each item is saved as it is when it is read, with its deadline. Only its owner can read
     /// it. Exit status: 0 done, 1 not done, 2 usage.
     Backup(BackupOptions),
     /// Store the items of a file in the cluster
@@ -94,9 +94,9 @@ pub(crate) enum CliCommand {
     /// Items that the cluster has are left alone. A damaged file is refused, and nothing is stored. Exit
     /// status: 0 done, 1 an item was refused, or not done, 2 usage.
     Restore(RestoreOptions),
-    /// Measure a server, and check that it forgets nothing
+    /// Measure a server, and check that it loses no item
     ///
-    /// Works with everything that speaks memcached's protocols. Stores items whose keys begin with
+    /// Works with any server that speaks memcached's protocols. Stores items whose keys begin with
     /// `load:`, then sends requests and checks each reply. Exit status: 0 done, 1 no server or an item lost,
     /// 2 usage.
     Bench(BenchOptions),
@@ -134,8 +134,9 @@ pub(crate) struct AgentOptions {
 
     /// Move items out of these memcacheds when clients first use them
     ///
-    /// For servers that do not list their items, so that `import` cannot copy them. What the cluster does not
-    /// have is looked up there, stored in the cluster, and deleted there. Clients write to the cluster alone.
+    /// For servers that do not list their items, so that `import` cannot copy them. An item that
+    /// the cluster lacks is looked up there, stored in the cluster, and deleted there. Clients
+    /// write to the cluster alone.
     #[arg(
         long,
         value_name = "HOST:PORT,...",
@@ -481,10 +482,10 @@ pub(crate) enum MemberCommand {
         /// Do not ask for confirmation
         #[arg(long)]
         yes_some_writes_may_be_lost: bool,
-        /// Give up what this node holds, although it is alive; may be repeated
+        /// Give up the items of this node, although it is alive; may be repeated
         #[arg(long, value_name = "NAME")]
         discard: Vec<String>,
-        /// Show what the node holds, and change nothing
+        /// Show the node's item count and log, and change nothing
         #[arg(long)]
         dry_run: bool,
     },

@@ -28,7 +28,7 @@ pub(crate) fn run(command: &ConfigCommand) -> anyhow::Result<u8> {
     let ConfigCommand::Convert { file } = command;
     let shown = file.display();
     let text = std::fs::read(file).with_context(|| format!("cannot read {shown}"))?;
-    anyhow::ensure!(!text.contains(&0), "{shown} is not text in UTF-8: save it as such");
+    anyhow::ensure!(!text.contains(&0), "{shown} is not text in UTF-8: save the file as UTF-8");
     // Some editors end lines with a carriage return alone.
     let text = String::from_utf8_lossy(&text).replace("\r\n", "\n").replace('\r', "\n");
     match convert(text.trim_start_matches('\u{feff}')) {
@@ -142,7 +142,9 @@ fn convert_line(text: &str, lines: &mut Vec<Line>) -> Result<(), String> {
             }
             "ignored" => {
                 let words = words(&matches, id).join(" ");
-                lines.push(Line::Comment(format!("# {words}: no effect, because it is no option")));
+                lines.push(Line::Comment(format!(
+                    "# {words}: no effect, because it is not an option"
+                )));
             }
             "license" => return Err("-i prints the licence: remove it".to_owned()),
             _ => {
@@ -296,7 +298,7 @@ mod tests {
             ("\t-c\t2048  \n", "conn-limit = 2048\n"),
             (
                 "-vv >> LOG 2>&1\n",
-                "# >> LOG 2>&1: no effect, because it is no option\nverbose = 2\n",
+                "# >> LOG 2>&1: no effect, because it is not an option\nverbose = 2\n",
             ),
             ("PORT=\"11211\"\nCACHESIZE='64'\nOPTIONS=\"\"\n", "port = 11211\nmemory-limit = 64\n"),
             ("OPTIONS=\"-l 127.0.0.1,::1\"\n", "listen = [\"127.0.0.1\", \"::1\"]\n"),

@@ -32,7 +32,7 @@ async fn drain(options: &DrainOptions) -> anyhow::Result<u8> {
             print_line(format_args!("{admin}: draining"));
         }
         Ok(reply) => {
-            let why = reply.error().unwrap_or_else(|| "it did not say why".to_owned());
+            let why = reply.error().unwrap_or_else(|| "the node gave no reason".to_owned());
             print_line(format_args!("{admin}: refused: {why}"));
             if reply.status == 409 {
                 print_line(format_args!("To stop it all the same, add --force."));

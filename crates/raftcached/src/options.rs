@@ -308,7 +308,7 @@ pub(crate) struct Options {
     /// Number of new nodes that form a cluster; 0: only join one [default: all of --join]
     ///
     /// A new cluster is formed only when this many nodes without data see each other. The number
-    /// must be more than half of --join, so that never two clusters are formed. Say it when --join
+    /// must be more than half of --join, so that only one cluster can form. Set it when --join
     /// has one name for several machines.
     #[arg(long, value_name = "COUNT", env = "RAFTCACHED_BOOTSTRAP_EXPECT", hide_env_values = true)]
     #[arg(allow_negative_numbers = true, help_heading = "Cluster")]
@@ -404,7 +404,7 @@ pub(crate) struct Options {
 
     /// Ask a majority before each read, for machines that are suspended now and then
     ///
-    /// Otherwise the leader trusts its clock. On some virtual machines that stands still while they are
+    /// Otherwise the leader trusts its clock. On some virtual machines the clock stands still while they are
     /// suspended, and the leader could return old values for a moment. Reads take one round trip more.
     #[arg(long, value_name = "BOOL", env = "RAFTCACHED_QUORUM_READS", hide_env_values = true)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
@@ -425,15 +425,15 @@ pub(crate) struct Options {
     #[serde(skip)]
     pub(crate) config: Option<PathBuf>,
 
-    /// Check the options and the files that they name, and end
+    /// Check the options and the files that they name, and exit
     ///
     /// Exit status: 0 all can be used, 64 a bad option, 1 a file that cannot be used.
     #[arg(long)]
     #[serde(skip)]
     pub(crate) check: bool,
 
-    /// Words that are no options. memcached ignores them: a service manager hands on what a shell would have
-    /// taken, such as `2>&1`.
+    /// Arguments that are not options. memcached ignores them, and service managers pass on shell
+    /// syntax, such as `2>&1`.
     #[arg(hide = true)]
     #[serde(skip)]
     pub(crate) ignored: Vec<String>,

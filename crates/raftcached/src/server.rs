@@ -118,7 +118,7 @@ fn start_again(config: &Config, error: anyhow::Error) -> Failure {
             | Fatal::Voted),
         ) => {
             match config.data_dir.as_ref().map(DataDir::put_aside).transpose() {
-                Ok(None) => tracing::warn!("{fatal}: starting again without anything"),
+                Ok(None) => tracing::warn!("{fatal}: restarting as a new replica without items"),
                 Ok(Some(aside)) => {
                     tracing::warn!("{fatal}: old files moved to {}", aside.display());
                 }
@@ -133,7 +133,7 @@ fn start_again(config: &Config, error: anyhow::Error) -> Failure {
 fn warn_of_ignored(words: &str) {
     environment::warn();
     if !words.is_empty() {
-        tracing::warn!("ignored, because these words are no options: {words}");
+        tracing::warn!("ignored, because these words are not options: {words}");
     }
 }
 

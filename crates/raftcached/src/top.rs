@@ -23,11 +23,11 @@ pub(crate) struct TopOptions {
     #[arg(default_value = "127.0.0.1:31211", env = "RAFTCACHED_CLUSTER", hide_env_values = true)]
     cluster: Vec<HostPort>,
 
-    /// Put the nodes with the most of this first
+    /// Sort the nodes by this column; numbers descend
     #[arg(short = 's', long, value_enum, value_name = "FIGURE", default_value = "name")]
     sort: Sort,
 
-    /// Show one second, and end
+    /// Show one second, and exit
     #[arg(long)]
     once: bool,
 
@@ -148,7 +148,7 @@ impl Sample {
         let most = |figure: &dyn Fn(&Row) -> f64, nodes: &mut Vec<Row>| {
             nodes.sort_by(|a, b| figure(b).total_cmp(&figure(a)));
         };
-        #[expect(clippy::cast_precision_loss, reason = "for the order alone")]
+        #[expect(clippy::cast_precision_loss, reason = "the number is only used for sorting")]
         match sort {
             Sort::Name => nodes.sort_by(|a, b| a.name.cmp(&b.name)),
             Sort::Gets => most(&|row| row.gets_per_s, &mut nodes),
@@ -177,7 +177,7 @@ impl Row {
         let old = before.nodes.iter().find(|old| old.id == node.id);
         let old = old.map_or(node.clients, |old| old.clients);
         // `stats reset` starts the counts again.
-        #[expect(clippy::cast_precision_loss, reason = "figures to look at")]
+        #[expect(clippy::cast_precision_loss, reason = "the figures are only displayed")]
         let grown = |now: u64, before: u64| now.saturating_sub(before) as f64;
         let gets = grown(node.clients.gets, old.gets);
         let hits = grown(node.clients.hits, old.hits);

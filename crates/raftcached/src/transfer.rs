@@ -198,7 +198,9 @@ impl Tally {
         let Self { stored, kept, expired, refused, failed, evicted, .. } = self;
         let mut lines = vec![format!("{stored} items {done} in {:.1} s", took.as_secs_f64())];
         if 0 < *kept {
-            lines.push(format!("{kept} items left alone: the cluster has others under their keys"));
+            lines.push(format!(
+                "{kept} items left alone: the cluster already has items under their keys"
+            ));
         }
         if 0 < *expired {
             lines.push(format!("{expired} items had expired"));
@@ -239,8 +241,7 @@ fn batches(listed: &[ListedItem]) -> impl Iterator<Item = &[ListedItem]> {
     })
 }
 
-const UNNAMED: &str =
-    "their keys are too long for the text protocol, which cannot have blanks in them";
+const UNNAMED: &str = "their keys contain spaces or control bytes, and cannot be sent in base64";
 /// Requests that are sent before their replies are read.
 const BATCH_COUNT: usize = 500;
 const BATCH_LEN: usize = 4 * 1024 * 1024;

@@ -171,7 +171,7 @@ async fn perform(members: Arc<Members>, view: RaftView, due: Duty) -> Duration {
             let dead: Vec<_> = view.members().filter(|(id, _)| !left.contains(id)).collect();
             let names: Vec<_> = dead.iter().map(|(_, member)| member.name.as_str()).collect();
             tracing::warn!(
-                "{} silent for {} s, with items in memory alone: the others go on as {} voters",
+                "{} silent for {} s, and without a data directory: the others go on as {} voters",
                 names.join(" and "),
                 members.silent_max().as_secs(),
                 left.len()

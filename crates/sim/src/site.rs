@@ -143,19 +143,19 @@ impl Site {
             let Some(host) = self.cluster.hosts.get_mut(id) else { continue };
             if let Some(why) = host.take_end() {
                 self.faults.note(&self.cluster, format!("{:?} {why}", Name(id)));
-                let was_given_up = why.contains("gone on without it");
+                let was_given_up = why.contains("silent for too long");
                 let was_removed =
                     (why == "removed" || was_given_up) && self.cluster.take_removed(id);
                 // The real program restarts itself with an empty state in this case.
-                let has_voted = why.contains("came to nothing");
+                let has_voted = why.contains("was never formed");
                 let is_known = was_removed || has_voted || was_given_up;
                 if !is_known && !self.cluster.is_excused(id) {
                     return Err(format!("n{} ended by itself: {why}", id + 1));
                 }
                 let is_copy = self.cluster.hosts.get(id).is_some_and(|host| host.copy_of.is_some());
                 let is_damaged = why.starts_with("did not start") && self.cluster.is_forgotten(id);
-                let is_succeeded =
-                    why.contains("has taken the place") || why.contains("does not fit its cluster");
+                let is_succeeded = why.contains("has replaced this node's cluster")
+                    || why.contains("does not fit its cluster");
                 let forgets = self.cluster.forgets(false);
                 if was_removed || has_voted || is_copy || is_damaged || is_succeeded || forgets {
                     // As the messages say: remove the data directory, come back as a new replica.

@@ -36,7 +36,7 @@ pub trait Disk: Send + Sync + 'static {
 }
 
 /// An open file.
-#[expect(clippy::len_without_is_empty, reason = "nobody asks a file whether it is empty")]
+#[expect(clippy::len_without_is_empty, reason = "no caller tests a file for emptiness")]
 pub trait File: Send + Sync {
     /// The length of the file in bytes.
     fn len(&self) -> io::Result<u64>;

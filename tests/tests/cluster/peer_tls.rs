@@ -110,7 +110,7 @@ fn a_certificate_that_does_not_fit_is_refused_at_the_start() -> Result<()> {
         ensure!(want.iter().all(|want| said.contains(want)), "{words}: {said}");
         Ok(())
     };
-    refused(&certificates.options("n2"), &["--peer-cert", "n2.crt", "is of node `n2`"])?;
+    refused(&certificates.options("n2"), &["--peer-cert", "n2.crt", "belongs to node `n2`"])?;
     let mixed = certificates.options("n1").replace("n1.key", "n2.key");
     refused(&mixed, &["--peer-key", "n2.key", "the key does not belong"])?;
     refused("--peer-listen 0.0.0.0:0", &["--peer-listen", "--peer-ca", "--insecure-peers"])?;

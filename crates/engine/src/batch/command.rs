@@ -107,7 +107,7 @@ pub(super) fn decode<'a>(
 ) -> Result<Command<'a>, &'static str> {
     match cursor.u8().ok_or(CUT)? {
         MAP if STATE_VERSION_OF_MAPS <= version => {
-            map::decode(cursor).map(Command::Map).ok_or("unknown or cut command about the map")
+            map::decode(cursor).map(Command::Map).ok_or("unknown or truncated map command")
         }
         PROTECT if VERSION_4 <= version => {
             let placed_at = LogPosition(cursor.u64().ok_or(CUT)?);

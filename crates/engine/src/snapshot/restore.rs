@@ -118,7 +118,7 @@ impl Restorer {
         self.state.raise_version(version);
         let mut records = Cursor(payload);
         while !records.is_empty() {
-            let record = Record::decode(&mut records).ok_or("unknown or cut record")?;
+            let record = Record::decode(&mut records).ok_or("unknown or truncated record")?;
             if u16::from(version) < record.version() {
                 return Err("a record of a newer version");
             }
@@ -259,13 +259,14 @@ impl OpenOrigin {
         if BATCH_COMMANDS_MAX < outcomes as usize {
             return Err("a batch is too long");
         }
-        self.batches_missing = self.batches_missing.checked_sub(1).ok_or("a batch too many")?;
+        self.batches_missing =
+            self.batches_missing.checked_sub(1).ok_or("more batches than announced")?;
         self.batch = Some(OpenBatch { seq, outcomes_missing: outcomes, outcomes: Vec::new() });
         self.close_batch()
     }
 
     fn push_outcome(&mut self, mut outcome: Outcome, store: &Items) -> Result<(), &'static str> {
-        let batch = self.batch.as_mut().ok_or("an outcome too many")?;
+        let batch = self.batch.as_mut().ok_or("more outcomes than announced")?;
         if let Some(data) = outcome.data_mut() {
             share(data, &batch.outcomes, store);
         }
@@ -311,7 +312,7 @@ fn open(chunk: &[u8], number: u32) -> Result<(u8, &[u8]), &'static str> {
         return Err("unknown version");
     };
     if cursor.u32() != Some(number) {
-        return Err("not the next chunk");
+        return Err("chunks out of order");
     }
     let payload_len = cursor.u32().ok_or("header cut short")?;
     let want = cursor.u64().ok_or("header cut short")?;

@@ -243,9 +243,9 @@ fn chunks_are_bounded() {
     let missing = restore(&chunks[..chunks.len() - 1]).unwrap_err();
     assert_eq!(missing.reason(), "the last chunk is missing");
     let skipped = restore(&[&chunks[0], &chunks[2]]).unwrap_err();
-    assert_eq!(skipped.reason(), "not the next chunk");
+    assert_eq!(skipped.reason(), "chunks out of order");
     let twice = restore(&[&chunks[0], &chunks[0]]).unwrap_err();
-    assert_eq!(twice.reason(), "not the next chunk");
+    assert_eq!(twice.reason(), "chunks out of order");
     let mut more = chunks.clone();
     more.push(chunks[1].clone());
     assert!(restore(&more).is_err());

@@ -57,10 +57,10 @@ fn own_config() -> anyhow::Result<Config> {
     let (Invocation::Command(words) | Invocation::AsMemcached(words)) =
         Invocation::by(std::env::args_os())
     else {
-        anyhow::bail!("this process is no node")
+        anyhow::bail!("this process is not a node")
     };
     let CliCommand::Server(options) = Cli::read(words)?.command else {
-        anyhow::bail!("this process is no node")
+        anyhow::bail!("this process is not a node")
     };
     let (config, _) = configure(options).map_err(|failure| failure.error)?;
     Ok(config)

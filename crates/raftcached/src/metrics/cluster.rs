@@ -159,7 +159,7 @@ fn shards(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Result {
     let gap_ms = shards.iter().map(|shard| shard.gap_ms).max().unwrap_or_default();
     families.gauge(
         "raftcached_failover_seconds",
-        "For how long nobody led before the current leader; 0 for the first one.",
+        "Time without a leader before the current leader; 0 for the first leader.",
         Duration::from_millis(gap_ms).as_secs_f64(),
     )?;
     families.gauges(

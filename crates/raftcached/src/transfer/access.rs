@@ -67,6 +67,6 @@ fn roots(path: &Path) -> anyhow::Result<RootCertStore> {
     for certificate in CertificateDer::pem_file_iter(path)? {
         roots.add(certificate?)?;
     }
-    ensure!(!roots.is_empty(), "there is no certificate in it");
+    ensure!(!roots.is_empty(), "the file contains no certificate");
     Ok(roots)
 }

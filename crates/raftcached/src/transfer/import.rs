@@ -37,7 +37,7 @@ pub(crate) struct ImportOptions {
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:11211")]
     to: HostPort,
 
-    /// Go on copying what changes until Ctrl-C
+    /// Keep copying changed items until Ctrl-C
     #[arg(long)]
     follow: bool,
 }

@@ -21,14 +21,14 @@ pub enum Fatal {
     #[error("this node was removed from the cluster")]
     Removed,
     /// This node has formed a cluster of its own, but another cluster expects it as a member.
-    #[error("the cluster of {join} misses this node, which has begun another one by itself")]
+    #[error("the cluster of {join} misses this node, which has formed another cluster alone")]
     Missed {
         /// Peer address of the node that has called.
         join: String,
     },
     /// This node cannot form a cluster, because it has voted in a cluster whose first leader died
     /// before replicating an entry. The node holds no items.
-    #[error("this node has voted in a cluster that came to nothing")]
+    #[error("this node has voted in a cluster that was never formed")]
     Voted,
     /// The cluster already has the maximum number of voters.
     #[error("the cluster has {voters} voters, which is as many as --voters allows")]
@@ -39,7 +39,7 @@ pub enum Fatal {
         by: String,
     },
     /// An operator has recovered a new cluster from a copy of this node's cluster.
-    #[error("the cluster of {by} has taken the place of this node's one")]
+    #[error("the cluster of {by} has replaced this node's cluster")]
     Succeeded {
         /// Peer address of a member of the new cluster.
         by: String,

@@ -118,7 +118,10 @@ impl Members {
     ) -> Option<pb::HelloReply> {
         let reply = self.replica.channels.hello_within(limit, address, None, past).await.ok()?;
         if reply.had_more && !Canary::OldImageTrusted.is_planted() {
-            let why = format!("{} has seen more of its log than there is now", reply.name);
+            let why = format!(
+                "{} has seen log entries of this node that its data directory lacks",
+                reply.name
+            );
             self.replica.fatal.raise(Fatal::Strayed(why));
         }
         let succeeds = reply.member.as_ref().map_or(0, |member| member.succeeds);

@@ -346,7 +346,7 @@ fn no_leader(host: &Member) -> String {
     let Member { name, peer, admin, .. } = host;
     format!(
         "for the cluster of {name} ({peer}) to have a quorum, so that it can take this node in: \
-         start its other nodes; what it lacks says raftcached status --cluster {admin}"
+         start its other nodes; to see which are missing, run raftcached status --cluster {admin}"
     )
 }
 

@@ -38,7 +38,8 @@ impl Members {
                     // The node that has made the change knows the reason, and may be out of reach.
                     continue;
                 }
-                let why = "the others have gone on without it, because it was silent for long";
+                let why =
+                    "the other nodes have removed this node, because it was silent for too long";
                 self.replica.fatal.raise(Fatal::Strayed(why.to_owned()));
             }
         }

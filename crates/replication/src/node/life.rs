@@ -54,7 +54,7 @@ pub(super) async fn watch_life(node: Node, formation: Formation, state: watch::S
             failed = node.storage.failed() => Fatal::Disk(failed),
             fatal = members.replica.fatal.raised() => fatal,
             () = members.replica.log.overruled() => {
-                Fatal::Strayed("the others have lost what this one knew to be committed".to_owned())
+                Fatal::Strayed("the other nodes have lost entries that this node knows as committed".to_owned())
             }
             died = members.replica.died() => node.storage.reason(died).await,
         }

@@ -62,9 +62,9 @@ pub fn start(config: NodeConfig) -> Result<Node, StartError> {
     let (ready, started) = std::sync::mpsc::sync_channel(1);
     let thread = std::thread::Builder::new().name("raft".to_owned());
     thread.spawn(move || run_thread(config, &ready)).map_err(StartError::Thread)?;
-    started
-        .recv()
-        .map_err(|_| StartError::Thread(std::io::Error::other("it stopped while starting")))?
+    started.recv().map_err(|_| {
+        StartError::Thread(std::io::Error::other("the thread stopped while starting"))
+    })?
 }
 
 /// Runs the raft thread: one runtime, at a higher priority than client threads if the system

@@ -196,7 +196,7 @@ impl CalledBy {
     /// The caller of a request that has passed the gate.
     pub(crate) fn of<T>(request: &Request<T>) -> Result<Self, Status> {
         let called_by = request.extensions().get::<Self>().copied();
-        called_by.ok_or_else(|| Status::internal("call without a gate"))
+        called_by.ok_or_else(|| Status::internal("the call has bypassed the check of its caller"))
     }
 }
 

@@ -188,7 +188,7 @@ impl Replies {
             if self.silence_max <= self.heard.elapsed() {
                 return Err(io::Error::new(
                     io::ErrorKind::TimedOut,
-                    "the peer gives no sign of life",
+                    "the peer sends no keep-alive",
                 ));
             }
         }

@@ -11,7 +11,7 @@
 //! stream of results, even if the peer takes nothing any more. Here both are one value:
 //! `crates/sim/regressions/175-stream-not-returned.toml`.
 
-#![expect(clippy::result_large_err, reason = "openraft's type, and the caller's too")]
+#![expect(clippy::result_large_err, reason = "openraft defines the error type")]
 
 use futures_util::{Stream, StreamExt};
 use tokio::sync::mpsc;

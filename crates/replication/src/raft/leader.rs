@@ -53,7 +53,7 @@ pub(crate) async fn publish_leader(replica: Arc<Replica>, leader: watch::Sender<
                     replica.signals.set_gap(gap);
                     let ms = gap.as_millis();
                     tracing::info!(
-                        "{name} leads (term {term}), {ms} ms after the last word of {before}"
+                        "{name} leads (term {term}), {ms} ms after the last message of {before}"
                     );
                 }
                 None => tracing::info!("{name} leads (term {term})"),

@@ -359,7 +359,7 @@ fn encode_parts(
     parts.map(|part| pb::SnapshotPart { part: Some(part) })
 }
 
-#[expect(clippy::result_large_err, reason = "openraft's type, and the caller's too")]
+#[expect(clippy::result_large_err, reason = "openraft defines the error type")]
 pub(super) fn append_result(
     reply: pb::AppendReply,
     answered: Option<Message>,

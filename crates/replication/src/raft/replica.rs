@@ -126,7 +126,7 @@ impl Replica {
                 return fatal.to_string();
             }
             if changes.changed().await.is_err() {
-                return "its task has stopped".to_owned();
+                return "the raft task has stopped".to_owned();
             }
         }
     }
@@ -210,7 +210,7 @@ impl Replica {
         match snapshot.map(|snapshot| snapshot.snapshot) {
             Some(SnapshotData::Frozen(frozen)) => Ok(*frozen),
             Some(SnapshotData::Restored(_) | SnapshotData::Saved) | None => {
-                Err("there is no state".to_owned())
+                Err("the state machine returned no snapshot".to_owned())
             }
         }
     }

@@ -108,8 +108,8 @@ async fn may_begin(here: &Reporter, discard: &[String]) -> Result<(), MemberErro
     let alive: Vec<_> = living.iter().map(LiveNode::to_string).collect();
     let (alive, options) = (alive.join("; "), names.join(" --discard "));
     Err(MemberError::Refused(format!(
-        "{alive}. Connect the nodes again, or recover from the one that holds most. To give up what \
-         the others hold, add: --discard {options}"
+        "{alive}. Connect the nodes again, or recover from the one that holds most. To give up the \
+         items of the other nodes, add: --discard {options}"
     )))
 }
 

@@ -84,7 +84,7 @@ impl MapKeeper {
         let mut gone = map.holders.iter().filter(|it| !request.grows && map.share_ppm(it.id) == 0);
         let gone = gone.find(|holder| request.cluster.iter().any(|it| holder.peers.contains(it)));
         let party = party.or_else(|why| gone.map(|holder| holder.id).ok_or(why));
-        let hint = "--cluster takes the addresses that stand in that cluster's --join";
+        let hint = "--cluster takes the addresses that are in that cluster's --join";
         let party = party.map_err(|why| Refused(format!("{why}; {hint}")))?;
         named.iter().try_for_each(check_one_cluster).map_err(Refused)?;
         if named.iter().map(Survey::holder_id).any(|id| id != party && map.holder(id).is_none()) {
@@ -159,7 +159,7 @@ impl MapKeeper {
 }
 
 fn interrupted() -> MemberError {
-    Undecided("a failure or another change came between: repeat the command".to_owned())
+    Undecided("a failure or another change has interrupted the command: repeat it".to_owned())
 }
 
 const ASK_EVERY: Duration = Duration::from_millis(20);

@@ -57,7 +57,7 @@ pub(super) fn check_newcomer(new: &Survey, own: &Survey, map: &KeyMap) -> Result
     } else if item_len_max(new) < item_len_max(own) {
         "would refuse items that are stored today: give its nodes the same -I".to_owned()
     } else if KeyMap::HOLDERS_MAX <= map.holders.len() {
-        format!("is one too many: at most {} clusters can share the keys", KeyMap::HOLDERS_MAX)
+        format!("cannot be added: at most {} clusters can share the keys", KeyMap::HOLDERS_MAX)
     } else {
         return Ok(());
     };

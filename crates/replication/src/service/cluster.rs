@@ -49,7 +49,8 @@ impl ClusterService {
             return Ok(());
         }
         let caller = caller.unwrap_or(&Caller::Anybody);
-        let why = format!("the caller claims to be {name}, but the certificate is of {caller}");
+        let why =
+            format!("the caller claims to be {name}, but the certificate belongs to {caller}");
         Err(self.refused(why))
     }
 

@@ -152,7 +152,8 @@ impl Gate {
             return Ok(());
         }
         let name = member.map(|member| member.name.as_str()).unwrap_or_default();
-        let why = format!("replica {from} is node `{name}`, but the certificate is of {caller}");
+        let why =
+            format!("replica {from} is node `{name}`, but the certificate belongs to {caller}");
         Err((RefusalKind::Name, Status::permission_denied(why)))
     }
 

@@ -20,7 +20,7 @@ pub(crate) async fn report_isolation(reporter: Arc<Reporter>) {
             }
             continue;
         }
-        // A node without a cluster logs its reason in `Waiting::explain` instead.
+        // A node without a cluster logs its reason in `JoinState::explain` instead.
         let status = reporter.gather().await;
         let verdict = status.verdict;
         if !status.quorum && verdict != said && members.waiting.reason().is_empty() {

@@ -69,10 +69,10 @@ pub enum BadFile {
     #[error("the key does not belong to the certificate")]
     Mismatch,
     /// The certificate gives an agent the rights of a node.
-    #[error("the certificate is of a node: create one with `raftcached cert issue --agent`")]
+    #[error("the certificate belongs to a node: create one with `raftcached cert issue --agent`")]
     NotOfAgent,
     /// The certificate is another node's.
-    #[error("the certificate is of node `{found}`, but this node is `{wanted}`")]
+    #[error("the certificate belongs to node `{found}`, but this node is `{wanted}`")]
     OtherNode {
         /// The name in the certificate.
         found: String,

@@ -65,7 +65,7 @@ fn a_certificate_that_peers_would_refuse_is_refused_at_once() {
                 let uri = node_uri("n2").try_into().unwrap();
                 params.subject_alt_names = vec![SanType::URI(uri)];
             },
-            "is of node `n2`, but this node is `n1`",
+            "belongs to node `n2`, but this node is `n1`",
         ),
     ];
     let ca = TestCa::new();
