@@ -649,6 +649,23 @@ mod tests {
         }
     }
 
+    /// Only with `Fsync` can a record that no sync covers be one that was never acknowledged.
+    #[test]
+    fn a_damaged_tail_is_refused_if_it_was_written_without_syncs() {
+        use Durability::{Fsync, Os};
+        for (written, opened) in [(Os, Os), (Os, Fsync), (Fsync, Os)] {
+            let dir = tempfile::tempdir().unwrap();
+            let first = open(dir.path(), written, 1).unwrap();
+            let segment = first.replica_path().join("wal-0000000000000001.seg");
+            write_and_close(first, 1);
+            let mut bytes = std::fs::read(&segment).unwrap();
+            *bytes.iter_mut().rfind(|byte| **byte != 0).unwrap() ^= 1;
+            std::fs::write(&segment, bytes).unwrap();
+            let refusal = open(dir.path(), opened, 2).err();
+            assert_eq!(refusal.is_some(), written == Os, "{written:?}, {opened:?}: {refusal:?}");
+        }
+    }
+
     /// Otherwise, nodes that lost power while their cluster began would wait for another cluster
     /// for ever.
     #[test]
