@@ -57,7 +57,9 @@ fn measure_moves(options: &Options, len: usize, rate: &str) -> anyhow::Result<Ve
     let second = Cluster::start_raftcached(&Hosts::Here, &program, there.path(), Setup::CACHE)?;
     let agent = free_addresses(1)?.pop().context("an address")?;
     let _agent = agents::start(&Hosts::Here, &program, here.path(), 0, agent, &first.peers()?)?;
-    let keys = fill(agent.port(), if options.quick { BYTES / 10 } else { BYTES } / len, len)?;
+    let count = if options.quick { BYTES / 10 } else { BYTES } / len;
+    let keys: Vec<_> = (0..count).map(|number| format!("session:{number}")).collect();
+    TextClient::connect(agent.port())?.store_sessions(&keys, len)?;
     let (staying, moving): (Vec<_>, Vec<_>) =
         keys.into_iter().partition(|key| Part::number_of(key.as_bytes(), 2) == 0);
     let bytes = vec![1; moving.iter().map(|key| key.len() + len).sum()];
@@ -130,17 +132,6 @@ impl fmt::Display for Growth {
         }
         Ok(())
     }
-}
-
-fn fill(port: u16, count: usize, len: usize) -> anyhow::Result<Vec<String>> {
-    let mut client = TextClient::connect(port)?;
-    let keys: Vec<_> = (0..count).map(|number| format!("session:{number}")).collect();
-    for chunk in keys.chunks(100) {
-        let sets = chunk.iter().map(|key| format!("set {key} 0 0 {len}\r\n{key:len$}\r\n"));
-        client.send(sets.collect::<Vec<_>>().concat().as_bytes())?;
-        client.all_stored(chunk.len())?;
-    }
-    Ok(keys)
 }
 
 /// Reads each session and writes it back, as an application does.

@@ -223,6 +223,19 @@ impl TextClient {
         }
     }
 
+    /// Stores sessions with a lifetime of an hour. Each value is its key, padded to `len` bytes.
+    ///
+    /// # Errors
+    ///
+    /// See [`Self::get`].
+    pub fn store_sessions(&mut self, keys: &[String], len: usize) -> Result<()> {
+        keys.chunks(100).try_for_each(|keys| {
+            let sets = keys.iter().map(|key| format!("set {key} 0 3600 {len}\r\n{key:len$}\r\n"));
+            self.send(sets.collect::<Vec<_>>().concat().as_bytes())?;
+            self.all_stored(keys.len())
+        })
+    }
+
     /// Reads `count` replies that must all be `STORED`. Cheap, for floods.
     ///
     /// # Errors

@@ -86,13 +86,7 @@ fn pipeline(port: u16, stop: &AtomicBool) -> Result<()> {
 
 /// Stores sessions of 1,000 bytes with a lifetime of an hour.
 pub(super) fn store_sessions(port: u16, count: u64) -> Result<()> {
-    let mut client = TextClient::connect(port)?;
-    for keys in session_keys(count).chunks(100) {
-        let sets = keys.iter().map(|key| format!("set {key} 0 3600 1000\r\n{key:1000}\r\n"));
-        client.send(sets.collect::<Vec<_>>().concat().as_bytes())?;
-        client.all_stored(keys.len())?;
-    }
-    Ok(())
+    Ok(TextClient::connect(port)?.store_sessions(&session_keys(count), 1000)?)
 }
 
 /// How many of these sessions the endpoint finds.
