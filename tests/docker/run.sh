@@ -2,7 +2,7 @@
 # Proves on a real engine what docker-compose.yml promises: `docker compose up` forms a cluster, and
 # when `docker kill` takes any one node the others serve every session. Then the same for the shop
 # in docker-compose.shop.yml and its visitors. The image also takes the command of memcached's own
-# image.
+# image. `docker build` and `docker compose up` come from their pages.
 #
 # usage: tests/docker/run.sh
 #
@@ -167,7 +167,10 @@ project="raftcached-test-$$"
 # The classic builder is the one that is always there: Debian ships no buildx.
 if ! docker buildx version > /dev/null 2>&1; then export DOCKER_BUILDKIT=0; fi
 
-"$root/tests/run" --install python3 tar
+"$root/tests/run" --install python3 tar git
+shown=$(python3 "$root/tests/machines/shown.py" docker)
+build=$(sed -n 's/^kubernetes.md: //p' <<< "$shown")
+read -ra up < <(sed -n 's/^.*README.md: docker compose //p' <<< "$shown")
 command -v dockerd > /dev/null || docker info > /dev/null 2>&1 ||
     "$root/tests/run" --install docker.io iptables
 command -v docker-compose > /dev/null || docker compose version > /dev/null 2>&1 ||
@@ -185,6 +188,14 @@ export RAFTCACHED_N1_PORT=$p1 RAFTCACHED_N2_PORT=$p2 RAFTCACHED_N3_PORT=$p3 RAFT
 # The image of a developer who works with the compose file keeps its name when the test is done.
 before=$(docker image inspect --format '{{.Id}}' raftcached 2> /dev/null || true)
 began=$SECONDS
+# The page's command must give the image the name that the manifests use. The label tells this image
+# from an older one, and Compose finds the layers in the cache.
+(cd "$root" && bash -c "$build --build-arg PROFILE=dev --label test=$project")
+built=$(docker image ls --quiet --filter "label=test=$project" raftcached:latest)
+[ -n "$built" ] || { say "\`$build\` makes no image raftcached"; exit 1; }
+echo "$built" >> "$made_images"
+docker run --rm raftcached --version
+echo "1 passed, 0 failed"
 compose build --build-arg PROFILE=dev n1
 compose build app1
 say "image built in $((SECONDS - began)) s"
@@ -208,12 +219,12 @@ echo "1 passed, 0 failed"
 touch "$scratch/up"
 if [ "${composer[*]}" = "docker compose" ] && command -v docker-compose > /dev/null; then
     composer=(docker-compose)
-    compose up --detach
+    compose "${up[@]}"
     compose down --timeout 5
     composer=(docker compose)
     say "version 1 of Compose starts and stops everything, too"
 fi
-compose up --detach
+compose "${up[@]}"
 declare -a containers
 for node in n1 n2 n3; do containers+=("$(compose ps --quiet $node)"); done
 declare -a behind

@@ -1,12 +1,12 @@
 #!/bin/bash
 # Types the commands of the documents on bare machines, each with its own network and file system.
 # checks.py follows README.md and docs/growing.md with late packets, slow disks and wrong clocks.
-# operating.py follows the other pages, and shown.py lists the commands that are not typed.
+# operating.py follows the other pages, and shown.py names the stages of all remaining commands.
 #
 # usage: tests/machines/run.sh
 #
 # All processes, networks and files are in namespaces that end with the test. It needs root, iproute2,
-# iptables, libfaketime, memcached, nc, curl, openssl, a C compiler and python3. Each part ends
+# iptables, libfaketime, memcached, nc, curl, openssl, git, a C compiler and python3. Each part ends
 # with "N passed, N failed".
 set -uo pipefail
 

@@ -1,84 +1,80 @@
-"""The shell commands that the pages under docs/ show, and the test that covers each of them."""
+"""The commands in the shell blocks of all Markdown files, and the stage that runs each of them.
+
+usage: shown.py STAGE    prints the commands that ELSEWHERE gives to a stage, as "PAGE: COMMAND"
+
+Pages are named by their path from docs/.
+"""
 
 from __future__ import annotations
 
+import os
 import pathlib
 import re
+import subprocess
+import sys
 import textwrap
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 BLOCK = re.compile(r"^ *```(?:sh|bash|shell|console)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 
-SYSTEMD = "needs systemd; stage packages runs the service with commands of its own"
-PACKAGE = "stage packages builds the package with dist/build, and installs it with dpkg"
-JOURNAL = "needs systemd's journal; stage packages reads it with other options"
-SIMULATION = "compiles, and may run for hours; stage sim runs the program with other seeds"
-CHAOS = "runs for minutes; stage cluster:chaos is a shorter run with all faults"
-
-# The commands that operating.py does not type: by page and first words, the stage that takes the
-# command from its page, or the reason why no test can.
-NOT_TYPED = {
-    "growing.md": {
-        "raftcached grow ": "stage machines, checks.py",
-        "raftcached shrink ": "stage machines, checks.py",
+# The commands that operating.py does not type: by page and prefix, the stage that takes the
+# commands from their page. The first prefix that fits counts.
+ELSEWHERE = {
+    "../CONTRIBUTING.md": {"": "developers"},
+    "../README.md": {
+        "cargo ": "developers",
+        "tests/": "developers",
+        "docker compose up ": "docker",
+        "": "cluster:readme",
     },
+    "../benches/README.md": {"": "developers"},
+    "../fuzz/README.md": {"": "developers"},
+    "growing.md": {"raftcached grow ": "machines", "raftcached shrink ": "machines"},
     "kubernetes.md": {
-        "docker build ": "needs an engine; stage docker builds the image through Compose",
-        "kubectl ": "needs an API server; stage kubernetes starts the pods as a kubelet does",
-        "sed ": "feeds kubectl; stage kubernetes turns on the same variants",
-        "helm ": "needs an API server; stage kubernetes lints and renders the chart",
+        "docker build ": "docker",
+        "kubectl ": "kubectl",
+        "sed ": "kubectl",
+        "helm ": "kubectl",
     },
     "operating.md": {
-        "dist/build": PACKAGE,
-        "sudo apt install ": PACKAGE,
-        "sudo systemctl enable ": SYSTEMD,
+        "dist/build": "packages",
+        "sudo apt ": "packages",
+        "sudo systemctl ": "packages",
     },
-    "operating/all-nodes-down.md": {
-        "sudo systemctl start ": SYSTEMD,
-        "systemctl status ": SYSTEMD,
-        "sudo journalctl ": JOURNAL,
-    },
+    "operating/all-nodes-down.md": {"": "packages"},
     "operating/certificate-expires.md": {
-        "rm certs/": "stage cluster:operators_day",
-        "raftcached cert issue ": "stage cluster:operators_day",
+        "rm certs/": "cluster:operators_day",
+        "raftcached cert issue ": "cluster:operators_day",
     },
-    "operating/items-are-evicted.md": {"raftcached status": "stage monitoring"},
-    "operating/items-differ.md": {"sudo journalctl ": JOURNAL},
-    "operating/many-elections.md": {"sudo journalctl ": JOURNAL},
-    "operating/not-watched.md": {"raftcached status": "stage monitoring"},
+    "operating/items-are-evicted.md": {"raftcached status": "monitoring"},
+    "operating/items-differ.md": {"": "packages"},
+    "operating/many-elections.md": {"": "packages"},
+    "operating/not-watched.md": {"raftcached status": "monitoring"},
     "operating/one-node-down.md": {
-        "sudo systemctl start ": SYSTEMD,
-        "raftcached member remove ": "stage cluster:operators_day",
+        "sudo ": "packages",
+        "raftcached member remove ": "cluster:operators_day",
     },
     "operating/replace-a-machine.md": {
-        "sudo systemctl start ": SYSTEMD,
-        "raftcached member remove ": "stage cluster:operators_day",
+        "sudo ": "packages",
+        "raftcached member remove ": "cluster:operators_day",
     },
-    "operating/two-nodes-down.md": {"sudo systemctl start ": SYSTEMD},
-    "operating/upgrade.md": {"sudo apt install ": PACKAGE, "sudo systemctl start ": SYSTEMD},
-    "testing.md": {
-        "cargo sim ": SIMULATION,
-        "cargo run --profile search ": SIMULATION,
-        "SECONDS=1800 tests/run ": CHAOS,
-        "FAULT=": CHAOS,
-    },
+    "operating/two-nodes-down.md": {"sudo ": "packages"},
+    "operating/upgrade.md": {"sudo ": "packages"},
+    "testing.md": {"": "developers"},
 }
 
-# A prefix above excuses one command, or as many as stand here, so that a new command is noticed.
-COUNTS = {
-    ("growing.md", "raftcached grow "): 3,
-    ("kubernetes.md", "kubectl "): 17,
-    ("kubernetes.md", "sed "): 2,
-    ("kubernetes.md", "helm "): 3,
-    ("testing.md", "cargo sim "): 4,
-}
+# These stages notice a new command themselves. For any other stage, a prefix stands for one
+# command, or for as many as COUNTS says.
+SELF_CHECKING = {"cluster:readme", "developers", "kubectl", "packages"}
+COUNTS = {("growing.md", "raftcached grow "): 3}
 
 
 def commands_in(text: str) -> list[str]:
-    """The commands in the shell blocks of a text. A loop is one command."""
+    """The commands in the shell blocks of a text, without comments. A loop is one command."""
     script = "".join(textwrap.dedent(block) for block in BLOCK.findall(text))
     script = re.sub(r" *\\\n *", " ", script)
+    script = re.sub(r"  +# .*", "", script)
     return [command for command in re.split(r"\n(?! |done\b)", script) if command]
 
 
@@ -88,14 +84,18 @@ def commands(heading: str, page: str = "README.md") -> list[str]:
     return commands_in(chapter)
 
 
+def documents() -> dict[str, str]:
+    """The text of each Markdown file that git tracks, by page."""
+    files = subprocess.check_output(["git", "ls-files", "*.md"], cwd=ROOT, text=True)
+    paths = (ROOT / file for file in files.splitlines())
+    return {os.path.relpath(path, DOCS): path.read_text() for path in paths}
+
+
 class Pages:
     """Hands out each command of the pages once, and knows which commands are left."""
 
     def __init__(self) -> None:
-        self.left = {
-            str(path.relative_to(DOCS)): commands_in(path.read_text())
-            for path in sorted(DOCS.rglob("*.md"))
-        }
+        self.left = {page: commands_in(text) for page, text in documents().items()}
 
     def take(self, page: str, prefix: str) -> str:
         """The page's next command with this prefix, without `sudo`, because the test is root."""
@@ -105,14 +105,28 @@ class Pages:
                 return command.removeprefix("sudo ")
         raise LookupError(f"docs/{page} has no further command that begins with `{prefix}`")
 
+    def take_listed(self) -> dict[str, list[tuple[str, str]]]:
+        """Takes the commands that ELSEWHERE lists, and returns pages and commands by stage."""
+        listed: dict[str, list[tuple[str, str]]] = {}
+        for page, prefixes in ELSEWHERE.items():
+            for prefix, stage in prefixes.items():
+                count = COUNTS.get((page, prefix), 1)
+                if stage in SELF_CHECKING:
+                    count = max(1, sum(line.startswith(prefix) for line in self.left[page]))
+                for _ in range(count):
+                    listed.setdefault(stage, []).append((page, self.take(page, prefix)))
+        return listed
+
     def check_rest(self) -> None:
-        """Fails unless NOT_TYPED lists exactly the commands that are left."""
-        for page, prefixes in NOT_TYPED.items():
-            for prefix in prefixes:
-                for _ in range(COUNTS.get((page, prefix), 1)):
-                    self.take(page, prefix)
+        """Fails unless ELSEWHERE lists exactly the commands that are left."""
+        self.take_listed()
         rest = [f"docs/{page}: {line}" for page, lines in self.left.items() for line in lines]
         if rest:
             raise LookupError(
-                f"no test runs {rest}: type it in operating.py or list it in shown.py"
+                f"no test runs {rest}: type it in operating.py or give it to a stage in shown.py"
             )
+
+
+if __name__ == "__main__":
+    for page, command in Pages().take_listed()[sys.argv[1]]:
+        print(f"{page}: {command}")

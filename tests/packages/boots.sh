@@ -1,11 +1,12 @@
 #!/bin/bash
 # Plays what happens to a node at boot and afterwards: each case ends with a node that serves again,
-# without an operator. run.sh starts this script on a machine of its own, where systemd runs and
-# /said has the package.
+# without an operator or with the commands of the operators' pages. run.sh starts this script on a
+# machine of its own, where systemd runs and /said has the package and these commands.
 #
 # shellcheck disable=SC2317  # `play` calls the cases
 set -uo pipefail
 
+cd /said || exit 1
 config=/etc/raftcached/raftcached.toml
 faketime=$(find /usr/lib -name libfaketimeMT.so.1 2> /dev/null | head -n 1)
 
@@ -24,6 +25,16 @@ soon() {
 }
 
 fails() { if "$@"; then return 1; fi; }
+
+# Runs the command of a page that has this prefix, and notes that the command has run.
+typed() {
+    local line
+    line=$(grep --fixed-strings --max-count 1 "$1.md: $2" commands) ||
+        { echo "$1.md has no command that begins with \`$2\`" >&2; return 1; }
+    echo "$line" >> /tmp/typed-commands
+    timeout 60 bash -c "${line#*: }"
+}
+typed_says() { grep --extended-regexp "$3" <<< "$(typed "$1" "$2")"; }
 
 # Sends lines to a node and prints its replies.
 ask() {
@@ -45,6 +56,7 @@ status_says() { grep --fixed-strings "$1" <<< "$(systemctl status --full "${2:-r
 property() { systemctl show --property "$1" --value "${2:-raftcached}"; }
 runs() { [ "$(property MainPID)" != 0 ]; }
 restarted() { [ "$(property NRestarts)" -ge "$1" ]; }
+is_whole() { raftcached status | grep "^OK: 3 voters"; }
 
 serves_and_remembers() {
     soon has kept
@@ -53,7 +65,7 @@ serves_and_remembers() {
 }
 
 installed() {
-    dpkg --no-triggers --install /said/raftcached.deb
+    typed operating "apt install"
     # Nothing runs before the operator has edited the options.
     [ "$(systemctl is-enabled raftcached)" = disabled ]
     sed -i -e 's/^join = .*/join = ["n1.test:21211"]/' -e '/^peer-/d' -e 's/^#data-dir/data-dir/' \
@@ -69,7 +81,6 @@ installed() {
 # seconds, unless the unit says otherwise.
 address_is_late() {
     mkdir /disk && mount -t tmpfs -o size=300m tmpfs /disk && mkdir /disk/{lower,upper,work}
-    systemctl enable raftcached
     systemctl start --no-block raftcached
     soon log_says "failed to lookup address information"
     echo "10.9.0.1 n1.test" >> /etc/hosts
@@ -108,7 +119,8 @@ disk_is_full() {
     systemctl stop raftcached
     fails dd if=/dev/zero of=/disk/filled bs=1M
     systemctl start --no-block raftcached
-    soon log_says "No space left on device"
+    soon typed_says all-nodes-down journalctl "No space left on device"
+    soon typed_says all-nodes-down "systemctl status" "Active: activating"
     rm /disk/filled
     serves_and_remembers
     store more 0
@@ -190,11 +202,96 @@ cluster_is_restarted() {
     raftcached status --cluster 127.0.0.1:32211 | grep "^OK: 3 voters"
 }
 
+# The packaged node becomes n1 of three nodes with data directories, as on the operators' pages.
+two_nodes_join() {
+    local node
+    systemctl stop raftcached raftcached-n{1,2,3}
+    for node in 2 3; do
+        printf '%s\n' "name = \"n$node\"" "port = 1221$node" "memory-limit = 256" \
+            'join = ["n1.test:21211"]' "peer-listen = \"n1.test:2221$node\"" "insecure-peers = true" \
+            "data-dir = \"/var/lib/raftcached-n$node\"" > "/etc/raftcached/n$node.toml"
+    done
+    sed -i 's/^join = .*/join = ["n1.test:21211", "n1.test:22212", "n1.test:22213"]/' "$config"
+    typed operating "systemctl enable"
+    [ "$(systemctl is-enabled raftcached)" = enabled ]
+    serves_and_remembers
+    systemctl start raftcached-n{2,3}
+    soon is_whole
+}
+
+nodes_are_down() {
+    systemctl stop raftcached
+    soon store missed 0 12212
+    typed one-node-down "systemctl start"
+    soon has missed
+    soon is_whole
+
+    systemctl stop raftcached raftcached-n{2,3}
+    typed all-nodes-down "systemctl start" &
+    soon runs
+    [ "$(systemctl is-active raftcached)" = activating ]
+    systemctl start --no-block raftcached-n2
+    wait $!
+    serves_and_remembers
+
+    systemctl stop raftcached
+    typed two-nodes-down "systemctl start"
+    soon has kept 12212
+    systemctl start raftcached-n3
+    soon is_whole
+}
+
+machine_is_replaced() {
+    systemctl stop raftcached
+    find /var/lib/raftcached -mindepth 1 -delete
+    typed replace-a-machine "systemctl start"
+    serves_and_remembers
+    soon is_whole
+}
+
+leader_changes() {
+    local node
+    for node in n2 n1; do
+        soon curl --fail --request POST "127.0.0.1:31211/v1/leader?to=$node"
+        soon typed_says many-elections journalctl "$node leads"
+    done
+    soon typed_says many-elections journalctl "n1 leads .* [0-9]+ ms after the last word of n2"
+}
+
+# A counter is changed in the memory of n1 alone. The nodes compare their items every five seconds.
+memory_breaks() {
+    fails typed items-differ journalctl
+    ask 11211 "set counter 0 0 13" 7400000000001 "get counter" | grep VALUE
+    python3 -c "from processes import change_memory
+assert change_memory($(property MainPID), b'7400000000001', b'7400000000002')"
+    ask 12212 "incr counter 1"
+    soon typed_says items-differ journalctl "its items differ from those of the others"
+    soon is_whole
+    ask 11211 "get counter" | grep 7400000000002
+}
+
+# The new package differs in its version alone. The later cases install it, too.
+node_is_upgraded() {
+    dpkg-deb --raw-extract target/packages/*.deb /tmp/newer
+    sed -i 's/^Version: .*/&+newer/' /tmp/newer/DEBIAN/control
+    dpkg-deb -Znone --build /tmp/newer .
+    soon is_whole
+    raftcached drain
+    typed upgrade "apt install"
+    dpkg-query --show raftcached | grep +newer
+    [ "$(systemctl is-active raftcached)" = inactive ]
+    typed upgrade "systemctl start"
+    serves_and_remembers
+    soon is_whole
+}
+
+all_is_typed() { diff <(sort commands) <(sort --unique /tmp/typed-commands); }
+
 # Packages are upgraded on all machines at once, so this must not restart a node.
 upgraded() {
     local process
     process=$(property MainPID)
-    dpkg --no-triggers --install /said/raftcached.deb | grep "systemctl restart raftcached"
+    dpkg --no-triggers --install raftcached_*.deb | grep "systemctl restart raftcached"
     [ "$(property MainPID)" = "$process" ]
     serves_and_remembers
 }
@@ -204,7 +301,7 @@ removed() {
     dpkg --no-triggers --remove raftcached
     [ "$(systemctl is-active raftcached)" = inactive ]
     # A package that comes back is enabled as before.
-    dpkg --no-triggers --install /said/raftcached.deb
+    dpkg --no-triggers --install raftcached_*.deb
     [ "$(systemctl is-enabled raftcached)" = enabled ]
     dpkg --no-triggers --purge raftcached
     [ ! -e /etc/systemd/system/multi-user.target.wants/raftcached.service ]
@@ -228,6 +325,8 @@ play() {
 
 # Tests may run where services must not start by themselves.
 rm -f /usr/sbin/policy-rc.d
+# The lists of other packages, their hooks and their triggers would cost apt seconds.
+rm -rf /var/lib/apt/lists/* /etc/apt/apt.conf.d/* /var/lib/dpkg/triggers/File
 play "the package is installed, and no service starts" installed
 play "the node's name and address are there after six attempts" address_is_late
 play "the disk is there after the first attempt" disk_is_late
@@ -241,6 +340,13 @@ fi
 play "a stop may take as long as --drain-time" stop_takes_long
 play "a node that crashes three times comes back" node_crashes
 play "three nodes are restarted one after the other" cluster_is_restarted
+play "docs: the service is enabled, and two nodes join" two_nodes_join
+play "docs: one, all and two nodes are down" nodes_are_down
+play "docs: a machine is replaced" machine_is_replaced
+play "docs: a node is upgraded" node_is_upgraded
+play "docs: the journal names each leader" leader_changes
+play "docs: the journal says that items differ" memory_breaks
+play "docs: each command of this stage has run" all_is_typed
 play "an upgrade of the package leaves the node alone" upgraded
 play "the package is removed, comes back and is purged" removed
 exit "$failed"

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Builds a .deb of the program under test, installs it, starts the node that its configuration
-# describes, and removes it; plays bad boots under systemd (boots.sh); and checks the manifests for
-# Kubernetes against their schemas.
+# describes, and removes it; plays bad boots and the operators' pages under systemd (boots.sh); and
+# checks the manifests for Kubernetes against their schemas.
 #
 # usage: tests/packages/run.sh
 #
@@ -53,9 +53,10 @@ aside() {
 # devices. systemd exits with the status of that service.
 booted() {
     local status=0
-    mkdir -p "$1/said" && rm -f "$1/said/log"
+    mkdir -p "$1/said/target/packages" && rm -f "$1/said/log"
     # systemd empties /tmp at boot, where the target folder may be.
-    cp "$target"/packages/raftcached_*.deb "$1/said/raftcached.deb"
+    cp "$target"/packages/raftcached_*.deb "$1/said/target/packages"
+    cp "$scratch/commands" tests/shared/processes.py "$1/said"
     unshare --mount --net --pid --uts --ipc --cgroup --fork --kill-child bash -eu -c '
         said=$1/said machine=$1/machine script=$2
         mount --make-rprivate / && mkdir -p "$machine" && mount -t tmpfs tmpfs "$machine"
@@ -124,8 +125,13 @@ raftcached drain
 wait
 '
 
-# Compress little, because compression takes longer than the installation.
-check "the package is built" env DPKG_DEB_COMPRESSOR_LEVEL=1 dist/build --program "$program"
+shown=$(python3 tests/machines/shown.py packages) || exit 1
+build=$(grep --max-count 1 '^operating.md: dist/build' <<< "$shown")
+grep -vxF "$build" <<< "$shown" > "$scratch/commands"
+# Compress little, because compression takes longer than the installation. Stage developers runs
+# the command without --program, which compiles for minutes.
+check "the package is built" env DPKG_DEB_COMPRESSOR_LEVEL=1 \
+    bash -c "${build#*: }"' --program "$1"' build "$program"
 # The boots run in the background, because they take the longest and mostly wait.
 if booted "$scratch/booted" true > /dev/null 2>&1; then
     booted "$scratch/booted" "$(< tests/packages/boots.sh)" > "$scratch/boots" 2>&1 &
