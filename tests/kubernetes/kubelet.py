@@ -212,11 +212,15 @@ class Container:
         probe = self.spec[f"{kind}Probe"]
         return self.execute(probe["exec"]["command"], probe.get("timeoutSeconds", 1))
 
+    def entered(self, words: list[str]) -> list[str]:
+        """The command that runs `words` in the container."""
+        enter = ["/usr/bin/nsenter", f"--target={self.pid}", "--mount", "--net", "--pid", "--root"]
+        return [*enter, "--wd", *self.user(), *words]
+
     def execute(self, words: list[str], timeout_s: float) -> bool:
         """Runs a command in the container, as `kubectl exec` does."""
-        enter = ["/usr/bin/nsenter", f"--target={self.pid}", "--mount", "--net", "--pid", "--root"]
         try:
-            command = [*enter, "--wd", *self.user(), *words]
+            command = self.entered(words)
             ended = subprocess.run(
                 command, env=self.environment, timeout=timeout_s, capture_output=True, check=False
             )
@@ -254,6 +258,7 @@ class Pod:
         self.ends = threading.Event()
         self.addresses = around.network.connect(self.id)
         self.volumes = dict(claims or {})
+        self.secrets: dict[pathlib.Path, dict[str, bytes]] = {}
         self.make_volumes()
         self.containers: list[Container] = []
         for container in self.spec.get("initContainers", []):
@@ -262,34 +267,48 @@ class Pod:
             self.containers.append(Container(self, container))
         for container in self.spec["containers"]:
             # An application is played by a client of the test.
-            if container["image"] == "raftcached":
+            if "raftcached" in container["image"]:
                 self.containers.append(Container(self, container))
         if host_name:
             around.network.publish(host_name, self.addresses[0])
 
     def make_volumes(self) -> None:
-        group = self.spec.get("securityContext", {}).get("fsGroup")
         for volume in self.spec.get("volumes", []):
-            path = WORK / f"{self.id}.volumes" / volume["name"]
-            path.mkdir(parents=True)
-            self.volumes[volume["name"]] = path
-            if "secret" in volume:
-                self.write_secret(path, volume["secret"])
-            else:
-                path.chmod(0o777)
+            if "persistentVolumeClaim" not in volume:
+                path = self.volumes[volume["name"]] = WORK / f"{self.id}.volumes" / volume["name"]
+                path.mkdir(parents=True)
+                if "secret" not in volume:
+                    path.chmod(0o777)
+        self.update_secrets()
         for path in self.volumes.values():
-            if group is not None:
-                secret = (path / "..data").exists()
-                give_to_group(path, group, writable=not secret)
+            self.apply_fs_group(path, writable=path not in self.secrets)
+
+    def apply_fs_group(self, path: pathlib.Path, writable: bool) -> None:
+        group = self.spec.get("securityContext", {}).get("fsGroup")
+        if group is not None:
+            give_to_group(path, group, writable)
+
+    def update_secrets(self) -> None:
+        for volume in self.spec.get("volumes", []):
+            if "secret" in volume:
+                self.write_secret(self.volumes[volume["name"]], volume["secret"])
 
     def write_secret(self, path: pathlib.Path, secret: Manifest) -> None:
         """Each file is a symbolic link to one behind `..data`, so that all change at once."""
-        (path / "..2026").mkdir()
-        (path / "..data").symlink_to("..2026")
-        for name, content in self.around.secrets[secret["secretName"]].items():
-            (path / "..2026" / name).write_bytes(content)
-            (path / "..2026" / name).chmod(secret.get("defaultMode", 0o644))
-            (path / name).symlink_to(f"..data/{name}")
+        files = self.around.secrets[secret["secretName"]]
+        if files == self.secrets.get(path):
+            return
+        self.secrets[path] = files
+        version = path / f"..{time.time_ns()}"
+        version.mkdir()
+        for name, content in files.items():
+            (version / name).write_bytes(content)
+            (version / name).chmod(secret.get("defaultMode", 0o644))
+            if not (path / name).is_symlink():
+                (path / name).symlink_to(f"..data/{name}")
+        self.apply_fs_group(version, writable=False)
+        (path / "..new").symlink_to(version.name)
+        (path / "..new").replace(path / "..data")
 
     def memory_group(self, container: Manifest) -> pathlib.Path | None:
         """A control group with the container's limit, where the machine gives one."""

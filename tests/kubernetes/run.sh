@@ -3,6 +3,10 @@
 # pods are replaced, upgraded, and end at the same moment.
 #
 # usage: tests/kubernetes/run.sh [CHECK...]
+#        tests/kubernetes/run.sh page
+#
+# `page` types the commands of docs/kubernetes.md against a real control plane, which micromamba
+# installs. This check takes minutes, and is not among the default checks.
 #
 # All processes, networks and files are in namespaces that end with the test. It needs root,
 # iproute2, python3 and pip, compares the Helm chart if there is helm, and ends with "N passed, N
@@ -13,21 +17,41 @@ cd "$(dirname "$0")/../.." || exit 1
 target="${CARGO_TARGET_DIR:-$PWD/target}"
 RAFTCACHED_BIN=$(realpath "${RAFTCACHED_BIN:-$target/release/raftcached}") || exit 1
 export RAFTCACHED_BIN
-if ! unshare --mount --net --pid --fork true 2> /dev/null; then
-    echo "SKIPPED, NOTHING WAS PROVED: this machine gives no namespaces"
+skip() {
+    echo "SKIPPED, NOTHING WAS PROVED: $1"
     echo "1 passed, 0 failed"
     exit 0
-fi
-schemas="$target/tools/kubernetes-validate"
-if ! PYTHONPATH="$schemas" python3 -c "import kubernetes_validate" 2> /dev/null; then
-    python3 -m pip install -qq --target "$schemas" kubernetes-validate || exit 1
-fi
-# Debian has no helm.
-if ! command -v helm > /dev/null && command -v micromamba > /dev/null; then
-    helm="$target/tools/helm"
-    [ -x "$helm/bin/helm" ] ||
-        micromamba create --quiet --yes --prefix "$helm" --channel conda-forge kubernetes-helm > /dev/null 2>&1
-    PATH="$PATH:$helm/bin"
+}
+unshare --mount --net --pid --fork true 2> /dev/null || skip "this machine gives no namespaces"
+
+if [ "$*" = page ]; then
+    tools=$(realpath -m "$target/tools/control-plane")
+    if [ ! -x "$tools/bin/kube-apiserver" ]; then
+        command -v micromamba > /dev/null || skip "micromamba is not installed"
+        # The version is fixed, because control_plane.py needs one of its feature gates.
+        micromamba create --quiet --yes --prefix "$tools" --channel conda-forge \
+            kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm etcd openssl || exit 1
+    fi
+    [ -d "$tools/python/websockets" ] ||
+        python3 -m pip install -qq --target "$tools/python" websockets==15.0.1 || exit 1
+    # The environment is empty, so that no variable points kubectl or helm to another cluster.
+    environment=(-i "PATH=$tools/bin:$PATH" "RAFTCACHED_BIN=$RAFTCACHED_BIN"
+        "PYTHONPATH=$tools/python:tests/shared:tests/machines")
+    script=page.py
+else
+    schemas="$target/tools/kubernetes-validate"
+    if ! PYTHONPATH="$schemas" python3 -c "import kubernetes_validate" 2> /dev/null; then
+        python3 -m pip install -qq --target "$schemas" kubernetes-validate || exit 1
+    fi
+    # Debian has no helm.
+    if ! command -v helm > /dev/null && command -v micromamba > /dev/null; then
+        helm="$target/tools/helm"
+        [ -x "$helm/bin/helm" ] ||
+            micromamba create --quiet --yes --prefix "$helm" --channel conda-forge kubernetes-helm > /dev/null 2>&1
+        PATH="$PATH:$helm/bin"
+    fi
+    environment=("PYTHONPATH=$schemas:tests/shared")
+    script=checks.py
 fi
 
 # Cgroups limit the memory of pods, and outlive their processes. Version 1 has its own folder.
@@ -41,5 +65,5 @@ for groups in /sys/fs/cgroup/memory /sys/fs/cgroup; do
     fi
 done
 
-PYTHONPATH="$schemas:tests/shared" unshare --mount --net --pid --fork --kill-child --mount-proc \
-    python3 tests/kubernetes/checks.py "$@"
+unshare --mount --net --pid --fork --kill-child --mount-proc \
+    env "${environment[@]}" "MEMORY_GROUP=$MEMORY_GROUP" python3 "tests/kubernetes/$script" "$@"

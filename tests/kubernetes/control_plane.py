@@ -1,0 +1,70 @@
+"""Starts the real control plane of Kubernetes, and sends requests to its API server."""
+
+from __future__ import annotations
+
+import json
+import os
+import secrets
+import ssl
+import subprocess
+import urllib.request
+
+from cluster import Process, wait_until
+from kubelet import Manifest
+from network import NAMESPACE, WORK
+
+SERVER = "https://127.0.0.1:6443"
+CORE = f"/api/v1/namespaces/{NAMESPACE}"
+CERTIFICATE, KEY, CONFIG = WORK / "api.crt", WORK / "api.key", WORK / "kubeconfig"
+TOKEN = secrets.token_hex()
+START_S = 90
+
+SETUP = f"""
+openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=api -addext subjectAltName=IP:127.0.0.1 \
+    -out {CERTIFICATE} -keyout {KEY}
+echo {TOKEN},admin,admin,system:masters > {WORK}/tokens
+kubectl config set-cluster test --server={SERVER} --certificate-authority={CERTIFICATE}
+kubectl config set-credentials admin --token={TOKEN}
+kubectl config set-context test --cluster=test --user=admin
+kubectl config use-context test
+"""
+# The feature gate passes the WebSocket of `kubectl exec` on, because terminal.py speaks no SPDY.
+API_SERVER = f"""kube-apiserver --etcd-servers=http://127.0.0.1:2379 --token-auth-file={WORK}/tokens
+    --advertise-address=10.244.0.1 --service-cluster-ip-range=10.96.0.0/16
+    --tls-cert-file={CERTIFICATE} --tls-private-key-file={KEY} --service-account-issuer={SERVER}
+    --service-account-key-file={KEY} --service-account-signing-key-file={KEY}
+    --disable-admission-plugins=ServiceAccount,TaintNodesByCondition
+    --feature-gates=TranslateStreamCloseWebsocketRequests=false"""
+CLIENT = f"--kubeconfig={CONFIG} --leader-elect=false --secure-port=0"
+
+
+def start_control_plane() -> None:
+    """Points kubectl and helm to a new cluster, whose processes end with the PID namespace."""
+
+    def start(command: str) -> None:
+        Process(command.split()[0], command.split(), WORK).start()
+
+    os.environ |= {"KUBECONFIG": str(CONFIG), "HOME": str(WORK)}
+    subprocess.run(["bash", "-ec", SETUP], check=True, capture_output=True)
+    start(f"etcd --data-dir={WORK}/etcd")
+    start(API_SERVER)
+    ask = "kubectl get --raw /readyz"
+    wait_until("the API server is ready", lambda: subprocess.getoutput(ask) == "ok", START_S)
+    # The machines send no heartbeats, so the lifecycle controller would evict their pods.
+    start(f"kube-controller-manager {CLIENT} --controllers=*,-node-lifecycle-controller")
+    start(f"kube-scheduler {CLIENT}")
+
+
+def api(path: str, method: str = "GET", body: Manifest | None = None) -> Manifest:
+    kind = "merge-patch+json" if method == "PATCH" else "json"
+    headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": f"application/{kind}"}
+    data = json.dumps(body).encode() if body else None
+    request = urllib.request.Request(SERVER + path, data, headers, method=method)
+    trust = ssl.create_default_context(cafile=CERTIFICATE)
+    with urllib.request.urlopen(request, timeout=START_S, context=trust) as reply:
+        return json.load(reply)
+
+
+def listed(kind: str, key: str = "name") -> dict[str, Manifest]:
+    """The objects of one kind, by a field of their metadata."""
+    return {each["metadata"][key]: each for each in api(f"{CORE}/{kind}")["items"]}

@@ -1,0 +1,223 @@
+"""Types the commands of docs/kubernetes.md, and checks what the page promises; see run.sh."""
+
+from __future__ import annotations
+
+import os
+import pty
+import re
+import subprocess
+import sys
+import time
+import traceback
+
+from clients import KEYS, Client, Endpoint
+from cluster import Report, wait_until
+from control_plane import api, listed, start_control_plane
+from kubelet import ROOT, Image, Surroundings
+from machines import MACHINES, Machines
+from network import NAMESPACE, WORK, Network, run
+from shown import commands_in
+from terminal import serve_exec
+
+# Kubernetes deletes the pods of a deleted machine after up to 80 seconds.
+WAIT_S = 120
+LINES_SHOWN = 4
+OLD, NEW = "raftcached", "registry.example/raftcached:0.2.0"
+
+
+def shell(command: str, keys: str = "") -> str:
+    """Runs a command that must succeed, at a terminal on which `keys` are pressed."""
+    keyboard, terminal = pty.openpty()
+    with open(keyboard, "wb", buffering=0) as pressed, open(terminal) as stdin:
+        pressed.write(keys.encode())
+        words = ["bash", "-eo", "pipefail", "-c", command]
+        ended = subprocess.run(words, stdin=stdin, capture_output=True, text=True, timeout=WAIT_S)
+    output = ended.stdout + ended.stderr
+    assert not ended.returncode and "Warning:" not in output, f"{command}\n{output}"
+    return output
+
+
+def endpoints(service: str) -> list[Endpoint]:
+    """The ready pods that Kubernetes has put behind a service."""
+    path = f"/apis/discovery.k8s.io/v1/namespaces/{NAMESPACE}/endpointslices"
+    return [
+        (each["addresses"][0], part["ports"][0]["port"])
+        for part in api(f"{path}?labelSelector=kubernetes.io/service-name={service}")["items"]
+        for each in part["endpoints"] or []
+        if each["conditions"]["ready"]
+    ]
+
+
+def pods(app: str) -> dict[str, str]:
+    """The image of each pod of a workload, by uid."""
+    found = listed(f"pods?labelSelector=app={app}", "uid")
+    return {uid: pod["spec"]["containers"][0]["image"] for uid, pod in found.items()}
+
+
+class Reader:
+    """Follows the page. Each step begins with the cluster that the step before has left."""
+
+    def __init__(self, machines: Machines) -> None:
+        self.machines = machines
+        page = (ROOT / "docs/kubernetes.md").read_text()
+        self.left = commands_in(page) + re.findall(r"`((?:kubectl|helm|sed) [^`]+)`", page)
+        self.issue = ""
+        self.client = Client("page", lambda: endpoints("raftcached-agent"))
+
+    def take(self, prefix: str) -> str:
+        command = next((each for each in self.left if each.startswith(prefix)), None)
+        assert command, f"the page has no further command that begins with `{prefix}`"
+        self.left.remove(command)
+        return command
+
+    def type(self, *prefixes: str) -> str:
+        """Types the next command with each prefix, with no pause between them."""
+        return "".join(shell(self.take(prefix)) for prefix in prefixes)
+
+    def expect(self, nodes: int = 3, image: str = OLD, agent_image: str = OLD) -> None:
+        """Waits for a healthy cluster, reads all items through each pod, and writes them anew."""
+        agents = MACHINES - len(self.machines.dead)
+        goal = {"raftcached": [image] * nodes, "raftcached-agent": [agent_image] * agents}
+        status = "kubectl exec raftcached-0 -- raftcached status"
+
+        def is_reached() -> bool:
+            return all(
+                list(pods(app).values()) == images and len(endpoints(app)) == len(images)
+                for app, images in goal.items()
+            ) and subprocess.getoutput(status).startswith(f"OK: {nodes} voters")
+
+        wait_until(f"status is OK with {goal}", is_reached, WAIT_S)
+        for endpoint in endpoints("raftcached") + endpoints("raftcached-agent"):
+            self.client.read_all(endpoint)
+        assert not self.client.lost, self.client.lost
+        for key in range(KEYS):
+            self.client.write(f"page:{key}", time.monotonic_ns())
+        self.client.disconnect()
+
+    def clear(self) -> None:
+        shell("kubectl delete sts,ds,service,networkpolicy,pdb,pod,pvc --selector=app")
+        wait_until("all pods end", lambda: not listed("pods"), WAIT_S)
+        self.client.acknowledged.clear()
+
+    def start(self) -> None:
+        self.type("kubectl apply", "kubectl rollout status")
+        assert "raftcached-2" in self.type("kubectl exec raftcached-0 -- raftcached status")
+        self.expect()
+        used = {self.machines.pods[f"raftcached-{n}"].spec["nodeName"] for n in range(3)}
+        assert len(used) == MACHINES, used
+
+    def recover_from_one_node(self) -> None:
+        # A read through a follower waits until the follower has the last writes.
+        self.client.read_all((self.machines.pods["raftcached-0"].addresses[0], 11211))
+        for name in ("raftcached-1", "raftcached-2"):
+            self.machines.pods[name].delete(grace_s=0)
+        wait_until("no node is ready", lambda: not endpoints("raftcached"), WAIT_S)
+        shell(self.take("kubectl exec -it"), keys="raftcached-0\n")
+        self.expect()
+
+    def start_with_disks_and_certificates(self) -> None:
+        self.clear()
+        self.type("raftcached cert init")
+        self.issue = self.take("for name") + "\n" + self.take("raftcached cert issue")
+        shell(self.issue)
+        self.type("kubectl create secret", "kubectl create secret", "sed", "sed")
+        self.expect()
+        assert not any("ca.key" in each["data"] for each in listed("secrets").values())
+        shell("kubectl delete pod --selector=app=raftcached")
+        self.expect()
+
+    def renew_certificates(self) -> None:
+        before = listed("secrets")
+        shell("mkdir old; mv certs/raftcached-* certs/agent.* old")
+        # The nodes of the step with five nodes get their certificates here.
+        shell(self.issue.replace("raftcached-2", "raftcached-{2,3,4}"))
+        self.type("kubectl create secret", "kubectl create secret")
+        assert all(new["data"] != before[name]["data"] for name, new in listed("secrets").items())
+        old = pods("raftcached-agent").keys()
+        self.type("kubectl rollout restart")
+        wait_until("agents are new", lambda: old.isdisjoint(pods("raftcached-agent")), WAIT_S)
+        logs = [self.machines.pods[f"raftcached-{n}"].containers[0].log for n in range(3)]
+        line = "new certificates loaded"
+        wait_until(line, lambda: all(line in log.read_text() for log in logs), WAIT_S)
+        self.expect()
+
+    def replace_a_disk(self) -> None:
+        old = self.machines.pods["raftcached-1"].volumes["data"]
+        self.type("kubectl delete --wait=false", "kubectl delete pod")
+        self.expect()
+        assert self.machines.pods["raftcached-1"].volumes["data"] != old
+
+    def change_the_number_of_nodes(self) -> None:
+        claims = listed("persistentvolumeclaims", "uid").keys()
+        self.type("kubectl scale")
+        self.expect(nodes=5)
+        self.type("kubectl scale", "kubectl exec", "kubectl exec", "kubectl delete persistent")
+        self.expect()
+        assert listed("persistentvolumeclaims", "uid").keys() == claims
+
+    def upgrade_and_go_back(self) -> None:
+        self.type("kubectl set image", "kubectl rollout status")
+        assert list(pods("raftcached").values()) == [NEW] * 3
+        self.type("kubectl set image")
+        self.expect(image=NEW, agent_image=NEW)
+        self.type("kubectl rollout undo")
+        self.expect(agent_image=NEW)
+
+    def install_and_upgrade_the_chart(self) -> None:
+        self.clear()
+        self.type("helm install")
+        self.expect()
+        assert len(listed("persistentvolumeclaims")) == 3
+        agents = pods("raftcached-agent")
+        self.type("helm upgrade", "kubectl rollout status")
+        assert pods("raftcached-agent") == agents, "the agents are replaced with the nodes"
+        assert list(pods("raftcached").values()) == [NEW] * 3
+        self.type("helm upgrade")
+        self.expect(image=NEW, agent_image=NEW)
+
+    def lose_a_machine(self) -> None:
+        machine = self.machines.pods["raftcached-1"].spec["nodeName"]
+        self.machines.dead.add(machine)
+        shell(self.take("kubectl delete node").replace("NAME", machine))
+        self.expect(image=NEW, agent_image=NEW)
+
+    def account_for_all_commands(self) -> None:
+        # The stage docker builds the image.
+        self.take("docker build")
+        assert not self.left, f"no step types {self.left}"
+
+
+def main() -> int:
+    run("mount", "-t", "tmpfs", "tmpfs", "/run")
+    around = Surroundings(Image(), Network((4,)), [], {})
+    os.environ["PATH"] = f"{around.image.layer}/usr/local/bin:{os.environ['PATH']}"
+    os.chdir(WORK)
+    os.symlink(ROOT / "dist", "dist")
+    start_control_plane()
+    reader, report = Reader(Machines(around)), Report()
+    serve_exec(reader.machines.pods)
+    for step in (
+        reader.start,
+        reader.recover_from_one_node,
+        reader.start_with_disks_and_certificates,
+        reader.renew_certificates,
+        reader.replace_a_disk,
+        reader.change_the_number_of_nodes,
+        reader.upgrade_and_go_back,
+        reader.install_and_upgrade_the_chart,
+        reader.lose_a_machine,
+        reader.account_for_all_commands,
+    ):
+        claim, began = "page: " + step.__name__.replace("_", " "), time.monotonic()
+        try:
+            step()
+        except Exception:
+            print(subprocess.getoutput(f"tail -n {LINES_SHOWN} $(ls -t *.log | head)"))
+            report.check(claim, False, traceback.format_exc())
+            break
+        report.check(claim, True, f"{time.monotonic() - began:.1f} s")
+    return int(report.finish())
+
+
+if __name__ == "__main__":
+    sys.exit(main())
