@@ -590,7 +590,7 @@ impl Drawn {
         let most = least + self.draw.between(0, 30_000);
         let loss_per_mille = self.draw.pick(&[0, 10, 50, 200]).unwrap_or(0);
         let bad = LinkQuality { latency_us: (least, most), loss_per_mille };
-        vec![(0, weather(bad)), (self.ms(500, 4000), weather(calm(far)))]
+        vec![(0, link_quality(bad)), (self.ms(500, 4000), link_quality(calm(far)))]
     }
 
     fn heal_links(&mut self) -> (u64, Fault) {
@@ -642,7 +642,9 @@ fn pace(node: Name, DiskPace { least_us, most_us }: DiskPace) -> Fault {
     Fault::DiskPace { node, least_us, most_us }
 }
 
-fn weather(LinkQuality { latency_us: (least_us, most_us), loss_per_mille }: LinkQuality) -> Fault {
+fn link_quality(
+    LinkQuality { latency_us: (least_us, most_us), loss_per_mille }: LinkQuality,
+) -> Fault {
     Fault::LinkQuality { least_us, most_us, loss_per_mille }
 }
 

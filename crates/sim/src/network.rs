@@ -40,7 +40,7 @@ pub(crate) struct State {
     connections: BTreeMap<u64, Connection>,
     next_connection: u64,
     cuts: BTreeSet<(HostId, HostId)>,
-    weather: LinkQuality,
+    link_quality: LinkQuality,
     /// A hash of the time and receiver of all delivered data, equal for equal runs.
     digest: u64,
 }
@@ -126,7 +126,7 @@ impl Network {
             connections: BTreeMap::new(),
             next_connection: 0,
             cuts: BTreeSet::new(),
-            weather: LinkQuality { latency_us: (1000, 1000), loss_per_mille: 0 },
+            link_quality: LinkQuality { latency_us: (1000, 1000), loss_per_mille: 0 },
             digest: 0,
         };
         Self { state: Arc::new(Mutex::new(state)), hosts: 0..hosts }
@@ -149,8 +149,8 @@ impl Network {
     }
 
     /// Changes all links.
-    pub fn set_link_quality(&self, weather: LinkQuality) {
-        self.state.lock().weather = weather;
+    pub fn set_link_quality(&self, link_quality: LinkQuality) {
+        self.state.lock().link_quality = link_quality;
     }
 
     /// Cuts the link from one host to another, in that direction only.
@@ -252,7 +252,7 @@ impl State {
 
     /// Queues a packet for the end `to`, with random latency and retransmissions.
     fn send(&mut self, to: EndId, packet: Packet) {
-        let LinkQuality { latency_us: (least, most), loss_per_mille } = self.weather;
+        let LinkQuality { latency_us: (least, most), loss_per_mille } = self.link_quality;
         let mut at = self.now_us + self.rng.random_range(least..=most.max(least));
         let mut lost = 0;
         while lost < LOSSES_MAX && self.rng.random_range(0..1000) < loss_per_mille {

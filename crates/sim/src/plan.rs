@@ -63,6 +63,7 @@ pub enum Fault {
     /// The next sync of the log fails.
     SyncFailure { node: Name },
     /// All links have this latency and packet loss from now on.
+    #[serde(alias = "weather")]
     LinkQuality { least_us: u64, most_us: u64, loss_per_mille: u32 },
     /// An operator asks this node to transfer leadership.
     MoveLeader { asked: Name },

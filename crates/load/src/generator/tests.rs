@@ -96,7 +96,7 @@ fn a_strict_run_ends_with_the_cause_and_another_one_counts() {
     type Reply = fn(usize, Vec<u8>) -> Vec<u8>;
     type Count = fn(&Tally) -> u64;
     let cases: &[(&str, Reply, &str, Count)] = &[
-        ("miss", |_, _| b"END\r\n".to_vec(), "it is lost", |seen| seen.counts.lost),
+        ("miss", |_, _| b"END\r\n".to_vec(), "item is lost", |seen| seen.counts.lost),
         (
             "error",
             |_, _| b"SERVER_ERROR no quorum\r\n".to_vec(),
