@@ -133,10 +133,7 @@ class Reader:
         shell(self.issue.replace("raftcached-2", "raftcached-{2,3,4}"))
         self.type("kubectl create secret", "kubectl create secret")
         assert all(new["data"] != before[name]["data"] for name, new in listed("secrets").items())
-        old = pods("raftcached-agent").keys()
-        self.type("kubectl rollout restart")
-        wait_until("agents are new", lambda: old.isdisjoint(pods("raftcached-agent")), WAIT_S)
-        logs = [self.machines.pods[f"raftcached-{n}"].containers[0].log for n in range(3)]
+        logs = [pod.containers[0].log for pod in self.machines.pods.values()]
         line = "new certificates loaded"
         wait_until(line, lambda: all(line in log.read_text() for log in logs), WAIT_S)
         self.expect()

@@ -24,7 +24,7 @@ use crate::env::world::Net;
 use crate::link::fetcher::Fetched;
 use crate::link::lookout::ClusterView;
 use crate::link::{Dialer, Link, NoStatus};
-use crate::peer::tls::PeerTls;
+use crate::peer::tls::{PeerTls, reload_on_change};
 use crate::route::directory::Directory;
 use crate::route::router::Router;
 use crate::route::writes::{RoutedProposal, Writes};
@@ -63,6 +63,9 @@ impl Agent {
     pub fn start(config: AgentConfig) -> io::Result<Self> {
         let worker = Worker::start("cluster", BESIDE_CLIENTS)?;
         let runtime = worker.handle().clone();
+        if let Some(tls) = &config.tls {
+            runtime.spawn(reload_on_change(Arc::clone(tls)).boxed());
+        }
         let (agent, life) = {
             let _runtime = runtime.enter();
             build(config, Some(worker))

@@ -114,6 +114,16 @@ fn an_agent_has_a_certificate_of_its_own() -> Result<()> {
     client.set("session", 0, 0, b"here")?;
     ensure!(client.get("session")?.is_some_and(|item| item.value == b"here"));
 
+    for extension in ["crt", "key"] {
+        std::fs::remove_file(certificates.path("shop", extension))?;
+    }
+    certificates.issue_to_agent("shop")?;
+    wait_for("the agent to load its renewed certificate", Duration::from_secs(10), || {
+        let log = std::fs::read_to_string(cluster.dir().join("agent.log"))?;
+        ensure!(log.contains("new certificates loaded"), "{log}");
+        Ok(())
+    })?;
+
     let (program, peers, options) = (binary()?, cluster.peers(1), certificates.options("n1"));
     let command = format!("{} agent -p 0 -s x --cluster {peers} {options}", program.display());
     let mut refused = Process::start(&command, &cluster.dir().join("refused.log"))?;

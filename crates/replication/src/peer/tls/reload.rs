@@ -1,7 +1,7 @@
 //! Reloads certificates without a restart.
 //!
-//! The files are polled every two seconds, so that the program that replaces them (a cron job, an
-//! agent, a mounted secret) need not send a signal. Existing connections stay open.
+//! The files are polled every two seconds, so that the program that replaces them (a cron job, a
+//! mounted secret) need not send a signal. Existing connections stay open.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
