@@ -20,4 +20,4 @@ fi
 for page in $pages; do
     [ -f "$page" ] || { echo "$page is missing"; exit 1; }
 done
-exec python3 tests/monitoring/watch.py
+PYTHONPATH=tests/shared exec python3 tests/monitoring/watch.py
