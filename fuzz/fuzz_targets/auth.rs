@@ -21,7 +21,9 @@ fn file(input: &mut Input<'_>) {
     let (user_len, password_len) = (input.below(8), input.below(8));
     let (user, password) = (input.bytes(user_len), input.bytes(password_len));
     let text = input.0;
-    let Some((by_text, by_sasl)) = frontend::fuzzing::accepts_login(text, user, password) else { return };
+    let Some((by_text, by_sasl)) = frontend::fuzzing::accepts_login(text, user, password) else {
+        return;
+    };
     let line = [user, b":", password].concat();
     let lines =
         || text.split(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line));

@@ -255,7 +255,7 @@ leader_changes() {
         soon curl --fail --request POST "127.0.0.1:31211/v1/leader?to=$node"
         soon typed_says many-elections journalctl "$node leads"
     done
-    soon typed_says many-elections journalctl "n1 leads .* [0-9]+ ms after the last word of n2"
+    soon typed_says many-elections journalctl "n1 leads .* [0-9]+ ms after the last message of n2"
 }
 
 # A counter is changed in the memory of n1 alone. The nodes compare their items every five seconds.
