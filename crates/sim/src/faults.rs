@@ -68,7 +68,10 @@ impl Faults {
     }
 
     fn run_planned(&mut self, cluster: &mut Cluster) -> Result<()> {
-        while let Some(due) = self.planned.iter().position(|next| next.ms <= cluster.now_ms()) {
+        // A fault of the same tick may have begun a recovery, which no further fault may disturb.
+        while !self.operator.is_recovering()
+            && let Some(due) = self.planned.iter().position(|next| next.ms <= cluster.now_ms())
+        {
             let Planned { fault, .. } = self.planned.remove(due);
             // A file lists only faults that were tolerable when they were recorded.
             if fault.is_bearable(cluster, self.drawn.is_some()) {
