@@ -74,8 +74,8 @@ impl ConnectionMigration {
         self.old.moved.load(Ordering::Relaxed)
     }
 
-    /// Whether the write may go to the cluster. If not, it waits for [`ConnectionMigration::settle`], because its
-    /// item may still have to be moved.
+    /// Whether the write may go to the cluster. If not, it waits for
+    /// [`ConnectionMigration::settle`], because its item may still have to be moved.
     ///
     /// # Errors
     ///

@@ -404,8 +404,9 @@ pub(crate) struct Options {
 
     /// Ask a majority before each read, for machines that are suspended now and then
     ///
-    /// Otherwise the leader trusts its clock. On some virtual machines the clock stands still while they are
-    /// suspended, and the leader could return old values for a moment. Reads take one round trip more.
+    /// Otherwise the leader trusts its clock. On some virtual machines the clock stands still while
+    /// they are suspended, and the leader could return old values for a moment. Reads take one
+    /// round trip more.
     #[arg(long, value_name = "BOOL", env = "RAFTCACHED_QUORUM_READS", hide_env_values = true)]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(help_heading = "Timing")]

@@ -2,8 +2,8 @@
 //!
 //! Every segment is read once, front to back, through a small buffer. If a record that was reported
 //! as durable is missing, the log is refused with file and offset. Only the tail of the newest
-//! segment may be missing or torn, and only the bytes that no later frame's `synced` covers. If only
-//! the process has ended, the tail must also be the first part of one record: see [`Crash`].
+//! segment may be missing or torn, and only the bytes that no later frame's `synced` covers. If
+//! only the process has ended, the tail must also be the first part of one record: see [`Crash`].
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -82,8 +82,8 @@ impl Channels {
         self.within(self.timing.call(), pb::STATUS.ask(channel, request)).await
     }
 
-    /// Asks the node at `address` for its status, without being in its cluster: for agents. The node
-    /// learns which `holder` of a map of the keys the caller expects there.
+    /// Asks the node at `address` for its status, without being in its cluster: for agents. The
+    /// node learns which `holder` of a map of the keys the caller expects there.
     pub(crate) async fn status_at(
         &self,
         address: &str,

@@ -95,7 +95,8 @@ impl Mover {
         // Requests that wait for the slice have time left when it is opened again.
         let patience = keeper.replica().timing.budget / 2 * (1 + self.slow_count);
         let takes = time_at_rate(&items, map.limits.bytes_per_second);
-        // The rest of the slice's time is for `Give` and `Adopt`. A move that is late does not pause.
+        // The rest of the slice's time is for `Give` and `Adopt`. A move that is late does not
+        // pause.
         let period = self.due..self.due + (takes * 3 / 4).min(SPREAD_MAX).min(patience / 4);
         match timeout(patience, copy(receiver, expect, &items, period)).await {
             _ if Canary::GivenBeforeCopied.is_planted() => {}
