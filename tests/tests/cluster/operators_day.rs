@@ -61,6 +61,7 @@ fn an_upgrade() -> Result<()> {
         page.check_status(&fleet, node)?;
         ensure!(page.commands.get(1).is_some_and(|command| command == "raftcached drain"));
         fleet.drain(node, "")?.check(0, "stopped")?;
+        fleet.wait_exit(node, SOON)?;
         start(&fleet, node, &[])?;
         ensure!(page.commands.last().is_some_and(|command| command == "raftcached health"));
         let health = format!("health --admin 127.0.0.1:{}", fleet.admin_port(node));
