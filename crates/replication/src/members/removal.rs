@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use crate::env::fatal::Fatal;
 use crate::members::Members;
 use crate::pb;
+use crate::raft::replica::Replica;
 
 impl Members {
     /// Resolves once an operator has removed this replica. `join` are addresses at which there may
@@ -27,9 +28,9 @@ impl Members {
             let silence = self.replica.contact.heard().elapsed();
             let pause = if silence < SILENT_FOR_LONG { ASK_EVERY } else { ASK_LATER };
             self.replica.signals.next_look(pause).await;
-            let is_silent = self.replica.view().leader() != Some(self.identity().id)
-                && self.replica.timing.leader_silence() < self.replica.contact.heard().elapsed();
-            if is_silent && let Some(removal) = self.ask_for_removal(join).await {
+            if self.is_out_of_touch()
+                && let Some(removal) = self.ask_for_removal(join).await
+            {
                 if self.identity().on_disk || removal.removed_you {
                     return;
                 }
@@ -42,6 +43,16 @@ impl Members {
                     "the other nodes have removed this node, because it was silent for too long";
                 self.replica.fatal.raise(Fatal::Strayed(why.to_owned()));
             }
+        }
+    }
+
+    fn is_out_of_touch(&self) -> bool {
+        let Replica { contact, timing, .. } = &*self.replica;
+        if self.replica.view().leader() == Some(self.identity().id) {
+            // A leader that has begun a transfer sends no heartbeats, so no reply deposes it.
+            timing.budget < contact.without_quorum()
+        } else {
+            timing.leader_silence() < contact.heard().elapsed()
         }
     }
 
