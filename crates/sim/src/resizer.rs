@@ -160,6 +160,10 @@ impl Resizer {
             return None;
         }
         let site = sites.get_mut(self.draw.pick(&[giver, giver, receiver])?)?;
+        if site.faults.operator.is_recovering() {
+            // Old nodes that cannot reach the survivor serve beside it: see `docs/guarantees.md`.
+            return None;
+        }
         let node = Name(site.cluster.leader()?);
         self.heal_at_ms = now_ms + self.draw.between(100, 1200);
         if std::mem::take(&mut self.plans_loss) {
