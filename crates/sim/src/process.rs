@@ -154,8 +154,11 @@ async fn live(config: NodeConfig, outcome: Arc<Mutex<Outcome>>) {
         };
         let why =
             if fatal == Fatal::Removed { "removed".to_owned() } else { format!("died: {fatal}") };
-        // The cluster ends the process: raft cannot be dropped from within.
-        told.lock().ended = Some(why);
+        // An orderly stop ends the node's tasks one by one, and `life` returns after the last.
+        if !why.ends_with("the raft thread has stopped") {
+            // The cluster ends the process: raft cannot be dropped from within.
+            told.lock().ended = Some(why);
+        }
         std::future::pending::<()>().await;
     };
     tokio::select! {
