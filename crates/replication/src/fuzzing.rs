@@ -12,7 +12,7 @@ use crate::pb;
 use crate::peer::member::{members_from, members_to};
 use crate::raft::convert;
 use crate::raft::packed::{self, Packed};
-use crate::raft::storage::snapshot_file::{Pace, SnapshotStore};
+use crate::raft::storage::snapshot_file::{SnapshotStore, WriteSpeed};
 
 pub use crate::raft::storage::data_dir::fuzzing::identity;
 pub use crate::raft::storage::log::fuzzing::{entry, leader, log_id, vote};
@@ -33,7 +33,7 @@ pub fn snapshot(disk: Arc<dyn wal::Disk>, copy: Arc<dyn wal::Disk>) -> io::Resul
     engine.install(found.restored);
     let (store, nothing) = SnapshotStore::open(Arc::clone(&copy))?;
     assert!(nothing.is_none());
-    store.save(&meta, engine.freeze(), Pace::Full)?;
+    store.save(&meta, engine.freeze(), WriteSpeed::Full)?;
     let (_, again) = SnapshotStore::open(copy).expect("a snapshot that was just written");
     if 0 < engine.applied().0 {
         let again = again.expect("a snapshot that was just written");
