@@ -8,7 +8,6 @@ import re
 import subprocess
 import sys
 import time
-import traceback
 
 from clients import KEYS, Client, Endpoint
 from cluster import Report, wait_until
@@ -184,6 +183,10 @@ class Reader:
         assert not self.left, f"no step types {self.left}"
 
 
+def show_logs() -> None:
+    print(subprocess.getoutput(f"tail -n {LINES_SHOWN} $(ls -t *.log | head)"))
+
+
 def main() -> int:
     run("mount", "-t", "tmpfs", "tmpfs", "/run")
     around = Surroundings(Image(), Network((4,)), [], {})
@@ -193,7 +196,7 @@ def main() -> int:
     start_control_plane()
     reader, report = Reader(Machines(around)), Report()
     serve_exec(reader.machines.pods)
-    for step in (
+    steps = (
         reader.start,
         reader.recover_from_one_node,
         reader.start_with_disks_and_certificates,
@@ -204,15 +207,8 @@ def main() -> int:
         reader.install_and_upgrade_the_chart,
         reader.lose_a_machine,
         reader.account_for_all_commands,
-    ):
-        claim, began = "page: " + step.__name__.replace("_", " "), time.monotonic()
-        try:
-            step()
-        except Exception:
-            print(subprocess.getoutput(f"tail -n {LINES_SHOWN} $(ls -t *.log | head)"))
-            report.check(claim, False, traceback.format_exc())
-            break
-        report.check(claim, True, f"{time.monotonic() - began:.1f} s")
+    )
+    report.check_steps("page", steps, show_logs)
     return int(report.finish())
 
 

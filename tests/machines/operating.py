@@ -8,7 +8,6 @@ import shlex
 import signal
 import subprocess
 import time
-import traceback
 
 from cluster import Report
 from machine import HOME, Machine, connect, show_logs
@@ -232,7 +231,7 @@ class Operator:
 
 def main() -> int:
     operator, report = Operator(), Report()
-    for step in (
+    steps = (
         operator.make_certificates,
         operator.make_certificates_for_kubernetes,
         operator.replace_one_memcached,
@@ -250,15 +249,8 @@ def main() -> int:
         operator.recover_from_one_node,
         operator.measure,
         operator.account_for_all_other_commands,
-    ):
-        claim, began = "docs: " + step.__name__.replace("_", " "), time.monotonic()
-        try:
-            step()
-        except Exception:
-            show_logs()
-            report.check(claim, False, traceback.format_exc())
-            break
-        report.check(claim, True, f"{time.monotonic() - began:.1f} s")
+    )
+    report.check_steps("docs", steps, show_logs)
     return report.finish()
 
 

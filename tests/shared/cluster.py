@@ -18,8 +18,10 @@ import socket
 import subprocess
 import sys
 import time
+import traceback
 import urllib.error
 import urllib.request
+from collections.abc import Callable, Iterable
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 HOST = "127.0.0.1"
@@ -256,6 +258,20 @@ class Report:
         self.passed += holds
         self.failed += not holds
         print(f"{'ok  ' if holds else 'FAIL'} {claim}: {found}", flush=True)
+
+    def check_steps(
+        self, topic: str, steps: Iterable[Callable[[], None]], show_logs: Callable[[], None]
+    ) -> None:
+        """Runs steps that build on each other, up to the first one that fails."""
+        for step in steps:
+            claim, began = f"{topic}: {step.__name__.replace('_', ' ')}", time.monotonic()
+            try:
+                step()
+            except Exception:
+                show_logs()
+                self.check(claim, False, traceback.format_exc())
+                return
+            self.check(claim, True, f"{time.monotonic() - began:.1f} s")
 
     def finish(self):
         """Prints the line that tests/run counts and returns the exit status."""
