@@ -123,7 +123,8 @@ fn samples(metrics: &Metrics, name: &str) -> Vec<String> {
 
 #[test]
 fn the_whole_text() {
-    assert_eq!(leader().text().unwrap(), include_str!("leader.txt"));
+    let want = include_str!("leader.txt").replace("VERSION", env!("CARGO_PKG_VERSION"));
+    assert_eq!(leader().text().unwrap(), want);
 }
 
 #[test]
