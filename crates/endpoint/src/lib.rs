@@ -11,7 +11,8 @@ mod old_server;
 
 use std::sync::Arc;
 
-use frontend::{Listener, RunError, Server, Serving};
+use frontend::{Listener, RunError, Server, Serving, SimulatedConnection};
+use futures_util::future::BoxFuture;
 use replication::{Agent, Client};
 use rustls::ClientConfig;
 
@@ -56,4 +57,14 @@ pub fn open_agent(
 ) -> Result<Serving, RunError> {
     let moving = old_servers.map(|old| Arc::new(Migration::new(&old)));
     server.open(listeners, AgentBackend::new(agent, moving))
+}
+
+/// Returns the task that serves a simulated client of a node.
+pub fn serve_node(connection: SimulatedConnection, node: Client) -> BoxFuture<'static, ()> {
+    connection.serve(node)
+}
+
+/// Returns the task that serves a simulated client of an agent.
+pub fn serve_agent(connection: SimulatedConnection, agent: Agent) -> BoxFuture<'static, ()> {
+    connection.serve(AgentBackend::new(agent, None))
 }
