@@ -211,7 +211,12 @@ impl<'a> Batch<'a> {
 
 /// The command at `position` of a batch, for a sender that has to send it to another cluster.
 pub fn command_at(body: &[u8], position: usize) -> Option<Command<'_>> {
-    Batch::unchecked(body)?.commands().nth(position)
+    commands_of(body).nth(position)
+}
+
+/// The commands of a batch, up to the first corrupt one.
+pub fn commands_of(body: &[u8]) -> impl Iterator<Item = Command<'_>> {
+    Batch::unchecked(body).into_iter().flat_map(Batch::commands)
 }
 
 fn decode_header(body: &[u8]) -> Result<(BatchHeader, Cursor<'_>), CorruptBatch> {

@@ -87,7 +87,7 @@ mod uses;
 mod version;
 
 pub use backend::Backend;
-pub use batch::{BatchBuilder, BatchHeader, CorruptBatch, command_at};
+pub use batch::{BatchBuilder, BatchHeader, CorruptBatch, command_at, commands_of};
 #[doc(hidden)]
 pub use canaries::assumed_outcomes;
 pub use closed_slice::ClosedSlice;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::raft::replica::Replica;
 use crate::time::stamps::Stamps;
 
+pub(crate) mod admission;
 pub(crate) mod backpressure;
 pub(crate) mod forwarded;
 pub(crate) mod given_up;

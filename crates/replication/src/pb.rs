@@ -556,6 +556,10 @@ pub struct BatchReply {
     /// The batch's number, as in its body.
     #[prost(uint64, tag = "1")]
     pub seq: u64,
+    /// This copy of the batch was not appended, because too many disks are full. `result` is then only
+    /// for senders that do not know this field.
+    #[prost(bool, tag = "7")]
+    pub no_space: bool,
     #[prost(oneof = "batch_reply::Result", tags = "2, 3, 4, 5, 6")]
     pub result: ::core::option::Option<batch_reply::Result>,
 }

@@ -6,4 +6,5 @@
 
 pub(crate) mod batcher;
 pub(crate) mod proposer;
+mod refusals;
 pub(crate) mod writer;

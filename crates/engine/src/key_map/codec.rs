@@ -41,7 +41,7 @@ impl KeyMap {
     }
 
     /// `None` unless the bytes are a map that gives each key to one of its clusters.
-    pub(crate) fn decode(input: &[u8]) -> Option<Self> {
+    pub fn decode(input: &[u8]) -> Option<Self> {
         let cursor = &mut Cursor(input);
         let address = |it: &mut Cursor<'_>| String::from_utf8(it.sized()?.to_vec()).ok();
         let map = Self {

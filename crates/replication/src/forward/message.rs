@@ -40,6 +40,9 @@ pub(crate) enum Verdict {
     /// The leader does not know the fate of the batch: send it again, perhaps to another leader. A
     /// batch is never applied twice.
     Retry,
+    /// This copy of the batch was not appended, because too many disks are full. An earlier copy
+    /// may have been.
+    NoSpace,
 }
 
 /// The leader's answer to a read barrier.
@@ -95,18 +98,22 @@ impl From<Reply> for pb::ForwardReply {
         use pb::forward_reply::What;
         let what = match reply {
             Reply::Batch { seq, verdict } => {
+                let no_space = matches!(verdict, Verdict::NoSpace);
                 let result = match verdict {
                     Verdict::Done(outcomes) => {
                         let mut bytes = Vec::new();
                         outcomes.encode(&mut bytes);
                         R::Outcomes(bytes.into())
                     }
-                    Verdict::Forgotten => R::Forgotten(true),
+                    // Both results make a sender of version 0.1 fail the batch at once. Its reads may
+                    // wait for an empty batch, which it only sends as the first of an epoch.
+                    Verdict::NoSpace if seq == 1 => R::NextSeq(0),
+                    Verdict::NoSpace | Verdict::Forgotten => R::Forgotten(true),
                     Verdict::Gap { next_seq } => R::NextSeq(next_seq),
                     Verdict::Retry => R::Retry(true),
                     Verdict::ReadLocally { index } => R::AppliedAt(index),
                 };
-                What::Batch(pb::BatchReply { seq, result: Some(result) })
+                What::Batch(pb::BatchReply { seq, no_space, result: Some(result) })
             }
             Reply::Barrier { number, proof } => {
                 let proven = proof.is_some();
@@ -126,6 +133,7 @@ impl Reply {
         match reply.what? {
             What::Batch(reply) => {
                 let verdict = match reply.result? {
+                    _ if reply.no_space => Verdict::NoSpace,
                     R::Outcomes(bytes) => Verdict::Done(Arc::new(Outcomes::decode(&bytes).ok()?)),
                     R::NextSeq(next_seq) => Verdict::Gap { next_seq },
                     R::Forgotten(_) => Verdict::Forgotten,

@@ -13,12 +13,8 @@ impl Lead {
     /// for the next batch. A batch that arrives after the cluster time `until` is refused, and so
     /// is one whose sender has given it up: see [`GivenUp`](crate::lead::given_up::GivenUp).
     pub(crate) async fn propose(&self, body: Bytes, until: Option<UnixMillis>) -> Verdict {
-        if !self.replica.applied.takes(&body) {
-            // Not all members can read the batch. Nodes know that by their copy of the state, but
-            // agents do not: an agent gives the batch up after this verdict.
-            let is_up_to_date = self.prove().await.is_some();
-            let is_too_new = is_up_to_date && !self.replica.applied.takes(&body);
-            return if is_too_new { Verdict::Gap { next_seq: 0 } } else { Verdict::Retry };
+        if let Some(refusal) = self.refusal(&body).await {
+            return refusal;
         }
         let turn = self.window.join().await;
         // The log may have a batch of the same origin with a newer epoch, from an earlier leader.

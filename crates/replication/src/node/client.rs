@@ -14,6 +14,7 @@ use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
 use crate::lead::Lead;
+use crate::lead::admission::is_essential;
 use crate::link::fetcher::Fetched;
 use crate::members::Members;
 use crate::peer::member::peers_of;
@@ -95,7 +96,8 @@ impl Target for Parts {
     fn propose(&self, command: &Command<'_>, since: Option<Instant>) -> Result<Proposal, Full> {
         let signals = &self.lead.replica.signals;
         signals.quiet.end();
-        if signals.disk_space.is_closed() {
+        // The leader decides, but one of version 0.1 relies on its followers to refuse.
+        if signals.disk_space.is_closed() && !is_essential(command, &self.writer.reader) {
             return Ok(Proposal::refused(Unavailable::NoSpace));
         }
         if let Some(refusal) = self.reporter.refuse(command) {

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use canary::Canary;
-use engine::{Origin, Outcome, Unavailable};
+use engine::{BatchBuilder, Origin, Outcome, Unavailable};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -29,6 +29,7 @@ use crate::forward::stream::{Forward, Stream};
 use crate::peer::identity::Identity;
 use crate::peer::leader::Leader;
 use crate::write::batcher::{Answer, BatchCell, Batcher, OpenBatch, Returned, UnderWay};
+use crate::write::refusals::Refusals;
 
 /// The task that owns all batches in flight.
 pub(crate) struct Proposer {
@@ -38,6 +39,7 @@ pub(crate) struct Proposer {
     copy: Option<Arc<AppliedIndex>>,
     origin: Origin,
     next_seq: u64,
+    refusals: Refusals,
     /// The batches in flight, with consecutive numbers, oldest in front.
     in_flight: VecDeque<InFlight>,
     /// The stream to the leader. `None`: opened again after a moment, or when the leader changes.
@@ -90,6 +92,7 @@ impl Proposer {
             copy,
             origin,
             next_seq: 1,
+            refusals: Refusals::default(),
             in_flight: VecDeque::new(),
             stream: None,
             routed_to: Leader::Nobody,
@@ -160,7 +163,9 @@ impl Proposer {
     }
 
     fn has_room(&self) -> bool {
-        self.in_flight.len() < IN_FLIGHT_MAX && self.stream.is_some()
+        self.in_flight.len() < IN_FLIGHT_MAX
+            && self.stream.is_some()
+            && !self.refusals.is_void(self.next_seq)
     }
 
     async fn next_event(
@@ -250,6 +255,7 @@ impl Proposer {
             // A stream to the old leader is of no use any more.
             () = leader.changed() => None,
         };
+        self.refusals.note_resending(self.next_seq);
         if !self.send_from(0) {
             self.stream = None;
             self.forward.leader.doubt();
@@ -264,7 +270,12 @@ impl Proposer {
 
     /// Returns whether all batches in flight must be sent again.
     fn on_verdict(&mut self, seq: u64, verdict: Verdict) -> bool {
+        if let Verdict::NoSpace = verdict {
+            self.refusals.note_refusal(seq);
+        }
         let result = match verdict {
+            _ if self.refusals.is_void(seq) => Err(Unavailable::NoSpace),
+            Verdict::NoSpace => return !self.send_empty(seq),
             Verdict::Done(outcomes) => {
                 self.batcher.settle();
                 Ok(outcomes)
@@ -294,6 +305,9 @@ impl Proposer {
         if let Some(batch) = self.in_flight.iter_mut().find(|batch| batch.seq == seq) {
             batch.done = true;
             self.batcher.answered(batch.sent_at.elapsed(), batch.command_count);
+            let is_emptied = result.as_ref().is_ok_and(|it| it.as_slice().is_empty())
+                && batch.command_count != 0;
+            let result = if is_emptied { Err(Unavailable::NoSpace) } else { result };
             batch.cell.complete(result.map(|outcomes| {
                 let is_returned =
                     outcomes.as_slice().iter().any(|it| matches!(it, Outcome::Elsewhere));
@@ -304,7 +318,16 @@ impl Proposer {
         while self.in_flight.front().is_some_and(|batch| batch.done) {
             self.in_flight.pop_front();
         }
+        if self.in_flight.is_empty() && self.refusals.is_void(self.next_seq) {
+            self.begin_epoch();
+        }
         false
+    }
+
+    /// Sends an empty batch under the number `seq`: see [`Refusals`]. `false`: the stream is broken.
+    fn send_empty(&self, seq: u64) -> bool {
+        let body = BatchBuilder::new().finish(self.origin, seq.max(1), 0).into();
+        self.stream.as_ref().is_some_and(|it| it.send(Request::Batch { seq, body, until: None }))
     }
 
     /// Fails all batches that have waited longer than the budget.
@@ -339,6 +362,7 @@ impl Proposer {
     fn begin_epoch(&mut self) {
         self.origin.epoch += 1;
         self.next_seq = 1;
+        self.refusals = Refusals::default();
     }
 
     fn tick_after(&self) -> Duration {
