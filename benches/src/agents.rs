@@ -1,18 +1,13 @@
 //! Part `agents`: what a request costs through one of many agents, and through a follower.
 
-use std::net::{SocketAddr, TcpStream};
-use std::path::Path;
-use std::process::Command;
-
 use anyhow::Context;
+use cluster_tests::Hosts;
 use load::{Operation, Work};
 use nix::unistd::Pid;
 
-use crate::cluster::Setup;
+use crate::cluster::{Setup, loopback};
 use crate::contest::{Side, contest};
 use crate::cpu;
-use crate::hosts::Hosts;
-use crate::node_process::{NodeProcess, free_addresses};
 use crate::options::Options;
 use crate::table::Table;
 
@@ -25,12 +20,10 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Table> {
     let directory = tempfile::tempdir().context("creating a directory for logs")?;
     let (program, directory) = (options.raftcached_path()?, directory.path());
     let side = Side::start(&Hosts::Here, &program, directory, Setup::CACHE, options.value_len)?;
-    let (peers, clients) = (side.cluster.peers()?, free_addresses(AGENT_COUNT)?);
-    let start = |(index, client): (usize, &SocketAddr)| {
-        start(&Hosts::Here, &program, directory, index, *client, &peers)
-    };
-    let agents = clients.iter().enumerate().map(start).collect::<Result<Vec<_>, _>>()?;
-    let pids = agents.iter().map(NodeProcess::pid).collect::<Result<Vec<_>, _>>()?;
+    let agents = (0..AGENT_COUNT).map(|_| side.cluster.start_agent(&program, 0));
+    let agents = agents.collect::<Result<Vec<_>, _>>()?;
+    let (clients, pids): (Vec<_>, Vec<_>) =
+        agents.iter().map(|agent| (loopback(agent.port()), cpu::pid(agent.pid()))).unzip();
 
     let mut table = Table::new("the same connections through a follower and through agents");
     let count = AGENT_COUNT as f64;
@@ -55,27 +48,6 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Table> {
         }
     }
     Ok(table)
-}
-
-/// Starts an agent of the nodes at `peers`, and waits until it takes clients.
-///
-/// # Errors
-///
-/// If the agent does not accept connections in time.
-pub(crate) fn start(
-    hosts: &Hosts,
-    program: &Path,
-    directory: &Path,
-    index: usize,
-    client: SocketAddr,
-    peers: &str,
-) -> anyhow::Result<NodeProcess> {
-    let mut command = Command::new(program);
-    command.args(["agent", "-l", "127.0.0.1", "-t", "1", "--cluster", peers]);
-    command.args(hosts.peer_options()).arg("-p").arg(client.port().to_string());
-    let mut agent = NodeProcess::start(&format!("agent{}", index + 1), &mut command, directory)?;
-    agent.wait_until("listening", || TcpStream::connect(client).is_ok())?;
-    Ok(agent)
 }
 
 /// The total resident memory of the processes.

@@ -3,13 +3,13 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use cluster_tests::Hosts;
 use load::{Dialect, Operation, Work};
 use nix::unistd::Pid;
 
 use crate::cluster::{Cluster, MEMORY_MIB, Setup};
 use crate::contest::{Side, contest, title};
 use crate::cpu::{self, Pinning};
-use crate::hosts::Hosts;
 use crate::options::Options;
 use crate::table::Table;
 

@@ -4,29 +4,23 @@ use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use cluster_tests::{Status, http};
+use cluster_tests::{Agent, Fleet, Hosts, Process, free_addresses};
 use nix::unistd::Pid;
 
-use crate::hosts::{Hosts, NODE_COUNT};
-use crate::node_process::{NodeProcess, free_addresses};
+use crate::cpu::pid;
 
 /// Processes that are measured together, and the addresses that clients use.
 #[derive(Debug)]
 pub(crate) struct Cluster {
-    nodes: Vec<Node>,
+    /// The nodes, if the system is raftcached.
+    fleet: Option<Fleet>,
+    /// The processes of any other system.
+    others: Vec<Process>,
+    clients: Vec<SocketAddr>,
     pub(crate) hosts: Hosts,
-}
-
-#[derive(Debug)]
-struct Node {
-    name: String,
-    process: NodeProcess,
-    client: SocketAddr,
-    /// Only a node of raftcached has an admin address and a peer address.
-    admin: Option<SocketAddr>,
-    peer: Option<SocketAddr>,
 }
 
 /// The indices of the leader and of one follower.
@@ -80,10 +74,10 @@ impl Cluster {
         command.args(["-u", "nobody", "-l", "127.0.0.1", "-t", "1"]);
         command.args(["-m", &memory_mib.to_string()]);
         command.arg("-p").arg(client.port().to_string());
-        let mut process = NodeProcess::start(name, &mut command, directory)?;
-        process.wait_until("listening", || TcpStream::connect(client).is_ok())?;
-        let node = Node { name: name.to_owned(), process, client, admin: None, peer: None };
-        Ok(Self { nodes: vec![node], hosts: Hosts::Here })
+        let mut process = Process::launch(&command, &directory.join(format!("{name}.log")))?;
+        let listening = process.wait_until("listening", |_| TcpStream::connect(client).is_ok());
+        listening.context("starting memcached")?;
+        Ok(Self { fleet: None, others: vec![process], clients: vec![client], hosts: Hosts::Here })
     }
 
     /// Starts a Redis with two replicas, all in memory, and waits until both follow it.
@@ -99,7 +93,7 @@ impl Cluster {
         let clients = free_addresses(NODE_COUNT)?;
         let mut nodes = Vec::new();
         for (index, client) in clients.iter().enumerate() {
-            let name = format!("redis{}", index + 1);
+            let log = directory.join(format!("redis{}.log", index + 1));
             let mut command = Command::new(program);
             command.args(["--bind", "127.0.0.1"]);
             if hosts.address(index) != Ipv4Addr::LOCALHOST {
@@ -111,13 +105,11 @@ impl Cluster {
             if let Some(first) = clients.first().filter(|first| *first != client) {
                 command.args(["--replicaof", &format!("{} {}", hosts.address(0), first.port())]);
             }
-            let process = hosts.at(index, || NodeProcess::start(&name, &mut command, directory))?;
-            nodes.push(Node { name, process, client: *client, admin: None, peer: None });
+            nodes.push(hosts.at(index, || Process::launch(&command, &log))?);
         }
-        let first = nodes.first_mut().context("three nodes")?;
-        let client = first.client;
+        let (first, client) = nodes.first_mut().zip(clients.first()).context("three nodes")?;
         hosts.at(0, || {
-            first.process.wait_until("followed by two replicas", || {
+            first.wait_until("followed by two replicas", |_| {
                 let mut reply = [0; 2];
                 let asked = TcpStream::connect(client).and_then(|mut stream| {
                     stream.write_all(b"WAIT 2 100\r\n")?;
@@ -126,7 +118,7 @@ impl Cluster {
                 asked.is_ok() && reply == *b":2"
             })
         })?;
-        Ok(Self { nodes, hosts: hosts.clone() })
+        Ok(Self { fleet: None, others: nodes, clients, hosts: hosts.clone() })
     }
 
     /// Starts three members of a cache in Java, and waits until they know each other.
@@ -139,20 +131,21 @@ impl Cluster {
         let (clients, members) = addresses.split_at(NODE_COUNT);
         let mut nodes = Vec::new();
         for (index, (client, member)) in clients.iter().zip(members).enumerate() {
-            let name = format!("{}{}", system.name(), index + 1);
+            let log = directory.join(format!("{}{}.log", system.name(), index + 1));
             let mut command = Command::new("java");
             command.current_dir(directory).args(["-Xmx1g", "-cp", "lib/*", "Rival.java"]);
             command.args([system.name(), &client.port().to_string(), &member.port().to_string()]);
             let others = members.iter().filter(|other| *other != member);
             command.args(others.map(|other| other.port().to_string()));
-            let process = NodeProcess::start(&name, &mut command, directory)?;
-            let client = if system == System::Hazelcast { *member } else { *client };
-            nodes.push(Node { name, process, client, admin: None, peer: None });
+            nodes.push(Process::launch(&command, &log)?);
         }
         for node in &mut nodes {
-            node.process.wait_until_it_says("ready")?;
+            node.wait_until("ready", |node| {
+                node.output().is_ok_and(|log| log.lines().any(|line| line == "ready"))
+            })?;
         }
-        Ok(Self { nodes, hosts: Hosts::Here })
+        let clients = if system == System::Hazelcast { members } else { clients }.to_vec();
+        Ok(Self { fleet: None, others: nodes, clients, hosts: Hosts::Here })
     }
 
     /// Starts nodes of raftcached, and waits until all of them serve and know one leader.
@@ -166,67 +159,26 @@ impl Cluster {
         directory: &Path,
         setup: Setup,
     ) -> anyhow::Result<Self> {
-        let node_count = setup.node_count;
-        let clients = free_addresses(3 * node_count)?;
-        let (clients, others) = clients.split_at(node_count);
-        let (peers, admins) = others.split_at(node_count);
-        let ports = peers.iter().map(SocketAddr::port);
-        let peers = (0..).zip(ports).map(|(index, port)| (hosts.address(index), port).into());
-        let peers: Vec<SocketAddr> = peers.collect();
-        let join: Vec<String> = peers.iter().map(SocketAddr::to_string).collect();
-        let mut nodes = Vec::new();
-        for (index, ((client, peer), admin)) in clients.iter().zip(&peers).zip(admins).enumerate() {
-            let name = format!("n{}", index + 1);
-            let mut command = Command::new(program);
-            command.args(["server", "--name", &name, "-l", "127.0.0.1", "-t", "1"]);
-            command.args(["-m", &setup.memory_mib.to_string()]);
-            command.args(["-p", &client.port().to_string()]);
-            command.args(["--peer-listen", &peer.to_string()]);
-            command.args(["--admin-listen", &admin.to_string()]);
-            command.args(["--join", &join.join(",")]);
-            command.args(["--bootstrap-expect", &node_count.to_string()]);
-            if setup.is_durable {
-                command.arg("--data-dir").arg(directory.join(&name));
-                command.args(["--durability", "fsync"]);
+        let Setup { node_count, memory_mib, is_durable } = setup;
+        let fleet = Fleet::on(hosts, program, node_count)?;
+        for node in fleet.all() {
+            let mut options =
+                format!("{} -m {memory_mib} {}", common_options(hosts), fleet.join(node_count));
+            if is_durable {
+                options += &format!(" --data-dir {}", directory.join(fleet.name(node)).display());
             }
-            command.args(hosts.peer_options());
-            let process = hosts.at(index, || NodeProcess::start(&name, &mut command, directory))?;
-            nodes.push(Node {
-                name,
-                process,
-                client: *client,
-                admin: Some(*admin),
-                peer: Some(*peer),
-            });
+            fleet.start(node, &options)?;
         }
-        let mut cluster = Self { nodes, hosts: hosts.clone() };
-        cluster.wait_until_settled()?;
-        Ok(cluster)
+        fleet.wait_members(&fleet.all(), SETTLED_WITHIN)?;
+        let clients = fleet.client_ports().into_iter().map(loopback).collect();
+        Ok(Self { fleet: Some(fleet), others: Vec::new(), clients, hosts: hosts.clone() })
     }
 
-    /// Waits until every node serves, and all of them name the same leader.
-    ///
-    /// # Errors
-    ///
-    /// If a node ends, or the wait times out.
-    pub(crate) fn wait_until_settled(&mut self) -> anyhow::Result<()> {
-        let admins: Vec<SocketAddr> = self.nodes.iter().filter_map(|node| node.admin).collect();
-        let (can_lose, hosts) = (self.can_lose(), self.hosts.clone());
-        let settled_leader = |(index, admin): (usize, &SocketAddr)| {
-            hosts.at(index, || settled_leader(*admin, can_lose)).ok()
-        };
-        for (index, node) in self.nodes.iter_mut().enumerate() {
-            let Some(admin) = node.admin else { continue };
-            let readiness = || hosts.at(index, || http::get(admin.port(), "/readyz"));
-            node.process
-                .wait_until("ready", || readiness().is_ok_and(|reply| reply.code == 200))?;
-            node.process.wait_until("one of a settled cluster", || {
-                let leader = settled_leader((index, &admin));
-                leader.is_some()
-                    && admins.iter().enumerate().all(|other| settled_leader(other) == leader)
-            })?;
-        }
-        Ok(())
+    /// Starts an agent of these nodes on `host`.
+    pub(crate) fn start_agent(&self, program: &Path, host: usize) -> anyhow::Result<Agent> {
+        let (peers, directory) = (self.peers()?, self.fleet()?.dir());
+        self.hosts
+            .at(host, || Agent::start_as(program, &peers, directory, common_options(&self.hosts)))
     }
 
     /// Finds the leader and a follower. In other systems, the first node counts as the leader.
@@ -235,65 +187,57 @@ impl Cluster {
     ///
     /// If the first node knows no leader, or reports a degraded cluster.
     pub(crate) fn roles(&self) -> anyhow::Result<Roles> {
-        let first = self.nodes.first().context("a cluster without nodes")?;
-        let leader = match first.admin {
+        let others = self.clients.len().saturating_sub(1);
+        let leader = match &self.fleet {
             None => 0,
-            Some(admin) => {
-                let name = self.hosts.at(0, || settled_leader(admin, self.can_lose()))?;
-                let leader = self.nodes.iter().position(|node| node.name == name);
-                leader.with_context(|| format!("the leader \"{name}\" is none of our nodes"))?
+            Some(fleet) => {
+                let status = fleet.status(0)?;
+                ensure!(status.quorum && others / 2 <= status.can_lose, "{}", status.verdict);
+                fleet.seen_leader(0)?
             }
         };
-        let others = self.nodes.len().saturating_sub(1);
         Ok(Roles { leader, follower: usize::from(leader == 0).min(others) })
     }
 
-    /// How many nodes may be lost while all of them run.
-    fn can_lose(&self) -> usize {
-        self.nodes.len().saturating_sub(1) / 2
-    }
-
     /// The client address of the node at `index`.
-    ///
-    /// # Errors
-    ///
-    /// If there is no such node.
     pub(crate) fn client(&self, index: usize) -> anyhow::Result<SocketAddr> {
-        let node = self.nodes.get(index).with_context(|| format!("no node {index}"))?;
-        Ok(node.client)
+        self.clients.get(index).copied().with_context(|| format!("no node {index}"))
     }
 
     /// The peer addresses, separated by commas as in `--cluster`.
-    ///
-    /// # Errors
-    ///
-    /// If the servers are not nodes of raftcached.
     pub(crate) fn peers(&self) -> anyhow::Result<String> {
-        let peers = self.nodes.iter().map(|node| node.peer.map(|peer| peer.to_string()));
-        let peers: Option<Vec<_>> = peers.collect();
-        Ok(peers.context("memcached has no peers")?.join(","))
+        Ok(self.fleet()?.peers(self.clients.len()))
     }
 
     /// The admin address of the first node.
     pub(crate) fn admin(&self) -> anyhow::Result<SocketAddr> {
-        self.nodes.first().and_then(|node| node.admin).context("an admin address")
+        Ok(loopback(self.fleet()?.admin_port(0)))
     }
 
     /// The client addresses at which all items must be readable, in the order of their machines.
     /// Other systems than raftcached are checked at their first node only.
     pub(crate) fn holders(&self) -> Vec<SocketAddr> {
-        let nodes = self.nodes.iter().enumerate();
-        let holds = |(index, node): &(usize, &Node)| *index == 0 || node.admin.is_some();
-        nodes.filter(holds).map(|(_, node)| node.client).collect()
+        self.clients.iter().copied().take(self.fleet.as_ref().map_or(1, Fleet::nodes)).collect()
     }
 
     /// All processes, for their CPU clocks.
-    ///
-    /// # Errors
-    ///
-    /// Never on Linux.
     pub(crate) fn pids(&self) -> anyhow::Result<Vec<Pid>> {
-        self.nodes.iter().map(|node| node.process.pid()).collect()
+        match &self.fleet {
+            Some(fleet) => fleet.all().into_iter().map(|node| fleet.pid(node).map(pid)).collect(),
+            None => Ok(self.others.iter().map(Process::id).map(pid).collect()),
+        }
+    }
+
+    fn fleet(&self) -> anyhow::Result<&Fleet> {
+        self.fleet.as_ref().context("the servers are not nodes of raftcached")
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        if let Some(Err(error)) = self.fleet.take().map(Fleet::finish) {
+            eprintln!("error: {error:#}");
+        }
     }
 }
 
@@ -307,13 +251,20 @@ impl System {
     }
 }
 
-/// The leader that the node at `admin` names. Fails until the cluster tolerates `can_lose`
-/// failures.
-fn settled_leader(admin: SocketAddr, can_lose: usize) -> anyhow::Result<String> {
-    let status = Status::parse(&http::get(admin.port(), "/v1/status")?.body)?;
-    ensure!(status.quorum && can_lose <= status.can_lose, "{}", status.verdict);
-    Ok(status.leader().context("no node leads")?.to_owned())
+pub(crate) fn loopback(port: u16) -> SocketAddr {
+    (Ipv4Addr::LOCALHOST, port).into()
 }
 
+/// The options of both nodes and agents. They use no TLS, like the systems beside them.
+fn common_options(hosts: &Hosts) -> &'static str {
+    match hosts {
+        Hosts::Here => "-t 1",
+        Hosts::Apart(_) => "-t 1 --insecure-peers",
+    }
+}
+
+/// The smallest cluster that tolerates a failure.
+pub(crate) const NODE_COUNT: usize = 3;
+const SETTLED_WITHIN: Duration = Duration::from_secs(30);
 /// The `-m` of most parts, which is more than their items need.
 pub(crate) const MEMORY_MIB: u64 = 1024;

@@ -9,12 +9,12 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::Context;
+use cluster_tests::Hosts;
 use load::{Dialect, Operation, Work};
 use serde::Serialize;
 
 use crate::cluster::{Cluster, MEMORY_MIB, Setup, System};
 use crate::contest::{Side, VALUE_LEN, contest};
-use crate::hosts::Hosts;
 use crate::java::Java;
 use crate::options::Options;
 use crate::summary::Row;

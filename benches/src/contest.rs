@@ -12,12 +12,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use cluster_tests::Hosts;
 use load::{Dialect, Items, Load, Operation, Shape, Work};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::cluster::{Cluster, Roles, Setup};
-use crate::hosts::Hosts;
 use crate::interrupt;
 use crate::summary::{Phase, Row, Sample};
 

@@ -9,6 +9,10 @@ use nix::unistd::Pid;
 
 use crate::interrupt;
 
+pub(crate) fn pid(id: u32) -> Pid {
+    Pid::from_raw(id.cast_signed())
+}
+
 /// Returns the CPU time, user and system, of all threads that `pids` have or had.
 ///
 /// The clock is the scheduler's own, in nanoseconds: `/proc/PID/stat` counts in steps of 10 ms,

@@ -5,12 +5,12 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::Context;
+use cluster_tests::Hosts;
 use load::{Dialect, Operation, Work};
 
 use crate::cluster::{Cluster, Setup};
 use crate::contest::{Side, contest};
 use crate::etcd;
-use crate::hosts::Hosts;
 use crate::options::Options;
 use crate::table::Table;
 

@@ -11,6 +11,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
+use cluster_tests::{Process, free_addresses};
 use hdrhistogram::Histogram;
 use http::uri::PathAndQuery;
 use load::{Random, Work};
@@ -22,7 +23,6 @@ use tonic_prost::ProstCodec;
 
 use crate::contest::{Asked, Busy, Contender, ITEM_COUNT};
 use crate::interrupt;
-use crate::node_process::{NodeProcess, free_addresses};
 use crate::summary::Phase;
 
 /// Three members of etcd, and the single-threaded runtime of their clients.
@@ -35,7 +35,7 @@ struct Etcd {
 
 #[derive(Debug)]
 struct Member {
-    process: NodeProcess,
+    process: Process,
     client: SocketAddr,
 }
 
@@ -77,8 +77,8 @@ pub(crate) fn start(
         return Ok(None);
     }
     let etcd = Etcd::start(program, directory, value_len)?;
-    let pids = etcd.members.iter().map(|member| member.process.pid());
-    Ok(Some(Contender::new("etcd", pids.collect::<Result<_, _>>()?, etcd)))
+    let pids = etcd.members.iter().map(|member| crate::cpu::pid(member.process.id()));
+    Ok(Some(Contender::new("etcd", pids.collect(), etcd)))
 }
 
 impl Etcd {
@@ -104,7 +104,7 @@ impl Etcd {
             command.args(["--initial-cluster", &cluster.join(",")]);
             command.args(["--logger", "zap", "--log-level", "error"]);
             command.args(["--quota-backend-bytes", BACKEND_LEN_MAX]);
-            let process = NodeProcess::start(&name, &mut command, directory)?;
+            let process = Process::launch(&command, &directory.join(format!("{name}.log")))?;
             members.push(Member { process, client: *client });
         }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -112,7 +112,9 @@ impl Etcd {
         let mut etcd = Self { members, runtime, value_len };
         for member in &mut etcd.members {
             let (client, runtime) = (member.client, &etcd.runtime);
-            let led = || runtime.block_on(status(client)).is_ok_and(|status| status.leader != 0);
+            let led = |_: &Process| {
+                runtime.block_on(status(client)).is_ok_and(|status| status.leader != 0)
+            };
             member.process.wait_until("led", led)?;
         }
         Ok(etcd)

@@ -9,14 +9,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, ensure};
-use cluster_tests::TextClient;
+use cluster_tests::{Hosts, TextClient};
 use engine::Part;
 use serde::Serialize;
 
-use crate::agents;
 use crate::cluster::{Cluster, Setup};
-use crate::hosts::Hosts;
-use crate::node_process::free_addresses;
 use crate::options::Options;
 
 /// The figures of each move.
@@ -55,8 +52,7 @@ fn measure_moves(options: &Options, len: usize, rate: &str) -> anyhow::Result<Ve
         (options.raftcached_path()?, tempfile::tempdir()?, tempfile::tempdir()?);
     let first = Cluster::start_raftcached(&Hosts::Here, &program, here.path(), Setup::CACHE)?;
     let second = Cluster::start_raftcached(&Hosts::Here, &program, there.path(), Setup::CACHE)?;
-    let agent = free_addresses(1)?.pop().context("an address")?;
-    let _agent = agents::start(&Hosts::Here, &program, here.path(), 0, agent, &first.peers()?)?;
+    let agent = first.start_agent(&program, 0)?;
     let count = if options.quick { BYTES / 10 } else { BYTES } / len;
     let keys: Vec<_> = (0..count).map(|number| format!("session:{number}")).collect();
     TextClient::connect(agent.port())?.store_sessions(&keys, len)?;

@@ -9,13 +9,12 @@ use std::io::Write as _;
 use std::net::SocketAddr;
 
 use anyhow::{Context, ensure};
-use cluster_tests::TextClient;
+use cluster_tests::{Hosts, TextClient};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use serde::Serialize;
 
 use crate::cluster::{Cluster, Setup};
-use crate::hosts::Hosts;
 use crate::options::Options;
 
 /// The hit ratio of each server for each trace.

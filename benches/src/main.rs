@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   one file for each part ──▶ cluster, etcd, java    servers, started and stopped here
-//!        │                        └─▶ hosts           optionally a machine for each server
+//!        │                        └─▶ cluster-tests   processes, hosts, the reference deployment
 //!        ├─▶ contest ──▶ crate load                   sends requests and checks every reply
 //!        │      └──────▶ cpu                          CPU time of all measured processes
 //!        └─▶ table                                    medians and ratios, as text and JSON
@@ -28,23 +28,19 @@ mod durable;
 mod etcd;
 mod growth;
 mod hits;
-mod hosts;
 mod interrupt;
 mod java;
 mod memory;
 mod network;
-mod node_process;
 mod options;
 mod pause;
 mod redis;
 mod summary;
 mod table;
 mod versions;
-mod wire;
 
 use std::fmt::Display;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use anyhow::Context;
 use clap::Parser;
@@ -67,9 +63,6 @@ fn main() -> ExitCode {
 
 /// Measures the parts that the options name. False: `--assert` was given, and a limit was exceeded.
 fn run(options: &Options) -> anyhow::Result<bool> {
-    if let Some(micros) = options.wire {
-        return wire::run(Duration::from_micros(micros)).map(|()| true);
-    }
     interrupt::watch()?;
     let (mut figures, mut met) = (serde_json::Map::new(), true);
     let mut show = |name: &str, report: &dyn Report| {

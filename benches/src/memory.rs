@@ -4,12 +4,11 @@ use std::fmt;
 use std::io::Write as _;
 
 use anyhow::{Context, ensure};
-use cluster_tests::{Resources, TextClient};
+use cluster_tests::{Hosts, Resources, TextClient};
 use nix::unistd::Pid;
 use serde::Serialize;
 
 use crate::cluster::{Cluster, Setup};
-use crate::hosts::Hosts;
 use crate::options::Options;
 
 /// Bytes per item, at each number of items.

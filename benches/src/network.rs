@@ -5,16 +5,15 @@
 use std::time::Duration;
 
 use anyhow::Context;
+use cluster_tests::{Hosts, Link};
 use load::{Operation, Work};
 
-use crate::cluster::Setup;
+use crate::cluster::{NODE_COUNT, Setup, loopback};
 use crate::contest::{Side, contest};
-use crate::hosts::Hosts;
-use crate::node_process::free_addresses;
 use crate::options::Options;
 use crate::summary::Row;
 use crate::table::Table;
-use crate::{agents, redis};
+use crate::{cpu, redis};
 
 /// Measures at each round-trip time. Returns no table without root, which namespaces need.
 ///
@@ -32,20 +31,18 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Vec<Table>> {
 }
 
 fn measure(options: &Options, round_trip_ms: f64) -> anyhow::Result<Table> {
-    let hosts = Hosts::apart(Duration::from_secs_f64(round_trip_ms / 1000.0))?;
+    let hosts = apart(Duration::from_secs_f64(round_trip_ms / 1000.0))?;
     let directory = tempfile::tempdir().context("creating a directory for logs")?;
     let program = options.raftcached_path()?;
     let side = Side::start(&hosts, &program, directory.path(), Setup::CACHE, options.value_len)?;
-    let (peers, client) = (side.cluster.peers()?, free_addresses(1)?.pop().context("an address")?);
     let beside = side.roles.follower;
-    let agent = hosts
-        .at(beside, || agents::start(&hosts, &program, directory.path(), 0, client, &peers))?;
+    let agent = side.cluster.start_agent(&program, beside)?;
     let redis = redis::start(&hosts, options, directory.path())?;
     let redis = redis.map(|side| side.leader(redis::NAME).map(|way| (way, side))).transpose()?;
     let ours = [
         side.leader("leader")?,
         side.follower("follower")?,
-        side.through("agent", beside, vec![client], &[agent.pid()?])?,
+        side.through("agent", beside, vec![loopback(agent.port())], &[cpu::pid(agent.pid())])?,
     ];
     let mut table = Table::new(format!("between machines, {round_trip_ms} ms there and back"));
     for gets_percent in [0, 100, 50] {
@@ -70,7 +67,7 @@ pub(crate) fn sets(options: &Options, connections: usize) -> anyhow::Result<Vec<
     if !nix::unistd::geteuid().is_root() {
         return Ok(Vec::new());
     }
-    let (hosts, directory) = (Hosts::apart(Duration::from_millis(1))?, tempfile::tempdir()?);
+    let (hosts, directory) = (apart(Duration::from_millis(1))?, tempfile::tempdir()?);
     let (directory, program) = (directory.path(), options.raftcached_path()?);
     let side = Side::start(&hosts, &program, directory, Setup::CACHE, options.value_len)?;
     let redis = redis::start(&hosts, options, directory)?;
@@ -78,6 +75,10 @@ pub(crate) fn sets(options: &Options, connections: usize) -> anyhow::Result<Vec<
     let ours = side.leader("raftcached")?;
     let contenders: Vec<_> = redis.iter().chain([&ours]).collect();
     contest(&contenders, Work::only(Operation::Set, connections, 1), options.rounds())
+}
+
+fn apart(round_trip: Duration) -> anyhow::Result<Hosts> {
+    Hosts::apart(NODE_COUNT, Link::with_round_trip(round_trip))
 }
 
 const CONNECTION_COUNTS: [usize; 7] = [1, 2, 4, 10, 25, 50, 200];

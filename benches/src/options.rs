@@ -98,10 +98,6 @@ pub(crate) struct Options {
     )]
     pub(crate) round_trips: Vec<f64>,
 
-    /// Be the wire between the machines of the part `network`, with this delay in microseconds
-    #[arg(long, hide = true, value_name = "US")]
-    pub(crate) wire: Option<u64>,
-
     /// The memcached binary
     #[arg(long, value_name = "FILE", env = "MEMCACHED_BIN", default_value = "memcached")]
     pub(crate) memcached: PathBuf,

@@ -13,10 +13,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
+use cluster_tests::Hosts;
 use load::{Dialect, Histogram, Items, Load, Operation, Shape, Tally, Work};
 
 use crate::cluster::{Cluster, Setup};
-use crate::hosts::Hosts;
 use crate::options::Options;
 use crate::table::Table;
 use crate::{cpu, interrupt};

@@ -7,11 +7,11 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::Context;
+use cluster_tests::Hosts;
 use load::{Dialect, Operation, Work};
 
 use crate::cluster::{Cluster, Setup};
 use crate::contest::{Side, contest};
-use crate::hosts::Hosts;
 use crate::options::Options;
 use crate::table::Table;
 

@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use anyhow::Context;
+use cluster_tests::Hosts;
 
 use crate::cache::loads;
 use crate::cluster::Setup;
 use crate::contest::{Side, contest};
-use crate::hosts::Hosts;
 use crate::options::Options;
 use crate::table::Table;
 

@@ -84,7 +84,9 @@ fn an_interrupted_run_leaves_no_process() -> anyhow::Result<()> {
     ensure!(line == "idle\n", "the run did not get as far as its first measurement: {line}");
 
     let pid = Pid::from_raw(run.id().try_into()?);
-    let children = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"))?;
+    let children = std::fs::read_dir(format!("/proc/{pid}/task"))?
+        .map(|thread| std::fs::read_to_string(thread?.path().join("children")))
+        .collect::<Result<String, _>>()?;
     let children: Vec<&str> = children.split_ascii_whitespace().collect();
     ensure!(children.len() == 3, "three memcacheds: {children:?}");
     kill(pid, Signal::SIGTERM)?;

@@ -1,12 +1,11 @@
 //! An agent: an endpoint for clients that holds no items.
 
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::Result;
 use nix::sys::signal::Signal;
 
-use crate::{Partitions, Process, Resources, TextClient, binary, free_port, wait_for};
+use crate::{Partitions, Process, Resources, TextClient, binary, free_port};
 
 /// A running agent.
 #[derive(Debug)]
@@ -21,7 +20,7 @@ impl Agent {
     ///
     /// # Errors
     ///
-    /// When the agent does not accept clients within five seconds.
+    /// When the agent does not accept clients within a minute.
     pub fn start(peers: &str, dir: &Path, options: &str) -> Result<Self> {
         Self::start_as(&binary()?, peers, dir, options)
     }
@@ -30,7 +29,7 @@ impl Agent {
     ///
     /// # Errors
     ///
-    /// When the agent does not accept clients within five seconds.
+    /// When the agent does not accept clients within a minute.
     pub fn start_as(binary: &Path, peers: &str, dir: &Path, options: &str) -> Result<Self> {
         Self::start_under("", binary, peers, dir, options)
     }
@@ -40,7 +39,7 @@ impl Agent {
     ///
     /// # Errors
     ///
-    /// When the agent does not accept clients within five seconds.
+    /// When the agent does not accept clients within a minute.
     pub fn start_apart(node: usize, peers: &str, dir: &Path) -> Result<Self> {
         Self::start_under(&Partitions::wrapper(node), &binary()?, peers, dir, "")
     }
@@ -55,8 +54,8 @@ impl Agent {
         let (port, binary) = (free_port()?, binary.display());
         let command =
             format!("{wrapper} {binary} agent -l 127.0.0.1 -p {port} --cluster {peers} {options}");
-        let process = Process::start(&command, &dir.join("agent.log"))?;
-        wait_for("the agent", Duration::from_secs(5), || Ok(TextClient::connect(port)?))?;
+        let mut process = Process::start(&command, &dir.join("agent.log"))?;
+        process.wait_until("listening", |_| TextClient::connect(port).is_ok())?;
         Ok(Self { process, port })
     }
 
@@ -81,6 +80,15 @@ impl Agent {
     /// When the process has ended.
     pub fn resources(&self) -> Result<Resources> {
         self.process.resources()
+    }
+
+    /// Everything that the agents of one directory have printed.
+    ///
+    /// # Errors
+    ///
+    /// When the file cannot be read.
+    pub fn log(&self) -> Result<String> {
+        self.process.output()
     }
 
     /// The agent's client port.

@@ -3,13 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 
 use crate::binary;
+use crate::hosts::run;
 
 /// A CA and the certificates that it has signed, in one directory.
 #[derive(Debug)]
 pub struct Certificates {
+    binary: PathBuf,
     dir: PathBuf,
 }
 
@@ -20,7 +22,11 @@ impl Certificates {
     ///
     /// When `raftcached cert init` fails.
     pub fn init(dir: &Path) -> Result<Self> {
-        let certificates = Self { dir: dir.to_owned() };
+        Self::init_as(&binary()?, dir)
+    }
+
+    pub(crate) fn init_as(binary: &Path, dir: &Path) -> Result<Self> {
+        let certificates = Self { binary: binary.to_owned(), dir: dir.to_owned() };
         certificates.run(&["init"])?;
         Ok(certificates)
     }
@@ -31,7 +37,11 @@ impl Certificates {
     ///
     /// When `raftcached cert issue` fails.
     pub fn issue(&self, node: &str) -> Result<()> {
-        self.run(&["issue", node, "--host", "localhost,127.0.0.1"])
+        self.issue_for(node, "localhost,127.0.0.1")
+    }
+
+    pub(crate) fn issue_for(&self, node: &str, hosts: &str) -> Result<()> {
+        self.run(&["issue", node, "--host", hosts])
     }
 
     /// Makes the certificate of an agent.
@@ -61,15 +71,6 @@ impl Certificates {
     }
 
     fn run(&self, words: &[&str]) -> Result<()> {
-        let output = Command::new(binary()?)
-            .arg("cert")
-            .args(words)
-            .arg("--dir")
-            .arg(&self.dir)
-            .output()
-            .with_context(|| format!("cert {words:?}"))?;
-        let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "cert {words:?}: {}: {said}", output.status);
-        Ok(())
+        run(Command::new(&self.binary).arg("cert").args(words).arg("--dir").arg(&self.dir))
     }
 }

@@ -148,7 +148,10 @@ impl From<io::Error> for ClientError {
 }
 
 fn connect(port: u16, patience: Duration) -> Result<TcpStream> {
-    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    connect_to((Ipv4Addr::LOCALHOST, port).into(), patience)
+}
+
+pub(crate) fn connect_to(address: SocketAddr, patience: Duration) -> Result<TcpStream> {
     let stream = TcpStream::connect_timeout(&address, patience).map_err(ClientError::Connect)?;
     let set = stream
         .set_nodelay(true)

@@ -1,8 +1,8 @@
-//! Real nodes on loopback, each started in its own way, and the operator's tools.
+//! Real nodes, each started in its own way, and the operator's tools.
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::net::SocketAddrV4;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use crate::poll::wait_every;
 use crate::{
-    Partitions, Process, Resources, Status, TextClient, binary, free_port, http, wait_for,
+    Hosts, Partitions, Process, Resources, Status, TextClient, binary, free_port, http, wait_for,
 };
 
 /// Names and ports n1, n2, ... for `raftcached server` processes; nodes are numbered from 0.
@@ -25,6 +25,7 @@ use crate::{
 pub struct Fleet {
     nodes: Vec<Berth>,
     pub(crate) binary: PathBuf,
+    hosts: Hosts,
     finished: bool,
     /// This field is dropped last, so that the processes end before their files are removed.
     dir: TempDir,
@@ -58,12 +59,21 @@ impl Fleet {
     ///
     /// When the binary is missing.
     pub fn new(count: usize) -> Result<Self> {
+        Self::on(&Hosts::Here, &binary()?, count)
+    }
+
+    /// As [`Self::new`], for any binary, with node `n` on host `n`.
+    ///
+    /// # Errors
+    ///
+    /// When no directory can be created.
+    pub fn on(hosts: &Hosts, binary: &Path, count: usize) -> Result<Self> {
         let dir = tempfile::Builder::new().prefix("cluster-tests-").tempdir()?;
         let nodes = (1..=count).map(|number| {
             Ok(Berth {
                 name: format!("n{number}"),
                 client_port: free_port()?,
-                peer: SocketAddrV4::new(Ipv4Addr::LOCALHOST, free_port()?),
+                peer: SocketAddrV4::new(hosts.address(number - 1), free_port()?),
                 admin_port: free_port()?,
                 wrapper: String::new(),
                 log: dir.path().join(format!("n{number}.log")),
@@ -71,7 +81,7 @@ impl Fleet {
             })
         });
         let nodes = nodes.collect::<Result<_>>()?;
-        Ok(Self { nodes, binary: binary()?, finished: false, dir })
+        Ok(Self { nodes, binary: binary.to_owned(), hosts: hosts.clone(), finished: false, dir })
     }
 
     /// As [`Self::new`], for nodes that can be cut off from each other, in the network of
@@ -132,7 +142,7 @@ impl Fleet {
              --peer-listen {peer} --admin-listen 127.0.0.1:{admin_port} {options}",
             binary.display()
         );
-        *process = Some(Process::start(&command, log)?);
+        *process = Some(self.hosts.at(node, || Process::start(&command, log))?);
         Ok(())
     }
 
@@ -309,7 +319,7 @@ impl Fleet {
     ///
     /// When the node does not answer.
     pub fn status(&self, node: usize) -> Result<Status> {
-        Status::parse(&http::get(self.admin_port(node), "/v1/status")?.body)
+        Status::parse(&self.hosts.at(node, || http::get(self.admin_port(node), "/v1/status"))?.body)
     }
 
     /// The number of the node that leads, as `via` knows it.
@@ -340,7 +350,7 @@ impl Fleet {
     ///
     /// When the node is not ready.
     pub fn check_ready(&self, node: usize) -> Result<()> {
-        let ready = http::get(self.admin_port(node), "/readyz")?;
+        let ready = self.hosts.at(node, || http::get(self.admin_port(node), "/readyz"))?;
         ensure!(ready.code == 200, "{}: {}", self.node(node).name, ready.body);
         Ok(())
     }
@@ -400,7 +410,7 @@ impl Fleet {
     /// When the transfer is refused.
     pub fn move_leader(&self, via: usize, node: usize) -> Result<()> {
         let path = format!("/v1/leader?to={}", self.name(node));
-        let reply = http::post(self.admin_port(via), &path)?;
+        let reply = self.hosts.at(via, || http::post(self.admin_port(via), &path))?;
         ensure!(reply.code == 200, "move to {}: {} {}", self.name(node), reply.code, reply.body);
         Ok(())
     }
@@ -429,13 +439,22 @@ impl Fleet {
         &self.node(node).name
     }
 
+    /// Connects to a node from its own host.
+    ///
+    /// # Errors
+    ///
+    /// When the connection is refused.
+    pub fn client(&self, node: usize) -> Result<TextClient> {
+        self.hosts.at(node, || Ok(TextClient::connect(self.client_port(node))?))
+    }
+
     /// Stores a session through a node.
     ///
     /// # Errors
     ///
     /// When the `set` fails.
     pub fn store(&self, node: usize, value: &[u8]) -> Result<()> {
-        Ok(TextClient::connect(self.client_port(node))?.set("session", 0, 0, value)?)
+        Ok(self.client(node)?.set("session", 0, 0, value)?)
     }
 
     /// Checks that each of `nodes` returns what [`Self::store`] has stored last.
@@ -445,7 +464,7 @@ impl Fleet {
     /// When a node returns another value, a miss or an error.
     pub fn expect(&self, nodes: &[usize], value: &[u8]) -> Result<()> {
         for node in nodes {
-            let found = TextClient::connect(self.client_port(*node))?.get("session")?;
+            let found = self.client(*node)?.get("session")?;
             let found = found.map(|item| item.value);
             ensure!(found.as_deref() == Some(value), "{}: {found:?}", self.name(*node));
         }
@@ -459,7 +478,7 @@ impl Fleet {
     /// When the binary cannot be run.
     pub fn member(&self, via: usize, words: &str) -> Result<Said> {
         let admin = self.admin_port(via);
-        self.run(&format!("member {words} --cluster 127.0.0.1:{admin}"))
+        self.hosts.at(via, || self.run(&format!("member {words} --cluster 127.0.0.1:{admin}")))
     }
 
     /// Runs `raftcached drain` for a node.
@@ -468,7 +487,8 @@ impl Fleet {
     ///
     /// When the binary cannot be run.
     pub fn drain(&self, node: usize, options: &str) -> Result<Said> {
-        self.run(&format!("drain --admin 127.0.0.1:{} {options}", self.admin_port(node)))
+        let admin = self.admin_port(node);
+        self.hosts.at(node, || self.run(&format!("drain --admin 127.0.0.1:{admin} {options}")))
     }
 
     /// Runs the binary to its end, without a terminal and without options in the environment.

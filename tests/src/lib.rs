@@ -4,6 +4,7 @@
 //!   tests/*.rs ──▶ Cluster ──▶ Process x 3      kill -9, SIGSTOP, SIGTERM, restart
 //!       │             └──────▶ http, Status     the admin port: who leads, who lags
 //!       ├────────▶ Fleet                    nodes started one by one, and the operator's tools
+//!       ├────────▶ Bed ──▶ Hosts                the reference deployment: TLS, agents, links
 //!       ├────────▶ TextClient, BinaryClient     ONE connection each, every close is reported
 //!       └────────▶ StockMemcached               the control: the same surface, no replication
 //! ```
@@ -28,6 +29,7 @@
 //! own (`ROUNDS`, `SECONDS`, `SETS`).
 
 pub use agent::Agent;
+pub use bed::{Bed, BedOptions, Server};
 pub use certificates::Certificates;
 pub use client::{
     BinaryClient, BinaryReply, Client, ClientError, Item, Protocol, Store, TextClient,
@@ -38,15 +40,16 @@ pub use control::StockMemcached;
 pub use faults::{Gates, Liveness, Violations};
 pub use figures::{Figures, millis};
 pub use fleet::{Fleet, Said};
+pub use hosts::{Hosts, Network};
 pub use http::HttpReply;
 pub use journal::Journal;
-pub use load::Mixed;
+pub use load::{Mixed, in_parallel};
 pub use loop_disk::{FileSystem, LoopDisk};
 pub use machine::{Undisturbed, stolen};
 pub use oracle::testing::Rng;
 pub use partitions::{Narrow, Partitions, Rule};
 pub use poll::{pause, wait_for};
-pub use ports::free_port;
+pub use ports::{free_addresses, free_port};
 pub use previous::{newer_binary, previous_binary};
 pub use process::{Process, Resources};
 pub use roamer::Partings;
@@ -57,9 +60,11 @@ pub use status::{NodeStatus, ReplicaStatus, ShardStatus, Status};
 pub use strace::Strace;
 pub use under_test::{alone, binary, lacks, target_dir};
 pub use wall_clock::WallClock;
+pub use wire::{Link, Traffic};
 pub use writers::Writers;
 
 mod agent;
+mod bed;
 mod certificates;
 mod client;
 mod cluster;
@@ -69,6 +74,7 @@ pub mod data_files;
 mod faults;
 mod figures;
 mod fleet;
+mod hosts;
 pub mod http;
 mod journal;
 mod load;
@@ -87,4 +93,5 @@ mod status;
 mod strace;
 mod under_test;
 mod wall_clock;
+mod wire;
 mod writers;

@@ -89,3 +89,20 @@ const FILLER: &str =
 const DEPTH: usize = 32;
 /// Keys of one connection.
 const KEYS: usize = 1000;
+
+/// Runs `work` for each number below `count`, each on a thread of its own.
+///
+/// # Errors
+///
+/// The error of the lowest number that failed.
+pub fn in_parallel<T: Send>(
+    count: usize,
+    work: impl Fn(usize) -> anyhow::Result<T> + Sync,
+) -> anyhow::Result<Vec<T>> {
+    std::thread::scope(|scope| {
+        let work = &work;
+        let threads: Vec<_> = (0..count).map(|number| scope.spawn(move || work(number))).collect();
+        let ends = threads.into_iter().map(|thread| thread.join());
+        ends.map(|end| end.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
+    })
+}

@@ -10,18 +10,17 @@
 //! in the INPUT chain if the connecting node sent it, in the OUTPUT chain if the accepting node
 //! did.
 
-use std::fs::{self, File};
+use std::fs;
 use std::net::Ipv4Addr;
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use nix::sched::{CloneFlags, setns, unshare};
+use nix::sched::{CloneFlags, unshare};
 
-use crate::wait_for;
+use crate::{hosts, wait_for};
 
-/// Cuts and heals the links between nodes, in a network namespace that ends with the test process.
+/// Cuts and heals the links between nodes, in a network namespace that ends with the test.
 #[derive(Debug)]
 pub struct Partitions {
     nodes: usize,
@@ -79,26 +78,15 @@ impl Partitions {
     /// Moves the calling thread, and all that it starts from now on, to a network of its own, with
     /// loopback alone, in which `nodes` nodes can be cut off from each other.
     ///
-    /// If one test of a file calls this function, all must, one at a time. The tests share one
-    /// namespace, because every process starts in that of the first [`Process`](crate::Process).
-    ///
     /// # Errors
     ///
     /// When root privileges, `ip` or `iptables` are missing.
     pub fn prepare(nodes: usize) -> Result<Self> {
-        let mut network = NETWORK_OF_ALL.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(network) = network.as_ref() {
-            setns(network, CloneFlags::CLONE_NEWNET).context("the network of the first test")?;
-            iptables(&format!("-F {CHAIN}"))?;
-            iptables("-t nat -F POSTROUTING")?;
-        } else {
-            unshare(CloneFlags::CLONE_NEWNET).context("a network of its own")?;
-            run("ip", "link set lo up")?;
-            iptables(&format!("-N {CHAIN}"))?;
-            iptables(&format!("-A INPUT -p tcp -j {CHAIN}"))?;
-            iptables(&format!("-A OUTPUT -p tcp -j {CHAIN}"))?;
-            *network = Some(File::open("/proc/thread-self/ns/net")?);
-        }
+        unshare(CloneFlags::CLONE_NEWNET).context("a network of its own")?;
+        run("ip", "link set lo up")?;
+        iptables(&format!("-N {CHAIN}"))?;
+        iptables(&format!("-A INPUT -p tcp -j {CHAIN}"))?;
+        iptables(&format!("-A OUTPUT -p tcp -j {CHAIN}"))?;
         for node in 0..nodes {
             let (host, group) = (Self::host(node), Self::group(node));
             iptables(&format!(
@@ -246,17 +234,8 @@ fn iptables(words: &str) -> Result<()> {
 }
 
 fn run(program: &str, words: &str) -> Result<()> {
-    let output = Command::new(program)
-        .args(words.split_whitespace())
-        .output()
-        .with_context(|| program.to_owned())?;
-    let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-    ensure!(output.status.success(), "{program} {words}: {said}");
-    Ok(())
+    hosts::run(Command::new(program).args(words.split_whitespace()))
 }
-
-/// The network of the first test, which later ones of the same file enter.
-static NETWORK_OF_ALL: Mutex<Option<File>> = Mutex::new(None);
 
 const CHAIN: &str = "CLUSTER-TESTS";
 /// The subnet of all peer addresses.

@@ -1,7 +1,7 @@
 //! Ports for the nodes.
 
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Result, bail};
@@ -27,6 +27,15 @@ pub fn free_port() -> Result<u16> {
         }
     }
     bail!("no free port between {FIRST} and {LAST}")
+}
+
+/// Returns `count` loopback addresses, each with a [`free_port`].
+///
+/// # Errors
+///
+/// As [`free_port`].
+pub fn free_addresses(count: usize) -> Result<Vec<SocketAddr>> {
+    (0..count).map(|_| Ok((Ipv4Addr::LOCALHOST, free_port()?).into())).collect()
 }
 
 static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());

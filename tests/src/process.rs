@@ -10,10 +10,12 @@ use std::thread;
 use std::time::Duration;
 use std::{env, io};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
+use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use crate::hosts::Namespace;
 use crate::{binary, free_port, wait_for};
 
 /// A running server, its stdout and stderr appended to a file. Dropping it kills it.
@@ -72,10 +74,22 @@ impl Process {
         args: impl IntoIterator<Item = impl AsRef<OsStr>>,
         log: &Path,
     ) -> Result<Self> {
-        let program = program.as_ref();
+        Self::launch(Command::new(program).args(args), log)
+    }
+
+    /// As [`Self::spawn`], with the program, arguments and working directory of `template`.
+    ///
+    /// # Errors
+    ///
+    /// When the program cannot be started or the file not be opened.
+    pub fn launch(template: &Command, log: &Path) -> Result<Self> {
+        let (program, args) = (template.get_program(), template.get_args());
         let out = File::options().create(true).append(true).open(log)?;
         let mut command = guarded(program);
         command.args(args).stdin(Stdio::null()).stdout(out.try_clone()?).stderr(out);
+        if let Some(dir) = template.get_current_dir() {
+            command.current_dir(dir);
+        }
         for (name, _) in env::vars_os() {
             if name.to_string_lossy().starts_with("RAFTCACHED_") {
                 command.env_remove(name);
@@ -132,6 +146,25 @@ impl Process {
         wait_for("the process to end", within, || {
             self.child.try_wait()?.with_context(|| format!("process {id} still runs"))
         })
+    }
+
+    /// Polls `is_ready` until it returns true. `state` completes "the process is ...".
+    ///
+    /// # Errors
+    ///
+    /// When the process ends first, or a minute passes. The message has the process's output.
+    pub fn wait_until(
+        &mut self,
+        state: &str,
+        mut is_ready: impl FnMut(&Self) -> bool,
+    ) -> Result<()> {
+        let ended = wait_for("the process", Duration::from_secs(60), || {
+            let ended = self.ended()?;
+            ensure!(ended.is_some() || is_ready(self), "it is not {state}:\n{}", self.output()?);
+            Ok(ended)
+        })?;
+        let Some(status) = ended else { return Ok(()) };
+        bail!("the process ended before it was {state}, with {status}:\n{}", self.output()?)
     }
 
     /// Everything that the process has printed.
@@ -197,16 +230,22 @@ fn guarded(program: &OsStr) -> Command {
 }
 
 /// Spawns from a thread that lives as long as this process: the parent-death signal of [`guarded`]
-/// is tied to the spawning *thread*, and a test's thread may end before its cluster does.
+/// is tied to the spawning *thread*, and a test's thread may end before its cluster does. The child
+/// gets the network namespace and the CPU affinity of the caller.
 fn spawn_for_life(command: Command) -> Result<Child> {
-    type Job = (Command, Sender<io::Result<Child>>);
+    type Job = (Command, Namespace, CpuSet, Sender<Result<Child>>);
+    const THIS_THREAD: Pid = Pid::from_raw(0);
     static SPAWNER: OnceLock<Mutex<Sender<Job>>> = OnceLock::new();
     let spawner = SPAWNER.get_or_init(|| {
         let (jobs, queue): (Sender<Job>, Receiver<Job>) = channel();
         thread::spawn(move || {
-            for (mut command, reply) in queue {
+            for (mut command, namespace, cores, reply) in queue {
+                let child = namespace.run(|| {
+                    sched_setaffinity(THIS_THREAD, &cores)?;
+                    Ok(command.spawn()?)
+                });
                 // The send fails only if the calling thread has panicked; the child is killed then.
-                if let Err(unclaimed) = reply.send(command.spawn()) {
+                if let Err(unclaimed) = reply.send(child) {
                     drop(unclaimed.0.map(|mut child| child.kill()));
                 }
             }
@@ -214,6 +253,7 @@ fn spawn_for_life(command: Command) -> Result<Child> {
         Mutex::new(jobs)
     });
     let (reply, answer) = channel();
-    spawner.lock().unwrap_or_else(PoisonError::into_inner).send((command, reply))?;
-    Ok(answer.recv()??)
+    let job = (command, Namespace::current()?, sched_getaffinity(THIS_THREAD)?, reply);
+    spawner.lock().unwrap_or_else(PoisonError::into_inner).send(job)?;
+    answer.recv()?
 }

@@ -13,6 +13,12 @@ pub struct TextClient {
     stream: BufReader<TcpStream>,
 }
 
+impl From<TcpStream> for TextClient {
+    fn from(stream: TcpStream) -> Self {
+        Self { stream: BufReader::with_capacity(64 * 1024, stream) }
+    }
+}
+
 impl TextClient {
     /// Connects to a port of this machine.
     ///
@@ -29,7 +35,7 @@ impl TextClient {
     ///
     /// [`ClientError::Connect`].
     pub fn connect_within(port: u16, patience: Duration) -> Result<Self> {
-        Ok(Self { stream: BufReader::with_capacity(64 * 1024, connect(port, patience)?) })
+        connect(port, patience).map(Self::from)
     }
 
     /// `get` of one key; `None` is a miss.

@@ -1,0 +1,91 @@
+//! A full link slows the clients that fill it, and a cut link fails requests for good.
+
+use std::thread;
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::{Bed, BedOptions, Link, Rng, alone, in_parallel, pause};
+
+/// Method: 20 clients store 1.6 MB three times each through an agent on a link of 100 Mbit/s,
+/// while another client of that agent stores and reads a small session.
+#[test]
+fn large_writes_all_succeed_beside_small_requests() -> Result<()> {
+    let _alone = alone();
+    let Some(bed) = Bed::start_if_possible(&for_large_items())? else { return Ok(()) };
+    bed.hosts.set_link(bed.host_of(0), Link::with_mbit(100))?;
+    let value = Rng::new(1).bytes(1_600_000);
+    let store = |writer| {
+        let (mut client, key) = (bed.client(0)?, format!("large:{writer}"));
+        Ok((0..3).filter(|_| client.set(&key, 0, 0, &value).is_ok()).count())
+    };
+    let (mut light, mut views, mut failures) = (bed.client(0)?, 0, Vec::new());
+    let stored = thread::scope(|scope| {
+        let writers = scope.spawn(|| in_parallel(20, store));
+        while !writers.is_finished() {
+            views += 1;
+            let session = format!("{views:300}").into_bytes();
+            match light.set("session", 0, 0, &session).and_then(|()| light.get("session")) {
+                Ok(Some(item)) if item.value == session => pause(),
+                failure => failures.push(failure),
+            }
+        }
+        writers.join().unwrap()
+    })?;
+    let (stored, failed) = (stored.iter().sum::<usize>(), failures.len());
+    let outcome = format!("{stored} of 60 values stored, {failed} of {views} page views failed");
+    println!("{outcome}; {:?}", bed.hosts.traffic(bed.host_of(0))?);
+    ensure!(stored == 60 && failed == 0, "{outcome}: {:?}", failures.first());
+    // A client that waits behind the whole backlog gets one turn for each 20 large values.
+    ensure!(10 <= views, "small requests waited behind the large ones: {outcome}");
+    bed.finish()
+}
+
+/// Method: two clients read 6 MB each at once through an agent on a link of 100 Mbit/s.
+#[test]
+fn large_reads_are_served_and_cross_the_link_once() -> Result<()> {
+    let _alone = alone();
+    let Some(bed) = Bed::start_if_possible(&for_large_items())? else { return Ok(()) };
+    let (value, host) = (Rng::new(1).bytes(6_000_000), bed.host_of(0));
+    for reader in 0..2 {
+        bed.client(0)?.set(&format!("large:{reader}"), 0, 0, &value)?;
+    }
+    bed.hosts.set_link(host, Link::with_mbit(100))?;
+    let before = bed.hosts.traffic(host)?.received;
+    let read = |reader| bed.client(0)?.get(&format!("large:{reader}")).context("large reads");
+    for found in in_parallel(2, read)? {
+        ensure!(found.is_some_and(|item| item.value == value), "a value is missing or differs");
+    }
+    let received = bed.hosts.traffic(host)?.received - before;
+    ensure!(received < 15_000_000, "large reads of 12 MB put {received} bytes on the link");
+    bed.finish()
+}
+
+/// Method: a partitioned agent gets ten get/set pairs and then a `set` of a session, in one write.
+/// Once the first requests have failed, the budget of all is spent, because they arrived together.
+/// The user then logs out through another agent, and the partition heals.
+#[test]
+fn a_pipelined_write_never_runs_after_its_budget() -> Result<()> {
+    let _alone = alone();
+    let options = BedOptions { applications: 2, ..BedOptions::default() };
+    let Some(bed) = Bed::start_if_possible(&options)? else { return Ok(()) };
+    let (mut partitioned, mut other) = (bed.client(0)?, bed.client(1)?);
+    partitioned.set("session", 0, 0, b"alice")?;
+    bed.hosts.set_link(bed.host_of(0), Link::CUT)?;
+    let pairs = (0..10).map(|pair| format!("get read:{pair}\r\nset written:{pair} 0 0 1\r\nx\r\n"));
+    partitioned.send((pairs.collect::<String>() + "set session 0 0 5\r\nalice\r\n").as_bytes())?;
+    let mut replies = (0..3).map(|_| partitioned.line()).collect::<Result<Vec<_>, _>>()?;
+
+    ensure!(other.delete("session")?, "the session was gone before the logout");
+    bed.hosts.set_link(bed.host_of(0), Link::LAN)?;
+    while replies.len() < 21 {
+        replies.push(partitioned.line()?);
+    }
+    bed.wait_served(0)?;
+    ensure!(other.get("session")?.is_none(), "a late write undid the logout: {replies:?}");
+    let all_failed = replies.iter().all(|reply| reply.starts_with("SERVER_ERROR"));
+    ensure!(all_failed, "requests ran after their budget: {replies:?}");
+    bed.finish()
+}
+
+fn for_large_items() -> BedOptions {
+    BedOptions { server: "-m 256 -I 8m".into(), agent: "-I 8m".into(), ..BedOptions::default() }
+}
