@@ -17,6 +17,8 @@ pub(crate) struct Op {
     pub(crate) unknown: bool,
     /// Whether the outcome is unknown, but the operation takes effect before `ret` or never.
     pub(crate) settled: bool,
+    /// The index of an overlapping known operation that must take effect before this one.
+    pub(crate) after: Option<u32>,
     pub(crate) action: Action,
 }
 

@@ -39,5 +39,5 @@ pub fn survived(
     limits: Limits,
 ) -> Verdict {
     let reads = final_reads(final_values, at_us);
-    crate::check_all(operations.iter().chain(&reads), limits)
+    crate::check_all(operations.iter().chain(&reads), limits, false)
 }

@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 
 /// One request of one client and its reply.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Operation {
-    /// The client, for display only: two operations of one client may overlap.
+    /// The client, whose operations may overlap. Only [`crate::check_pipelined`] orders them.
     pub client: u32,
     /// The key asked for.
     pub key: String,
@@ -41,7 +41,7 @@ pub enum Ttl {
 }
 
 /// A request for one key. Source: memcached `protocol.txt`.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq, Hash)]
 #[serde(rename_all = "snake_case")]
 #[expect(missing_docs, reason = "the fields are the protocol's own: value, ttl, token, delta")]
 pub enum Input {
@@ -74,7 +74,7 @@ pub enum Input {
 }
 
 /// The reply to a client. A reply that does not fit the request is a violation.
-#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+#[derive(Serialize, Deserialize, Clone, Debug, PartialEq, Eq, Hash)]
 #[serde(rename_all = "snake_case")]
 pub enum Output {
     /// No reply, or one that leaves open whether the request took effect.

@@ -67,10 +67,20 @@ use search::Stop;
 /// The operations may come in any order; the times count. The first key by name with a violation
 /// is reported; a key that is undecided hides no violation of another.
 pub fn check(operations: &[Operation], limits: Limits) -> Verdict {
-    check_all(operations, limits)
+    check_all(operations, limits, false)
 }
 
-fn check_all<'a>(operations: impl IntoIterator<Item = &'a Operation>, limits: Limits) -> Verdict {
+/// Like [`check`], and also requires program order: a client's answered operations on one key take
+/// effect in the order of their calls. Operations with equal call times count in the order given.
+pub fn check_pipelined(operations: &[Operation], limits: Limits) -> Verdict {
+    check_all(operations, limits, true)
+}
+
+fn check_all<'a>(
+    operations: impl IntoIterator<Item = &'a Operation>,
+    limits: Limits,
+    in_program_order: bool,
+) -> Verdict {
     let mut by_key = BTreeMap::<&str, Vec<&Operation>>::new();
     for operation in operations {
         by_key.entry(&operation.key).or_default().push(operation);
@@ -78,7 +88,7 @@ fn check_all<'a>(operations: impl IntoIterator<Item = &'a Operation>, limits: Li
     let mut verdict = Verdict::Linearizable;
     for operations in by_key.values_mut() {
         operations.sort_by_key(|operation| operation.call_us);
-        match search::search(operations, limits) {
+        match search::search(operations, limits, in_program_order) {
             Ok(()) => {}
             Err(Stop::Violation(violation)) => return Verdict::Violation(violation),
             Err(Stop::Undecided(why)) => verdict = Verdict::Undecided(why),

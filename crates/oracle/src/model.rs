@@ -84,11 +84,11 @@ impl Model {
                 Some(ret) => (true, ret),
                 None => (false, UNKNOWN_RETURN),
             };
-            return Some(Op { index, call, ret, unknown: !settled, settled, action });
+            return Some(Op { index, call, ret, unknown: !settled, settled, after: None, action });
         }
         let ret = operation.return_us.unwrap_or(UNKNOWN_RETURN);
         let action = self.action(&operation.input, &operation.output);
-        Some(Op { index, call, ret, unknown: false, settled: false, action })
+        Some(Op { index, call, ret, unknown: false, settled: false, after: None, action })
     }
 
     /// Records the uses of all tokens. Each operation comes with the event number of its return.

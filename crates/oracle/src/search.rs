@@ -31,6 +31,8 @@ mod closing;
 mod config;
 mod pending;
 
+use std::collections::BTreeMap;
+
 use crate::action::Op;
 use crate::history::{Input, Operation, Output};
 use crate::model::{Model, State};
@@ -46,9 +48,24 @@ pub(crate) enum Stop {
 }
 
 /// Looks for an order of one key's operations, given in the order of their calls.
-pub(crate) fn search(operations: &[&Operation], limits: Limits) -> Result<(), Stop> {
+pub(crate) fn search(
+    operations: &[&Operation],
+    limits: Limits,
+    in_program_order: bool,
+) -> Result<(), Stop> {
     let events = events(operations);
     let mut search = Search::new(operations, &events, limits);
+    if in_program_order {
+        let mut previous = BTreeMap::new();
+        for (op, operation) in search.ops.iter_mut().zip(operations) {
+            if let Some(op) = op
+                && !operation.is_unknown()
+            {
+                let before = previous.insert(operation.client, *op);
+                op.after = before.filter(|before| op.call <= before.ret).map(|before| before.index);
+            }
+        }
+    }
     let key = operations.first().map_or("", |operation| &operation.key);
     for (number, event) in (1..).zip(&events) {
         let Some(op) = search.ops.get(event.index).copied().flatten() else { continue };
@@ -176,7 +193,7 @@ impl Search {
 
     /// Lets `op` take effect in every config where it has not, and drops those where it cannot.
     fn close(&mut self, op: Op, event: u32) -> Result<(), Failure> {
-        let Some(slot) = self.pending.slot_of(&op) else { return Ok(()) };
+        let Some(slot) = self.pending.slot_of(op.index) else { return Ok(()) };
         let mut closing = Closing {
             op,
             slot,

@@ -6,7 +6,7 @@ use oracle::Output::{
 };
 use oracle::Output::{Touched, Unknown};
 use oracle::Ttl::{Millis, Never, Past};
-use oracle::{Limits, Operation, check, final_reads, survived};
+use oracle::{Limits, Operation, check, check_pipelined, final_reads, survived};
 
 /// Steps one after the other, a millisecond each: from 0 to 900 us, from 1000 to 1900 us.
 type Steps = Vec<(Input, Output)>;
@@ -69,6 +69,26 @@ fn decr(by: u64, output: Output) -> (Input, Output) {
 fn assert_all(cases: Vec<(&str, bool, Steps)>) {
     for (name, want, steps) in cases {
         assert_eq!(judge(&steps), want, "case: {name}");
+    }
+}
+
+#[test]
+fn a_pipeline_takes_effect_in_program_order() {
+    let unknown = (set("a").0, Unknown);
+    for (want, steps) in [
+        (true, vec![(Get, Miss), set("a"), hit("a"), set("b"), hit("b")]),
+        (true, vec![unknown, set("b"), hit("a")]),
+        (false, vec![set("a"), (Get, Miss)]),
+        (false, vec![hit("a"), set("a")]),
+        (false, vec![set("a"), set("b"), hit("a")]),
+        (false, vec![set("1"), incr(1, Number(3)), incr(1, Number(2))]),
+    ] {
+        let together = |(input, output)| Operation::at("k", 0, 900, input, output);
+        let mut history: Vec<_> = steps.into_iter().map(together).collect();
+        let verdict = check_pipelined(&history, Limits::default());
+        assert_eq!(verdict.is_linearizable(), want, "{history:?}");
+        (0..).zip(&mut history).for_each(|(client, operation)| operation.client = client);
+        assert!(check_pipelined(&history, Limits::default()).is_linearizable(), "{history:?}");
     }
 }
 

@@ -215,6 +215,10 @@ impl Closing<'_> {
 
     fn step(&mut self, config: &Config, op: &Op) -> Result<Option<State>, Failure> {
         *self.steps_left = self.steps_left.checked_sub(1).ok_or(Failure::Steps)?;
+        let before = op.after.and_then(|index| self.pending.slot_of(index));
+        if before.is_some_and(|slot| !config.has(slot)) {
+            return Ok(None);
+        }
         Ok(self.model.step(config.state, op, |token| self.pending.shown(config, token)))
     }
 

@@ -72,8 +72,8 @@ impl Pending {
     }
 
     /// Where a known operation is kept.
-    pub(super) fn slot_of(&self, op: &Op) -> Option<Slot> {
-        self.known.iter().flatten().find(|open| open.op.index == op.index).map(|open| open.slot)
+    pub(super) fn slot_of(&self, index: u32) -> Option<Slot> {
+        self.known.iter().flatten().find(|open| open.op.index == index).map(|open| open.slot)
     }
 
     /// The open operations, except the one in `slot`.
