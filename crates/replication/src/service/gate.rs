@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
 
 use futures_util::FutureExt;
-use http::{HeaderMap, Request, Response};
+use http::{HeaderMap, HeaderValue, Request, Response};
 use tonic::Status;
 use tonic::body::Body;
 use tower_service::Service;
@@ -211,10 +211,18 @@ impl Service<Request<Body>> for Gate {
                     .refusals
                     .log(kind, format_args!("call {path} refused: {why}"));
             }
-            return Box::pin(std::future::ready(Ok(status.into_http())));
+            return Box::pin(std::future::ready(Ok(undated(status.into_http()))));
         }
-        Box::pin(self.clone().answer(request).map(Ok))
+        Box::pin(self.clone().answer(request).map(undated).map(Ok))
     }
+}
+
+/// Sets a constant `date`, which no peer reads. hyper would add the real time, whose compressed
+/// length varies, so that a simulated link with a bandwidth would not be deterministic.
+fn undated(mut response: Response<Body>) -> Response<Body> {
+    let date = HeaderValue::from_static("Thu, 01 Jan 1970 00:00:00 GMT");
+    response.headers_mut().insert(http::header::DATE, date);
+    response
 }
 
 /// Calls of nodes that have no cluster yet, so no envelope either. With TLS, they too come from
