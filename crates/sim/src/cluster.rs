@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use engine::UnixMillis;
 use replication::View;
-use tokio::task::JoinHandle;
+use tokio::io::DuplexStream;
 
-use crate::endpoint::{AgentHost, Endpoint};
+use crate::agent::AgentHost;
 use crate::host::{Host, WALL_BEGINS_MS};
 use crate::network::{HostId, LinkQuality, Network};
 use crate::rng::Draw;
@@ -23,6 +24,8 @@ pub struct Cluster {
     pub setup: Setup,
     /// Microseconds since the run began.
     pub now_us: u64,
+    /// The endpoint that all clients use if [`Setup::is_healthy`]. They wait until it is set.
+    pub under_test: Option<HostId>,
     /// Hosts whose replica has lost what it had acknowledged and is not yet replaced.
     forgotten: BTreeSet<HostId>,
     /// Hosts whose replica is about to lose its state.
@@ -50,6 +53,7 @@ impl Cluster {
     /// If a process cannot have a runtime.
     pub fn start(setup: Setup, network: Network) -> std::io::Result<Self> {
         network.set_link_quality(calm(setup.far));
+        (0..network.hosts()).for_each(|host| network.set_bandwidth(host, setup.mbit));
         let mut draw = Draw::new(setup.seed, 0x636c);
         let mut hosts: Vec<_> =
             (0..setup.nodes).map(|id| Host::new(id, draw.bits(), &setup, &network)).collect();
@@ -69,6 +73,7 @@ impl Cluster {
             network,
             setup,
             now_us: 0,
+            under_test: None,
             forgotten: BTreeSet::new(),
             doomed: BTreeSet::new(),
             lost: Vec::new(),
@@ -103,27 +108,25 @@ impl Cluster {
         }
     }
 
-    /// Runs `work` on the endpoint that serves clients on a machine, if there is one.
-    pub fn ask<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
-        &self,
-        host: HostId,
-        work: impl FnOnce(Endpoint) -> F,
-    ) -> Option<JoinHandle<T>> {
+    /// Connects a client to the endpoint on `host`, if one runs. The socket buffers `len` bytes in
+    /// each direction, and the endpoint measures absolute exptimes from `wall_ms`.
+    pub fn connect(&self, host: HostId, len: usize, wall_ms: u64) -> Option<DuplexStream> {
+        let (client, server) = tokio::io::duplex(len);
         match self.hosts.get(host) {
-            Some(host) => host.ask(|node| work(Endpoint::Node(node.client()))),
-            None => self.agent.as_ref()?.ask(work),
+            Some(host) => host.accept(server, UnixMillis(wall_ms))?,
+            None => self.agent.as_ref()?.accept(server, UnixMillis(wall_ms))?,
         }
+        Some(client)
     }
 
-    /// The wall clocks of a client and its endpoint, if clients send absolute exptimes: in
-    /// [`Drill::WrongDates`], after the clocks have been corrected.
-    pub fn dates(&self, host: HostId) -> Option<Dates> {
-        if self.setup.drill != Some(Drill::WrongDates) || self.now_us <= CLOCKS_SET_US {
-            return None;
-        }
-        let client = WALL_BEGINS_MS + self.now_ms();
-        let endpoint = self.hosts.get(host).map_or(client, Host::wall_ms);
-        Some(Dates { client, endpoint })
+    /// The wall clock of a node or the agent, in milliseconds since 1970.
+    pub fn wall_ms(&self, host: HostId) -> u64 {
+        self.hosts.get(host).map_or(WALL_BEGINS_MS + self.now_ms(), Host::wall_ms)
+    }
+
+    /// How often the process of a node or the agent has been started.
+    pub fn starts(&self, host: HostId) -> u64 {
+        self.hosts.get(host).map_or(1, |host| host.starts)
     }
 
     /// The views of all running nodes. A node with a copy of another node's disk is left out unless
@@ -137,8 +140,7 @@ impl Cluster {
     }
 
     /// Notes which replicas have been replaced or have come back whole.
-    pub fn remember(&mut self) {
-        let views = self.views();
+    pub fn remember(&mut self, views: &[(HostId, View)]) {
         self.replicas.extend(views.iter().map(|(host, view)| (view.replica, *host)));
         let (hosts, doomed) = (&self.hosts, &self.doomed);
         self.forgotten.retain(|host| {
@@ -323,15 +325,6 @@ impl Cluster {
             Some(_) | None => Ok(()),
         }
     }
-}
-
-/// Readings of two wall clocks at the same moment, in milliseconds since 1970.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Dates {
-    /// The client's clock, which is correct.
-    pub client: u64,
-    /// The endpoint's clock.
-    pub endpoint: u64,
 }
 
 /// The quality of healthy links: within one switch, or with `far` between distant machines.

@@ -1,5 +1,7 @@
 //! Draws faults from a seed. No other module knows the kinds of faults.
 
+mod scripts;
+
 use std::iter;
 
 use clap::ValueEnum;
@@ -193,6 +195,9 @@ impl Drawn {
                 Drill::Disks => vec![Kind::SetBack, Kind::CutShort, Kind::CopyDisk],
                 Drill::Stops => vec![Kind::StopTogether],
                 Drill::Recovery => vec![Kind::Disaster],
+                Drill::NarrowLink | Drill::Backlog | Drill::ClockAhead | Drill::StaleMap => {
+                    Vec::new()
+                }
             };
         } else if setup.grows {
             kinds.extend([Kind::Grow, Kind::Grow]);
@@ -234,6 +239,10 @@ impl Drawn {
         }
         if cluster.now_us < self.next_at_us {
             return Vec::new();
+        }
+        if let Some(faults) = scripts::draw(cluster, &mut self.draw) {
+            self.next_at_us = u64::MAX;
+            return faults;
         }
         // Wait for the cluster to form. If the first node were killed before any peer knew of it,
         // the node whose `--join` lacks it would found another cluster.

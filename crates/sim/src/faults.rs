@@ -189,11 +189,9 @@ impl Faults {
             Fault::LinkQuality { least_us, most_us, loss_per_mille } => cluster
                 .network
                 .set_link_quality(LinkQuality { latency_us: (least_us, most_us), loss_per_mille }),
-            Fault::MoveLeader { asked } => {
-                // The result does not matter: the invariants hold with and without a transfer.
-                let transfer = |node: Node| async move { node.move_leader(None).await.is_ok() };
-                drop(host(cluster, asked)?.ask(transfer));
-            }
+            Fault::Bandwidth { node, mbit } => throttle(cluster, node, mbit),
+            Fault::MoveLeader { asked } => transfer(host(cluster, asked)?, None),
+            Fault::MoveLeaderTo { node } => transfer(host(cluster, node)?, Some(node.into())),
             Fault::RemoveMember { asked, node } => self.operator.remove(cluster, asked.0, node.0),
             Fault::RetireMember { asked, node } => self.operator.retire(cluster, asked.0, node.0),
             Fault::AddMember { asked, node } => self.operator.add(cluster, asked.0, node.0)?,
@@ -302,10 +300,22 @@ impl Fault {
             | Self::SyncFailure { .. }
             | Self::LinkQuality { .. }
             | Self::AddMember { .. }
+            | Self::Bandwidth { .. }
+            | Self::MoveLeaderTo { .. }
             | Self::MoveLeader { .. } => return true,
         };
         !forgets || cluster.may_forget(&[node.0]) && !(is_new && cluster.is_second_voter(node.0))
     }
+}
+
+fn throttle(cluster: &mut Cluster, node: Name, mbit: usize) {
+    cluster.network.set_bandwidth(node.0, mbit);
+    cluster.under_test = Some(node.0);
+}
+
+/// Starts a transfer of leadership. The invariants hold whether or not it succeeds.
+fn transfer(asked: &Host, to: Option<String>) {
+    drop(asked.ask(|node: Node| async move { node.move_leader(to).await.is_ok() }));
 }
 
 fn fill(cluster: &mut Cluster, node: Name) -> Result<()> {
@@ -353,6 +363,9 @@ fn tear(cluster: &mut Cluster, node: Name, change: u64) -> Result<()> {
 fn repair(cluster: &mut Cluster) {
     cluster.network.heal();
     cluster.network.set_link_quality(calm(cluster.setup.far));
+    for host in 0..cluster.network.hosts() {
+        cluster.network.set_bandwidth(host, cluster.setup.mbit);
+    }
     let (now_us, pace) = (cluster.now_us, DiskPace::usual(&cluster.setup));
     for host in &mut cluster.hosts {
         host.resume(now_us);

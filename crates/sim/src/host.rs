@@ -5,11 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use engine::Backend as _;
+use engine::{Backend as _, UnixMillis};
+use frontend::SimulatedServer;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use replication::world::{Effort, Offload, World};
 use replication::{Addresses, DataDir, LogLimits, Node, NodeConfig, RecoveryImage, Timing};
+use tokio::io::DuplexStream;
 use tokio::task::JoinHandle;
 use wal::Steps;
 
@@ -45,6 +47,7 @@ pub struct Host {
     rng: StdRng,
     wall_ms: Arc<AtomicU64>,
     process: Option<NodeProcess>,
+    server: SimulatedServer,
     /// How often a process has been started.
     pub starts: u64,
     steps: Steps,
@@ -101,6 +104,7 @@ impl Host {
             rng: StdRng::seed_from_u64(seed),
             wall_ms: Arc::new(AtomicU64::new(WALL_BEGINS_MS)),
             process: None,
+            server: setup.server(),
             starts: 0,
             started_us: 0,
             ahead_us: 0,
@@ -140,6 +144,7 @@ impl Host {
         self.steps = self.files.begin();
         self.starts += 1;
         self.rests = false;
+        self.server = setup.server();
         (self.started_us, self.ahead_us, self.busy_until_us) = (now_us, 0, 0);
         self.effort = Effort::new(setup.nanos_per_byte);
         self.sync_at_us = None;
@@ -183,7 +188,7 @@ impl Host {
             version: "sim".to_owned(),
             data_dir,
             begin_from,
-            log_limits: LogLimits { memory_len_max: 16 * 1024, snapshot_every: 24 * 1024 },
+            log_limits: log_limits(setup),
             world: World {
                 net: Arc::new(net),
                 wall: Arc::new(move || wall.load(Ordering::Relaxed)),
@@ -260,6 +265,12 @@ impl Host {
         work: impl FnOnce(Node) -> F,
     ) -> Option<JoinHandle<T>> {
         self.process.as_ref()?.process.spawn(work(self.node()?))
+    }
+
+    /// Serves a client on `stream`; `None` if no node runs.
+    pub fn accept(&self, stream: DuplexStream, wall_clock: UnixMillis) -> Option<()> {
+        let connection = self.server.accept(stream, wall_clock);
+        self.ask(|node| endpoint::serve_node(connection, node.client())).map(drop)
     }
 
     /// The node, once it has started.
@@ -375,6 +386,14 @@ impl Host {
     fn disk_time(&mut self) -> u64 {
         self.rng.random_range(self.disk.least_us..=self.disk.most_us)
     }
+}
+
+/// Short logs make snapshots frequent. A follower on a narrow link lags, and needs the real limits.
+fn log_limits(setup: &Setup) -> LogLimits {
+    if setup.is_healthy() {
+        return LogLimits::default();
+    }
+    LogLimits { memory_len_max: 16 * 1024, snapshot_every: 24 * 1024 }
 }
 
 /// The wall clock at the start of a run, a date in 2026.

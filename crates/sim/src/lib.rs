@@ -7,8 +7,8 @@
 //!                              Client ──history──▶ oracle          Invariants
 //! ```
 //!
-//! The nodes run the real crates: engine, wal, and replication with its gRPC and read path. Only
-//! time and the parts of [`replication::world::World`] are simulated.
+//! The nodes run the real crates: frontend, endpoint, engine, wal, and replication with its gRPC.
+//! Only time, client sockets and the parts of [`replication::world::World`] are simulated.
 //!
 //! # Invariants
 //!
@@ -18,16 +18,16 @@
 //! 2. *Only tolerable faults.* At most a minority of the replicas has lost its state at a time, so
 //!    a lost write or a stale read is a bug in the nodes.
 //!
-//! Not here: client protocols (the frontend has its own tests), TLS.
+//! Not here: the binary protocol, listeners, TLS.
 //!
 //! # Source
 //!
 //! TigerBeetle's simulator and openraft's turmoil tests are the models.
 
+mod agent;
 pub mod client;
 pub mod cluster;
 pub mod drawn;
-pub mod endpoint;
 pub mod faults;
 pub mod files;
 pub mod host;

@@ -35,7 +35,7 @@ struct Options {
     /// Run this many random seeds, and print them.
     #[arg(long, value_name = "COUNT")]
     random: Option<u64>,
-    /// Of the seeds, run only those that draw this drill.
+    /// Run this drill with each of the seeds.
     #[arg(long, value_name = "NAME")]
     drill: Option<Drill>,
     /// Let all clients of the seeds ask an agent.
@@ -120,15 +120,15 @@ fn scenarios(options: &Options) -> Result<Vec<Scenario>> {
         println!("drawn: {drawn:?}");
         seeds.extend(drawn);
     }
-    let of_seed = if options.moves {
-        Scenario::of_seed_with_moves
-    } else if options.agents {
-        Scenario::of_seed_through_agent
-    } else {
-        Scenario::of_seed
+    let of_seed = |seed| {
+        let scenario = match options.drill {
+            Some(drill) => Scenario::of_drill(seed, drill),
+            None if options.moves => Scenario::of_seed_with_moves(seed),
+            None => Scenario::of_seed(seed),
+        };
+        if options.agents { scenario.through_agent() } else { scenario }
     };
     let mut scenarios: Vec<_> = seeds.into_iter().map(of_seed).collect();
-    scenarios.retain(|it| options.drill.is_none() || it.setup.drill == options.drill);
     for path in &options.replay {
         for file in files(path).with_context(|| format!("{}", path.display()))? {
             scenarios.push(Scenario::of_file(&file)?);

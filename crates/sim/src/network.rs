@@ -10,6 +10,11 @@
 //! A cut link loses no data, because TCP retransmits with exponential backoff until the cut is
 //! healed. Packet loss is modelled as delay. Reordering and duplicates therefore come only from the
 //! nodes: several connections between two hosts, and requests retried on a new connection.
+//!
+//! Each host has a bandwidth in each direction, which its connections share equally. A writer
+//! blocks when the socket buffers are full.
+
+mod bandwidth;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -21,6 +26,8 @@ use bytes::{Buf, Bytes, BytesMut};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+
+use self::bandwidth::Bandwidth;
 
 /// A host by its number, from 0.
 pub type HostId = usize;
@@ -39,9 +46,10 @@ pub(crate) struct State {
     hosts: Vec<Host>,
     connections: BTreeMap<u64, Connection>,
     next_connection: u64,
+    deliveries: u64,
     cuts: BTreeSet<(HostId, HostId)>,
     link_quality: LinkQuality,
-    /// A hash of the time and receiver of all delivered data, equal for equal runs.
+    /// A hash of the time, length and receiver of all delivered data, equal for equal runs.
     digest: u64,
 }
 
@@ -57,6 +65,8 @@ pub struct LinkQuality {
 #[derive(Default)]
 struct Host {
     powered: bool,
+    upstream: Bandwidth,
+    downstream: Bandwidth,
     /// The number of the host's current address.
     place: u32,
     /// Connections to accept; `None` if no process listens.
@@ -98,6 +108,8 @@ struct Direction {
     len: usize,
     /// How often delivery of the first packet has failed.
     tries: u32,
+    /// The value of [`State::deliveries`] at the last delivery.
+    served: u64,
 }
 
 enum Packet {
@@ -125,6 +137,7 @@ impl Network {
             hosts: (0..hosts).map(|_| Host::default()).collect(),
             connections: BTreeMap::new(),
             next_connection: 0,
+            deliveries: 0,
             cuts: BTreeSet::new(),
             link_quality: LinkQuality { latency_us: (1000, 1000), loss_per_mille: 0 },
             digest: 0,
@@ -151,6 +164,13 @@ impl Network {
     /// Changes all links.
     pub fn set_link_quality(&self, link_quality: LinkQuality) {
         self.state.lock().link_quality = link_quality;
+    }
+
+    /// Limits each direction of a host's link to `mbit` Mbit/s; 0 for no limit.
+    pub fn set_bandwidth(&self, host: HostId, mbit: usize) {
+        let mut state = self.state.lock();
+        let host = state.host(self.global(host));
+        (host.upstream, host.downstream) = (Bandwidth::new(mbit), Bandwidth::new(mbit));
     }
 
     /// Cuts the link from one host to another, in that direction only.
@@ -202,18 +222,25 @@ impl Network {
             // Another cluster has advanced the network in this tick.
             return;
         }
-        let busy = state
-            .connections
-            .iter()
-            .filter(|(_, it)| it.ways.iter().any(|way| !way.packets.is_empty()));
-        let ids: Vec<_> = busy.map(|(id, _)| *id).collect();
-        let mut wakers = Vec::new();
-        for id in ids {
-            for side in [0, 1] {
-                while state.deliver_next(EndId { connection: id, side }, &mut wakers) {}
-            }
+        for host in &mut state.hosts {
+            host.upstream.refill();
+            host.downstream.refill();
         }
-        state.connections.retain(|_, connection| !connection.is_over());
+        let mut due = Vec::new();
+        state.connections.retain(|id, connection| {
+            for (side, way) in connection.ways.iter().enumerate() {
+                if way.packets.front().is_some_and(|(at, _)| *at <= now_us) {
+                    due.push((way.served, EndId { connection: *id, side }));
+                }
+            }
+            !connection.is_over()
+        });
+        // Connections take turns, and the one that has waited longest begins.
+        due.sort_by_key(|(served, _)| *served);
+        let mut wakers = Vec::new();
+        while !due.is_empty() {
+            due.retain(|(_, to)| state.deliver_next(*to, &mut wakers));
+        }
         drop(state);
         wakers.into_iter().for_each(Waker::wake);
     }
@@ -267,7 +294,8 @@ impl State {
         way.packets.push_back((at.max(behind), packet));
     }
 
-    /// Delivers the next packet for `to` if it is due and the link works; `false` otherwise.
+    /// Delivers the next packet for `to`, or a part of it, if it is due and the link works and has
+    /// room; `false` otherwise.
     fn deliver_next(&mut self, to: EndId, wakers: &mut Vec<Waker>) -> bool {
         let now = self.now_us;
         let due =
@@ -289,13 +317,24 @@ impl State {
             }
             return false;
         }
-        let Some(way) = self.way(to) else { return false };
-        way.tries = 0;
-        let Some((_, packet)) = way.packets.pop_front() else { return false };
+        let room = self.host(from).upstream.turn_len().min(self.host(at).downstream.turn_len());
+        self.deliveries += 1;
+        let served = self.deliveries;
+        let Some(way) = self.way(to).filter(|_| room != 0) else { return false };
+        (way.tries, way.served) = (0, served);
+        let packet = match way.packets.front_mut() {
+            Some((_, Packet::Data(bytes))) if room < bytes.len() => {
+                Some(Packet::Data(bytes.split_to(room)))
+            }
+            _ => way.packets.pop_front().map(|(_, packet)| packet),
+        };
+        let Some(packet) = packet else { return false };
         if let Packet::Data(bytes) = &packet {
             way.len -= bytes.len();
-            // The digest omits the length, which varies with HTTP's compressed `date` header.
+            self.host(from).upstream.spend(bytes.len());
+            self.host(at).downstream.spend(bytes.len());
             self.note(now ^ (to.connection << 32) ^ ((to.side as u64) << 63));
+            self.note(bytes.len() as u64);
             wakers.extend(self.end(other).and_then(|end| end.writer.take()));
         }
         self.arrive(to, packet, wakers);
@@ -431,6 +470,9 @@ impl State {
             let len = end.received.len().min(buffer.remaining());
             buffer.put_slice(end.received.get(..len).unwrap_or_default());
             end.received.advance(len);
+            if let Some(writer) = self.end(id.other()).and_then(|end| end.writer.take()) {
+                writer.wake();
+            }
             return Poll::Ready(Ok(()));
         }
         if end.reset {
@@ -449,7 +491,8 @@ impl State {
         cx: &Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let under_way = self.way(id.other()).map_or(0, |way| way.len);
+        let unread = self.end(id.other()).map_or(0, |end| end.received.len());
+        let under_way = unread + self.way(id.other()).map_or(0, |way| way.len);
         let Some(end) = self.end(id) else {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         };
@@ -488,6 +531,10 @@ impl State {
             end.writer = None;
             end.received.clear();
         }
+        // A writer that waits for this end to read would never learn that the end is gone.
+        if let Some(writer) = self.end(id.other()).and_then(|end| end.writer.take()) {
+            writer.wake();
+        }
         if let Some(last) = last {
             if matches!(last, Packet::Reset)
                 && let Some(way) = self.way(id.other())
@@ -512,5 +559,5 @@ const RETRY_US: u64 = 200_000;
 /// healed, on a connection that the sender has abandoned.
 const TRIES_COUNTED: u32 = 4;
 const LOSSES_MAX: u32 = 4;
-/// The most bytes in flight in one direction.
+/// The most bytes in one direction that are written and not yet read.
 const WINDOW_LEN: usize = 256 * 1024;

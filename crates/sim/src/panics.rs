@@ -2,10 +2,16 @@
 
 use std::cell::RefCell;
 use std::panic;
+use std::sync::Once;
 
 /// Has each thread remember the first panic of its run. A panic outside of any run is printed as
 /// always.
 pub fn watch() {
+    static HOOK: Once = Once::new();
+    HOOK.call_once(set_hook);
+}
+
+fn set_hook() {
     let print = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
         RUN.with_borrow_mut(|run| match run {

@@ -65,6 +65,10 @@ pub enum Fault {
     /// All links have this latency and packet loss from now on.
     #[serde(alias = "weather")]
     LinkQuality { least_us: u64, most_us: u64, loss_per_mille: u32 },
+    /// The link of a node or the agent carries this many Mbit/s in each direction from now on.
+    Bandwidth { node: Name, mbit: usize },
+    /// An operator transfers leadership to this node.
+    MoveLeaderTo { node: Name },
     /// An operator asks this node to transfer leadership.
     MoveLeader { asked: Name },
     /// An operator asks a node to remove a member, which ends and comes back as a new one.

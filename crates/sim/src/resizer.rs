@@ -13,7 +13,7 @@ use crate::network::Network;
 use crate::plan::{Fault, Name};
 use crate::process::poll_task;
 use crate::rng::Draw;
-use crate::scenario::Setup;
+use crate::scenario::{Drill, Setup};
 use crate::site::Site;
 
 pub(crate) struct Resizer {
@@ -63,7 +63,15 @@ impl Resizer {
         if now_ms == self.heal_at_ms {
             self.network.heal();
         }
-        if now_ms < self.end_ms {
+        if let [first, second] = sites
+            && first.cluster.setup.drill == Some(Drill::StaleMap)
+        {
+            if self.rests() && second.is_in_use {
+                first.cluster.under_test = Some(first.cluster.setup.nodes);
+            } else if self.rests() {
+                self.ask(sites, now_ms);
+            }
+        } else if now_ms < self.end_ms {
             self.ask(sites, now_ms);
             self.strike(sites, now_ms);
         }

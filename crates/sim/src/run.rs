@@ -1,20 +1,21 @@
 //! One run: clusters under faults, then healed, and what must be true of them.
 
 use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::panic::AssertUnwindSafe;
 
 use anyhow::{Result, anyhow};
 use canary::Canary;
 use oracle::{Input, Limits, Operation, Verdict};
 
-use crate::client::Client;
+use crate::client::{Client, Reader};
 use crate::cluster::TICK_US;
 use crate::network::Network;
 use crate::panics;
 use crate::plan::Planned;
 use crate::resizer::Resizer;
 use crate::scenario::{Load, Scenario, Setup};
-use crate::site::{Site, fold};
+use crate::site::Site;
 
 /// The result of a run.
 #[derive(Debug, Default)]
@@ -172,22 +173,25 @@ impl Run {
         let mut readers = Vec::new();
         for (place, site) in self.sites.iter().enumerate().filter(|(_, site)| site.is_in_use) {
             let hosts = (0..site.cluster.network.hosts()).filter(|it| !site.cluster.is_away(*it));
-            readers.extend(hosts.map(|host| (place, host, Client::reader(host, &keys))));
+            readers.extend(hosts.map(|host| (place, host, Reader::new(host, &keys))));
         }
+        let mut read = Ok(());
         self.step_until(false, |run| {
             for (place, _, reader) in &mut readers {
                 let cluster = &run.sites.get(*place)?.cluster;
-                reader.run(cluster, run.now_us - TICK_US, TICK_US, &mut run.history);
+                read = reader.run(cluster, &mut run.history);
+                read.as_ref().ok()?;
             }
             let (place, host, _) = readers.iter().find(|(.., reader)| !reader.is_done())?;
             Some(format!("n{} of cluster {} does not answer reads", host + 1, place + 1))
-        })
+        })?;
+        read
     }
 
     /// Checks that the history is linearizable, and returns the violation otherwise.
     fn judge(&self) -> Option<String> {
         let limits = Limits { clock_slack_us: self.clock_slack_us()?, ..Limits::default() };
-        match oracle::check(&self.history, limits) {
+        match oracle::check_pipelined(&self.history, limits) {
             Verdict::Linearizable => None,
             Verdict::Violation(violation) => Some(violation.to_string()),
             Verdict::Undecided(why) => Some(format!("undecided: {why}")),
@@ -205,12 +209,10 @@ impl Run {
 
     /// Hashes traffic, roles and operations. The log is left out, because its wording may change.
     fn digest(&self) -> u64 {
-        let mut digest =
-            self.sites.iter().map(|site| site.roles.as_bytes()).fold(self.network.digest(), fold);
-        for operation in &self.history {
-            digest = fold(digest, format!("{operation:?}").as_bytes());
-        }
-        digest
+        let mut hasher = DefaultHasher::new();
+        self.sites.iter().for_each(|site| site.roles.hash(&mut hasher));
+        (self.network.digest(), &self.history).hash(&mut hasher);
+        hasher.finish()
     }
 }
 

@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::ValueEnum;
+use frontend::{FrontendConfig, SimulatedServer};
 use replication::{Durability, Timing};
 use serde::{Deserialize, Serialize};
 
@@ -113,6 +114,12 @@ pub struct Setup {
     /// Milliseconds without a request after which the cluster goes quiet; 0 for the default.
     #[serde(default, skip_serializing_if = "is_default")]
     pub quiet_ms: u64,
+    /// Whether clients send several requests at once now and then.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pipelines: bool,
+    /// The bandwidth of each host in Mbit/s, in each direction; 0 for no limit.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub mbit: usize,
     /// The drill, if the run consists of one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub drill: Option<Drill>,
@@ -161,10 +168,21 @@ pub enum Drill {
     Stops,
     /// All machines but one are lost, and its operator is interrupted while it begins a new cluster.
     Recovery,
+    /// Large values saturate the link of an agent or a follower, beside small ones. No request may
+    /// fail.
+    NarrowLink,
+    /// Clients keep pipelining to a partitioned endpoint. Each request is answered within the
+    /// operation budget, and a failed write does not run later.
+    Backlog,
+    /// The monotonic clock of a partitioned leader jumps a minute ahead. The node can lead again.
+    ClockAhead,
+    /// An idle agent gets a long pipeline just after `grow`. No request may fail.
+    StaleMap,
 }
 
 impl Drill {
-    const ALL: [Self; 12] = [
+    /// The drills that seeds draw. The others reproduce known defects, and run with `--drill`.
+    const DRAWN: [Self; 12] = [
         Self::Heir,
         Self::Removal,
         Self::Power,
@@ -228,8 +246,8 @@ impl Setup {
     fn draw(seed: u64) -> Self {
         let setup = Self::draw_any(seed);
         let drawn =
-            Draw::new(seed, 0x6472_6c6c).between(0, DRILL_EVERY * Drill::ALL.len() as u64 - 1);
-        match usize::try_from(drawn).ok().and_then(|drawn| Drill::ALL.get(drawn)) {
+            Draw::new(seed, 0x6472_6c6c).between(0, DRILL_EVERY * Drill::DRAWN.len() as u64 - 1);
+        match usize::try_from(drawn).ok().and_then(|drawn| Drill::DRAWN.get(drawn)) {
             Some(drill) => setup.for_drill(*drill),
             None => setup,
         }
@@ -241,6 +259,9 @@ impl Setup {
             Drill::Power | Drill::SlowDisks | Drill::Disks | Drill::Recovery => {
                 (3, Storage::Fsync, Joins::All)
             }
+            Drill::NarrowLink | Drill::Backlog | Drill::ClockAhead | Drill::StaleMap => {
+                return self.for_script(drill);
+            }
             Drill::Stops => (self.nodes, Storage::Memory, Joins::All),
             Drill::Transfer | Drill::LatePackets | Drill::WrongDates | Drill::Standstill => {
                 (3, self.storage, Joins::All)
@@ -250,6 +271,11 @@ impl Setup {
                 (usize::try_from(nodes).unwrap_or(3), self.storage, Joins::All)
             }
         };
+        // Each fault of these drills takes seconds.
+        let is_slow = matches!(
+            drill,
+            Drill::LatePackets | Drill::PartialLinks | Drill::SlowDisks | Drill::Standstill
+        );
         Self {
             drill: Some(drill),
             // The intact links connect a quorum of all nodes, but maybe not of a smaller
@@ -260,20 +286,7 @@ impl Setup {
             joins,
             grows: matches!(drill, Drill::Heir | Drill::Removal),
             load: Load::Mixed,
-            end_ms: match drill {
-                // Each fault takes seconds.
-                Drill::LatePackets | Drill::PartialLinks | Drill::SlowDisks | Drill::Standstill => {
-                    20_000
-                }
-                Drill::Heir
-                | Drill::Removal
-                | Drill::Power
-                | Drill::Transfer
-                | Drill::WrongDates
-                | Drill::Disks
-                | Drill::Stops
-                | Drill::Recovery => 12_000,
-            },
+            end_ms: if is_slow { 20_000 } else { 12_000 },
             disk_ms: if drill == Drill::SlowDisks {
                 Draw::new(self.seed, 0x6469).between(40, 200)
             } else {
@@ -294,6 +307,22 @@ impl Setup {
             fetches: false,
             agent: self.agent || drill == Drill::LatePackets,
             ..self
+        }
+    }
+
+    /// Three nodes and an agent, for a drill that is played once.
+    fn for_script(self, drill: Drill) -> Self {
+        let plain = self.for_drill(Drill::LatePackets);
+        let plain =
+            Self { drill: Some(drill), hurry: false, gives_up: false, end_ms: 8000, ..plain };
+        match plain.drill {
+            Some(Drill::NarrowLink) => Self { clients: 9, mbit: 1000, ..plain },
+            Some(Drill::Backlog) => Self { clients: 6, end_ms: 14_000, ..plain },
+            Some(Drill::StaleMap) => {
+                let moves = Some(Moves { clusters: 2, loses_writes: false });
+                Self { moves, clients: 1, storage: Storage::Fsync, ..plain }
+            }
+            _ => plain,
         }
     }
 
@@ -322,6 +351,17 @@ impl Setup {
     /// Whether acknowledged writes may be lost.
     pub fn loses_writes(&self) -> bool {
         self.moves.is_some_and(|moves| moves.loses_writes)
+    }
+
+    /// Whether nothing fails in the run, so that every request must succeed.
+    pub fn is_healthy(&self) -> bool {
+        matches!(self.drill, Some(Drill::NarrowLink | Drill::StaleMap))
+    }
+
+    /// Creates the client side of a node or an agent.
+    pub fn server(&self) -> SimulatedServer {
+        let operation_budget = self.timing().budget;
+        SimulatedServer::new(FrontendConfig { threads: 1, operation_budget, ..Default::default() })
     }
 
     /// How long nodes wait for each other.
@@ -400,6 +440,8 @@ impl Setup {
             nanos_per_byte,
             drill: None,
             moves: None,
+            pipelines: !Draw::new(seed, 0x7069).once_in(4),
+            mbit: Draw::new(seed, 0x6d62).pick(&[100, 1000, 10_000]).unwrap_or(0),
             quiet_ms: draw_quiet_ms(seed),
             // With slow disks, nodes that join one by one would not be done by the first fault.
             disk_ms: if joins == Joins::All { draw_disk_ms(seed) } else { 0 },
@@ -449,9 +491,17 @@ impl Scenario {
         Self { options: format!("--seed {seed}"), setup: Setup::draw(seed), faults: None }
     }
 
-    /// Like [`Self::of_seed`], but all clients ask an agent.
-    pub fn of_seed_through_agent(seed: u64) -> Self {
-        let Self { options, mut setup, faults } = Self::of_seed(seed);
+    /// The scenario of `seed` if it drew `drill`.
+    pub fn of_drill(seed: u64, drill: Drill) -> Self {
+        let name = drill.to_possible_value().map(|name| name.get_name().to_owned());
+        let options = format!("--seed {seed} --drill {}", name.unwrap_or_default());
+        Self { options, setup: Setup::draw_any(seed).for_drill(drill), faults: None }
+    }
+
+    /// Lets all clients ask an agent.
+    #[must_use]
+    pub fn through_agent(self) -> Self {
+        let Self { options, mut setup, faults } = self;
         (setup.agent, setup.only_agent) = (true, true);
         Self { options: format!("{options} --agents"), setup, faults }
     }

@@ -1,18 +1,17 @@
 //! One cluster of a run, with its faults, its clients, and the checks of each step.
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 
 use oracle::{Input, Operation};
 use replication::View;
 
 use crate::client::{self, Asking, Client};
-use crate::cluster::{Cluster, TICK_US};
+use crate::cluster::Cluster;
 use crate::drawn::Drawn;
 use crate::faults::Faults;
 use crate::invariants::Invariants;
 use crate::network::Network;
-use crate::plan::Name;
+use crate::plan::{Fault, Name, Planned};
 use crate::scenario::{Drill, Load, Scenario, Setup};
 
 pub(crate) struct Site {
@@ -38,7 +37,8 @@ pub(crate) struct Site {
     fetch_at_us: u64,
     /// How many operations of the history have been looked at.
     checked: usize,
-    pub(crate) roles: String,
+    /// A digest of the terms, roles and applied indices so far.
+    pub(crate) roles: u64,
     /// How long cluster time has stood still, because there was no leader for longer than an
     /// election takes.
     pub(crate) still_us: u64,
@@ -81,25 +81,24 @@ impl Site {
             history: Vec::new(),
             setup,
             checked: 0,
-            roles: String::new(),
+            roles: 0,
             still_us: 0,
             newest: (0, 0),
         })
     }
 
     pub(crate) fn step(&mut self, asking: bool) -> Result<(), String> {
-        let began_us = self.cluster.now_us;
         self.cluster.tick();
         if self.fill_at_us <= self.cluster.now_us
             && let Some(host) = self.cluster.hosts.iter().find(|host| host.is_serving())
         {
-            drop(self.cluster.ask(host.id, client::fill));
+            client::fill(&self.cluster, host.id);
             self.fill_at_us = self.cluster.now_us + FILL_EVERY_US;
         }
         if self.fetch_at_us <= self.cluster.now_us
             && let Some(host) = self.cluster.hosts.iter().rev().find(|host| host.is_serving())
         {
-            drop(self.cluster.ask(host.id, client::fetch_together));
+            client::fetch_together(&self.cluster, host.id);
             self.fetch_at_us = self.cluster.now_us + FETCH_EVERY_US;
         }
         let asking = match asking && self.is_in_use {
@@ -111,7 +110,7 @@ impl Site {
             true => Asking::Calmly,
         };
         for client in &mut self.clients {
-            client.run(&self.cluster, began_us, TICK_US, asking, &mut self.history);
+            client.run(&self.cluster, asking, &mut self.history)?;
         }
         self.watch_processes()?;
         if self.faults.operator.take_beginning() {
@@ -123,6 +122,7 @@ impl Site {
         }
         if self.cluster.now_us.is_multiple_of(CHECK_US) {
             let mut views = self.cluster.views();
+            self.cluster.remember(&views);
             views.retain(|(_, view)| !self.given_up.contains(&view.replica));
             self.replicas.extend(views.iter().map(|(_, view)| view.replica));
             let hosts = &self.cluster.hosts;
@@ -132,7 +132,6 @@ impl Site {
             self.check_service()?;
             self.check_reads()?;
             self.note_roles(&views);
-            self.cluster.remember();
         }
         Ok(())
     }
@@ -202,9 +201,7 @@ impl Site {
         let slow = self.history.iter().skip(checked).find(|operation| {
             let took_us = operation.return_us.map_or(0, |at| at - operation.call_us);
             let reads = matches!(operation.input, Input::Get | Input::Gets);
-            // The last reads ask each node, also one that has just come back.
-            let is_client = operation.client != u32::MAX;
-            reads && is_client && calm_us < operation.call_us && READ_US < took_us
+            reads && calm_us < operation.call_us && READ_US < took_us
         });
         match slow {
             Some(read) if self.setup.drill == Some(Drill::SlowDisks) => {
@@ -221,6 +218,7 @@ impl Site {
             // Two votes and an entry are synced, each behind one sync that is under way.
             Some(Drill::SlowDisks) => 1_000_000 + 6000 * self.setup.disk_ms,
             Some(Drill::Standstill) => 1_000_000,
+            Some(Drill::ClockAhead) => return self.check_transfer(),
             Some(
                 Drill::Heir
                 | Drill::Removal
@@ -230,7 +228,10 @@ impl Site {
                 | Drill::WrongDates
                 | Drill::Disks
                 | Drill::Stops
-                | Drill::Recovery,
+                | Drill::Recovery
+                | Drill::NarrowLink
+                | Drill::Backlog
+                | Drill::StaleMap,
             )
             | None => return Ok(()),
         };
@@ -247,6 +248,17 @@ impl Site {
         Err(format!("nothing was written for {ms} ms, although a majority is whole\n{nodes}"))
     }
 
+    /// Checks that a transfer of leadership to a named node succeeds.
+    fn check_transfer(&self) -> Result<(), String> {
+        if let Some(&Planned { ms, fault: Fault::MoveLeaderTo { node } }) = self.faults.done.last()
+            && ms + TRANSFER_MS < self.cluster.now_ms()
+            && self.cluster.leader() != Some(node.0)
+        {
+            return Err(format!("{node:?} does not lead after a transfer\n{}", self.describe()));
+        }
+        Ok(())
+    }
+
     /// Checks that no node refuses clients.
     fn check_accepting(&self) -> Result<(), String> {
         let closed = self.cluster.hosts.iter().find(|host| host.refuses_clients());
@@ -257,12 +269,9 @@ impl Site {
 
     fn note_roles(&mut self, views: &[(usize, View)]) {
         for (host, view) in views {
-            let _ = write!(self.roles, "{host}:{}:{}:{} ", view.term, view.leads, view.applied);
-        }
-        // The text is replaced by its digest, so that it stays short.
-        if self.roles.len() > 64 * 1024 {
-            let digest = fold(0, self.roles.as_bytes());
-            self.roles = format!("{digest:016x} ");
+            for number in [*host as u64, view.term, u64::from(view.leads), view.applied] {
+                self.roles = fold(self.roles, &number.to_le_bytes());
+            }
         }
     }
 
@@ -300,7 +309,7 @@ impl Site {
     }
 }
 
-pub(crate) fn fold(digest: u64, bytes: &[u8]) -> u64 {
+fn fold(digest: u64, bytes: &[u8]) -> u64 {
     bytes.iter().fold(digest ^ 0xcbf2_9ce4_8422_2325, |digest, byte| {
         (digest ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3)
     })
@@ -316,6 +325,7 @@ const MEMORY_MAX: u64 = 80_000_000;
 const CALM_US: u64 = 2_500_000;
 /// The limit for a read: longer than a barrier, and shorter than a slow sync.
 const READ_US: u64 = 15_000;
+const TRANSFER_MS: u64 = 1000;
 const CHECK_US: u64 = 10_000;
 /// The oracle allows for cluster time that stands still for so long in any case.
 const ELECTION_US: u64 = 200_000;

@@ -1,0 +1,44 @@
+//! Drills that play one long sequence of faults, once.
+
+use crate::cluster::Cluster;
+use crate::plan::{Fault, Name, Planned};
+use crate::rng::Draw;
+use crate::scenario::Drill;
+
+/// All faults of the run; `None` if it is no such drill, or the cluster has no leader yet.
+pub(super) fn draw(cluster: &Cluster, draw: &mut Draw) -> Option<Vec<Planned>> {
+    let setup = &cluster.setup;
+    let (leader, agent) = (Name(cluster.leader()?), Name(setup.nodes));
+    let follower = Name((leader.0 + 1) % setup.nodes);
+    let mut endpoint =
+        |choices: &[Name]| if setup.only_agent { Some(agent) } else { draw.pick(choices) };
+    let faults = match setup.drill {
+        Some(Drill::NarrowLink) => {
+            let node = endpoint(&[agent, follower])?;
+            vec![(0, Fault::Bandwidth { node, mbit: draw.pick(&[10, 12, 16])? })]
+        }
+        Some(Drill::Backlog) => {
+            let node = endpoint(&[agent, follower, leader])?;
+            partition(cluster, node, draw.between(4000, 8000))
+        }
+        Some(Drill::ClockAhead) => {
+            let mut faults = partition(cluster, leader, 1200);
+            let jump = Fault::JumpAhead { node: leader, by_ms: 60_000 };
+            faults.push((draw.between(10, 1100), jump));
+            faults.push((draw.between(3500, 4500), Fault::MoveLeaderTo { node: leader }));
+            faults
+        }
+        _ => return None,
+    };
+    let planned = |(ms, fault)| Planned { ms: cluster.now_ms() + ms, fault };
+    Some(faults.into_iter().map(planned).collect())
+}
+
+fn partition(cluster: &Cluster, node: Name, ms: u64) -> Vec<(u64, Fault)> {
+    let others: Vec<_> = (0..cluster.network.hosts()).map(Name).filter(|it| *it != node).collect();
+    vec![
+        (0, Fault::Cut { from: vec![node], to: others.clone() }),
+        (0, Fault::Cut { from: others, to: vec![node] }),
+        (ms, Fault::HealLinks),
+    ]
+}

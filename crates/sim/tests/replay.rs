@@ -1,0 +1,32 @@
+//! Runs the saved regressions and a few seeds. `cargo sim` searches many more.
+
+use std::fs;
+
+use sim::run::run;
+use sim::scenario::Scenario;
+
+fn assert_no_violation(scenario: &Scenario) {
+    sim::panics::watch();
+    let (report, options) = (run(scenario, None), &scenario.options);
+    if let Some(violation) = report.violation {
+        panic!("{violation}\nreplay: cargo sim {options}");
+    }
+    assert!(report.history.iter().any(|it| !it.is_unknown()), "no reply in {options}");
+}
+
+#[test]
+fn saved_regressions_stay_fixed() {
+    let files = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/regressions")).unwrap();
+    let files: Vec<_> = files.map(|file| file.unwrap().path()).collect();
+    assert!(!files.is_empty());
+    files.iter().for_each(|file| assert_no_violation(&Scenario::of_file(file).unwrap()));
+}
+
+#[test]
+fn a_few_seeds_break_no_guarantee() {
+    for seed in 0..3 {
+        assert_no_violation(&Scenario::of_seed(seed));
+        assert_no_violation(&Scenario::of_seed(seed + 3).through_agent());
+        assert_no_violation(&Scenario::of_seed_with_moves(seed));
+    }
+}
