@@ -1,0 +1,117 @@
+#!/bin/bash
+# The commands of tests/stages.txt that take more than a line. Sourced by tests/run.
+#
+# cargo is called without `--package` where possible, because the selected packages determine the
+# features of dependencies, and other features mean another build.
+: "${target:?}" "${scratch:?}"
+
+build() {
+    cargo build --release --locked --bins && cargo test --release --locked --no-run
+}
+
+# Runs a command with RAFTCACHED_BIN set. Unless the user names a binary, it is built once per run.
+with_binary() {
+    if [ -z "${RAFTCACHED_BIN:-}" ] && [ ! -e "$scratch/built" ]; then
+        cargo build --release --locked --bin raftcached || return 1
+        touch "$scratch/built"
+    fi
+    RAFTCACHED_BIN="${RAFTCACHED_BIN:-$target/release/raftcached}" "$@"
+}
+
+# cargo with overflow checks and debug assertions.
+checked() {
+    CARGO_TARGET_DIR="$target/checked" CARGO_BUILD_BUILD_DIR="$target" \
+        cargo --config tests/checked.toml "$@"
+}
+
+# unit_tests cargo|checked [OPTION...] runs every test target except the cluster tests.
+unit_tests() {
+    local file targets=(--lib --bins)
+    for file in {crates/*,benches}/tests/{*.rs,*/main.rs}; do
+        [ ! -e "$file" ] || targets+=(--test "$(basename "${file%/main.rs}" .rs)")
+    done
+    "$1" test --release --locked --no-fail-fast "${targets[@]}" "${@:2}"
+}
+
+# Builds the cluster tests once per run: $scratch/cluster runs them, $scratch/names lists them.
+build_cluster_tests() {
+    local program
+    [ ! -s "$scratch/names" ] || return 0
+    program=$(cargo test --release --locked --no-run --test cluster \
+        --message-format json-render-diagnostics |
+        sed -n 's/.*"executable":"\([^"]*\/cluster-[0-9a-f]*\)".*/\1/p') || return 1
+    ln -sf "$program" "$scratch/cluster"
+    "$program" --list --format terse | sed -n 's/: test$//p' > "$scratch/names"
+}
+
+# Runs the tests of the stage's file, one process at a time.
+cluster() {
+    local module=${stage:?} name status
+    module=${module#cluster:}
+    with_binary build_cluster_tests || return 1
+    grep "^$module::" "$scratch/names" | while read -r name; do
+        with_binary env --chdir tests "$scratch/cluster" --include-ignored --nocapture --exact "$name" \
+            < /dev/null 2>&1 | tee "$scratch/output" | sed -u -E "/^(running 1 test|test result: |\$)|$SKIP/d"
+        status=${PIPESTATUS[0]}
+        judge_test "$name" "$status" "$scratch/output"
+    done || { echo "FAILED: $module has no tests: is it a module of main.rs?" && return 1; }
+}
+
+check_expected_failures() {
+    local name text reason status=0
+    build_cluster_tests || return 1
+    while IFS='|' read -r name text reason; do
+        grep -qxF "$name" "$scratch/names" && [ -n "$text" ] && [ -n "$reason" ] && continue
+        echo "FAILED: tests/expected-failures.txt: $name is not a test, or lacks a text or a reason"
+        status=1
+    done < <(rows tests/expected-failures.txt)
+    return "$status"
+}
+
+checked_sim() { checked run --release --locked --bin sim -- "$@"; }
+
+search_seeds() {
+    local seeds="${SIM_SEEDS:-300}" status=0
+    [ -z "${QUICK:-}" ] || seeds="${SIM_SEEDS:-100}"
+    checked_sim --seeds "0..$seeds" --replay crates/sim/regressions --twice || status=1
+    checked_sim --seeds "0..$((seeds / 2))" --moves --twice || status=1
+    return "$status"
+}
+
+# The variable compiles the planted bugs in; the next build without it removes them.
+search_canaries() {
+    RAFTCACHED_CANARIES=1 checked_sim --canaries --seeds 0..800 &&
+        RAFTCACHED_CANARIES=1 checked_sim --canaries --seeds 0..2000 --moves
+}
+
+# Type-checks without generating code or installing cargo-fuzz.
+check_fuzz_targets() {
+    CARGO_TARGET_DIR="$target/fuzz/check" RUSTFLAGS="--cfg fuzzing" \
+        cargo clippy --release --locked --manifest-path fuzz/Cargo.toml -- -D warnings
+}
+
+check_purity() {
+    local crate tree
+    for crate in protocol engine; do
+        tree=$(cargo tree --locked --package "$crate" --edges normal --prefix none) || return 1
+        if grep -E '^(tokio|rand|openraft|tonic)([-_ ]|$)' <<< "$tree"; then
+            echo "FAILED: $crate depends on the crates above"
+            return 1
+        fi
+    done
+}
+
+# Packages and images take their version from the binary. Helm needs a literal copy.
+check_version() {
+    local version
+    version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)
+    diff <(printf '%s\n' {version:,appVersion:,raftcached}" $version") <(
+        grep -E '^(version|appVersion):' dist/helm/raftcached/Chart.yaml
+        with_binary bash -c '"$RAFTCACHED_BIN" --version' | cut -d ' ' -f 1,2
+    )
+}
+
+bench() {
+    cargo build --profile dist --locked --package raftcached --package cluster-benches --bins &&
+        "$target/dist/cluster-benches" --quick --raftcached "$target/dist/raftcached"
+}
