@@ -64,7 +64,7 @@ skips_in() { sed -n -E -e "s/.*$SKIP//p" -e 's/^test (.*) \.\.\. (ignored.*)/\1:
 is_expected_skip() {
     local stage text
     while IFS='|' read -r stage text _; do
-        [[ $1 == "$stage" && -n $text && $2 == *"$text"* ]] && return 0
+        [[ ($1 == "$stage" || ${1%%:*} == "$stage") && -n $text && $2 == *"$text"* ]] && return 0
     done < <(rows tests/expected-skips.txt)
     return 1
 }

@@ -23,7 +23,7 @@
 //!
 //! # Environment
 //!
-//! `RAFTCACHED_BIN` names the binary (default: `release/raftcached` in the target directory),
+//! `RAFTCACHED_BIN` names the binary (default: a release build, which is brought up to date),
 //! `QUICK=1` lowers every count for development, `SEED` replays a run's random choices,
 //! `ALL_VERSIONS=1` tests upgrades from each version in `tests/versions.txt`; each test names its
 //! own (`ROUNDS`, `SECONDS`, `SETS`).
@@ -45,7 +45,7 @@ pub use http::HttpReply;
 pub use journal::Journal;
 pub use load::{Mixed, in_parallel};
 pub use loop_disk::{FileSystem, LoopDisk};
-pub use machine::{Undisturbed, stolen};
+pub use machine::Undisturbed;
 pub use oracle::testing::Rng;
 pub use partitions::{Narrow, Partitions, Rule};
 pub use poll::{pause, wait_for};
@@ -58,7 +58,7 @@ pub use settings::{count, quick, seed};
 pub use slow_syncs::SlowSyncs;
 pub use status::{NodeStatus, ReplicaStatus, ShardStatus, Status};
 pub use strace::Strace;
-pub use under_test::{alone, binary, lacks, target_dir};
+pub use under_test::{alone, binary, lacks, lacks_root, skip, target_dir};
 pub use wall_clock::WallClock;
 pub use wire::{Link, Traffic};
 pub use writers::Writers;

@@ -1,22 +1,24 @@
-//! Detects when other programs, or the host of this machine, disturb a measurement.
+//! Detects when this machine stalls, or other programs take its CPUs.
 //!
-//! A virtual machine's processors can stall for hundreds of milliseconds because the host gives
-//! them to other guests; the kernel counts that as stolen time. A busy program beside a test takes
-//! processors away in the same manner. A duration that contains such time says nothing about the
-//! cluster. Correctness does not depend on timing, and is always checked.
+//! An election is the correct response to a stall. A test that forbids elections can then reach no
+//! verdict, and is skipped. Safety does not depend on timing, and a stall never excuses it.
 
 use std::collections::HashMap;
 use std::fs;
 use std::sync::Once;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+
+use crate::under_test::skip;
 
 /// A running total of lost time: the kernel's stolen time, summed over all processors, plus the
-/// time in which other programs were busy since the first call.
-pub fn stolen() -> Duration {
+/// time in which other programs were busy, or this one could not run, since the first call.
+fn stolen() -> Duration {
     static WATCH: Once = Once::new();
-    WATCH.call_once(|| drop(thread::spawn(watch_others)));
+    WATCH.call_once(|| drop([watch_others, watch_delays].map(thread::spawn)));
     let stat = fs::read_to_string("/proc/stat").unwrap_or_default();
     let all = stat.lines().next().unwrap_or_default();
     // cpu user nice system idle iowait irq softirq steal ...
@@ -41,9 +43,39 @@ impl Undisturbed {
         stolen().saturating_sub(self.0)
     }
 
-    /// Whether no time has been stolen since [`Self::now`], and no other program is busy.
-    pub fn holds(self) -> bool {
-        self.stolen().is_zero() && !IS_BUSY.load(Ordering::Relaxed)
+    /// Checks that no election has changed the Raft terms, unless a stall excuses it.
+    ///
+    /// # Errors
+    ///
+    /// See [`Self::excuse`].
+    pub fn same_terms(self, before: &[u64], now: &[u64]) -> Result<()> {
+        if before == now { Ok(()) } else { self.excuse(&format!("terms {before:?}, then {now:?}")) }
+    }
+
+    /// Handles an `event` that only a stall explains, by marking the test as skipped.
+    ///
+    /// # Errors
+    ///
+    /// The event, if the machine has not stalled since [`Self::now`].
+    pub fn excuse(self, event: &str) -> Result<()> {
+        // The sample that covers the event may not be complete yet.
+        thread::sleep(2 * PERIOD);
+        let stolen = self.stolen();
+        ensure!(STALL <= stolen, "{event}, and the machine lost only {stolen:?}");
+        skip(format_args!("the machine stalled for {stolen:?}: {event}"));
+        Ok(())
+    }
+}
+
+/// Counts late wake-ups, because neither a CPU quota nor every hypervisor reports stolen time.
+fn watch_delays() {
+    loop {
+        let before = Instant::now();
+        thread::sleep(TICK);
+        let slept = before.elapsed();
+        if STALL <= slept {
+            BUSY_MS.fetch_add(u64::try_from(slept.as_millis()).unwrap_or(0), Ordering::Relaxed);
+        }
     }
 }
 
@@ -58,9 +90,7 @@ fn watch_others() {
             .iter()
             .filter_map(|(pid, ticks)| Some(ticks.saturating_sub(*before.get(pid)?)))
             .sum();
-        let is_busy = BUSY_TICKS <= used;
-        IS_BUSY.store(is_busy, Ordering::Relaxed);
-        if is_busy {
+        if BUSY_TICKS <= used {
             BUSY_MS.fetch_add(u64::from(PERIOD.subsec_millis()), Ordering::Relaxed);
         }
         before = now;
@@ -77,7 +107,8 @@ fn others() -> HashMap<u32, u64> {
         let fields: Vec<_> = stat.rsplit_once(')')?.1.split_whitespace().collect();
         let field = |at: usize| fields.get(at)?.parse::<u64>().ok();
         let parent = u32::try_from(field(1)?).ok()?;
-        Some((pid, (parent, field(11)? + field(12)?)))
+        let ticks = if field(38)? == SCHED_IDLE { 0 } else { field(11)? + field(12)? };
+        Some((pid, (parent, ticks)))
     });
     let stats: HashMap<u32, (u32, u64)> = stats.collect();
     let is_ours = |mut pid: u32| loop {
@@ -92,12 +123,15 @@ fn others() -> HashMap<u32, u64> {
 }
 
 static BUSY_MS: AtomicU64 = AtomicU64::new(0);
-static IS_BUSY: AtomicBool = AtomicBool::new(false);
 /// The kernel's unit of processor time for programs.
 const TICK: Duration = Duration::from_millis(10);
 const PERIOD: Duration = Duration::from_millis(100);
 /// Other programs count as busy from this many ticks per [`PERIOD`]: 30% of one processor.
 const BUSY_TICKS: u64 = 3;
+/// The lost time that explains an election: about half of an election timeout.
+const STALL: Duration = Duration::from_millis(40);
+/// A process with this scheduling policy gets only the CPU time that no other process wants.
+const SCHED_IDLE: u64 = 5;
 /// The parent of all threads of the kernel.
 const KTHREADD: u32 = 2;
 
@@ -125,7 +159,7 @@ mod tests {
         let pid = String::from_utf8_lossy(&said.stdout).trim().to_owned();
         let undisturbed = Undisturbed::now();
         let seen = wait_for("the other program to be noticed", Duration::from_secs(10), || {
-            anyhow::ensure!(!undisturbed.holds(), "not yet");
+            ensure!(STALL <= undisturbed.stolen(), "not yet");
             Ok(())
         });
         // Use the shell's builtin, because the program `kill` is not installed everywhere.

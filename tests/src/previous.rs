@@ -7,10 +7,11 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::under_test::{binary, target_dir, workspace};
+use crate::under_test::{binary, cargo, skip, target_dir, workspace};
 
 /// Builds the program as it was at `commit`, an id or a tag, and returns the binary; `None` if the
-/// commit is not here, as in a shallow checkout.
+/// commit is not here, as in a shallow checkout, which marks the test as skipped. A file
+/// `raftcached-COMMIT` in the directory `RAFTCACHED_RELEASES` is used instead of a build.
 ///
 /// The target directory and the profile are those of the binary under test, so that only the
 /// workspace's crates are compiled: their dependencies are there already. A second call finds
@@ -20,6 +21,14 @@ use crate::under_test::{binary, target_dir, workspace};
 ///
 /// If the version cannot be built.
 pub fn previous_binary(commit: &str) -> Result<Option<PathBuf>> {
+    if let Some(releases) = env::var_os("RAFTCACHED_RELEASES") {
+        let releases = workspace().join(releases);
+        ensure!(releases.is_dir(), "RAFTCACHED_RELEASES is {releases:?}, which is not a directory");
+        let prebuilt = releases.join(format!("raftcached-{commit}"));
+        if prebuilt.exists() {
+            return Ok(Some(prebuilt));
+        }
+    }
     let Some(commit) = full_id(commit) else { return Ok(None) };
     let name = format!("raftcached-{}", commit.get(..10).unwrap_or(&commit));
     build_commit(&commit, &name, &[]).map(Some)
@@ -104,35 +113,26 @@ fn build(name: &str, source: &Path, target: &Path, envs: &[(&str, &str)]) -> Res
         .and_then(|below| below.parent()?.to_str())
         .filter(|profile| *profile != "debug" && !profile.contains('/'))
         .unwrap_or("release");
-    let cargo = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut build = Command::new(cargo);
-    // All packages, because dependencies have the same features then as in `cargo build` here.
+    // cargo runs in this workspace. In the exported tree, it would find two `.cargo/config.toml`,
+    // add up their flags, and recompile all dependencies.
+    let mut build = cargo();
+    // No `--package`, because dependencies have the same features then as in `cargo build` here.
     // Not `--locked`, because the lock file has the workspace's own version in it.
-    build.args(["build", "--workspace", "--bin", name, "--profile", profile, "--manifest-path"]);
+    build.args(["build", "--bin", name, "--profile", profile, "--manifest-path"]);
     build.arg(source.join("Cargo.toml")).env("CARGO_TARGET_DIR", target);
     build.envs(envs.iter().copied());
-    // Run cargo in this workspace. In the exported tree, cargo would find two `.cargo/config.toml`,
-    // add up their flags, and recompile all dependencies.
-    build.current_dir(workspace());
-    // `cargo test` describes the package of the test in the environment. The build script of `ring`
-    // would see a change, and everything above it would be compiled anew, now and at the next
-    // build.
-    for (variable, _) in env::vars_os() {
-        let name = variable.to_string_lossy();
-        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
-            build.env_remove(&variable);
-        }
-    }
     let built = build.status()?;
     ensure!(built.success(), "{name} cannot be built");
     Ok(target.join(profile).join(name))
 }
 
-/// The full id of a commit, if git and the commit are here.
+/// The full id of a commit. Without git or the commit, the test is marked as skipped.
 fn full_id(commit: &str) -> Option<String> {
     let mut git = Command::new("git");
     git.args(["rev-parse", "--verify", "--quiet", &format!("{commit}^{{commit}}")]);
-    let output = git.current_dir(workspace()).output().ok()?;
-    let id = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-    output.status.success().then_some(id)
+    let found = git.current_dir(workspace()).output().ok().filter(|output| output.status.success());
+    if found.is_none() {
+        skip(format_args!("the commit {commit} is not in this checkout"));
+    }
+    found.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }

@@ -1,25 +1,45 @@
 //! The binary under test, and the lock that runs one test at a time.
 
 use std::env;
+use std::fmt::Display;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
-/// The binary under test: `RAFTCACHED_BIN`, else the release build in the target directory.
+/// The binary under test: `RAFTCACHED_BIN`, else the release build, which the first call updates.
 ///
 /// # Errors
 ///
-/// When the binary does not exist.
+/// When the binary does not exist, or cannot be built.
 pub fn binary() -> Result<PathBuf> {
-    let path = match env::var_os("RAFTCACHED_BIN") {
-        Some(told) => PathBuf::from(told),
-        None => target_dir().join("release").join("raftcached"),
+    static IS_BUILT: OnceLock<bool> = OnceLock::new();
+    let path = if let Some(named) = env::var_os("RAFTCACHED_BIN") {
+        PathBuf::from(named)
+    } else {
+        let build = || cargo().args(["build", "--release", "--bin", "raftcached"]).status();
+        let is_built = IS_BUILT.get_or_init(|| build().is_ok_and(|status| status.success()));
+        ensure!(*is_built, "cannot build raftcached: fix the build, or set RAFTCACHED_BIN");
+        target_dir().join("release/raftcached")
     };
-    let absent = || format!("no binary at {path:?}: build --release, or set RAFTCACHED_BIN");
-    path.canonicalize().with_context(absent)
+    path.canonicalize().with_context(|| format!("no binary at {path:?}: check RAFTCACHED_BIN"))
+}
+
+/// cargo, as if a user called it at the top of this workspace.
+pub(crate) fn cargo() -> Command {
+    let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo.current_dir(workspace());
+    // `cargo test` describes the test's package in the environment. The build script of `ring`
+    // would see a change, and everything that depends on it would be compiled again.
+    for (variable, _) in env::vars_os() {
+        let name = variable.to_string_lossy();
+        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
+            cargo.env_remove(&variable);
+        }
+    }
+    cargo
 }
 
 /// Keeps the other tests of this process waiting while the guard lives, because two clusters on the
@@ -30,16 +50,28 @@ pub fn alone() -> MutexGuard<'static, ()> {
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Whether `program` is not installed. Says so in a line that `tests/run` looks for, so that the
-/// caller can return.
+/// Tells `tests/run` that the current test cannot reach a verdict. The test can still fail.
+pub fn skip(why: impl Display) {
+    // Unlike `eprintln!`, a direct write bypasses the output capture of `cargo test`.
+    let _ = std::io::stderr().write_all(format!("\nSKIPPED: {why}\n").as_bytes());
+}
+
+/// Whether `program` is missing, in which case the test is marked as skipped.
 pub fn lacks(program: &str) -> bool {
     let is_missing = Command::new(program).arg("-V").output().is_err();
     if is_missing {
-        // Unlike `eprintln!`, a direct write bypasses the output capture of `cargo test`.
-        let why = format_args!("{program} is not installed");
-        let _ = writeln!(std::io::stderr(), "\nSKIPPED, NOTHING WAS PROVED: {why}");
+        skip(format_args!("{program} is not installed"));
     }
     is_missing
+}
+
+/// Whether this user is not root, in which case the test is marked as skipped.
+pub fn lacks_root() -> bool {
+    let is_root = nix::unistd::geteuid().is_root();
+    if !is_root {
+        skip("the test needs root");
+    }
+    !is_root
 }
 
 /// The directory of this workspace.

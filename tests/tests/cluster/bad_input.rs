@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Cluster, ClusterOptions, Process, Rng, StockMemcached, TextClient, alone, lacks, pause, seed,
+    Cluster, ClusterOptions, Process, Rng, StockMemcached, TextClient, Undisturbed, alone, lacks,
+    pause, seed,
 };
 
 /// Method: every input is sent to a node and to stock memcached, followed by `version`; all lines
@@ -161,6 +162,7 @@ fn a_peer_that_speaks_garbage_is_ignored() -> Result<()> {
     let _alone = alone();
     let mut rng = Rng::new(seed());
     let cluster = Cluster::start(3)?;
+    let steady = Undisturbed::now();
     let terms = cluster.status(0)?.terms();
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
     let mut half_open = Vec::new();
@@ -189,7 +191,7 @@ fn a_peer_that_speaks_garbage_is_ignored() -> Result<()> {
         serves(&cluster).with_context(|| format!("after garbage at {}", cluster.name(node)))?;
     }
     let status = cluster.wait_healthy(Duration::from_secs(10))?;
-    ensure!(status.terms() == terms, "terms {:?}, before {terms:?}", status.terms());
+    steady.same_terms(&terms, &status.terms())?;
     println!("{} connections still half open, terms {terms:?}", half_open.len());
     cluster.finish()
 }
@@ -253,13 +255,14 @@ fn a_start_that_cannot_work_says_why() -> Result<()> {
 fn a_second_node_of_one_name_is_refused() -> Result<()> {
     let _alone = alone();
     let cluster = Cluster::start(3)?;
+    let steady = Undisturbed::now();
     let terms = cluster.status(0)?.terms();
     let mut client = TextClient::connect(cluster.client_port(0))?;
     client.set("before", 0, 0, b"1")?;
     let (_, said) = refused(&cluster, "n1", &cluster.join(3))?;
     ensure!(said.contains("n1"), "the name is not named: {said}");
-    let status = cluster.wait_healthy(Duration::from_secs(5))?;
-    ensure!(status.terms() == terms, "terms {:?}, before {terms:?}", status.terms());
+    let status = cluster.wait_healthy(Duration::from_secs(30))?;
+    steady.same_terms(&terms, &status.terms())?;
     ensure!(client.get("before")?.is_some(), "a false miss on the old connection");
     serves(&cluster)?;
     cluster.finish()
@@ -288,6 +291,7 @@ fn a_node_of_another_cluster_is_refused() -> Result<()> {
     let first = Cluster::start(3)?;
     TextClient::connect(first.client_port(0))?.set("whose", 0, 0, b"first")?;
     first.kill(2)?;
+    let steady = Undisturbed::now();
     let first_terms = first.status(first.leader()?)?.terms();
     let peer_ports = vec![first.peer(2).rsplit(':').next().context("a port")?.parse()?];
     let second = Cluster::start_with(ClusterOptions { peer_ports, ..ClusterOptions::default() })?;
@@ -304,13 +308,12 @@ fn a_node_of_another_cluster_is_refused() -> Result<()> {
                 ensure!(have == Some(want.into()), "{want}, node {node}: {have:?}");
             }
         }
-        let terms = second.status(0)?.terms();
-        ensure!(terms == second_terms, "second: terms {terms:?}, before {second_terms:?}");
         pause();
     }
     let terms = first.status(first.leader()?)?.terms();
-    ensure!(terms == first_terms, "first: terms {terms:?}, before {first_terms:?}");
-    second.wait_healthy(Duration::from_secs(5)).context("the second cluster")?;
+    steady.same_terms(&first_terms, &terms)?;
+    steady.same_terms(&second_terms, &second.status(0)?.terms())?;
+    second.wait_healthy(Duration::from_secs(30)).context("the second cluster")?;
     serves(&second)?;
     second.finish()?;
     first.restart(2)?;

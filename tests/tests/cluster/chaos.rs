@@ -16,7 +16,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
-use cluster_tests::{Partitions, Rng, StockMemcached, WallClock, alone, count, seed, wait_for};
+use cluster_tests::{
+    Partitions, Rng, StockMemcached, WallClock, alone, count, lacks, seed, skip, wait_for,
+};
 
 use self::client::{Recorder, load};
 use self::faults::Fault;
@@ -44,7 +46,7 @@ fn every_history_is_linearizable() -> Result<()> {
     let patient = LONG <= lasts;
     let rounds = if patient { ROUNDS_OF_A_LONG_RUN } else { 1 };
     if WallClock::library().is_none() {
-        println!("no wall clock can be wrong: package libfaketime is missing");
+        skip("no wall clock can be wrong: package libfaketime is missing");
     }
     let mut tally = Tally::default();
     let began = Instant::now();
@@ -78,6 +80,9 @@ fn every_history_is_linearizable() -> Result<()> {
 #[test]
 fn three_stock_memcacheds_are_found_out() -> Result<()> {
     let _alone = alone();
+    if lacks("memcached") {
+        return Ok(());
+    }
     let history = of_stock(3, |recorder, _| wait_for_answers(recorder, 1000))?;
     found_out(&history)
 }
@@ -87,6 +92,9 @@ fn three_stock_memcacheds_are_found_out() -> Result<()> {
 #[test]
 fn one_stock_memcached_is_found_out_when_it_is_killed() -> Result<()> {
     let _alone = alone();
+    if lacks("memcached") {
+        return Ok(());
+    }
     let alone = of_stock(1, |recorder, _| wait_for_answers(recorder, 3000))?;
     let finding = Judge::build()?.with_slack(STOCK_SLACK_US).judge(&alone)?;
     ensure!(finding == Finding::Linearizable, "one that is left alone: {finding:?}");
@@ -177,7 +185,12 @@ impl Tally {
     fn judge(&self, lasted: Duration) -> Result<()> {
         let Self { rounds, counted, answered, unknown, faults } = self;
         println!("\n{rounds} rounds in {lasted:.0?}, {counted} of which count");
-        println!("{answered} answered, {unknown} unknown: every history is linearizable");
+        println!("{answered} answered, {unknown} unknown");
+        if counted == rounds {
+            println!("every history is linearizable");
+        } else {
+            skip(format_args!("{} of {rounds} histories are undecided", rounds - counted));
+        }
         faults.iter().for_each(|(name, times)| println!("{times:>5} x {name}"));
         ensure!(0 < *counted && rounds <= &(2 * counted), "{counted} of {rounds} rounds count");
         Ok(())

@@ -11,7 +11,7 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Process, TextClient, binary, free_port, wait_for};
+use cluster_tests::{Process, TextClient, binary, free_port, lacks_root, wait_for};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::{Pid, geteuid};
 
@@ -52,8 +52,7 @@ fn refusals_have_memcacheds_exit_codes() -> Result<()> {
 /// needs root.
 #[test]
 fn root_says_whom_to_become() -> Result<()> {
-    if !geteuid().is_root() {
-        println!("SKIPPED, NOTHING WAS PROVED: only root can become somebody");
+    if lacks_root() {
         return Ok(());
     }
     for (words, status) in [(&["-p", "0"] as &[&str], 64), (&["-u", "no-such-user"], 67)] {

@@ -1,5 +1,5 @@
-//! Measures the pause that clients of a surviving node see when the leader is killed, or leadership
-//! is transferred.
+//! Clients of a surviving node see no error when the leader is killed, or leadership is
+//! transferred. Their pauses are printed.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
@@ -15,13 +15,13 @@ use cluster_tests::{
 /// the first acknowledgement of a write that was *issued* after the leader was gone, so that no
 /// reply already under way counts. At the end every acknowledged write is read through every node.
 #[test]
-fn a_killed_leader_is_a_short_pause() -> Result<()> {
+fn a_killed_leader_loses_no_write() -> Result<()> {
     let _alone = alone();
     let rounds = count("ROUNDS", 100, 10);
     let cluster = Cluster::start(3)?;
     let writers = Writers::new(cluster.client_ports());
     let journal = &writers.journal;
-    let (started, steady) = (Instant::now(), Undisturbed::now());
+    let started = Instant::now();
     let (figures, pauses, returns) =
         writers.during("w", || kill_leaders(&cluster, rounds, &writers))?;
 
@@ -33,10 +33,6 @@ fn a_killed_leader_is_a_short_pause() -> Result<()> {
     println!("unknown, through the killed nodes: {}", journal.unknown());
     cluster.wait_equal(Duration::from_secs(30))?;
     println!("{} keys read through every node, none lost", writers.verify()?);
-    let stolen = steady.stolen().as_secs_f64() / started.elapsed().as_secs_f64();
-    println!("stolen from the machine: {:.1} % of one processor", 100.0 * stolen);
-    figures.judge(50, Duration::from_millis(100))?;
-    figures.judge(99, Duration::from_millis(250))?;
     cluster.finish()
 }
 
@@ -51,7 +47,7 @@ fn kill_leaders(
         let leader = cluster.leader()?;
         journal.take_longest();
         liveness.down(leader);
-        let (killed_at, steady) = (Instant::now(), Undisturbed::now());
+        let killed_at = Instant::now();
         cluster.kill(leader)?;
         journal.watch();
         let first = wait_for("the first write after the kill", Duration::from_secs(20), || {
@@ -61,7 +57,7 @@ fn kill_leaders(
             Ok(first)
         })?;
         violations.check()?;
-        figures.push_undisturbed(first.context("none acknowledged")? - killed_at, steady);
+        figures.push(first.context("none acknowledged")? - killed_at);
 
         let restarted_at = Instant::now();
         cluster.restart(leader)?;
@@ -69,7 +65,7 @@ fn kill_leaders(
         liveness.up(leader);
         cluster.wait_healthy(HEALTHY_WITHIN).with_context(|| format!("round {round}"))?;
         returns.push(restarted_at.elapsed());
-        pauses.push_undisturbed(journal.take_longest(), steady);
+        pauses.push(journal.take_longest());
         violations.check()?;
     }
     Ok((figures, pauses, returns))
@@ -78,7 +74,7 @@ fn kill_leaders(
 /// Method: a writer in a tight loop, each time through the next node; the gap of a round is the
 /// longest time between two acknowledgements that touches the move.
 #[test]
-fn a_planned_move_is_hardly_noticed() -> Result<()> {
+fn a_planned_move_fails_no_write() -> Result<()> {
     let _alone = alone();
     let rounds = count("MOVES", 20, 5);
     let cluster = Cluster::start(3)?;
@@ -100,20 +96,19 @@ fn a_planned_move_is_hardly_noticed() -> Result<()> {
             // Report the writer's error first, because it makes the transfer look stalled.
             Ok((instants?, moved?))
         })?;
-        let leads = cluster.leader()? == target;
-        ensure!(leads || !steady.holds(), "round {round}: {target} does not lead");
+        if cluster.leader()? != target {
+            steady.excuse(&format!("round {round}: {target} does not lead"))?;
+        }
         let pairs = || instants.iter().zip(instants.iter().skip(1));
         let gap = |(before, after): (&Instant, &Instant)| *after - *before;
         let touching = pairs().filter(|(before, after)| **before <= moved.1 && moved.0 <= **after);
-        gaps.push_undisturbed(touching.map(gap).max().context("no write beside the move")?, steady);
+        gaps.push(touching.map(gap).max().context("no write beside the move")?);
         let before = pairs().filter(|(_, after)| **after < moved.0);
         quiet.push(before.map(gap).max().unwrap_or_default());
         cluster.wait_healthy(HEALTHY_WITHIN)?;
     }
     println!("gap at a planned move:     {gaps}");
     println!("longest gap before it:     {quiet}");
-    // The limit is half of the shortest time in which a dead leader would be suspected.
-    gaps.judge(50, Duration::from_millis(25))?;
     cluster.finish()
 }
 

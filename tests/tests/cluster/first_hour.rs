@@ -6,9 +6,8 @@ use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Fleet, TextClient, lacks, wait_for};
+use cluster_tests::{Fleet, TextClient, lacks, lacks_root, wait_for};
 use nix::sys::signal::Signal;
-use nix::unistd::geteuid;
 
 /// Method: a node's `--join` names only another node, which is not running yet. The node must wait,
 /// because a cluster of its own would answer with false misses.
@@ -29,7 +28,7 @@ fn who_is_told_of_others_alone_waits_for_them() -> Result<()> {
 /// other machine can resolve. The test needs root.
 #[test]
 fn a_node_with_an_unknown_host_name_can_join() -> Result<()> {
-    if !geteuid().is_root() || lacks("unshare") {
+    if lacks_root() || lacks("unshare") {
         return Ok(());
     }
     let mut fleet = Fleet::new(2)?;
@@ -47,7 +46,7 @@ fn a_node_with_an_unknown_host_name_can_join() -> Result<()> {
 /// Method: each host name has two addresses, as for a machine in two networks. The test needs root.
 #[test]
 fn a_host_name_with_two_addresses_is_one_machine() -> Result<()> {
-    if !geteuid().is_root() || lacks("unshare") {
+    if lacks_root() || lacks("unshare") {
         return Ok(());
     }
     let mut fleet = Fleet::new(3)?;
@@ -178,7 +177,7 @@ fn drain_does_not_end_the_quorum_without_a_word() -> Result<()> {
 /// Method: another user of the machine tries to join a node, and to drain one. The test needs root.
 #[test]
 fn other_users_of_the_machine_are_strangers() -> Result<()> {
-    if !geteuid().is_root() || lacks("setpriv") {
+    if lacks_root() || lacks("setpriv") {
         return Ok(());
     }
     let stranger = "setpriv --reuid 65534 --clear-groups --pdeathsig KILL --";

@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Certificates, Cluster, ClusterOptions, Undisturbed, alone, count, wait_for};
+use cluster_tests::{Certificates, Cluster, ClusterOptions, alone, count, wait_for};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
@@ -65,7 +65,6 @@ fn measure<S: Read + Write + Send>(
         Cluster::start_with(ClusterOptions { nodes: 1, args, ..ClusterOptions::default() })?;
     let port = cluster.client_port(0);
     let _first = (0..100).map(|_| connect(port)).collect::<Result<Vec<_>>>()?;
-    let undisturbed = Undisturbed::now();
     let before = cluster.resources(0)?.resident;
     let mut clients = many(connections, || connect(port))?;
     // The allocator returns freed memory gradually, so wait until the size is stable.
@@ -77,7 +76,7 @@ fn measure<S: Read + Write + Send>(
         ensure!(steady, "still changing: {now} bytes");
         Ok(now)
     })?;
-    println!("{before} bytes before, {after} after; stolen {:?}", undisturbed.stolen());
+    println!("{before} bytes before, {after} after");
     // The idle connections must still be served.
     for client in clients.iter_mut().step_by(100) {
         ask(client)?;

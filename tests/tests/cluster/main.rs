@@ -48,3 +48,4 @@ mod several_clusters;
 mod signals;
 mod standstill;
 mod stuck_client;
+mod version_skew;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
     Agent, Cluster, ClusterOptions, Durability, Fleet, Rng, TextClient, Violations, count, http,
-    pause, seed, wait_for,
+    pause, seed, skip, wait_for,
 };
 use nix::sys::signal::Signal;
 
@@ -84,7 +84,7 @@ fn locked_memory_is_what_a_node_uses() -> Result<()> {
     fleet.start(0, "-k")?;
     fleet.wait_members(&[0], SOON)?;
     if fleet.log(0).contains("-k (--lock-memory) has no effect") {
-        println!("SKIPPED, NOTHING WAS PROVED: this user may not lock memory");
+        skip("this user may not lock memory");
         return fleet.finish();
     }
     let maps = fs::read_to_string(format!("/proc/{}/smaps_rollup", fleet.pid(0)?))?;

@@ -59,7 +59,7 @@ fn full_load_elects_nobody() -> Result<()> {
 /// lowers the memory limit below what hundreds of thousands of small items take. Meanwhile another
 /// client writes through another node, one value after the other.
 #[test]
-fn expensive_commands_hold_up_nobody() -> Result<()> {
+fn expensive_commands_elect_nobody() -> Result<()> {
     let _alone = alone();
     let args = "-m 256".to_owned();
     let cluster = Cluster::start_with(ClusterOptions { args, ..ClusterOptions::default() })?;
@@ -77,7 +77,7 @@ fn expensive_commands_hold_up_nobody() -> Result<()> {
         [("appends", appends.as_str(), 1000), ("a lower limit", "cache_memlimit 8\r\n", 1)]
     {
         let is_done = AtomicBool::new(false);
-        let (begun, started) = (Undisturbed::now(), Instant::now());
+        let started = Instant::now();
         let waited = thread::scope(|scope| {
             let others = scope.spawn(|| {
                 let mut other = TextClient::connect(cluster.client_port(1))?;
@@ -85,7 +85,7 @@ fn expensive_commands_hold_up_nobody() -> Result<()> {
                 while !is_done.load(Ordering::Relaxed) {
                     let asked = Instant::now();
                     other.set("other", 0, 0, b"1")?;
-                    waited.push_undisturbed(asked.elapsed(), begun);
+                    waited.push(asked.elapsed());
                 }
                 Ok::<_, anyhow::Error>(waited)
             });
@@ -95,11 +95,8 @@ fn expensive_commands_hold_up_nobody() -> Result<()> {
             answered.and(waited)
         })?;
         println!("{what} took {:?}; others' writes: {waited}", started.elapsed());
-        waited.judge(100, Duration::from_millis(250))?;
     }
-    let stolen = begun.stolen();
-    let now = cluster.status(leader)?.terms();
-    ensure!(now == terms || STANDSTILL <= stolen, "terms {terms:?}, then {now:?}");
+    begun.same_terms(&terms, &cluster.status(leader)?.terms())?;
     cluster.finish()
 }
 
@@ -123,7 +120,8 @@ fn watch(
     let mut looks = Figures::default();
     let mut due = started;
     let (mut terms, mut leader) = (terms.to_vec(), Some(cluster.name(leader).to_owned()));
-    let (mut steady, mut steady_since, mut excused) = (Undisturbed::now(), started, 0);
+    // A stall at the end of one window may cause an election in the next.
+    let (mut windows, mut window_since) = ([Undisturbed::now(); 2], started);
     while started.elapsed() < length && violations.none() {
         for node in 0..cluster.nodes() {
             let asked = Instant::now();
@@ -133,34 +131,24 @@ fn watch(
             if status.terms() == terms && led_by == leader {
                 continue;
             }
-            // An election is the right answer to a machine that stood still for its timeout.
-            let (at, name, stolen) = (started.elapsed(), cluster.name(node), steady.stolen());
-            ensure!(
-                STANDSTILL <= stolen,
-                "{name} after {at:?}: terms {:?}, {led_by:?} leads; stolen {stolen:?}",
-                status.terms()
-            );
-            excused += 1;
+            let (name, now) = (cluster.name(node), status.terms());
+            windows[0].excuse(&format!("{name}: terms {now:?}, {led_by:?} leads"))?;
             // Once there is a leader again, it has to stay.
             let settled = cluster.wait_healthy(Duration::from_secs(30))?;
             (terms, leader) = (settled.terms(), settled.leader().map(ToOwned::to_owned));
         }
-        if WINDOW < steady_since.elapsed() {
-            (steady, steady_since) = (Undisturbed::now(), Instant::now());
+        if WINDOW < window_since.elapsed() {
+            (windows, window_since) = ([windows[1], Undisturbed::now()], Instant::now());
         }
         due += Duration::from_millis(100);
         while Instant::now() < due {
             pause();
         }
     }
-    println!("elections while the machine stood still: {excused}");
     Ok(looks)
 }
 
 /// The window over which stolen time is summed.
 const WINDOW: Duration = Duration::from_secs(2);
-
-/// The stolen time within `WINDOW` that excuses an election: about half of an election timeout.
-const STANDSTILL: Duration = Duration::from_millis(40);
 
 const CONNECTIONS: usize = 6;

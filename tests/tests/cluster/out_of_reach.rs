@@ -4,15 +4,14 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Fleet, lacks, wait_for};
+use cluster_tests::{Fleet, lacks, lacks_root, wait_for};
 use nix::sys::signal::Signal;
-use nix::unistd::geteuid;
 
 /// Method: n2 cannot resolve the name of n3, which becomes the leader; then n1 dies. The test needs
 /// root.
 #[test]
 fn a_peer_that_cannot_be_reached_is_named() -> Result<()> {
-    if !geteuid().is_root() || lacks("unshare") {
+    if lacks_root() || lacks("unshare") {
         return Ok(());
     }
     let mut fleet = Fleet::new(3)?;

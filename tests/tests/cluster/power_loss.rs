@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Cluster, ClusterOptions, Durability, Figures, FileSystem, LoopDisk, Rng, Undisturbed, Writers,
-    alone, count, data_files, seed,
+    Cluster, ClusterOptions, Durability, Figures, FileSystem, LoopDisk, Rng, Writers, alone, count,
+    data_files, seed, skip,
 };
 use tempfile::TempDir;
 
@@ -39,10 +39,10 @@ fn all_nodes_lose_power(file_system: FileSystem) -> Result<()> {
             disks.iter().try_for_each(LoopDisk::cut)
         })?;
         disks.iter().try_for_each(LoopDisk::power_up)?;
-        let (restarted_at, steady) = (Instant::now(), Undisturbed::now());
+        let restarted_at = Instant::now();
         cluster.restart_all()?;
         (0..3).try_for_each(|node| cluster.wait_ready(node, HEALTHY_WITHIN))?;
-        serving.push_undisturbed(restarted_at.elapsed(), steady);
+        serving.push(restarted_at.elapsed());
         writers.all_up();
         cluster.wait_healthy(HEALTHY_WITHIN)?;
         keys = writers.verify().with_context(|| format!("round {round}"))?;
@@ -156,7 +156,7 @@ impl World {
         match tried {
             Ok(()) => Ok(Some(Self(dir))),
             Err(why) => {
-                println!("\nSKIPPED, NOTHING WAS PROVED: no power can be cut here: {why:#}");
+                skip(format_args!("no power can be cut here: {why:#}"));
                 Ok(None)
             }
         }

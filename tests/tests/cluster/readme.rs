@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use cluster_tests::{Process, TextClient, alone, binary, free_port, wait_for};
+use cluster_tests::{Process, TextClient, alone, binary, free_port, skip, wait_for};
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
@@ -14,7 +14,7 @@ use crate::dev::Dev;
 
 /// Commands of the README that are not run here, and the file that runs them.
 const RUN_ELSEWHERE: &[(&str, &str)] = &[
-    ("cargo build --profile dist --package raftcached", "tests/run"),
+    ("cargo build --profile dist --package raftcached", "tests/machines/developers.py"),
     ("docker compose up -d", "tests/docker/run.sh"),
     // `tests/quick` runs this test, so calling it here would recurse.
     ("tests/quick", "tests/quick"),
@@ -224,9 +224,11 @@ fn every_link_leads_somewhere() -> Result<()> {
 fn the_override_of_docker_compose_is_left_to_the_user() -> Result<()> {
     let mut git = Command::new("git");
     let git = git.args(["check-ignore", "docker-compose.override.yml"]).current_dir(root());
-    // Other errors mean that there is no repository.
-    let is_offered = git.output().is_ok_and(|output| output.status.code() == Some(1));
-    ensure!(!is_offered, "docker-compose.override.yml is tracked, or missing in .gitignore");
+    let code = git.output().ok().and_then(|output| output.status.code());
+    if !matches!(code, Some(0 | 1)) {
+        skip("this is not a git checkout");
+    }
+    ensure!(code != Some(1), "docker-compose.override.yml is tracked, or missing in .gitignore");
     Ok(())
 }
 

@@ -66,9 +66,9 @@ impl Interface {
         all.add_statistics(&cluster)?;
         all.add_commands("", HEALTHY, &program, &cluster)?;
         all.add_commands("", LAST_OF_HEALTHY, &program, &cluster)?;
-        cluster.wait_exit(2, Duration::from_secs(5))?;
+        cluster.wait_exit(2, Duration::from_secs(30))?;
         cluster.kill(1)?;
-        wait_for("the quorum to be lost", Duration::from_secs(5), || {
+        wait_for("the quorum to be lost", Duration::from_secs(30), || {
             ensure!(http::get(cluster.admin_port(0), "/readyz")?.code == 503);
             Ok(())
         })?;

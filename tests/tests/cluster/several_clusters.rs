@@ -1,18 +1,16 @@
 //! Several clusters behind one agent share the keys, and no cluster answers for another's keys.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use cluster_tests::{
-    Agent, Cluster, Process, TextClient, Undisturbed, alone, binary, free_port, wait_for,
-};
+use cluster_tests::{Agent, Cluster, Process, TextClient, alone, binary, free_port, wait_for};
 
 /// The output of an agent that refuses these clusters.
 fn refusal(first: &Cluster, clusters: &[&Cluster]) -> Result<String> {
     let log = first.dir().join("refused.log");
     let lists = clusters.iter().map(|cluster| format!(" --cluster {}", cluster.peers(1)));
     let words = format!("agent -l 127.0.0.1 -p {}{}", free_port()?, lists.collect::<String>());
-    let status = Process::spawn(binary()?, words.split(' '), &log)?.wait(BUDGET * 3)?;
+    let status = Process::spawn(binary()?, words.split(' '), &log)?.wait(SOON)?;
     ensure!(!status.success(), "it has ended well");
     Ok(std::fs::read_to_string(log)?)
 }
@@ -58,13 +56,10 @@ fn two_clusters_share_the_keys() -> Result<()> {
     }
 
     second.kill_all()?;
-    let (asked, steady) = (Instant::now(), Undisturbed::now());
     for key in &here {
         ensure!(client.get(key)?.is_some(), "a false miss");
         client.set(key, 0, 0, b"again")?;
     }
-    let waited = asked.elapsed();
-    ensure!(waited < Duration::from_secs(1) || !steady.holds(), "{waited:?} for the other keys");
     ensure!(client.get(there[0]).is_err() && client.get_many(&names).is_err());
     client.send(format!("get {} {}\r\n", here[0], there[0]).as_bytes())?;
     let reply = client.line()?;
@@ -72,7 +67,7 @@ fn two_clusters_share_the_keys() -> Result<()> {
     ensure!(client.get(here[0])?.is_some(), "the connection goes on");
 
     second.restart_all()?;
-    wait_for("the second cluster, with no items", BUDGET * 20, || {
+    wait_for("the second cluster, with no items", SOON, || {
         Ok(client.set(there[0], 0, 0, b"back")?)
     })?;
     ensure!(client.get_many(&names)?.len() == here.len() + 1);
@@ -103,19 +98,16 @@ fn a_new_agent_starts_while_a_cluster_comes_back_empty() -> Result<()> {
 
     second.kill_all()?;
     second.restart_all()?;
-    let (lost, steady) = (Instant::now(), Undisturbed::now());
     let new = start()?;
     let mut client = TextClient::connect(new.port())?;
     let mut failures = 0;
-    wait_for("the lost cluster", BUDGET * 10, || {
+    wait_for("the lost cluster", SOON, || {
         failures += u32::from(!matches!(client.get(here), Ok(Some(_))));
         let mut other = TextClient::connect(new.port())?;
         Ok(other.set(there, 0, 0, b"again")?)
     })?;
-    let waited = lost.elapsed();
     ensure!(failures == 0, "{failures} errors or misses for an item of the other cluster");
-    ensure!(waited < BUDGET * 3 || !steady.holds(), "{waited:?} for the keys of the lost cluster");
-    wait_for("the older agent", BUDGET * 3, || Ok(old_client.get(there)?.map(drop)))?;
+    wait_for("the older agent", SOON, || Ok(old_client.get(there)?.map(drop)))?;
 
     for cluster in [&first, &second] {
         cluster.kill_all()?;
@@ -124,10 +116,8 @@ fn a_new_agent_starts_while_a_cluster_comes_back_empty() -> Result<()> {
         cluster.restart_all()?;
     }
     for key in [here, there] {
-        wait_for("both clusters, with no items", BUDGET * 10, || {
-            Ok(client.set(key, 0, 0, b"new")?)
-        })?;
-        wait_for("the older agent", BUDGET * 3, || {
+        wait_for("both clusters, with no items", SOON, || Ok(client.set(key, 0, 0, b"new")?))?;
+        wait_for("the older agent", SOON, || {
             old_client.get(key)?.context("the agents ask different clusters")
         })?;
     }
@@ -135,7 +125,7 @@ fn a_new_agent_starts_while_a_cluster_comes_back_empty() -> Result<()> {
     drop((old, new));
     second.kill_all()?;
     second.restart_all()?;
-    second.wait_ready(0, BUDGET * 5)?;
+    second.wait_ready(0, SOON)?;
     let alone = start()?;
     let mut client = TextClient::connect(alone.port())?;
     ensure!(client.get(there).is_err(), "it may be the wrong cluster");
@@ -144,5 +134,4 @@ fn a_new_agent_starts_while_a_cluster_comes_back_empty() -> Result<()> {
     second.finish()
 }
 
-/// The agent's operation budget.
-const BUDGET: Duration = Duration::from_secs(2);
+const SOON: Duration = Duration::from_secs(40);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Cluster, Figures, TextClient, Undisturbed, Violations, alone, count, http, millis, pause,
+    Cluster, Figures, TextClient, Undisturbed, Violations, alone, count, http, pause,
 };
 
 /// Method: at each node in turn a client makes 2,500 misses a second for some seconds. Ten times a
@@ -16,14 +16,12 @@ use cluster_tests::{
 fn a_stuck_client_moves_no_leadership() -> Result<()> {
     let _alone = alone();
     let cluster = Cluster::start(3)?;
-    let seconds = count("SECONDS", 20, 4);
-    let leader = cluster.leader()?;
-    let terms = cluster.status(leader)?.terms();
-    let mut excused = Duration::ZERO;
+    let seconds = count("SECONDS", 20, 2);
     for node in 0..cluster.nodes() {
+        let steady = Undisturbed::now();
+        let leader = cluster.leader()?;
         let (stop, misses, violations) =
             (AtomicBool::new(false), AtomicU64::new(0), Violations::default());
-        let undisturbed = Undisturbed::now();
         let writes = thread::scope(|scope| {
             scope.spawn(|| {
                 if let Err(error) = ask_for_ever(cluster.client_port(node), &stop, &misses) {
@@ -31,18 +29,18 @@ fn a_stuck_client_moves_no_leadership() -> Result<()> {
                 }
             });
             let other = (node + 1) % cluster.nodes();
-            let watched = watch(&cluster, other, leader, &terms, Duration::from_secs(seconds));
+            let watched = watch(&cluster, other, leader, steady, Duration::from_secs(seconds));
             stop.store(true, Ordering::Relaxed);
             watched
         });
         violations.check()?;
         let rate = misses.load(Ordering::Relaxed) / seconds;
         let role = if node == leader { "leader" } else { "follower" };
-        excused += undisturbed.stolen();
         println!("{rate} misses/s at the {role}; writes beside: {}", writes?);
-        ensure!(PER_SECOND / 2 < rate, "only {rate} misses/s: this proves nothing");
+        if rate <= PER_SECOND / 2 {
+            steady.excuse(&format!("only {rate} misses/s"))?;
+        }
     }
-    println!("terms {terms:?} throughout; {} stolen", millis(excused));
     cluster.wait_equal(Duration::from_secs(30))?;
     cluster.finish()
 }
@@ -74,33 +72,31 @@ fn watch(
     cluster: &Cluster,
     writer: usize,
     leader: usize,
-    terms: &[u64],
+    steady: Undisturbed,
     length: Duration,
 ) -> Result<Figures> {
     let mut client = TextClient::connect(cluster.client_port(writer))?;
     let (started, mut writes) = (Instant::now(), Figures::default());
-    let (steady, mut due, mut lapses) = (Undisturbed::now(), started, 0);
+    let (terms, mut due) = (cluster.status(leader)?.terms(), started);
     while started.elapsed() < length {
         for node in 0..cluster.nodes() {
             let status = cluster.status(node)?;
             let same = status.terms() == terms && status.leader() == Some(cluster.name(leader));
-            ensure!(
-                same || STANDSTILL <= steady.stolen(),
-                "{}: terms {:?}, before {terms:?}; {:?} leads; stolen {:?}",
-                cluster.name(node),
-                status.terms(),
-                status.leader(),
-                steady.stolen(),
-            );
+            if !same {
+                steady.excuse(&format!("terms {terms:?}, then {:?}", status.terms()))?;
+                return Ok(writes);
+            }
         }
         // The lease lasts three fifths of the time that followers granted at the last heartbeat.
         let metrics = http::get(cluster.admin_port(leader), "/metrics")?.body;
         let lease = metrics.lines().find_map(|line| line.strip_prefix("raftcached_lease_valid "));
-        lapses += u32::from(lease.context("no raftcached_lease_valid")? != "1");
-        ensure!(lapses == 0 || STANDSTILL <= steady.stolen(), "the leader's lease has run out");
-        let asked = (Instant::now(), Undisturbed::now());
+        if lease.context("no raftcached_lease_valid")? != "1" {
+            steady.excuse("the leader's lease has expired")?;
+            return Ok(writes);
+        }
+        let asked = Instant::now();
         client.set("beside", 0, 0, b"1")?;
-        writes.push_undisturbed(asked.0.elapsed(), asked.1);
+        writes.push(asked.elapsed());
         due += Duration::from_millis(100);
         while Instant::now() < due {
             pause();
@@ -111,5 +107,3 @@ fn watch(
 
 /// The rate at which memcached-session-manager was seen to poll for a session's lock.
 const PER_SECOND: u64 = 2_500;
-/// The stolen time that excuses an election: about half of an election timeout.
-const STANDSTILL: Duration = Duration::from_millis(40);

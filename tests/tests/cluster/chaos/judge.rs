@@ -5,7 +5,7 @@ use std::io::BufWriter;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use cluster_tests::Fleet;
+use cluster_tests::{Fleet, skip};
 use oracle::porcupine::{Judgement, Porcupine, PorcupineError};
 use oracle::{Limits, Operation, Verdict, write_jsonl};
 use tempfile::TempDir;
@@ -35,7 +35,7 @@ impl Judge {
         let porcupine = match Porcupine::build(dir.path()) {
             Ok(porcupine) => Some(porcupine),
             Err(error @ PorcupineError::GoMissing) => {
-                println!("judged by the quick judge alone: {error}");
+                skip(format_args!("Porcupine cannot check the histories: {error}"));
                 None
             }
             Err(error) => return Err(error.into()),

@@ -4,7 +4,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Rule, Undisturbed};
+use cluster_tests::{Rule, Undisturbed, skip};
 
 use super::Site;
 
@@ -74,14 +74,12 @@ pub(super) fn partial_links(site: &mut Site<'_>) -> Result<()> {
     }
     under(site, &rules, &format!("n{} leads, without {}", leader + 1, ways.join(" ")))?;
     let silence = recorder.longest_silence(began);
-    // Stolen time extends the limit, to twice its length at most.
-    let allowed = SILENCE_MAX + steady.stolen().min(SILENCE_MAX);
     site.note(None, &format!("no write was answered for {silence:.1?}"));
-    ensure!(
-        silence <= allowed,
-        "a majority heard each other, but no write was answered for {silence:.1?}, which is longer \
-         than {allowed:.1?}"
-    );
+    if SILENCE_MAX < silence {
+        let event = format!("a quorum was connected, but no write succeeded for {silence:.1?}");
+        ensure!(silence <= SILENCE_MAX + steady.stolen(), event);
+        steady.excuse(&event)?;
+    }
     down.map_or(Ok(()), |down| site.ground.start(*down))
 }
 
@@ -140,7 +138,7 @@ pub(super) fn cut_clients(site: &mut Site<'_>) -> Result<()> {
 /// Limits the bandwidth, so that packets queue up and some are dropped.
 pub(super) fn slow(site: &mut Site<'_>) -> Result<()> {
     let Some(_narrow) = site.ground.partitions.narrow(NARROW_KBIT)? else {
-        site.note(None, "not with this kernel");
+        skip("this kernel cannot limit bandwidth");
         return Ok(());
     };
     site.note(None, "begins");

@@ -1,0 +1,133 @@
+//! Nodes and agents that are too old for a command never receive it.
+
+use std::fs;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use cluster_tests::{
+    Agent, Cluster, ClusterOptions, Durability, TextClient, alone, http, newer_binary,
+    previous_binary, wait_for,
+};
+use nix::sys::signal::Signal;
+
+use crate::rolling::replace;
+
+#[test]
+fn no_keys_move_while_a_node_or_an_agent_is_too_old() -> Result<()> {
+    let _alone = alone();
+    let Some(released) = previous_binary(FIRST_RELEASE)? else {
+        return Ok(());
+    };
+    let old = Cluster::start_with(ClusterOptions {
+        binary: Some(released.clone()),
+        ..ClusterOptions::default()
+    })?;
+    let (first, second) = (Cluster::start(3)?, Cluster::start(3)?);
+    let admin = first.admin_port(0);
+    let grow = |to: &Cluster| {
+        first.run(&format!("grow --admin 127.0.0.1:{admin} --cluster {}", to.peers(3)))
+    };
+    grow(&old)?.check(4, "member finish-upgrade")?;
+    let agent = Agent::start_as(&released, &first.peers(3), first.dir(), "")?;
+    TextClient::connect(agent.port())?.set("k", 0, 0, b"v")?;
+    grow(&second)?.check(4, "upgrade the agents at 127.0.0.1")?;
+    [old, first, second].into_iter().try_for_each(Cluster::finish)
+}
+
+/// A log entry with a command that the old version does not know would stop all old nodes.
+///
+/// Method: a cluster of [`FIRST_RELEASE`] is upgraded to a build in which `gat` counts as a new
+/// command. `gat` must be refused, with advice, until all nodes are upgraded and the operator runs
+/// `finish-upgrade`. Before that step, all nodes are downgraded once, with their data directories.
+/// After that step, a node with the old program must be refused, with or without its data, while
+/// the others keep serving.
+#[test]
+fn a_new_command_waits_until_the_upgrade_is_finished() -> Result<()> {
+    let _alone = alone();
+    let (Some(old), Some(new)) = (previous_binary(FIRST_RELEASE)?, newer_binary()?) else {
+        return Ok(());
+    };
+    let (data, binary) = (Some(Durability::Os), Some(old.clone()));
+    let cluster = Cluster::start_with(ClusterOptions { data, binary, ..Default::default() })?;
+    let client = |node| TextClient::connect(cluster.client_port(node));
+    let wait_reply = |node, want: &str| {
+        wait_for(want, SOON, || {
+            let mut client = client(node)?;
+            client.send(b"gat 0 greeting\r\n")?;
+            let reply = client.line()?;
+            ensure!(reply.contains(want), "{}: {reply}", cluster.name(node));
+            Ok(())
+        })
+    };
+    let finish = || http::post(cluster.admin_port(0), "/v1/members/finish-upgrade");
+    let all = || 0..cluster.nodes();
+    client(0)?.set("greeting", 0, 0, b"hello")?;
+
+    replace(&cluster, 0, &new)?;
+    wait_reply(
+        0,
+        "SERVER_ERROR this command is new, and the upgrade is not finished: first upgrade n2, n3",
+    )?;
+    let refused = finish()?;
+    ensure!(refused.code == 409 && refused.body.contains("first upgrade n2, n3"), "{refused:?}");
+    replace(&cluster, 1, &new)?;
+    replace(&cluster, 2, &new)?;
+    all().try_for_each(|node| wait_reply(node, "first type raftcached member finish-upgrade"))?;
+    let status = http::get(cluster.admin_port(1), "/v1/status")?.body;
+    ensure!(status.contains("type raftcached member finish-upgrade"), "{status}");
+
+    // An agent does not know which commands the nodes can read, so the leader must refuse.
+    let agent = Agent::start_as(&new, &cluster.peers(3), cluster.dir(), "")?;
+    let mut by_agent = TextClient::connect(agent.port())?;
+    by_agent.send(b"gat 0 greeting\r\n")?;
+    let reply = by_agent.line()?;
+    ensure!(reply.starts_with("SERVER_ERROR"), "the agent: {reply}");
+    by_agent.set("greeting", 0, 0, b"hello")?;
+
+    all().try_for_each(|node| replace(&cluster, node, &old))?;
+    all().try_for_each(|node| wait_reply(node, "VALUE greeting 0 5"))?;
+    all().try_for_each(|node| replace(&cluster, node, &new))?;
+    wait_reply(0, "first type raftcached member finish-upgrade")?;
+    let finished = finish()?;
+    ensure!(finished.code == 200, "{finished:?}");
+    all().try_for_each(|node| wait_reply(node, "VALUE greeting 0 5"))?;
+    let status = http::get(cluster.admin_port(1), "/v1/status")?.body;
+    ensure!(!status.contains("upgrade"), "{status}");
+
+    cluster.signal(2, Signal::SIGTERM)?;
+    cluster.wait_exit(2, SOON)?;
+    for reason in ["by this version of raftcached", "its program is too old"] {
+        cluster.restart_as(2, &old)?;
+        let ended = cluster.wait_exit(2, SOON)?;
+        ensure!(!ended.success() && cluster.log(2).contains(reason), "{ended}, not {reason}");
+        wait_reply(0, "VALUE greeting 0 5")?;
+        fs::remove_dir_all(cluster.data_dir(2))?;
+    }
+    cluster.restart_as(2, &new)?;
+    cluster.wait_equal(SOON)?;
+    all().try_for_each(|node| wait_reply(node, "VALUE greeting 0 5"))?;
+    cluster.finish()
+}
+
+/// A new cluster has no old version to go back to, and so needs no `finish-upgrade`.
+#[test]
+fn a_new_cluster_takes_every_command() -> Result<()> {
+    let _alone = alone();
+    let Some(new) = newer_binary()? else {
+        return Ok(());
+    };
+    let cluster = Cluster::start_with(ClusterOptions { binary: Some(new), ..Default::default() })?;
+    // A follower learns a moment later than the leader that the new command is enabled.
+    wait_for("the new command", SOON, || {
+        let mut client = TextClient::connect(cluster.client_port(1))?;
+        client.send(b"gat 0 greeting\r\n")?;
+        let reply = client.line()?;
+        ensure!(reply == "END", "{reply}");
+        Ok(())
+    })?;
+    cluster.finish()
+}
+
+/// The oldest program that a cluster can be upgraded from.
+const FIRST_RELEASE: &str = "90777c0";
+const SOON: Duration = Duration::from_secs(30);
