@@ -202,7 +202,15 @@ class RaftCluster(Backend):
         return self.status(i).get("can_lose", 0)
 
     def leader(self):
-        return NODES.index(self.status(0)["shards"][0]["leader"])
+        named = None
+
+        def is_elected() -> bool:
+            nonlocal named
+            named = self.status(0).get("shards", [{}])[0].get("leader")
+            return named in NODES
+
+        wait_until("a leader", is_elected, HEALTHY_TIMEOUT_S)
+        return NODES.index(named)
 
     def status(self, i):
         """The cluster's status as node i reports it; empty if the node does not answer."""
@@ -258,6 +266,10 @@ class Report:
         self.passed += holds
         self.failed += not holds
         print(f"{'ok  ' if holds else 'FAIL'} {claim}: {found}", flush=True)
+
+    def skip(self, claim: str, reason: str) -> None:
+        """Reports a claim that could not be checked, in the line that tests/run counts."""
+        print(f"SKIPPED: {claim}: {reason}", flush=True)
 
     def check_steps(
         self, topic: str, steps: Iterable[Callable[[], None]], show_logs: Callable[[], None]

@@ -9,7 +9,6 @@ import users
 
 LONG_S = 31 * 86_400
 NO_MAJORITY_S = 4.0 if os.environ.get("QUICK") else 10.0
-PATIENCE_S = 60.0
 
 
 def clicks(user, path="/"):
@@ -41,16 +40,17 @@ def play(make_user, nodes, short_s):
         clicks(user)
         found[f"a session with {name} stays"] = 2, clicks(user)
 
-    user = make_user()
-    user.cookies["lifetime"] = str(short_s)
-    clicks(user)
+    absent, user = make_user(), make_user()
+    for each in (absent, user):
+        each.cookies["lifetime"] = str(short_s)
+        clicks(each)
+    clicks(absent, "/read")
     ends = time.monotonic() + 2 * short_s
     while time.monotonic() < ends:
         seen = clicks(user, "/read")
         time.sleep(users.PAUSE_S)
     found["who only reads pages stays logged in"] = 1, seen
-    time.sleep(2 * short_s)
-    found["a session ends that nobody uses"] = 1, clicks(user)
+    found["a session ends that nobody uses"] = 1, clicks(absent)
 
     user = make_user()
     clicks(user)
@@ -78,7 +78,7 @@ def without_majority(user, nodes):
         longest = 0.0
         while time.monotonic() < ends:
             began = time.monotonic()
-            user.request(timeout_s=PATIENCE_S)
+            user.request()
             longest = max(longest, time.monotonic() - began)
             time.sleep(users.PAUSE_S)
         return longest

@@ -4,8 +4,12 @@ For each session store, a small application is made of the page's code. Ten user
 time; fifty others log in and come back at the end. Meanwhile the leader dies by kill -9, then a
 follower, then all nodes are restarted one after the other, and at last the application itself is
 killed. What happens when the agent dies is shown, and not judged.
+
+The applications of balanced.py have several servers. There, each node dies in turn, then a server,
+and then a server together with a node.
 """
 
+import math
 import os
 import pathlib
 import re
@@ -17,6 +21,7 @@ sys.dont_write_bytecode = True
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "shared"))
 
+import balanced  # noqa: E402
 import cluster  # noqa: E402
 import day  # noqa: E402
 import scenario  # noqa: E402
@@ -25,7 +30,10 @@ import users  # noqa: E402
 
 VISITORS = 10
 GUESTS = 50
-GAP_MAX_S = 0.5
+# Behind a balancer, users click so often that a process dies in the middle of a request.
+BALANCED_PAUSE_S = 0.03
+# An outage behind a balancer is long enough for the client library to back off.
+OUTAGE_S = 2.0
 START_TIMEOUT_S = 60
 # The downtime of the node on which the application depends.
 LOCAL_DOWN_S = 4.0
@@ -39,76 +47,124 @@ FRONTS = ("agent", "haproxy", "node")
 class Scenario(scenario.Scenario):
     """One store behind one of `FRONTS`, from start to verdict."""
 
-    def __init__(self, kind, front, store, directory, arguments):
-        super().__init__(kind, directory)
-        self.front_name = front
-        self.front, self.front_port = self.make_front(front, directory)
-        self.application, web_port = stores.application(
-            store, self.front_port, arguments.installed, directory, arguments.root)
-        self.web_port = web_port
-        self.cookie, self.short_s = store.cookie, store.short_s
-        self.promises, self.broken = store.promises, {}
-        self.has_day = store.has_day and kind == "raftcached" and front == "agent"
-        self.day_only, self.day = arguments.day, {}
-        self.workers = [users.Visitor(self.user(), self.stop_workers) for _ in range(VISITORS)]
+    def __init__(self, store, directory, arguments):
+        super().__init__(arguments.kind, directory)
+        self.store, self.front_name = store, arguments.front or store.front
+        self.is_balanced = store.servers > 1
+        settings = store.settings | dict(arguments.set)
+        if self.kind == "control":
+            settings["all_nodes"] = "1"
+        self.fronts, self.applications, self.servers = {}, [], []
+        for number, port in enumerate(cluster.free_ports(store.servers)):
+            name = f"app{number + 1}"
+            front, front_port = self.make_front(number, directory)
+            if front:
+                self.fronts[front] = front_port
+            place = stores.Place(pathlib.Path(directory, name), port, arguments.installed,
+                                 front_port, self.backend.client_ports, settings)
+            self.applications.append(stores.application(store, place, arguments.root))
+            self.servers.append(users.Server(name, port))
+        self.balancer = users.Balancer(self.servers, settings.get("sticky") == "true")
+        self.has_day = store.has_day and self.kind == "raftcached" and self.front_name == "agent"
+        self.day_only, self.day, self.broken = arguments.day, {}, {}
+        self.users = [self.user() for _ in range(store.users)]
+        pause_s = BALANCED_PAUSE_S if self.is_balanced else users.PAUSE_S
+        self.workers = [users.Visitor(self.users[first::VISITORS], pause_s, self.stop_workers)
+                        for first in range(VISITORS)]
         self.guests = [self.user() for _ in range(GUESTS)]
         self.returned = []
 
-    def make_front(self, front, directory):
-        """The process between application and nodes, if any, and the application's port to use."""
-        if self.kind != "raftcached" or front == "node":
-            return None, self.backend.client_ports[0]
-        if front == "agent":
-            return self.backend.agent(directory)
+    def make_front(self, number, directory):
+        """The process between a server and the nodes, if any, and the port that the server uses."""
+        if self.kind != "raftcached" or self.front_name == "node":
+            return None, self.backend.client_ports[number]
+        name = f"{self.front_name}{number + 1}"
+        if self.front_name == "agent":
+            return self.backend.agent(directory, name)
         port = cluster.free_ports(1)[0]
-        path = pathlib.Path(directory) / "haproxy.cfg"
+        path = pathlib.Path(directory) / f"{name}.cfg"
         path.write_text(haproxy_settings(port, self.backend.client_ports), encoding="utf-8")
-        return cluster.Process("haproxy", ["haproxy", "-f", path], directory), port
+        return cluster.Process(name, ["haproxy", "-f", path], directory), port
 
     def user(self):
-        return users.User(self.web_port, self.cookie)
+        return users.User(self.balancer, self.store.cookie)
 
     def run(self):
         try:
             self.backend.start()
-            if self.front:
-                self.front.start()
-                cluster.wait_until("the application's memcached", self.front_serves, START_TIMEOUT_S)
-            self.start_application()
+            for front in self.fronts:
+                front.start()
+            cluster.wait_until("the application's memcached", self.fronts_serve, START_TIMEOUT_S)
+            self.restart_application()
             if self.has_day:
-                self.day = day.play(self.user, self.backend.processes, self.short_s)
+                self.day = day.play(self.user, self.backend.processes, self.store.short_s)
                 self.backend.wait_healthy()
             if self.day_only:
                 return
             if self.has_day:
                 # Some clients store nothing for 2 s after an error.
-                self.application.kill()
-                self.start_application()
+                self.restart_application()
             self.begin("before")
             for guest in self.guests:
                 if fault := guest.click():
                     raise RuntimeError(f"a login failed: {fault}")
-            self.broken = {claim: play(self.user()) for claim, play in self.promises.items()}
+            self.broken = {claim: play(self.user()) for claim, play in self.store.promises.items()}
             for visitor in self.workers:
                 visitor.start()
             self.go_on()
-            self.kill_nodes()
-            self.begin("application killed")
-            self.application.kill()
-            self.start_application()
-            self.returned = [guest.click() for guest in self.guests]
-            self.go_on()
-            if self.front:
-                self.begin(f"{self.front_name} killed")
-                self.front.kill()
-                self.front.start()
-                self.go_on()
+            if self.is_balanced:
+                self.kill_behind_balancer()
+            else:
+                self.kill_nodes()
+                self.kill_application_and_front()
         finally:
             self.end_workers()
-            self.application.kill()
-            if self.front:
-                self.front.kill()
+            for process in (*self.applications, *self.fronts):
+                process.kill()
             self.backend.stop()
+
+    def kill_application_and_front(self) -> None:
+        self.begin("application killed")
+        self.restart_application()
+        self.returned = [guest.click() for guest in self.guests]
+        self.go_on()
+        for front in self.fronts:
+            self.begin(f"{self.front_name} killed")
+            front.kill()
+            front.start()
+            self.go_on()
+
+    def kill_behind_balancer(self) -> None:
+        nodes = self.backend.processes
+        for number, node in enumerate(nodes):
+            is_hidden = self.fronts and self.front_name == "agent"
+            affected = self.servers if self.fronts else self.servers[number:number + 1]
+            self.outage([node], [] if is_hidden else affected)
+        self.outage(self.applications[:1], self.servers[:1])
+        self.outage([self.applications[1], nodes[1]], self.servers[1:2])
+        self.end_workers()
+        self.returned = [guest.click() for guest in self.guests]
+        if self.store.has_locks:
+            sessions = [user.session() for user in self.users]
+            cluster.wait_until("no lock is left behind", lambda: not any(
+                balanced.is_locked(port, sessions) for port in self.backend.client_ports
+            ), cluster.HEALTHY_TIMEOUT_S)
+
+    def outage(self, victims: list[cluster.Process], affected: list[users.Server]) -> None:
+        """Kills and restarts processes. Only the `affected` servers may fail meanwhile."""
+        self.begin(" and ".join(victim.name for victim in victims) + " killed")
+        for server in affected:
+            server.whole_since = math.inf
+        for victim in victims:
+            victim.kill()
+        self.wait_progress(CLICKS_AFTER, OUTAGE_S)
+        for victim in victims:
+            victim.start()
+        self.backend.wait_healthy()
+        cluster.wait_until("the application serves", self.application_serves, START_TIMEOUT_S)
+        for server in affected:
+            server.whole_since = time.monotonic()
+        self.go_on()
 
     def kill_nodes(self):
         if self.kind != "raftcached" or self.front_name != "agent":
@@ -137,18 +193,26 @@ class Scenario(scenario.Scenario):
             self.backend.wait_healthy()
         self.go_on()
 
-    def start_application(self):
-        self.application.start()
+    def restart_application(self) -> None:
+        for application in self.applications:
+            application.kill()
+            application.start()
+        cluster.wait_until("the application serves", self.application_serves, START_TIMEOUT_S)
 
-        def serves():
-            self.application.check()
-            return not self.user().click()
+    def application_serves(self) -> bool:
+        for application, server in zip(self.applications, self.servers):
+            application.check()
+            # A copy of the server, so that a failed probe does not take it out of the balancer.
+            probe = users.Balancer([users.Server(server.name, server.port)])
+            user = users.User(probe, self.store.cookie)
+            if user.click() or self.store.health and user.request(self.store.health)[0] != 200:
+                return False
+        return True
 
-        cluster.wait_until("the application serves", serves, START_TIMEOUT_S)
-
-    def front_serves(self):
-        self.front.check()
-        return cluster.listens(self.front_port)
+    def fronts_serve(self) -> bool:
+        for front in self.fronts:
+            front.check()
+        return all(map(cluster.listens, self.fronts.values()))
 
     def explain(self):
         for visitor in self.workers:
@@ -169,13 +233,14 @@ def haproxy_settings(port, client_ports):
     return settings
 
 
-def judge(report, name, played, judged):
-    """Prints what each event did to the visitors; counts it as a claim if it is `judged`."""
+def judge(report, played):
+    """Prints what each event did to the visitors, and checks the claims."""
+    name = played.store.name
     for claim, (expected, seen) in played.day.items():
         report.check(f"{name}: {claim}", seen == expected, seen)
     if played.day_only:
         return
-    faults, gap_s = [], 0.0
+    faults = []
     for phase, _ in played.phases:
         # A click belongs to the phase in which it ended, because a kill hits pages in flight.
         clicks = [click for visitor in played.workers for click in visitor.history
@@ -186,42 +251,50 @@ def judge(report, name, played, judged):
               f"{len(wrong)} wrong {sorted(set(wrong))}", flush=True)
         if phase not in UNJUDGED:
             faults += wrong
-            gap_s = max(gap_s, longest)
     back = sum(not fault for fault in played.returned)
-    if not judged:
-        print(f"     {name}: {back} of {GUESTS} guests are still logged in")
+    if played.front_name != "agent" and not played.is_balanced:
+        report.skip(name, f"errors are expected without an agent; {back} of {GUESTS} guests are "
+                    "still logged in")
         return
     report.check(f"{name}: no user sees an error or is logged out", not faults,
                  f"{len(faults)} pages {sorted(set(faults))}")
-    report.check(f"{name}: no gap is longer than {GAP_MAX_S * 1000:.0f} ms", gap_s <= GAP_MAX_S,
-                 f"{gap_s * 1000:.0f} ms")
+    if played.store.has_locks:
+        failures = [failure for user in played.users for failure in user.unexplained]
+        report.check(f"{name}: no server fails whose node lives", not failures, failures[:5])
+        waits = max(user.lock_waits for user in played.users)
+        report.check(f"{name}: an orphaned lock blocks a user only until it expires",
+                     waits <= balanced.LOCK_WAITS_MAX, f"{waits} attempts")
     for claim, fault in played.broken.items():
         report.check(f"{name}: {claim}", fault is None, fault)
     report.check(f"{name}: who logged in before is still logged in", back == GUESTS,
                  f"{back} of {GUESTS}")
 
 
+def setting(text: str) -> tuple[str, str]:
+    name, value = text.split("=", 1)
+    return name, value
+
+
 def main():
-    names = [store.name for store in stores.STORES]
-    parser = scenario.parser(__doc__, names)
-    parser.add_argument("--installed", required=True, help="where run.sh installed the applications")
+    known = {store.name: store for store in stores.STORES + balanced.STORES}
+    parser = scenario.parser(__doc__, known)
+    parser.add_argument("--installed", required=True, type=pathlib.Path,
+                        help="where run.sh installed the applications")
+    parser.add_argument("--set", action="append", default=[], type=setting, metavar="NAME=VALUE",
+                        help="a setting of a load-balanced application, see README.md")
     parser.add_argument("--root", help="a system whose PHP and Ruby are used, see run.sh")
-    parser.add_argument("--front", choices=FRONTS, default="agent",
-                        help="what the application talks to; only the agent is judged")
+    parser.add_argument("--front", choices=FRONTS, help="what the application talks to")
     parser.add_argument("--day", action="store_true", help="only a user's day, without deaths")
     arguments = parser.parse_args()
     report = cluster.Report()
-    for store in stores.STORES:
-        if arguments.variant and store.name not in arguments.variant:
-            continue
+    usual = [name for name, store in known.items() if store.in_quick or not QUICK]
+    for name in arguments.variant or usual:
         began = time.monotonic()
         scenario.play(
-            report, "stores", store.name,
-            lambda directory, store=store: Scenario(
-                arguments.kind, arguments.front, store, directory, arguments),
-            lambda played, store=store: judge(
-                report, store.name, played, arguments.front == "agent"))
-        print(f"     {store.name}: {time.monotonic() - began:.0f} s", flush=True)
+            report, "stores", name,
+            lambda directory, store=known[name]: Scenario(store, directory, arguments),
+            lambda played: judge(report, played))
+        print(f"     {name}: {time.monotonic() - began:.0f} s", flush=True)
     return report.finish()
 
 

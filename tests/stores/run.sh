@@ -39,6 +39,12 @@ install_tomcat7() {
         "$apps/tomcat7/shim/java/util/SubList.java"
 }
 
+install_embedded() {
+    maven -f "$2" "$copy:copy-dependencies" "-DoutputDirectory=$1/lib"
+    javac -cp "$1/lib/*" -d "$1/classes" "${@:3}"
+}
+
+cached "$installed/embedded" install_embedded "$root"/tests/tomcat/{pom.xml,src/main/java/*/*/*.java}
 cached "$installed/python" install_python "$apps/requirements.txt"
 cached "$installed/node" install_node "$apps/package-lock.json"
 cached "$installed/spring" install_spring "$apps/spring/pom.xml"

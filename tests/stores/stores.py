@@ -25,6 +25,8 @@ class Place:
     store: pathlib.Path
     # The port of the session store.
     memcached_port: int
+    node_ports: list[int]
+    settings: dict[str, str]
 
 
 @dataclasses.dataclass
@@ -41,6 +43,15 @@ class Store:
     short_s: int = 2
     # Whether its sessions have a login, a lifetime and a logout.
     has_day: bool = True
+    # The fields below are for balanced.py.
+    servers: int = 1
+    front: str = "agent"
+    users: int = 10
+    has_locks: bool = False
+    settings: dict[str, str] = dataclasses.field(default_factory=dict)
+    # The path that says whether a server is connected to its store.
+    health: str | None = None
+    in_quick: bool = True
 
 
 def blocks(page):
@@ -96,7 +107,7 @@ def php(place):
     settings = place.work / "settings"
     settings.mkdir()
     (settings / "sessions.ini").write_text(block("php", 0, place), encoding="utf-8")
-    shutil.copy(APPS.parents[1] / "php" / "session.php", place.work)
+    shutil.copy(APPS / "session.php", place.work)
     shutil.copy(APPS / "day.php", place.work / "index.php")
     return ["php", "-S", f"{cluster.HOST}:{place.port}", "-t", place.work], {
         "PHP_CLI_SERVER_WORKERS": "4", "PHP_INI_SCAN_DIR": f":{settings}"}
@@ -205,16 +216,14 @@ STORES = (
 )
 
 
-def application(store, memcached_port, installed, directory, debian=None):
-    """The process of one application, and its port. `debian` is the root of a system whose PHP and
-    Ruby are used in the place of this machine's."""
-    port = cluster.free_ports(1)[0]
-    work = pathlib.Path(directory) / store.name
+def application(store: Store, place: Place, debian: str | None) -> cluster.Process:
+    """The process of one server. `debian` is the root of a system whose PHP and Ruby are used
+    instead of this machine's."""
+    work = place.work
     work.mkdir()
-    place = Place(work, port, pathlib.Path(installed), memcached_port)
     argv, environment = store.argv(place)
     if debian and argv[0] in ("php", "puma"):
         argv = ["bwrap", "--bind", debian, "/", "--dev", "/dev", "--proc", "/proc", "--bind", work,
                 work, "--chdir", work, "--unshare-pid", "--die-with-parent", *argv]
     environment = {**os.environ, **{name: str(value) for name, value in environment.items()}}
-    return cluster.Process(f"{store.name}-app", argv, directory, environment, work), port
+    return cluster.Process(work.name, argv, work.parent, environment, work)

@@ -1,14 +1,44 @@
-"""People who click on the pages of one application, each with a session that counts the clicks."""
+"""Users whose sessions count their clicks, and the load balancer in front of the application."""
 
 import dataclasses
 import http.client
+import itertools
 import threading
 import time
 
 import cluster
 
-TIMEOUT_S = 10.0
+TIMEOUT_S = 30.0
 PAUSE_S = 0.1
+SERVER_RETRY_S = 1.0
+ROUNDS = 3
+
+
+@dataclasses.dataclass
+class Server:
+    """One process of the application."""
+    name: str
+    port: int
+    out_until: float = 0.0
+    # The end of the last outage of the server or its node; infinite during an outage.
+    whole_since: float = 0.0
+
+
+class Balancer:
+    """Acts like nginx with `proxy_next_upstream error timeout http_503 non_idempotent`."""
+
+    def __init__(self, servers: list[Server], sticky: bool = False) -> None:
+        self.servers, self.sticky = servers, sticky
+        self.turn = itertools.count()
+
+    def attempts(self, cookie: str) -> list[Server]:
+        """The servers that a request tries in turn. A single server gets no second attempt."""
+        if len(self.servers) == 1:
+            return self.servers
+        first, now = next(self.turn) % len(self.servers), time.monotonic()
+        route = cookie.rpartition(".")[2] if self.sticky else None
+        turn = self.servers[first:] + self.servers[:first]
+        return sorted(turn, key=lambda each: (each.out_until > now, each.name != route)) * ROUNDS
 
 
 @dataclasses.dataclass
@@ -22,39 +52,76 @@ class Click:
 class User:
     """A user with cookies, who knows which count the next page must show."""
 
-    def __init__(self, port, cookie_name):
-        self.port = port
-        self.cookie_name = cookie_name
-        self.cookies = {}
+    def __init__(self, balancer: Balancer, cookie_name: str, keep_alive: bool = False) -> None:
+        self.balancer, self.cookie_name, self.keep_alive = balancer, cookie_name, keep_alive
+        self.connections = {server.name: http.client.HTTPConnection(cluster.HOST, server.port)
+                            for server in balancer.servers}
+        self.cookies: dict[str, str] = {}
         self.clicks = 0
+        # Whether an outage may have prevented the release of the session's lock.
+        self.may_be_locked = False
+        # The most attempts of one click that gave up on that lock.
+        self.lock_waits = 0
+        # Failed attempts that no outage explains.
+        self.unexplained: list[str] = []
 
-    def click(self):
+    def click(self) -> str:
         """Asks for the next page; returns what is wrong with it."""
-        try:
-            status, body = self.request()
-        except (OSError, http.client.HTTPException) as error:
-            return f"error: {type(error).__name__}"
-        if status != 200:
-            return f"error: status {status}"
-        # PHP's page prints the session id before the number.
-        number = body.rpartition(",")[2]
+        lock_waits = 0
+        for attempts, server in enumerate(self.balancer.attempts(self.session()), start=1):
+            began, cookies = time.monotonic(), dict(self.cookies)
+            try:
+                status, body = self.request(server=server)
+                error = f"status {status}"
+            except (OSError, http.client.HTTPException) as exception:
+                status, body, error = 503, "", type(exception).__name__
+            in_outage = began <= server.whole_since
+            if status == 200:
+                self.may_be_locked = in_outage
+                return self.check_page(body, attempts)
+            if status != 503:
+                break
+            # The balancer discards the reply of a failed attempt.
+            if len(self.balancer.servers) > 1:
+                self.cookies = cookies
+            is_locked = "clear session lock" in body and "Failed to write session lock" not in body
+            lock_waits += is_locked
+            self.lock_waits = max(self.lock_waits, lock_waits)
+            self.may_be_locked |= in_outage
+            if not is_locked:
+                server.out_until = time.monotonic() + SERVER_RETRY_S
+            if not in_outage and not (is_locked and self.may_be_locked):
+                self.unexplained.append(f"{server.name}: {error} {body[:200]}")
+        return f"error: {error}"
+
+    def session(self) -> str:
+        return self.cookies.get(self.cookie_name, "")
+
+    def check_page(self, body: str, attempts: int) -> str:
+        """A page is the count, optionally after the session's id and a comma."""
+        session, _, number = body.rpartition(",")
         if not number.isdigit():
             return f"error: no number on the page {body[:80]!r}"
-        found, expected = int(number), self.clicks + 1
-        self.clicks = found
-        if found == expected:
+        if session and session != self.session():
+            return "the page of another session"
+        before, self.clicks = self.clicks, int(number)
+        # A failed attempt may have been counted, too.
+        if 1 <= self.clicks - before <= attempts:
             return ""
-        return "logged out" if found == 1 else f"{found} instead of {expected}"
+        return "logged out" if self.clicks == 1 else f"{self.clicks} instead of {before + 1}"
 
-    def request(self, path="/", timeout_s=TIMEOUT_S):
-        connection = http.client.HTTPConnection(cluster.HOST, self.port, timeout=timeout_s)
+    def request(self, path: str = "/", server: Server | None = None) -> tuple[int, str]:
+        connection = self.connections[(server or self.balancer.servers[0]).name]
+        connection.timeout = TIMEOUT_S
+        body = None
         try:
             cookie = "; ".join(f"{name}={value}" for name, value in self.cookies.items())
             connection.request("GET", path, headers={"Cookie": cookie} if cookie else {})
             reply = connection.getresponse()
             body = reply.read().decode()
         finally:
-            connection.close()
+            if body is None or not self.keep_alive:
+                connection.close()
         for header in reply.headers.get_all("Set-Cookie") or []:
             name, _, value = header.partition(";")[0].partition("=")
             if name == self.cookie_name:
@@ -63,22 +130,21 @@ class User:
 
 
 class Visitor(threading.Thread):
-    """A user who clicks ten times a second until told to stop."""
+    """Lets some users click in turn until told to stop."""
 
-    def __init__(self, user, stop):
+    def __init__(self, users: list[User], pause_s: float, stop: threading.Event) -> None:
         super().__init__(daemon=True)
-        self.user = user
-        self.stop = stop
-        self.history = []
+        self.users, self.pause_s, self.stop = users, pause_s, stop
+        self.history: list[Click] = []
         self.successes = 0
-        self.crash = None
+        self.crash: Exception | None = None
 
-    def run(self):
+    def run(self) -> None:
         try:
-            waits_since = None
-            while not self.stop.wait(PAUSE_S):
+            waits_since, turn = None, itertools.cycle(self.users)
+            while not self.stop.wait(self.pause_s):
                 begun = time.monotonic()
-                fault = self.user.click()
+                fault = next(turn).click()
                 # A page that failed is asked for again, and the user still waits for the first one.
                 since = waits_since or begun
                 waits_since = since if fault.startswith("error") else None

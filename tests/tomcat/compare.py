@@ -10,14 +10,14 @@ import argparse
 import pathlib
 import sys
 import tempfile
-import threading
 import time
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "shared"))
+TESTS = pathlib.Path(__file__).resolve().parents[1]
+sys.path[:0] = [str(TESTS / "shared"), str(TESTS / "stores")]
 
-import balancer  # noqa: E402
 import cluster  # noqa: E402
+from users import Balancer, Server, User  # noqa: E402
 
 # DeltaManager: every Tomcat has every session. BackupManager: each session is in two Tomcats.
 WAYS = ("alone", "delta", "backup", "raftcached")
@@ -27,20 +27,22 @@ MANAGER = {"sticky": "true", "sessionBackupTimeout": "600", "operationTimeout": 
            "lockExpiration": "1", "guard": "false"}
 
 
-class User(balancer.Client):
-    """Clicks when told to, and knows how long each click took."""
+class TimedUser(User):
+    """Records the duration and the fault of each click."""
 
-    def __init__(self, shared):
-        super().__init__(shared, threading.Event())
-        self.seconds = []
+    def __init__(self, balancer: Balancer) -> None:
+        super().__init__(balancer, "JSESSIONID", keep_alive=True)
+        self.seconds: list[float] = []
+        self.faults: list[str] = []
 
-    def click(self):
+    def click(self) -> str:
         began = time.perf_counter()
-        self.request()
+        self.faults.append(super().click())
         self.seconds.append(time.perf_counter() - began)
+        return self.faults[-1]
 
-    def was_logged_out(self):
-        return bool(self.faults["new"] or self.faults["counter"])
+    def was_logged_out(self) -> bool:
+        return any(fault and not fault.startswith("error") for fault in self.faults)
 
 
 class Site:
@@ -49,7 +51,7 @@ class Site:
     def __init__(self, way, count, directory):
         self.nodes = cluster.RaftCluster(directory) if way == "raftcached" else None
         self.agents = []
-        built = cluster.ROOT / "target" / "tomcat"
+        built = cluster.ROOT / "target/stores/embedded"
         free = cluster.free_ports(2 * count)
         self.ports, members = free[:count], free[count:]
         self.tomcats = []
@@ -70,8 +72,8 @@ class Site:
                 "-Dmsm.maxReconnectDelay=1",
                 "-cp", f"{built}/classes:{built}/lib/*", "raftcached.tests.SessionTomcat",
                 *(f"{key}={value}" for key, value in settings.items())], directory))
-        workers = [balancer.Worker(t.name, port) for t, port in zip(self.tomcats, self.ports)]
-        self.balancer = balancer.Balancer(workers, sticky=True)
+        workers = [Server(t.name, port) for t, port in zip(self.tomcats, self.ports)]
+        self.balancer = Balancer(workers, sticky=True)
 
     def start(self):
         if self.nodes:
@@ -120,7 +122,7 @@ def measure(way, count):
         try:
             site.start()
             before = site.heap_mib()
-            users += [User(site.balancer) for _ in range(SESSIONS_PER_TOMCAT * count)]
+            users += [TimedUser(site.balancer) for _ in range(SESSIONS_PER_TOMCAT * count)]
             for user in users:
                 user.click()
             heap, node = site.heap_mib() - before, site.node_mib()
@@ -137,18 +139,16 @@ def measure(way, count):
                 for user in users:
                     user.click()
             lost = sum(user.was_logged_out() for user in users)
-            errors = sum(len(user.faults["error"]) for user in users)
+            errors = sum(fault.startswith("error") for user in users for fault in user.faults)
             # Restart all Tomcats, as a deployment to all servers at once does.
             site.tomcats[0].kill()
             for user in users:
-                user.faults["new"].clear()
+                user.faults.clear()
             site.start_tomcats()
             for user in users:
                 user.click()
             lost_by_all = sum(user.was_logged_out() for user in users)
         finally:
-            for user in users:
-                user.close()
             site.stop()
     print(f"{way:11} {count:3} {seconds[len(seconds) // 2] * 1e3:7.2f} "
           f"{seconds[len(seconds) * 99 // 100] * 1e3:7.2f} {sent / 1024:8.1f} {heap:8.1f} "

@@ -243,9 +243,7 @@ fn the_readme_is_short() -> Result<()> {
 fn documents() -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     let mut dirs = vec![root().join("docs")];
-    for tests in
-        ["", "benches", "fuzz", "tests/clients", "tests/php", "tests/stores", "tests/tomcat"]
-    {
+    for tests in ["", "benches", "fuzz", "tests/clients", "tests/stores", "tests/tomcat"] {
         found.extend(entries(&root().join(tests))?);
     }
     while let Some(dir) = dirs.pop() {

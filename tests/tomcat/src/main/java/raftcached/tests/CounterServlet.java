@@ -11,21 +11,14 @@ import javax.servlet.http.HttpSession;
 /**
  * Counts requests in the session, beside 20 KB that must survive unchanged.
  *
- * <p>Answers one line, {@code node,counter,new,payload}: the Tomcat that served it, the counter
- * after this request, whether the session held nothing yet, and {@code ok} or {@code broken}.
+ * <p>Answers with the counter after this request, or with an error text if the 20 KB have changed.
  */
 final class CounterServlet extends HttpServlet {
     private static final long serialVersionUID = 1L;
     private static final int PAYLOAD_LEN = 20 * 1024;
 
-    private final String name;
-
-    CounterServlet(String name) {
-        this.name = name;
-    }
-
     @Override
-    protected void doPost(HttpServletRequest request, HttpServletResponse response)
+    protected void doGet(HttpServletRequest request, HttpServletResponse response)
             throws IOException {
         HttpSession session = request.getSession();
         // Not HttpSession.isNew(): what counts for a user is whether the contents are there.
@@ -42,8 +35,7 @@ final class CounterServlet extends HttpServlet {
         Long seed = (Long) session.getAttribute("seed");
         boolean intact = payload != null && seed != null && Arrays.equals(payload, payload(seed));
         response.setContentType("text/plain");
-        response.getWriter().print(
-                name + "," + counter + "," + isNew + "," + (intact ? "ok" : "broken"));
+        response.getWriter().print(intact ? String.valueOf(counter) : "corrupt payload");
     }
 
     private static byte[] payload(long seed) {

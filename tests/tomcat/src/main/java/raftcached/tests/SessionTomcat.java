@@ -21,7 +21,7 @@ import org.apache.catalina.startup.Tomcat;
 public final class SessionTomcat {
     private SessionTomcat() {}
 
-    /** Serves {@code POST /count} and {@code GET /health} until killed. */
+    /** Serves {@code GET /} and {@code GET /health} until killed. */
     public static void main(String[] args) throws Exception {
         Map<String, String> options = new HashMap<>();
         for (String arg : args) {
@@ -42,8 +42,8 @@ public final class SessionTomcat {
         } else if (options.containsKey("receiver")) {
             OwnReplication.configure(tomcat, context, options);
         }
-        Tomcat.addServlet(context, "count", new CounterServlet(options.get("name")));
-        context.addServletMappingDecoded("/count", "count");
+        Tomcat.addServlet(context, "count", new CounterServlet());
+        context.addServletMappingDecoded("/", "count");
         Tomcat.addServlet(context, "health", new HealthServlet(manager));
         context.addServletMappingDecoded("/health", "health");
         Tomcat.addServlet(context, "memory", new MemoryServlet());

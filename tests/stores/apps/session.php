@@ -7,26 +7,17 @@
 // elsewhere and the user keeps the session.
 
 ini_set('display_errors', '0');
-$begun = hrtime(true);
 $warnings = [];
 set_error_handler(function (int $level, string $message) use (&$warnings): bool {
     $warnings[] = $message;
     return true;
 });
 
-// Measured here, because PHP's built-in server may let a request wait behind another one's lock.
-function tell_elapsed(): void
-{
-    global $begun;
-    header('X-Elapsed-Us: ' . intdiv(hrtime(true) - $begun, 1000));
-}
-
 function refuse(string $step, array $warnings): never
 {
     // The cookie of an empty session must not reach the user.
     header_remove('Set-Cookie');
     http_response_code(503);
-    tell_elapsed();
     exit($step . ': ' . implode(' | ', array_unique($warnings)));
 }
 
@@ -42,5 +33,4 @@ if (!session_write_close() || $warnings) {
     refuse('write', $warnings);
 }
 header('Content-Type: text/plain');
-tell_elapsed();
 echo session_id(), ',', $counter;

@@ -78,14 +78,6 @@ def parser(doc, variants):
     return parser
 
 
-def parse_arguments(doc, variants, set_help):
-    """Parses the common options and --set, for a test whose settings can be changed."""
-    with_settings = parser(doc, variants)
-    with_settings.add_argument("--set", action="append", default=[], metavar="NAME=VALUE",
-                               help=set_help)
-    return with_settings.parse_args()
-
-
 def play(report, stage, variant, make, judge):
     """Runs and judges the scenario that `make(directory)` gives; keeps the logs of one that fails.
     """
@@ -95,7 +87,7 @@ def play(report, stage, variant, make, judge):
     try:
         scenario.run()
         judge(scenario)
-    except (TimeoutError, RuntimeError) as error:
+    except (OSError, RuntimeError) as error:
         report.check(f"{variant}: runs to its end", False, error)
         scenario.explain()
         print_ends(directory)
