@@ -4,9 +4,8 @@
 #
 # usage: tests/deny.sh
 #
-# Without a network but for the first download of crates. Advisories are judged only where a copy
-# of the database lies: in ADVISORY_DB, or where `cargo deny fetch db` puts it,
-# ~/.cargo/advisory-dbs. It ends with "N passed, N failed".
+# The advisory database is fetched into ADVISORY_DB (default: ~/.cargo/advisory-dbs). If it is
+# unreachable, an earlier copy is used; without one, advisories are skipped.
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/.." && pwd)
@@ -40,12 +39,11 @@ check() {
 }
 
 for what in licenses bans sources; do check "$what"; done
+cargo deny --config "$config" fetch db || echo "cannot update the advisory database"
 if compgen -G "$databases/advisory-db-*/crates" > /dev/null; then
     check advisories
 else
-    # The skip counts as passed here, and tests/run subtracts it again.
-    passed=$((passed + 1))
-    echo "advisories: SKIPPED, NOTHING WAS PROVED: there is no database in $databases"
+    echo "SKIPPED: the advisory database is unreachable, and $databases has no copy"
 fi
 echo "$passed passed, $failed failed"
 [ "$failed" = 0 ]

@@ -259,7 +259,7 @@ def main():
     if missing:
         raise SystemExit(f"{args.source} has no t/ files {' '.join(missing)}")
     if subprocess.run(["perl", "-MIO::Socket::SSL", "-e1"], stderr=subprocess.DEVNULL).returncode:
-        print("class tls: SKIPPED, NOTHING WAS PROVED: Perl has no IO::Socket::SSL")
+        print("SKIPPED: class tls: Perl has no IO::Socket::SSL")
         files["tls"] = []
     if args.stock:
         # Debian's memcached supports only Cyrus's database, and no plain password file.
@@ -278,7 +278,9 @@ def main():
         print(f"{kind:10}{name:26}{result.passed:>6}/{result.total:<6}{took_s:>7.1f} s  {word}",
               flush=True)
         checks.append(result.passed)
-        if ok is not None:
+        if ok is None:
+            print(f"EXPECTED FAILURE: {kind} {name}: {expectations[kind, name].why}", flush=True)
+        else:
             counted.append(ok)
         if ok is False:
             bad = "".join(f"    {printable(line)}\n" for line in result.bad[:12])
@@ -300,9 +302,6 @@ def main():
         for lane in [pool.submit(run_all, *lane) for lane in lanes.items()]:
             lane.result()
     print("".join(reports), end="")
-    for (kind, name), expected in expectations.items():
-        if (kind, name) in chosen:
-            print(f"not expected to pass: {kind} {name}: {expected.why}")
     shutil.rmtree(folder)
     print(f"{sum(checks)} single checks passed")
     passed = sum(counted)

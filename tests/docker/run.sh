@@ -223,6 +223,8 @@ if [ "${composer[*]}" = "docker compose" ] && command -v docker-compose > /dev/n
     compose down --timeout 5
     composer=(docker compose)
     say "version 1 of Compose starts and stops everything, too"
+else
+    echo "SKIPPED: only one of the two versions of Compose is installed"
 fi
 compose "${up[@]}"
 declare -a containers

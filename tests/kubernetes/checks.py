@@ -145,10 +145,10 @@ class Cluster:
             wrong = client.lost[:3] + silence[:3] * (name != "node")
             client.lost.clear()
             if len(client.errors) > limits.get(name, len(client.errors)):
-                if is_busy:
-                    found = "SKIPPED, NOTHING WAS PROVED: the machine is busy"
-                else:
-                    wrong += client.errors[:3]
+                if is_busy and not wrong:
+                    REPORT.skip(f"{event}, client of the {name}", f"the machine stalled: {found}")
+                    continue
+                wrong += client.errors[:3]
             self.check(f"{event}, client of the {name}", not wrong, wrong or found)
 
     def leader(self) -> int:

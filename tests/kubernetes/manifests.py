@@ -31,7 +31,7 @@ def load(name: str, variants: str = "") -> list[Manifest]:
 def check_chart() -> None:
     """The chart must give what the manifests contain."""
     if not shutil.which("helm"):
-        REPORT.check("chart", True, "SKIPPED, NOTHING WAS PROVED: helm is not installed")
+        REPORT.skip("chart", "helm is not installed")
         return
     command = ["helm", "lint", "--strict", str(CHART)]
     lint = subprocess.run(command, check=False, capture_output=True, text=True)
@@ -73,8 +73,9 @@ def differences(path: str, expected: object, found: object) -> list[str]:
 
 
 def check_schemas() -> None:
-    """Each variant of the manifests must fit the oldest version of Kubernetes that it supports."""
-    for name, version in (("raftcached", "1.25"), ("agents", "1.25"), ("application", "1.29")):
+    """Each variant must fit the oldest Kubernetes that it supports, and the nodes the latest."""
+    oldest = ("raftcached", "1.25"), ("agents", "1.25"), ("application", "1.29")
+    for name, version in (*oldest, ("raftcached", kubernetes_validate.utils.latest_version())):
         for variants in ("", "disks certificates"):
             wrong = []
             for each in load(f"{name}.yaml", variants):

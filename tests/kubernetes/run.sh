@@ -18,8 +18,7 @@ target="${CARGO_TARGET_DIR:-$PWD/target}"
 RAFTCACHED_BIN=$(realpath "${RAFTCACHED_BIN:-$target/release/raftcached}") || exit 1
 export RAFTCACHED_BIN
 skip() {
-    echo "SKIPPED, NOTHING WAS PROVED: $1"
-    echo "1 passed, 0 failed"
+    echo "SKIPPED: $1"
     exit 0
 }
 unshare --mount --net --pid --fork true 2> /dev/null || skip "this machine gives no namespaces"
@@ -47,7 +46,7 @@ else
     if ! command -v helm > /dev/null && command -v micromamba > /dev/null; then
         helm="$target/tools/helm"
         [ -x "$helm/bin/helm" ] ||
-            micromamba create --quiet --yes --prefix "$helm" --channel conda-forge kubernetes-helm > /dev/null 2>&1
+            micromamba create --quiet --yes --prefix "$helm" --channel conda-forge kubernetes-helm
         PATH="$PATH:$helm/bin"
     fi
     environment=("PYTHONPATH=$schemas:tests/shared")
@@ -64,6 +63,8 @@ for groups in /sys/fs/cgroup/memory /sys/fs/cgroup; do
         break
     fi
 done
+[ -e "$MEMORY_GROUP/memory.max" ] || [ -e "$MEMORY_GROUP/memory.limit_in_bytes" ] ||
+    echo "SKIPPED: without a memory cgroup, the limits of pods are not enforced"
 
 unshare --mount --net --pid --fork --kill-child --mount-proc \
     env "${environment[@]}" "MEMORY_GROUP=$MEMORY_GROUP" python3 "tests/kubernetes/$script" "$@"

@@ -18,6 +18,7 @@ import signal
 import subprocess
 import tempfile
 import time
+import unittest
 from collections.abc import Callable, Iterator
 
 from cluster import Report, wait_until
@@ -60,7 +61,7 @@ AFTERWARDS = {
 
 # `tests/run --all` runs these commands' stages anyway.
 PLAIN_STAGES = re.compile(r"tests/quick|tests/run( \w[\w:]*)*")
-SKIPPED = re.compile(r"SKIPPED, NOTHING WAS PROVED.*")
+SKIPPED = re.compile(r"SKIPPED: (.*)")
 # A reader has not set these variables.
 UNSET = ("CARGO_TARGET_DIR", "RAFTCACHED_BIN", "QUICK", "PYTHONPATH")
 DEADLINE_S = 3600
@@ -123,8 +124,7 @@ def check_line(line: str) -> None:
     if status:
         raise RuntimeError(f"exit status {status}, {end}")
     if skipped := SKIPPED.search(output):
-        print(skipped[0])
-        return
+        raise unittest.SkipTest(skipped[1])
     for pattern, wanted in PRINTS.items():
         if re.search(pattern, line) and not re.search(wanted, output, re.MULTILINE):
             raise RuntimeError(f"the output lacks `{wanted}`, {end}")
@@ -136,7 +136,8 @@ def check_line(line: str) -> None:
 def check_stages() -> None:
     """Checks the stages that shown.py names, and the stages and scripts in any text of a page."""
     listing = subprocess.check_output([ROOT / "tests/run", "--list"], text=True)
-    known = {"cluster", "STAGE", *re.findall(r"^\S+", listing, re.MULTILINE)}
+    known = {"STAGE", *re.findall(r"^\S+", listing, re.MULTILINE)}
+    known |= {stage.partition(":")[0] for stage in known}
     missing = [f"shown.py: {stage}" for stage in Pages().take_listed() if stage not in known]
     for page, text in documents().items():
         stages = "".join(re.findall(r"tests/run((?: \w[\w:]*)+)", text)).split()
@@ -172,6 +173,8 @@ def main() -> int:
         began = time.monotonic()
         try:
             check()
+        except unittest.SkipTest as reason:
+            report.skip(claim, str(reason))
         except (RuntimeError, TimeoutError, subprocess.SubprocessError) as error:
             report.check(claim, False, error)
         else:

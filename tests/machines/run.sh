@@ -15,8 +15,7 @@ target="${CARGO_TARGET_DIR:-$PWD/target}"
 RAFTCACHED_BIN=$(realpath "${RAFTCACHED_BIN:-$target/release/raftcached}") || exit 1
 export RAFTCACHED_BIN
 if ! unshare --mount --net --pid --fork true 2> /dev/null; then
-    echo "SKIPPED, NOTHING WAS PROVED: this machine gives no namespaces"
-    echo "1 passed, 0 failed"
+    echo "SKIPPED: this machine gives no namespaces"
     exit 0
 fi
 status=0

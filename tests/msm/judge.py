@@ -18,7 +18,7 @@ def main(results, known):
         message = next(iter(method.itertext()), "").strip()
         message = (method.findtext("exception/message") or message).strip().partition("\n")[0]
         if name in reasons:
-            print(f"differs {name}: {reasons[name]}")
+            print(f"EXPECTED FAILURE: {name}: {reasons[name]}")
         else:
             failed += 1
             print(f"FAIL {name} ({status}): {message}")

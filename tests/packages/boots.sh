@@ -335,7 +335,7 @@ play "the disk is full at the start" disk_is_full
 if [ -n "$faketime" ]; then
     play "the clock is an hour ahead, and is set back" clock_is_wrong
 else
-    echo "SKIPPED, NOTHING WAS PROVED: libfaketime is not installed"
+    echo "SKIPPED: libfaketime is not installed"
 fi
 play "a stop may take as long as --drain-time" stop_takes_long
 play "a node that crashes three times comes back" node_crashes

@@ -1,7 +1,6 @@
 #!/bin/bash
 # Builds a .deb of the program under test, installs it, starts the node that its configuration
-# describes, and removes it; plays bad boots and the operators' pages under systemd (boots.sh); and
-# checks the manifests for Kubernetes against their schemas.
+# describes, and removes it. Plays bad boots and the operators' pages under systemd (boots.sh).
 #
 # usage: tests/packages/run.sh
 #
@@ -89,7 +88,7 @@ dpkg --install "'"$target"'"/packages/raftcached_*.deb
 test "$(stat -c "%U %a" /etc/raftcached)" = "root 750"
 test -s /usr/share/man/man1/raftcached.1.gz
 bash -n /usr/share/bash-completion/completions/raftcached
-! command -v systemd-analyze || systemd-analyze verify /lib/systemd/system/raftcached*.service
+systemd-analyze verify /lib/systemd/system/raftcached*.service
 
 # What an operator edits, for a cluster of one.
 config=/etc/raftcached/raftcached.toml
@@ -137,15 +136,13 @@ if booted "$scratch/booted" true > /dev/null 2>&1; then
     booted "$scratch/booted" "$(< tests/packages/boots.sh)" > "$scratch/boots" 2>&1 &
     boots=$!
 else
-    passed=$((passed + 1))
-    echo "SKIPPED, NOTHING WAS PROVED: systemd does not start on this machine"
+    echo "SKIPPED: systemd does not start on this machine"
 fi
 if command -v lintian > /dev/null; then
     check "lintian finds neither errors nor warnings" \
         lintian --fail-on error,warning "$target"/packages/raftcached_*.deb
 else
-    passed=$((passed + 1))
-    echo "SKIPPED, NOTHING WAS PROVED: lintian is not installed"
+    echo "SKIPPED: lintian is not installed"
 fi
 mkdir "$scratch/aside"
 if aside "$scratch/aside" true 2> /dev/null; then
@@ -153,20 +150,14 @@ if aside "$scratch/aside" true 2> /dev/null; then
         aside "$scratch/aside" "$install_and_remove"
     check "the manifest's node serves from a new volume" aside "$scratch/aside" "$serve_in_a_pod"
 else
-    passed=$((passed + 1))
-    echo "SKIPPED, NOTHING WAS PROVED: this machine gives no copy-on-write view of its files"
+    echo "SKIPPED: this machine gives no copy-on-write view of its files"
 fi
-
-schemas="$target/tools/kubernetes-validate"
-[ -d "$schemas" ] || python3 -m pip install --quiet --target "$schemas" kubernetes-validate > /dev/null 2>&1
-check "the manifests fit their schemas" env PYTHONPATH="$schemas" \
-    python3 -m kubernetes_validate --strict dist/kubernetes/raftcached.yaml
 
 if [ -n "$boots" ]; then
     wait "$boots"
     status=$? boots=""
     cat "$scratch/boots"
-    passed=$((passed + $(grep -cE '^(ok:|SKIPPED)' "$scratch/boots")))
+    passed=$((passed + $(grep -c '^ok:' "$scratch/boots")))
     bad=$(grep -c '^FAILED' "$scratch/boots")
     # The machine may have ended before the last case.
     [ "$status" = 0 ] || [ "$bad" != 0 ] || bad=1

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, ensure};
 use cluster_tests::{
     Agent, Client, Cluster, ClusterOptions, Durability, Figures, Fleet, Process, Protocol,
-    TextClient, Writers, alone, binary, http, wait_for,
+    TextClient, Writers, alone, binary, count, http, wait_for,
 };
 use nix::sys::signal::Signal;
 

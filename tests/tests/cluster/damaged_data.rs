@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::data_files::{replica, segments, snapshot};
-use cluster_tests::{Cluster, ClusterOptions, Durability, Process, TextClient, alone};
+use cluster_tests::{Cluster, ClusterOptions, Durability, Process, TextClient, alone, lacks_root};
 
 /// One way to ruin the data directory of a node that is down, and what the node must then say.
 struct Damage {
@@ -149,6 +149,9 @@ fn a_directory_that_cannot_be_had_is_refused() -> Result<()> {
     let want = format!("is in use by another process (pid {})", cluster.pid(node)?);
     ensure!(said.contains(&want), "no {want:?} in {said}");
     serve(&cluster, &[0, 1, 2], "a second process")?;
+    if lacks_root() {
+        return cluster.finish();
+    }
 
     cluster.kill(node)?;
     let dir = dir.display();

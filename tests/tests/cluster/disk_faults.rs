@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result, anyhow, ensure};
 use cluster_tests::{
     ClientError, Cluster, ClusterOptions, Durability, Figures, FileSystem, LoopDisk, Rng, Strace,
-    TextClient, Writers, alone, count, skip, wait_for,
+    TextClient, Writers, alone, count, lacks, skip, wait_for,
 };
 
 use crate::operators_day::Page;
@@ -18,6 +18,9 @@ use crate::operators_day::Page;
 #[test]
 fn a_node_whose_sync_fails_ends_at_once() -> Result<()> {
     let _alone = alone();
+    if lacks("strace") {
+        return Ok(());
+    }
     let cluster = start(Vec::new())?;
     let writers = Writers::new(cluster.client_ports());
     let mut ends = Figures::default();
@@ -61,6 +64,9 @@ fn a_node_whose_sync_fails_ends_at_once() -> Result<()> {
 #[test]
 fn a_follower_with_a_slow_disk_is_not_noticed() -> Result<()> {
     let _alone = alone();
+    if lacks("strace") {
+        return Ok(());
+    }
     let cluster = start(Vec::new())?;
     let leader = cluster.leader()?;
     let slow = (leader + 1) % cluster.nodes();
@@ -86,6 +92,9 @@ fn a_follower_with_a_slow_disk_is_not_noticed() -> Result<()> {
 #[test]
 fn a_leader_with_a_slow_disk_does_not_hold_everybody_up() -> Result<()> {
     let _alone = alone();
+    if lacks("strace") {
+        return Ok(());
+    }
     let cluster = start(Vec::new())?;
     let slow = cluster.leader()?;
     let others: Vec<_> = (0..cluster.nodes()).filter(|node| *node != slow).collect();

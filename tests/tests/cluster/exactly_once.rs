@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use cluster_tests::{
-    Cluster, Gates, Liveness, Rng, Router, Store, TextClient, Violations, count, pause, seed,
-    wait_for,
+    Cluster, Gates, Liveness, Rng, Router, Store, TextClient, Undisturbed, Violations, count,
+    pause, seed, wait_for,
 };
 
 /// One operation of the plan. The number says which of several keys.
@@ -153,11 +153,14 @@ fn kill_leaders(
     let mut in_flight = Vec::new();
     for kill in 0..kills {
         let (from, to) = (total * kill / kills, total * (kill + 1) / kills);
+        let steady = Undisturbed::now();
         let leader = cluster.leader()?;
         run.allowed.store(to, Ordering::SeqCst);
         run.wait_done((from + to) / 2)?;
         let shut = gates.shut(leader)?;
-        ensure!(cluster.leader()? == leader, "leadership moved without a fault");
+        if cluster.leader()? != leader {
+            steady.excuse("leadership moved without a fault")?;
+        }
         liveness.down(leader);
         let done = run.done.load(Ordering::SeqCst);
         in_flight.push(run.taken.load(Ordering::SeqCst).min(to).saturating_sub(done));

@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Cluster, StockMemcached, Store, TextClient, wait_for};
+use cluster_tests::{Cluster, StockMemcached, Store, TextClient, lacks, wait_for};
 
 use self::exporter::Exporter;
 use self::scrape::Scrape;
@@ -25,7 +25,6 @@ fn every_node_shows_its_clients_and_one_that_it_leads() -> Result<()> {
         clients.push(client);
     }
     cluster.wait_equal(Duration::from_secs(10))?;
-    let leader = cluster.leader()?;
     for (node, client) in clients.iter_mut().enumerate() {
         let stats = client.stats()?;
         let bytes = stats.get("bytes").context("no bytes")?.parse()?;
@@ -33,9 +32,13 @@ fn every_node_shows_its_clients_and_one_that_it_leads() -> Result<()> {
         let context = || format!("{}\n{}", cluster.name(node), scrape.text);
         check_commands(&scrape, node).with_context(context)?;
         check_items(&scrape, bytes).with_context(context)?;
-        check_cluster(&scrape, &cluster, node, leader).with_context(context)?;
+        // The leader appends entries of its own, so a single scrape may show a lag.
+        wait_for("the metrics of the cluster", Duration::from_secs(30), || {
+            check_cluster(&Scrape::of(cluster.admin_port(node))?, &cluster, node, cluster.leader()?)
+        })?;
     }
 
+    let leader = cluster.leader()?;
     let dead = cluster.up().into_iter().find(|node| *node != leader).context("no follower")?;
     cluster.kill(dead)?;
     let survivor = cluster.up().into_iter().find(|node| *node != leader).context("nobody")?;
@@ -55,6 +58,9 @@ fn every_node_shows_its_clients_and_one_that_it_leads() -> Result<()> {
 /// memcached.
 #[test]
 fn the_exporter_says_the_same() -> Result<()> {
+    if lacks("memcached") || lacks("go") {
+        return Ok(());
+    }
     let program = Exporter::build()?;
     let stock = StockMemcached::start(1)?;
     ask_for_everything(&mut TextClient::connect(stock.client_port(0))?, 0)?;
@@ -82,6 +88,9 @@ fn the_exporter_says_the_same() -> Result<()> {
 /// Method: runs every mode of memcached-tool.
 #[test]
 fn memcached_tool_reads_a_node() -> Result<()> {
+    if lacks("memcached") || lacks("perl") {
+        return Ok(());
+    }
     let cluster = Cluster::start(3)?;
     let port = cluster.client_port(1);
     let mut client = TextClient::connect(port)?;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
     Cluster, ClusterOptions, Durability, Figures, Item, TextClient, Undisturbed, Writers, alone,
-    binary, previous_binary, quick,
+    binary, count, previous_binary, quick,
 };
 use nix::sys::signal::Signal;
 

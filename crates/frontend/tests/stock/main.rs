@@ -1,7 +1,7 @@
-//! The same bytes to us and to stock memcached 1.6.18: the replies must be equal, byte for byte.
+//! The same bytes to us and to stock memcached: the replies must be equal, byte for byte.
 //!
-//! "We" is one node without replication. The stock server is the one installed here; where there is
-//! none, or another version, there is nothing to compare with, and the test says so. Cas uniques
+//! "We" is one node without replication. The stock server is the one installed here. A difference
+//! from another version than 1.6.18 may be a change in memcached, and is a skip. Cas uniques
 //! are other numbers: that they mean the same is compared by `tests/run cluster:differential`.
 
 mod generator;

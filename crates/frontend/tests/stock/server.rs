@@ -1,5 +1,6 @@
 //! Runs stock memcached and a node, and compares their replies.
 
+use std::cell::Cell;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
 use std::process::{Child, Command, Stdio};
@@ -11,23 +12,21 @@ use frontend::testing::{self, OneNode};
 pub(crate) struct Pair {
     memcached: Memcached,
     ours: SocketAddr,
+    version: String,
+    is_skipped: Cell<bool>,
 }
 
 impl Pair {
-    /// Starts both servers. Without memcached 1.6.18, reports the test as skipped and returns
-    /// `None`.
+    /// Starts both servers. Without memcached, reports the test as skipped and returns `None`.
     pub(crate) fn start() -> io::Result<Option<Self>> {
-        let installed = match Command::new("memcached").arg("-V").output() {
-            Ok(output) => String::from_utf8_lossy(&output.stdout).trim().to_owned(),
-            Err(error) => error.to_string(),
-        };
-        if installed != "memcached 1.6.18" {
-            skipped(&format!("memcached 1.6.18 is not installed (found: {installed})"));
+        let Ok(output) = Command::new("memcached").arg("-V").output() else {
+            skipped("memcached is not installed");
             return Ok(None);
-        }
+        };
+        let version = String::from_utf8_lossy(&output.stdout).trim().to_owned();
         let memcached = Memcached::start()?;
         let ours = testing::serve(OneNode::default()).map_err(io::Error::other)?;
-        Ok(Some(Self { memcached, ours }))
+        Ok(Some(Self { memcached, ours, version, is_skipped: Cell::new(false) }))
     }
 
     /// Empties both servers, sends `stream` to each, and compares all replies until the connection
@@ -35,7 +34,7 @@ impl Pair {
     ///
     /// # Panics
     ///
-    /// If the replies differ in anything but cas uniques and the version.
+    /// If the replies of [`REFERENCE`] differ in anything but cas uniques and the version.
     pub(crate) fn compare(&self, stream: &[u8]) -> io::Result<()> {
         let [theirs, ours] = [self.memcached.address, self.ours].map(|address| {
             // Delete instead of flushing, because a flush may also hit items stored in the same
@@ -46,6 +45,13 @@ impl Pair {
         });
         let (theirs, ours) = (theirs?, ours?);
         let same = theirs.iter().zip(&ours).take_while(|(theirs, ours)| theirs == ours).count();
+        if theirs != ours && self.version != REFERENCE {
+            if !self.is_skipped.replace(true) {
+                let (version, sent) = (&self.version, shown(stream));
+                skipped(&format!("{version} may differ from {REFERENCE} on: {sent:.200}"));
+            }
+            return Ok(());
+        }
         assert!(
             theirs == ours,
             "sent:\n  {}\nboth: ...{}\nmemcached:\n  {}\nwe:\n  {}",
@@ -104,7 +110,7 @@ impl Drop for Memcached {
 
 /// Reports a skipped test to `tests/run`, bypassing cargo's output capture.
 pub(crate) fn skipped(why: &str) {
-    let _ = writeln!(io::stderr(), "\nSKIPPED, NOTHING WAS PROVED: {why}");
+    let _ = io::stderr().write_all(format!("\nSKIPPED: {why}\n").as_bytes());
 }
 
 fn ask(address: SocketAddr, stream: &[u8]) -> io::Result<Vec<u8>> {
@@ -170,6 +176,8 @@ fn shown(bytes: &[u8]) -> String {
     bytes.get(..bytes.len().min(4_000)).unwrap_or_default().escape_ascii().to_string()
 }
 
+/// The version whose replies raftcached reproduces. Versions differ in their error handling.
+const REFERENCE: &str = "memcached 1.6.18";
 /// All keys that the streams store.
 const KEYS: [&str; 13] =
     ["a", "b", "c", "k", "n", "s", "x", "0", "noreply", "t\tb", "nope", "foo", "Zm9v"];
