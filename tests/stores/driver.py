@@ -105,8 +105,8 @@ class Scenario(scenario.Scenario):
                 # Some clients store nothing for 2 s after an error.
                 self.restart_application()
             self.begin("before")
-            for guest in self.guests:
-                if fault := guest.click():
+            for user in self.guests + self.users:
+                if fault := user.click():
                     raise RuntimeError(f"a login failed: {fault}")
             self.broken = {claim: play(self.user()) for claim, play in self.store.promises.items()}
             for visitor in self.workers:

@@ -21,7 +21,13 @@ function refuse(string $step, array $warnings): never
     exit($step . ': ' . implode(' | ', array_unique($warnings)));
 }
 
-if (!session_start() || $warnings) {
+try {
+    $started = session_start();
+} catch (Error $error) {
+    // For a new session, PHP throws instead of warning.
+    refuse('start', [$error->getMessage()]);
+}
+if (!$started || $warnings) {
     refuse('start', $warnings);
 }
 $counter = ($_SESSION['counter'] ?? 0) + 1;
