@@ -15,7 +15,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use crate::client::connect_to;
-use crate::{Agent, Certificates, Fleet, Hosts, Link, Process, TextClient, binary, wait_for};
+use crate::{Agent, Certificates, Fleet, Hosts, Link, Process, TextClient, binary, skip, wait_for};
 
 /// The server that a bed runs, and the path of its binary.
 #[derive(Debug, Clone)]
@@ -89,9 +89,7 @@ impl Bed {
     /// Whether this machine can create hosts. Reports a skipped test if not.
     pub fn is_possible() -> bool {
         let probe = Hosts::apart(1, Link::LAN);
-        probe
-            .inspect_err(|why| println!("\nSKIPPED, NOTHING WAS PROVED: no hosts: {why:#}"))
-            .is_ok()
+        probe.inspect_err(|why| skip(format_args!("cannot create hosts: {why:#}"))).is_ok()
     }
 
     /// Starts all processes, and waits until each application is served.

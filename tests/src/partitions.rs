@@ -18,7 +18,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use nix::sched::{CloneFlags, unshare};
 
-use crate::{hosts, wait_for};
+use crate::{hosts, skip, wait_for};
 
 /// Cuts and heals the links between nodes, in a network namespace that ends with the test.
 #[derive(Debug)]
@@ -101,7 +101,7 @@ impl Partitions {
     pub fn prepare_if_possible(nodes: usize) -> Option<Self> {
         let prepared = Self::prepare(nodes);
         if let Err(why) = &prepared {
-            println!("\nSKIPPED, NOTHING WAS PROVED: no partitions here: {why:#}");
+            skip(format_args!("cannot partition nodes: {why:#}"));
         }
         prepared.ok()
     }

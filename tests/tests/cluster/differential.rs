@@ -1,87 +1,108 @@
-//! The same random commands go to a stock memcached and, through random endpoints, to a cluster.
+//! The same commands go to a stock memcached and to a leader, a follower or an agent, of one
+//! cluster and of a sharded deployment.
 //!
 //! Replies are compared byte for byte. Only cas uniques may differ, and those of memcached must map
 //! one to one to those of the cluster.
 
 mod binary;
+mod deployment;
+mod limits;
 mod meta;
 mod text;
 
 use std::collections::{HashMap, VecDeque};
-use std::io::{Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Agent, Cluster, Rng, StockMemcached, count, seed};
+use cluster_tests::{Rng, alone, count, lacks, quick, seed};
 
 use self::binary::Binary;
+use self::deployment::{Deployment, ENDPOINTS, Shape};
+use self::limits::{Case, Request};
 use self::meta::Meta;
 use self::text::Text;
 
 #[test]
-fn the_text_protocol_answers_like_memcached() -> Result<()> {
-    compare(&Text)
+fn random_commands_on_one_cluster() -> Result<()> {
+    compare_random(Shape::OneCluster)
 }
 
 #[test]
-fn the_binary_protocol_answers_like_memcached() -> Result<()> {
-    compare(&Binary)
+fn random_commands_on_shards() -> Result<()> {
+    compare_random(Shape::Sharded)
 }
 
 #[test]
-fn the_meta_commands_answer_like_memcached() -> Result<()> {
-    compare(&Meta)
+fn sizes_around_limits_on_one_cluster() -> Result<()> {
+    compare_cases(Shape::OneCluster, limits::cases)
+}
+
+#[test]
+fn sizes_around_limits_on_shards() -> Result<()> {
+    compare_cases(Shape::Sharded, limits::cases)
+}
+
+#[test]
+fn reads_of_many_long_keys() -> Result<()> {
+    compare_cases(Shape::OneCluster, limits::many_long_keys)?;
+    compare_cases(Shape::Sharded, limits::many_long_keys)
+}
+
+#[test]
+fn a_get_line_above_one_mebibyte() -> Result<()> {
+    compare_cases(Shape::OneCluster, limits::longest_get)?;
+    compare_cases(Shape::Sharded, limits::longest_get)
 }
 
 /// Method: a handful of keys, so that commands meet each other. Batches of commands, valid and not,
-/// go to memcached and to a node of the cluster, or its agent, drawn at random, in one write each;
-/// the replies up to the end of the batch must be the same.
-fn compare(protocol: &dyn Protocol) -> Result<()> {
-    let commands = count("COMMANDS", 100_000, 10_000);
-    let mut rng = Rng::new(seed());
-    // The LRU maintainer references items now and then, and memcached does not pad the result of
-    // arithmetic on a referenced item. See also `Command::first`.
-    let memcached = StockMemcached::start_with(1, "-o no_lru_maintainer")?;
-    let cluster = Cluster::start(3)?;
-    let mut stock = Wire::connect(memcached.client_port(0))?;
-    let agent = Agent::start(&cluster.peers(1), cluster.dir(), "")?;
-    let ports = cluster.client_ports().into_iter().chain([agent.port()]);
-    let mut nodes = ports.map(Wire::connect).collect::<Result<Vec<_>>>()?;
-    let mut known = Known::default();
-    let mut done = 0;
-    let mut before = VecDeque::new();
-    while done < commands {
-        let batch = draw_batch(protocol, &mut rng);
-        let [to_stock, to_ours] = [0, 1].map(|side| protocol.encode(&batch, &known, side));
-        let node = rng.index(nodes.len());
-        let ours = nodes.get_mut(node).context("a node")?;
-        let context = || {
-            let sent = to_ours.escape_ascii();
-            format!("after {done} commands, through node {node}: {sent}\nbefore: {before:#?}")
-        };
-        let expected = stock.ask(&to_stock, protocol).context("memcached").with_context(context)?;
-        let replies = ours.ask(&to_ours, protocol).context("the cluster").with_context(context)?;
-        ensure!(
-            expected.bytes == replies.bytes,
-            "{}\nmemcached: {}\ncluster:   {}",
-            context(),
-            expected.bytes.escape_ascii(),
-            replies.bytes.escape_ascii(),
-        );
-        known.pair(&expected.cas, &replies.cas).with_context(context)?;
-        done += batch.len() as u64;
-        before.push_back(format!(
-            "{}\n -> {}",
-            to_ours.escape_ascii(),
-            replies.bytes.escape_ascii()
-        ));
-        if BATCHES_SHOWN < before.len() {
-            before.pop_front();
-        }
+/// go to memcached and to a random endpoint, in one write each.
+fn compare_random(shape: Shape) -> Result<()> {
+    let _alone = alone();
+    if lacks("memcached") {
+        return Ok(());
     }
-    println!("{done} commands, {} versions of items: the same replies", known.to_ours.len());
-    cluster.finish()
+    let (commands, mut rng) = (count("COMMANDS", 50_000, 5000), Rng::new(seed()));
+    let deployment = Deployment::start(shape)?;
+    for (name, protocol) in PROTOCOLS {
+        let mut comparison = deployment.compare(protocol)?;
+        let (mut done, mut before) = (0, VecDeque::new());
+        while done < commands {
+            let batch = draw_batch(protocol, &mut rng);
+            let sent = comparison.encode(&batch).escape_ascii().to_string();
+            let context = || format!("after {done} {name} commands: {sent}\nbefore: {before:#?}");
+            let replies =
+                comparison.check(&batch, rng.index(ENDPOINTS.len())).with_context(context)?;
+            done += batch.len() as u64;
+            before.push_back(format!("{sent}\n -> {}", replies.escape_ascii()));
+            if BATCHES_SHOWN < before.len() {
+                before.pop_front();
+            }
+        }
+        println!("{done} {name} commands: the same replies");
+    }
+    deployment.finish()
+}
+
+/// Method: each case goes through each endpoint in each protocol. In the short form, a case still
+/// meets each endpoint and each protocol, but in three of the nine combinations.
+fn compare_cases(shape: Shape, draw: fn(&mut Rng) -> Vec<Case>) -> Result<()> {
+    let _alone = alone();
+    if lacks("memcached") {
+        return Ok(());
+    }
+    let (cases, deployment) = (draw(&mut Rng::new(seed())), Deployment::start(shape)?);
+    for (offset, (name, protocol)) in PROTOCOLS.into_iter().enumerate() {
+        let mut comparison = deployment.compare(protocol)?;
+        for (first, (case, requests)) in (offset..).zip(&cases) {
+            let batch: Vec<_> =
+                requests.iter().flat_map(|request| protocol.express(request)).collect();
+            for turn in (first..).take(if quick() { 1 } else { ENDPOINTS.len() }) {
+                let checked = comparison.check(&batch, turn % ENDPOINTS.len());
+                checked.with_context(|| format!("{case}, {name} protocol"))?;
+            }
+        }
+        println!("{} {name} pipelines: the same replies", cases.len());
+    }
+    deployment.finish()
 }
 
 fn draw_batch(protocol: &dyn Protocol, rng: &mut Rng) -> Vec<Command> {
@@ -98,6 +119,7 @@ fn draw_batch(protocol: &dyn Protocol, rng: &mut Rng) -> Vec<Command> {
 
 trait Protocol {
     fn draw(&self, rng: &mut Rng) -> Command;
+    fn express(&self, request: &Request) -> Vec<Command>;
     /// Encodes a batch for memcached (`side` 0) or the cluster (1). The last request is always
     /// answered, so that its reply marks the end.
     fn encode(&self, batch: &[Command], known: &Known, side: usize) -> Vec<u8>;
@@ -122,6 +144,14 @@ struct Command {
     first: bool,
 }
 
+impl Command {
+    /// A line of the text or the meta protocol, with its data block if it has one.
+    fn line(line: String, value: Option<&[u8]>) -> Self {
+        let after = value.map_or(b"\r\n".into(), |value| [b"\r\n", value, b"\r\n"].concat());
+        Self { before: line.into_bytes(), cas: None, after, first: false }
+    }
+}
+
 #[derive(Clone, Copy)]
 enum CasWanted {
     /// The last cas unique seen for the key.
@@ -135,7 +165,9 @@ enum CasWanted {
 struct Known {
     last: HashMap<String, [u64; 2]>,
     to_ours: HashMap<u64, u64>,
-    to_stock: HashMap<u64, u64>,
+    to_stock: HashMap<(String, u64), u64>,
+    /// Each cluster counts by itself, so items of different keys may then share a cas unique.
+    is_sharded: bool,
 }
 
 impl Known {
@@ -143,7 +175,12 @@ impl Known {
         ensure!(stock.len() == ours.len(), "{stock:?} and {ours:?}");
         for ((key, stock), (_, ours)) in stock.iter().zip(ours) {
             let there = *self.to_ours.entry(*stock).or_insert(*ours);
-            let back = *self.to_stock.entry(*ours).or_insert(*stock);
+            if self.is_sharded && key.is_empty() {
+                ensure!(there == *ours, "memcached's CAS {stock} was {there} and is {ours} now");
+                continue;
+            }
+            let scope = if self.is_sharded { key.clone() } else { String::new() };
+            let back = *self.to_stock.entry((scope, *ours)).or_insert(*stock);
             ensure!(
                 there == *ours && back == *stock,
                 "CAS of {key}: memcached's {stock} was {there} here and is {ours} now, which was \
@@ -161,32 +198,6 @@ impl Known {
             }
             CasWanted::Wrong => (1 << 61) + 1,
             CasWanted::Zero => 0,
-        }
-    }
-}
-
-struct Wire(TcpStream);
-
-impl Wire {
-    fn connect(port: u16) -> Result<Self> {
-        let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(REPLY_WITHIN))?;
-        Ok(Self(stream))
-    }
-
-    fn ask(&mut self, request: &[u8], protocol: &dyn Protocol) -> Result<Replies> {
-        self.0.write_all(request)?;
-        let (mut bytes, mut chunk) = (Vec::new(), [0; 16 * 1024]);
-        loop {
-            if let Some(replies) = protocol.replies(&bytes)? {
-                return Ok(replies);
-            }
-            let read = self.0.read(&mut chunk);
-            let so_far = || format!("so far {:?}", String::from_utf8_lossy(&bytes));
-            let len = read.with_context(so_far)?;
-            ensure!(len != 0, "closed, {}", so_far());
-            bytes.extend(chunk.iter().take(len));
         }
     }
 }
@@ -225,4 +236,5 @@ fn addition(rng: &mut Rng) -> Vec<u8> {
 
 /// The number of earlier batches that a failure prints.
 const BATCHES_SHOWN: usize = 8;
-const REPLY_WITHIN: Duration = Duration::from_secs(5);
+const PROTOCOLS: [(&str, &dyn Protocol); 3] =
+    [("text", &Text), ("binary", &Binary), ("meta", &Meta)];

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, bail, ensure};
 use cluster_tests::Rng;
 
-use super::{CasWanted, Command, Known, Protocol, Replies, addition, key, value};
+use super::{CasWanted, Command, Known, Protocol, Replies, Request, addition, key, value};
 
 pub(crate) struct Binary;
 
@@ -16,6 +16,16 @@ impl Binary {
         0x05, 0x06, 0x00, 0x0c,
     ];
     const FLUSHES: [u8; 2] = [0x08, 0x18];
+
+    fn command(opcode: u8, opaque: u32, extras: &[u8], key: &str, data: &[u8]) -> Command {
+        let (key_len, body_len) = (key.len(), extras.len() + key.len() + data.len());
+        let mut before = vec![0x80, opcode];
+        before.extend(u16::try_from(key_len).unwrap_or(0).to_be_bytes());
+        before.extend([u8::try_from(extras.len()).unwrap_or(0), 0, 0, 0]);
+        before.extend(u32::try_from(body_len).unwrap_or(0).to_be_bytes());
+        before.extend(opaque.to_be_bytes());
+        Command { before, cas: None, after: [extras, key.as_bytes(), data].concat(), first: false }
+    }
 
     fn expiry(rng: &mut Rng) -> u32 {
         rng.pick(&[0, 0, 0, 0, 100, 2_592_000, 1_893_456_000, LONG_AGO, u32::MAX])
@@ -56,22 +66,37 @@ impl Protocol for Binary {
             0x08 | 0x18 | 0x0a | 0x1b | 0x30 => key.clear(),
             _ => {}
         }
-        let (key_len, body_len) = (key.len(), extras.len() + key.len() + data.len());
-        let mut before = vec![0x80, opcode];
-        before.extend(u16::try_from(key_len).unwrap_or(0).to_be_bytes());
-        before.extend([u8::try_from(extras.len()).unwrap_or(0), 0, 0, 0]);
-        before.extend(u32::try_from(body_len).unwrap_or(0).to_be_bytes());
-        before.extend(u32::try_from(rng.below(1 << 31)).unwrap_or(0).to_be_bytes());
+        let opaque = u32::try_from(rng.below(1 << 31)).unwrap_or(0);
+        let command = Self::command(opcode, opaque, &extras, &key, &data);
         let wanted = match rng.below(12) {
             0 => CasWanted::Wrong,
             1..4 => CasWanted::Last,
             _ => CasWanted::Zero,
         };
-        let after = [extras, key.clone().into_bytes(), data].concat();
         // memcached creates a missing counter even if a cas unique is given; the cluster does not.
         let counts = matches!(opcode, 0x05 | 0x06 | 0x15 | 0x16);
         let wanted = if counts { CasWanted::Zero } else { wanted };
-        Command { before, cas: Some((key, wanted)), after, first: counts }
+        Command { cas: Some((key, wanted)), first: counts, ..command }
+    }
+
+    fn express(&self, request: &Request) -> Vec<Command> {
+        let each = |opcode, extras: &[u8], keys: &[String]| {
+            (0..)
+                .zip(keys)
+                .map(|(opaque, key)| Self::command(opcode, opaque, extras, key, &[]))
+                .collect()
+        };
+        match request {
+            Request::Set(key, value) => vec![Self::command(0x01, 0, &[0; 8], key, value)],
+            Request::Append(key, value) => vec![Self::command(0x0e, 0, &[], key, value)],
+            Request::Increment(key) => {
+                let by_one = [&1_u64.to_be_bytes()[..], &[0; 12]].concat();
+                vec![Self::command(0x05, 0, &by_one, key, &[])]
+            }
+            Request::Delete(key) => vec![Self::command(0x04, 0, &[], key, &[])],
+            Request::Get(keys) => each(0x0d, &[], keys),
+            Request::GetAndTouch(keys) => each(0x23, &[0; 4], keys),
+        }
     }
 
     fn encode(&self, batch: &[Command], known: &Known, side: usize) -> Vec<u8> {
@@ -96,6 +121,9 @@ impl Protocol for Binary {
     }
 
     fn replies(&self, bytes: &[u8]) -> Result<Option<Replies>> {
+        if !bytes.ends_with(&[&END.to_be_bytes()[..], &[0; 8]].concat()) {
+            return Ok(None);
+        }
         let mut replies = Replies::default();
         let mut rest = bytes;
         while let Some((header, behind)) = rest.split_at_checked(24) {

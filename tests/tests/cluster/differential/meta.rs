@@ -7,7 +7,7 @@
 use anyhow::{Context, Result};
 use cluster_tests::Rng;
 
-use super::{CasWanted, Command, Known, Protocol, Replies, addition, value};
+use super::{CasWanted, Command, Known, Protocol, Replies, Request, addition, value};
 
 pub(crate) struct Meta;
 
@@ -141,6 +141,21 @@ impl Protocol for Meta {
         }
     }
 
+    fn express(&self, request: &Request) -> Vec<Command> {
+        let store = |mode, key, value: &[u8]| {
+            vec![Command::line(format!("ms {key} {} {mode}", value.len()), Some(value))]
+        };
+        let get = |flags, key| Command::line(format!("mg {key} k c v {flags}"), None);
+        match request {
+            Request::Set(key, value) => store("MS", key, value),
+            Request::Append(key, value) => store("MA", key, value),
+            Request::Increment(key) => vec![Command::line(format!("ma {key} v"), None)],
+            Request::Delete(key) => vec![Command::line(format!("md {key}"), None)],
+            Request::Get(keys) => keys.iter().map(|key| get("q", key)).collect(),
+            Request::GetAndTouch(keys) => keys.iter().map(|key| get("T0", key)).collect(),
+        }
+    }
+
     fn encode(&self, batch: &[Command], known: &Known, side: usize) -> Vec<u8> {
         let mut bytes = Vec::new();
         for Command { before, cas, after, .. } in batch {
@@ -158,7 +173,8 @@ impl Protocol for Meta {
     }
 
     fn replies(&self, bytes: &[u8]) -> Result<Option<Replies>> {
-        let Some(end) = bytes.windows(8).rposition(|word| word == b"VERSION ") else {
+        let mut last_words = bytes.windows(8).enumerate().rev().take(64);
+        let Some((end, _)) = last_words.find(|(_, word)| word == b"VERSION ") else {
             return Ok(None);
         };
         let (mut rest, version) = bytes.split_at(end);

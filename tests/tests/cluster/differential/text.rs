@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 use cluster_tests::Rng;
 
-use super::{CasWanted, Command, Known, Protocol, Replies, addition, key, value};
+use super::{CasWanted, Command, Known, Protocol, Replies, Request, addition, key, value};
 
 pub(crate) struct Text;
 
@@ -111,6 +111,20 @@ impl Protocol for Text {
         let first =
             before.len() > 251 || before.starts_with(b"incr") || before.starts_with(b"decr");
         Command { before, cas: None, after: Vec::new(), first }
+    }
+
+    fn express(&self, request: &Request) -> Vec<Command> {
+        let store = |verb, key, value: &[u8]| {
+            Command::line(format!("{verb} {key} 0 0 {}", value.len()), Some(value))
+        };
+        vec![match request {
+            Request::Set(key, value) => store("set", key, value),
+            Request::Append(key, value) => store("append", key, value),
+            Request::Increment(key) => Command::line(format!("incr {key} 1"), None),
+            Request::Delete(key) => Command::line(format!("delete {key}"), None),
+            Request::Get(keys) => Command::line(format!("get {}", keys.join(" ")), None),
+            Request::GetAndTouch(keys) => Command::line(format!("gats 0 {}", keys.join(" ")), None),
+        }]
     }
 
     fn encode(&self, batch: &[Command], known: &Known, side: usize) -> Vec<u8> {
