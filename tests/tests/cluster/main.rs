@@ -38,6 +38,7 @@ mod no_spurious_election;
 mod operator;
 mod operators_day;
 mod out_of_reach;
+mod outcomes;
 mod peer_tls;
 mod power_loss;
 mod readme;
