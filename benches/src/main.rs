@@ -33,6 +33,7 @@ mod java;
 mod memory;
 mod network;
 mod options;
+mod overload;
 mod pause;
 mod redis;
 mod summary;
@@ -108,6 +109,11 @@ fn run(options: &Options) -> anyhow::Result<bool> {
         for table in network::run(options)? {
             show(&table.title, &table)?;
         }
+    }
+    if options.has(Part::Overload) {
+        let overload = overload::run(options)?;
+        show("overload", &overload)?;
+        met &= overload.meets_goals();
     }
     if options.has(Part::Compare) {
         show("compare", &compare::run(options)?)?;

@@ -30,6 +30,8 @@ pub(crate) enum Part {
     Memory,
     /// Keys that move to a second cluster and back, beside clients of other keys
     Growth,
+    /// Three times the load that a link or the CPUs carry, through an agent
+    Overload,
     /// Sets and gets of memcached, Redis, etcd and raftcached in one table
     Compare,
 }
@@ -97,6 +99,10 @@ pub(crate) struct Options {
         default_value = "0.3,1,5"
     )]
     pub(crate) round_trips: Vec<f64>,
+
+    /// Measure only the cases of the part `overload` whose name contains TEXT; may be repeated
+    #[arg(long = "case", value_name = "TEXT")]
+    pub(crate) cases: Vec<String>,
 
     /// The memcached binary
     #[arg(long, value_name = "FILE", env = "MEMCACHED_BIN", default_value = "memcached")]
