@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::{
     Backend, Command, EngineStats, Full, Item, Lookup, OnEviction, Unavailable, UnixMillis, Usage,
@@ -57,21 +58,22 @@ impl Backend for AgentBackend {
 
     fn forget(&self) {
         self.fetched.set(Fetched::default());
+        self.mover.iter().for_each(ConnectionMigration::forget);
     }
 
-    fn propose(&self, command: &Command<'_>) -> Result<RoutedProposal, Full> {
+    fn propose(&self, command: &Command<'_>, spent: Duration) -> Result<RoutedProposal, Full> {
         match self.mover.as_ref().map(|mover| mover.is_settled(command)) {
-            None | Some(Ok(true)) => self.agent.propose(command),
+            None | Some(Ok(true)) => self.agent.propose(command, spent),
             Some(Ok(false)) => Err(Full),
             Some(Err(error)) => Ok(RoutedProposal::refused(error)),
         }
     }
 
-    async fn ready(&self) {
+    async fn ready(&self) -> Result<(), Unavailable> {
         if let Some(mover) = &self.mover {
-            mover.settle(&self.agent).await;
+            mover.settle(&self.agent).await?;
         }
-        self.agent.ready().await;
+        self.agent.ready().await
     }
 
     /// An agent accepts clients even while the cluster is unavailable: they get the reason as an

@@ -101,12 +101,16 @@ impl ConnectionMigration {
     }
 
     /// Moves the item of the waiting write, if a write waits.
-    pub(crate) async fn settle(&self, agent: &Agent) {
+    pub(crate) async fn settle(&self, agent: &Agent) -> Result<(), Unavailable> {
         let asked = std::mem::take(&mut *self.next.lock());
-        if let PendingWrite::Asked { key, deletes } = asked {
-            let result = self.old.settle(agent, &key, deletes).await;
-            *self.next.lock() = PendingWrite::Settled { key, result };
-        }
+        let PendingWrite::Asked { key, deletes } = asked else { return Ok(()) };
+        let result = self.old.settle(agent, &key, deletes).await;
+        *self.next.lock() = PendingWrite::Settled { key, result };
+        result
+    }
+
+    pub(crate) fn forget(&self) {
+        *self.next.lock() = PendingWrite::Nothing;
     }
 
     /// Completes a read: moves the items that the cluster lacks out of the old servers.
@@ -259,9 +263,9 @@ async fn look(agent: &Agent, key: &[u8], is_use: bool) -> Lookup {
 /// Proposes `command`, retrying while the queue is full, and waits for the outcome.
 async fn propose(agent: &Agent, command: &Command<'_>) -> Result<Outcome, Unavailable> {
     loop {
-        match agent.propose(command) {
+        match agent.propose(command, Duration::ZERO) {
             Ok(proposal) => return proposal.await,
-            Err(engine::Full) => agent.ready().await,
+            Err(engine::Full) => agent.ready().await?,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The interface between client connections and the replicated cache.
 
 use std::fmt::Display;
+use std::time::Duration;
 
 use crate::{
     Command, EngineStats, Full, Item, Lookup, OnEviction, Outcome, Unavailable, UnixMillis, Usage,
@@ -53,20 +54,25 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// Linearizable only with an `at` from [`Backend::read_now`] or [`Backend::read_barrier`].
     fn look(&self, key: &[u8], at: UnixMillis, is_use: bool) -> Option<Lookup>;
 
-    /// Drops the fetched items that no request has taken yet, because their client has to wait.
+    /// Drops what was prepared for requests that now have to wait or are refused, such as fetched
+    /// items.
     fn forget(&self) {}
 
     /// Hands a command to the replicated log. Calls of one task for the same key are applied in
-    /// call order.
+    /// call order. The request has `spent` this much of its budget already.
     ///
     /// # Errors
     ///
     /// [`Full`] when the command has to wait: await the oldest proposal of this handle, or
     /// [`Backend::ready`] if there is none, and try again.
-    fn propose(&self, command: &Command<'_>) -> Result<Self::Proposal, Full>;
+    fn propose(&self, command: &Command<'_>, spent: Duration) -> Result<Self::Proposal, Full>;
 
     /// Waits until [`Backend::propose`] has room again. Ready in bounded time, like a proposal.
-    fn ready(&self) -> impl Future<Output = ()> + Send;
+    ///
+    /// # Errors
+    ///
+    /// If the commands ahead have failed. The wait then counts against the request's budget.
+    fn ready(&self) -> impl Future<Output = Result<(), Unavailable>> + Send;
 
     /// False while the node must not take new clients (isolated, draining).
     fn accepting(&self) -> bool;

@@ -100,6 +100,14 @@ impl BatchBuilder {
         self.command_count as usize
     }
 
+    /// The bytes at the start of a body that [`BatchBuilder::finish`] writes.
+    pub const HEADER_LEN: usize = HEADER_LEN;
+
+    /// The body so far, with a blank header.
+    pub fn body(&self) -> &[u8] {
+        &self.body
+    }
+
     /// The length of the body so far in bytes, header included.
     pub fn body_len(&self) -> usize {
         self.body.len()

@@ -5,23 +5,23 @@ use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use engine::Backend;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
+use engine::{Backend, Unavailable};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::futures::Notified;
-use tokio::time::{Sleep, sleep, sleep_until, timeout};
+use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 
 use crate::budget::Buffers;
-use crate::buffer::{InputBuffer, READ_LEN};
-use crate::clock::{boot_ms, coarse_ms, coarse_wall_ms};
+use crate::buffer::InputBuffer;
 use crate::idle::Idle;
 use crate::output::NO_ROOM;
 use crate::registry::{SocketRecord, SocketState};
 use crate::session::{Need, Session, WaitResult};
 use crate::stall::Stall;
-use crate::standstill::ARRIVAL;
 use crate::state::{IoThreadState, ServerState};
+
+mod input;
 
 /// A socket, with TLS or without, or the two halves of an exchange of datagrams.
 pub(crate) trait ClientStream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -45,7 +45,9 @@ pub(crate) async fn serve<B: Backend>(
     // Poll once to register the waker, so that a drain or the end of a standstill wakes this task.
     poll_fn(|cx| Poll::Ready(roused.as_mut().poll(cx).is_ready())).await;
 
-    let mut connection = Connection::new(stream, backend, &shared, roused, context, entry);
+    let backend = Arc::new(backend);
+    let mut connection =
+        Connection::new(stream, Arc::clone(&backend), &shared, roused, context, entry);
     connection.wait(Need::Input).await?;
     if connection.input.filled().starts_with(TLS_HANDSHAKE) {
         // A TLS handshake on a port without TLS: the client could not read a reply.
@@ -70,17 +72,20 @@ pub(crate) async fn serve<B: Backend>(
             Need::Barrier => {
                 connection.wait(Need::Flush).await?;
                 let wanted = connection.session.wanted_next(connection.input.filled());
-                let passed = connection.session.backend.read_barrier(wanted).await;
-                connection.resume(WaitResult::Barrier(passed));
+                let covers = connection.input.len();
+                let passed = connection.wait_for_cluster(pin!(backend.read_barrier(wanted))).await;
+                connection.session.resume(WaitResult::Barrier(passed), covers);
             }
             Need::Room => {
                 connection.wait(Need::Flush).await?;
-                connection.session.backend.ready().await;
+                if let Err(error) = connection.wait_for_cluster(pin!(backend.ready())).await {
+                    connection.session.deadlines.charge(error);
+                }
             }
             Need::Certs => {
                 connection.wait(Need::Flush).await?;
-                let read = shared.refresh_certs().await;
-                connection.resume(WaitResult::Certs(read.map_err(|error| error.to_string())));
+                let read = shared.refresh_certs().await.map_err(|error| error.to_string());
+                connection.session.resume(WaitResult::Certs(read), connection.input.len());
             }
             Need::Watch => connection.watch().await?,
             Need::Yield => {
@@ -110,7 +115,7 @@ struct Connection<'a, 's, B: Backend> {
     /// Set when nothing could be read after a standstill, until it is certain that no old request
     /// is left.
     settling: Option<Pin<Box<Sleep>>>,
-    /// When the connection last executed requests, by [`coarse_wall_ms`].
+    /// When the connection last executed requests, by `coarse_wall_ms`.
     stepped_at_ms: u64,
     stream: &'a mut dyn ClientStream,
     session: Session<B>,
@@ -123,10 +128,10 @@ struct Connection<'a, 's, B: Backend> {
     /// Set while the connection holds much memory or waits for some.
     stall: Option<Stall>,
     /// Since when the request at the front of the input waits for memory.
-    short_since: Option<tokio::time::Instant>,
+    short_since: Option<Instant>,
     /// Bytes read and written.
     moved_len: u64,
-    /// When the connection last read, by [`coarse_ms`]; kept only with `idle`.
+    /// When the connection last read, by `coarse_ms`; kept only with `idle`.
     read_at_ms: u64,
     /// When the oldest unanswered request began.
     turn: Option<Instant>,
@@ -163,7 +168,7 @@ enum Closing {
 impl<'a, 's, B: Backend> Connection<'a, 's, B> {
     fn new(
         stream: &'a mut dyn ClientStream,
-        backend: B,
+        backend: Arc<B>,
         shared: &'s ServerState,
         roused: Pin<&'a mut Notified<'s>>,
         context: IoThreadState,
@@ -204,42 +209,15 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         if !matches!(need, Need::Memory(_)) {
             self.short_since = None;
         }
+        // A read may reveal its failure only after a pause for the client or for other connections.
+        if !matches!(need, Need::Flush | Need::Memory(_) | Need::Yield) {
+            self.session.deadlines.begin_wait(began);
+        }
         if self.input.len() != before_len {
             self.entry.asked();
             self.turn.get_or_insert(began);
         }
         need
-    }
-
-    /// Marks the requests that may have arrived before a standstill ended, so that writes among
-    /// them are refused.
-    fn mark_old_requests(&mut self) {
-        let (standstills, now_ms) = (&self.shared.standstills, coarse_wall_ms());
-        let before_ms = std::mem::replace(&mut self.stepped_at_ms, now_ms);
-        if standstills.may_be_between(before_ms, now_ms) {
-            standstills.look(boot_ms());
-        }
-        if self.context.standstills_past != standstills.count() {
-            self.session.old_len = self.input.len();
-        }
-    }
-
-    /// Notes that all requests from before a standstill have been read, so that later ones are new.
-    fn settle(&mut self, cx: &mut Context<'_>) {
-        let standstills = &self.shared.standstills;
-        let count = standstills.count();
-        if self.context.standstills_past == count {
-            return;
-        }
-        if self.settling.is_none() {
-            self.roused.set(standstills.roused.notified());
-            let _ = self.roused.as_mut().poll(cx);
-        }
-        let settling = self.settling.get_or_insert_with(|| Box::pin(sleep(ARRIVAL)));
-        if settling.as_mut().poll(cx).is_ready() {
-            self.settling = None;
-            self.context.standstills_past = count;
-        }
     }
 
     /// Counts how long the client has waited, now that it has all replies.
@@ -249,8 +227,24 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         waits.into_iter().for_each(|waits| waits.add(began.elapsed()));
     }
 
-    fn resume(&mut self, passed: WaitResult) {
-        self.session.resume(passed, &self.input);
+    /// Awaits the backend for the request at the front, within the rest of that request's budget.
+    async fn wait_for_cluster<T>(
+        &mut self,
+        mut result: Pin<&mut impl Future<Output = Result<T, Unavailable>>>,
+    ) -> Result<T, Unavailable> {
+        let (spent, budget) =
+            (self.session.deadlines.spent()?, self.shared.options.operation_budget);
+        // The backend keeps a whole budget by itself.
+        let mut limit = (!spent.is_zero()).then(|| Box::pin(sleep(budget - spent)));
+        poll_fn(|cx| {
+            if let Poll::Ready(result) = result.as_mut().poll(cx) {
+                return Poll::Ready(result);
+            }
+            self.read_ahead(cx);
+            ready!(limit.as_mut().map_or(Poll::Pending, |limit| limit.as_mut().poll(cx)));
+            Poll::Ready(Err(Unavailable::NoQuorum))
+        })
+        .await
     }
 
     /// Records what the connection waits for.
@@ -310,9 +304,12 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
     fn poll_stall(&mut self, cx: &mut Context<'_>, need: Need) -> Poll<io::Result<()>> {
         let held = self.held();
         let keeps_values = self.session.output.keep_values();
+        // A client that backpressure holds up has not stalled.
+        let is_held_up =
+            matches!(need, Need::AllAnswers | Need::AnAnswer) && self.session.output.len() == 0;
         let account = &mut self.session.output.account;
         account.settle(held);
-        if !account.is_waiting() && !account.is_large() && !keeps_values {
+        if is_held_up || !account.is_waiting() && !account.is_large() && !keeps_values {
             self.stall = None;
             return Poll::Pending;
         }
@@ -346,7 +343,7 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
 
     /// Waits until other clients have read their values, or were disconnected because they did not.
     async fn wait_for_memory(&mut self, len: usize) {
-        let since = *self.short_since.get_or_insert_with(tokio::time::Instant::now);
+        let since = *self.short_since.get_or_insert_with(Instant::now);
         self.session.output.account.set_waiting(true);
         while !self.session.output.account.has_room(len) {
             if MEMORY_WITHIN <= since.elapsed() {
@@ -365,12 +362,21 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
 
     /// Collects the outcomes of pending writes and does I/O; ready when `need` is met.
     ///
-    /// Replies are sent as soon as they are known, together in one write, whatever `need` is. Input
-    /// is read only on demand, so that the socket exerts backpressure on a client that sends too
-    /// fast.
+    /// Replies are sent as soon as they are known, together in one write, whatever `need` is. At
+    /// most one buffer is read ahead, so that the socket exerts backpressure on a client that sends
+    /// too fast.
     fn poll(&mut self, cx: &mut Context<'_>, need: Need) -> Poll<io::Result<()>> {
         self.poll_closing(cx);
         let answered = self.session.poll_answers(cx);
+        // The backlog is read before its errors are sent, because the client may react to them with
+        // a new request, which would pass for a part of the backlog.
+        if need == Need::Input
+            && self.session.deadlines.is_charged()
+            && !self.is_ending()
+            && self.poll_read(cx)?.is_ready()
+        {
+            return Poll::Ready(Ok(()));
+        }
         let flushed = self.poll_flush(cx)?.is_ready();
         if need == Need::Input && flushed && !self.session.owes_answers() {
             self.end_turn();
@@ -390,6 +396,9 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
             | Need::Watch
             | Need::Yield => flushed,
         };
+        if !met && matches!(need, Need::AllAnswers | Need::AnAnswer) {
+            self.read_ahead(cx);
+        }
         if met { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 
@@ -459,42 +468,6 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         }
         // TLS may hold back the last bytes. For a plain socket, this does nothing.
         Pin::new(&mut self.stream).poll_flush(cx)
-    }
-
-    /// Reads once. After a short read tokio knows that the socket is empty, so that waiting for the
-    /// next request costs no extra read.
-    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let needed = self.session.input_len_needed();
-        let next_len = self.input.next_len(needed);
-        if READ_LEN < next_len && self.input.held() < next_len {
-            let held = Buffers { input: next_len, ..self.held() };
-            let account = &mut self.session.output.account;
-            account.set_waiting(!account.allows(held));
-            if account.is_waiting() {
-                return Poll::Pending;
-            }
-            account.settle(held);
-        }
-        let mut buffer = ReadBuf::new(self.input.spare(needed));
-        let read = Pin::new(&mut self.stream).poll_read(cx, &mut buffer);
-        let len = buffer.filled().len();
-        match read {
-            Poll::Pending => {
-                self.input.release();
-                self.settle(cx);
-                return Poll::Pending;
-            }
-            Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
-            Poll::Ready(Ok(())) => {}
-        }
-        self.input.fill(len);
-        self.input_ended = len == 0;
-        self.context.counters.bytes_read.add(len as u64);
-        self.moved_len += len as u64;
-        if self.idle.is_some() && self.waits_for_value() {
-            self.read_at_ms = coarse_ms();
-        }
-        Poll::Ready(Ok(()))
     }
 }
 

@@ -23,7 +23,8 @@
 //!    applied, including writes with `noreply`.
 //! 3. *No false miss.* A read is looked up only under a lease or behind a read barrier that began
 //!    after the request had arrived; else it is answered with an error.
-//! 4. *Whole replies.* An error never follows the beginning of an answer.
+//! 4. *Whole replies.* An error never stands inside a value. It follows values only in a reply that
+//!    is too long to hold back, where it takes the place of `END`.
 //! 5. *Bounds.* A connection holds one request of at most [`protocol::Limits::item_len_max`] bytes,
 //!    256 KiB of replies plus one reply, and 1024 writes in flight. A partial request takes at most
 //!    four times the bytes received, and an idle connection has no buffer. Memory beyond 32 KiB per
@@ -34,7 +35,8 @@
 //!    to 64 KiB more in each direction, which is not counted; a handshake has 10 s. A UDP listener
 //!    has at most 256 requests in flight, each with one datagram of 64 KiB; their replies are
 //!    counted.
-//! 6. *Nothing old.* A write that may have waited while the process stood still is refused.
+//! 6. *Nothing old.* A write that may have waited while the process stood still is refused, and so
+//!    is a request that has spent its budget behind requests that failed (`deadline`).
 //!
 //! Not here: raft (behind [`engine::Backend`]), the bytes of the protocols, timeouts of operations
 //! (a backend's futures time out by themselves).
@@ -50,6 +52,7 @@ mod buffer;
 mod clock;
 mod connection;
 mod counters;
+mod deadline;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 mod idle;

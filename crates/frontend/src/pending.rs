@@ -10,7 +10,7 @@ use protocol::{ProtocolError, ReplyTo};
 
 use crate::budget::ValueCharge;
 use crate::counters::Counters;
-use crate::output::{COPY_LEN_MAX, NO_ROOM, Output};
+use crate::output::{COPY_LEN_MAX, NO_ROOM, OUTPUT_LEN_MAX, Output};
 use crate::state::ServerState;
 use crate::watch::WatchedStore;
 
@@ -24,6 +24,10 @@ pub(crate) struct Pending<P> {
     touched: Vec<(Item, Option<ValueCharge>)>,
     /// Why the `gat` under way cannot be answered with items.
     touch_error: Option<&'static str>,
+    /// Bytes that `touched` holds outside of the buffer budget.
+    touched_len: usize,
+    /// The last error of the cluster, until the session takes it.
+    failure: Option<Unavailable>,
 }
 
 /// Decides how an outcome is answered.
@@ -37,7 +41,8 @@ pub(crate) enum PendingReply {
     Meta(meta::PendingMetaReply),
     /// The new value was refused and the old item is deleted now: send the reason of the refusal.
     Refuse { reply_to: ReplyTo, error: ProtocolError },
-    /// One key of a `gat`. The reply begins with the last key, after which no error can follow.
+    /// One key of a `gat`. The reply is held back up to the last key or `OUTPUT_LEN_MAX`, so that
+    /// an error can replace it.
     Touch {
         reply_to: ReplyTo,
         /// The key in the binary protocol, where a miss may name it; otherwise empty.
@@ -114,7 +119,13 @@ impl Kind {
 
 impl<P> Default for Pending<P> {
     fn default() -> Self {
-        Self { queue: VecDeque::new(), touched: Vec::new(), touch_error: None }
+        Self {
+            queue: VecDeque::new(),
+            touched: Vec::new(),
+            touch_error: None,
+            touched_len: 0,
+            failure: None,
+        }
     }
 }
 
@@ -129,6 +140,15 @@ where
     /// True while no further write may be proposed.
     pub(crate) fn is_full(&self) -> bool {
         PENDING_COUNT_MAX <= self.queue.len()
+    }
+
+    pub(crate) fn take_failure(&mut self) -> Option<Unavailable> {
+        self.failure.take()
+    }
+
+    /// The error with which the `gat` in progress will be answered.
+    pub(crate) fn touch_error(&self) -> Option<&'static str> {
+        self.touch_error
     }
 
     pub(crate) fn push(&mut self, proposal: P, answer: PendingReply) {
@@ -150,6 +170,7 @@ where
         while let Some((proposal, _)) = self.queue.front_mut() {
             let Poll::Ready(result) = Pin::new(proposal).poll(cx) else { break };
             let Some((_, answer)) = self.queue.pop_front() else { break };
+            self.failure = result.as_ref().err().copied().or(self.failure);
             self.answer(answer, result, output, counters);
             answered = true;
         }
@@ -167,8 +188,7 @@ where
         output: &mut Output,
         counters: &Counters,
     ) {
-        self.touched.clear();
-        self.touch_error = None;
+        (self.touched, self.touched_len, self.touch_error) = (Vec::new(), 0, None);
         unavailable(error, reply_to, output, counters);
     }
 
@@ -220,6 +240,8 @@ where
                 self.touched(result, reply_to, &key, output, counters);
                 if last {
                     self.end_touch(reply_to, output, counters);
+                } else if OUTPUT_LEN_MAX < self.touched_len && self.touch_error.is_none() {
+                    self.send_touched(reply_to, output);
                 }
             }
         }
@@ -242,6 +264,8 @@ where
                 if output.may_keep(item.value().len()) {
                     let is_large = COPY_LEN_MAX <= item.value().len();
                     let keep = is_large.then(|| output.account.keep(&item));
+                    let value_len = if is_large { 0 } else { item.value().len() };
+                    self.touched_len += TOUCHED_OVERHEAD + item.key().len() + value_len;
                     self.touched.push((item, keep));
                 } else {
                     self.touch_error = Some(NO_ROOM);
@@ -257,17 +281,19 @@ where
     }
 
     fn end_touch(&mut self, reply_to: ReplyTo, output: &mut Output, counters: &Counters) {
-        let items = std::mem::take(&mut self.touched);
-        if let Some(error) = self.touch_error.take() {
-            counters.unavailable.add(1);
-            reply_to.server_error(error, output.bytes());
-            return;
+        if let Some(error) = self.touch_error {
+            return self.abandon_touch(reply_to, error, output, counters);
         }
-        for (item, _keep) in items {
+        self.send_touched(reply_to, output);
+        reply_to.end(output.bytes());
+    }
+
+    fn send_touched(&mut self, reply_to: ReplyTo, output: &mut Output) {
+        self.touched_len = 0;
+        for (item, _keep) in std::mem::take(&mut self.touched) {
             let hit = item.clone();
             output.hit(reply_to, hit.key(), item);
         }
-        reply_to.end(output.bytes());
     }
 }
 
@@ -328,5 +354,7 @@ pub(crate) fn count(kind: Kind, outcome: &Outcome, counters: &Counters) {
 
 /// Writes of one connection that may be under way at the same time.
 pub(crate) const PENDING_COUNT_MAX: usize = 1024;
+/// About the bytes that a held item takes beside its key and value.
+const TOUCHED_OVERHEAD: usize = 128;
 /// An empty queue with a larger capacity frees its memory.
 const KEEP_COUNT_MAX: usize = 16;

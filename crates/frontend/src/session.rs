@@ -2,15 +2,17 @@
 
 use std::sync::Arc;
 use std::task::Context;
+use std::time::Duration;
 
 use engine::{
-    Arithmetic, Backend, Command, Delete, Full, Item, KEY_LEN_MAX, Lookup, Missing, Outcome,
-    Unavailable, UnixMillis, Usage,
+    Arithmetic, Backend, Command, Delete, Expiry, Full, Item, KEY_LEN_MAX, Lookup, Missing,
+    Outcome, Unavailable, UnixMillis, Usage,
 };
 use protocol::{Admin, Keys, Limits, Parser, ProtocolError, Refusal, ReplyTo, Request, decode_key};
 
 use crate::buffer::InputBuffer;
 use crate::clock::wall_clock;
+use crate::deadline::Deadlines;
 use crate::lower;
 use crate::options::{Auth, FrontendConfig};
 use crate::output::Output;
@@ -37,7 +39,9 @@ mod watching;
 /// writes, `noreply` ones too, and replies never change places.
 #[derive(Debug)]
 pub(crate) struct Session<B: Backend> {
-    pub(crate) backend: B,
+    /// Shared with the connection, which reads ahead while it waits for the backend.
+    backend: Arc<B>,
+    pub(crate) deadlines: Deadlines,
     context: IoThreadState,
     parser: Parser,
     limits: Limits,
@@ -134,19 +138,23 @@ enum PartialRequest {
     },
     /// A dump is in progress.
     Dump(dump::Dump),
-    /// Keys of the current `gat` that have been proposed.
+    /// The keys in the last `rest_len` bytes of a text `gat` are to be proposed yet.
     GetAndTouch {
-        proposed_count: usize,
+        rest_len: usize,
+        line_len: usize,
+        reply_to: ReplyTo,
+        expiry: Expiry,
     },
 }
 
 impl<B: Backend> Session<B> {
-    pub(crate) fn new(backend: B, context: IoThreadState, fd: i32) -> Self {
+    pub(crate) fn new(backend: Arc<B>, context: IoThreadState, fd: i32) -> Self {
         let options = &context.shared.options;
         let limits = Limits { item_len_max: options.item_len_max as u64, compat: options.compat };
         let output = Output::new(options.cas_disabled, context.open_account());
         Self {
             backend,
+            deadlines: Deadlines::new(options.operation_budget),
             parser: parser(options),
             context,
             limits,
@@ -181,12 +189,16 @@ impl<B: Backend> Session<B> {
     /// Answers writes whose outcomes have arrived; returns whether there were any. If not, the
     /// task is woken when there is one.
     pub(crate) fn poll_answers(&mut self, cx: &mut Context<'_>) -> bool {
-        self.pending.poll(cx, &mut self.output, &self.context.counters)
+        let answered = self.pending.poll(cx, &mut self.output, &self.context.counters);
+        if let Some(error) = self.pending.take_failure() {
+            self.deadlines.charge(error);
+        }
+        answered
     }
 
-    /// Records the result of a wait. All of `input` must have arrived before the wait began.
-    pub(crate) fn resume(&mut self, passed: WaitResult, input: &InputBuffer) {
-        (self.passed, self.covers) = (Some(passed), input.len());
+    /// Records the result of a wait, before which `covers` bytes of the input had arrived.
+    pub(crate) fn resume(&mut self, passed: WaitResult, covers: usize) {
+        (self.passed, self.covers) = (Some(passed), covers);
     }
 
     /// Whether the connection closes because of an invalid request.
@@ -221,6 +233,7 @@ impl<B: Backend> Session<B> {
                 self.output.bytes().append(&mut watcher.take());
                 return Need::Watch;
             }
+            self.deadlines.advance(input.len());
             match self.front(input.filled()) {
                 Ok(consumed) => {
                     let here = input.consume(consumed);
@@ -264,6 +277,10 @@ impl<B: Backend> Session<B> {
             let read = self.get(keys, line_len, reply_to, at);
             return self.end_read(read, reply_to).map(|()| line_len);
         }
+        if let PartialRequest::GetAndTouch { rest_len, line_len, reply_to, expiry } = self.partial {
+            let keys = Keys::resume(input.get(..line_len).unwrap_or_default(), rest_len);
+            return self.get_and_touch(expiry, keys, line_len, reply_to).map(|()| line_len);
+        }
         if let PartialRequest::Dump(dump) = self.partial {
             return self.resume_dump(dump);
         }
@@ -298,7 +315,11 @@ impl<B: Backend> Session<B> {
                 let read = self.read_at(len).and_then(|at| self.get(keys, len, reply_to, at));
                 self.end_read(read, reply_to)
             }
-            Request::GetAndTouch { expiry, keys } => self.get_and_touch(expiry, keys, reply_to),
+            Request::GetAndTouch { expiry, keys } => {
+                // `Pending` collects the items of one `gat` at a time.
+                self.in_order()?;
+                self.get_and_touch(expiry, keys, len, reply_to)
+            }
             Request::MetaDebug { key, .. } => {
                 let read = self.meta_debug(key, reply_to, len);
                 self.end_read(read, reply_to)
@@ -404,10 +425,11 @@ impl<B: Backend> Session<B> {
         reply_to: ReplyTo,
         answer: impl FnOnce() -> PendingReply,
     ) -> Result<(), Need> {
-        if self.old_len != 0 {
-            return self.refuse_old(reply_to);
-        }
-        match self.backend.propose(command) {
+        let spent = match self.check_age() {
+            Ok(spent) => spent,
+            Err(error) => return self.refuse_old(error, reply_to),
+        };
+        match self.backend.propose(command, spent) {
             Ok(proposal) => {
                 // This replica may learn a write's outcome before it applies the write, so a
                 // barrier from before the write does not cover a later read.
@@ -420,13 +442,21 @@ impl<B: Backend> Session<B> {
         }
     }
 
-    /// Refuses a request that waited through a standstill, because its client may have timed out
-    /// and written a newer value elsewhere.
-    fn refuse_old(&mut self, reply_to: ReplyTo) -> Result<(), Need> {
+    /// The part of its budget that the write at the front has spent, or the error for a write that
+    /// is too old: its client may have timed out and written a newer value elsewhere.
+    fn check_age(&self) -> Result<Duration, &'static str> {
+        if self.old_len != 0 {
+            return Err(STOOD_STILL);
+        }
+        self.deadlines.spent().map_err(Unavailable::text)
+    }
+
+    fn refuse_old(&mut self, error: &str, reply_to: ReplyTo) -> Result<(), Need> {
         self.in_order()?;
+        self.backend.forget();
         (self.partial, self.passed) = (PartialRequest::None, None);
         let counters = &self.context.counters;
-        self.pending.abandon_touch(reply_to, STOOD_STILL, &mut self.output, counters);
+        self.pending.abandon_touch(reply_to, error, &mut self.output, counters);
         Ok(())
     }
 
@@ -440,7 +470,9 @@ impl<B: Backend> Session<B> {
             Some(WaitResult::Barrier(result)) if len <= self.covers => {
                 result.map_err(Halt::Unavailable)
             }
-            _ => Err(Halt::Need(Need::Barrier)),
+            _ => {
+                Err(self.deadlines.spent().map_or_else(Halt::Unavailable, |_| Need::Barrier.into()))
+            }
         }
     }
 
@@ -474,6 +506,7 @@ impl<B: Backend> Session<B> {
     }
 
     fn unavailable(&mut self, error: Unavailable, reply_to: ReplyTo) -> Result<(), Need> {
+        self.deadlines.charge(error);
         unavailable(error.text(), reply_to, &mut self.output, &self.context.counters);
         Ok(())
     }

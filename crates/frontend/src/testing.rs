@@ -11,6 +11,7 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use engine::{
     Applied, Backend, BatchBuilder, Command, EngineStats, Full, Item, LogIndex, Lookup, OnEviction,
@@ -34,6 +35,7 @@ struct Node {
     lease: AtomicBool,
     accepting: AtomicBool,
     barriers_held: AtomicBool,
+    barriers_time_out: AtomicBool,
     barrier_count: AtomicU64,
     changed: Notify,
 }
@@ -72,6 +74,7 @@ impl OneNode {
             lease: AtomicBool::new(true),
             accepting: AtomicBool::new(true),
             barriers_held: AtomicBool::new(false),
+            barriers_time_out: AtomicBool::new(false),
             barrier_count: AtomicU64::new(0),
             changed: Notify::new(),
         }))
@@ -96,6 +99,11 @@ impl OneNode {
     pub fn hold_barriers(&self, hold: bool) {
         self.0.barriers_held.store(hold, Ordering::Release);
         self.0.changed.notify_waiters();
+    }
+
+    /// Makes each later read barrier fail after the default operation budget.
+    pub fn time_out_barriers(&self) {
+        self.0.barriers_time_out.store(true, Ordering::Release);
     }
 
     /// Keeps proposals from being applied from now on.
@@ -211,6 +219,10 @@ impl Backend for OneNode {
 
     async fn read_barrier(&self, _wanted: Vec<Wanted>) -> Result<UnixMillis, Unavailable> {
         self.0.barrier_count.fetch_add(1, Ordering::AcqRel);
+        if self.0.barriers_time_out.load(Ordering::Acquire) {
+            tokio::time::sleep(FrontendConfig::default().operation_budget).await;
+            return Err(Unavailable::NoQuorum);
+        }
         loop {
             let changed = self.0.changed.notified();
             if let Some(error) = self.log().unavailable {
@@ -227,7 +239,7 @@ impl Backend for OneNode {
         Some(self.0.reader.look(key, at, is_use))
     }
 
-    fn propose(&self, command: &Command<'_>) -> Result<OneNodeProposal, Full> {
+    fn propose(&self, command: &Command<'_>, _spent: Duration) -> Result<OneNodeProposal, Full> {
         let (sender, receiver) = oneshot::channel();
         let mut log = self.log();
         if log.unavailable.is_none() && log.capacity <= log.held.len() {
@@ -250,13 +262,13 @@ impl Backend for OneNode {
         Ok(OneNodeProposal(receiver))
     }
 
-    async fn ready(&self) {
+    async fn ready(&self) -> Result<(), Unavailable> {
         loop {
             let changed = self.0.changed.notified();
             {
                 let log = self.log();
                 if log.unavailable.is_some() || log.held.len() < log.capacity {
-                    return;
+                    return Ok(());
                 }
             }
             changed.await;
@@ -319,6 +331,6 @@ pub(crate) fn text_get() -> protocol::ReplyTo {
 pub(crate) fn item(key: &[u8], value: &[u8]) -> Item {
     let node = OneNode::default();
     let command = Command::Store(engine::Store { key, value, ..engine::Store::default() });
-    drop(node.propose(&command).unwrap());
+    drop(node.propose(&command, Duration::ZERO).unwrap());
     node.0.reader.get(key, node.now()).unwrap()
 }

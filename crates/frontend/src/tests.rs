@@ -4,6 +4,7 @@ mod admin;
 mod bounds;
 mod budget;
 mod dates;
+mod deadline;
 mod idle;
 mod meta;
 mod order;

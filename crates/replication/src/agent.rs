@@ -12,6 +12,7 @@ mod sharing;
 use std::future::pending;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::{Command, EngineStats, Full, Unavailable, Wanted};
 use futures_util::FutureExt;
@@ -117,13 +118,17 @@ impl Agent {
     /// # Errors
     ///
     /// [`Full`], if the command has to wait.
-    pub fn propose(&self, command: &Command<'_>) -> Result<RoutedProposal, Full> {
-        self.writes.propose(command)
+    pub fn propose(&self, command: &Command<'_>, spent: Duration) -> Result<RoutedProposal, Full> {
+        self.writes.propose(command, spent)
     }
 
     /// Waits until [`Agent::propose`] may succeed again.
-    pub async fn ready(&self) {
-        self.writes.router().ready().await;
+    ///
+    /// # Errors
+    ///
+    /// If the commands ahead have failed.
+    pub async fn ready(&self) -> Result<(), Unavailable> {
+        self.writes.ready().await
     }
 
     /// The sums of the figures that the clusters reported last.

@@ -2,6 +2,8 @@
 
 pub(crate) mod alarm;
 pub(crate) mod fatal;
+pub(crate) mod flow;
+pub(crate) mod lanes;
 pub(crate) mod low_priority;
 pub(crate) mod pace;
 pub(crate) mod random;

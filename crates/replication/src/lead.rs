@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use crate::env::flow::Progress;
 use crate::raft::replica::Replica;
 use crate::time::stamps::Stamps;
 
@@ -12,10 +13,12 @@ pub(crate) mod forwarded;
 pub(crate) mod given_up;
 pub(crate) mod propose;
 pub(crate) mod prove;
+pub(crate) mod upload;
 pub(crate) mod window;
 
 use backpressure::Backpressure;
 use given_up::GivenUp;
+use upload::LogRoom;
 use window::ProposalWindow;
 
 /// The leader's role on this node; cheap to clone. Requests are refused while another node leads.
@@ -26,12 +29,16 @@ pub(crate) struct Lead {
     given_up: Arc<GivenUp>,
     window: Arc<ProposalWindow>,
     stamps: Arc<Stamps>,
+    log_room: LogRoom,
+    /// Noted when a large batch has been applied.
+    progress: Arc<Progress>,
 }
 
 impl Lead {
     pub(crate) fn new(replica: Arc<Replica>) -> Self {
-        let stamps = Arc::new(Stamps::new(Arc::clone(&replica.clock)));
-        let (backpressure, given_up, window) = Default::default();
-        Self { replica, backpressure, given_up, window, stamps }
+        let replication = Arc::clone(&replica.signals.streams.progress);
+        let stamps = Arc::new(Stamps::new(Arc::clone(&replica.clock), replication));
+        let (backpressure, given_up, window, log_room, progress) = Default::default();
+        Self { replica, backpressure, given_up, window, stamps, log_room, progress }
     }
 }

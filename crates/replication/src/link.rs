@@ -8,6 +8,7 @@
 
 pub(crate) mod fetcher;
 pub(crate) mod lookout;
+mod replicas;
 pub(crate) mod survey;
 
 use std::io;

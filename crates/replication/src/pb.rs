@@ -521,7 +521,7 @@ pub struct ForwardRequest {
     /// leader refuses it; 0: no limit.
     #[prost(uint64, tag = "3")]
     pub until: u64,
-    #[prost(oneof = "forward_request::What", tags = "1, 2")]
+    #[prost(oneof = "forward_request::What", tags = "1, 2, 4, 5")]
     pub what: ::core::option::Option<forward_request::What>,
 }
 /// Nested message and enum types in `ForwardRequest`.
@@ -534,11 +534,26 @@ pub mod forward_request {
         /// A read barrier with this number.
         #[prost(uint64, tag = "2")]
         Barrier(u64),
+        /// The next bytes of a large batch that has no number yet. Other requests may pass between the
+        /// parts. Since version 4.
+        #[prost(message, tag = "4")]
+        Part(super::UploadPart),
+        /// The header that turns the uploaded parts into a batch, in place of their first bytes.
+        #[prost(bytes, tag = "5")]
+        UploadHeader(::prost::bytes::Bytes),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UploadPart {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub bytes: ::prost::bytes::Bytes,
+    /// The number of bytes in the parts that follow.
+    #[prost(uint64, tag = "2")]
+    pub left: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ForwardReply {
-    #[prost(oneof = "forward_reply::What", tags = "1, 2")]
+    #[prost(oneof = "forward_reply::What", tags = "1, 2, 3, 4")]
     pub what: ::core::option::Option<forward_reply::What>,
 }
 /// Nested message and enum types in `ForwardReply`.
@@ -549,6 +564,12 @@ pub mod forward_reply {
         Batch(super::BatchReply),
         #[prost(message, tag = "2")]
         Barrier(super::BarrierReply),
+        /// A part has arrived. The last part is confirmed when the log has room for the batch.
+        #[prost(bool, tag = "3")]
+        PartReceived(bool),
+        /// The sender's requests wait behind bytes that are moving. Since version 4.
+        #[prost(bool, tag = "4")]
+        Progress(bool),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -748,8 +769,18 @@ pub struct ReadRequest {
     /// eviction.
     #[prost(uint32, repeated, tag = "2")]
     pub looks: ::prost::alloc::vec::Vec<u32>,
+    /// The number of keys of each client, in the order of `keys`. If empty, all keys are of one client,
+    /// and `share` has no effect. Since version 4.
+    #[prost(uint32, repeated, tag = "3")]
+    pub key_counts: ::prost::alloc::vec::Vec<u32>,
+    /// The bytes of items that one client may get. Its other keys are skipped.
+    #[prost(uint64, tag = "4")]
+    pub share: u64,
+    /// The reply ends with the item that makes it longer than this; 0: the replica's own limit.
+    #[prost(uint64, tag = "5")]
+    pub reply_len: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadReply {
     /// Whether the replica could prove that it has all writes acknowledged before the request.
     #[prost(bool, tag = "1")]
@@ -761,6 +792,18 @@ pub struct ReadReply {
     /// `engine`, module `lookup`.
     #[prost(bytes = "bytes", tag = "3")]
     pub findings: ::prost::bytes::Bytes,
+    /// An element for each of the first clients in `key_counts`; empty if no key was skipped.
+    #[prost(message, repeated, tag = "4")]
+    pub served: ::prost::alloc::vec::Vec<Served>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Served {
+    /// The number of this client's keys in `findings`.
+    #[prost(uint32, tag = "1")]
+    pub count: u32,
+    /// The size of the client's first skipped item; 0 if there is none.
+    #[prost(uint64, tag = "2")]
+    pub next_len: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MoveLeaderRequest {

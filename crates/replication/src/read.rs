@@ -1,3 +1,4 @@
 //! Linearizable reads of this node's copy, behind a barrier: for nodes without the leader's lease.
 
 pub(crate) mod barrier;
+pub(crate) mod findings;

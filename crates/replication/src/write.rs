@@ -5,6 +5,9 @@
 //! ```
 
 pub(crate) mod batcher;
+pub(crate) mod proposal;
 pub(crate) mod proposer;
+pub(crate) mod queue;
 mod refusals;
+mod upload;
 pub(crate) mod writer;

@@ -59,6 +59,58 @@ fn large_reads_are_served_and_cross_the_link_once() -> Result<()> {
     bed.finish()
 }
 
+/// Method: one value needs longer than the operation budget to cross a link of 10 Mbit/s: first
+/// the agent's link in both directions, then the links between the nodes.
+#[test]
+fn a_transfer_that_makes_progress_outlasts_the_budget() -> Result<()> {
+    let _alone = alone();
+    let Some(bed) = Bed::start_if_possible(&for_large_items())? else { return Ok(()) };
+    let (value, host) = (Rng::new(1).bytes(3_500_000), bed.host_of(0));
+    let mut client = bed.client(0)?;
+    bed.hosts.set_link(host, Link::with_mbit(10))?;
+    client.set("large", 0, 0, &value).context("slow upload")?;
+    let found = client.get("large").context("slow download")?;
+    ensure!(found.is_some_and(|item| item.value == value), "the value is missing or differs");
+    bed.hosts.set_link(host, Link::LAN)?;
+    let leader = bed.nodes.leader(0)?;
+    for follower in (0..3).filter(|node| *node != leader) {
+        bed.hosts.set_link(follower, Link::with_mbit(10))?;
+    }
+    client.set("large", 0, 0, &value).context("slow replication")?;
+    bed.finish()
+}
+
+/// Method: one connection pipelines large and small appends to one item through a slow link, and
+/// the leader is killed in the middle.
+#[test]
+fn uploads_run_once_and_in_order_through_a_failover() -> Result<()> {
+    let _alone = alone();
+    let Some(bed) = Bed::start_if_possible(&for_large_items())? else { return Ok(()) };
+    let (mut client, mut rng, host) = (bed.client(0)?, Rng::new(2), bed.host_of(0));
+    client.set("log", 0, 0, b"")?;
+    bed.hosts.set_link(host, Link::with_mbit(50))?;
+    let pieces: Vec<_> = [900_000, 300_000, 10, 50_000, 20]
+        .repeat(4)
+        .into_iter()
+        .map(|len| rng.bytes(len))
+        .collect();
+    let append = |piece: &Vec<u8>| {
+        [format!("append log 0 0 {}\r\n", piece.len()).as_bytes(), piece, b"\r\n"].concat()
+    };
+    let (requests, leader) =
+        (pieces.iter().flat_map(append).collect::<Vec<_>>(), bed.nodes.leader(0)?);
+    thread::scope(|scope| {
+        let sender = scope.spawn(|| client.send(&requests).and_then(|()| client.all_stored(20)));
+        while bed.hosts.traffic(host)?.sent < 1_800_000 && !sender.is_finished() {
+            pause();
+        }
+        bed.nodes.kill(leader)?;
+        sender.join().unwrap().context("appends")
+    })?;
+    ensure!(client.get("log")?.is_some_and(|item| item.value == pieces.concat()), "wrong order");
+    bed.finish()
+}
+
 /// Method: a partitioned agent gets ten get/set pairs and then a `set` of a session, in one write.
 /// Once the first requests have failed, the budget of all is spent, because they arrived together.
 /// The user then logs out through another agent, and the partition heals.

@@ -28,7 +28,9 @@ impl<B: Backend> Session<B> {
                 }
                 self.closing = true;
             }
-            Admin::Shutdown { .. } if self.old_len != 0 => return self.refuse_old(reply_to),
+            Admin::Shutdown { .. } if self.old_len != 0 => {
+                return self.refuse_old(super::STOOD_STILL, reply_to);
+            }
             Admin::Shutdown { graceful } => self.shutdown(graceful, reply_to),
             Admin::Stats { topic: StatsTopic::CacheDump { .. } } if shared.options.dump_refused => {
                 reply_to.error(ProtocolError::CacheDumpNotAllowed, self.output.bytes());
@@ -44,7 +46,7 @@ impl<B: Backend> Session<B> {
                 return Err(Need::Memory(DUMP_ROOM_LEN));
             }
             Admin::Stats { topic } => {
-                stats::encode(topic, &self.backend, shared, reply_to, self.output.bytes());
+                stats::encode(topic, &*self.backend, shared, reply_to, self.output.bytes());
             }
             Admin::Version => {
                 reply_to.version(shared.options.compat.version(), self.output.bytes());

@@ -10,38 +10,32 @@ use crate::pending::PendingReply;
 use crate::stats::prefixes::PrefixEvent;
 
 impl<B: Backend> Session<B> {
+    /// Proposes the keys of a `gat` whose line has `line_len` bytes, as far as there is room.
     pub(super) fn get_and_touch(
         &mut self,
         expiry: Expiry,
-        keys: Keys<'_>,
+        mut keys: Keys<'_>,
+        line_len: usize,
         reply_to: ReplyTo,
     ) -> Result<(), Need> {
-        if self.old_len != 0 {
-            return self.refuse_old(reply_to);
+        if let Some(error) = self.pending.touch_error().or(self.check_age().err()) {
+            return self.refuse_old(error, reply_to);
         }
-        let done = match self.partial {
-            PartialRequest::GetAndTouch { proposed_count } => proposed_count,
-            PartialRequest::None | PartialRequest::Dump(_) | PartialRequest::Get { .. } => 0,
-        };
-        if done == 0 {
-            // Wait for earlier writes, because `Pending` collects the items of one `gat` at a time.
-            self.in_order()?;
-        }
-        let mut keys = keys.skip(done).peekable();
-        if keys.peek().is_none() {
+        let mut next = keys.next();
+        if next.is_none() {
             reply_to.end(self.output.bytes());
         }
-        let mut proposed_count = done;
-        while let Some(key) = keys.next() {
-            let name = if let ReplyTo::Binary(_) = reply_to { key } else { &[] };
-            let last = keys.peek().is_none();
-            let command = Command::GetAndTouch { key, expiry };
-            let answer = || PendingReply::Touch { reply_to, key: name.into(), last };
-            if let Err(need) = self.propose(&command, reply_to, answer) {
-                self.partial = PartialRequest::GetAndTouch { proposed_count };
-                return Err(need);
+        while let Some(key) = next {
+            if self.pending.is_full() {
+                return Err(Need::AnAnswer);
             }
-            proposed_count += 1;
+            let rest_len = keys.rest_len();
+            next = keys.next();
+            let name = if let ReplyTo::Binary(_) = reply_to { key } else { &[] };
+            let answer =
+                || PendingReply::Touch { reply_to, key: name.into(), last: next.is_none() };
+            self.propose(&Command::GetAndTouch { key, expiry }, reply_to, answer)?;
+            self.partial = PartialRequest::GetAndTouch { rest_len, line_len, reply_to, expiry };
         }
         self.partial = PartialRequest::None;
         Ok(())

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::Fixture;
+use super::{Fixture, expect};
 use crate::output::OUTPUT_LEN_MAX;
+use crate::pending::PENDING_COUNT_MAX;
 
 const VALUE_LEN: usize = 10_000;
 
@@ -57,6 +58,26 @@ async fn a_get_of_very_many_keys_is_answered_whole() {
     }
 }
 
+/// Method: a `gat` of many keys, first with the log held, then with a client that does not read.
+#[tokio::test(start_paused = true)]
+async fn a_gat_of_very_many_keys_is_bounded_and_answered_whole() {
+    const KEY_COUNT: usize = 4 * PENDING_COUNT_MAX;
+    let fixture = fixture_with_value(true).await;
+    fixture.node.hold();
+    let mut client = fixture.connect(65_536);
+    client.write_all(format!("gat 9{}\r\n", " k".repeat(KEY_COUNT)).as_bytes()).await.unwrap();
+    fixture.settle().await;
+    assert_eq!(fixture.node.held_count(), PENDING_COUNT_MAX);
+    fixture.node.release_all();
+    fixture.settle().await;
+    assert!(looked_up_len(&fixture) <= 2 * PENDING_COUNT_MAX * VALUE_LEN);
+    let item = format!("VALUE k 0 {VALUE_LEN}\r\n{}\r\n", "v".repeat(VALUE_LEN));
+    for _ in 0..KEY_COUNT {
+        expect(&mut client, &item).await;
+    }
+    expect(&mut client, "END\r\n").await;
+}
+
 /// Method: hold the log and send writes without end.
 #[tokio::test]
 async fn writes_under_way_are_bounded() {
@@ -70,10 +91,10 @@ async fn writes_under_way_are_bounded() {
     });
     let never: Result<(), _> = asked.await;
     assert!(never.is_err());
-    assert_eq!(fixture.node.held_count(), crate::pending::PENDING_COUNT_MAX);
+    assert_eq!(fixture.node.held_count(), PENDING_COUNT_MAX);
     // The connection resumes with the requests that wait in the pipe.
     fixture.node.release_all();
-    let more = crate::pending::PENDING_COUNT_MAX as u64 + 20;
+    let more = PENDING_COUNT_MAX as u64 + 20;
     fixture.until("more is taken", |fixture| more < fixture.node.proposed_count()).await;
 }
 

@@ -70,7 +70,7 @@ async fn click(State(agent): State<Agent>, headers: HeaderMap) -> Response {
         touch: Some(expiry),
         ..Arithmetic::default()
     });
-    let Ok(proposal) = agent.propose(&count) else {
+    let Ok(proposal) = agent.propose(&count, std::time::Duration::ZERO) else {
         return StatusCode::SERVICE_UNAVAILABLE.into_response();
     };
     let Ok(Outcome::Number { value, .. }) = proposal.await else {

@@ -7,6 +7,7 @@ use engine::Use;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
+use crate::write::queue::Source;
 use crate::write::writer::Writer;
 
 /// Runs until the task is dropped.
@@ -21,7 +22,8 @@ pub(crate) async fn report_uses(writer: Arc<Writer>) {
         let commands = uses.iter().map(Use::command);
         let commands = commands.filter(|command| writer.reader.takes(command));
         // When the queue is full, uses are dropped, because clients' commands need the room.
-        let last = commands.map_while(|command| writer.propose(&command, None).ok()).last();
+        let last =
+            commands.map_while(|command| writer.propose(&command, Source::default()).ok()).last();
         if let Some(last) = last {
             // One batch of uses is under way at a time, also while the leader does not answer.
             let _ = last.await;

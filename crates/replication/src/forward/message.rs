@@ -16,13 +16,27 @@ pub(crate) enum Request {
     Batch { seq: u64, body: Bytes, until: Option<UnixMillis> },
     /// Asks the leader to prove that it leads, for reads that wait.
     Barrier { number: u64 },
+    /// The next bytes of an upload, which has `left` more.
+    Part { bytes: Bytes, left: u64 },
+    /// As `Batch`, for the uploaded bytes under this header.
+    Uploaded { header: Bytes, until: Option<UnixMillis> },
 }
 
 /// A reply of the leader.
 #[derive(Debug, Clone)]
 pub(crate) enum Reply {
-    Batch { seq: u64, verdict: Verdict },
-    Barrier { number: u64, proof: Option<Proof> },
+    Batch {
+        seq: u64,
+        verdict: Verdict,
+    },
+    Barrier {
+        number: u64,
+        proof: Option<Proof>,
+    },
+    /// Confirms a part; the last part of an upload, when the log has room for the batch.
+    PartReceived,
+    /// The sender's batches wait behind bytes that are moving.
+    Progress,
 }
 
 /// The fate of a batch, as far as its sender must know.
@@ -60,36 +74,40 @@ impl From<Request> for pb::ForwardRequest {
         let (what, until) = match request {
             Request::Batch { body, until, .. } => (What::Batch(body), until),
             Request::Barrier { number } => (What::Barrier(number), None),
+            Request::Part { bytes, left } => (What::Part(pb::UploadPart { bytes, left }), None),
+            Request::Uploaded { header, until } => (What::UploadHeader(header), until),
         };
         Self { what: Some(what), until: until.unwrap_or_default().0 }
     }
 }
 
 impl Request {
-    /// Reads a request of `sender`. `None` for an unreadable batch, which every replica would have
-    /// to refuse, and for a batch under the origin of another sender, whose numbers it would use
-    /// up.
+    /// Reads a request of `sender`. `None` for a batch that [`check_batch`] refuses.
     pub(crate) fn read(request: pb::ForwardRequest, sender: ReplicaId) -> Option<Self> {
         use pb::forward_request::What;
         let until = (request.until != 0).then_some(UnixMillis(request.until));
         match request.what? {
             What::Batch(body) => {
-                let header = BatchHeader::check(&body);
-                let header =
-                    header.inspect_err(|error| tracing::warn!(%error, "forwarded batch refused"));
-                let BatchHeader { origin, seq, .. } = header.ok()?;
-                if origin.node != sender {
-                    tracing::warn!(
-                        "batch of replica {} refused: {sender} has sent it",
-                        origin.node
-                    );
-                    return None;
-                }
-                Some(Self::Batch { seq, body: unshare(&body), until })
+                Some(Self::Batch { seq: check_batch(&body, sender)?, body: unshare(&body), until })
             }
             What::Barrier(number) => Some(Self::Barrier { number }),
+            What::Part(pb::UploadPart { bytes, left }) => Some(Self::Part { bytes, left }),
+            What::UploadHeader(header) => Some(Self::Uploaded { header, until }),
         }
     }
+}
+
+/// The number of a batch of `sender`. `None` for an unreadable batch, which every replica would have
+/// to refuse, and for a batch under the origin of another sender, whose numbers it would use up.
+pub(crate) fn check_batch(body: &[u8], sender: ReplicaId) -> Option<u64> {
+    let header = BatchHeader::check(body);
+    let header = header.inspect_err(|error| tracing::warn!(%error, "forwarded batch refused"));
+    let BatchHeader { origin, seq, .. } = header.ok()?;
+    if origin.node != sender {
+        tracing::warn!("batch of replica {} refused: {sender} has sent it", origin.node);
+        return None;
+    }
+    Some(seq)
 }
 
 impl From<Reply> for pb::ForwardReply {
@@ -115,6 +133,8 @@ impl From<Reply> for pb::ForwardReply {
                 };
                 What::Batch(pb::BatchReply { seq, no_space, result: Some(result) })
             }
+            Reply::PartReceived => What::PartReceived(true),
+            Reply::Progress => What::Progress(true),
             Reply::Barrier { number, proof } => {
                 let proven = proof.is_some();
                 let (index, at) = proof.map_or((0, 0), |proof| (proof.index, proof.at.0));
@@ -142,6 +162,8 @@ impl Reply {
                 };
                 Some(Self::Batch { seq: reply.seq, verdict })
             }
+            What::PartReceived(_) => Some(Self::PartReceived),
+            What::Progress(_) => Some(Self::Progress),
             What::Barrier(pb::BarrierReply { number, proven, index, at }) => {
                 let proof = proven.then_some(Proof { index, at: UnixMillis(at) });
                 Some(Self::Barrier { number, proof })

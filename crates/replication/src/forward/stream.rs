@@ -10,10 +10,11 @@ use tokio::sync::mpsc;
 use tokio::time::{Duration, Instant};
 use tokio_stream::wrappers::ReceiverStream;
 
+use crate::env::flow::Progress;
 use crate::forward::message::{Reply, Request};
 use crate::pb;
 use crate::peer::call::Messages;
-use crate::peer::channels::Channels;
+use crate::peer::channels::{Channels, read_clock, versions};
 use crate::peer::leader::{Leader, LeaderWatch};
 use crate::peer::member::ReplicaId;
 
@@ -32,6 +33,9 @@ pub(crate) struct Stream {
     replies: Replies,
     /// The leader's cluster time, and the local moment at which it came, if another process leads.
     clock: Option<(UnixMillis, Instant)>,
+    /// Whether the leader knows [`Request::Part`].
+    pub(crate) takes_uploads: bool,
+    progress: Arc<Progress>,
 }
 
 enum Replies {
@@ -48,33 +52,44 @@ pub(crate) struct LeadersEnd {
     /// Whether the sender has a replica in which it finds the outcomes of a batch. Otherwise,
     /// outcomes are sent, however large they are.
     pub(crate) finds_outcomes: bool,
+    /// Whether the sender knows [`Reply::Progress`].
+    pub(crate) hears_progress: bool,
+    pub(crate) sender: ReplicaId,
 }
 
 impl Forward {
-    /// Opens a stream to `leader`; `None` if it cannot be reached, or there is none.
-    pub(crate) async fn open(&self, leader: &Leader) -> Option<Stream> {
+    /// Opens a stream to `leader`; `None` if it cannot be reached, or there is none. The stream
+    /// notes `progress` while its requests wait for bytes that are moving.
+    pub(crate) async fn open(&self, leader: &Leader, progress: &Arc<Progress>) -> Option<Stream> {
         let (requests, outbound) = mpsc::channel(REQUESTS_MAX);
         let outbound = ReceiverStream::new(outbound);
-        let (replies, clock) = match leader {
+        let (replies, clock, takes_uploads) = match leader {
             Leader::Nobody => return None,
             Leader::Me => {
                 self.channels.leader_link.restore();
                 let (replies, inbound) = mpsc::channel(REPLIES_MAX);
-                let (requests, finds_outcomes) = (outbound.boxed(), false);
-                let serving = (self.serve_here)(LeadersEnd { requests, replies, finds_outcomes });
-                (Replies::Here(inbound, serving), None)
+                let serving = (self.serve_here)(LeadersEnd {
+                    requests: outbound.boxed(),
+                    replies,
+                    finds_outcomes: false,
+                    hears_progress: true,
+                    sender: self.channels.identity.id,
+                });
+                (Replies::Here(inbound, serving), None, true)
             }
             Leader::Peer(peer) => {
                 let outbound = outbound.map(pb::ForwardRequest::from);
                 let (channels, member) = (&self.channels, &peer.member);
-                let opened = channels.forward(peer, outbound).await;
+                let opened = channels.forward(peer, progress, outbound).await;
                 let opened = opened.inspect_err(|why| channels.leader_link.fail(member, why));
-                let (replies, clock) = opened.ok()?;
+                let (metadata, replies, _) = opened.ok()?.into_parts();
                 channels.leader_link.restore();
-                (Replies::Elsewhere(Box::new(replies)), clock.map(|at| (at, Instant::now())))
+                let clock = read_clock(&metadata).map(|at| (at, Instant::now()));
+                let takes_uploads = versions(metadata.as_ref()).is_some_and(|it| 4 <= it.max);
+                (Replies::Elsewhere(Box::new(replies)), clock, takes_uploads)
             }
         };
-        Some(Stream { requests, replies, clock })
+        Some(Stream { requests, replies, clock, takes_uploads, progress: Arc::clone(progress) })
     }
 }
 
@@ -96,6 +111,15 @@ impl Stream {
 
     /// The next reply; `None`: the stream is broken. Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<Reply> {
+        loop {
+            match self.receive().await {
+                Some(Reply::Progress) => self.progress.note(),
+                reply => return reply,
+            }
+        }
+    }
+
+    async fn receive(&mut self) -> Option<Reply> {
         match &mut self.replies {
             Replies::Here(replies, serving) => tokio::select! {
                 biased;
@@ -113,6 +137,7 @@ impl LeadersEnd {
         requests: Messages<pb::ForwardRequest>,
         sender: ReplicaId,
         finds_outcomes: bool,
+        hears_progress: bool,
     ) -> (Self, BoxStream<'static, pb::ForwardReply>) {
         let (replies, outbound) = mpsc::channel(REPLIES_MAX);
         // The stream ends with the first request that cannot be read.
@@ -120,7 +145,10 @@ impl LeadersEnd {
         let requests =
             requests.scan((), move |(), request| std::future::ready(request.ok().and_then(read)));
         let outbound = ReceiverStream::new(outbound).map(pb::ForwardReply::from).boxed();
-        (Self { requests: requests.boxed(), replies, finds_outcomes }, outbound)
+        (
+            Self { requests: requests.boxed(), replies, finds_outcomes, hears_progress, sender },
+            outbound,
+        )
     }
 }
 

@@ -6,52 +6,95 @@ use engine::UnixMillis;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{MissedTickBehavior, interval};
 
-use crate::forward::message::{Reply, Request, Verdict};
+use crate::env::flow::PROGRESS_EVERY;
+use crate::forward::message::{Reply, Request, Verdict, check_batch};
 use crate::forward::stream::LeadersEnd;
 use crate::lead::Lead;
+use crate::lead::upload::Upload;
 
 /// One endpoint's stream, with its pending requests.
 struct ForwardedStream {
     lead: Lead,
     end: LeadersEnd,
     pending: FuturesUnordered<BoxFuture<'static, Reply>>,
+    upload: Upload,
 }
 
 impl Lead {
     /// Serves a stream until either end is closed.
     pub(crate) async fn serve(self, end: LeadersEnd) {
-        ForwardedStream { lead: self, end, pending: FuturesUnordered::new() }.run().await;
+        let (pending, upload) = Default::default();
+        ForwardedStream { lead: self, end, pending, upload }.run().await;
     }
 }
 
 impl ForwardedStream {
-    async fn run(mut self) {
+    /// Returns `None` when the stream is closed or its sender breaks the protocol.
+    async fn run(mut self) -> Option<()> {
+        let mut ticks = interval(PROGRESS_EVERY);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let has_room = self.pending.len() < PENDING_MAX;
+            let is_busy = !self.pending.is_empty() || self.upload.is_active();
             let reply = tokio::select! {
                 Some(reply) = self.pending.next() => Some(reply),
-                request = self.end.requests.next(), if has_room => match request {
-                    Some(Request::Batch { seq, body, until }) => {
-                        self.batch(seq, body, until);
+                () = self.upload.turn() => Some(Reply::PartReceived),
+                _ = ticks.tick(), if is_busy => self.tick(),
+                request = self.end.requests.next(), if has_room => match request? {
+                    Request::Batch { seq, body, until } => {
+                        self.batch(seq, body, until, None);
                         None
                     }
-                    Some(Request::Barrier { number }) => self.barrier(number),
-                    None => return,
+                    Request::Barrier { number } => self.barrier(number),
+                    Request::Part { bytes, left } => {
+                        self.can_commit().then_some(())?;
+                        self.upload.add(&bytes, left, &self.lead.log_room)?;
+                        (left != 0).then_some(Reply::PartReceived)
+                    }
+                    Request::Uploaded { header, until } => {
+                        let (body, room) = self.upload.finish(&header)?;
+                        self.batch(check_batch(&body, self.end.sender)?, body, until, room);
+                        None
+                    }
                 }
             };
-            if let Some(reply) = reply
-                && self.end.replies.send(reply).await.is_err()
-            {
-                return;
+            if let Some(reply) = reply {
+                self.end.replies.send(reply).await.ok()?;
             }
         }
     }
 
-    fn batch(&mut self, seq: u64, body: Bytes, until: Option<UnixMillis>) {
+    /// Whether this node leads a quorum. Otherwise, moving bytes must not extend any deadline.
+    fn can_commit(&self) -> bool {
+        let replica = &self.lead.replica;
+        replica.view().leads() && replica.contact.without_quorum() < replica.timing.leader_gone()
+    }
+
+    fn tick(&mut self) -> Option<Reply> {
+        self.upload.expire_turn();
+        let sources = [&self.lead.progress, &self.lead.replica.signals.streams.progress];
+        let moves = sources.iter().any(|progress| progress.is_within(PROGRESS_EVERY * 3 / 2));
+        (moves && self.end.hears_progress && self.can_commit()).then_some(Reply::Progress)
+    }
+
+    fn batch(
+        &mut self,
+        seq: u64,
+        body: Bytes,
+        until: Option<UnixMillis>,
+        room: Option<OwnedSemaphorePermit>,
+    ) {
         let (lead, finds_outcomes) = (self.lead.clone(), self.end.finds_outcomes);
         self.pending.push(Box::pin(async move {
+            let len = body.len();
             let mut verdict = lead.propose(body, until).await;
+            drop(room);
+            if let Verdict::Done(_) = verdict {
+                lead.progress.note_delivery(len);
+            }
             if let Verdict::Done(outcomes) = &verdict
                 && finds_outcomes
                 && ITEMS_SENT_MAX < outcomes.item_bytes()

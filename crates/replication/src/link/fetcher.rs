@@ -4,31 +4,30 @@
 //!  sessions ──keys──▶ Fetcher ──▶ FetchKeeper ──▶ the leader; another replica if that takes long
 //! ```
 //!
-//! A replica answers by the rules that hold for its own clients, after the read began. So a reply
-//! may be lost, or come twice, and the read is still linearizable.
+//! Each client gets a share of the bytes that the link carries (`env::flow`). An item that exceeds
+//! the share is fetched on a stream of its own, so that small reads pass it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
-use engine::{Lookup, Unavailable, UnixMillis, Wanted, decode_lookups};
+use engine::{Lookup, Unavailable, UnixMillis, Wanted};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, mpsc, oneshot, watch};
-use tokio::time::{Instant, sleep, sleep_until};
-use tokio_stream::wrappers::ReceiverStream;
+use tokio::sync::{Notify, oneshot, watch};
+use tokio::time::{Duration, Instant};
 
 use super::lookout::ClusterView;
+use super::replicas::{Findings, Replicas};
 use crate::env::alarm::ring;
+use crate::env::flow::{ByteWindow, Departure, Progress, SMALL_LEN_MAX};
+use crate::env::lanes::{Lane, Lanes};
 use crate::env::pace::Pace;
 use crate::env::rounds::ThreadCells;
 use crate::pb;
-use crate::peer::call::Messages;
 use crate::peer::channels::Channels;
-use crate::peer::leader::{Leader, LeaderWatch};
-use crate::peer::member::{Peer, ReplicaId};
+use crate::peer::leader::LeaderWatch;
 
 /// Replies for some keys, from one cluster or several.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -72,7 +71,13 @@ struct PendingRead {
 }
 
 impl Fetcher {
-    pub(crate) async fn fetch(&self, wanted: Vec<Wanted>) -> Result<Fetched, Unavailable> {
+    /// Fetches the first of `wanted`, and as many others as a request and its reply have room for.
+    pub(crate) async fn fetch(&self, mut wanted: Vec<Wanted>) -> Result<Fetched, Unavailable> {
+        let mut len = 0;
+        wanted.retain(|wanted| {
+            len += wanted.key.len() + KEY_OVERHEAD;
+            len <= REQUEST_LEN_MAX
+        });
         let (answer, answered) = oneshot::channel();
         self.add(PendingRead { wanted, born: Instant::now(), answer });
         // The keeper is gone only when the process ends.
@@ -124,19 +129,28 @@ pub(crate) struct FetchKeeper {
     replicas: Replicas,
 }
 
-/// The replicas that can be asked.
-#[derive(Clone)]
-struct Replicas {
-    channels: Arc<Channels>,
-    leader: LeaderWatch,
-    view: watch::Receiver<ClusterView>,
+/// The requests in flight, and the reads of large items that wait for the link.
+#[derive(Default)]
+struct Traffic {
+    window: ByteWindow,
+    /// Renews the budgets of the reads in the queues.
+    progress: Progress,
+    /// Reads whose first item has the size beside them.
+    large: Lanes<(PendingRead, usize)>,
+    /// Requests in flight that clients share, and the reads in them.
+    shared_count: usize,
+    read_count: usize,
+    /// Requests in flight for one large item each, and the bytes of these items.
+    large_count: usize,
+    large_len: usize,
 }
 
-/// A stream to one replica, with no request under way.
-struct ReadStream {
-    replica: ReplicaId,
-    requests: mpsc::Sender<pb::ReadRequest>,
-    replies: Messages<pb::ReadReply>,
+/// The reads of one request.
+struct Round {
+    reads: VecDeque<PendingRead>,
+    /// The size of the item, if the request is for a large one.
+    large_len: Option<usize>,
+    departure: Departure,
 }
 
 impl FetchKeeper {
@@ -151,146 +165,131 @@ impl FetchKeeper {
 
     /// Runs until the task is dropped.
     pub(crate) async fn run(self) {
-        let mut idle: Vec<Box<ReadStream>> = Vec::new();
+        let Self { fetcher, replicas } = self;
+        let (mut traffic, mut idle) = (Traffic::default(), Vec::new());
         let mut rounds = FuturesUnordered::new();
-        let mut alarm = self.replicas.channels.alarm();
+        let mut alarm = replicas.channels.alarm();
         loop {
             let held_until = loop {
-                if ROUNDS_MAX <= rounds.len() {
-                    break None;
-                }
-                let waiting = match self.fetcher.take(rounds.len()) {
-                    Ok(waiting) => waiting,
+                let round = match traffic.begin(&fetcher) {
+                    Ok(round) => round,
                     Err(until) => break until,
                 };
-                let (begun, count) = (Instant::now(), waiting.len());
-                let round = self.replicas.clone().serve(waiting, idle.pop());
-                rounds.push(round.map(move |served| (begun, count, served)));
+                let born =
+                    round.reads.iter().map(|read| read.born).fold(round.departure.at, Instant::min);
+                let (born, is_large) = (traffic.progress.renew(born), round.large_len.is_some());
+                let reply = replicas.read(traffic.request(&round), idle.pop(), born, is_large);
+                rounds.push(reply.map(move |reply| (round, reply.unzip())));
             };
             tokio::select! {
-                Some((begun, count, (stream, rest))) = rounds.next() => {
+                Some((round, (stream, findings))) = rounds.next() => {
                     idle.extend(stream);
-                    let answered = count - rest.len();
-                    self.fetcher.queue.lock().pace.answered(begun.elapsed(), answered);
-                    self.fetcher.put_back(rest);
+                    traffic.end(round, findings, &fetcher, replicas.channels.timing.budget);
                 }
-                () = self.fetcher.wanted.notified() => {}
+                () = fetcher.wanted.notified() => {}
                 () = ring(&mut alarm, held_until) => {}
             }
         }
     }
 }
 
-impl Replicas {
-    /// Answers as many waiting reads as one reply covers. Returns a stream for reuse, and the
-    /// remaining reads.
-    async fn serve(
-        self,
-        mut waiting: VecDeque<PendingRead>,
-        mut idle: Option<Box<ReadStream>>,
-    ) -> (Option<Box<ReadStream>>, VecDeque<PendingRead>) {
-        let request = request(waiting.iter().flat_map(|waiting| &waiting.wanted));
-        let budget = self.channels.timing.budget;
-        let mut leader = self.leader.fresh();
-        let deadline = waiting.front().map_or_else(Instant::now, |oldest| oldest.born) + budget;
-        let mut asked = FuturesUnordered::new();
-        for count in 0.. {
-            if let Some(replica) = self.choose(count) {
-                let stream = idle.take().filter(|stream| stream.replica == replica.id);
-                asked.push(ask(Arc::clone(&self.channels), replica, stream, request.clone()));
-            }
-            let patience = sleep_until(deadline.min(Instant::now() + ASK_ANOTHER_AFTER));
-            tokio::select! {
-                biased;
-                Some(reply) = asked.next() => {
-                    if let Some((stream, at, lookups)) = reply {
-                        answer(&mut waiting, at, lookups);
-                        return (Some(stream), waiting);
-                    }
-                    sleep(RETRY_AFTER).await;
-                }
-                () = leader.changed() => {}
-                () = patience => {}
-            }
-            // A leader that is alive would have answered by now.
-            self.leader.doubt();
-            if deadline <= Instant::now() {
-                break;
-            }
+impl Traffic {
+    /// The next round that may leave; the error is that of [`Fetcher::take`].
+    fn begin(&mut self, fetcher: &Fetcher) -> Result<Round, Option<Instant>> {
+        // The second transfer fills the pause between two others.
+        let has_room = self.large_count < 2
+            || self.large_count < LARGE_ROUNDS_MAX && self.large_len < self.window.limit();
+        if has_room && let Some((read, len)) = self.large.pop() {
+            self.large_count += 1;
+            self.large_len += len;
+            let departure = self.window.depart();
+            return Ok(Round { reads: [read].into(), large_len: Some(len), departure });
         }
-        while let Some(late) = waiting.pop_front_if(|one| budget <= one.born.elapsed()) {
-            // The client may have gone.
-            let _ = late.answer.send(Err(Unavailable::NoQuorum));
+        if ROUNDS_MAX <= self.shared_count {
+            return Err(None);
         }
-        (None, waiting)
+        let reads = fetcher.take(self.shared_count)?;
+        self.shared_count += 1;
+        self.read_count += reads.len();
+        Ok(Round { reads, large_len: None, departure: self.window.depart() })
     }
 
-    /// The replica for attempt `count`: the leader first, then the other members in turn.
-    fn choose(&self, count: usize) -> Option<Arc<Peer>> {
-        let leader = match self.leader.current() {
-            Leader::Peer(peer) => Some(peer),
-            Leader::Me | Leader::Nobody => None,
+    fn request(&self, round: &Round) -> pb::ReadRequest {
+        let limit = self.window.limit();
+        let mut request = pb::ReadRequest { reply_len: limit as u64 / 2, ..Default::default() };
+        let wanted = round.reads.iter().flat_map(|read| &read.wanted);
+        for (position, Wanted { key, is_use }) in (0..).zip(wanted) {
+            request.keys.push(Bytes::copy_from_slice(key));
+            if !is_use {
+                request.looks.push(position);
+            }
+        }
+        if round.large_len.is_none() {
+            let count = |read: &PendingRead| u32::try_from(read.wanted.len()).unwrap_or(u32::MAX);
+            request.key_counts = round.reads.iter().map(count).collect();
+            request.share = SMALL_LEN_MAX.max(limit / (self.read_count + self.large_count)) as u64;
+        }
+        request
+    }
+
+    /// Answers the reads of a round, or queues them again.
+    fn end(
+        &mut self,
+        round: Round,
+        findings: Option<Findings>,
+        fetcher: &Fetcher,
+        budget: Duration,
+    ) {
+        let Round { mut reads, large_len, departure } = round;
+        let count = reads.len();
+        let took = if let Some(findings) = findings {
+            self.progress.note_delivery(findings.len);
+            let took = self.window.deliver(departure, findings.len);
+            self.answer(&mut reads, findings);
+            took
+        } else {
+            let is_late = |read: &PendingRead| budget <= self.progress.renew(read.born).elapsed();
+            let late;
+            (late, reads) = reads.into_iter().partition(is_late);
+            for read in late {
+                // The client may have gone.
+                let _ = read.answer.send(Err(Unavailable::NoQuorum));
+            }
+            departure.at.elapsed()
         };
-        let view = self.view.borrow();
-        let led_by = leader.as_ref().map(|leader| leader.id);
-        let others = view.members.iter().filter(|(id, _)| Some(**id) != led_by);
-        let turn = count.checked_rem(leader.iter().len() + others.clone().count())?;
-        let others = others.map(|(id, member)| Arc::new(Peer { id: *id, member: member.clone() }));
-        leader.into_iter().chain(others).nth(turn)
+        if let Some(len) = large_len {
+            self.large_count -= 1;
+            self.large_len -= len;
+        } else {
+            self.shared_count -= 1;
+            self.read_count -= count;
+            fetcher.queue.lock().pace.answered(took, count - reads.len());
+        }
+        fetcher.put_back(reads);
     }
-}
 
-fn request<'a>(wanted: impl Iterator<Item = &'a Wanted>) -> pb::ReadRequest {
-    let mut request = pb::ReadRequest::default();
-    for (position, Wanted { key, is_use }) in (0..).zip(wanted) {
-        request.keys.push(Bytes::copy_from_slice(key));
-        if !is_use {
-            request.looks.push(position);
+    /// Gives each read its results, in order. Reads that the reply does not reach stay in `reads`.
+    fn answer(&mut self, reads: &mut VecDeque<PendingRead>, findings: Findings) {
+        let Findings { at, lookups, served, .. } = findings;
+        let (mut lookups, mut served) = (lookups.into_iter(), served.into_iter());
+        while lookups.len() + served.len() != 0
+            && let Some(read) = reads.pop_front()
+        {
+            let client = served.next().unwrap_or(pb::Served { count: u32::MAX, next_len: 0 });
+            let len = u32::try_from(client.next_len).unwrap_or(u32::MAX) as usize;
+            if let (0, Some(lane)) = (client.count, Lane::of(len)) {
+                self.large.push(lane, len, (read, len));
+                continue;
+            }
+            let keys = read.wanted.into_iter().take(client.count as usize).map(|wanted| wanted.key);
+            let _ = read.answer.send(Ok(Fetched { at, known: keys.zip(&mut lookups).collect() }));
         }
     }
-    request
 }
 
-/// Asks one replica; `None` if the replica fails or cannot prove that it is up to date.
-async fn ask(
-    channels: Arc<Channels>,
-    replica: Arc<Peer>,
-    stream: Option<Box<ReadStream>>,
-    request: pb::ReadRequest,
-) -> Option<(Box<ReadStream>, UnixMillis, Vec<Lookup>)> {
-    let mut stream = match stream {
-        Some(stream) => stream,
-        None => open(channels, replica).boxed().await?,
-    };
-    stream.requests.try_send(request).ok()?;
-    let pb::ReadReply { proven, at, findings } = stream.replies.message().await.ok()??;
-    let lookups = decode_lookups(&findings).filter(|lookups| proven && !lookups.is_empty())?;
-    Some((stream, UnixMillis(at), lookups))
-}
-
-async fn open(channels: Arc<Channels>, replica: Arc<Peer>) -> Option<Box<ReadStream>> {
-    let (requests, outbound) = mpsc::channel(1);
-    let replies = channels.read(&replica, ReceiverStream::new(outbound)).await.ok()?;
-    Some(Box::new(ReadStream { replica: replica.id, requests, replies }))
-}
-
-/// Gives each waiting read its results, in order. Reads without a result stay in `waiting`.
-fn answer(waiting: &mut VecDeque<PendingRead>, at: UnixMillis, lookups: Vec<Lookup>) {
-    let mut lookups = lookups.into_iter().peekable();
-    while lookups.peek().is_some()
-        && let Some(PendingRead { wanted, answer, .. }) = waiting.pop_front()
-    {
-        let keys = wanted.into_iter().map(|wanted| wanted.key);
-        let _ = answer.send(Ok(Fetched { at, known: keys.zip(&mut lookups).collect() }));
-    }
-}
-
-/// Rounds under way at the same time, each on a stream of its own.
+/// Shared requests in flight at the same time, each on a stream of its own.
 const ROUNDS_MAX: usize = 8;
-/// Another replica is asked after this time, because a link that drops packets times out much
-/// later.
-const ASK_ANOTHER_AFTER: Duration = Duration::from_millis(100);
-const RETRY_AFTER: Duration = Duration::from_millis(2);
+const LARGE_ROUNDS_MAX: usize = 4;
 /// Limit for the keys of one request, in bytes. A node accepts twice as much.
 const REQUEST_LEN_MAX: usize = 32 * 1024;
 /// Tag and length of a key on the wire, and its position in `looks`.

@@ -11,8 +11,9 @@ use engine::{
 };
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use tokio::time::Instant;
+use tokio::time::Duration;
 
+use crate::env::lanes::Lane;
 use crate::lead::Lead;
 use crate::lead::admission::is_essential;
 use crate::link::fetcher::Fetched;
@@ -24,7 +25,8 @@ use crate::route::router::Router;
 use crate::route::target::Target;
 use crate::route::writes::{RoutedProposal, Writes};
 use crate::status::Reporter;
-use crate::write::batcher::Proposal;
+use crate::write::proposal::Proposal;
+use crate::write::queue::Source;
 use crate::write::writer::Writer;
 
 /// The replicated cache for client connections; each has a clone.
@@ -93,7 +95,7 @@ impl Parts {
 }
 
 impl Target for Parts {
-    fn propose(&self, command: &Command<'_>, since: Option<Instant>) -> Result<Proposal, Full> {
+    fn propose(&self, command: &Command<'_>, source: Source) -> Result<Proposal, Full> {
         let signals = &self.lead.replica.signals;
         signals.quiet.end();
         // The leader decides, but one of version 0.1 relies on its followers to refuse.
@@ -103,11 +105,11 @@ impl Target for Parts {
         if let Some(refusal) = self.reporter.refuse(command) {
             return Ok(Proposal::refused(refusal));
         }
-        self.writer.propose(command, since)
+        self.writer.propose(command, source)
     }
 
-    fn ready(&self) -> BoxFuture<'_, ()> {
-        self.writer.batcher.ready().boxed()
+    fn ready(&self, lane: Option<Lane>) -> BoxFuture<'_, Result<(), Unavailable>> {
+        self.writer.batcher.ready(lane).boxed()
     }
 
     fn fetch(&self, wanted: Vec<Wanted>) -> BoxFuture<'_, Result<Fetched, Unavailable>> {
@@ -177,16 +179,16 @@ impl Backend for Client {
         self.fetched.set(Fetched::default());
     }
 
-    fn propose(&self, command: &Command<'_>) -> Result<RoutedProposal, Full> {
+    fn propose(&self, command: &Command<'_>, spent: Duration) -> Result<RoutedProposal, Full> {
         if let Command::LimitMemory { .. } = command {
             // Each cluster has a limit of its own.
-            return self.parts.propose(command, None).map(RoutedProposal::direct);
+            return self.writes.propose_to(&(Arc::clone(&self.parts) as _), command, spent);
         }
-        self.writes.propose(command)
+        self.writes.propose(command, spent)
     }
 
-    async fn ready(&self) {
-        self.writes.router().ready().boxed().await;
+    async fn ready(&self) -> Result<(), Unavailable> {
+        self.writes.ready().await
     }
 
     fn accepting(&self) -> bool {

@@ -2,16 +2,18 @@
 //!
 //! A failure to connect, a refusal and silence are all a [`Status`]; silence is `DeadlineExceeded`.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use engine::{HolderId, STATE_VERSION, UnixMillis};
+use engine::{HolderId, STATE_VERSION};
 use futures_util::Stream;
 use tokio::time::timeout;
-use tonic::{Code, Status};
+use tonic::{Code, Response, Status};
 
+use crate::env::flow::Progress;
 use crate::pb;
 use crate::peer::call::Messages;
-use crate::peer::channels::{BadAddress, Channels, Traffic, greeting, read_clock};
+use crate::peer::channels::{BadAddress, Channels, Traffic, greeting};
 use crate::peer::member::{Member, Peer};
 
 impl Channels {
@@ -112,9 +114,10 @@ impl Channels {
     pub(crate) async fn read(
         &self,
         replica: &Peer,
+        progress: &Arc<Progress>,
         requests: impl Stream<Item = pb::ReadRequest> + Send + 'static,
     ) -> Result<Messages<pb::ReadReply>, Status> {
-        let connection = self.own_connection_to(&replica.member, Traffic::Forward)?;
+        let connection = self.own_connection_to(&replica.member, Traffic::Forward, progress)?;
         let request = self.identity.envelope(replica.id).wrap(requests);
         Ok(self.within(self.timing.call(), pb::READ.open(connection, request)).await?.into_inner())
     }
@@ -142,18 +145,16 @@ impl Channels {
         self.within(CHANGE_LIMIT, pb::CHANGE_MEMBER.ask(channel, request)).await
     }
 
-    /// Opens a stream to the leader for batches or read barriers. Also returns the leader's cluster
-    /// time.
+    /// Opens a stream to the leader for batches or read barriers.
     pub(crate) async fn forward(
         &self,
         leader: &Peer,
+        progress: &Arc<Progress>,
         requests: impl Stream<Item = pb::ForwardRequest> + Send + 'static,
-    ) -> Result<(Messages<pb::ForwardReply>, Option<UnixMillis>), Status> {
-        let connection = self.own_connection_to(&leader.member, Traffic::Forward)?;
+    ) -> Result<Response<Messages<pb::ForwardReply>>, Status> {
+        let connection = self.own_connection_to(&leader.member, Traffic::Forward, progress)?;
         let request = self.identity.envelope(leader.id).wrap(requests);
-        let reply = self.within(self.timing.call(), pb::FORWARD.open(connection, request)).await?;
-        let clock = read_clock(reply.metadata());
-        Ok((reply.into_inner(), clock))
+        self.within(self.timing.call(), pb::FORWARD.open(connection, request)).await
     }
 
     /// The reply, if it comes within `limit`.

@@ -12,6 +12,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
 use crate::env::alarm::Alarm;
+use crate::env::flow::Progress;
 use crate::env::world::Net;
 use crate::peer::dial::Dial;
 use crate::peer::identity::Identity;
@@ -110,10 +111,11 @@ impl Channels {
         &self,
         member: &Member,
         traffic: Traffic,
+        progress: &Arc<Progress>,
     ) -> Result<OwnConnection, BadAddress> {
         let http2 = self.channel_to(member, traffic)?;
         let dial = self.dial(member.peer.clone(), Some(member.name.clone()));
-        Ok(OwnConnection { dial, patience: self.patience, http2 })
+        Ok(OwnConnection { dial, patience: self.patience, http2, progress: Arc::clone(progress) })
     }
 
     fn dial(&self, address: String, name: Option<String>) -> Dial {
@@ -203,10 +205,15 @@ impl CalledBy {
 /// A request without an envelope, for calls between nodes that share no cluster yet.
 pub(crate) fn greeting<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
-    if let Ok(versions) = MetadataValue::try_from(Versions::OURS.to_string()) {
-        request.metadata_mut().insert(VERSION, versions);
-    }
+    write_versions(request.metadata_mut());
     request
+}
+
+/// Puts the versions of this program into the metadata of a request or reply.
+pub(crate) fn write_versions(metadata: &mut MetadataMap) {
+    if let Ok(versions) = MetadataValue::try_from(Versions::OURS.to_string()) {
+        metadata.insert(VERSION, versions);
+    }
 }
 
 /// The versions that a caller speaks.

@@ -15,11 +15,15 @@
 //! Messages are framed as in gRPC: one flag byte and four bytes of length. The top bit of the flag
 //! byte marks metadata, as in gRPC-Web. The first byte of HTTP/2 lacks that bit, so both protocols
 //! share a port.
+//!
+//! While a long message arrives, the callee sends signs of progress. Older callers take them for
+//! signs of life.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
@@ -27,12 +31,14 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri};
 use http_body::{Body as _, Frame};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, Interval, interval, timeout};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::transport::Channel;
 use tower_service::Service;
 
+use crate::env::flow::{PROGRESS_EVERY, Progress};
 use crate::peer::dial::Dial;
 use crate::peer::stream::PeerStream;
 
@@ -45,6 +51,8 @@ pub(crate) struct OwnConnection {
     pub(crate) patience: Duration,
     /// The fallback for peers of an earlier version.
     pub(crate) http2: Channel,
+    /// Noted while a long message of the call arrives, at either end.
+    pub(crate) progress: Arc<Progress>,
 }
 
 impl OwnConnection {
@@ -57,7 +65,7 @@ impl OwnConnection {
             Ok(Some((metadata, replies))) => {
                 let (_, requests) = request.into_parts();
                 let silence_max = SIGN_OF_LIFE_EVERY + self.patience.max(SIGN_OF_LIFE_EVERY);
-                let replies = Replies::new(replies, requests, silence_max);
+                let replies = Replies::new(replies, requests, silence_max, self.progress);
                 let mut response = Response::new(Body::new(replies));
                 *response.headers_mut() = metadata;
                 Ok(response)
@@ -121,6 +129,7 @@ struct Replies {
     /// A link that drops packets is given up after this time.
     silence_max: Duration,
     watch: Interval,
+    progress: Arc<Progress>,
 }
 
 /// The caller's side of a call.
@@ -131,8 +140,14 @@ enum Requests {
 }
 
 impl Replies {
-    fn new(incoming: Incoming<PeerStream>, requests: Body, silence_max: Duration) -> Self {
+    fn new(
+        incoming: Incoming<PeerStream>,
+        requests: Body,
+        silence_max: Duration,
+        progress: Arc<Progress>,
+    ) -> Self {
         Self {
+            progress,
             incoming,
             requests: Requests::Open(requests),
             unsent: Bytes::new(),
@@ -212,7 +227,13 @@ impl http_body::Body for Replies {
             };
             self.heard = Instant::now();
             match part {
-                Some(Chunk::Messages(bytes)) => return Poll::Ready(Some(Ok(Frame::data(bytes)))),
+                Some(Chunk::Messages(bytes)) => {
+                    if self.incoming.message_left != 0 {
+                        self.progress.note();
+                    }
+                    return Poll::Ready(Some(Ok(Frame::data(bytes))));
+                }
+                Some(Chunk::Progress) => self.progress.note(),
                 Some(Chunk::Metadata(sign)) if sign.is_empty() => {}
                 Some(Chunk::Metadata(trailers)) => {
                     return Poll::Ready(Some(Ok(Frame::trailers(trailers))));
@@ -239,7 +260,8 @@ where
     let metadata = timeout(METADATA_WITHIN, incoming.metadata()).await??;
     let path = metadata.get(PATH).ok_or(io::ErrorKind::InvalidData)?;
     let path = Uri::try_from(path.as_bytes()).map_err(invalid)?;
-    let mut request = Request::new(Body::new(incoming));
+    let (signs, mut signs_of_progress) = mpsc::channel(1);
+    let mut request = Request::new(Body::new(Arriving { incoming, signs, sign_at: None }));
     *request.method_mut() = Method::POST;
     *request.uri_mut() = path;
     *request.headers_mut() = metadata;
@@ -254,6 +276,9 @@ where
         let frame = tokio::select! {
             biased;
             frame = poll_fn(|context| Pin::new(&mut replies).poll_frame(context)) => frame,
+            Some(()) = signs_of_progress.recv() => {
+                Some(Ok(Frame::data(Bytes::from_static(&[PROGRESS, 0, 0, 0, 0]))))
+            }
             _ = signs_of_life.tick() => Some(Ok(Frame::trailers(HeaderMap::new()))),
         };
         let Some(frame) = frame else { return writer.shutdown().await };
@@ -281,6 +306,8 @@ enum Chunk {
     Messages(Bytes),
     /// Metadata; it is empty in a sign of life.
     Metadata(HeaderMap),
+    /// A sign that the callee is receiving a long message.
+    Progress,
 }
 
 impl<R: AsyncRead + Unpin> Incoming<R> {
@@ -292,7 +319,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
     async fn metadata(&mut self) -> io::Result<HeaderMap> {
         match poll_fn(|context| self.poll_chunk(context)).await? {
             Some(Chunk::Metadata(metadata)) => Ok(metadata),
-            Some(Chunk::Messages(_)) => Err(io::ErrorKind::InvalidData.into()),
+            Some(Chunk::Messages(_) | Chunk::Progress) => Err(io::ErrorKind::InvalidData.into()),
             None => Err(io::ErrorKind::UnexpectedEof.into()),
         }
     }
@@ -330,7 +357,7 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
         if 0 < end {
             return Ok(Some(Chunk::Messages(self.buffer.split_to(end).freeze())));
         }
-        let Some((_, len)) = prefix(&self.buffer) else { return Ok(None) };
+        let Some((kind, len)) = prefix(&self.buffer) else { return Ok(None) };
         if METADATA_LEN_MAX < len {
             return Err(io::ErrorKind::InvalidData.into());
         }
@@ -339,11 +366,34 @@ impl<R: AsyncRead + Unpin> Incoming<R> {
         }
         self.buffer.advance(PREFIX_LEN);
         let metadata = read_metadata(&self.buffer.split_to(len))?;
-        Ok(Some(Chunk::Metadata(metadata)))
+        Ok(Some(if kind == PROGRESS { Chunk::Progress } else { Chunk::Metadata(metadata) }))
     }
 }
 
-impl<R: AsyncRead + Unpin> http_body::Body for Incoming<R> {
+/// The requests of a call, at the callee.
+struct Arriving<R> {
+    incoming: Incoming<R>,
+    signs: mpsc::Sender<()>,
+    /// When the next sign of progress is due; `None` between messages.
+    sign_at: Option<Instant>,
+}
+
+impl<R> Arriving<R> {
+    fn report_progress(&mut self) {
+        if self.incoming.message_left == 0 {
+            self.sign_at = None;
+            return;
+        }
+        let now = Instant::now();
+        if self.sign_at.take_if(|due| *due <= now).is_some() {
+            // A sign that has not left yet says the same.
+            let _ = self.signs.try_send(());
+        }
+        self.sign_at.get_or_insert(now + PROGRESS_EVERY);
+    }
+}
+
+impl<R: AsyncRead + Unpin> http_body::Body for Arriving<R> {
     type Data = Bytes;
     type Error = io::Error;
 
@@ -351,10 +401,14 @@ impl<R: AsyncRead + Unpin> http_body::Body for Incoming<R> {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, io::Error>>> {
-        match ready!(self.poll_chunk(context))? {
+        let chunk = ready!(self.incoming.poll_chunk(context))?;
+        self.report_progress();
+        match chunk {
             Some(Chunk::Messages(bytes)) => Poll::Ready(Some(Ok(Frame::data(bytes)))),
             // A caller sends metadata only at the start of its call.
-            Some(Chunk::Metadata(_)) => Poll::Ready(Some(Err(io::ErrorKind::InvalidData.into()))),
+            Some(Chunk::Metadata(_) | Chunk::Progress) => {
+                Poll::Ready(Some(Err(io::ErrorKind::InvalidData.into())))
+            }
             None => Poll::Ready(None),
         }
     }
@@ -402,6 +456,7 @@ fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Er
 
 /// The bit of the flag byte that marks metadata.
 const METADATA: u8 = 0x80;
+const PROGRESS: u8 = METADATA | 1;
 const PREFIX_LEN: usize = 5;
 const PATH: HeaderName = HeaderName::from_static("raftcached-path");
 /// Room for an envelope, or for the reason of a refusal.
@@ -429,6 +484,7 @@ mod tests {
             match part {
                 Chunk::Messages(bytes) => messages.extend(bytes),
                 Chunk::Metadata(metadata) => headers.push(metadata),
+                Chunk::Progress => panic!("no sign of progress was sent"),
             }
         }
         Ok((headers, messages))

@@ -12,8 +12,9 @@ pub(crate) struct Versions {
 
 impl Versions {
     /// The versions of this program. Version 2 has `applied_at` in the reply to a batch. An agent
-    /// of version 3 follows a map of the keys.
-    pub(crate) const OURS: Self = Self { min: 1, max: 3 };
+    /// of version 3 follows a map of the keys. Version 4 uploads large batches in parts, and reports
+    /// progress.
+    pub(crate) const OURS: Self = Self { min: 1, max: 4 };
 
     /// The newest version that both sides speak.
     ///

@@ -150,7 +150,9 @@ impl Link {
         let Some(first) = input.next().await else {
             return Ok(Box::pin(stream::empty()));
         };
-        let connection = self.network.channels.own_connection_to(&self.peer(), Traffic::Urgent);
+        let progress = &self.network.signals.streams.progress;
+        let connection =
+            self.network.channels.own_connection_to(&self.peer(), Traffic::Urgent, progress);
         let connection = connection.map_err(unreachable)?;
         let envelope = self.envelope();
         let call = |outbound| async move {

@@ -179,7 +179,7 @@ impl BarrierKeeper {
             reply = reply => {
                 let answered = match reply {
                     Some(Reply::Barrier { number, proof }) => self.answer(number, proof),
-                    Some(Reply::Batch { .. }) | None => false,
+                    Some(_) | None => false,
                 };
                 if !answered {
                     self.pause().await;
@@ -214,8 +214,11 @@ impl BarrierKeeper {
         if self.stream.as_ref().is_some_and(|(to, _)| *to == leader) {
             return true;
         }
-        let opened =
-            timeout(self.forward.channels.timing.proof(), self.forward.open(&leader)).await;
+        let opened = timeout(
+            self.forward.channels.timing.proof(),
+            self.forward.open(&leader, &Arc::default()),
+        )
+        .await;
         self.stream = opened.ok().flatten().map(|stream| (leader, stream));
         self.send_from(0)
     }

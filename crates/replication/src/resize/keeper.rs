@@ -19,6 +19,7 @@ use crate::route::directory::Directory;
 use crate::route::router::{Router, Routes};
 use crate::route::target::Target;
 use crate::status::Reporter;
+use crate::write::queue::Source;
 
 /// A node, with the ways to its own cluster and to the others.
 pub(crate) struct MapKeeper {
@@ -128,8 +129,10 @@ impl MapKeeper {
                     let Some(share) = target.share() else { continue };
                     let is_behind = share.map.version < map.version;
                     if is_behind {
-                        let _ = target
-                            .propose(&Command::Map(MapCommand::Adopt { map: &map.encode() }), None);
+                        let _ = target.propose(
+                            &Command::Map(MapCommand::Adopt { map: &map.encode() }),
+                            Source::default(),
+                        );
                     }
                     if is_behind || map.receiver().is_some() || !share.is_settled() {
                         target.refresh();

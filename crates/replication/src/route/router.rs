@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use engine::{HolderId, KeyMap, Part};
-use futures_util::future::join_all;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -132,12 +131,6 @@ impl Router {
     /// unknown.
     pub(super) fn last_try(&self, since: Instant) -> Instant {
         since + self.budget * 3 / 4
-    }
-
-    /// Waits until each cluster's queue has room.
-    pub(crate) async fn ready(&self) {
-        let routes = self.routes();
-        join_all(routes.targets.iter().map(|target| target.ready())).await;
     }
 }
 

@@ -7,18 +7,20 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
+use crate::env::lanes::Lane;
 use crate::link::Link;
 use crate::link::fetcher::Fetched;
 use crate::peer::member::peers_of;
-use crate::write::batcher::{FETCH_COST, Proposal};
+use crate::write::proposal::Proposal;
+use crate::write::queue::Source;
 
 /// A node's own cluster, or a [`Link`].
 pub(crate) trait Target: Send + Sync {
-    /// Hands a command to the cluster's log. Its budget counts from `since`, or from now.
-    fn propose(&self, command: &Command<'_>, since: Option<Instant>) -> Result<Proposal, Full>;
+    /// Hands a command to the cluster's log.
+    fn propose(&self, command: &Command<'_>, source: Source) -> Result<Proposal, Full>;
 
-    /// Waits until [`Target::propose`] may succeed again.
-    fn ready(&self) -> BoxFuture<'_, ()>;
+    /// Waits until [`Target::propose`] may succeed again for a command of this lane.
+    fn ready(&self, lane: Option<Lane>) -> BoxFuture<'_, Result<(), Unavailable>>;
 
     /// Reads the first key of `wanted` at least, linearizably.
     fn fetch(&self, wanted: Vec<Wanted>) -> BoxFuture<'_, Result<Fetched, Unavailable>>;
@@ -37,12 +39,13 @@ pub(crate) trait Target: Send + Sync {
 }
 
 impl dyn Target {
-    /// As [`Target::propose`], as soon as there is room.
+    /// As [`Target::propose`], as soon as there is room. The budget counts from `since`, or from
+    /// now.
     pub(crate) async fn enqueue(&self, command: &Command<'_>, since: Option<Instant>) -> Proposal {
         loop {
-            match self.propose(command, since) {
+            match self.propose(command, Source { since, backlog: None }) {
                 Ok(proposal) => return proposal,
-                Err(Full) => self.ready().await,
+                Err(Full) => drop(self.ready(None).await),
             }
         }
     }
@@ -59,12 +62,16 @@ impl dyn Target {
 }
 
 impl Target for Link {
-    fn propose(&self, command: &Command<'_>, since: Option<Instant>) -> Result<Proposal, Full> {
-        self.batcher.propose_since(command, command.returns().map_or(0, |_| FETCH_COST), since)
+    fn propose(&self, command: &Command<'_>, source: Source) -> Result<Proposal, Full> {
+        self.batcher.propose_from(
+            command,
+            command.returns().map_or(0, |_| self.batcher.fetch_cost()),
+            source,
+        )
     }
 
-    fn ready(&self) -> BoxFuture<'_, ()> {
-        self.batcher.ready().boxed()
+    fn ready(&self, lane: Option<Lane>) -> BoxFuture<'_, Result<(), Unavailable>> {
+        self.batcher.ready(lane).boxed()
     }
 
     fn fetch(&self, wanted: Vec<Wanted>) -> BoxFuture<'_, Result<Fetched, Unavailable>> {

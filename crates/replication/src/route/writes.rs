@@ -13,10 +13,13 @@ use engine::{Command, Full, MapVersion, Outcome, Unavailable, command_at, map_ha
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Duration, Instant};
 
 use super::router::{Router, Routes};
-use crate::write::batcher::{Proposal, Returned};
+use super::target::Target;
+use crate::env::lanes::Lane;
+use crate::write::proposal::{Proposal, Returned};
+use crate::write::queue::{Backlog, Source, len_of};
 
 /// The way into the clusters' logs for one connection. A clone is for another connection.
 pub(crate) struct Writes(Arc<Connection>);
@@ -35,10 +38,14 @@ struct Pending {
     version: Option<MapVersion>,
     /// Whether a write waits for those of the same key, because one of them may be sent again.
     is_careful: bool,
+    backlog: Backlog,
+    /// The cluster and the lane that had no room for the last command.
+    blocked: Option<(Arc<dyn Target>, Option<Lane>)>,
 }
 
 struct Write {
     number: u64,
+    len: usize,
     /// The hash of the key; `None` for a command about all keys.
     key: Option<u64>,
     first_try: Option<Proposal>,
@@ -72,7 +79,12 @@ impl Writes {
     }
 
     /// As [`engine::Backend::propose`].
-    pub(crate) fn propose(&self, command: &Command<'_>) -> Result<RoutedProposal, Full> {
+    pub(crate) fn propose(
+        &self,
+        command: &Command<'_>,
+        spent: Duration,
+    ) -> Result<RoutedProposal, Full> {
+        let (since, len) = (budget_start(spent), len_of(command));
         self.0.router.with_routes(|routes| {
             let (mut pending, key) = (self.0.pending.lock(), key_of(command));
             let version = routes.map.as_ref().map(|map| map.version);
@@ -84,17 +96,56 @@ impl Writes {
             }
             let (first_try, stage) =
                 if let (Command::FlushAll { after_ms }, Some(_)) = (command, version) {
-                    let flush = Arc::clone(&self.0.router).flush(*after_ms, Instant::now());
+                    let flush = Arc::clone(&self.0.router)
+                        .flush(*after_ms, since.unwrap_or_else(Instant::now));
                     (None, Stage::Steps(flush.boxed()))
                 } else {
-                    let proposal = routes.propose(command)?;
+                    let source = Source { since, backlog: Some(pending.backlog) };
+                    let proposal = routes.propose(command, source, &mut pending)?;
+                    pending.backlog.lane = proposal.lane.or(pending.backlog.lane);
                     (Some(proposal.clone()), Stage::FirstTry(proposal))
                 };
             pending.last_number += 1;
             let number = pending.last_number;
-            pending.writes.push_back(Write { number, key, first_try });
+            pending.backlog.len += len;
+            pending.writes.push_back(Write { number, len, key, first_try });
             Ok(RoutedProposal { stage, place: Some((Arc::clone(&self.0), number)) })
         })
+    }
+
+    /// As [`Writes::propose`], for a command that concerns `target` alone.
+    pub(crate) fn propose_to(
+        &self,
+        target: &Arc<dyn Target>,
+        command: &Command<'_>,
+        spent: Duration,
+    ) -> Result<RoutedProposal, Full> {
+        let mut pending = self.0.pending.lock();
+        let source = Source { since: budget_start(spent), backlog: Some(pending.backlog) };
+        pending.offer(target, command, source).map(RoutedProposal::direct)
+    }
+
+    /// As [`engine::Backend::ready`].
+    pub(crate) async fn ready(&self) -> Result<(), Unavailable> {
+        let Some((target, lane)) = self.0.pending.lock().blocked.take() else { return Ok(()) };
+        target.ready(lane).await
+    }
+}
+
+fn budget_start(spent: Duration) -> Option<Instant> {
+    if spent.is_zero() { None } else { Instant::now().checked_sub(spent) }
+}
+
+impl Pending {
+    fn offer(
+        &mut self,
+        target: &Arc<dyn Target>,
+        command: &Command<'_>,
+        source: Source,
+    ) -> Result<Proposal, Full> {
+        let proposal = target.propose(command, source);
+        self.blocked = proposal.is_err().then(|| (Arc::clone(target), Lane::of(len_of(command))));
+        proposal
     }
 }
 
@@ -106,17 +157,22 @@ impl Clone for Writes {
 
 impl Routes {
     /// A command that concerns no item goes to all clusters.
-    fn propose(&self, command: &Command<'_>) -> Result<Proposal, Full> {
+    fn propose(
+        &self,
+        command: &Command<'_>,
+        source: Source,
+        pending: &mut Pending,
+    ) -> Result<Proposal, Full> {
         if !command.key().is_empty() {
-            return self.target_of(command.key()).ok_or(Full)?.propose(command, None);
+            return pending.offer(self.target_of(command.key()).ok_or(Full)?, command, source);
         }
         let (first, others) = self.targets.split_first().ok_or(Full)?;
-        let proposal = first.propose(command, None)?;
+        let proposal = pending.offer(first, command, source)?;
         // The command is under way in one cluster: if another one cannot take it, the client is
         // told that the outcome is unknown.
         let others = others.iter().map(|other| {
             other
-                .propose(command, None)
+                .propose(command, Source { backlog: None, ..source })
                 .unwrap_or_else(|Full| Proposal::refused(Unavailable::NoQuorum))
         });
         Ok(proposal.with(others.collect()))
@@ -171,7 +227,7 @@ impl RoutedProposal {
     }
 
     /// A proposal that is never sent to another cluster.
-    pub(crate) fn direct(proposal: Proposal) -> Self {
+    fn direct(proposal: Proposal) -> Self {
         Self { stage: Stage::FirstTry(proposal), place: None }
     }
 }
@@ -200,10 +256,11 @@ impl Drop for RoutedProposal {
         let Some((connection, number)) = &self.place else { return };
         let mut pending = connection.pending.lock();
         if let Some(place) = pending.writes.iter().position(|write| write.number == *number) {
-            pending.writes.remove(place);
+            pending.backlog.len -= pending.writes.remove(place).map_or(0, |write| write.len);
         }
         if pending.writes.is_empty() {
             pending.is_careful = false;
+            pending.backlog.lane = None;
             pending.writes.shrink_to(KEPT_WRITES);
         }
     }
@@ -218,9 +275,10 @@ mod tests {
 
     use super::*;
     use crate::link::fetcher::Fetched;
-    use crate::route::target::Target;
     use crate::time::timing::Timing;
-    use crate::write::batcher::{Answer, Batcher, UnderWay};
+    use crate::write::batcher::Batcher;
+    use crate::write::proposal::Answer;
+    use crate::write::queue::UnderWay;
 
     /// A cluster that answers each command at once, with the next of these tags of outcomes.
     struct Scripted(Mutex<VecDeque<u8>>);
@@ -229,7 +287,7 @@ mod tests {
     const ELSEWHERE: u8 = 14;
 
     impl Target for Scripted {
-        fn propose(&self, command: &Command<'_>, _: Option<Instant>) -> Result<Proposal, Full> {
+        fn propose(&self, command: &Command<'_>, _: Source) -> Result<Proposal, Full> {
             let batcher = Arc::<Batcher>::default();
             let proposal = batcher.propose(command, 0);
             let batch = batcher.take(UnderWay::default()).unwrap();
@@ -241,7 +299,7 @@ mod tests {
             proposal
         }
 
-        fn ready(&self) -> BoxFuture<'_, ()> {
+        fn ready(&self, _: Option<Lane>) -> BoxFuture<'_, Result<(), Unavailable>> {
             unreachable!()
         }
 
@@ -270,7 +328,9 @@ mod tests {
             Arc::default(),
             Timing::default().budget,
         ));
-        move |key| writes.propose(&Command::Delete(Delete { key, ..Delete::default() }))
+        move |key| {
+            writes.propose(&Command::Delete(Delete { key, ..Delete::default() }), Duration::ZERO)
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use canary::Canary;
-use engine::encode_lookup;
 use futures_util::{Stream, StreamExt};
 use tokio::runtime::Handle;
 use tonic::{Request, Response, Status};
@@ -20,7 +19,7 @@ use crate::members::invitation::Invitation;
 use crate::members::join::unreachable;
 use crate::pb;
 use crate::peer::call::Messages;
-use crate::peer::channels::{CalledBy, versions, write_clock};
+use crate::peer::channels::{CalledBy, versions, write_clock, write_versions};
 use crate::peer::leader::Leader;
 use crate::peer::member::member_from;
 use crate::peer::refusals::RefusalKind;
@@ -28,6 +27,7 @@ use crate::peer::stream::Caller;
 use crate::peer::version::Versions;
 use crate::raft::removals::Removal;
 use crate::read::barrier::Barrier;
+use crate::read::findings::find;
 use crate::status::Reporter;
 
 /// The service `Cluster` of `proto/peer.proto`; cheap to clone.
@@ -67,16 +67,7 @@ impl ClusterService {
                 Err(_) => return pb::ReadReply::default(),
             },
         };
-        let mut findings = Vec::new();
-        let mut looks = request.looks.iter().peekable();
-        for (position, key) in (0..).zip(&request.keys) {
-            let is_use = looks.next_if_eq(&&position).is_none();
-            encode_lookup(&self.members.replica.reader.look(key, at, is_use), &mut findings);
-            if FINDINGS_LEN <= findings.len() {
-                break;
-            }
-        }
-        pb::ReadReply { proven: true, at: at.0, findings: findings.into() }
+        find(&self.members.replica.reader, request, at)
     }
 
     /// Refuses callers that are no members. Only for calls to the leader: other nodes may not know
@@ -274,11 +265,14 @@ impl ClusterService {
         let CalledBy(from) = CalledBy::of(&request)?;
         let theirs = versions(request.metadata().as_ref());
         let finds_outcomes = !is_agent(&request) && theirs.is_some_and(|theirs| 2 <= theirs.max);
-        let (mut end, replies) = LeadersEnd::of_peer(request.into_inner(), from, finds_outcomes);
+        let hears_progress = theirs.is_some_and(|theirs| 4 <= theirs.max);
+        let (mut end, replies) =
+            LeadersEnd::of_peer(request.into_inner(), from, finds_outcomes, hears_progress);
         let replica = Arc::clone(&self.lead.replica);
         end.requests = end.requests.inspect(move |_| replica.signals.quiet.end()).boxed();
         self.runtime.spawn(self.lead.clone().serve(end));
         let mut reply = Response::new(replies.map(Ok));
+        write_versions(reply.metadata_mut());
         write_clock(reply.metadata_mut(), self.lead.replica.clock.for_peers());
         Ok(reply)
     }
@@ -333,6 +327,3 @@ impl ClusterService {
         Ok(pb::MoveLeaderReply { result: Some(result) })
     }
 }
-
-/// A reply to a read ends with the item that makes it longer than this.
-const FINDINGS_LEN: usize = 256 * 1024;

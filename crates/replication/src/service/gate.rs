@@ -238,8 +238,7 @@ const RAFT: &str = "/raftcached.peer.v1.Raft/";
 /// Room for the addresses of a few dozen members.
 const SMALL_LEN_MAX: usize = 64 * 1024;
 
-/// Room for an entry with the largest item.
-const LARGE_LEN_MAX: usize = 1100 * 1024 * 1024;
+const LARGE_LEN_MAX: usize = crate::lead::upload::ENTRY_LEN_MAX;
 
 #[cfg(test)]
 mod tests;

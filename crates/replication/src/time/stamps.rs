@@ -3,22 +3,25 @@
 //! A batch takes effect at the time of its stamp, but is visible only once it is applied, which
 //! needs a quorum. A read at a later time could find an item expired whose deadline a pending batch
 //! extends, and the item would then reappear. So a read uses the oldest stamp that is not applied
-//! yet, and waits if that stamp is too old.
+//! yet, and waits if that stamp is too old, unless a slow link is still carrying its entry.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use canary::Canary;
 use engine::UnixMillis;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::env::flow::Progress;
 use crate::time::clock::ClusterClock;
 
 /// The stamps that this node has given as a leader.
 pub(crate) struct Stamps {
     clock: Arc<ClusterClock>,
+    replication: Arc<Progress>,
     /// The oldest pending stamp in milliseconds, or slightly less; `NONE` if no stamp is pending.
     oldest: AtomicU64,
     pending: Mutex<Pending>,
@@ -40,9 +43,10 @@ pub(crate) struct Stamp {
 }
 
 impl Stamps {
-    pub(crate) fn new(clock: Arc<ClusterClock>) -> Self {
+    pub(crate) fn new(clock: Arc<ClusterClock>, replication: Arc<Progress>) -> Self {
         Self {
             clock,
+            replication,
             oldest: AtomicU64::new(NONE),
             pending: Mutex::default(),
             changed: Notify::new(),
@@ -55,7 +59,9 @@ impl Stamps {
         // The clock must be read before `oldest`: see `stamp`.
         let now = self.clock.now();
         let oldest = self.oldest.load(Ordering::SeqCst);
-        (now.0 <= oldest.saturating_add(AGE_MAX_MS)).then_some(now.min(UnixMillis(oldest)))
+        let is_usable = now.0 <= oldest.saturating_add(AGE_MAX_MS)
+            || self.replication.is_within(Duration::from_millis(AGE_MAX_MS));
+        is_usable.then_some(now.min(UnixMillis(oldest)))
     }
 
     /// As [`Stamps::read_time`], but waits for pending stamps that are too old.
@@ -128,8 +134,8 @@ mod tests {
     async fn reads_are_not_later_than_what_is_pending() {
         let clock = Arc::new(ClusterClock::new(crate::env::world::system_wall()));
         clock.follow(UnixMillis(1_000_000));
-        let stamps = Arc::new(Stamps::new(clock));
-        let pass = |ms| tokio::time::advance(std::time::Duration::from_millis(ms));
+        let stamps = Arc::new(Stamps::new(clock, Arc::default()));
+        let pass = |ms| tokio::time::advance(Duration::from_millis(ms));
         assert_eq!(stamps.read_time(), Some(UnixMillis(1_000_000)));
         let first = stamps.stamp();
         pass(10).await;

@@ -8,42 +8,18 @@
 //! A batch that is not full waits for clients that are about to ask again (`env::pace`). A single
 //! client never waits.
 
-use std::collections::VecDeque;
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll, ready};
 
-use bytes::Bytes;
-use engine::{BatchBuilder, Command, Full, Outcome, SharedOutcomes, Unavailable};
-use futures_util::future::join_all;
+use engine::{BatchBuilder, Command, Full, Outcome, Outcomes, Unavailable};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Duration, Instant, timeout};
 
-use crate::env::pace::Pace;
-use crate::env::rounds::ThreadCells;
-use crate::env::shared_result::Cell;
-
-/// The result that all commands of a batch wait for.
-pub(crate) type BatchCell = Cell<Result<Answer, Unavailable>>;
-
-/// The outcomes of a batch.
-#[derive(Debug, Clone)]
-pub(crate) struct Answer {
-    pub(crate) outcomes: SharedOutcomes,
-    /// The batch itself, if an outcome is `Elsewhere`, so that no command needs a copy in case its
-    /// key moves.
-    pub(crate) returned: Option<Box<Returned>>,
-}
-
-/// A batch with commands that are to be sent to another cluster.
-#[derive(Debug, Clone)]
-pub(crate) struct Returned {
-    pub(crate) body: Bytes,
-    pub(crate) born: Instant,
-}
+use crate::env::flow::{Departure, Progress};
+use crate::env::lanes::Lane;
+use crate::write::proposal::{BatchCell, Proposal};
+use crate::write::queue::{OpenBatch, Queue, Source, UnderWay, len_of};
 
 /// The queue between connections and the proposer.
 #[derive(Debug, Default)]
@@ -51,6 +27,10 @@ pub(crate) struct Batcher {
     queue: Mutex<Queue>,
     filled: Notify,
     room: Notify,
+    /// Connections wait for room in the order of their arrival: for the open batch, and for each lane.
+    lines: [tokio::sync::Mutex<()>; 1 + Lane::COUNT],
+    /// Renews the budgets of all commands, because they wait for the bytes ahead of them.
+    pub(super) progress: Arc<Progress>,
     /// Whether a batch that was given up may still take effect.
     unsettled: AtomicBool,
     /// Whether a reader waits until no batch that was given up can take effect.
@@ -59,78 +39,14 @@ pub(crate) struct Batcher {
     settled: Notify,
 }
 
-#[derive(Debug, Default)]
-struct Queue {
-    open: Option<OpenBatch>,
-    closed: VecDeque<OpenBatch>,
-    /// Bytes in `closed`.
-    closed_bytes: usize,
-    draining: bool,
-    pace: Pace<Result<Answer, Unavailable>>,
-}
-
-/// The batches that were sent to the leader and have no answer.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct UnderWay {
-    pub(crate) batches: usize,
-    /// Bytes of items that these batches rewrite or return.
-    pub(crate) cost: u64,
-}
-
-/// A batch without a number yet.
-#[derive(Debug)]
-pub(crate) struct OpenBatch {
-    pub(crate) builder: BatchBuilder,
-    pub(crate) cell: Arc<BatchCell>,
-    /// Bytes of items that the batch rewrites or returns.
-    pub(crate) cost: u64,
-    /// When the batch's first command arrived.
-    pub(crate) born: Instant,
-    shares: ThreadCells<Result<Answer, Unavailable>>,
-}
-
-impl OpenBatch {
-    pub(crate) fn new() -> Self {
-        let (builder, cell, shares) = (BatchBuilder::new(), Cell::new(), ThreadCells::default());
-        Self { builder, cell, cost: 0, born: Instant::now(), shares }
-    }
-
-    fn is_full(&self) -> bool {
-        self.builder.command_count() >= BATCH_COMMANDS_MAX
-            || self.builder.body_len() >= BATCH_BYTES_MAX
-            || self.cost >= BATCH_COST_MAX
-    }
-}
-
-impl Queue {
-    /// The cost of all commands that wait.
-    fn cost(&self) -> u64 {
-        let costs = self.closed.iter().chain(&self.open).map(|batch| batch.cost);
-        costs.fold(0, u64::saturating_add)
-    }
-
-    /// Checks whether the oldest batch may leave now. The error is the time until which it is held;
-    /// `None` if it waits for an answer, or there is no batch.
-    fn check(&mut self, under_way: UnderWay) -> Result<(), Option<Instant>> {
-        let oldest = self.closed.front().or(self.open.as_ref()).ok_or(None)?;
-        let (is_full, batches) = (oldest.is_full(), under_way.batches);
-        // The cost in flight is limited, because clients on all nodes wait while a batch is
-        // applied, and because after a failover the cluster must still have the outcomes of all
-        // resent batches.
-        if 0 < batches && BATCH_COST_MAX < oldest.cost.saturating_add(under_way.cost) {
-            return Err(None);
-        }
-        if self.draining { Ok(()) } else { self.pace.check(batches, is_full).map_err(Some) }
-    }
-
-    /// Takes the oldest batch, even if it is held.
-    fn pop(&mut self) -> Option<OpenBatch> {
-        if let Some(batch) = self.closed.pop_front() {
-            self.closed_bytes -= batch.builder.body_len();
-            return Some(batch);
-        }
-        self.open.take()
-    }
+/// A batch in flight, as flow control sees it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Flight {
+    departure: Departure,
+    len: usize,
+    pub(super) command_count: usize,
+    /// Whether the batch came from a lane. It then takes no room of other batches.
+    pub(super) is_large: bool,
 }
 
 impl Batcher {
@@ -139,50 +55,54 @@ impl Batcher {
     ///
     /// # Errors
     ///
-    /// [`Full`] when `QUEUE_BYTES_MAX` wait already, or another expensive batch.
+    /// [`Full`] if the command is not admitted (`write::queue`).
     pub(crate) fn propose(
         self: &Arc<Self>,
         command: &Command<'_>,
         cost: u64,
     ) -> Result<Proposal, Full> {
-        self.propose_since(command, cost, None)
+        self.propose_from(command, cost, Source::default())
     }
 
-    /// As [`Batcher::propose`], for a command whose budget may have begun earlier, at `since`.
-    pub(crate) fn propose_since(
+    /// As [`Batcher::propose`], for the command of a client.
+    pub(crate) fn propose_from(
         self: &Arc<Self>,
         command: &Command<'_>,
         cost: u64,
-        since: Option<Instant>,
+        source: Source,
     ) -> Result<Proposal, Full> {
         let mut queue = self.queue.lock();
         if queue.draining {
             return Ok(Proposal::refused(Unavailable::Draining));
         }
-        if EXPENSIVE <= cost && BATCH_COST_MAX <= queue.cost() {
-            return Err(Full);
+        let is_awaited = |lane| self.line(lane).try_lock().is_err();
+        if let Some(lane) = queue.admit(len_of(command), cost, source.backlog, is_awaited)? {
+            let mut batch = OpenBatch::new();
+            let position = batch.push(command, cost, source);
+            let proposal = Proposal::new(Arc::clone(&batch.cell), position, Some(lane));
+            queue.large.push(lane, batch.builder.body_len(), batch);
+            drop(queue);
+            self.filled.notify_one();
+            return Ok(proposal);
         }
-        if queue.open.as_ref().is_some_and(OpenBatch::is_full) {
-            if queue.closed_bytes >= QUEUE_BYTES_MAX {
-                return Err(Full);
-            }
-            if let Some(full) = queue.open.take() {
-                queue.closed_bytes += full.builder.body_len();
-                queue.closed.push_back(full);
-            }
-        }
-        let first = queue.open.is_none();
-        let open = queue.open.get_or_insert_with(OpenBatch::new);
-        let position = open.builder.push(command);
-        open.cost = open.cost.saturating_add(cost);
-        open.born = since.map_or(open.born, |since| since.min(open.born));
+        let (open, position) = queue.push(command, cost, source);
         let cell = self.share(open);
         let is_awaited = queue.pace.ask();
         drop(queue);
-        if first || is_awaited {
+        if position == 0 || is_awaited {
             self.filled.notify_one();
         }
-        Ok(Proposal { cell, position, place: None })
+        Ok(Proposal::new(cell, position, None))
+    }
+
+    #[expect(clippy::indexing_slicing, reason = "there is a line for each lane")]
+    fn line(&self, lane: Option<Lane>) -> &tokio::sync::Mutex<()> {
+        &self.lines[lane.map_or(0, |lane| 1 + lane.index())]
+    }
+
+    /// The cost of a command that returns an item, for an agent, which does not know its size.
+    pub(crate) fn fetch_cost(&self) -> u64 {
+        self.queue.lock().fetch_cost()
     }
 
     /// The cell in which this thread finds the outcomes of `batch`, to which a command has just
@@ -198,12 +118,13 @@ impl Batcher {
 
     /// Adds an empty batch of a newer state version, which the state may use from then on.
     pub(crate) fn raise_version(&self, version: u8) -> Arc<BatchCell> {
-        let batch = OpenBatch { builder: BatchBuilder::raising(version), ..OpenBatch::new() };
+        let batch = OpenBatch {
+            builder: BatchBuilder::raising(version),
+            is_full: true,
+            ..OpenBatch::new()
+        };
         let cell = Arc::clone(&batch.cell);
-        let mut queue = self.queue.lock();
-        queue.closed_bytes += batch.builder.body_len();
-        queue.closed.push_back(batch);
-        drop(queue);
+        self.queue.lock().push_batch(batch);
         self.filled.notify_one();
         cell
     }
@@ -229,9 +150,37 @@ impl Batcher {
         Ok(batch)
     }
 
-    /// Notes that a batch of `count` commands was answered after `took`.
-    pub(crate) fn answered(&self, took: Duration, count: usize) {
-        self.queue.lock().pace.answered(took, count);
+    /// The next batch of the lanes.
+    pub(super) fn take_large(&self) -> Option<OpenBatch> {
+        let batch = self.queue.lock().large.pop()?;
+        self.room.notify_waiters();
+        Some(batch)
+    }
+
+    /// Notes that a batch has got its number.
+    pub(super) fn depart(&self, batch: &BatchBuilder, is_large: bool) -> Flight {
+        let (mut queue, len) = (self.queue.lock(), batch.body_len());
+        queue.sent_len += if is_large { 0 } else { len };
+        let departure = queue.window.depart();
+        Flight { departure, len, command_count: batch.command_count(), is_large }
+    }
+
+    /// Notes the answer to a batch. `received` are its outcomes, if their items crossed the link.
+    pub(super) fn answered(&self, flight: Flight, received: Option<&Outcomes>) {
+        let mut queue = self.queue.lock();
+        let returned_len = received.map_or(0, Outcomes::item_bytes);
+        if let Some(outcomes) = received.filter(|_| returned_len != 0) {
+            let returns = |it: &&Outcome| matches!(it, Outcome::Value(_) | Outcome::Meta(_));
+            let count = outcomes.as_slice().iter().filter(returns).count().max(1);
+            queue.returned_len = (returned_len / count as u64).max(queue.returned_len / 2);
+        }
+        let len = flight.len + usize::try_from(returned_len).unwrap_or(0);
+        self.progress.note_delivery(len);
+        let took = queue.window.deliver(flight.departure, len);
+        if !flight.is_large {
+            queue.sent_len -= flight.len;
+            queue.pace.answered(took, flight.command_count);
+        }
     }
 
     /// Waits until a batch may be ready to take. May wake spuriously.
@@ -239,18 +188,25 @@ impl Batcher {
         self.filled.notified().await;
     }
 
-    /// Waits until `propose` may succeed again.
-    pub(crate) async fn ready(&self) {
+    /// Waits until `lane` has room, or else the open batch.
+    ///
+    /// # Errors
+    ///
+    /// If commands have timed out meanwhile.
+    pub(crate) async fn ready(&self, lane: Option<Lane>) -> Result<(), Unavailable> {
+        let failure_count = self.queue.lock().failure_count;
+        let _first_in_line = self.line(lane).lock().await;
         loop {
             let room = self.room.notified();
             tokio::pin!(room);
             room.as_mut().enable();
             {
                 let queue = self.queue.lock();
-                let has_room =
-                    queue.closed_bytes < QUEUE_BYTES_MAX && queue.cost() < BATCH_COST_MAX;
-                if queue.draining || has_room {
-                    return;
+                if queue.failure_count != failure_count {
+                    return Err(Unavailable::NoQuorum);
+                }
+                if queue.draining || queue.has_room(lane) {
+                    return Ok(());
                 }
             }
             room.await;
@@ -259,11 +215,13 @@ impl Batcher {
 
     pub(crate) fn is_empty(&self) -> bool {
         let queue = self.queue.lock();
-        queue.open.is_none() && queue.closed.is_empty()
+        queue.batches.is_empty() && queue.large.is_empty()
     }
 
     /// Notes that a batch was given up after it was sent. Its clients are about to get an error.
     pub(crate) fn unsettle(&self) {
+        self.queue.lock().sent_len = 0;
+        self.note_failure();
         self.unsettled.store(true, Ordering::Release);
         // Readers that still wait ask again.
         self.settling.store(false, Ordering::Release);
@@ -319,110 +277,75 @@ impl Batcher {
         timeout(budget, settled).await.unwrap_or(Err(Unavailable::NoQuorum))
     }
 
-    /// Fails the batches that have waited since before `before` and were never sent.
-    pub(crate) fn expire(&self, before: Instant) {
-        loop {
-            let mut queue = self.queue.lock();
-            let oldest = queue.closed.front().or(queue.open.as_ref());
-            if oldest.is_none_or(|batch| before <= batch.born) {
-                return;
-            }
-            let batch = queue.pop();
-            drop(queue);
-            self.room.notify_waiters();
-            if let Some(batch) = batch {
-                batch.cell.complete(Err(Unavailable::NoQuorum));
-            }
+    /// Fails the batches that were never sent and that `is_late` selects by their birth.
+    pub(super) fn expire(&self, is_late: impl Fn(Instant) -> bool) {
+        let late = self.queue.lock().remove(is_late);
+        if !late.is_empty() {
+            self.note_failure();
         }
+        late.iter().for_each(|cell| cell.complete(Err(Unavailable::NoQuorum)));
+    }
+
+    /// Tells the connections that wait for room that commands ahead of them have timed out.
+    pub(super) fn note_failure(&self) {
+        self.queue.lock().failure_count += 1;
+        self.room.notify_waiters();
     }
 
     /// Refuses all waiting and all further commands.
     pub(crate) fn drain(&self) {
         self.queue.lock().draining = true;
-        while let Ok(batch) = self.take(UnderWay::default()) {
-            batch.cell.complete(Err(Unavailable::Draining));
-        }
+        let waiting = self.queue.lock().remove(|_| true);
+        waiting.iter().for_each(|cell| cell.complete(Err(Unavailable::Draining)));
         self.room.notify_waiters();
     }
 }
-
-/// A command on its way; resolves to its outcome within the operation budget.
-#[derive(Debug, Clone)]
-pub(crate) struct Proposal {
-    cell: Arc<BatchCell>,
-    position: usize,
-    place: Option<usize>,
-}
-
-impl Proposal {
-    /// Returns an already failed proposal, for a command that was not queued.
-    pub(crate) fn refused(why: Unavailable) -> Self {
-        let cell = Cell::new();
-        cell.complete(Err(why));
-        Self { cell, position: 0, place: None }
-    }
-
-    /// Joins the proposals of one command to several clusters. The result is an outcome if all
-    /// agree, a refusal if all refuse, and otherwise unknown. The caller must be a task.
-    pub(crate) fn with(self, others: Vec<Self>) -> Self {
-        if others.is_empty() {
-            return self;
-        }
-        let (cell, position, count) = (Cell::new(), self.position, others.len() + 1);
-        let joint = Arc::clone(&cell);
-        tokio::spawn(async move {
-            let first = Arc::clone(&self.cell);
-            let all = join_all([self].into_iter().chain(others)).await;
-            let is_same = all.iter().all(|outcome| Some(outcome) == all.first());
-            let failures: Vec<_> = all.into_iter().filter_map(Result::err).collect();
-            let none_did = !failures.contains(&Unavailable::OutcomeUnknown);
-            joint.complete(match failures.first() {
-                None if is_same => first.wait().await,
-                Some(first) if none_did && failures.len() == count => Err(*first),
-                _ => Err(Unavailable::OutcomeUnknown),
-            });
-        });
-        Self { cell, position, place: None }
-    }
-
-    /// The outcome; with the batch and the command's position in it, if the batch was returned.
-    pub(crate) fn poll_outcome(&mut self, cx: &Context<'_>) -> Poll<Result<Polled, Unavailable>> {
-        let Answer { outcomes, returned } = ready!(self.cell.poll(cx, &mut self.place))?;
-        // Only a bug of another version could leave an outcome out. The write may have happened.
-        let outcome = outcomes.as_slice().get(self.position).ok_or(Unavailable::OutcomeUnknown)?;
-        Poll::Ready(Ok((outcome.clone(), returned.map(|batch| (*batch, self.position)))))
-    }
-}
-
-type Polled = (Outcome, Option<(Returned, usize)>);
-
-impl Future for Proposal {
-    type Output = Result<Outcome, Unavailable>;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        self.poll_outcome(cx).map_ok(|(outcome, _)| outcome)
-    }
-}
-
-const BATCH_COMMANDS_MAX: usize = 256;
-const BATCH_BYTES_MAX: usize = 256 * 1024;
-/// This many bytes are copied in a few milliseconds.
-const BATCH_COST_MAX: u64 = 4 * 1024 * 1024;
-/// The cost of a command that returns an item, for an agent, which does not know the item's size:
-/// at most sixteen such commands are answered together.
-pub(crate) const FETCH_COST: u64 = BATCH_COST_MAX / 16;
-/// From this cost on, a command counts as expensive: it costs as much as hundreds of usual
-/// commands.
-const EXPENSIVE: u64 = 64 * 1024;
-
-/// Limit for closed batches in the queue, in bytes. One batch may exceed it.
-const QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     use engine::{Expiry, Store};
+
+    use crate::write::queue::{
+        BATCH_BYTES_MAX, BATCH_COMMANDS_MAX, BATCH_COST_MAX, Backlog, EXPENSIVE,
+    };
+
+    /// Proposes a set of `len` bytes for the connection that has `backlog`.
+    fn set(
+        batcher: &Arc<Batcher>,
+        backlog: &mut Backlog,
+        len: usize,
+    ) -> Result<Option<Lane>, Full> {
+        let store = Command::Store(Store { key: b"k", value: &vec![0; len], ..Store::default() });
+        let source = Source { since: None, backlog: Some(*backlog) };
+        let lane = batcher.propose_from(&store, 0, source)?.lane;
+        *backlog = Backlog { len: backlog.len + len_of(&store), lane };
+        Ok(lane)
+    }
+
+    #[tokio::test]
+    async fn a_pipeline_stops_at_the_window_and_other_connections_pass() {
+        let (batcher, mut bulk) = (Arc::default(), Backlog::default());
+        assert_eq!((0..100).filter(|_| set(&batcher, &mut bulk, 4000).is_ok()).count(), 16);
+        assert_eq!(set(&batcher, &mut Backlog::default(), 20_000), Ok(None));
+        assert_eq!(set(&batcher, &mut bulk, 100_000), Err(Full), "it would pass its own sets");
+    }
+
+    #[tokio::test]
+    async fn large_values_wait_beside_the_batches_in_the_order_of_their_connection() {
+        let (batcher, mut bulk) = (Arc::default(), Backlog::default());
+        assert_eq!(set(&batcher, &mut bulk, 1_000_000), Ok(Lane::of(1_000_000)));
+        assert_eq!(set(&batcher, &mut bulk, 10), Err(Full));
+        assert_eq!(set(&batcher, &mut bulk, 100_000), Ok(Lane::of(1_000_000)));
+        assert_eq!(set(&batcher, &mut Backlog::default(), 1_000_000), Err(Full));
+        assert_eq!(set(&batcher, &mut Backlog::default(), 100_000), Ok(Lane::of(100_000)));
+        assert_eq!(set(&batcher, &mut Backlog::default(), 10), Ok(None));
+        let mut ready = Box::pin(batcher.ready(Lane::of(1_000_000)));
+        assert!(futures_util::poll!(ready.as_mut()).is_pending());
+        batcher.expire(|_| true);
+        assert_eq!(ready.await, Err(Unavailable::NoQuorum), "this room is no progress");
+    }
 
     fn touch(batcher: &Arc<Batcher>) -> Result<Proposal, Full> {
         batcher.propose(&Command::Touch { key: b"k", expiry: Expiry::Never }, 0)
@@ -513,11 +436,11 @@ mod tests {
             accepted += 1;
             assert!(accepted < 100);
         }
-        let ready = batcher.ready();
+        let ready = batcher.ready(None);
         tokio::pin!(ready);
         assert!(futures_util::poll!(ready.as_mut()).is_pending());
         batcher.take(UnderWay::default()).unwrap();
-        ready.await;
+        ready.await.unwrap();
         assert!(batcher.propose(&store, 0).is_ok());
     }
 
@@ -525,9 +448,9 @@ mod tests {
     async fn what_expires_was_never_sent() {
         let batcher = Arc::new(Batcher::default());
         let proposal = touch(&batcher).unwrap();
-        batcher.expire(Instant::now() - Duration::from_secs(1));
+        batcher.expire(|born| Instant::now() < born);
         assert!(!batcher.is_empty());
-        batcher.expire(Instant::now() + Duration::from_secs(1));
+        batcher.expire(|born| born <= Instant::now());
         assert!(matches!(proposal.await, Err(Unavailable::NoQuorum)));
     }
 

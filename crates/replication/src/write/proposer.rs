@@ -8,13 +8,16 @@
 //! Batches are numbered; the state machine applies each number of an origin once and in order
 //! (crate `engine`, invariants). So everything in flight is simply sent again when the leader
 //! changes, a stream breaks, or an answer says `Retry` or `Gap`.
+//!
+//! A batch fails when a budget has passed since its birth, and since the last progress of the bytes
+//! that it waits for.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use canary::Canary;
-use engine::{BatchBuilder, Origin, Outcome, Unavailable};
+use engine::{Origin, Outcome, Unavailable};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -24,12 +27,17 @@ use tokio::time::{Duration, Instant, Sleep};
 use crate::apply::applied::AppliedIndex;
 use crate::env::alarm::ring;
 use crate::env::random;
-use crate::forward::message::{Reply, Request, Verdict};
+use crate::forward::message::{Reply, Verdict};
 use crate::forward::stream::{Forward, Stream};
 use crate::peer::identity::Identity;
 use crate::peer::leader::Leader;
-use crate::write::batcher::{Answer, BatchCell, Batcher, OpenBatch, Returned, UnderWay};
+use crate::write::batcher::{Batcher, Flight};
+use crate::write::proposal::{Answer, BatchCell, Returned};
+use crate::write::queue::OpenBatch;
 use crate::write::refusals::Refusals;
+use crate::write::upload::Uploader;
+
+mod send;
 
 /// The task that owns all batches in flight.
 pub(crate) struct Proposer {
@@ -42,6 +50,11 @@ pub(crate) struct Proposer {
     refusals: Refusals,
     /// The batches in flight, with consecutive numbers, oldest in front.
     in_flight: VecDeque<InFlight>,
+    /// The batches at the back of `in_flight` that the current stream has yet to carry.
+    unsent_count: usize,
+    /// The batch that is being uploaded, and has no number yet.
+    large: Option<OpenBatch>,
+    uploader: Uploader,
     /// The stream to the leader. `None`: opened again after a moment, or when the leader changes.
     stream: Option<Stream>,
     /// The leader at the other end of `stream`.
@@ -58,10 +71,9 @@ struct InFlight {
     seq: u64,
     body: Bytes,
     cell: Arc<BatchCell>,
-    command_count: usize,
+    flight: Flight,
     cost: u64,
     born: Instant,
-    sent_at: Instant,
     done: bool,
 }
 
@@ -70,6 +82,7 @@ enum Event {
     Filled,
     LeaderChanged,
     Verdict { seq: u64, verdict: Verdict },
+    PartReceived,
     StreamBroken,
     Tick,
 }
@@ -94,6 +107,9 @@ impl Proposer {
             next_seq: 1,
             refusals: Refusals::default(),
             in_flight: VecDeque::new(),
+            unsent_count: 0,
+            large: None,
+            uploader: Uploader::default(),
             stream: None,
             routed_to: Leader::Nobody,
             finding: FuturesUnordered::new(),
@@ -115,6 +131,7 @@ impl Proposer {
             }
             match self.next_event(tick.as_mut(), ring(&mut alarm, held_until)).await {
                 Event::Filled => {}
+                Event::PartReceived => self.uploader.confirm(&self.batcher.progress),
                 Event::LeaderChanged => self.follow_leader().await,
                 Event::StreamBroken => self.break_stream(tick.as_mut()),
                 Event::Verdict { seq, verdict } => {
@@ -135,45 +152,12 @@ impl Proposer {
         }
     }
 
-    /// Sends new batches while the window has room. Returns the time until which the next batch is
-    /// held, if it is.
-    fn fill(&mut self) -> Option<Instant> {
-        while self.has_room() {
-            // An empty batch settles earlier writes at once, so that a reader does not wait behind
-            // new ones.
-            let settles = self.next_seq == 1 && self.batcher.wants_settling();
-            let taken =
-                if settles { Ok(OpenBatch::new()) } else { self.batcher.take(self.under_way()) };
-            let batch = match taken {
-                Ok(batch) => batch,
-                Err(until) => return until,
-            };
-            self.number(batch);
-            let last = self.in_flight.len() - 1;
-            if !self.send_from(last) {
-                self.stream = None;
-            }
-        }
-        None
-    }
-
-    fn under_way(&self) -> UnderWay {
-        let cost = self.in_flight.iter().map(|batch| batch.cost).sum();
-        UnderWay { batches: self.in_flight.len(), cost }
-    }
-
-    fn has_room(&self) -> bool {
-        self.in_flight.len() < IN_FLIGHT_MAX
-            && self.stream.is_some()
-            && !self.refusals.is_void(self.next_seq)
-    }
-
     async fn next_event(
         &mut self,
         tick: std::pin::Pin<&mut Sleep>,
         held: impl Future<Output = ()>,
     ) -> Event {
-        let has_room = self.has_room();
+        let may_send = self.may_number();
         let stream = &mut self.stream;
         let reply = async {
             match stream {
@@ -186,16 +170,17 @@ impl Proposer {
             Some((seq, verdict)) = self.finding.next() => Event::Verdict { seq, verdict },
             reply = reply => match reply {
                 Some(Reply::Batch { seq, verdict }) => Event::Verdict { seq, verdict },
-                Some(Reply::Barrier { .. }) | None => Event::StreamBroken,
+                Some(Reply::PartReceived) => Event::PartReceived,
+                Some(Reply::Barrier { .. } | Reply::Progress) | None => Event::StreamBroken,
             },
             () = self.forward.leader.changed() => Event::LeaderChanged,
-            () = self.batcher.filled(), if has_room => Event::Filled,
+            () = self.batcher.filled(), if may_send => Event::Filled,
             () = held => Event::Filled,
             () = tick => Event::Tick,
         }
     }
 
-    fn number(&mut self, batch: OpenBatch) {
+    fn number(&mut self, batch: OpenBatch, is_large: bool) {
         let silence = std::mem::replace(&mut self.numbered_at, Instant::now()).elapsed();
         if SILENCE_MAX <= silence && self.in_flight.is_empty() {
             self.begin_epoch();
@@ -208,33 +193,17 @@ impl Proposer {
         let seq = self.next_seq;
         self.next_seq += 1;
         let acked = self.in_flight.front().map_or(seq, |oldest| oldest.seq) - 1;
-        let command_count = batch.builder.command_count();
+        let flight = self.batcher.depart(&batch.builder, is_large);
         let body = Bytes::from(batch.builder.finish(self.origin, seq, acked));
         self.in_flight.push_back(InFlight {
             seq,
             body,
             cell: batch.cell,
-            command_count,
+            flight,
             cost: batch.cost,
             born: batch.born,
-            sent_at: self.numbered_at,
             done: false,
         });
-    }
-
-    /// Sends everything in flight from `position` on, in order. `false`: the stream is broken.
-    fn send_from(&self, position: usize) -> bool {
-        let Some(stream) = &self.stream else { return false };
-        let budget = self.forward.channels.timing.budget;
-        self.in_flight.range(position..).filter(|batch| !batch.done).all(|batch| {
-            if Canary::AckBeforeQuorum.is_planted()
-                && let Some(outcomes) = engine::assumed_outcomes(&batch.body)
-            {
-                batch.cell.complete(Ok(Answer { outcomes: Arc::new(outcomes), returned: None }));
-            }
-            let until = stream.cluster_time(batch.born + budget);
-            stream.send(Request::Batch { seq: batch.seq, body: batch.body.clone(), until })
-        })
     }
 
     async fn follow_leader(&mut self) {
@@ -243,23 +212,31 @@ impl Proposer {
         }
     }
 
-    /// Opens a stream to the leader of this moment, and sends everything in flight on it.
+    /// Opens a stream to the leader of this moment, which has to carry all batches in flight.
     async fn find_leader(&mut self) {
         // Expired batches must not be resent: after a stall of many minutes, the cluster has
         // forgotten that it applied them.
         self.expire();
         let mut leader = self.forward.leader.fresh();
         self.routed_to = self.forward.leader.current();
-        self.stream = tokio::select! {
-            stream = self.forward.open(&self.routed_to) => stream,
-            // A stream to the old leader is of no use any more.
-            () = leader.changed() => None,
+        let (forward, to) = (self.forward.clone(), self.routed_to.clone());
+        let progress = Arc::clone(&self.batcher.progress);
+        let mut opening = std::pin::pin!(forward.open(&to, &progress));
+        self.stream = loop {
+            tokio::select! {
+                stream = &mut opening => break stream,
+                // A stream to the old leader is of no use any more.
+                () = leader.changed() => break None,
+                () = tokio::time::sleep(EXPIRE_EVERY) => self.expire(),
+            }
         };
-        self.refusals.note_resending(self.next_seq);
-        if !self.send_from(0) {
-            self.stream = None;
-            self.forward.leader.doubt();
+        if self.stream.is_none() {
+            return self.forward.leader.doubt();
         }
+        self.refusals.note_resending(self.next_seq);
+        // Each batch gets one verdict, and only after this stream has carried all of it.
+        (self.finding, self.uploader) = Default::default();
+        self.unsent_count = self.in_flight.len();
     }
 
     fn break_stream(&mut self, tick: std::pin::Pin<&mut Sleep>) {
@@ -302,44 +279,54 @@ impl Proposer {
             }
             Verdict::Retry => return true,
         };
-        if let Some(batch) = self.in_flight.iter_mut().find(|batch| batch.seq == seq) {
+        if let Some(batch) = self.in_flight.iter_mut().find(|batch| batch.seq == seq && !batch.done)
+        {
             batch.done = true;
-            self.batcher.answered(batch.sent_at.elapsed(), batch.command_count);
+            let received = result.as_deref().ok().filter(|_| self.copy.is_none());
+            self.batcher.answered(batch.flight, received);
             let is_emptied = result.as_ref().is_ok_and(|it| it.as_slice().is_empty())
-                && batch.command_count != 0;
+                && batch.flight.command_count != 0;
             let result = if is_emptied { Err(Unavailable::NoSpace) } else { result };
             batch.cell.complete(result.map(|outcomes| {
                 let is_returned =
                     outcomes.as_slice().iter().any(|it| matches!(it, Outcome::Elsewhere));
-                let returned = || Box::new(Returned { body: batch.body.clone(), born: batch.born });
+                let returned = || {
+                    Box::new(Returned {
+                        body: batch.body.clone(),
+                        born: self.batcher.progress.renew(batch.born),
+                    })
+                };
                 Answer { outcomes, returned: is_returned.then(returned) }
             }));
         }
         while self.in_flight.front().is_some_and(|batch| batch.done) {
             self.in_flight.pop_front();
         }
+        self.unsent_count = self.unsent_count.min(self.in_flight.len());
         if self.in_flight.is_empty() && self.refusals.is_void(self.next_seq) {
             self.begin_epoch();
         }
         false
     }
 
-    /// Sends an empty batch under the number `seq`: see [`Refusals`]. `false`: the stream is broken.
-    fn send_empty(&self, seq: u64) -> bool {
-        let body = BatchBuilder::new().finish(self.origin, seq.max(1), 0).into();
-        self.stream.as_ref().is_some_and(|it| it.send(Request::Batch { seq, body, until: None }))
-    }
-
     /// Fails all batches that have waited longer than the budget.
     fn expire(&mut self) {
         let budget = self.forward.channels.timing.budget;
-        let waits = self.in_flight.front().map(|batch| batch.born.elapsed());
-        if waits.is_some_and(|waits| DOUBT_AFTER <= waits) {
+        let waits = |born| self.batcher.progress.renew(born).elapsed();
+        let oldest =
+            self.in_flight.front().map(|it| it.born).or(self.large.as_ref().map(|it| it.born));
+        if oldest.is_some_and(|born| DOUBT_AFTER <= waits(born)) {
             self.forward.leader.doubt();
         }
-        let Some(before) = Instant::now().checked_sub(budget) else { return };
-        self.batcher.expire(before);
-        if self.in_flight.iter().any(|batch| !batch.done && batch.born < before) {
+        let is_late = |born| budget < waits(born);
+        self.batcher.expire(is_late);
+        if let Some(large) = self.large.take_if(|large| is_late(large.born)) {
+            // The leader drops the parts together with the stream.
+            self.stream = None;
+            self.batcher.note_failure();
+            large.cell.complete(Err(Unavailable::NoQuorum));
+        }
+        if self.in_flight.iter().any(|batch| !batch.done && is_late(batch.born)) {
             self.abandon();
         }
     }
@@ -375,12 +362,9 @@ impl Proposer {
     }
 
     fn is_idle(&self) -> bool {
-        self.in_flight.is_empty() && self.batcher.is_empty()
+        self.in_flight.is_empty() && self.large.is_none() && self.batcher.is_empty()
     }
 }
-
-/// The limit for unanswered batches. With full batches, an endpoint writes 4 MiB per round trip.
-const IN_FLIGHT_MAX: usize = 16;
 
 /// After this much silence, a new epoch begins. The cluster forgets an origin, and which of its
 /// batches were applied, after twice as long. Only agents are silent for so long.

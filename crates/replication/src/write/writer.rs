@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use engine::{Command, Full, Settings};
-use tokio::time::Instant;
 
 use crate::peer::contact::LeaderContact;
 use crate::time::timing::Timing;
-use crate::write::batcher::{Batcher, Proposal};
+use crate::write::batcher::Batcher;
+use crate::write::proposal::Proposal;
+use crate::write::queue::Source;
 
 /// Takes commands of clients and of the node itself; for any thread.
 pub(crate) struct Writer {
@@ -19,17 +20,12 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// Hands a command to the log; calls of one task are applied in their order. The budget
-    /// counts from `since`, or from now.
+    /// Hands a command to the log; calls of one task are applied in their order.
     ///
     /// # Errors
     ///
     /// [`Full`]: wait for the batcher, then try again.
-    pub(crate) fn propose(
-        &self,
-        command: &Command<'_>,
-        since: Option<Instant>,
-    ) -> Result<Proposal, Full> {
+    pub(crate) fn propose(&self, command: &Command<'_>, source: Source) -> Result<Proposal, Full> {
         if let Command::Configure(Settings { memory_limit, .. })
         | Command::LimitMemory { memory_limit } = *command
         {
@@ -39,16 +35,16 @@ impl Writer {
         // in them.
         let weighty = command.rewrites().or_else(|| command.returns());
         let cost = weighty.map_or(0, |key| self.reader.item_bytes(key));
-        self.batcher.propose_since(command, cost, since)
+        self.batcher.propose_from(command, cost, source)
     }
 
     /// Proposes a command, waits for it, and ignores the result. The caller checks the state
     /// instead.
     pub(crate) async fn settle(&self, command: &Command<'_>) {
         loop {
-            match self.propose(command, None) {
+            match self.propose(command, Source::default()) {
                 Ok(proposal) => return drop(proposal.await),
-                Err(Full) => self.batcher.ready().await,
+                Err(Full) => drop(self.batcher.ready(None).await),
             }
         }
     }

@@ -11,6 +11,7 @@ use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use crate::env::flow::Progress;
 use crate::peer::member::ReplicaId;
 use crate::raft::append_stream::window::HOLD;
 use crate::raft::types::LeaderId;
@@ -34,6 +35,8 @@ pub(crate) struct AppendStreams {
     /// The index that a reader on some follower waits for.
     urgent: AtomicU64,
     hurried: Notify,
+    /// Noted while a follower receives a long message.
+    pub(crate) progress: Arc<Progress>,
 }
 
 /// Two followers, of which one is enough for a quorum and gets each entry at once. The spare
@@ -99,6 +102,7 @@ impl Default for AppendStreams {
             pair: Mutex::default(),
             urgent: AtomicU64::new(0),
             hurried: Notify::new(),
+            progress: Arc::default(),
         }
     }
 }

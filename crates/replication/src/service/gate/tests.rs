@@ -113,7 +113,12 @@ impl Under {
         let http2 = self.endpoint().connect_with_connector_lazy(dial.clone());
         // No server listens at this address, so that a call cannot fall back to HTTP/2 unnoticed.
         let nobody = Endpoint::from_static("http://127.0.0.1:1").connect_lazy();
-        let own = OwnConnection { dial, patience: Duration::from_secs(5), http2: nobody };
+        let own = OwnConnection {
+            dial,
+            patience: Duration::from_secs(5),
+            http2: nobody,
+            progress: Arc::default(),
+        };
         Ways { http2, own: Some(own) }
     }
 

@@ -1,0 +1,109 @@
+//! Reads a client's input, and keeps track of how old that input may be.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use engine::Backend;
+use tokio::io::{AsyncRead, ReadBuf};
+use tokio::task::coop::has_budget_remaining;
+use tokio::time::sleep;
+
+use super::Connection;
+use crate::budget::Buffers;
+use crate::buffer::READ_LEN;
+use crate::clock::{boot_ms, coarse_ms, coarse_wall_ms};
+use crate::standstill::ARRIVAL;
+
+impl<B: Backend> Connection<'_, '_, B> {
+    /// Reads once. After a short read tokio knows that the socket is empty, so that waiting for the
+    /// next request costs no extra read.
+    pub(super) fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let needed = self.session.input_len_needed();
+        let next_len = self.input.next_len(needed);
+        if READ_LEN < next_len && self.input.held() < next_len {
+            let held = Buffers { input: next_len, ..self.held() };
+            let account = &mut self.session.output.account;
+            account.set_waiting(!account.allows(held));
+            if account.is_waiting() {
+                return Poll::Pending;
+            }
+            account.settle(held);
+        }
+        let Poll::Ready(len) = self.poll_fill(cx, needed)? else {
+            // In the middle of a request, the backlog may go on in the client's own socket.
+            if self.input.len() == 0 {
+                self.note_drained();
+            }
+            self.input.release();
+            self.settle(cx);
+            return Poll::Pending;
+        };
+        self.session.deadlines.note_read(len);
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_fill(&mut self, cx: &mut Context<'_>, needed: usize) -> Poll<io::Result<usize>> {
+        let mut buffer = ReadBuf::new(self.input.spare(needed));
+        ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer))?;
+        let len = buffer.filled().len();
+        self.input.fill(len);
+        self.input_ended = len == 0;
+        self.context.counters.bytes_read.add(len as u64);
+        self.moved_len += len as u64;
+        if self.idle.is_some() && self.waits_for_value() {
+            self.read_at_ms = coarse_ms();
+        }
+        Poll::Ready(Ok(len))
+    }
+
+    /// Reads into the free part of the input buffer, so that `deadline` learns when requests arrive.
+    pub(super) fn read_ahead(&mut self, cx: &mut Context<'_>) {
+        while !self.is_ending() && self.input.len() < READ_LEN / 2 {
+            match self.poll_fill(cx, 0) {
+                Poll::Ready(Ok(len)) => self.session.deadlines.note_read_ahead(len),
+                // The requests that were read are executed, as after an orderly close.
+                Poll::Ready(Err(_)) => self.input_ended = true,
+                Poll::Pending => return self.note_drained(),
+            }
+        }
+    }
+
+    fn note_drained(&mut self) {
+        // A read is also pending when tokio makes the task yield.
+        if has_budget_remaining() {
+            self.session.deadlines.note_drained();
+        }
+    }
+
+    /// Marks the requests that may have arrived before a standstill ended, so that writes among
+    /// them are refused.
+    pub(super) fn mark_old_requests(&mut self) {
+        let (standstills, now_ms) = (&self.shared.standstills, coarse_wall_ms());
+        let before_ms = std::mem::replace(&mut self.stepped_at_ms, now_ms);
+        if standstills.may_be_between(before_ms, now_ms) {
+            standstills.look(boot_ms());
+        }
+        if self.context.standstills_past != standstills.count() {
+            self.session.old_len = self.input.len();
+        }
+    }
+
+    /// Notes that all requests from before a standstill have been read, so that later ones are new.
+    fn settle(&mut self, cx: &mut Context<'_>) {
+        let standstills = &self.shared.standstills;
+        let count = standstills.count();
+        if self.context.standstills_past == count {
+            return;
+        }
+        if self.settling.is_none() {
+            self.roused.set(standstills.roused.notified());
+            let _ = self.roused.as_mut().poll(cx);
+        }
+        let settling = self.settling.get_or_insert_with(|| Box::pin(sleep(ARRIVAL)));
+        if settling.as_mut().poll(cx).is_ready() {
+            self.settling = None;
+            self.context.standstills_past = count;
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! The commands that wait for the leader, and the rule that admits them.
+//!
+//! | command | goes |
+//! |---|---|
+//! | fits into the window (`env::flow`) | into the open batch |
+//! | small, and its connection has little in flight | into the open batch |
+//! | large | into a lane, to be uploaded beside the batches |
+//! | any other | nowhere: its connection stops reading |
+//!
+//! The unanswered commands of a connection are all in batches or all in one lane, so that they keep
+//! their order.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use engine::{BatchBuilder, Command, Full, Unavailable};
+use tokio::time::Instant;
+
+use crate::env::flow::{ByteWindow, SMALL_LEN_MAX};
+use crate::env::lanes::{Lane, Lanes};
+use crate::env::pace::Pace;
+use crate::env::rounds::ThreadCells;
+use crate::env::shared_result::Cell;
+use crate::write::proposal::{Answer, BatchCell};
+
+#[derive(Debug, Default)]
+pub(super) struct Queue {
+    /// Oldest first. Commands join the last batch until it is full.
+    pub(super) batches: VecDeque<OpenBatch>,
+    /// Bytes in `batches`.
+    pub(super) queued_len: usize,
+    /// Bytes that were taken from `batches` and have no answer.
+    pub(super) sent_len: usize,
+    pub(super) large: Lanes<OpenBatch>,
+    pub(super) window: ByteWindow,
+    /// The usual size of the items that commands return.
+    pub(super) returned_len: u64,
+    /// How often commands have timed out.
+    pub(super) failure_count: u64,
+    pub(super) draining: bool,
+    pub(super) pace: Pace<Result<Answer, Unavailable>>,
+}
+
+/// The circumstances in which a command is proposed. The default is for the node's own commands.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Source {
+    /// The start of the command's budget, if that was earlier than now.
+    pub(crate) since: Option<Instant>,
+    /// `None` if the caller limits its own rate.
+    pub(crate) backlog: Option<Backlog>,
+}
+
+/// The unanswered commands of a connection.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Backlog {
+    pub(crate) len: usize,
+    pub(crate) lane: Option<Lane>,
+}
+
+/// About the bytes that `command` takes in a batch.
+pub(crate) fn len_of(command: &Command<'_>) -> usize {
+    let value_len = if let Command::Store(store) = command { store.value.len() } else { 0 };
+    COMMAND_OVERHEAD + command.key().len() + value_len
+}
+
+/// The batches that were sent to the leader and have no answer.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct UnderWay {
+    pub(crate) batches: usize,
+    /// Bytes of items that these batches rewrite or return.
+    pub(crate) cost: u64,
+}
+
+/// A batch without a number yet.
+#[derive(Debug)]
+pub(crate) struct OpenBatch {
+    pub(crate) builder: BatchBuilder,
+    pub(crate) cell: Arc<BatchCell>,
+    /// Bytes of items that the batch rewrites or returns.
+    pub(crate) cost: u64,
+    /// When the batch's first command arrived.
+    pub(crate) born: Instant,
+    pub(super) is_full: bool,
+    pub(super) shares: ThreadCells<Result<Answer, Unavailable>>,
+}
+
+impl OpenBatch {
+    pub(crate) fn new() -> Self {
+        let (builder, cell, shares) = (BatchBuilder::new(), Cell::new(), ThreadCells::default());
+        Self { builder, cell, cost: 0, born: Instant::now(), is_full: false, shares }
+    }
+
+    /// Adds a command, and returns its position.
+    pub(super) fn push(&mut self, command: &Command<'_>, cost: u64, source: Source) -> usize {
+        self.cost = self.cost.saturating_add(cost);
+        self.born = source.since.map_or(self.born, |since| since.min(self.born));
+        self.builder.push(command)
+    }
+}
+
+impl Queue {
+    /// The lane for a command of `len` bytes; `None` for the open batch. `is_awaited` tells whether
+    /// connections without a backlog wait for room there, which others must leave to them.
+    pub(super) fn admit(
+        &self,
+        len: usize,
+        cost: u64,
+        backlog: Option<Backlog>,
+        is_awaited: impl Fn(Option<Lane>) -> bool,
+    ) -> Result<Option<Lane>, Full> {
+        let has_backlog = backlog.is_some_and(|backlog| backlog.len != 0);
+        let may_enter = |lane| self.has_room(lane) && !(has_backlog && is_awaited(lane));
+        let has_room =
+            if cost < EXPENSIVE { self.queued_len < QUEUE_BYTES_MAX } else { may_enter(None) };
+        let Some(backlog) = backlog else { return if has_room { Ok(None) } else { Err(Full) } };
+        let is_light =
+            backlog.len + len <= if has_backlog { LIGHT_BACKLOG_MAX } else { SMALL_LEN_MAX };
+        if has_room && (is_light || self.queued_len + self.sent_len + len <= self.window.limit()) {
+            return if backlog.lane.is_none() { Ok(None) } else { Err(Full) };
+        }
+        let lane = Lane::of(len).and_then(|own| if has_backlog { backlog.lane } else { Some(own) });
+        if lane.is_some() && may_enter(lane) { Ok(lane) } else { Err(Full) }
+    }
+
+    /// Whether `lane`, or else the open batch, takes any command of a connection without a backlog.
+    pub(super) fn has_room(&self, lane: Option<Lane>) -> bool {
+        let cost = || self.batches.iter().map(|batch| batch.cost).fold(0, u64::saturating_add);
+        match lane {
+            Some(lane) => self.large.len_of(lane) < LANE_BYTES_MAX,
+            None => self.queued_len < QUEUE_BYTES_MAX && cost() < BATCH_COST_MAX,
+        }
+    }
+
+    /// Adds a command to the open batch. Returns the batch, and the command's position in it.
+    pub(super) fn push(
+        &mut self,
+        command: &Command<'_>,
+        cost: u64,
+        source: Source,
+    ) -> (&mut OpenBatch, usize) {
+        if self.batches.back().is_none_or(|last| last.is_full) {
+            self.push_batch(OpenBatch::new());
+        }
+        let open = self.batches.back_mut().expect("an empty queue has just got a batch");
+        let before_len = open.builder.body_len();
+        let position = open.push(command, cost, source);
+        self.queued_len += open.builder.body_len() - before_len;
+        open.is_full = BATCH_COMMANDS_MAX <= open.builder.command_count()
+            || BATCH_BYTES_MAX.min(self.window.limit() / 2) <= open.builder.body_len()
+            || BATCH_COST_MAX <= open.cost;
+        (open, position)
+    }
+
+    pub(super) fn push_batch(&mut self, batch: OpenBatch) {
+        self.queued_len += batch.builder.body_len();
+        self.batches.push_back(batch);
+    }
+
+    /// Checks whether the oldest batch may leave now. The error is the time until which it is held;
+    /// `None` if it waits for an answer, or there is no batch.
+    pub(super) fn check(&mut self, under_way: UnderWay) -> Result<(), Option<Instant>> {
+        let oldest = self.batches.front().ok_or(None)?;
+        // The cost in flight is limited, because clients on all nodes wait while a batch is
+        // applied, and because after a failover the cluster must still have the outcomes of all
+        // resent batches.
+        let is_costly = BATCH_COST_MAX < oldest.cost.saturating_add(under_way.cost);
+        let is_congested = WINDOWS_MAX * self.window.limit() <= self.sent_len;
+        if 0 < under_way.batches && (is_costly || is_congested) {
+            return Err(None);
+        }
+        self.pace.check(under_way.batches, oldest.is_full).map_err(Some)
+    }
+
+    /// Takes the oldest batch, even if it is held.
+    pub(super) fn pop(&mut self) -> Option<OpenBatch> {
+        let batch = self.batches.pop_front()?;
+        self.queued_len -= batch.builder.body_len();
+        Some(batch)
+    }
+
+    /// Removes the batches that `is_late` selects by their birth, and returns their cells.
+    pub(super) fn remove(&mut self, is_late: impl Fn(Instant) -> bool) -> Vec<Arc<BatchCell>> {
+        let mut cells = Vec::new();
+        let mut stays = |batch: &OpenBatch| {
+            let is_late = is_late(batch.born);
+            cells.extend(is_late.then(|| Arc::clone(&batch.cell)));
+            !is_late
+        };
+        self.batches.retain(&mut stays);
+        self.large.retain(stays);
+        self.queued_len = self.batches.iter().map(|batch| batch.builder.body_len()).sum();
+        cells
+    }
+
+    /// The cost of a command that returns an item of unknown size: the replies in flight fill one
+    /// window, and are at most sixteen.
+    pub(super) fn fetch_cost(&self) -> u64 {
+        let cost = self.returned_len.saturating_mul(BATCH_COST_MAX) / self.window.limit() as u64;
+        cost.clamp(BATCH_COST_MAX / 16, BATCH_COST_MAX)
+    }
+}
+
+pub(super) const BATCH_COMMANDS_MAX: usize = 256;
+pub(super) const BATCH_BYTES_MAX: usize = 256 * 1024;
+/// This many bytes are copied in a few milliseconds.
+pub(super) const BATCH_COST_MAX: u64 = 4 * 1024 * 1024;
+/// From this cost on, a command counts as expensive: it costs as much as hundreds of usual
+/// commands.
+pub(super) const EXPENSIVE: u64 = 64 * 1024;
+
+/// The limits for waiting batches and for each lane, in bytes. One command may exceed each.
+const QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;
+const LANE_BYTES_MAX: usize = 1024 * 1024;
+/// Bytes that a connection may pipeline although the window is full.
+const LIGHT_BACKLOG_MAX: usize = 8 * 1024;
+/// The small commands of many connections may take this many windows, because they may be waiting
+/// for a large entry and not for each other.
+const WINDOWS_MAX: usize = 8;
+const COMMAND_OVERHEAD: usize = 24;

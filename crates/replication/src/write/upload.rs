@@ -1,0 +1,58 @@
+//! Sends a large batch to the leader in parts, between which other batches pass.
+//!
+//! The batch gets its number and its deadline only after the last part. So a slow upload holds up no
+//! later batch, and an upload that fails has certainly had no effect.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use tokio::time::Instant;
+
+use crate::env::flow::{ByteWindow, Departure, PROGRESS_EVERY, Progress};
+use crate::forward::message::Request;
+use crate::forward::stream::Stream;
+
+/// The uploads of one stream, one at a time.
+#[derive(Default)]
+pub(super) struct Uploader {
+    window: ByteWindow,
+    /// The start of the current upload, and its bytes that were not sent yet.
+    current: Option<(Instant, usize)>,
+    /// The parts in flight with their sizes, oldest first.
+    parts: VecDeque<(Departure, usize)>,
+}
+
+impl Uploader {
+    /// Sends as many parts of `body` as the window allows. Returns whether the upload is complete,
+    /// in which case the header must follow; `None` if the stream is broken.
+    pub(super) fn advance(&mut self, body: &[u8], stream: &Stream) -> Option<bool> {
+        let (_, left) = self.current.get_or_insert_with(|| (Instant::now(), body.len()));
+        while *left != 0 && self.parts.len() < PARTS_MAX {
+            let len = (self.window.limit() / PARTS_MAX).min(PART_LEN_MAX).min(*left);
+            let bytes = Bytes::copy_from_slice(body.get(body.len() - *left..)?.get(..len)?);
+            *left -= len;
+            stream.send(Request::Part { bytes, left: *left as u64 }).then_some(())?;
+            self.parts.push_back((self.window.depart(), len));
+        }
+        Some(self.current.take_if(|_| self.parts.is_empty()).is_some())
+    }
+
+    /// Notes that the leader has confirmed the oldest part.
+    pub(super) fn confirm(&mut self, progress: &Progress) {
+        let Some(((departure, len), (begun, left))) = self.parts.pop_front().zip(self.current)
+        else {
+            return;
+        };
+        // The last part has waited for the log, which says nothing about the link.
+        if left != 0 || !self.parts.is_empty() {
+            self.window.deliver(departure, len);
+            if PROGRESS_EVERY <= begun.elapsed() {
+                progress.note();
+            }
+        }
+    }
+}
+
+/// The parts in flight, which together fill the window.
+const PARTS_MAX: usize = 8;
+const PART_LEN_MAX: usize = 512 * 1024;
