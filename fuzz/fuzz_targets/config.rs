@@ -31,7 +31,7 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| bounded(LIMIT, || {
 }));
 
 /// Options with valid and invalid values of their type, so that few files fail on a type alone.
-const OPTIONS: [(&str, &[&str]); 41] = [
+const OPTIONS: [(&str, &[&str]); 42] = [
     ("admin-listen", &ADDRESSES),
     ("advertise-admin", &ADDRESSES),
     ("advertise-client", &ADDRESSES),
@@ -82,6 +82,7 @@ const OPTIONS: [(&str, &[&str]); 41] = [
     ("port", &NUMBERS),
     ("prefix-delimiter", &["\":\"", "\"|\"", "\"\"", "\"::\""]),
     ("protocol", &["\"auto\"", "\"ascii\"", "\"binary\"", "\"http\""]),
+    ("reserve", &["\"a=1k\"", "\"%ff==12.5%\"", "[\"a=60%\", \"b=41%\"]", "\"%=1m\"", "\"=\""]),
     ("sasl-pwdb", &TEXTS),
     ("ssl-chain-cert", &TEXTS),
     ("ssl-verify-mode", &NUMBERS),

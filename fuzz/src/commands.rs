@@ -63,6 +63,7 @@ pub fn command<'a>(input: &mut Input<'a>, index: u64) -> Command<'a> {
             let number = u16::from(input.flag());
             Command::AssignKeys(Part { whole: 7, number, count: 2 })
         }
+        _ if input.byte() < 32 => Command::Reserve { reserves: input.pick(&RESERVES) },
         _ if input.flag() => {
             // A position in one of the last entries is the most likely to match the item's.
             let index = index.saturating_sub(u64::from(input.byte() % 4));
@@ -72,6 +73,14 @@ pub fn command<'a>(input: &mut Input<'a>, index: u64) -> Command<'a> {
         _ => Command::Tick,
     }
 }
+
+/// No reserve, 300 bytes for the key `a`, all memory for the key `b`, and a corrupt list.
+const RESERVES: [&[u8]; 4] = [
+    b"\0\0\0\0",
+    b"\x01\0\0\0\x2c\x01\0\0\0\0\0\0\x01\0\0\0a",
+    b"\x01\0\0\0\0\0\0\0\0\0\0\xff\x01\0\0\0b",
+    b"\x01",
+];
 
 fn store<'a>(input: &mut Input<'a>, key: &'a [u8], index: u64) -> Store<'a> {
     Store {

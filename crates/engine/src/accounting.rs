@@ -1,7 +1,7 @@
 //! The accounted memory of items, which `-m` limits on all replicas alike.
 
 use crate::batch::{VERSION_4, VERSION_5};
-use crate::order::Segment;
+use crate::eviction::Segment;
 use crate::slot::Slot;
 
 /// The rules for accounting and eviction, which must be the same on all replicas.

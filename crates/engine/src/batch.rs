@@ -1,6 +1,6 @@
 //! The body of one raft entry: its origin and its commands.
 //!
-//! # Format, versions 1 to 6
+//! # Format, versions 1 to 7
 //!
 //! Numbers are little-endian. The commands stand one after the other, without padding; nothing
 //! follows the last one.
@@ -40,6 +40,8 @@
 //!  14 Protect         placed_at u64, key
 //! Version 5 has no new command; its items count fewer bytes. In version 6:
 //!  15 Map             see `map`
+//! and in version 7:
+//!  16 Reserve         len u32, then as in `reserves`
 //!
 //! mode       0 Set, 1 Add, 2 Replace, 3 Append, 4 Prepend
 //! direction  0 Increment, 1 Decrement

@@ -3,6 +3,7 @@
 mod map;
 mod memory;
 mod meta;
+mod placement;
 
 use std::sync::Arc;
 
@@ -11,10 +12,9 @@ use canary::Canary;
 use crate::hash::hash;
 use crate::ids::LogPosition;
 use crate::item::{Data, Deadline, Marks};
-use crate::order::Segment;
 use crate::outcome::mix;
 use crate::shared::Times;
-use crate::store::{ItemHead, Items, Version, is_drawn};
+use crate::store::{ItemHead, Items, Version};
 use crate::{
     CasUnique, Command, Direction, Expiry, Initial, Item, LogIndex, Outcome, Part, Settings, Share,
     Store, StoreMode, UnixMillis, item_len, number,
@@ -22,7 +22,7 @@ use crate::{
 
 /// The items with their times, limits and counters.
 ///
-/// All fields except `position` and `buffer` are replicated.
+/// All fields except `position`, `order`, `taken` and `buffer` are replicated.
 #[derive(Debug)]
 pub(crate) struct Cache {
     pub(crate) store: Items,
@@ -38,6 +38,9 @@ pub(crate) struct Cache {
     pub(crate) counters: Counters,
     /// Log position of the command that is being executed.
     position: LogPosition,
+    /// The order that the command gives to its item.
+    order: LogPosition,
+    taken: placement::TakenOrders,
     buffer: Vec<u8>,
 }
 
@@ -72,7 +75,6 @@ struct Metadata {
     deadline: Deadline,
     marks: Marks,
     cas: CasUnique,
-    position: LogPosition,
 }
 
 impl Cache {
@@ -87,6 +89,8 @@ impl Cache {
             share_digest: 0,
             counters: Counters::default(),
             position: LogPosition::default(),
+            order: LogPosition::default(),
+            taken: placement::TakenOrders::default(),
             buffer: Vec::new(),
         }
     }
@@ -96,8 +100,7 @@ impl Cache {
     pub(crate) fn advance(&mut self, index: LogIndex, stamped_at: UnixMillis, commands: u32) {
         self.times.now = self.times.now.max(stamped_at);
         if self.times.flush_at.passed(self.times.now) {
-            self.times.watermark = LogPosition::new(index, 0);
-            self.times.flush_at = Deadline::NEVER;
+            self.invalidate_all(LogPosition::new(index, 0));
         }
         self.store.shared.set_times(&self.times);
         self.reclaim(RECLAIM_MIN + RECLAIM_PER_COMMAND * commands);
@@ -106,6 +109,9 @@ impl Cache {
     /// Executes the command at log position `position`, from which new cas uniques are derived.
     pub(crate) fn execute(&mut self, command: &Command<'_>, position: LogPosition) -> Outcome {
         self.position = position;
+        let policy = &mut self.store.policy;
+        self.order = if command.key().is_empty() { policy.clock() } else { policy.tick() }
+            .unwrap_or(position);
         if !self.serves(command) {
             return Outcome::Elsewhere;
         }
@@ -116,11 +122,11 @@ impl Cache {
             Command::Touch { key, expiry } => match self.matching(key, None) {
                 Err(refusal) => refusal,
                 Ok(found) => {
-                    self.touch(&found, expiry, position);
+                    self.touch(key, &found, expiry);
                     Outcome::Touched { flags: found.flags, cas: found.cas }
                 }
             },
-            Command::GetAndTouch { key, expiry } => self.get_and_touch(key, expiry, position),
+            Command::GetAndTouch { key, expiry } => self.get_and_touch(key, expiry),
             Command::MetaGet(ref get) => self.meta_get(get, position),
             Command::FlushAll { after_ms } => {
                 self.flush_all(after_ms, position);
@@ -136,12 +142,10 @@ impl Cache {
                 self.fit();
                 Outcome::Done
             }
+            Command::Reserve { reserves } => self.reserve(reserves),
             Command::AssignKeys(part) => self.assign_keys(part),
             Command::Protect { key, placed_at } => {
-                // Another node may have reported the same read.
-                if let Some(found) = self.live(key).filter(|found| found.order == placed_at) {
-                    self.store.touch(&found, found.deadline, position);
-                }
+                self.note_read(key, placed_at);
                 Outcome::Done
             }
             Command::Map(ref command) => self.execute_map(command).unwrap_or(Outcome::NotStored),
@@ -176,6 +180,8 @@ impl Cache {
         let limits = self.limit.map_or(limits, |limit| mix([limits, limit]));
         let digest = mix([sums, limits, mix(self.counters.words())]);
         let digest = self.share.as_ref().map_or(digest, |_| mix([digest, self.share_digest]));
+        let policy = &self.store.policy;
+        let digest = policy.clock().map_or(digest, |_| mix([digest, policy.digest()]));
         self.part.map_or(digest, |part| mix([digest, mix(part.words())]))
     }
 
@@ -232,7 +238,7 @@ impl Cache {
             (StoreMode::Add, Some(old)) if cas.is_none() => {
                 // A failed `add` counts as a use, as in memcached: the item may be a contended
                 // lock.
-                self.store.touch(old, old.deadline, position);
+                self.renew(key, old, old.deadline);
                 return Outcome::NotStored;
             }
             (StoreMode::Replace, None) => return Outcome::NotStored,
@@ -303,7 +309,7 @@ impl Cache {
         direction: Direction,
         delta: u64,
         found: &ItemHead,
-        (cas, position): (CasUnique, LogPosition),
+        cas: CasUnique,
     ) -> Outcome {
         let Some(slot) = self.store.slot(found) else { return Outcome::NotFound };
         let Some(old) = number::parse(slot.data.value()) else { return Outcome::NonNumeric };
@@ -316,7 +322,7 @@ impl Cache {
         if digits.len() <= slot.data.value().len() {
             // Drop the reference to the value, so that the value can be overwritten in place.
             drop(slot);
-            self.store.rewrite(found, (cas, position), &mut self.buffer, |value| {
+            self.store.rewrite(found, (cas, self.order), &mut self.buffer, |value| {
                 value.fill(b' ');
                 value.iter_mut().zip(digits).for_each(|(space, digit)| *space = *digit);
             });
@@ -325,7 +331,7 @@ impl Cache {
         }
         let (key, text) = (slot.data.key(), [digits, &[]]);
         let ItemHead { flags, deadline, marks, .. } = *found;
-        if self.write(key, text, Some(found), &Metadata { flags, deadline, marks, cas, position }) {
+        if self.write(key, text, Some(found), &Metadata { flags, deadline, marks, cas }) {
             Outcome::Number { value, cas }
         } else {
             Outcome::OutOfMemory
@@ -348,21 +354,21 @@ impl Cache {
         Outcome::Number { value, cas: made.cas }
     }
 
-    fn get_and_touch(&mut self, key: &[u8], expiry: Expiry, position: LogPosition) -> Outcome {
+    fn get_and_touch(&mut self, key: &[u8], expiry: Expiry) -> Outcome {
         let Some(found) = self.live(key) else { return Outcome::NotFound };
         let Some(slot) = self.store.slot(&found) else { return Outcome::NotFound };
-        let deadline = self.touch(&found, expiry, position);
+        let deadline = self.touch(key, &found, expiry);
         // Classic replies have no marks, and a snapshot stores none for this outcome.
         Outcome::Value(Item { deadline, marks: Marks::NONE, ..slot.item() })
     }
 
     /// Returns the item's new deadline, which is cluster time if the item expires at once.
-    fn touch(&mut self, found: &ItemHead, expiry: Expiry, position: LogPosition) -> Deadline {
+    fn touch(&mut self, key: &[u8], found: &ItemHead, expiry: Expiry) -> Deadline {
         let Some(deadline) = self.deadline(expiry) else {
             self.store.remove(found);
             return Deadline(self.times.now.0);
         };
-        self.store.touch(found, deadline, position);
+        self.renew(key, found, deadline);
         deadline
     }
 
@@ -370,13 +376,21 @@ impl Cache {
         self.counters.flushes += 1;
         let at = self.times.now.0.saturating_add(after_ms);
         if after_ms == 0 {
-            self.times.watermark = position;
-            self.times.flush_at = Deadline::NEVER;
+            self.invalidate_all(position);
         } else {
             // The largest delay leads to `Deadline::NEVER`, and then no flush is pending.
             self.times.flush_at = Deadline(at);
         }
         self.store.shared.set_times(&self.times);
+        if self.store.policy.clock().is_some() {
+            self.reclaim(RECLAIM_MIN);
+        }
+    }
+
+    fn invalidate_all(&mut self, position: LogPosition) {
+        self.times.watermark = self.store.policy.clock().unwrap_or(position);
+        self.times.flush_at = Deadline::NEVER;
+        self.store.policy.clear();
     }
 
     /// Finds the live item under `key`. A dead item under `key` is reclaimed.
@@ -415,7 +429,7 @@ impl Cache {
         position: LogPosition,
     ) -> Metadata {
         let cas = cas.unwrap_or(self.cas_at(position));
-        Metadata { flags: 0, deadline: Deadline::NEVER, marks, cas, position }
+        Metadata { flags: 0, deadline: Deadline::NEVER, marks, cas }
     }
 
     fn metadata_of(&self, store: &Store<'_>, position: LogPosition) -> Metadata {
@@ -432,15 +446,14 @@ impl Cache {
     ) -> bool {
         let value_len = value.iter().map(|piece| piece.len()).sum::<usize>();
         let mut old = old.copied();
-        if !self.make_room(old.as_mut(), (key.len() + value_len) as u64, self.settings.evict) {
+        if !self.make_room(key, old.as_mut(), (key.len() + value_len) as u64, self.settings.evict) {
             self.counters.out_of_memory += 1;
             return false;
         }
         let data = Data::new(&mut self.buffer, key, value);
-        let Metadata { flags, deadline, marks, cas, position } = *made;
-        let is_protected = old.is_some() || is_drawn(position);
-        let segment = if is_protected { self.store.segment_of_used() } else { Segment::Probation };
-        let (order, written_at) = (position, self.times.now);
+        let Metadata { flags, deadline, marks, cas } = *made;
+        let segment = self.admit(key, old.as_ref(), data.len());
+        let (order, written_at) = (self.order, self.times.now);
         let version = Version { data, flags, deadline, cas, marks, order, segment, written_at };
         match old {
             None => self.store.insert(hash(key), version),

@@ -1,17 +1,21 @@
 //! The items of a closed slice, as the giver's leader reads them.
 
+use std::sync::atomic::Ordering;
+
 use crate::accounting::MemoryRules;
+use crate::eviction::Segment;
 use crate::item::Deadline;
-use crate::order::Segment;
 use crate::shared::{Times, stripes_of};
 use crate::slot::Slot;
-use crate::{Expiry, ItemCopy, MapCommand, Reader};
+use crate::{Expiry, ItemCopy, MapCommand, Reader, STATE_VERSION_OF_RESERVES};
 
 /// The live items of a slice, oldest first. Their values are shared with the replica.
 #[derive(Debug)]
 pub struct ClosedSlice {
     attempt: u64,
     times: Times,
+    /// The clock by which the items have ages, if the receiver can read ages.
+    clock: Option<u64>,
     slots: Vec<Slot>,
     bytes: u64,
     /// The number of items scanned. Each replica scans as many items to drop the slice.
@@ -20,10 +24,10 @@ pub struct ClosedSlice {
 
 impl Reader {
     /// The items of the slice that is closed in this attempt; `None` if this replica has no such
-    /// slice.
+    /// slice. `version` is the state version of the receiver, or a lower one.
     ///
     /// Reopening the slice during the scan is harmless, because an open slice cannot be given away.
-    pub fn closed_slice(&self, attempt: u64) -> Option<ClosedSlice> {
+    pub fn closed_slice(&self, attempt: u64, version: u8) -> Option<ClosedSlice> {
         let share = self.share().filter(|share| !share.is_fenced)?;
         share.slice.filter(|slice| slice.attempt == attempt)?;
         let (times, mut slots, mut scanned) = (self.shared.times(), Vec::new(), 0);
@@ -38,7 +42,9 @@ impl Reader {
         }
         slots.sort_unstable_by_key(|slot| slot.order);
         let bytes = slots.iter().map(|slot| MemoryRules::Compact.item_bytes(slot.data.len())).sum();
-        Some(ClosedSlice { attempt, times, slots, bytes, scanned })
+        let clock = self.shared.clock.load(Ordering::Acquire);
+        let clock = (clock != 0 && STATE_VERSION_OF_RESERVES <= version).then_some(clock);
+        Some(ClosedSlice { attempt, times, clock, slots, bytes, scanned })
     }
 }
 
@@ -64,7 +70,11 @@ impl ClosedSlice {
                 expiry,
                 cas: slot.cas,
                 marks: slot.bits.marks(),
-                is_protected: slot.bits.segment() == Segment::Protected,
+                segment: match slot.bits.segment() {
+                    Segment::Used if self.clock.is_none() => Segment::Protected,
+                    segment @ (Segment::Probation | Segment::Used | Segment::Protected) => segment,
+                },
+                age: self.clock.map(|now| now.saturating_sub(slot.order.0)),
             })
         })
     }

@@ -41,14 +41,20 @@ pub enum Command<'a> {
         /// The limit in accounted bytes, like [`Settings::memory_limit`].
         memory_limit: u64,
     },
+    /// Replaces the reserves by those that follow from all nodes' `--reserve`.
+    Reserve {
+        /// The result of [`Reserves::encode`](crate::Reserves::encode); else the outcome is
+        /// `NotStored`.
+        reserves: &'a [u8],
+    },
     /// Restricts the cluster to this part of the keys. The outcome is `Done` on success, `Exists`
     /// if the cluster has another part or a map, and `NotStored` if the cluster has items.
     AssignKeys(Part),
-    /// Reports a read, which protects the item from eviction. Ignored if the log has a later use.
+    /// Reports a read, which protects the item from eviction.
     Protect {
         /// 1 to [`KEY_LEN_MAX`](crate::KEY_LEN_MAX) bytes.
         key: &'a [u8],
-        /// The last use that the log knew of when the item was read.
+        /// The item's last use in the log. Up to state version 6, a later use voids the report.
         placed_at: LogPosition,
     },
     /// Keeps the map of the keys, or moves keys between clusters.
@@ -72,6 +78,7 @@ impl<'a> Command<'a> {
             | Self::Configure(_)
             | Self::AssignKeys(_)
             | Self::LimitMemory { .. }
+            | Self::Reserve { .. }
             | Self::Map(_)
             | Self::Tick => &[],
         }

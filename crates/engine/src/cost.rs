@@ -19,6 +19,7 @@ impl Command<'_> {
             | Command::LimitMemory { .. }
             | Command::MetaGet(_)
             | Command::Protect { .. }
+            | Command::Reserve { .. }
             | Command::Map(_)
             | Command::Tick
             | Command::Touch { .. } => None,
@@ -37,6 +38,7 @@ impl Command<'_> {
             | Command::FlushAll { .. }
             | Command::LimitMemory { .. }
             | Command::Protect { .. }
+            | Command::Reserve { .. }
             | Command::Store(_)
             | Command::Map(_)
             | Command::Tick
@@ -60,6 +62,9 @@ impl StateMachine {
             if let Command::AssignKeys(_) = command {
                 // `AssignKeys` reclaims all dead items.
                 return self.cost_of_limit(0);
+            }
+            if let Command::Reserve { .. } = command {
+                return self.cache.store.totals().items * SCAN;
             }
             if let Command::Map(command) = command {
                 return self.cost_of_map(&command);

@@ -22,14 +22,14 @@
 //! 5. *Memory.* Between commands, the accounted bytes of all items, dead items included, never
 //!    exceed the limit. (One exception: a limit lowered while eviction is forbidden; the bytes then
 //!    only fall.) Dead items, which are expired or flushed, are reclaimed before any item is
-//!    evicted. Eviction prefers items unused since they were stored, then the least recently used.
+//!    evicted. No item is evicted while the items of its prefix are within their [`Reserves`].
 //! 6. *Bounded work.* An entry reclaims at most 64 dead items, plus two for each of its commands.
-//!    The exceptions are making room for an item, `AssignKeys` and `Map`.
+//!    The exceptions are making room for an item, `FlushAll` (64 more), `AssignKeys` and `Map`.
 //! 7. *Exactly once.* A batch is executed once, directly after its predecessor. A retry returns the
 //!    original outcomes, or reports that the outcomes are forgotten.
 //! 8. *Bytes from elsewhere.* A corrupt body, snapshot or outcome is refused as a whole, without
 //!    a panic and without any change.
-//! 9. *Formats.* Data of versions 1 to 6 stays readable, and data that an older version can encode
+//! 9. *Formats.* Data of versions 1 to 7 stays readable, and data that an older version can encode
 //!    is written in that version's format; see [`BatchBuilder`] and [`Frozen`]. A version newer
 //!    than the state's is not written before all members can read it; see [`STATE_VERSION`].
 //! 10. *Readers.* A reader never sees an item that is dead at the later of its own time and
@@ -54,6 +54,7 @@ mod closed_slice;
 mod codec;
 mod command;
 mod cost;
+mod eviction;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 mod hash;
@@ -71,6 +72,7 @@ mod origins;
 mod outcome;
 mod part;
 mod reader;
+mod reserves;
 mod share;
 mod shared;
 mod slot;
@@ -105,13 +107,16 @@ pub use operation::{
 pub use outcome::{Applied, CorruptOutcomes, MetaOutcome, Outcome, Outcomes, SharedOutcomes};
 pub use part::{Part, map_hash};
 pub use reader::Reader;
+pub use reserves::{ReserveStats, Reserves};
 pub use share::{Share, Slice};
 pub use snapshot::{CorruptSnapshot, Frozen, Restored, Restorer};
 pub use state_machine::StateMachine;
 pub use stats::{EngineStats, OnEviction};
 pub use unavailable::{Full, Unavailable};
 pub use uses::{Use, Wake};
-pub use version::{STATE_VERSION, STATE_VERSION_FIRST, STATE_VERSION_OF_MAPS};
+pub use version::{
+    STATE_VERSION, STATE_VERSION_FIRST, STATE_VERSION_OF_MAPS, STATE_VERSION_OF_RESERVES,
+};
 
 /// The most commands one batch may carry: a position takes the low 12 bits of a [`CasUnique`].
 pub const BATCH_COMMANDS_MAX: usize = 1 << ids::POSITION_BITS;

@@ -6,6 +6,7 @@
 //!   receiver's log     └─▶ Expect ─▶ Copy ... ─┘     └─▶ Adopt
 //! ```
 
+use crate::eviction::Segment;
 use crate::{CasUnique, Expiry, HolderId, MapVersion, Marks, MoveLimits, Slice};
 
 /// A command about the map. Its outcome is `Done` unless another one is named here, or `NotStored`
@@ -67,5 +68,8 @@ pub struct ItemCopy<'a> {
     pub(crate) expiry: Expiry,
     pub(crate) cas: CasUnique,
     pub(crate) marks: Marks,
-    pub(crate) is_protected: bool,
+    /// `Used` only together with an age.
+    pub(crate) segment: Segment,
+    /// By the giver's `Policy::clock`, if both clusters have state version 7.
+    pub(crate) age: Option<u64>,
 }

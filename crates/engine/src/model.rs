@@ -8,14 +8,16 @@ use std::collections::BTreeMap;
 
 use crate::accounting::{MemoryRules, PROBATION_PART};
 use crate::batch::{VERSION_4, version_of};
+use crate::eviction::legacy::is_drawn;
+use crate::eviction::{Class, Policy, Segment};
 use crate::ids::LogPosition;
 use crate::item::{Data, Deadline, Marks};
-use crate::store::is_drawn;
 use crate::{
     Arithmetic, CasUnique, Command, Direction, Expiry, Initial, Item, Origin, Outcome, Part,
-    Settings, Store, StoreMode, number,
+    Reserves, STATE_VERSION_OF_RESERVES, Settings, Store, StoreMode, number,
 };
 
+mod eviction;
 #[cfg(test)]
 mod history;
 mod meta;
@@ -30,8 +32,9 @@ pub(crate) struct Model {
     part: Option<Part>,
     /// The state version; 0 behaves like versions 1 to 3.
     version: u8,
-    /// The log position of the command.
+    /// The order of the command's item.
     at: u64,
+    policy: Policy,
     items: BTreeMap<Vec<u8>, ModelItem>,
     pub(crate) evicted: u64,
     origins: BTreeMap<Origin, ModelOrigin>,
@@ -44,7 +47,7 @@ struct ModelItem {
     deadline: Option<u64>,
     cas: u64,
     order: u64,
-    protected: bool,
+    segment: Segment,
     stale: bool,
     token: bool,
     base64: bool,
@@ -82,8 +85,15 @@ impl Model {
         if self.flush_at.is_some_and(|at| at <= now) {
             self.flush_at = None;
             self.items.clear();
+            self.policy.clear();
         }
         self.items.retain(|_, item| item.deadline.is_none_or(|deadline| now < deadline));
+        if STATE_VERSION_OF_RESERVES <= self.version && self.policy.clock().is_none() {
+            self.policy.start(LogPosition(index << 12));
+            if self.items.is_empty() {
+                self.policy.clear();
+            }
+        }
         if let Some(state) = self.origins.get_mut(&origin) {
             state.last_active = now;
             state.kept.retain(|seq, _| acked < *seq);
@@ -125,7 +135,8 @@ impl Model {
     }
 
     fn execute(&mut self, command: &Command<'_>, at: u64) -> Outcome {
-        self.at = at;
+        let order = if command.key().is_empty() { self.policy.clock() } else { self.policy.tick() };
+        self.at = order.map_or(at, |order| order.0);
         let is_elsewhere = |part: Part| Part::number_of(command.key(), part.count) != part.number;
         if !command.key().is_empty() && self.part.is_some_and(is_elsewhere) {
             return Outcome::Elsewhere;
@@ -138,16 +149,17 @@ impl Model {
             }
             Command::Arithmetic(ref arithmetic) => self.arithmetic(arithmetic, at),
             Command::MetaGet(ref get) => self.meta_get(get, at),
-            Command::Touch { key, expiry } => match self.touch(key, expiry, at) {
+            Command::Touch { key, expiry } => match self.touch(key, expiry) {
                 None => Outcome::NotFound,
                 Some(item) => Outcome::Touched { flags: item.flags, cas: item.cas },
             },
             Command::GetAndTouch { key, expiry } => {
-                self.touch(key, expiry, at).map_or(Outcome::NotFound, Outcome::Value)
+                self.touch(key, expiry).map_or(Outcome::NotFound, Outcome::Value)
             }
             Command::FlushAll { after_ms: 0 } => {
                 self.flush_at = None;
                 self.items.clear();
+                self.policy.clear();
                 Outcome::Done
             }
             Command::FlushAll { after_ms } => {
@@ -164,11 +176,12 @@ impl Model {
                 self.fit();
                 Outcome::Done
             }
-            Command::Protect { key, placed_at } => {
-                if self.items.get(key).is_some_and(|item| item.order == placed_at.0) {
-                    self.renew(key, at);
-                }
-                Outcome::Done
+            Command::Protect { key, placed_at } => self.protect(key, placed_at),
+            Command::Reserve { reserves } => {
+                Reserves::decode(reserves).map_or(Outcome::NotStored, |it| {
+                    self.policy.set_reserves(it);
+                    Outcome::Done
+                })
             }
             Command::AssignKeys(part) if self.part == Some(part) => Outcome::Done,
             Command::AssignKeys(_) if self.part.is_some() => Outcome::Exists,
@@ -225,7 +238,7 @@ impl Model {
         }
         match (&old, mode) {
             (Some(_), StoreMode::Add) if cas.is_none() => {
-                self.renew(key, at);
+                self.renew(key);
                 return Outcome::NotStored;
             }
             (None, StoreMode::Replace | StoreMode::Append | StoreMode::Prepend) => {
@@ -235,7 +248,7 @@ impl Model {
         }
         let cas = store.new_cas.map_or(at, |cas| cas.0);
         let base64 = store.base64;
-        let mut new = ModelItem { flags, base64, ..ModelItem::new(value, cas, at) };
+        let mut new = ModelItem { flags, base64, ..ModelItem::new(value, cas) };
         if let Some(old) = old.as_ref().filter(|_| joins) {
             (new.flags, new.deadline) = (old.flags, old.deadline);
             new.base64 |= old.base64;
@@ -267,7 +280,7 @@ impl Model {
 
     fn arithmetic(&mut self, arithmetic: &Arithmetic<'_>, at: u64) -> Outcome {
         let Arithmetic { direction, key, delta, initial, cas, .. } = *arithmetic;
-        let (order, now_cas) = (at, CasUnique(at));
+        let now_cas = CasUnique(at);
         match (self.check(key, cas), initial) {
             (Some(Outcome::NotFound), Some(Initial { value, expiry })) if cas.is_none() => {
                 let text = value.to_string().into_bytes();
@@ -275,7 +288,7 @@ impl Model {
                     return Outcome::TooLarge;
                 }
                 if let Ok(deadline) = self.deadline(expiry) {
-                    let item = ModelItem { deadline, ..ModelItem::new(&text, at, order) };
+                    let item = ModelItem { deadline, ..ModelItem::new(&text, at) };
                     if !self.put(key, item) {
                         return Outcome::OutOfMemory;
                     }
@@ -292,16 +305,18 @@ impl Model {
             Direction::Decrement => number.saturating_sub(delta),
         };
         let text = format!("{value:<width$}", width = old.value.len()).into_bytes();
-        if self.put(key, ModelItem { value: text, cas: at, order, ..old }) {
+        if self.put(key, ModelItem { value: text, cas: at, ..old }) {
             Outcome::Number { value, cas: now_cas }
         } else {
             Outcome::OutOfMemory
         }
     }
 
-    fn touch(&mut self, key: &[u8], expiry: Expiry, at: u64) -> Option<Item> {
+    fn touch(&mut self, key: &[u8], expiry: Expiry) -> Option<Item> {
         let deadline = self.deadline(expiry);
-        self.renew(key, at);
+        if deadline.is_ok() {
+            self.renew(key);
+        }
         let item = self.items.get_mut(key)?;
         item.deadline = deadline.unwrap_or(Some(self.now));
         let shown = Item { marks: Marks::NONE, ..item.item(key) };
@@ -332,6 +347,7 @@ impl Model {
     fn put(&mut self, key: &[u8], item: ModelItem) -> bool {
         let wanted = self.cost(key, &item.value);
         let limit = self.memory_limit();
+        let class = self.class(key, &item);
         let old = |model: &Self| model.items.get(key).map_or(0, |it| model.cost(key, &it.value));
         // An item that does not grow is not refused, even where a limit has been lowered.
         if old(self) < wanted {
@@ -339,22 +355,52 @@ impl Model {
                 return false;
             }
             while limit < self.bytes() - old(self) + wanted {
-                if !self.settings.evict {
+                let withheld = self.policy.withheld(|| self.views().into_iter(), class, limit);
+                if !self.settings.evict || limit < withheld + wanted {
                     return false;
                 }
-                self.evict(key);
+                self.evict(key, Some((class, wanted - old(self))));
             }
         }
-        let is_drawn = is_drawn(LogPosition(item.order));
-        let protected = VERSION_4 <= self.version && (is_drawn || self.items.contains_key(key));
-        self.items.insert(key.to_vec(), ModelItem { protected, ..item });
+        if self.items.get(key).is_none_or(|old| self.class(key, old) != class) {
+            self.policy.admit(class, wanted, limit);
+        }
+        let is_drawn = self.policy.clock().is_none() && is_drawn(LogPosition(self.at));
+        let is_used = is_drawn || self.items.contains_key(key);
+        let segment = if is_used { self.segment_of_used() } else { Segment::Probation };
+        self.items.insert(key.to_vec(), ModelItem { segment, order: self.at, ..item });
         true
     }
 
+    fn segment_of_used(&self) -> Segment {
+        match self.version {
+            ..VERSION_4 => Segment::Probation,
+            STATE_VERSION_OF_RESERVES.. => Segment::Used,
+            _ => Segment::Protected,
+        }
+    }
+
+    fn protect(&mut self, key: &[u8], placed_at: LogPosition) -> Outcome {
+        let counts = self.policy.clock().is_some();
+        match self.items.get_mut(key) {
+            Some(item) if counts && item.segment == Segment::Probation => {
+                item.segment = Segment::Used
+            }
+            Some(item) if counts || item.order == placed_at.0 => self.renew(key),
+            _ => {}
+        }
+        Outcome::Done
+    }
+
     /// Records a use of the item.
-    fn renew(&mut self, key: &[u8], at: u64) {
-        if let Some(item) = self.items.get_mut(key) {
-            (item.order, item.protected) = (at, VERSION_4 <= self.version);
+    fn renew(&mut self, key: &[u8]) {
+        let used = self.segment_of_used();
+        let Some(item) = self.items.get_mut(key) else { return };
+        let before = item.segment;
+        item.order = self.at;
+        item.segment = if before == Segment::Probation { used } else { Segment::Protected };
+        if before == Segment::Used {
+            self.demote_for(key);
         }
     }
 
@@ -365,19 +411,23 @@ impl Model {
     /// Evicts down to a new limit.
     fn fit(&mut self) {
         while self.settings.evict && self.memory_limit() < self.bytes() {
-            self.evict(b"");
+            self.evict(b"", None);
         }
     }
 
-    fn evict(&mut self, spared: &[u8]) {
+    fn evict(&mut self, spared: &[u8], writer: Option<(Class, u64)>) {
+        if self.policy.clock().is_some() {
+            self.items.get_mut(spared).into_iter().for_each(|item| item.order = self.at);
+            return self.evict_by_class(writer);
+        }
         let others = self.items.iter().filter(|(key, _)| *key != spared);
-        let oldest = |protected| {
-            let items = others.clone().filter(|(_, item)| item.protected == protected);
+        let oldest = |segment| {
+            let items = others.clone().filter(|(_, item)| item.segment == segment);
             items.min_by_key(|(_, item)| item.order).map(|(key, item)| (key.clone(), item.order))
         };
-        let on_probation = self.items.iter().filter(|(_, item)| !item.protected);
+        let on_probation = self.items.iter().filter(|(_, item)| item.segment == Segment::Probation);
         let on_probation: u64 = on_probation.map(|(key, item)| self.cost(key, &item.value)).sum();
-        let oldest = match (oldest(false), oldest(true)) {
+        let oldest = match (oldest(Segment::Probation), oldest(Segment::Protected)) {
             (Some((new, stored)), Some((protected, used))) => {
                 let is_stale = 10 * (self.at - stored) < self.at - used;
                 let goes = self.bytes() < PROBATION_PART * on_probation && !is_stale;
@@ -396,8 +446,8 @@ impl Model {
 }
 
 impl ModelItem {
-    fn new(value: &[u8], cas: u64, order: u64) -> Self {
-        Self { value: value.to_vec(), cas, order, ..Self::default() }
+    fn new(value: &[u8], cas: u64) -> Self {
+        Self { value: value.to_vec(), cas, ..Self::default() }
     }
 
     fn item(&self, key: &[u8]) -> Item {

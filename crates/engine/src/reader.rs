@@ -7,8 +7,8 @@ use crate::batch::version_of;
 use crate::shared::Stripes;
 use crate::slot::Slot;
 use crate::{
-    Command, EngineStats, Item, Lookup, OnEviction, Part, Settings, Share, UnixMillis, Usage, Use,
-    Wake,
+    Command, EngineStats, Item, Lookup, OnEviction, Part, ReserveStats, Reserves, Settings, Share,
+    UnixMillis, Usage, Use, Wake,
 };
 
 /// Looks items up while the state machine applies entries; a cheap clone, one per thread.
@@ -35,25 +35,21 @@ impl Reader {
     pub fn look(&self, key: &[u8], at: UnixMillis, is_use: bool) -> Lookup {
         let found = self.shared.get(key, at, |slot| {
             let usage = slot.bits.usage(at);
-            let is_new_use = is_use && slot.bits.fetch(at);
-            let to_tell = is_new_use.then(|| self.shared.uses.of(slot)).flatten();
-            (Lookup::Hit(slot.item(), usage), to_tell)
-        });
-        match found {
-            Ok((hit, to_tell)) => {
-                to_tell.into_iter().for_each(|one| self.shared.uses.gather(one));
-                hit
+            if is_use {
+                slot.bits.fetch(at);
+                self.shared.uses.note(slot);
             }
-            Err(no_hit) => no_hit,
-        }
+            Lookup::Hit(slot.item(), usage)
+        });
+        found.unwrap_or_else(|no_hit| no_hit)
     }
 
     /// Takes the collected reads, which protect their items from eviction once they are in the log.
     pub fn take_uses(&self) -> Vec<Use> {
-        self.shared.uses.take()
+        self.shared.uses.take(&self.shared)
     }
 
-    /// Registers a callback that runs when [`Reader::take_uses`] has reads to return. Only the
+    /// Registers a callback that runs when [`Reader::take_uses`] may have reads. Only the
     /// first registration counts.
     pub fn on_use(&self, call: Wake) {
         let _ = self.shared.uses.on_use.set(call);
@@ -92,6 +88,21 @@ impl Reader {
     /// The limits that were configured last; [`EngineStats::memory_limit`] is the one in force.
     pub fn settings(&self) -> Settings {
         self.shared.published().1
+    }
+
+    /// The reserves that were configured last.
+    pub fn reserves(&self) -> Reserves {
+        self.shared.reserves.lock().0.clone()
+    }
+
+    /// The use of each reserve, by prefix.
+    pub fn reserve_stats(&self) -> Vec<ReserveStats> {
+        self.shared.reserves.lock().1.clone()
+    }
+
+    /// Whether expired or flushed items are left for later entries to reclaim.
+    pub fn has_dead_items(&self) -> bool {
+        self.shared.has_dead_items.load(Ordering::Relaxed)
     }
 
     /// The counters, all of the same applied entry.

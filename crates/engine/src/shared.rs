@@ -14,7 +14,7 @@
 
 use std::fmt;
 use std::ops::Range;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use canary::Canary;
@@ -28,8 +28,8 @@ use crate::slot::Slot;
 use crate::table::Table;
 use crate::uses::Uses;
 use crate::{
-    EngineStats, Lookup, Missing, OnEviction, Part, STATE_VERSION_FIRST, Settings, Share,
-    Unavailable, UnixMillis, Wake,
+    EngineStats, Lookup, Missing, OnEviction, Part, ReserveStats, Reserves, STATE_VERSION_FIRST,
+    Settings, Share, Unavailable, UnixMillis, Wake,
 };
 
 /// The state that many threads read and only the state machine writes.
@@ -40,6 +40,10 @@ pub(crate) struct Stripes {
     flush_at: AtomicU64,
     /// The counters and settings as of the last applied entry.
     published: Mutex<(EngineStats, Settings)>,
+    pub(crate) reserves: Mutex<(Reserves, Vec<ReserveStats>)>,
+    pub(crate) has_dead_items: AtomicBool,
+    /// `Policy::clock`, or 0.
+    pub(crate) clock: AtomicU64,
     /// The state version that may be used.
     pub(crate) version: AtomicU8,
     /// This cluster's part of the keys, if several clusters share the keys.
@@ -66,7 +70,7 @@ impl fmt::Debug for Stripes {
 pub(crate) struct Times {
     /// Cluster time.
     pub(crate) now: UnixMillis,
-    /// Every item that was last written or touched before this log position has been flushed.
+    /// Every item with a lower `Slot::order` has been flushed.
     pub(crate) watermark: LogPosition,
     /// The time at which a pending `flush_all` invalidates all items written before.
     pub(crate) flush_at: Deadline,
@@ -96,6 +100,9 @@ impl Stripes {
             watermark: AtomicU64::new(times.watermark.0),
             flush_at: AtomicU64::new(times.flush_at.0),
             published: Mutex::default(),
+            reserves: Mutex::default(),
+            has_dead_items: AtomicBool::new(false),
+            clock: AtomicU64::new(0),
             version: AtomicU8::new(STATE_VERSION_FIRST),
             part: OnceLock::new(),
             share: OnceLock::new(),
@@ -210,5 +217,5 @@ pub(crate) fn stripes_of(lanes: Range<u32>) -> Range<usize> {
 /// With this many stripes, a reader seldom contends with the writer.
 ///
 /// Tests use fewer stripes, because they create thousands of caches with a few items each.
-const STRIPE_COUNT: usize = if cfg!(any(test, fuzzing)) { 16 } else { 4096 };
+pub(crate) const STRIPE_COUNT: usize = if cfg!(any(test, fuzzing)) { 16 } else { 4096 };
 const STRIPE_LANES: usize = LANES as usize / STRIPE_COUNT;

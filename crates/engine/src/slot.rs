@@ -2,7 +2,7 @@
 
 use crate::ids::LogPosition;
 use crate::item::{Data, Deadline};
-use crate::order::Fronts;
+use crate::order::Rank;
 use crate::outcome::mix;
 use crate::slot_bits::SlotBits;
 use crate::{CasUnique, Item};
@@ -13,7 +13,8 @@ pub(crate) struct Slot {
     pub(crate) data: Data,
     pub(crate) deadline: Deadline,
     pub(crate) cas: CasUnique,
-    /// Log position of the last use that the log knows of; no other item has the same.
+    /// When the item was placed in its queue: a log position, and from state version 7 on a value
+    /// of `Policy::clock`. No other item of the stripe has the same.
     pub(crate) order: LogPosition,
     pub(crate) flags: u32,
     pub(crate) bits: SlotBits,
@@ -28,8 +29,13 @@ impl Slot {
         Item { data: self.data.clone(), flags, deadline, cas, marks: self.bits.marks() }
     }
 
-    pub(crate) fn fronts(&self) -> Fronts {
-        Fronts::of(self.order, self.bits.segment(), self.deadline)
+    /// The item's rank in the order of expiry.
+    pub(crate) fn expiry(&self) -> Rank {
+        if self.deadline == Deadline::NEVER {
+            Rank::NONE
+        } else {
+            Rank(self.deadline.0, self.order.0)
+        }
     }
 
     /// This item's share of the state's digest.

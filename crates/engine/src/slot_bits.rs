@@ -2,18 +2,18 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use crate::eviction::Segment;
 use crate::item::Marks;
-use crate::order::Segment;
 use crate::{UnixMillis, Usage};
 
 /// An item's marks and segment, which are replicated, and its last use on this replica.
 ///
 /// ```text
-///   bits 31 to 29   bit 28      bit 27    bits 26 to 0
-///   marks           protected   fetched   second of the last use; wraps after four years
+///   bits 31 to 29   28 and 27   26 and 25          24        23 to 0
+///   marks           segment     unreported reads   fetched   second of the last use
 /// ```
 ///
-/// Readers change the last use alone. The other fields need `&mut`, so no change of them is lost.
+/// The second wraps after 194 days. Marks and segment need `&mut`, so no change of them is lost.
 #[derive(Debug)]
 pub(crate) struct SlotBits(AtomicU32);
 
@@ -34,22 +34,44 @@ impl SlotBits {
     }
 
     pub(crate) fn segment(&self) -> Segment {
-        if self.load() & PROTECTED == 0 { Segment::Probation } else { Segment::Protected }
+        match (self.load() & SEGMENT) >> SEGMENT_SHIFT {
+            0 => Segment::Probation,
+            1 => Segment::Protected,
+            _ => Segment::Used,
+        }
     }
 
     pub(crate) fn set_segment(&mut self, segment: Segment) {
-        *self.0.get_mut() = self.load() & !PROTECTED | (segment as u32 * PROTECTED);
+        *self.0.get_mut() = self.load() & !SEGMENT | (segment as u32) << SEGMENT_SHIFT;
     }
 
-    /// Notes that the item is read. Returns whether this is the first time in this second.
-    pub(crate) fn fetch(&self, at: UnixMillis) -> bool {
+    /// Notes that the item is read.
+    pub(crate) fn fetch(&self, at: UnixMillis) {
         let old = self.load();
         let new = old & !SECOND | FETCHED | second(at);
         // A needless store would take the cache line from the other readers.
         if old != new {
-            self.0.store(new, Ordering::Relaxed);
+            self.replace(old, new);
         }
-        old != new
+    }
+
+    /// Counts an unreported read, up to two. Returns whether it is the first.
+    pub(crate) fn count_read(&self) -> bool {
+        let old = self.load();
+        old & READS < 2 * READ && self.replace(old, old + READ) && old & READS == 0
+    }
+
+    /// Returns the number of unreported reads, and resets it.
+    pub(crate) fn take_reads(&self) -> u32 {
+        if self.load() & READS == 0 {
+            return 0;
+        }
+        (self.0.fetch_and(!READS, Ordering::Relaxed) & READS) / READ
+    }
+
+    /// Fails if another thread has just changed the word, so that taken reads never come back.
+    fn replace(&self, old: u32, new: u32) -> bool {
+        self.0.compare_exchange(old, new, Ordering::Relaxed, Ordering::Relaxed).is_ok()
     }
 
     pub(crate) fn usage(&self, at: UnixMillis) -> Usage {
@@ -76,8 +98,11 @@ fn second(at: UnixMillis) -> u32 {
 
 const MARKS_SHIFT: u32 = 29;
 const MARKS: u32 = u32::MAX << MARKS_SHIFT;
-const PROTECTED: u32 = 1 << 28;
-const FETCHED: u32 = 1 << 27;
+const SEGMENT_SHIFT: u32 = 27;
+const SEGMENT: u32 = 3 << SEGMENT_SHIFT;
+const READ: u32 = 1 << 25;
+const READS: u32 = 3 * READ;
+const FETCHED: u32 = 1 << 24;
 const SECOND: u32 = FETCHED - 1;
 /// A reader's time may be this far behind the last use, which then counts as "now".
 const BEHIND_MAX_S: u32 = 24 * 60 * 60;
@@ -92,7 +117,9 @@ mod tests {
         let usage = |fetched, idle_s| Usage { fetched, idle_s };
         let mut bits = SlotBits::new(Marks::BASE64, Segment::Protected, at(10));
         assert_eq!(bits.usage(at(14)), usage(false, 4));
-        assert!(bits.fetch(at(15)) && !bits.fetch(at(15)));
+        bits.fetch(at(15));
+        assert_eq!([(); 5].map(|()| bits.count_read()), [true, false, false, false, false]);
+        assert_eq!([bits.take_reads(), bits.take_reads()], [2, 0]);
         assert_eq!((bits.marks(), bits.segment()), (Marks::BASE64, Segment::Protected));
         bits.set_marks(Marks::STALE);
         bits.set_segment(Segment::Probation);

@@ -1,6 +1,6 @@
 //! Snapshots: the whole replicated state, in chunks that can be checked one by one.
 //!
-//! # Format, versions 1 to 6
+//! # Format, versions 1 to 7
 //!
 //! Numbers are little-endian. A snapshot is a sequence of chunks, a chunk is a header and whole
 //! records. Equal states give equal bytes.
@@ -33,12 +33,15 @@
 //!  10 Item      as 7, protected from eviction
 //! Version 5 has no new record. In version 6:
 //!  11 Share     len u32, then as in `share`
+//! and in version 7:
+//!  12 Policy    as in `eviction::policy`
+//!  13 Item      as 7, used but not protected
 //! ```
 //!
-//! The order of records: one State; optionally a Limit, a Part and a Share; the Items by `order`,
-//! oldest first; the Origins by node and epoch, each with its Batches, each with its Outcomes; one
-//! final End. A chunk ends as soon as its payload reaches 256 KiB, so the payload exceeds that
-//! length by one record at most.
+//! The order of records: one State; optionally a Limit, a Part, a Share and a Policy; the Items by
+//! `order` and stripe, oldest first; the Origins by node and epoch, each with its Batches, each with
+//! its Outcomes; one final End. A chunk ends as soon as its payload reaches 256 KiB, so the payload
+//! exceeds that length by one record at most.
 
 mod freeze;
 mod record;

@@ -15,7 +15,7 @@ use crate::outcome::mix;
 use crate::store::Items;
 use crate::{
     Applied, CorruptBatch, EngineStats, Frozen, LogIndex, Outcomes, Reader, Restored,
-    STATE_VERSION_FIRST, Settings, Share, UnixMillis,
+    STATE_VERSION_FIRST, STATE_VERSION_OF_RESERVES, Settings, Share, UnixMillis,
 };
 
 /// One replica's copy of the cache.
@@ -65,6 +65,9 @@ impl StateMachine {
         self.raise_version(batch.header.version);
         let before = self.cache.times.now;
         self.cache.advance(index, stamped_at, batch.header.command_count);
+        if STATE_VERSION_OF_RESERVES <= self.version {
+            self.cache.start_policy(index);
+        }
         let now = self.cache.times.now;
         let applied = match self.origins.admit(&batch.header, before, now) {
             Admission::Known(outcomes) => Applied::Outcomes(outcomes),
@@ -229,9 +232,13 @@ impl StateMachine {
         if let Some(part) = self.cache.part {
             self.cache.store.shared.part.get_or_init(|| part);
         }
-        self.cache.store.shared.version.store(self.version, Ordering::Release);
-        self.cache.store.shared.uses.want(self.cache.wanted_uses(self.applied));
-        self.cache.store.shared.publish(self.stats(), self.cache.settings);
+        let Items { shared, policy, .. } = &self.cache.store;
+        shared.version.store(self.version, Ordering::Release);
+        shared.clock.store(policy.clock().unwrap_or_default().0, Ordering::Release);
+        shared.has_dead_items.store(self.cache.dead_item().is_some(), Ordering::Relaxed);
+        shared.uses.want(self.cache.wanted_uses(self.applied));
+        self.cache.publish_reserves();
+        shared.publish(self.stats(), self.cache.settings);
     }
 }
 

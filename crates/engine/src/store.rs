@@ -6,11 +6,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::accounting::{MemoryRules, Totals};
+use crate::eviction::{Class, Place, Policy, Queues, Segment};
 use crate::hash::hash;
 use crate::ids::LogPosition;
 use crate::item::{Data, Deadline, Marks};
-use crate::order::{Fronts, Segment, Tournament};
-use crate::outcome::mix;
+use crate::order::{Rank, Tournament};
 use crate::shared::{Stripe, Stripes, stripe_of, stripes_of};
 use crate::slot::Slot;
 use crate::slot_bits::SlotBits;
@@ -19,8 +19,10 @@ use crate::{CasUnique, UnixMillis};
 /// The writer's side of the items: every change goes through here.
 pub(crate) struct Items {
     pub(crate) shared: Arc<Stripes>,
-    /// One leaf for each stripe.
+    /// The order of expiry, with one leaf for each stripe.
     fronts: Tournament,
+    pub(crate) queues: Queues,
+    pub(crate) policy: Policy,
     totals: Totals,
     pub(crate) rules: MemoryRules,
 }
@@ -39,7 +41,7 @@ pub(crate) struct ItemHead {
     pub(crate) deadline: Deadline,
     pub(crate) flags: u32,
     pub(crate) marks: Marks,
-    /// Log position of the last write or touch.
+    pub(crate) segment: Segment,
     pub(crate) order: LogPosition,
     /// Length of key and value together.
     pub(crate) data_len: u64,
@@ -49,7 +51,7 @@ impl ItemHead {
     fn new(hash: u64, slot: &Slot) -> Self {
         let Slot { cas, deadline, flags, order, .. } = *slot;
         let (marks, data_len) = (slot.bits.marks(), slot.data.len());
-        Self { hash, cas, deadline, flags, marks, order, data_len }
+        Self { hash, cas, deadline, flags, marks, segment: slot.bits.segment(), order, data_len }
     }
 }
 
@@ -70,8 +72,9 @@ pub(crate) struct Version {
 impl Items {
     pub(crate) fn new() -> Self {
         let shared = Arc::new(Stripes::new());
-        let fronts = Tournament::new(shared.stripes().map(|_| Fronts::EMPTY));
-        Self { shared, fronts, totals: Totals::default(), rules: MemoryRules::First }
+        let fronts = Tournament::new(shared.stripes().map(|_| Rank::NONE));
+        let (queues, policy, totals) = Default::default();
+        Self { shared, fronts, queues, policy, totals, rules: MemoryRules::First }
     }
 
     pub(crate) fn totals(&self) -> Totals {
@@ -83,9 +86,14 @@ impl Items {
         self.totals.bytes(self.rules)
     }
 
-    /// The segment of an item that is used.
+    pub(crate) fn class_of(&self, key: &[u8], data_len: u64) -> Class {
+        Class::of(self.policy.reserves(), key, data_len)
+    }
+
+    /// The segment of an item after its first use, and after a change of its value.
     pub(crate) fn segment_of_used(&self) -> Segment {
         match self.rules {
+            _ if self.policy.clock().is_some() => Segment::Used,
             MemoryRules::First => Segment::Probation,
             MemoryRules::ByUse | MemoryRules::Compact => Segment::Protected,
         }
@@ -107,35 +115,24 @@ impl Items {
             stripes.iter().filter_map(|(hash, stripe)| Some((*hash, stripe.bucket(*hash)?)));
         let buckets: Vec<_> = buckets.collect();
         for (hash, stripe) in &stripes {
-            black_box((stripe.fronts(), self.fronts.leaf(stripe_of(*hash))));
+            black_box((stripe.expiry(), self.fronts.leaf(stripe_of(*hash))));
         }
         let slots = buckets.iter().filter_map(|(hash, bucket)| bucket.find(*hash, |_| true));
         let slots: Vec<_> = slots.collect();
         black_box(slots.iter().fold(0, |sum, slot| sum ^ slot.data.content_hash()));
     }
 
-    /// The first items of all orders, live or dead.
-    pub(crate) fn fronts(&self) -> Fronts {
-        self.fronts.root()
+    /// The item that expired first, if any has expired at `now`.
+    pub(crate) fn expired(&self, now: UnixMillis) -> Option<ItemHead> {
+        Deadline(self.fronts.root().0).passed(now).then_some(())?;
+        let stripe = self.shared.stripe_at(self.fronts.winner()?)?.read();
+        stripe.expiring().map(|slot| ItemHead::new(hash(slot.data.key()), slot))
     }
 
-    /// An item that [`Items::fronts`] contains.
-    pub(crate) fn front(&self, order: LogPosition) -> Option<ItemHead> {
-        let stripe = self.shared.stripe_at(self.fronts.leaf_of(order)?)?.read();
-        stripe.front(order).map(|slot| ItemHead::new(hash(slot.data.key()), slot))
-    }
-
-    /// The item that the command at `now` evicts next; never one that the command has spared.
-    pub(crate) fn victim(&self, now: LogPosition) -> Option<ItemHead> {
-        let oldest = |segment| self.fronts().oldest(segment).filter(|order| *order != now);
-        let order = match (oldest(Segment::Probation), oldest(Segment::Protected)) {
-            (Some(new), Some(protected)) => {
-                let is_full = self.totals.is_probation_full(self.rules);
-                if is_full && !is_stale(protected, new, now) { new } else { protected }
-            }
-            (new, protected) => new.or(protected)?,
-        };
-        self.front(order)
+    /// The item with this order and hash.
+    pub(crate) fn at(&self, (order, hash): (LogPosition, u64)) -> Option<ItemHead> {
+        let stripe = self.shared.stripe(hash).read();
+        stripe.find(hash, |slot| slot.order == order).map(|slot| ItemHead::new(hash, slot))
     }
 
     /// Keeps the command at `now` from evicting the item that it is about to overwrite.
@@ -154,7 +151,9 @@ impl Items {
     pub(crate) fn insert(&mut self, hash: u64, version: Version) {
         let slot = new_slot(version);
         self.totals.replace(&Totals::default(), &Totals::of(&slot));
-        self.with_stripe(hash, |stripe| stripe.insert(hash, slot));
+        let place = Place::of(&slot, self.policy.reserves());
+        with_stripe(&self.shared, &mut self.fronts, hash, |stripe| stripe.insert(hash, slot));
+        self.requeue(hash, None, Some(place));
     }
 
     /// Overwrites an item and makes it the newest.
@@ -163,11 +162,17 @@ impl Items {
         self.change(found, |slot| std::mem::replace(slot, new_slot(version)));
     }
 
-    /// Changes the item's deadline and makes it the newest.
-    pub(crate) fn touch(&mut self, found: &ItemHead, deadline: Deadline, order: LogPosition) {
-        self.update(found, |slot| {
-            slot.deadline = deadline;
-            slot.order = order;
+    /// Changes the item's deadline and its place in the queues.
+    pub(crate) fn place(
+        &mut self,
+        found: &ItemHead,
+        deadline: Deadline,
+        segment: Segment,
+        order: LogPosition,
+    ) {
+        self.change(found, |slot| {
+            (slot.deadline, slot.order) = (deadline, order);
+            slot.bits.set_segment(segment);
         });
     }
 
@@ -209,8 +214,11 @@ impl Items {
     }
 
     pub(crate) fn remove(&mut self, found: &ItemHead) -> Option<Slot> {
-        let slot = self.with_stripe(found.hash, |stripe| stripe.remove(found.hash, found.order))?;
+        let slot = with_stripe(&self.shared, &mut self.fronts, found.hash, |stripe| {
+            stripe.remove(found.hash, found.order)
+        })?;
         self.totals.replace(&Totals::of(&slot), &Totals::default());
+        self.requeue(found.hash, Some(Place::of(&slot, self.policy.reserves())), None);
         Some(slot)
     }
 
@@ -252,41 +260,37 @@ impl Items {
     }
 
     fn change<R>(&mut self, found: &ItemHead, change: impl FnOnce(&mut Slot) -> R) -> Option<R> {
-        let counted = |slot: &mut Slot| (Totals::of(slot), change(slot), Totals::of(slot));
+        let facts = |slot: &Slot| (Totals::of(slot), Place::of(slot, self.policy.reserves()));
+        let counted = |slot: &mut Slot| (facts(slot), change(slot), facts(slot));
         let (old, result, new) =
-            self.with_stripe(found.hash, |stripe| stripe.change(found.hash, found.order, counted))?;
-        self.totals.replace(&old, &new);
+            with_stripe(&self.shared, &mut self.fronts, found.hash, |stripe| {
+                stripe.change(found.hash, found.order, counted)
+            })?;
+        self.totals.replace(&old.0, &new.0);
+        self.requeue(found.hash, Some(old.1), Some(new.1));
         Some(result)
     }
 
-    /// Changes a stripe, which is copied first if a frozen view shares it. Every write to an item
-    /// goes through this function.
-    fn with_stripe<R>(&mut self, hash: u64, change: impl FnOnce(&mut Stripe) -> R) -> R {
-        let mut stripe = self.shared.stripe(hash).write();
-        let result = change(Arc::make_mut(&mut *stripe));
-        self.fronts.set(stripe_of(hash), stripe.fronts());
-        result
+    fn requeue(&mut self, hash: u64, old: Option<Place>, new: Option<Place>) {
+        if old != new {
+            self.queues.update(hash, (old, new), &self.shared, self.policy.reserves());
+        }
     }
 }
 
-/// Whether a protected item was used so long ago that it is evicted before new ones, because
-/// clients may have begun to use other keys.
-pub(crate) fn is_stale(protected: LogPosition, new: LogPosition, now: LogPosition) -> bool {
-    let age = |used: LogPosition| now.0.saturating_sub(used.0);
-    age(new).saturating_mul(STALE_TIMES) < age(protected)
+/// Changes a stripe, which is copied first if a frozen view shares it. Every write to an item
+/// goes through this function.
+fn with_stripe<R>(
+    shared: &Stripes,
+    fronts: &mut Tournament,
+    hash: u64,
+    change: impl FnOnce(&mut Stripe) -> R,
+) -> R {
+    let mut stripe = shared.stripe(hash).write();
+    let result = change(Arc::make_mut(&mut *stripe));
+    fronts.set(stripe_of(hash), stripe.expiry());
+    result
 }
-
-/// A protected item may stay unused this many times as long as an item on probation.
-const STALE_TIMES: u64 = 10;
-
-/// Whether a new item is in the small pseudo-random sample that is protected at once. Otherwise a
-/// cyclic scan over more keys than fit in memory would evict every item just before its next use.
-pub(crate) fn is_drawn(position: LogPosition) -> bool {
-    mix([position.0]).is_multiple_of(DRAWN_PART)
-}
-
-/// One new item in 40 is protected.
-const DRAWN_PART: u64 = 40;
 
 fn new_slot(version: Version) -> Slot {
     let Version { data, flags, deadline, cas, marks, order, segment, written_at } = version;
@@ -298,13 +302,14 @@ fn new_slot(version: Version) -> Slot {
 impl Items {
     /// Compares the totals and the fronts with a scan of all items.
     pub(crate) fn check(&self) {
-        let (mut totals, mut fronts) = (Totals::default(), Fronts::EMPTY);
+        let (mut totals, mut fronts) = (Totals::default(), Rank::NONE);
         for stripe in self.shared.stripes() {
             for slot in stripe.read().iter() {
                 totals.replace(&Totals::default(), &Totals::of(slot));
-                fronts = fronts.merge(slot.fronts());
+                fronts = fronts.min(slot.expiry());
             }
         }
-        assert_eq!((totals, fronts), (self.totals, self.fronts()));
+        assert_eq!((totals, fronts), (self.totals, self.fronts.root()));
+        assert!(self.queues.views().eq(Queues::of(&self.shared, self.policy.reserves()).views()));
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use crate::hash::hash;
 use crate::ids::LogPosition;
-use crate::order::{Fronts, Tournament};
+use crate::order::{Rank, Tournament};
 use crate::slot::Slot;
 
 mod bucket;
@@ -46,13 +46,14 @@ impl Table {
         self.bucket(hash)?.find(hash, is_it)
     }
 
-    pub(crate) fn fronts(&self) -> Fronts {
+    /// The rank of the item that expires first.
+    pub(crate) fn expiry(&self) -> Rank {
         self.fronts.root()
     }
 
-    /// The slot of an item that [`Table::fronts`] contains.
-    pub(crate) fn front(&self, order: LogPosition) -> Option<&Slot> {
-        self.buckets.get(self.fronts.leaf_of(order)?)?.iter().find(|slot| slot.order == order)
+    /// The item that expires first.
+    pub(crate) fn expiring(&self) -> Option<&Slot> {
+        self.buckets.get(self.fronts.winner()?)?.iter().find(|it| it.order.0 == self.expiry().1)
     }
 
     /// Changes an item. Copies its bucket first if a clone shares the bucket.
@@ -67,7 +68,7 @@ impl Table {
         let slot = bucket.find_mut(hash, |slot| slot.order == order)?;
         let result = change(slot);
         let old = self.fronts.leaf(index);
-        let new = if old.contains(order) { bucket.fronts() } else { old.merge(slot.fronts()) };
+        let new = if old.1 == order.0 { bucket.expiry() } else { old.min(slot.expiry()) };
         self.fronts.set(index, new);
         Some(result)
     }
@@ -79,7 +80,7 @@ impl Table {
         }
         let index = bucket_of(hash, self.buckets.len());
         if let Some(bucket) = self.buckets.get_mut(index) {
-            self.fronts.set(index, self.fronts.leaf(index).merge(slot.fronts()));
+            self.fronts.set(index, self.fronts.leaf(index).min(slot.expiry()));
             Arc::make_mut(bucket).insert(hash, slot);
             self.len += 1;
         }
@@ -89,8 +90,8 @@ impl Table {
         let index = bucket_of(hash, self.buckets.len());
         let bucket = Arc::make_mut(self.buckets.get_mut(index)?);
         let slot = bucket.remove(hash, |slot| slot.order == order)?;
-        if self.fronts.leaf(index).contains(order) {
-            self.fronts.set(index, bucket.fronts());
+        if self.fronts.leaf(index).1 == order.0 {
+            self.fronts.set(index, bucket.expiry());
         }
         self.len -= 1;
         // Shrink only if half the buckets would be a quarter full, so that the next inserts do not
@@ -115,7 +116,7 @@ impl Table {
                 }
             }
         }
-        self.fronts = Tournament::new(buckets.iter().map(Bucket::fronts));
+        self.fronts = Tournament::new(buckets.iter().map(Bucket::expiry));
         self.buckets = buckets.into_iter().map(Arc::new).collect();
     }
 }
@@ -140,14 +141,14 @@ mod tests {
 
     use proptest::prelude::*;
 
+    use crate::eviction::Segment;
     use crate::item::{Data, Deadline, Marks};
-    use crate::order::Segment;
     use crate::slot_bits::SlotBits;
     use crate::{CasUnique, UnixMillis};
 
     fn slot(key: u16, order: u64) -> Slot {
         let data = Data::new(&mut Vec::new(), &key.to_le_bytes(), [&[], &[]]);
-        let (deadline, cas) = (Deadline::NEVER, CasUnique(order));
+        let (deadline, cas) = (Deadline(1), CasUnique(order));
         let bits = SlotBits::new(Marks::NONE, Segment::Probation, UnixMillis(0));
         let order = LogPosition(order);
         Slot { data, deadline, cas, order, flags: 0, bits }
@@ -197,7 +198,7 @@ mod tests {
             frozen.push((table, model));
             for (table, model) in &frozen {
                 prop_assert_eq!(&orders(table), model);
-                let oldest = table.fronts().oldest(Segment::Probation).and_then(|it| table.front(it));
+                let oldest = table.expiring();
                 prop_assert_eq!(oldest.map(|slot| slot.order.0), model.values().min().copied());
             }
         }

@@ -1,24 +1,28 @@
 //! Collects the reads that matter for eviction and are not in the log yet.
 //!
 //! ```text
-//!   Reader::look ──▶ Uses ──▶ Reader::take_uses ──▶ a batch of `Protect` ──▶ all replicas
+//!   Reader::look ──▶ SlotBits, Uses ──▶ Reader::take_uses ──▶ a batch of `Protect` ──▶ all replicas
 //! ```
 //!
-//! A read costs no entry. When half of the memory is used, each replica collects its reads of items
-//! that are close to eviction, and reports many reads in one batch. A lost report is harmless.
+//! A read costs no entry: the item's slot counts it. While more than half of the memory is used,
+//! the item is also listed for the next report. A sweep over all slots finds the reads that were
+//! not listed, because the cache was emptier or the list was full.
 
 use std::fmt;
+use std::ops::Range;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
+use crate::eviction::Segment;
+use crate::hash::hash;
 use crate::ids::LogPosition;
-use crate::order::Segment;
+use crate::shared::{STRIPE_COUNT, Stripes};
 use crate::slot::Slot;
 use crate::{BATCH_COMMANDS_MAX, Command};
 
-/// A read of an item that would be evicted soon.
+/// A read that the log does not know of.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Use {
     key: Box<[u8]>,
@@ -35,53 +39,116 @@ impl Use {
 /// A callback that wakes a task. It must not block.
 pub type Wake = Box<dyn Fn() + Send + Sync>;
 
-/// The uses that were gathered and not taken yet.
+/// The reads that the state wants to know of.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct WantedUses {
+    /// Reads of protected items count if the item was placed before this order.
+    pub(crate) protected_before: LogPosition,
+    /// Whether reads of other items count.
+    pub(crate) unprotected: bool,
+    /// Whether reads are reported now, and not just counted.
+    pub(crate) is_due: bool,
+}
+
+/// The items with reads that were not taken yet.
 #[derive(Default)]
 pub(crate) struct Uses {
-    /// For each [`Segment`], reads of items that were placed before this log position count.
-    wanted: [AtomicU64; 2],
-    gathered: Mutex<Vec<Use>>,
+    protected_before: AtomicU64,
+    unprotected: AtomicBool,
+    is_due: AtomicBool,
+    /// The hashes of the items.
+    listed: Mutex<Vec<u64>>,
+    has_unlisted: AtomicBool,
+    /// The stripes that the current sweep has yet to visit.
+    sweep: Mutex<Range<usize>>,
     pub(crate) on_use: OnceLock<Wake>,
 }
 
 impl fmt::Debug for Uses {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Uses").field("wanted", &self.wanted).finish_non_exhaustive()
+        f.debug_struct("Uses").field("is_due", &self.is_due).finish_non_exhaustive()
     }
 }
 
 impl Uses {
-    /// Gathers uses of items that were placed in their segment before these positions.
-    pub(crate) fn want(&self, before: [LogPosition; 2]) {
-        for (wanted, LogPosition(before)) in self.wanted.iter().zip(before) {
-            wanted.store(before, Ordering::Relaxed);
+    pub(crate) fn want(&self, wanted: WantedUses) {
+        self.protected_before.store(wanted.protected_before.0, Ordering::Relaxed);
+        self.unprotected.store(wanted.unprotected, Ordering::Relaxed);
+        if self.is_due.load(Ordering::Relaxed) != wanted.is_due {
+            self.is_due.store(wanted.is_due, Ordering::Relaxed);
+            self.wake();
         }
     }
 
-    /// The use of an item that has just been read, if it counts.
-    pub(crate) fn of(&self, slot: &Slot) -> Option<Use> {
-        let [probation, protected] = &self.wanted;
-        let wanted = match slot.bits.segment() {
-            Segment::Probation => probation,
-            Segment::Protected => protected,
+    /// Counts a read of the item, if it matters.
+    #[inline]
+    pub(crate) fn note(&self, slot: &Slot) {
+        let matters = if slot.bits.segment() == Segment::Protected {
+            slot.order.0 < self.protected_before.load(Ordering::Relaxed)
+        } else {
+            self.unprotected.load(Ordering::Relaxed)
         };
-        let counts = slot.order.0 < wanted.load(Ordering::Relaxed);
-        counts.then(|| Use { key: slot.data.key().into(), placed_at: slot.order })
-    }
-
-    pub(crate) fn gather(&self, one: Use) {
-        let mut gathered = self.gathered.lock();
-        let is_first = gathered.is_empty();
-        if gathered.len() < BATCH_COMMANDS_MAX {
-            gathered.push(one);
-        }
-        drop(gathered);
-        if is_first && let Some(on_use) = self.on_use.get() {
-            on_use();
+        if matters && slot.bits.count_read() {
+            self.list(slot);
         }
     }
 
-    pub(crate) fn take(&self) -> Vec<Use> {
-        std::mem::take(&mut self.gathered.lock())
+    fn list(&self, slot: &Slot) {
+        let listed = self.is_due.load(Ordering::Relaxed).then(|| self.listed.lock());
+        if let Some(mut listed) = listed.filter(|listed| listed.len() < BATCH_COMMANDS_MAX) {
+            listed.push(hash(slot.data.key()));
+            if listed.len() == 1 {
+                self.wake();
+            }
+        } else if !self.has_unlisted.load(Ordering::Relaxed) {
+            self.has_unlisted.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Takes the reads of the listed items, and continues the sweep by a bounded step.
+    pub(crate) fn take(&self, stripes: &Stripes) -> Vec<Use> {
+        let (listed, mut uses) = (std::mem::take(&mut *self.listed.lock()), Vec::new());
+        for hash in listed {
+            // To take the reads of other items with a similar hash does no harm.
+            stripes.stripe(hash).read().find(hash, |slot| {
+                take_reads(slot, &mut uses);
+                false
+            });
+        }
+        if !self.is_due.load(Ordering::Relaxed) {
+            return uses;
+        }
+        let (mut sweep, mut visited) = (self.sweep.lock(), 0);
+        if sweep.is_empty() && self.has_unlisted.swap(false, Ordering::Relaxed) {
+            *sweep = 0..STRIPE_COUNT;
+        }
+        let enough = uses.len() + BATCH_COMMANDS_MAX;
+        while uses.len() < enough
+            && visited < SWEPT_MAX
+            && let Some(stripe) = sweep.next().and_then(|number| stripes.stripe_at(number))
+        {
+            for slot in stripe.read().iter() {
+                take_reads(slot, &mut uses);
+                visited += 1;
+            }
+        }
+        if !sweep.is_empty() || self.has_unlisted.load(Ordering::Relaxed) {
+            self.wake();
+        }
+        uses
+    }
+
+    fn wake(&self) {
+        self.on_use.get().into_iter().for_each(|call| call());
     }
 }
+
+fn take_reads(slot: &Slot, uses: &mut Vec<Use>) {
+    let useful = if slot.bits.segment() == Segment::Probation { 2 } else { 1 };
+    for _ in 0..slot.bits.take_reads().min(useful) {
+        uses.push(Use { key: slot.data.key().into(), placed_at: slot.order });
+    }
+}
+
+/// One step of a sweep visits about this many slots, which takes a millisecond or two.
+const SWEPT_MAX: usize = 64 * 1024;

@@ -10,13 +10,16 @@
 //! without its `cfg`.
 
 /// The newest state version that this program reads.
-pub const STATE_VERSION: u8 = if cfg!(newer) { 7 } else { 6 };
+pub const STATE_VERSION: u8 = if cfg!(newer) { 8 } else { 7 };
 
 /// The state version of the first release, which every cluster may use.
 pub const STATE_VERSION_FIRST: u8 = 3;
 
 /// The first state version in which keys can move between clusters.
 pub const STATE_VERSION_OF_MAPS: u8 = 6;
+
+/// The first state version with reserves, size classes, and moved items that keep their age.
+pub const STATE_VERSION_OF_RESERVES: u8 = 7;
 
 #[cfg(test)]
 mod tests {

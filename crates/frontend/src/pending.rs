@@ -112,6 +112,7 @@ impl Kind {
             | Command::MetaGet(_)
             | Command::Map(_)
             | Command::Protect { .. }
+            | Command::Reserve { .. }
             | Command::Tick => Self::Other,
         }
     }

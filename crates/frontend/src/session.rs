@@ -525,6 +525,7 @@ fn needs_existing_item(command: &Command<'_>) -> bool {
         | Command::MetaGet(_)
         | Command::Map(_)
         | Command::Protect { .. }
+        | Command::Reserve { .. }
         | Command::Store(_)
         | Command::Tick => false,
     }

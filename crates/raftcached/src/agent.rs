@@ -192,6 +192,7 @@ fn check(options: &Options) -> anyhow::Result<()> {
         ("--bootstrap-expect", options.bootstrap_expect.is_some()),
         ("--data-dir", options.data_dir.is_some()),
         ("--peer-listen", options.peer_listen.is_some()),
+        ("--reserve", options.reserve.is_some()),
         ("--quorum-reads", options.quorum_reads.is_some()),
     ];
     if let Some((option, _)) = of_nodes.iter().find(|(_, given)| *given) {

@@ -274,6 +274,9 @@ pub(crate) struct NodeFlags {
     /// When memory is full, refuse new items instead of evicting old ones
     #[arg(short = 'M', long)]
     disable_evictions: bool,
+    /// Reserve memory for keys with a prefix, as for `server`
+    #[arg(long, value_name = "PREFIX=SIZE,...")]
+    reserve: Vec<String>,
     /// Maximum number of client connections of each node
     #[arg(short = 'c', long, value_name = "COUNT", allow_negative_numbers = true)]
     conn_limit: Option<String>,
@@ -310,7 +313,8 @@ impl NodeFlags {
             .filter_map(|(option, value)| value.as_ref().map(|value| format!("{option}={value}")));
         let evictions = self.disable_evictions.then(|| "--disable-evictions".to_owned());
         let verbose = std::iter::repeat_n("-v".to_owned(), usize::from(self.verbose));
-        given.chain(evictions).chain(verbose).collect()
+        let reserves = self.reserve.iter().map(|reserve| format!("--reserve={reserve}"));
+        given.chain(reserves).chain(evictions).chain(verbose).collect()
     }
 }
 

@@ -5,10 +5,13 @@ mod clients;
 pub(crate) mod fuzzing;
 mod listen;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use engine::Reserves;
+use replication::status::prefix_text;
 use replication::{DataDir, SEGMENT_LEN_DEFAULT, Timing};
 
 use replication::tls::PeerTlsFiles;
@@ -54,6 +57,8 @@ pub(crate) struct Config {
     pub(crate) without_copy: Option<HostPort>,
     pub(crate) memory_limit: u64,
     pub(crate) evict: bool,
+    /// Together at most `memory_limit`.
+    pub(crate) reserves: Reserves,
     /// 1 KiB to 1 GiB, and at most half of `memory_limit`.
     pub(crate) item_len_max: u64,
     pub(crate) verbosity: u8,
@@ -89,6 +94,7 @@ impl TryFrom<Options> for Config {
             timing: timing(&options)?,
             quorum_reads: options.quorum_reads.unwrap_or(false),
             drain_time_ms: drain_time(&options)?,
+            reserves: reserves(&options, memory_limit)?,
             begin_from: options.begin_from,
             without_copy: options.without_copy,
             memory_limit,
@@ -256,6 +262,23 @@ fn memory(options: &Options) -> Result<(u64, u64), OptionError> {
         return Ok((memory_limit, memory_limit / 2));
     }
     refuse("-I (--max-item-size)", shown(item_len_max), why)
+}
+
+fn reserves(options: &Options, memory_limit: u64) -> Result<Reserves, OptionError> {
+    let (mut by_prefix, mut sum) = (BTreeMap::new(), 0);
+    for reserve in List::all(options.reserve.as_deref()) {
+        let (shown, bytes) = (prefix_text(&reserve.prefix), reserve.bytes(memory_limit));
+        if by_prefix.insert(reserve.prefix.clone(), bytes).is_some() {
+            return refuse("--reserve", shown, "is listed twice");
+        }
+        sum += bytes;
+        if memory_limit < sum {
+            let why = format!("{sum} reserved bytes exceed -m, {memory_limit} bytes: reserve less");
+            return refuse("--reserve", shown, &why);
+        }
+    }
+    let too_many = || format!("--reserve: give at most {} prefixes", Reserves::COUNT_MAX);
+    Reserves::new(by_prefix).ok_or_else(|| OptionError(too_many()))
 }
 
 fn count(option: &str, given: Option<u32>, default: usize, max: u32) -> Result<usize, OptionError> {

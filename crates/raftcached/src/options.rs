@@ -10,7 +10,7 @@ use serde::Deserialize;
 use crate::listen_address::ListenAddress;
 use crate::values::{
     self, AllowedHost, Compat, Delimiter, Dialect, Durability, ElectionTimeout, HostPort,
-    IdleTimeout, ItemSize, List, MemoryLimit, Millis, Port, UnixMask,
+    IdleTimeout, ItemSize, List, MemoryLimit, Millis, Port, Reserve, UnixMask,
 };
 
 /// The options as given; they are not checked against each other yet.
@@ -62,6 +62,17 @@ pub(crate) struct Options {
     #[arg(hide_env_values = true, num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "true", help_heading = "Memory")]
     pub(crate) disable_evictions: Option<bool>,
+
+    /// Reserve memory for keys with a prefix, such as sess:=256m or sess:=25%
+    ///
+    /// While these keys use no more than SIZE, no other key evicts them. Other keys borrow the
+    /// unused part. SIZE is in bytes, with k, m or g as the unit, or a percentage of -m. Repeat the
+    /// option for up to 8 prefixes; a key counts for the longest one that matches. In PREFIX, %XX is
+    /// a byte in hexadecimal: write %2C, %3B and %25 for a comma, a semicolon and a percent sign.
+    #[arg(long, value_name = "PREFIX=SIZE,...", env = "RAFTCACHED_RESERVE")]
+    #[arg(hide_env_values = true, help_heading = "Memory")]
+    #[serde(deserialize_with = "values::list")]
+    pub(crate) reserve: Option<Vec<List<Reserve>>>,
 
     /// Maximum number of client connections [default: 1024]
     #[arg(short = 'c', long, value_name = "COUNT", env = "RAFTCACHED_CONN_LIMIT")]
@@ -579,7 +590,7 @@ impl Options {
             admin_allowed_hosts, metrics_listen, join, bootstrap_expect,
             voters, advertise_client, advertise_peer, advertise_admin, data_dir, durability, peer_ca,
             peer_cert, peer_key, insecure_peers, heartbeat, election_timeout, operation_budget,
-            isolation_close, quorum_reads, drain_time
+            isolation_close, quorum_reads, drain_time, reserve
         }
     }
 }

@@ -389,6 +389,7 @@ fn start_node(
         silent_max: config.silent_max,
         timing: config.timing,
         quorum_reads: config.quorum_reads,
+        reserves: config.reserves.clone(),
         settings: engine::Settings {
             memory_limit: config.memory_limit,
             evict: config.evict,

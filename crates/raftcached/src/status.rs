@@ -4,7 +4,9 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use replication::status::{ClusterStatus, HolderStatus, NodeStatus, ShardStatus, percent};
+use replication::status::{
+    ClusterStatus, HolderStatus, NodeStatus, ReserveStatus, ShardStatus, percent,
+};
 
 use crate::http;
 use crate::output::Output;
@@ -127,6 +129,12 @@ fn text(status: &ClusterStatus) -> String {
         let rows = status.nodes.iter().map(node_row);
         table(&mut out, &[vec![head.map(str::to_owned)], rows.collect()].concat());
     }
+    if !status.reserves.is_empty() {
+        line(&mut out, format_args!(""));
+        let head = ["prefix", "reserved", "bytes", "items", "evictions"];
+        let rows = status.reserves.iter().map(reserve_row);
+        table(&mut out, &[vec![head.map(str::to_owned)], rows.collect()].concat());
+    }
     for shard in &status.shards {
         let ShardStatus { shard: number, term, leader, commit, .. } = shard;
         let leader = leader.as_deref().unwrap_or("none");
@@ -157,6 +165,16 @@ fn cluster_row(cluster: &HolderStatus) -> [String; 5] {
         cluster.bytes.to_string(),
         cluster.memory_limit.to_string(),
         cluster.peers.join(",") + if cluster.is_own { " (this one)" } else { "" },
+    ]
+}
+
+fn reserve_row(reserve: &ReserveStatus) -> [String; 5] {
+    [
+        reserve.prefix.clone(),
+        reserve.reserved_bytes.to_string(),
+        reserve.bytes.to_string(),
+        reserve.items.to_string(),
+        reserve.evictions.to_string(),
     ]
 }
 
@@ -226,6 +244,7 @@ mod tests {
         };
         ClusterStatus {
             keys: None,
+            reserves: Vec::new(),
             verdict: "OK: 2 voters, tolerates 1 failure".to_owned(),
             notes: vec!["There is something to do.".to_owned()],
             quorum: true,

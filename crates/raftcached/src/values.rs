@@ -2,6 +2,7 @@
 
 mod allowed_host;
 mod clients;
+mod reserve;
 
 use std::fmt;
 use std::net::IpAddr;
@@ -11,6 +12,7 @@ use serde::{Deserialize, Deserializer};
 
 pub(crate) use allowed_host::AllowedHost;
 pub(crate) use clients::{Compat, Delimiter, Dialect, IdleTimeout, Port, UnixMask};
+pub(crate) use reserve::Reserve;
 
 /// Item memory in bytes, written as memcached does: a bare number counts MiB.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -718,6 +718,9 @@ pub struct StatusReply {
     /// map of the keys.
     #[prost(bool, tag = "30")]
     pub awaits_map: bool,
+    /// The node's `--reserve`, see crate `engine`, module `reserves`; empty: not reported.
+    #[prost(bytes = "bytes", tag = "31")]
+    pub reserves: ::prost::bytes::Bytes,
 }
 /// The limits of `Settings` in crate `engine`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -7,6 +7,7 @@ pub(crate) mod keys;
 pub(crate) mod options;
 pub(crate) mod own;
 pub(crate) mod report;
+mod reserves;
 pub(crate) mod upgrade;
 mod verdict;
 pub(crate) mod view;
@@ -17,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 pub use keys::{HolderStatus, KeysStatus, MoveStatus, percent};
 pub(crate) use own::Reporter;
+pub use reserves::{ReserveStatus, prefix_text};
 
 /// The cluster as one node sees it, gathered from every member that answered in time.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,6 +39,9 @@ pub struct ClusterStatus {
     /// The clusters that share the keys, from the first `raftcached grow` on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<KeysStatus>,
+    /// The shares of `--reserve` in this cluster, ordered by prefix.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reserves: Vec<ReserveStatus>,
 }
 
 /// One node.

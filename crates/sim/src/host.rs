@@ -185,6 +185,14 @@ impl Host {
                 },
                 ..engine::Settings::default()
             },
+            // Nodes disagree, so that the reserves change with the members.
+            reserves: engine::Reserves::new(
+                (setup.load == Load::Flood)
+                    .then(|| (format!("flood-{}", self.id % 3).into(), 30_000))
+                    .into_iter()
+                    .collect(),
+            )
+            .unwrap_or_default(),
             version: "sim".to_owned(),
             data_dir,
             begin_from,

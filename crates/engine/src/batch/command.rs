@@ -3,8 +3,9 @@
 use super::{VERSION, VERSION_2, VERSION_3, VERSION_4, map, meta};
 use crate::codec::{Cursor, Put};
 use crate::{
-    Arithmetic, CasUnique, Command, Delete, Direction, Expiry, Initial, KEY_LEN_MAX, LogPosition,
-    Part, STATE_VERSION, STATE_VERSION_OF_MAPS, Settings, Store, StoreMode, UnixMillis,
+    Arithmetic, CasUnique, Command, Delete, Direction, Expiry, Initial, ItemCopy, KEY_LEN_MAX,
+    LogPosition, MapCommand, Part, STATE_VERSION, STATE_VERSION_OF_MAPS, STATE_VERSION_OF_RESERVES,
+    Settings, Store, StoreMode, UnixMillis,
 };
 
 /// The first state version that can encode `command`.
@@ -12,6 +13,9 @@ pub(crate) fn version_of(command: &Command<'_>) -> u8 {
     match command {
         // The upgrade test pretends that this command is new in this release.
         Command::GetAndTouch { .. } if cfg!(newer) => STATE_VERSION,
+        Command::Reserve { .. } | Command::Map(MapCommand::Copy(ItemCopy { age: Some(_), .. })) => {
+            STATE_VERSION_OF_RESERVES
+        }
         Command::Map(_) => STATE_VERSION_OF_MAPS,
         Command::Protect { .. } => VERSION_4,
         Command::AssignKeys(_) => VERSION_3,
@@ -43,6 +47,7 @@ pub(super) fn encode(command: &Command<'_>, body: &mut Vec<u8>) {
             body.push(MAP);
             map::encode(command, body);
         }
+        Command::Reserve { reserves } => map::tagged(RESERVE, body).put_sized(reserves),
         Command::Tick => body.push(TICK),
         Command::Store(Store { mode, key, flags, expiry, value, cas, .. }) => {
             body.extend_from_slice(&[STORE, mode_byte(mode)]);
@@ -106,8 +111,12 @@ pub(super) fn decode<'a>(
     version: u8,
 ) -> Result<Command<'a>, &'static str> {
     match cursor.u8().ok_or(CUT)? {
+        RESERVE if STATE_VERSION_OF_RESERVES <= version => {
+            Ok(Command::Reserve { reserves: cursor.sized().ok_or(CUT)? })
+        }
         MAP if STATE_VERSION_OF_MAPS <= version => {
-            map::decode(cursor).map(Command::Map).ok_or("unknown or truncated map command")
+            let command = map::decode(cursor).map(Command::Map);
+            command.filter(|it| version_of(it) <= version).ok_or("unknown or truncated map command")
         }
         PROTECT if VERSION_4 <= version => {
             let placed_at = LogPosition(cursor.u64().ok_or(CUT)?);
@@ -285,3 +294,4 @@ const LIMIT_MEMORY: u8 = 12;
 const HOLD: u8 = 13;
 const PROTECT: u8 = 14;
 const MAP: u8 = 15;
+const RESERVE: u8 = 16;

@@ -9,12 +9,14 @@
 //!  5 Expect   version, attempt u64,      12 Resume   map
 //!             end u32
 //!  6 Copy     attempt u64, cas u64, flags u32, marks u8, protected u8, expiry, key, value
+//! 13 Copy     from version 7 on: age u64, then as 6, where protected may be 2 for a used item
 //!
 //! map, value  len u32, bytes
 //! ```
 
 use super::command::{decode_expiry, decode_key, encode_expiry, encode_key};
 use crate::codec::{Cursor, Put};
+use crate::eviction::Segment;
 use crate::{CasUnique, ItemCopy, JoinAs, MapCommand, MapVersion, Marks, MoveLimits, Slice};
 
 pub(super) fn encode(command: &MapCommand<'_>, body: &mut Vec<u8>) {
@@ -35,10 +37,14 @@ pub(super) fn encode(command: &MapCommand<'_>, body: &mut Vec<u8>) {
             slice.encode(body);
         }
         MapCommand::Copy(copy) => {
-            tagged(6, body).put_u64(copy.attempt);
+            match copy.age {
+                Some(age) => tagged(13, body).put_u64(age),
+                None => body.push(6),
+            }
+            body.put_u64(copy.attempt);
             body.put_u64(copy.cas.0);
             body.put_u32(copy.flags);
-            body.extend_from_slice(&[copy.marks.to_byte(), u8::from(copy.is_protected)]);
+            body.extend_from_slice(&[copy.marks.to_byte(), copy.segment as u8]);
             encode_expiry(copy.expiry, body);
             encode_key(copy.key, body);
             body.put_sized(copy.value);
@@ -55,7 +61,7 @@ pub(super) fn encode(command: &MapCommand<'_>, body: &mut Vec<u8>) {
     }
 }
 
-fn tagged(tag: u8, body: &mut Vec<u8>) -> &mut Vec<u8> {
+pub(super) fn tagged(tag: u8, body: &mut Vec<u8>) -> &mut Vec<u8> {
     body.push(tag);
     body
 }
@@ -76,12 +82,15 @@ pub(super) fn decode<'a>(cursor: &mut Cursor<'a>) -> Option<MapCommand<'a>> {
             version: MapVersion::decode(cursor)?,
             slice: Slice::decode(cursor)?,
         },
-        6 => MapCommand::Copy(ItemCopy {
+        tag @ (6 | 13) => MapCommand::Copy(ItemCopy {
+            age: if tag == 13 { Some(cursor.u64()?) } else { None },
             attempt: cursor.u64()?,
             cas: CasUnique(cursor.u64()?),
             flags: cursor.u32()?,
             marks: Marks::from_byte(cursor.u8()?)?,
-            is_protected: cursor.bool()?,
+            segment: *Segment::ALL
+                .get(usize::from(cursor.u8()?))
+                .filter(|it| tag == 13 || **it != Segment::Used)?,
             expiry: decode_expiry(cursor).ok()?,
             key: decode_key(cursor).ok()?,
             value: cursor.sized()?,

@@ -9,7 +9,6 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::Cache;
 use crate::hash::hash;
 use crate::item::{Data, Deadline};
-use crate::order::Segment;
 use crate::store::Version;
 use crate::{
     CasUnique, HolderId, ItemCopy, JoinAs, KeyMap, LANES, MapCommand, MapVersion, Outcome, Share,
@@ -50,6 +49,7 @@ impl Cache {
     /// Sets the share and publishes it at once, because readers must see the new share before items
     /// are dropped.
     pub(crate) fn set_share(&mut self, share: Share) -> Outcome {
+        self.taken.clear();
         self.share_digest = xxh3_64(&share.encode());
         let share = self.share.insert(Arc::new(share));
         self.store.shared.publish_share(Arc::clone(share));
@@ -64,6 +64,7 @@ impl Cache {
         if !is_founder {
             self.reclaim(u32::MAX);
             (self.store.totals().items == 0).then_some(())?;
+            self.store.policy.clear();
             // A flush that is pending here was not meant for the items of other clusters.
             self.times.flush_at = Deadline::NEVER;
             self.store.shared.set_times(&self.times);
@@ -112,7 +113,7 @@ impl Cache {
     }
 
     fn store_copy(&mut self, share: &Share, copy: &ItemCopy<'_>) -> Option<Outcome> {
-        let ItemCopy { attempt, key, value, flags, expiry, cas, marks, is_protected } = *copy;
+        let ItemCopy { attempt, key, value, flags, expiry, cas, marks, segment, age } = *copy;
         let is_current = share.slice.is_some_and(|slice| slice.attempt == attempt);
         let is_expected = is_current && share.is_in_slice(key) && !share.holds(key);
         if !is_expected && !Canary::LateCopyAccepted.is_planted() {
@@ -123,13 +124,13 @@ impl Cache {
         }
         let Some(deadline) = self.deadline(expiry) else { return Some(Outcome::Done) };
         let may_evict = share.map.limits.may_evict && self.settings.evict;
-        if !self.make_room(None, (key.len() + value.len()) as u64, may_evict) {
+        if !self.make_room(key, None, (key.len() + value.len()) as u64, may_evict) {
             return Some(Outcome::OutOfMemory);
         }
         let data = Data::new(&mut self.buffer, key, [value, &[]]);
-        let segment = if is_protected { Segment::Protected } else { Segment::Probation };
-        let (order, written_at) = (self.position, self.times.now);
-        let cas = if Canary::CopyGetsNewCas.is_planted() { self.cas_at(order) } else { cas };
+        let (order, written_at) = (self.order_of_copy(hash(key), age), self.times.now);
+        let cas =
+            if Canary::CopyGetsNewCas.is_planted() { self.cas_at(self.position) } else { cas };
         let version = Version { data, flags, deadline, cas, marks, order, segment, written_at };
         self.store.insert(hash(key), version);
         Some(Outcome::Done)

@@ -1,14 +1,14 @@
 //! Makes room for items: reclaims dead items first, then evicts live items if eviction is allowed.
 
 use canary::Canary;
+use smallvec::SmallVec;
 
 use super::Cache;
-use crate::LogIndex;
-use crate::accounting::MemoryRules;
-use crate::ids::LogPosition;
+use crate::eviction::{Class, ClassView, Queues, Segment, legacy};
 use crate::item::Deadline;
-use crate::order::Segment;
+use crate::shared::Times;
 use crate::store::ItemHead;
+use crate::{Outcome, ReserveStats, Reserves};
 
 impl Cache {
     /// Reclaims up to `count` dead items. Only items that are actually removed count, because a
@@ -26,6 +26,7 @@ impl Cache {
     /// Returns whether the item fits (invariant 5).
     pub(super) fn make_room(
         &mut self,
+        key: &[u8],
         old: Option<&mut ItemHead>,
         data_len: u64,
         may_evict: bool,
@@ -46,9 +47,12 @@ impl Cache {
             return true;
         }
         while !fits(self) && self.reclaim_one() {}
-        if may_evict {
-            old.into_iter().for_each(|old| self.store.spare(old, self.position));
-            while !fits(self) && self.evict_one() {}
+        let (class, policy) = (self.store.class_of(key, data_len), &self.store.policy);
+        if may_evict
+            && policy.withheld(|| self.store.queues.views(), class, limit) <= limit - wanted
+        {
+            old.into_iter().for_each(|old| self.store.spare(old, self.order));
+            while !fits(self) && self.evict_one(Some((class, wanted - replaced))) {}
         }
         fits(self)
     }
@@ -62,21 +66,36 @@ impl Cache {
     pub(super) fn fit(&mut self) {
         let over = |cache: &Self| cache.memory_limit() < cache.store.bytes();
         while over(self) && self.reclaim_one() {}
-        while over(self) && self.settings.evict && self.evict_one() {}
+        while over(self) && self.settings.evict && self.evict_one(None) {}
     }
 
-    /// For each segment, the log position before which an item must have been placed for its reads
-    /// to be reported. The positions cover all items on probation and the older half of the
-    /// protected items. No read is reported while half of the memory is free.
-    pub(crate) fn wanted_uses(&self, applied: LogIndex) -> [LogPosition; 2] {
-        let is_filling = self.memory_limit() / 2 < self.store.bytes();
-        if self.store.rules == MemoryRules::First || !self.settings.evict || !is_filling {
-            return Default::default();
+    /// Executes `Reserve`, which evicts nothing.
+    pub(super) fn reserve(&mut self, encoded: &[u8]) -> Outcome {
+        let Some(reserves) = Reserves::decode(encoded) else { return Outcome::NotStored };
+        let prefixes = self.store.policy.reserves().iter().map(|(prefix, _)| prefix);
+        if prefixes.ne(reserves.iter().map(|(prefix, _)| prefix)) {
+            self.store.queues = Queues::of(&self.store.shared, &reserves);
         }
-        let newest = LogPosition::new(applied, 0).0;
-        let oldest = self.store.fronts().oldest(Segment::Protected);
-        let oldest = oldest.map_or(newest, |oldest| oldest.0);
-        [LogPosition(u64::MAX), LogPosition(oldest.midpoint(newest))]
+        self.store.policy.set_reserves(reserves);
+        Outcome::Done
+    }
+
+    /// Shows the reserves and their use to readers. Allocates only when the reserves change.
+    pub(crate) fn publish_reserves(&self) {
+        let (policy, limit) = (&self.store.policy, self.memory_limit());
+        let (reserves, all_stats) = &mut *self.store.shared.reserves.lock();
+        if reserves != policy.reserves() {
+            reserves.clone_from(policy.reserves());
+            all_stats.resize(reserves.iter().len(), ReserveStats::default());
+        }
+        for ((group, stats), (prefix, evictions)) in (1..).zip(all_stats).zip(policy.evictions()) {
+            let views = self.store.queues.views().filter(|view| view.class.group == group);
+            let queues = views.flat_map(|view| view.queues);
+            (stats.bytes, stats.items) =
+                queues.fold((0, 0), |sum, it| (sum.0 + it.bytes, sum.1 + it.items));
+            (stats.reserved, stats.evictions) = (reserves.bytes_of(group, limit), evictions);
+            prefix.clone_into(&mut stats.prefix);
+        }
     }
 
     /// Reclaims a dead item, and counts it as expired or flushed.
@@ -89,23 +108,42 @@ impl Cache {
         self.store.remove(found);
     }
 
-    /// Reclaims the item that expired first, or else the oldest flushed item.
+    /// The item that expired first, or else the oldest flushed item.
     ///
     /// Flushed items are at the front of their segment, because no command can touch them.
+    pub(crate) fn dead_item(&self) -> Option<ItemHead> {
+        let Times { now, watermark, .. } = self.times;
+        self.store.expired(now).or_else(|| {
+            let segments = Segment::ALL.into_iter().filter(|_| watermark.0 != 0);
+            let mut oldest = segments.filter_map(|segment| self.store.queues.oldest(segment));
+            self.store.at(oldest.find(|(order, _)| *order < watermark)?)
+        })
+    }
+
     fn reclaim_one(&mut self) -> bool {
-        let fronts = self.store.fronts();
-        let (deadline, expiring) = fronts.expiring();
-        let flushed = |segment| fronts.oldest(segment).filter(|it| *it < self.times.watermark);
-        let expired = deadline.passed(self.times.now).then_some(expiring);
-        let dead = expired.or(flushed(Segment::Probation)).or(flushed(Segment::Protected));
-        let Some(found) = dead.and_then(|order| self.store.front(order)) else { return false };
+        let Some(found) = self.dead_item() else { return false };
         self.reclaim_item(&found);
         true
     }
 
+    /// Chooses an item that the caller must evict; see `Policy::choose`.
+    fn take_victim(&mut self, writer: Option<(Class, u64)>) -> Option<ItemHead> {
+        if self.store.policy.clock().is_none() {
+            return legacy::victim(&self.store, self.order);
+        }
+        let (limit, store) = (self.memory_limit(), &mut self.store);
+        let views: SmallVec<[ClassView; 8]> = store.queues.views().collect();
+        let (class, segment) =
+            store.policy.choose(&views, writer, (self.order, self.times.now), limit)?;
+        let found = store.at(store.queues.front(class, segment)?)?;
+        let bytes = store.rules.item_bytes(found.data_len);
+        store.policy.evicted(&store.queues.view(class)?, bytes, writer.map(|(class, _)| class));
+        Some(found)
+    }
+
     /// Evicts one item. The caller has reclaimed all dead items.
-    fn evict_one(&mut self) -> bool {
-        let Some(found) = self.store.victim(self.position) else { return false };
+    fn evict_one(&mut self, writer: Option<(Class, u64)>) -> bool {
+        let Some(found) = self.take_victim(writer) else { return false };
         debug_assert!(!found.deadline.passed(self.times.now) || found.deadline == Deadline::NEVER);
         self.counters.evicted_unexpired += 1;
         if let Some(slot) = self.store.remove(&found) {
@@ -113,7 +151,7 @@ impl Cache {
         }
         if Canary::LocalEviction.is_planted()
             && canary::count().is_multiple_of(3)
-            && let Some(next) = self.store.victim(self.position)
+            && let Some(next) = self.take_victim(writer)
         {
             self.store.remove(&next);
         }

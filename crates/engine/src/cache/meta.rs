@@ -24,7 +24,7 @@ impl Cache {
         if won {
             self.store.mark(&found, found.marks.with(Marks::TOKEN_SENT));
         }
-        let deadline = self.touch_if(get.touch, &found, position);
+        let deadline = self.touch_if(get.touch, get.key, &found);
         self.meta_outcome(Item { deadline, ..slot.item() }, won, found.deadline)
     }
 
@@ -49,10 +49,10 @@ impl Cache {
         let marks = found.marks.only(Marks::BASE64).with(stale);
         let cas = new_cas.unwrap_or(self.cas_at(position));
         if !drop_value {
-            self.store.revise(&found, (cas, position), deadline, marks);
+            self.store.revise(&found, (cas, self.order), deadline, marks);
             return Outcome::Deleted;
         }
-        let made = Metadata { flags: 0, deadline, marks, cas, position };
+        let made = Metadata { flags: 0, deadline, marks, cas };
         if self.write(key, [&[], &[]], Some(&found), &made) {
             Outcome::Deleted
         } else {
@@ -71,7 +71,7 @@ impl Cache {
         let new_cas = new_cas.unwrap_or(self.cas_at(position));
         let mut made = false;
         let counted = match (self.matching(key, cas), initial) {
-            (Ok(found), _) => self.count(direction, delta, &found, (new_cas, position)),
+            (Ok(found), _) => self.count(direction, delta, &found, new_cas),
             (Err(Outcome::NotFound), Some(initial)) if meta || cas.is_none() => {
                 made = true;
                 let marks = Marks::when(base64, Marks::BASE64);
@@ -88,7 +88,7 @@ impl Cache {
             return counted;
         };
         let Some(slot) = self.store.slot(&found) else { return counted };
-        let deadline = self.touch_if(touch, &found, position);
+        let deadline = self.touch_if(touch, key, &found);
         let before = if made { Deadline::NEVER } else { found.deadline };
         self.meta_outcome(Item { deadline, ..slot.item() }, made, before)
     }
@@ -111,13 +111,8 @@ impl Cache {
     }
 
     /// Applies the optional touch, and returns the item's deadline.
-    fn touch_if(
-        &mut self,
-        touch: Option<Expiry>,
-        found: &ItemHead,
-        position: LogPosition,
-    ) -> Deadline {
-        touch.map_or(found.deadline, |expiry| self.touch(found, expiry, position))
+    fn touch_if(&mut self, touch: Option<Expiry>, key: &[u8], found: &ItemHead) -> Deadline {
+        touch.map_or(found.deadline, |expiry| self.touch(key, found, expiry))
     }
 
     pub(super) fn value_len(&self, key: &[u8]) -> Option<usize> {

@@ -5,8 +5,8 @@ use crate::hash::hash;
 use crate::testing::{Rng, body};
 use crate::{
     Applied, Arithmetic, CasUnique, Command, Delete, Direction, Expiry, Initial, LogIndex,
-    LogPosition, MetaGet, Origin, Part, Restorer, STATE_VERSION, Settings, StateMachine, Store,
-    StoreMode, UnixMillis,
+    LogPosition, MetaGet, Origin, Part, Reserves, Restorer, STATE_VERSION, Settings, StateMachine,
+    Store, StoreMode, UnixMillis,
 };
 
 /// Invariants 1, 3, 4, 5, 7 and 10.
@@ -26,7 +26,7 @@ fn engine_and_model_agree() {
 }
 
 /// This many seeds catch every mutation of the engine that was tried, within a few seconds.
-const SEEDS: u64 = 40;
+const SEEDS: u64 = 200;
 
 const KEYS: [&[u8]; 7] = [b"a", b"b", b"c", b"d", b"e", b"f", b"a longer key than the others"];
 const VALUES: [&[u8]; 8] =
@@ -67,10 +67,10 @@ fn run(seed: u64) {
         }
         let stamp = clock - rng.below(60);
         let who = rng.index(3);
-        if seed.is_multiple_of(4) && step == 100 {
-            model.version = STATE_VERSION;
-            steady.raise_version(STATE_VERSION);
-            restarted.raise_version(STATE_VERSION);
+        if seed.is_multiple_of(4) && [60, 120].contains(&step) {
+            model.version = if step == 60 { STATE_VERSION - 1 } else { STATE_VERSION };
+            steady.raise_version(model.version);
+            restarted.raise_version(model.version);
         }
         // Half of the runs stay in the first state version.
         let protects = seed.is_multiple_of(2).then_some(&steady);
@@ -135,6 +135,7 @@ fn batch(
     while (sender.batches.len() as u64) < seq {
         let count = rng.below(6);
         let command = |_| match protects.filter(|_| rng.below(8) == 0) {
+            Some(state) if state.version == STATE_VERSION && rng.below(8) == 0 => reserve(rng),
             Some(state) => protect(rng, state),
             None => command(rng, index),
         };
@@ -155,6 +156,11 @@ fn protect(rng: &mut Rng, state: &StateMachine) -> Command<'static> {
     let key = rng.pick(&KEYS);
     let found = state.cache.store.find(hash(key), key);
     Command::Protect { key, placed_at: found.map_or(LogPosition(0), |found| found.order) }
+}
+
+fn reserve(rng: &mut Rng) -> Command<'static> {
+    let reserves = (0..rng.below(4)).map(|_| (rng.pick(&KEYS).to_vec(), rng.below(600)));
+    Command::Reserve { reserves: Reserves::new(reserves.collect()).unwrap().encode().leak() }
 }
 
 fn command(rng: &mut Rng, index: u64) -> Command<'static> {

@@ -13,7 +13,7 @@ impl Model {
             };
             let deadline = self.deadline(expiry);
             let cas = get.new_cas.map_or(at, |cas| cas.0);
-            let mut item = ModelItem::new(b"", cas, at);
+            let mut item = ModelItem::new(b"", cas);
             item.deadline = deadline.unwrap_or(Some(self.now));
             (item.base64, item.token) = (get.base64, true);
             if !self.put(get.key, item.clone()) {
@@ -31,7 +31,7 @@ impl Model {
             matches!((old.deadline, bound), (Some(ends), Some(bound)) if left(ends) < left(bound));
         let won = !old.token && (early || old.stale);
         self.items.get_mut(get.key).unwrap().token |= won;
-        let shown = self.shown(get.key, get.touch, &old, at);
+        let shown = self.shown(get.key, get.touch, &old);
         self.meta_outcome(shown, won, old.deadline)
     }
 
@@ -40,7 +40,7 @@ impl Model {
             return refusal;
         }
         let old = self.items[delete.key].clone();
-        let mut new = ModelItem { order: at, token: false, stale: delete.mark_stale, ..old };
+        let mut new = ModelItem { token: false, stale: delete.mark_stale, ..old };
         new.cas = delete.new_cas.map_or(at, |cas| cas.0);
         if delete.drop_value {
             (new.value, new.flags, new.deadline) = (Vec::new(), 0, None);
@@ -76,13 +76,13 @@ impl Model {
         item.cas = cas;
         item.base64 |= ma.base64 && !is_there;
         let old = item.clone();
-        let shown = self.shown(key, ma.touch, &old, at);
+        let shown = self.shown(key, ma.touch, &old);
         self.meta_outcome(shown, !is_there, old.deadline.filter(|_| is_there))
     }
 
     /// `old`, with the deadline that a touch gives it.
-    fn shown(&mut self, key: &[u8], touch: Option<Expiry>, old: &ModelItem, at: u64) -> Item {
-        let touched = touch.and_then(|expiry| self.touch(key, expiry, at));
+    fn shown(&mut self, key: &[u8], touch: Option<Expiry>, old: &ModelItem) -> Item {
+        let touched = touch.and_then(|expiry| self.touch(key, expiry));
         let deadline = touched.map(|item| item.deadline);
         let item = old.item(key);
         Item { deadline: deadline.unwrap_or(item.deadline), ..item }

@@ -8,6 +8,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use super::record::{Record, Scalars};
 use super::{CHECKSUM_LEN, HEADER_LEN, MAGIC, PAYLOAD_LEN, VERSION};
 use crate::codec::Put;
+use crate::eviction::Policy;
 use crate::hash::hash;
 use crate::shared::Stripe;
 use crate::{
@@ -21,6 +22,7 @@ pub struct Frozen {
     limit: Option<u64>,
     part: Option<Part>,
     share: Option<Share>,
+    policy: Option<Policy>,
     stripes: Vec<Arc<Stripe>>,
     origins: Vec<FrozenOrigin>,
     items: u64,
@@ -62,6 +64,7 @@ impl Frozen {
             limit: cache.limit,
             part: cache.part,
             share: cache.share.as_deref().cloned(),
+            policy: cache.store.policy.clock().map(|_| cache.store.policy.clone()),
             stripes: cache.store.stripes(),
             origins: origins.collect(),
             items: cache.store.totals().items,
@@ -104,12 +107,14 @@ impl Frozen {
     }
 
     fn records(self) -> impl Iterator<Item = Record> + Send {
-        let Self { scalars, limit, part, share, stripes, origins, items, digest, .. } = self;
+        let Self { scalars, limit, part, share, policy, stripes, origins, items, digest, .. } =
+            self;
         let limit = limit.map(|memory_limit| Record::Limit { memory_limit });
         let state = std::iter::once(Record::State(scalars))
             .chain(limit)
             .chain(part.map(Record::Part))
-            .chain(share.map(Record::Share));
+            .chain(share.map(Record::Share))
+            .chain(policy.map(Record::Policy));
         let end = std::iter::once(Record::End { items, digest });
         // The items are sorted lazily, when the first item is requested.
         let items = std::iter::once(stripes).flat_map(items_by_age);

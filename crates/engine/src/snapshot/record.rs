@@ -4,13 +4,14 @@ use super::{VERSION, VERSION_2, VERSION_3, VERSION_4};
 use crate::batch::{decode_part, encode_part};
 use crate::cache::Counters;
 use crate::codec::{Cursor, Put};
+use crate::eviction::{Policy, Segment};
 use crate::ids::LogPosition;
 use crate::item::{Deadline, Marks};
-use crate::order::Segment;
 use crate::outcome::{decode_item, encode_item};
 use crate::shared::Times;
 use crate::{
-    Item, LogIndex, Origin, Outcome, Part, STATE_VERSION_OF_MAPS, Settings, Share, UnixMillis,
+    Item, LogIndex, Origin, Outcome, Part, STATE_VERSION_OF_MAPS, STATE_VERSION_OF_RESERVES,
+    Settings, Share, UnixMillis,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +25,8 @@ pub(super) enum Record {
     Part(Part),
     /// The cluster's copy of the map, from version 6 on.
     Share(Share),
+    /// The state of eviction, from version 7 on.
+    Policy(Policy),
     /// An item, which can have marks from version 2 on, and be protected from version 4 on.
     Item {
         order: LogPosition,
@@ -71,6 +74,10 @@ impl Record {
                 output.push(SHARE);
                 output.put_sized(&share.encode());
             }
+            Self::Policy(policy) => {
+                output.push(POLICY);
+                policy.encode(output);
+            }
             Self::Part(part) => {
                 output.push(PART);
                 encode_part(*part, output);
@@ -80,6 +87,9 @@ impl Record {
                     (Segment::Probation, Marks::NONE) => output.push(ITEM),
                     (Segment::Probation, marks) => {
                         output.extend_from_slice(&[MARKED_ITEM, marks.to_byte()]);
+                    }
+                    (Segment::Used, marks) => {
+                        output.extend_from_slice(&[USED_ITEM, marks.to_byte()]);
                     }
                     (Segment::Protected, marks) => {
                         output.extend_from_slice(&[PROTECTED_ITEM, marks.to_byte()]);
@@ -115,6 +125,9 @@ impl Record {
     /// The first version that can encode this record.
     pub(super) fn version(&self) -> u16 {
         match self {
+            Self::Policy(_) | Self::Item { segment: Segment::Used, .. } => {
+                STATE_VERSION_OF_RESERVES.into()
+            }
             Self::Share(_) => STATE_VERSION_OF_MAPS.into(),
             Self::Part(_) => VERSION_3,
             Self::Limit { .. } => VERSION_2,
@@ -134,11 +147,15 @@ impl Record {
             STATE => Self::State(Scalars::decode(cursor)?),
             LIMIT => Self::Limit { memory_limit: cursor.u64()? },
             SHARE => Self::Share(Share::decode(cursor.sized()?)?),
+            POLICY => Self::Policy(Policy::decode(cursor)?),
             PART => Self::Part(decode_part(cursor).ok()?),
-            tag @ (ITEM | MARKED_ITEM | PROTECTED_ITEM) => {
+            tag @ (ITEM | MARKED_ITEM | PROTECTED_ITEM | USED_ITEM) => {
                 let marks = if tag == ITEM { Marks::NONE } else { Marks::from_byte(cursor.u8()?)? };
-                let segment =
-                    if tag == PROTECTED_ITEM { Segment::Protected } else { Segment::Probation };
+                let segment = match tag {
+                    PROTECTED_ITEM => Segment::Protected,
+                    USED_ITEM => Segment::Used,
+                    _ => Segment::Probation,
+                };
                 let order = LogPosition(cursor.u64()?);
                 Self::Item { order, segment, item: Item { marks, ..decode_item(cursor)? } }
             }
@@ -200,3 +217,5 @@ const LIMIT: u8 = 8;
 const PART: u8 = 9;
 const PROTECTED_ITEM: u8 = 10;
 const SHARE: u8 = 11;
+const POLICY: u8 = 12;
+const USED_ITEM: u8 = 13;

@@ -8,11 +8,12 @@ use super::freeze::checksum;
 use super::record::Record;
 use super::{CHECKSUM_LEN, HEADER_LEN, MAGIC};
 use crate::codec::Cursor;
+use crate::eviction::Segment;
 use crate::hash::hash;
 use crate::ids::LogPosition;
 use crate::item::{Data, Deadline};
-use crate::order::Segment;
 use crate::origins::OriginState;
+use crate::shared::stripe_of;
 use crate::store::{Items, Version};
 use crate::{
     BATCH_COMMANDS_MAX, Item, LogIndex, Origin, Outcome, Outcomes, Reader, STATE_VERSION,
@@ -33,8 +34,8 @@ pub struct Restorer {
     /// The state that the new one will replace.
     present: Option<Reader>,
     stage: Stage,
-    /// Log position of the last item.
-    order: LogPosition,
+    /// The order and the stripe of the last item.
+    last: (LogPosition, usize),
     chunk: u32,
     failed: bool,
 }
@@ -67,7 +68,14 @@ impl Restorer {
     /// Creates a restorer that expects the first chunk.
     pub fn new() -> Self {
         let (state, stage) = (StateMachine::empty(), Stage::Start);
-        Self { state, present: None, stage, order: LogPosition(0), chunk: 0, failed: false }
+        Self {
+            state,
+            present: None,
+            stage,
+            last: (LogPosition(0), usize::MAX),
+            chunk: 0,
+            failed: false,
+        }
     }
 
     /// Like [`Restorer::new`], but the new state shares equal values with the `present` state, so
@@ -155,6 +163,12 @@ impl Restorer {
                 self.state.cache.set_share(share);
                 Ok(())
             }
+            (Stage::Items, Record::Policy(policy))
+                if self.state.cache.store.totals().items == 0 =>
+            {
+                self.state.cache.store.policy = policy;
+                Ok(())
+            }
             (Stage::Items, Record::Item { order, segment, item }) => {
                 self.push_item(order, segment, item)
             }
@@ -195,12 +209,14 @@ impl Restorer {
         segment: Segment,
         item: Item,
     ) -> Result<(), &'static str> {
-        if order <= self.order {
-            return Err("items out of order");
-        }
-        self.order = order;
         let store = &mut self.state.cache.store;
         let hash = hash(item.key());
+        if (order, stripe_of(hash)) <= self.last
+            || store.policy.clock().is_some_and(|now| now <= order)
+        {
+            return Err("items out of order");
+        }
+        self.last = (order, stripe_of(hash));
         if store.find(hash, item.key()).is_some() {
             return Err("a key twice");
         }

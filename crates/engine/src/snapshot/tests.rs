@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::order::Segment;
+use crate::eviction::Segment;
 use crate::testing::{Rng, body};
 use crate::{
     Command, Delete, Expiry, LogIndex, LogPosition, Marks, MetaGet, Origin, Outcome, Part,
@@ -186,7 +186,7 @@ fn version_4_is_what_the_fixture_says() {
     assert_eq!(chunks(&state).concat(), fixture);
     let restored = restore(&[fixture]).unwrap();
     assert_eq!(restored.digest(), state.digest());
-    let oldest = |segment| restored.state.cache.store.fronts().oldest(segment).unwrap();
+    let oldest = |segment| restored.state.cache.store.queues.oldest(segment).unwrap().0;
     assert_eq!(oldest(Segment::Probation), LogPosition(3 << 12 | 2));
     assert_eq!(oldest(Segment::Protected), LogPosition(3 << 12 | 3));
 }

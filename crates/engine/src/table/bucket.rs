@@ -6,7 +6,7 @@
 use memchr::memchr_iter;
 use smallvec::SmallVec;
 
-use crate::order::Fronts;
+use crate::order::Rank;
 use crate::slot::Slot;
 
 /// Items in insertion order, except that the last item fills the gap of a removed item.
@@ -27,8 +27,8 @@ impl Bucket {
         self.blocks.iter().flat_map(|block| block.iter()).flatten()
     }
 
-    pub(super) fn fronts(&self) -> Fronts {
-        self.iter().map(Slot::fronts).fold(Fronts::EMPTY, Fronts::merge)
+    pub(super) fn expiry(&self) -> Rank {
+        self.iter().map(Slot::expiry).fold(Rank::NONE, Rank::min)
     }
 
     fn slot(&self, place: usize) -> Option<&Slot> {

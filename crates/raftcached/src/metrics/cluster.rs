@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use frontend::RequestKind;
-use replication::status::{KeysStatus, ShardStatus};
+use replication::status::{KeysStatus, ReserveStatus, ShardStatus};
 
 use super::Metrics;
 use super::families::Families;
@@ -20,7 +20,33 @@ pub(super) fn encode(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Res
     node(metrics, families)?;
     members(metrics, families)?;
     metrics.cluster.keys.iter().try_for_each(|status| keys(status, families))?;
+    reserves(&metrics.cluster.reserves, families)?;
     shards(metrics, families)
+}
+
+fn reserves(reserves: &[ReserveStatus], families: &mut Families<'_>) -> fmt::Result {
+    if reserves.is_empty() {
+        return Ok(());
+    }
+    let each = |figure: fn(&ReserveStatus) -> u64| {
+        reserves.iter().map(move |it| ([("prefix", it.prefix.as_str())], figure(it)))
+    };
+    families.gauges(
+        "raftcached_reserve_size_bytes",
+        "Memory reserved for the keys with this prefix.",
+        each(|it| it.reserved_bytes),
+    )?;
+    families.gauges(
+        "raftcached_reserve_used_bytes",
+        "Memory of the items with this prefix.",
+        each(|it| it.bytes),
+    )?;
+    families.gauges("raftcached_reserve_items", "Items with this prefix.", each(|it| it.items))?;
+    families.counters(
+        "raftcached_reserve_evictions",
+        "Items with this prefix that were evicted while they exceeded their reserve.",
+        each(|it| it.evictions),
+    )
 }
 
 fn keys(keys: &KeysStatus, families: &mut Families<'_>) -> fmt::Result {

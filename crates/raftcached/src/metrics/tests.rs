@@ -82,6 +82,7 @@ fn leader() -> Metrics {
 fn cluster() -> ClusterStatus {
     ClusterStatus {
         keys: None,
+        reserves: Vec::new(),
         verdict: "DEGRADED: n3 is down, tolerates no further failure".to_owned(),
         notes: Vec::new(),
         quorum: true,

@@ -1,13 +1,15 @@
 //! Proposes ticks, so that cluster time advances without writes. Every node also proposes a tick
-//! once a minute, because the state forgets origins that are silent for ten minutes.
+//! once a minute, because the state forgets origins that are silent for ten minutes. Each
+//! command reclaims a few dead items, so the leader proposes many ticks after a mass expiry.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use engine::Command;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::raft::replica::Replica;
+use crate::write::queue::Source;
 use crate::write::writer::Writer;
 
 /// Runs until raft stops.
@@ -26,6 +28,7 @@ pub(crate) async fn tick(replica: Arc<Replica>, writer: Arc<Writer>) {
             {
                 writer.settle(&Command::Tick).await;
             }
+            reclaim(&replica, &writer).await;
             applied_before = replica.applied.index();
         }
         if matches!(timeout(TICK_EVERY, changes.changed()).await, Ok(Err(_))) {
@@ -35,5 +38,22 @@ pub(crate) async fn tick(replica: Arc<Replica>, writer: Arc<Writer>) {
     }
 }
 
+/// Proposes batches of ticks while dead items are left, for a limited time.
+async fn reclaim(replica: &Replica, writer: &Writer) {
+    let begun = Instant::now();
+    while writer.reader.has_dead_items() && replica.view().leads() && begun.elapsed() < TICK_EVERY {
+        let ticks = (0..RECLAIM_TICKS)
+            .map_while(|_| writer.propose(&Command::Tick, Source::default()).ok());
+        let Some(last) = ticks.last() else { return };
+        if last.await.is_err() {
+            return;
+        }
+        sleep(RECLAIM_PAUSE).await;
+    }
+}
+
+/// One batch reclaims about a thousand items, which delays clients by about a millisecond.
+const RECLAIM_TICKS: usize = 500;
+const RECLAIM_PAUSE: Duration = Duration::from_millis(3);
 const SHOW_EVERY: Duration = Duration::from_secs(60);
 const TICK_EVERY: Duration = Duration::from_millis(1000);

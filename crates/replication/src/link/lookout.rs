@@ -37,6 +37,8 @@ pub(crate) struct ClusterView {
     /// The cluster's copy of the map of the keys, if any, as of the log index `share_at`.
     pub(crate) share: Option<Arc<Share>>,
     pub(crate) share_at: u64,
+    /// The state version that the cluster may write, or a lower one.
+    pub(crate) state_version: u8,
     /// When a node reported this view; `None`: no node has answered yet.
     pub(crate) heard_at: Option<Instant>,
 }
@@ -200,6 +202,7 @@ impl Lookout {
             part: part.or(known.part.filter(|_| !is_other)),
             share,
             share_at,
+            state_version: u8::try_from(reply.state_in_use).unwrap_or(u8::MAX),
             heard_at: Some(self.heard_at),
         });
     }

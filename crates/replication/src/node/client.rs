@@ -48,7 +48,12 @@ pub(super) struct Parts {
 }
 
 impl Client {
-    pub(super) fn new(members: &Arc<Members>, started_with: Settings, named: usize) -> Self {
+    pub(super) fn new(
+        members: &Arc<Members>,
+        started_with: Settings,
+        reserves: engine::Reserves,
+        named: usize,
+    ) -> Self {
         let replica = &members.replica;
         let writer = Writer {
             batcher: Arc::default(),
@@ -59,7 +64,7 @@ impl Client {
         let parts = Arc::new(Parts {
             barrier: Arc::default(),
             lead: Lead::new(Arc::clone(replica)),
-            reporter: Arc::new(Reporter::new(Arc::clone(members), started_with, named)),
+            reporter: Arc::new(Reporter::new(Arc::clone(members), started_with, reserves, named)),
             writer: Arc::new(writer),
         });
         let home = Some(Arc::clone(&parts) as _);

@@ -54,6 +54,8 @@ pub struct NodeConfig {
     /// This node's limits. The cluster uses the largest limits of all voters, and evicts only if
     /// all voters allow eviction.
     pub settings: Settings,
+    /// This node's `--reserve`. The cluster uses each prefix of any voter, with its largest size.
+    pub reserves: engine::Reserves,
     /// The program's version, for `status`.
     pub version: String,
     /// Where log and snapshots are kept; none: in memory, and every start is a new replica.

@@ -90,7 +90,8 @@ impl Mover {
         let Ok(Outcome::Stored(CasUnique(attempt))) = closed else {
             return Err(Obstacle::Interrupted);
         };
-        let items = keeper.replica().reader.closed_slice(attempt).ok_or(Obstacle::Interrupted)?;
+        let items = keeper.replica().reader.closed_slice(attempt, receiver.state_version());
+        let items = items.ok_or(Obstacle::Interrupted)?;
         let expect = MapCommand::Expect { version, slice: Slice { attempt, end } };
         // Requests that wait for the slice have time left when it is opened again.
         let patience = keeper.replica().timing.budget / 2 * (1 + self.slow_count);

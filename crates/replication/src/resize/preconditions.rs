@@ -1,6 +1,8 @@
 //! The conditions under which a move begins. Each error is a sentence for the operator.
 
-use engine::{Holder, KeyMap, STATE_VERSION_OF_MAPS};
+use std::collections::BTreeSet;
+
+use engine::{Holder, KeyMap, Reserves, STATE_VERSION_OF_MAPS};
 
 use super::keeper::MEMBERS_MIN;
 use crate::link::lookout::part_from;
@@ -56,12 +58,19 @@ pub(super) fn check_newcomer(new: &Survey, own: &Survey, map: &KeyMap) -> Result
         format!("tolerates no failure: give it {MEMBERS_MIN} nodes")
     } else if item_len_max(new) < item_len_max(own) {
         "would refuse items that are stored today: give its nodes the same -I".to_owned()
+    } else if !reserved_prefixes(own).is_subset(&reserved_prefixes(new)) {
+        "would evict items that are reserved today: give its nodes the same --reserve".to_owned()
     } else if KeyMap::HOLDERS_MAX <= map.holders.len() {
         format!("cannot be added: at most {} clusters can share the keys", KeyMap::HOLDERS_MAX)
     } else {
         return Ok(());
     };
     Err(format!("the cluster at {} {problem}", new.peers().join(",")))
+}
+
+fn reserved_prefixes(cluster: &Survey) -> BTreeSet<Vec<u8>> {
+    let all: Vec<_> = cluster.nodes().filter_map(|node| Reserves::decode(&node.reserves)).collect();
+    all.iter().flat_map(Reserves::iter).map(|(prefix, _)| prefix.to_vec()).collect()
 }
 
 /// The first map of `own`. If it holds a part of the keys, the other parts must be among `named`,

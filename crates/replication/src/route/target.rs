@@ -34,6 +34,11 @@ pub(crate) trait Target: Send + Sync {
     /// The peer addresses of the cluster's members, sorted; empty if they are not known.
     fn peers(&self) -> Vec<String>;
 
+    /// The state version that the cluster may write, or a lower one.
+    fn state_version(&self) -> u8 {
+        engine::STATE_VERSION_FIRST
+    }
+
     /// Asks the cluster for its map and its members, without waiting for the reply.
     fn refresh(&self) {}
 }
@@ -88,6 +93,10 @@ impl Target for Link {
 
     fn peers(&self) -> Vec<String> {
         peers_of(self.heard.borrow().members.values())
+    }
+
+    fn state_version(&self) -> u8 {
+        self.heard.borrow().state_version
     }
 
     fn refresh(&self) {

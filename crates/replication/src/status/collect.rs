@@ -24,9 +24,14 @@ impl Reporter {
         sort_by_name(&mut answers);
         let mut notes = self.unreachable(&answers);
         notes.extend(differences(self.members.replica.reader.settings(), &answers));
+        notes.extend(self.reserve_notes(&answers));
         notes.extend(self.upgrade_step().map(|step| step.note()));
         notes.extend(self.members.waiting.missed());
-        let mut status = ClusterStatus { notes, ..summarize(&answers, &self.members) };
+        let mut status = ClusterStatus {
+            notes,
+            reserves: self.reserve_statuses(),
+            ..summarize(&answers, &self.members)
+        };
         keys.into_iter().for_each(|keys| status.add_keys(keys));
         status
     }
@@ -185,6 +190,7 @@ fn summarize(answers: &[MemberStatus], here: &Members) -> ClusterStatus {
         nodes: answers.iter().map(|answer| node_status(answer, leader_id, quorum)).collect(),
         shards: vec![shard],
         keys: None,
+        reserves: Vec::new(),
     }
 }
 

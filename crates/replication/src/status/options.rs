@@ -18,14 +18,26 @@ impl Reporter {
         if Canary::LimitOfLeader.is_planted() {
             return self.started_with;
         }
+        agree(
+            self.members.replica.reader.settings(),
+            &self.of_voters(members, MemberStatus::started_with),
+        )
+    }
+
+    /// An option of each voter; `None` for a voter whose options are not known.
+    pub(super) fn of_voters<T>(
+        &self,
+        members: &[MemberStatus],
+        option: fn(&MemberStatus) -> Option<T>,
+    ) -> Vec<Option<T>> {
         let voters = members.iter().filter(|member| member.voter);
-        let mut options: Vec<_> = voters.map(MemberStatus::started_with).collect();
+        let mut options: Vec<_> = voters.map(option).collect();
         if options.len().is_multiple_of(2) && self.members.replica.reader.stats().items != 0 {
             // An even number suggests an absent voter: a node without a data directory gives up its
             // vote when it stops, and comes back.
             options.push(None);
         }
-        agree(self.members.replica.reader.settings(), &options)
+        options
     }
 }
 
@@ -45,25 +57,33 @@ fn agree(now: Settings, voters: &[Option<Settings>]) -> Settings {
 /// A line for each option that is not the same on all voters; the cluster's limits are those of
 /// `now`.
 pub(crate) fn differences(now: Settings, members: &[MemberStatus]) -> Vec<String> {
-    let voters = members.iter().filter(|member| member.voter);
-    let known = voters.filter_map(|voter| Some((&*voter.member.name, voter.started_with()?)));
-    let known: Vec<_> = known.collect();
     let line = |(option, spell): (&str, FormatOption)| {
-        let mut nodes = BTreeMap::<_, Vec<_>>::new();
-        for (name, settings) in &known {
-            nodes.entry(spell(settings)).or_default().push(*name);
-        }
-        let parts = nodes.iter().map(|(value, names)| format!("{value} on {}", names.join(", ")));
-        let parts = parts.collect::<Vec<_>>().join("; ");
-        (1 < nodes.len()).then(|| {
-            format!(
-                "The nodes have different options: {parts}. The cluster uses {}. Restart nodes so \
-                 that all have the same {option}.",
-                spell(&now)
-            )
-        })
+        difference(option, &spell(&now), members, |voter| Some(spell(&voter.started_with()?)))
     };
     OPTIONS.into_iter().filter_map(line).collect()
+}
+
+/// A line about `option`, if `spell` differs among the voters for which it is known.
+pub(super) fn difference(
+    option: &str,
+    now: &str,
+    members: &[MemberStatus],
+    spell: impl Fn(&MemberStatus) -> Option<String>,
+) -> Option<String> {
+    let mut nodes = BTreeMap::<_, Vec<_>>::new();
+    for voter in members.iter().filter(|member| member.voter) {
+        if let Some(value) = spell(voter) {
+            nodes.entry(value).or_default().push(&*voter.member.name);
+        }
+    }
+    let parts = nodes.iter().map(|(value, names)| format!("{value} on {}", names.join(", ")));
+    let parts = parts.collect::<Vec<_>>().join("; ");
+    (1 < nodes.len()).then(|| {
+        format!(
+            "The nodes have different options: {parts}. The cluster uses {now}. Restart nodes so \
+             that all have the same {option}."
+        )
+    })
 }
 
 /// Writes an option as it is typed.

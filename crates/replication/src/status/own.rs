@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use engine::{STATE_VERSION, Settings};
+use engine::{Reserves, STATE_VERSION, Settings};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -21,6 +21,7 @@ pub(crate) struct Reporter {
     pub(crate) members: Arc<Members>,
     /// This node's options.
     pub(super) started_with: Settings,
+    reserves: Reserves,
     /// How many nodes the option `--join` names.
     pub(super) named: usize,
     /// The next step of an upgrade, by the last replies of the members.
@@ -34,10 +35,25 @@ pub(crate) struct Reporter {
 }
 
 impl Reporter {
-    pub(crate) fn new(members: Arc<Members>, started_with: Settings, named: usize) -> Self {
+    pub(crate) fn new(
+        members: Arc<Members>,
+        started_with: Settings,
+        reserves: Reserves,
+        named: usize,
+    ) -> Self {
         let (upgrade, moves, serving, clients) = Default::default();
         let started_at = Instant::now();
-        Self { members, started_with, named, upgrade, moves, serving, started_at, clients }
+        Self {
+            members,
+            started_with,
+            reserves,
+            named,
+            upgrade,
+            moves,
+            serving,
+            started_at,
+            clients,
+        }
     }
 
     /// Whether this replica has caught up and answers clients, for which it needs the leader.
@@ -100,6 +116,7 @@ impl Reporter {
                 pb::ClientFigures { connections, gets, hits, sets }
             }),
             started_with: Some(self.started_with.into()),
+            reserves: self.reserves.encode().into(),
             state_version: STATE_VERSION.into(),
             part: reader.part().map(|engine::Part { whole, number, count }| pb::Part {
                 whole,

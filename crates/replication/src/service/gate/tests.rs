@@ -71,6 +71,7 @@ impl Under {
             timing: crate::Timing::default(),
             quorum_reads: false,
             settings: engine::Settings::default(),
+            reserves: engine::Reserves::default(),
             version: "test".to_owned(),
             begin_from: None,
             data_dir: None,

@@ -1,0 +1,141 @@
+//! Chooses the items to evict. `docs/design/state.md` gives the reasons.
+//!
+//! From state version 7 on, items of similar size and of the same reserve form a [`Class`]. Module
+//! `policy` chooses the class that loses an item. Each class has three queues:
+//!
+//! ```text
+//!   stored ──▶ Probation ── read ──▶ Used ── read again ──▶ Protected ◀─┐ read
+//!                  │                 │  ▲                     │   └─────┘
+//!                  └──▶ evicted ◀────┘  └──── overflow ───────┘
+//! ```
+
+pub(crate) mod legacy;
+mod policy;
+mod queues;
+
+pub(crate) use policy::Policy;
+pub(crate) use queues::{Place, Queues};
+
+use crate::Reserves;
+use crate::ids::LogPosition;
+
+/// How much an item has been used.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Segment {
+    /// The item has not been used since it was stored.
+    #[default]
+    Probation = 0,
+    /// The item has been used twice. In state versions 4 to 6, once is enough.
+    Protected = 1,
+    /// From state version 7 on: the item has been used once, or has lost its protection.
+    Used = 2,
+}
+
+impl Segment {
+    /// All segments, by their numbers.
+    pub(crate) const ALL: [Self; 3] = [Self::Probation, Self::Protected, Self::Used];
+}
+
+/// Items that compete with each other for memory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Class {
+    /// See [`Reserves::group_of`].
+    pub(crate) group: u8,
+    size: u8,
+}
+
+impl Class {
+    /// The class of an item whose key and value have `data_len` bytes together.
+    pub(crate) fn of(reserves: &Reserves, key: &[u8], data_len: u64) -> Self {
+        let size = CHUNK_LENS.partition_point(|len| *len < crate::item_len(0, 0, data_len));
+        Self { group: reserves.group_of(key), size: u8::try_from(size).unwrap_or(u8::MAX) }
+    }
+}
+
+/// memcached's default slab classes, so that items that do not compete there do not compete here.
+#[expect(clippy::indexing_slicing, reason = "evaluated by the compiler")]
+const CHUNK_LENS: [u64; 38] = {
+    let (mut lens, mut index) = ([96_u64; 38], 1);
+    while index < lens.len() {
+        lens[index] = (lens[index - 1] * 5 / 4).next_multiple_of(8);
+        index += 1;
+    }
+    lens
+};
+
+/// The size and the oldest item of one queue.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct QueueView {
+    pub(crate) bytes: u64,
+    pub(crate) items: u64,
+    pub(crate) oldest: Option<LogPosition>,
+}
+
+/// Everything that the policy knows about the items of a class.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ClassView {
+    pub(crate) class: Class,
+    /// In the order of [`Segment::ALL`].
+    pub(crate) queues: [QueueView; 3],
+}
+
+impl ClassView {
+    pub(crate) fn bytes(&self) -> u64 {
+        self.queues.iter().map(|queue| queue.bytes).sum()
+    }
+
+    /// The segment and the age of the class's next victim. An item placed at `now` is spared.
+    fn victim(&self, now: LogPosition) -> Option<(Segment, u64)> {
+        let [probation, protected, used] = self.queues;
+        // The age of a used item is divided by a factor, the patience.
+        let is_within = |queue: QueueView, percent| queue.bytes * 100 <= self.bytes() * percent;
+        let is_flooded = protected.bytes + used.bytes < probation.bytes;
+        let for_used =
+            if is_flooded && is_within(used, FEW_PERCENT) { PATIENCE_WITH_FEW } else { 1 };
+        let for_protected = if is_within(protected, FEW_PERCENT) {
+            PATIENCE_WITH_FEW
+        } else if is_within(protected, OVERFLOW_PERCENT) {
+            PATIENCE
+        } else {
+            1
+        };
+        let queues = [
+            (Segment::Protected, protected, for_protected),
+            (Segment::Used, used, for_used),
+            (Segment::Probation, probation, 1),
+        ];
+        let ages = queues.into_iter().filter_map(|(segment, queue, patience)| {
+            let oldest = queue.oldest.filter(|oldest| *oldest != now)?;
+            Some((segment, now.0.saturating_sub(oldest.0) / patience))
+        });
+        ages.max_by_key(|(_, age)| *age)
+    }
+
+    /// Whether the oldest protected item loses its protection for one that has just gained it.
+    /// `free` is the unused memory, into which the class may still grow.
+    pub(crate) fn must_demote(&self, now: LogPosition, free: u64, limit: u64) -> bool {
+        let [_, protected, _] = self.queues;
+        self.bytes().saturating_add(free) / 100 * PROTECTED_PERCENT < protected.bytes
+            && protected.oldest.is_some_and(|oldest| oldest < fresh_from(now, limit))
+    }
+}
+
+/// Protected items that were placed from here on are neither demoted nor renewed, so that a cache
+/// that is only read stops writing to the log.
+pub(crate) fn fresh_from(now: LogPosition, limit: u64) -> LogPosition {
+    LogPosition(now.0.saturating_sub(limit / 32))
+}
+
+// These constants and those of `policy` are part of state version 7. Percentages are of a class.
+
+/// Above this part, each promotion demotes another item.
+const PROTECTED_PERCENT: u64 = 28;
+/// Above this part, protected items are evicted by their age alone.
+const OVERFLOW_PERCENT: u64 = 33;
+/// A queue of up to this part costs new items little, and so is kept much longer.
+const FEW_PERCENT: u64 = 12;
+const PATIENCE: u64 = 3;
+const PATIENCE_WITH_FEW: u64 = 32;
+
+#[cfg(test)]
+mod tests;

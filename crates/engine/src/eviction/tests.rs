@@ -1,0 +1,297 @@
+use std::ops::Range;
+
+use crate::testing::{Rng, body, holder};
+use crate::*;
+
+const LIMIT: u64 = 16 << 20;
+
+/// One replica of the newest state version, which reports its reads after each command.
+struct Replica {
+    state: StateMachine,
+    now: UnixMillis,
+}
+
+/// Numbered items: their prefix, and the length of their values.
+#[derive(Debug, Clone, Copy)]
+struct Kind(&'static str, usize);
+
+const PAGES: Kind = Kind("page:", 4000);
+const FLOOD: Kind = Kind("flood:", 4000);
+
+impl Kind {
+    /// The numbers of as many items as fill this percentage of the memory.
+    fn filling(self, percent: u64) -> Range<u64> {
+        0..LIMIT * percent / 100 / accounting::MemoryRules::Compact.item_bytes(self.1 as u64 + 10)
+    }
+
+    fn key(self, number: u64) -> Vec<u8> {
+        format!("{}{number}", self.0).into_bytes()
+    }
+}
+
+fn reserves(percents: &[(&str, u64)]) -> Vec<u8> {
+    let bytes = percents.iter().map(|(prefix, percent)| ((*prefix).into(), LIMIT * percent / 100));
+    Reserves::new(bytes.collect()).unwrap().encode()
+}
+
+impl Replica {
+    fn new(reserved: &[(&str, u64)]) -> Self {
+        let mut replica = Self { state: StateMachine::new(), now: UnixMillis(1) };
+        replica.run(Command::Reserve { reserves: &reserves(reserved) });
+        replica.run(Command::LimitMemory { memory_limit: LIMIT });
+        replica
+    }
+
+    fn run(&mut self, command: Command<'_>) -> Outcome {
+        let LogIndex(last) = self.state.applied();
+        let body = body(Origin::default(), last + 1, last, &[command]);
+        let applied = self.state.apply(LogIndex(last + 1), self.now, &body);
+        let Ok(Applied::Outcomes(outcomes)) = applied else { panic!("{applied:?}") };
+        self.report();
+        outcomes.as_slice()[0].clone()
+    }
+
+    fn report(&mut self) {
+        self.state.reader().take_uses().iter().for_each(|one| drop(self.run(one.command())));
+    }
+
+    fn set(&mut self, kind: Kind, number: u64) -> Outcome {
+        let (key, value) = (&kind.key(number), &vec![b'v'; kind.1]);
+        self.run(Command::Store(Store { key, value, ..Store::default() }))
+    }
+
+    fn get(&mut self, kind: Kind, number: u64) -> bool {
+        let found = self.state.reader().get(&kind.key(number), self.now);
+        self.report();
+        found.is_some()
+    }
+
+    fn fill(&mut self, kind: Kind, percent: u64, reads: u32) {
+        for number in kind.filling(percent) {
+            self.set(kind, number);
+            assert!((0..reads).all(|_| self.get(kind, number)));
+        }
+    }
+
+    fn lost(&self, kind: Kind, percent: u64) -> usize {
+        let look = |number| self.state.reader().look(&kind.key(number), self.now, false);
+        kind.filling(percent).filter(|number| matches!(look(*number), Lookup::Miss(_))).count()
+    }
+
+    fn restart(&mut self) {
+        self.state.cache.store.check();
+        let mut restorer = Restorer::new();
+        self.state.freeze().encode().for_each(|chunk| restorer.push(&chunk).unwrap());
+        self.state.install(restorer.finish().unwrap());
+    }
+
+    /// Moves half of the keys to `receiver`, in eight slices.
+    fn grow(&mut self, receiver: &mut Self) {
+        let mut plan = KeyMap::new(9, vec![holder(1)]);
+        plan.holders.push(holder(2));
+        plan.plan_growth(2, |_| 1);
+        let (map, reader) = (&plan.encode(), self.state.reader());
+        self.run(Command::Map(MapCommand::Join { id: 1, role: JoinAs::Founder, map }));
+        let mut send = |command: MapCommand<'_>| {
+            assert_eq!(receiver.run(Command::Map(command)), Outcome::Done)
+        };
+        send(MapCommand::Join { id: 2, role: JoinAs::Newcomer, map });
+        for end in (1..=8).map(|slice| LANES / 8 * slice) {
+            let version = reader.share().unwrap().map.version;
+            let closed = self.run(Command::Map(MapCommand::Close { version, end }));
+            let Outcome::Stored(CasUnique(attempt)) = closed else { panic!("{closed:?}") };
+            send(MapCommand::Expect { version, slice: Slice { attempt, end } });
+            let for_old = reader.closed_slice(attempt, 6).unwrap();
+            assert!(for_old.copies().all(|copy| batch::version_of(&Command::Map(copy)) == 6));
+            reader.closed_slice(attempt, STATE_VERSION).unwrap().copies().for_each(&mut send);
+            self.run(Command::Map(MapCommand::Give { attempt }));
+            send(MapCommand::Adopt { map: &reader.share().unwrap().map.encode() });
+        }
+    }
+}
+
+const SESSIONS: [Kind; 3] = [Kind("sess:", 300), Kind("sess:", 4000), Kind("sess:", 20_000)];
+
+#[test]
+fn new_sessions_survive_in_a_cache_full_of_used_items() {
+    for sessions in SESSIONS {
+        let mut cache = Replica::new(&[]);
+        cache.fill(PAGES, 110, 2);
+        cache.fill(sessions, 5, 0);
+        cache.fill(FLOOD, 45, 0);
+        assert_eq!(cache.lost(sessions, 5), 0, "{sessions:?}");
+    }
+}
+
+#[test]
+fn a_flood_evicts_no_item_of_another_size() {
+    for sessions in [SESSIONS[0], SESSIONS[2]] {
+        let mut cache = Replica::new(&[]);
+        cache.fill(sessions, 40, 0);
+        cache.fill(FLOOD, 400, 2);
+        assert_eq!(cache.lost(sessions, 40), 0, "{sessions:?}");
+    }
+}
+
+#[test]
+fn under_lasting_pressure_a_size_that_is_no_longer_used_gives_its_memory_up() {
+    let mut cache = Replica::new(&[]);
+    cache.fill(SESSIONS[2], 100, 2);
+    for number in FLOOD.filling(800) {
+        cache.now.0 += 4;
+        cache.set(FLOOD, number);
+        cache.get(FLOOD, number);
+    }
+    assert!(SESSIONS[2].filling(80).count() < cache.lost(SESSIONS[2], 100));
+}
+
+#[test]
+fn items_that_are_read_once_do_not_displace_those_that_wait_for_their_read() {
+    for delay in [33, 75].map(|percent| PAGES.filling(percent).end) {
+        let mut cache = Replica::new(&[]);
+        for number in PAGES.filling(400) {
+            cache.set(PAGES, number);
+            assert!(number < delay || cache.get(PAGES, number - delay), "{number} - {delay}");
+        }
+    }
+}
+
+#[test]
+fn reads_in_an_empty_cache_cost_no_entry_and_count_when_it_fills() {
+    let mut cache = Replica::new(&[]);
+    cache.fill(SESSIONS[1], 30, 3);
+    assert_eq!(cache.state.applied().0, 2 + SESSIONS[1].filling(30).end);
+    cache.fill(FLOOD, 150, 0);
+    assert_eq!(cache.lost(SESSIONS[1], 30), 0);
+}
+
+#[test]
+fn a_full_cache_that_is_only_read_stops_reporting() {
+    let mut cache = Replica::new(&[]);
+    cache.fill(PAGES, 95, 2);
+    let applied = [(); 4].map(|()| {
+        assert!(PAGES.filling(95).all(|number| cache.get(PAGES, number)));
+        cache.state.applied()
+    });
+    assert_eq!(applied[2], applied[3]);
+}
+
+#[test]
+fn moved_items_keep_their_age() {
+    let (mut giver, mut receiver) = (Replica::new(&[]), Replica::new(&[]));
+    giver.fill(PAGES, 70, 0);
+    giver.fill(SESSIONS[1], 20, 0);
+    receiver.run(Command::FlushAll { after_ms: 0 });
+    giver.grow(&mut receiver);
+    receiver.restart();
+    assert_eq!(receiver.lost(PAGES, 70), 0);
+    receiver.fill(FLOOD, 165, 0);
+    assert!(PAGES.filling(20).count() < receiver.lost(PAGES, 70));
+    assert_eq!(receiver.lost(SESSIONS[1], 20), 0);
+}
+
+/// Copies from several givers can have the same age, or one that is older than the receiver.
+#[test]
+fn copies_of_any_age_are_live_and_placed_alike_on_a_restored_replica() {
+    let digests = [false, true].map(|restarts| {
+        let (mut cache, mut rng) = (Replica::new(&[]), Rng(1));
+        let mut plan = KeyMap::new(9, vec![holder(1)]);
+        plan.holders.push(holder(2));
+        plan.plan_growth(2, |_| 1);
+        let slice = Slice { attempt: 1, end: LANES };
+        cache.run(Command::FlushAll { after_ms: 0 });
+        cache.run(Command::Map(MapCommand::Join {
+            id: 2,
+            role: JoinAs::Newcomer,
+            map: &plan.encode(),
+        }));
+        cache.run(Command::Map(MapCommand::Expect { version: plan.version, slice }));
+        for step in 0..4000 {
+            cache.run(copy(&PAGES.key(rng.below(2000)), rng.pick(&[0, 400, u64::MAX])));
+            if restarts && step % 300 == 0 {
+                cache.restart();
+            }
+        }
+        cache.run(Command::LimitMemory { memory_limit: 50_000 });
+        assert!(cache.state.stats().flushed == 0 && cache.state.stats().evictions != 0);
+        cache.state.digest()
+    });
+    assert_eq!(digests[0], digests[1]);
+}
+
+fn copy(key: &[u8], age: u64) -> Command<'_> {
+    Command::Map(MapCommand::Copy(ItemCopy {
+        attempt: 1,
+        key,
+        value: b"v",
+        flags: 7,
+        expiry: Expiry::Never,
+        cas: CasUnique(9),
+        marks: Marks::NONE,
+        segment: super::Segment::Used,
+        age: Some(age),
+    }))
+}
+
+#[test]
+fn a_reserve_is_lent_taken_back_and_kept() {
+    for sessions in SESSIONS {
+        // The longest prefix counts, so the other keys with `s` cannot use the sessions' share.
+        let mut cache = Replica::new(&[("s", 10), ("sess:", 80)]);
+        cache.fill(PAGES, 99, 2);
+        assert_eq!(cache.lost(PAGES, 99), 0);
+        cache.fill(sessions, 79, 0);
+        cache.restart();
+        cache.fill(Kind("spam:", sessions.1), 100, 2);
+        cache.run(Command::LimitMemory { memory_limit: LIMIT / 10 * 9 });
+        cache.fill(FLOOD, 100, 0);
+        assert_eq!(cache.lost(sessions, 79), 0, "{sessions:?}");
+        let stats = cache.state.reader().reserve_stats();
+        assert_eq!((stats[1].items, stats[1].evictions), (sessions.filling(79).end, 0));
+        assert_ne!(stats[0].evictions, 0);
+    }
+}
+
+#[test]
+fn a_new_reserve_covers_existing_items_and_may_leave_no_room_for_others() {
+    let mut cache = Replica::new(&[]);
+    cache.fill(SESSIONS[1], 100, 0);
+    cache.run(Command::Reserve { reserves: &reserves(&[("sess:", 100)]) });
+    assert_eq!((cache.set(FLOOD, 0), cache.lost(SESSIONS[1], 100)), (Outcome::OutOfMemory, 0));
+    assert!(matches!(cache.set(SESSIONS[1], 99_999), Outcome::Stored(_)));
+    cache.run(Command::LimitMemory { memory_limit: LIMIT / 2 });
+    let stats = &cache.state.reader().reserve_stats()[0];
+    assert!(stats.reserved == LIMIT / 2 && stats.bytes <= LIMIT / 2, "{stats:?}");
+}
+
+/// Invariant 9. The snapshot also pins the decisions: another policy is another state version.
+#[test]
+fn version_7_is_what_the_fixtures_say() {
+    let reserves = &reserves(&[("sess:", 10)]);
+    let commands = [Command::Reserve { reserves }, copy(b"a", 300)];
+    let (mut cache, mut rng) = (Replica::new(&[("sess:", 10)]), Rng(7));
+    for step in 0..40_000 {
+        let kind = rng.pick(&[PAGES, SESSIONS[1], Kind("large:", 6000 + step / 10_000 * 3000)]);
+        let (key, expiry) = (&kind.key(rng.below(3000)), Expiry::Never);
+        cache.now.0 += 2;
+        if cache.run(Command::Touch { key, expiry }) == Outcome::NotFound {
+            cache.run(Command::Store(Store { key, value: &vec![0; kind.1], ..Store::default() }));
+        }
+    }
+    cache.run(Command::LimitMemory { memory_limit: 400 });
+    for reads in 0..3 {
+        cache.set(Kind("k", 30), reads);
+        assert!((0..reads).all(|_| cache.get(Kind("k", 30), reads)));
+    }
+    let snapshot: Vec<_> = cache.state.freeze().encode().flatten().collect();
+    assert_eq!(snapshot, include_bytes!("../../fixtures/snapshot-v7.bin"));
+    cache.restart();
+    let batch = include_bytes!("../../fixtures/batch-v7.bin");
+    assert_eq!(body(Origin::default(), 1, 0, &commands), batch);
+    assert!((0..).map_while(|position| command_at(batch, position)).eq(commands));
+    for command in commands {
+        let mut older = body(Origin::default(), 1, 0, &[command]);
+        older[0] = 6;
+        assert!(BatchHeader::check(&older).is_err());
+    }
+}

@@ -1,0 +1,63 @@
+//! Eviction of state version 7 in the reference model. The model shares the engine's `Policy`, but
+//! finds the sizes and the oldest items of the queues by looking at all items.
+
+use std::collections::BTreeMap;
+
+use super::{Model, ModelItem};
+use crate::UnixMillis;
+use crate::eviction::{Class, ClassView, Segment};
+use crate::ids::LogPosition;
+
+impl Model {
+    pub(super) fn class(&self, key: &[u8], item: &ModelItem) -> Class {
+        Class::of(self.policy.reserves(), key, (key.len() + item.value.len()) as u64)
+    }
+
+    pub(super) fn views(&self) -> Vec<ClassView> {
+        let mut views = BTreeMap::new();
+        for (key, item) in &self.items {
+            let class = self.class(key, item);
+            let view =
+                views.entry(class).or_insert(ClassView { class, queues: Default::default() });
+            let queue = &mut view.queues[item.segment as usize];
+            queue.items += 1;
+            queue.bytes += self.cost(key, &item.value);
+            queue.oldest = queue.oldest.into_iter().chain([LogPosition(item.order)]).min();
+        }
+        views.into_values().collect()
+    }
+
+    fn view(&self, class: Class) -> ClassView {
+        self.views().into_iter().find(|view| view.class == class).unwrap()
+    }
+
+    fn oldest(&self, class: Class, segment: Segment) -> Vec<u8> {
+        let order = self.view(class).queues[segment as usize].oldest.unwrap();
+        self.items.iter().find(|(_, item)| item.order == order.0).unwrap().0.clone()
+    }
+
+    /// Makes room among the protected items for the item under `key`, if it needs any.
+    pub(super) fn demote_for(&mut self, key: &[u8]) {
+        let (class, limit) = (self.class(key, &self.items[key]), self.memory_limit());
+        let free = limit.saturating_sub(self.bytes());
+        if self.view(class).must_demote(LogPosition(self.at), free, limit) {
+            let oldest = self.items.get_mut(&self.oldest(class, Segment::Protected)).unwrap();
+            (oldest.segment, oldest.order) = (Segment::Used, self.at + 2);
+        }
+    }
+
+    /// Evicts an item, and checks that its reserve does not cover it.
+    pub(super) fn evict_by_class(&mut self, writer: Option<(Class, u64)>) {
+        let (views, limit) = (self.views(), self.memory_limit());
+        let now = (LogPosition(self.at), UnixMillis(self.now));
+        let (class, segment) = self.policy.choose(&views, writer, now, limit).unwrap();
+        let sizes = views.iter().map(|view| (view.class, view.bytes())).chain(writer);
+        let used = sizes.filter(|it| it.0.group == class.group).map(|it| it.1).sum();
+        assert!(self.policy.reserves().bytes_of(class.group, limit) < used);
+        let key = self.oldest(class, segment);
+        let bytes = self.cost(&key, &self.items[&key].value);
+        self.policy.evicted(&self.view(class), bytes, writer.map(|(class, _)| class));
+        self.items.remove(&key);
+        self.evicted += 1;
+    }
+}
