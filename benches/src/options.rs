@@ -52,6 +52,10 @@ pub(crate) struct Options {
     #[arg(long, conflicts_with = "seconds")]
     pub(crate) quick: bool,
 
+    /// Seed of the first trace of part hits; the eviction policy was tuned on lower seeds
+    #[arg(long, value_name = "SEED", default_value_t = 1000)]
+    pub(crate) first_seed: u64,
+
     /// Interleaved repetitions; the median is reported
     #[arg(long, value_name = "N", default_value_t = 3,
           value_parser = clap::value_parser!(u32).range(1..=99))]
