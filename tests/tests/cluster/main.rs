@@ -15,6 +15,7 @@ mod differential;
 mod disk_faults;
 mod drain;
 mod drop_in;
+mod eviction;
 mod exactly_once;
 mod failover;
 mod first_hour;

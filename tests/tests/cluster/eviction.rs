@@ -1,0 +1,190 @@
+//! A full cache keeps sessions: by itself, with `--reserve`, through a move and through an upgrade.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use cluster_tests::{
+    Agent, Cluster, ClusterOptions, Durability, Said, TextClient, alone, binary, http,
+    previous_binary, skip, wait_for,
+};
+use nix::sys::signal::Signal;
+
+#[test]
+fn a_stream_of_items_that_are_read_once_is_found() -> Result<()> {
+    let (_alone, cluster) = (alone(), start("")?);
+    let agent = Agent::start(&cluster.peers(3), cluster.dir(), "")?;
+    let client = &mut TextClient::connect(agent.port())?;
+    store(client, "job:", 0..550, 10_000)?;
+    for first in (0..4000).step_by(50) {
+        store(client, "job:", first + 550..first + 600, 10_000)?;
+        all_found(client, "job:", first..first + 50)?;
+    }
+    cluster.finish()
+}
+
+/// Method: the sessions have the size of the flood's items, so that only their reads protect them.
+#[test]
+fn reads_on_a_follower_count_although_the_cache_was_empty() -> Result<()> {
+    let (_alone, cluster) = (alone(), start("")?);
+    let follower = &mut cluster.client((cluster.leader()? + 1) % 3)?;
+    store(follower, "sess:", 0..200, LEN)?;
+    (0..3).try_for_each(|_| all_found(follower, "sess:", 0..200))?;
+    for page in 0..2 * FULL {
+        store(follower, "page:", page..page + 1, LEN)?;
+    }
+    all_found(follower, "sess:", 0..200)?;
+    cluster.finish()
+}
+
+#[test]
+fn an_idle_cluster_reclaims_items_that_expire_together() -> Result<()> {
+    let (_alone, cluster) = (alone(), Cluster::start(3)?);
+    let client = &mut cluster.client(0)?;
+    for thousand in 0..200 {
+        let sets = (0..1000).map(|number| format!("set {thousand}:{number} 0 3 1\r\nv\r\n"));
+        client.send(sets.collect::<String>().as_bytes())?;
+        client.all_stored(1000)?;
+    }
+    wait_for("an empty cache", SOON, || {
+        let items = stat(client, "curr_items")?;
+        ensure!(items == 0, "{items} items");
+        Ok(())
+    })?;
+    cluster.finish()
+}
+
+#[test]
+fn moved_sessions_outlive_older_items() -> Result<()> {
+    let (_alone, old, new) = (alone(), start("")?, start("")?);
+    let client = &mut old.client(0)?;
+    store(client, "old:", 0..3000, LEN)?;
+    store(client, "sess:", 0..600, LEN)?;
+    grow(&old, &new)?.check(0, "done: ")?;
+    store(client, "page:", 0..6400, LEN)?;
+    ensure!(0 < stat(&mut new.client(new.leader()?)?, "evictions")?, "the receiver is not full");
+    all_found(client, "sess:", 0..600)?;
+    [old, new].into_iter().try_for_each(Cluster::finish)
+}
+
+#[test]
+fn a_reserve_keeps_unread_sessions_and_is_shown() -> Result<()> {
+    let (_alone, cluster) = (alone(), start("--reserve id==50% --reserve %22%ff=1m")?);
+    let status = |format| {
+        cluster.run(&format!("status -o {format} --cluster 127.0.0.1:{}", cluster.admin_port(0)))
+    };
+    wait_for("the reserves", SOON, || status("text")?.check(0, "%22%FF"))?;
+    let agent = Agent::start(&cluster.peers(3), cluster.dir(), "")?;
+    let client = &mut TextClient::connect(agent.port())?;
+    store(client, "page:", 0..FULL, LEN)?;
+    all_found(client, "page:", 0..FULL)?;
+    store(client, "id=", 0..2000, LEN)?;
+    cluster.kill(0)?;
+    cluster.restart(0)?;
+    cluster.wait_equal(SOON)?;
+    store(client, "page:", FULL..3 * FULL, LEN)?;
+    all_found(client, "id=", 0..2000)?;
+    let shown = r#""id=","reserved_bytes":8388608,"bytes":8296000,"items":2000,"evictions":0"#;
+    wait_for("the status", SOON, || status("json")?.check(0, shown))?;
+
+    store(client, "id=", 2000..2 * FULL, LEN)?;
+    cluster.wait_equal(SOON)?;
+    let metrics = http::get(cluster.admin_port(1), "/metrics")?.body;
+    let series = r#"raftcached_reserve_evictions_total{prefix="id="} "#;
+    let evictions = metrics.lines().find_map(|line| line.strip_prefix(series));
+    ensure!(evictions.is_some_and(|count| count != "0"), "{metrics}");
+
+    let plain = start("")?;
+    grow(&cluster, &plain)?.check(4, "the same --reserve")?;
+    cluster.run("server --check --reserve a=60%,b=41%")?.check(64, "exceed -m")?;
+    [cluster, plain].into_iter().try_for_each(Cluster::finish)
+}
+
+#[test]
+fn upgrading_a_full_cache_from_9be72d5_evicts_nothing() -> Result<()> {
+    upgrade_full_cache("9be72d5")
+}
+
+#[test]
+fn upgrading_a_full_cache_from_90777c0_evicts_nothing() -> Result<()> {
+    upgrade_full_cache("90777c0")
+}
+
+/// Method: between the steps, clients cause evictions, on which old and new nodes must agree. The
+/// steps themselves must change no counter.
+fn upgrade_full_cache(release: &str) -> Result<()> {
+    let _alone = alone();
+    let Some(old) = previous_binary(release)? else {
+        skip(format!("{release} is not in this checkout"));
+        return Ok(());
+    };
+    let (data, args) = (Some(Durability::Os), "-m 8".to_owned());
+    let cluster = Cluster::start_with(ClusterOptions {
+        data,
+        args,
+        binary: Some(old),
+        ..Default::default()
+    })?;
+    let counters = || {
+        cluster.wait_equal(SOON)?;
+        let client = &mut cluster.client(0)?;
+        client.get("a-read-waits-for-all-writes")?;
+        anyhow::Ok((stat(client, "evictions")?, stat(client, "curr_items")?))
+    };
+    let churn = |step: usize| {
+        for (round, len) in [100, 1000, LEN, 9000].into_iter().cycle().take(32).enumerate() {
+            let (client, prefix) = (&mut cluster.client(round % 3)?, format!("{step}:{round}:"));
+            store(client, &prefix, 0..100, len)?;
+            all_found(client, &prefix, 50..100)?;
+        }
+        counters()
+    };
+    for step in 0..=cluster.nodes() {
+        let before = churn(step)?;
+        if step < cluster.nodes() {
+            cluster.signal(step, Signal::SIGTERM)?;
+            cluster.wait_exit(step, SOON)?;
+            cluster.restart_as(step, &binary()?)?;
+        } else {
+            cluster.member(0, "finish-upgrade")?.check(0, "")?;
+        }
+        let after = counters()?;
+        ensure!(0 < before.0 && before == after, "step {step}: {before:?}, then {after:?}");
+    }
+    churn(cluster.nodes() + 1)?;
+    cluster.finish()
+}
+
+fn start(options: &str) -> Result<Cluster> {
+    Cluster::start_with(ClusterOptions { args: format!("-m 16 {options}"), ..Default::default() })
+}
+
+fn grow(old: &Cluster, new: &Cluster) -> Result<Said> {
+    old.run(&format!("grow --admin 127.0.0.1:{} --cluster {}", old.admin_port(0), new.peers(3)))
+}
+
+fn keys(prefix: &str, numbers: Range<usize>) -> Vec<String> {
+    numbers.map(|number| format!("{prefix}{number}")).collect()
+}
+
+fn store(client: &mut TextClient, prefix: &str, numbers: Range<usize>, len: usize) -> Result<()> {
+    Ok(client.store_sessions(&keys(prefix, numbers), len)?)
+}
+
+fn all_found(client: &mut TextClient, prefix: &str, numbers: Range<usize>) -> Result<()> {
+    let mut lost = numbers.len();
+    for keys in keys(prefix, numbers.clone()).chunks(100) {
+        lost -= client.get_many(&keys.iter().map(String::as_str).collect::<Vec<_>>())?.len();
+    }
+    ensure!(lost == 0, "{lost} of {prefix}{numbers:?} were evicted");
+    Ok(())
+}
+
+fn stat(client: &mut TextClient, name: &str) -> Result<u64> {
+    Ok(client.stats()?.get(name).with_context(|| format!("no STAT {name}"))?.parse()?)
+}
+
+const LEN: usize = 4000;
+/// This many items of `LEN` bytes just fit.
+const FULL: usize = 4000;
+const SOON: Duration = Duration::from_secs(60);
