@@ -62,12 +62,26 @@ groups:
           runbook: docs/operating/disk-full.md
 
       - alert: RaftcachedEvicting
-        expr: rate(raftcached_evicted_unexpired_total[5m]) > 0
+        # If a reserve is in use, evictions of the other keys are expected.
+        expr: >-
+          rate(raftcached_evicted_unexpired_total[5m]) > 0
+          unless on (job, instance) raftcached_reserve_used_bytes > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} removes items that have not expired: users may be logged out"
           action: "raise --memory-limit on all nodes"
+          runbook: docs/operating/items-are-evicted.md
+
+      - alert: RaftcachedReserveFull
+        expr: >-
+          raftcached_reserve_used_bytes > 0.9 * raftcached_reserve_size_bytes
+          or rate(raftcached_reserve_evictions_total[10m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Keys with the prefix {{ $labels.prefix }} outgrow their reserve: users may be logged out"
+          action: "raise --reserve on all nodes"
           runbook: docs/operating/items-are-evicted.md
 
       - alert: RaftcachedManyElections

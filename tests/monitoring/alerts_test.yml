@@ -120,6 +120,24 @@ tests:
               severity="warning"}
             value: 1
 
+  - name: one reserve is nearly full, one has evicted, one has room, and other keys are evicted
+    interval: 15s
+    input_series:
+      - {series: 'up{job="raftcached", instance="n1"}', values: "1x60"}
+      - {series: 'raftcached_evicted_unexpired_total{instance="n1"}', values: "1+9x60"}
+      - {series: 'raftcached_reserve_size_bytes{instance="n1", prefix="a"}', values: "100x60"}
+      - {series: 'raftcached_reserve_used_bytes{instance="n1", prefix="a"}', values: "91x60"}
+      - {series: 'raftcached_reserve_evictions_total{instance="n1", prefix="b"}', values: "0x8 5x52"}
+      - {series: 'raftcached_reserve_size_bytes{instance="n1", prefix="c"}', values: "100x60"}
+      - {series: 'raftcached_reserve_used_bytes{instance="n1", prefix="c"}', values: "80x60"}
+      - {series: 'raftcached_reserve_evictions_total{instance="n1", prefix="c"}', values: "7x60"}
+    promql_expr_test:
+      - expr: count by (alertname, prefix) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="RaftcachedReserveFull", prefix="a"}', value: 1}
+          - {labels: '{alertname="RaftcachedReserveFull", prefix="b"}', value: 1}
+
   - name: the disk is full, items are evicted, the leader changes often, replicas differ
     interval: 15s
     input_series:

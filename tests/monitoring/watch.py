@@ -113,6 +113,8 @@ def main() -> int:
             str(port),
             "-m",
             "16",
+            "--reserve",
+            "sess:=1k",
             "--respawn",
             "never",
             "--dir",
@@ -211,6 +213,8 @@ def main() -> int:
             results.append(found)
         print(f"{sum(results)} queries of the dashboard have data")
         fires("RaftcachedEvicting")
+        talk(port, b"set sess:1 0 0 850\r\n" + b"v" * 850 + b"\r\n")
+        fires("RaftcachedReserveFull")
         play("items-are-evicted")
         for move in range(14):
             to = f"http://127.0.0.1:{port + 20_000}/v1/leader?to=n{move % 3 + 1}"

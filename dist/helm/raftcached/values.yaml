@@ -10,6 +10,9 @@ replicas: 3
 # MiB for items. Each node holds all items, and its pod gets twice as much and 512 MiB.
 memory: 512
 
+# Shares of `memory` for keys with a prefix, as for --reserve, such as ["memc.sess.key.=25%"].
+reserve: []
+
 # Size of each node's disk, such as 4Gi: at least four times `memory`. Without disks, all items are lost
 # when all pods end. Choose before the first start: Kubernetes cannot change this value later.
 disk: ""

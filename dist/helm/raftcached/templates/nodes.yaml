@@ -101,6 +101,9 @@ spec:
             - {name: RAFTCACHED_PEER_LISTEN, value: "[::]:21211"}
             - {name: RAFTCACHED_METRICS_LISTEN, value: "[::]:31212"}
             - {name: RAFTCACHED_MEMORY_LIMIT, value: {{ .Values.memory | quote }}}
+            {{- with .Values.reserve }}
+            - {name: RAFTCACHED_RESERVE, value: {{ join "," . | quote }}}
+            {{- end }}
             {{- if .Values.certificates }}
             - {name: RAFTCACHED_PEER_CA, value: /certificates/ca.crt}
             - {name: RAFTCACHED_PEER_CERT, value: /certificates/$(RAFTCACHED_NAME).crt}
