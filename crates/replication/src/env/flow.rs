@@ -101,8 +101,8 @@ const WINDOW_MAX: usize = 8 * 1024 * 1024;
 /// The window is at most this many times the bytes of one round trip, because traffic shapers let
 /// a short burst pass at any speed.
 const GROWTH_MAX: u32 = 16;
-/// The queue that a window allows: enough to keep the path busy while a thread waits for a core.
-const QUEUE_MIN: Duration = Duration::from_millis(25);
+/// The queue that a window allows. A longer one would overflow usual traffic shapers.
+const QUEUE_MIN: Duration = Duration::from_millis(10);
 const QUEUE_MAX: Duration = Duration::from_millis(250);
 
 #[cfg(test)]
