@@ -183,10 +183,10 @@ impl Client {
     }
 
     fn send(&mut self, cluster: &Cluster, asking: Asking) {
-        let serves =
-            |host: HostId| cluster.hosts.get(host).is_none_or(|it| !it.paused && it.is_serving());
         let is_usable = |&Connection { endpoint: (host, starts), .. }: &Connection| {
-            !self.reconnects && cluster.starts(host) == starts && serves(host)
+            !self.reconnects
+                && cluster.starts(host) == starts
+                && cluster.hosts.get(host).is_none_or(|host| !host.paused)
         };
         if !self.is_waiting() && !self.connection.as_ref().is_some_and(is_usable) {
             let host = if cluster.setup.is_healthy() {
@@ -194,8 +194,8 @@ impl Client {
             } else if self.has_agent {
                 Some(cluster.setup.nodes)
             } else {
-                let nodes = (0..cluster.setup.nodes).filter(|host| serves(*host));
-                self.draw.pick(&nodes.collect::<Vec<_>>())
+                let nodes = cluster.hosts.iter().filter(|host| !host.paused && host.is_serving());
+                self.draw.pick(&nodes.map(|host| host.id).collect::<Vec<_>>())
             };
             self.connection =
                 host.and_then(|host| Connection::open(cluster, host, self.draw.between(20, 300)));
@@ -292,7 +292,7 @@ fn note(operation: Operation, history: &mut Vec<Operation>) {
 
 const FILLED: u32 = 3000;
 const FETCHED: usize = 250;
-const FETCHED_LEN: usize = 400_000;
+const FETCHED_LEN: usize = 100_000;
 
 /// The client's timeout, longer than the operation budget of any node.
 const PATIENCE_US: u64 = 12_000_000;

@@ -226,6 +226,11 @@ impl Drawn {
         }
     }
 
+    /// Whether the seed has picked this kind of fault.
+    pub fn draws(&self, kind: Kind) -> bool {
+        self.kinds.contains(&kind)
+    }
+
     /// How long a node that has just ended is down.
     pub fn down_ms(&mut self) -> u64 {
         self.ms(DOWN_MS / 20, DOWN_MS)

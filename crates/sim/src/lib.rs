@@ -25,6 +25,7 @@
 //! TigerBeetle's simulator and openraft's turmoil tests are the models.
 
 mod agent;
+pub mod canaries;
 pub mod client;
 pub mod cluster;
 pub mod drawn;

@@ -6,7 +6,7 @@ use std::fs;
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -16,6 +16,7 @@ use canary::Canary;
 use clap::Parser;
 use oracle::Operation;
 use oracle::porcupine::{Judgement, Porcupine};
+use sim::canaries::is_promising;
 use sim::panics;
 use sim::run::{Report, count_answers, run};
 use sim::scenario::{Drill, Regression, Scenario};
@@ -57,8 +58,8 @@ struct Options {
     /// with `RAFTCACHED_CANARIES=1` in its environment.
     #[arg(long, conflicts_with = "twice")]
     canaries: bool,
-    /// Plant the bug of this name; needs such a build, too.
-    #[arg(long, value_name = "NAME", conflicts_with = "canaries")]
+    /// Plant the bug of this name; needs such a build, too. With --canaries, search only for it.
+    #[arg(long, value_name = "NAME")]
     canary: Option<String>,
     /// Have porcupine judge the histories as well; needs Go.
     #[arg(long, conflicts_with = "canaries")]
@@ -106,6 +107,8 @@ fn main() -> Result<ExitCode> {
     let scenarios = scenarios(&options)?;
     if options.canaries {
         let canaries = if options.moves { &Canary::OF_MOVES[..] } else { &Canary::OF_ONE_CLUSTER };
+        let named = options.canary.as_deref().map(canary_named).transpose()?;
+        let canaries = named.as_ref().map_or(canaries, std::slice::from_ref);
         Ok(find_canaries(canaries, &scenarios, jobs(&options)))
     } else {
         search(&scenarios, &options)
@@ -309,7 +312,7 @@ fn judge(histories: &BTreeMap<String, (Vec<Operation>, u64)>) -> Result<usize> {
             judgements.into_iter().filter(|it| *it != Judgement::Ok).map(|it| (options, it)),
         );
     }
-    println!("porcupine: {} histories, not linearizable: {bad:?}", histories.len());
+    println!("porcupine: {} histories, not proven linearizable: {bad:?}", histories.len());
     Ok(bad.len())
 }
 
@@ -326,19 +329,32 @@ fn find_canaries(canaries: &[Canary], scenarios: &[Scenario], jobs: usize) -> Ex
     let mut missed = 0;
     for &canary in canaries {
         let begun = Instant::now();
+        let is_found = AtomicBool::new(false);
+        let examine = |scenario: &Scenario| {
+            if is_found.load(Ordering::SeqCst) {
+                return Report::default();
+            }
+            let mut report = run(scenario, Some(canary));
+            // A scenario that also fails without the canary has not found it.
+            if report.violation.is_some()
+                && let Some(violation) = run(scenario, None).violation
+            {
+                print_violation(scenario, &violation);
+                report.violation = None;
+            }
+            is_found.fetch_or(report.violation.is_some(), Ordering::SeqCst);
+            report
+        };
         let (mut tried, mut found) = (0, None);
-        run_all(
-            scenarios,
-            jobs,
-            |scenario| run(scenario, Some(canary)),
-            |scenario, report| {
-                tried += 1;
-                let Some(violation) = report.violation else { return ControlFlow::Continue(()) };
-                let first = violation.lines().next().unwrap_or_default();
-                found = Some(format!("{}: {first}", scenario.options));
-                ControlFlow::Break(())
-            },
-        );
+        let mut scenarios = scenarios.to_vec();
+        scenarios.sort_by_cached_key(|scenario| !is_promising(canary, &scenario.setup));
+        run_all(&scenarios, jobs, examine, |scenario, report| {
+            tried += usize::from(!report.log.is_empty());
+            let Some(violation) = report.violation else { return ControlFlow::Continue(()) };
+            let first = violation.lines().next().unwrap_or_default();
+            found = Some(format!("{}: {first}", scenario.options));
+            ControlFlow::Break(())
+        });
         missed += usize::from(found.is_none());
         let found = found.unwrap_or_else(|| "NOT FOUND".to_owned());
         let seconds = begun.elapsed().as_secs_f64();

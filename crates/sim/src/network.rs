@@ -16,7 +16,7 @@
 
 mod bandwidth;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -44,8 +44,10 @@ pub(crate) struct State {
     rng: StdRng,
     now_us: u64,
     hosts: Vec<Host>,
-    connections: BTreeMap<u64, Connection>,
-    next_connection: u64,
+    /// Indexed by number; `None` when the connection is over.
+    connections: Vec<Option<Box<Connection>>>,
+    /// The ends to which packets are in flight.
+    busy: Vec<EndId>,
     deliveries: u64,
     cuts: BTreeSet<(HostId, HostId)>,
     link_quality: LinkQuality,
@@ -70,7 +72,7 @@ struct Host {
     /// The number of the host's current address.
     place: u32,
     /// Connections to accept; `None` if no process listens.
-    backlog: Option<VecDeque<u64>>,
+    backlog: Option<VecDeque<usize>>,
     acceptor: Option<Waker>,
 }
 
@@ -110,6 +112,8 @@ struct Direction {
     tries: u32,
     /// The value of [`State::deliveries`] at the last delivery.
     served: u64,
+    /// Whether the receiving end is in [`State::busy`].
+    is_busy: bool,
 }
 
 enum Packet {
@@ -123,7 +127,7 @@ enum Packet {
 /// One of the two ends of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct EndId {
-    connection: u64,
+    connection: usize,
     /// 0 for the connecting end, 1 for the accepting end.
     side: usize,
 }
@@ -135,8 +139,8 @@ impl Network {
             rng: StdRng::seed_from_u64(seed),
             now_us: 0,
             hosts: (0..hosts).map(|_| Host::default()).collect(),
-            connections: BTreeMap::new(),
-            next_connection: 0,
+            connections: Vec::new(),
+            busy: Vec::new(),
             deliveries: 0,
             cuts: BTreeSet::new(),
             link_quality: LinkQuality { latency_us: (1000, 1000), loss_per_mille: 0 },
@@ -204,8 +208,7 @@ impl Network {
         state.host(host).powered = !power;
         state.host(host).backlog = None;
         state.host(host).acceptor = None;
-        let ids: Vec<_> = state.connections.keys().copied().collect();
-        for id in ids {
+        for id in 0..state.connections.len() {
             for side in [0, 1] {
                 let end = EndId { connection: id, side };
                 if state.end(end).is_some_and(|end| end.host == host && end.held) {
@@ -227,13 +230,18 @@ impl Network {
             host.downstream.refill();
         }
         let mut due = Vec::new();
-        state.connections.retain(|id, connection| {
-            for (side, way) in connection.ways.iter().enumerate() {
-                if way.packets.front().is_some_and(|(at, _)| *at <= now_us) {
-                    due.push((way.served, EndId { connection: *id, side }));
-                }
+        let State { busy, connections, .. } = &mut *state;
+        busy.retain(|to| {
+            let Some(slot) = connections.get_mut(to.connection) else { return false };
+            slot.take_if(|connection| connection.is_over());
+            let Some(way) = slot.as_mut().and_then(|it| it.ways.get_mut(to.side)) else {
+                return false;
+            };
+            if way.packets.front().is_some_and(|(at, _)| *at <= now_us) {
+                due.push((way.served, *to));
             }
-            !connection.is_over()
+            way.is_busy = !way.packets.is_empty();
+            way.is_busy
         });
         // Connections take turns, and the one that has waited longest begins.
         due.sort_by_key(|(served, _)| *served);
@@ -263,13 +271,17 @@ impl State {
         &mut self.hosts[host]
     }
 
+    fn connection(&mut self, id: EndId) -> Option<&mut Connection> {
+        self.connections.get_mut(id.connection)?.as_deref_mut()
+    }
+
     fn end(&mut self, id: EndId) -> Option<&mut End> {
-        self.connections.get_mut(&id.connection)?.ends.get_mut(id.side)
+        self.connection(id)?.ends.get_mut(id.side)
     }
 
     /// The queue of packets in flight to the end `id`.
     fn way(&mut self, id: EndId) -> Option<&mut Direction> {
-        self.connections.get_mut(&id.connection)?.ways.get_mut(id.side)
+        self.connection(id)?.ways.get_mut(id.side)
     }
 
     fn note(&mut self, what: u64) {
@@ -292,6 +304,9 @@ impl State {
             way.len += bytes.len();
         }
         way.packets.push_back((at.max(behind), packet));
+        if !std::mem::replace(&mut way.is_busy, true) {
+            self.busy.push(to);
+        }
     }
 
     /// Delivers the next packet for `to`, or a part of it, if it is due and the link works and has
@@ -333,7 +348,7 @@ impl State {
             way.len -= bytes.len();
             self.host(from).upstream.spend(bytes.len());
             self.host(at).downstream.spend(bytes.len());
-            self.note(now ^ (to.connection << 32) ^ ((to.side as u64) << 63));
+            self.note(now ^ ((to.connection as u64) << 32) ^ ((to.side as u64) << 63));
             self.note(bytes.len() as u64);
             wakers.extend(self.end(other).and_then(|end| end.writer.take()));
         }
@@ -390,7 +405,7 @@ impl State {
     }
 
     fn set_opened(&mut self, to: EndId, opened: Opened, wakers: &mut Vec<Waker>) {
-        if let Some(connection) = self.connections.get_mut(&to.connection)
+        if let Some(connection) = self.connection(to)
             && to.side == 0
             && connection.opened == Opened::Pending
         {
@@ -401,8 +416,7 @@ impl State {
 
     /// Begins to connect.
     pub(crate) fn connect(&mut self, from: HostId, to: HostId) -> EndId {
-        let id = self.next_connection;
-        self.next_connection += 1;
+        let id = self.connections.len();
         let end = |host, held| End {
             host,
             held,
@@ -418,13 +432,13 @@ impl State {
             opened: Opened::Pending,
             connector: None,
         };
-        self.connections.insert(id, connection);
+        self.connections.push(Some(Box::new(connection)));
         self.send(EndId { connection: id, side: 1 }, Packet::Syn);
         EndId { connection: id, side: 0 }
     }
 
     pub(crate) fn poll_opened(&mut self, id: EndId, cx: &Context<'_>) -> Poll<io::Result<()>> {
-        match self.connections.get_mut(&id.connection) {
+        match self.connection(id) {
             Some(connection) => match connection.opened {
                 Opened::Open => Poll::Ready(Ok(())),
                 Opened::Refused => Poll::Ready(Err(io::ErrorKind::ConnectionRefused.into())),

@@ -188,6 +188,10 @@ impl Resizer {
             }
             kind => {
                 // The packets arrive when the cut ends, perhaps behind those of a new leader.
+                if kind == 2 && self.draw.once_in(2) {
+                    // The cut outlasts the giver's timeout, so that the copy fails.
+                    self.heal_at_ms = now_ms + 1200;
+                }
                 let own = &site.cluster.network;
                 let cut_off =
                     (0..self.network.hosts()).filter(|host| kind != 2 || !own.hosts.contains(host));

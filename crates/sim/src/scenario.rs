@@ -300,6 +300,8 @@ impl Setup {
                 Vec::new()
             },
             hurry: true,
+            // No read may wait for a disk, but a read in a pipeline waits for the writes before it.
+            pipelines: self.pipelines && drill != Drill::SlowDisks,
             flushes: false,
             quorum_reads: drill == Drill::Standstill,
             far: false,

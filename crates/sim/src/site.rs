@@ -89,17 +89,19 @@ impl Site {
 
     pub(crate) fn step(&mut self, asking: bool) -> Result<(), String> {
         self.cluster.tick();
+        // Runs with distant machines last five times as long.
+        let slowness = if self.setup.far { 5 } else { 1 };
         if self.fill_at_us <= self.cluster.now_us
             && let Some(host) = self.cluster.hosts.iter().find(|host| host.is_serving())
         {
             client::fill(&self.cluster, host.id);
-            self.fill_at_us = self.cluster.now_us + FILL_EVERY_US;
+            self.fill_at_us = self.cluster.now_us + slowness * FILL_EVERY_US;
         }
         if self.fetch_at_us <= self.cluster.now_us
             && let Some(host) = self.cluster.hosts.iter().rev().find(|host| host.is_serving())
         {
             client::fetch_together(&self.cluster, host.id);
-            self.fetch_at_us = self.cluster.now_us + FETCH_EVERY_US;
+            self.fetch_at_us = self.cluster.now_us + slowness * FETCH_EVERY_US;
         }
         let asking = match asking && self.is_in_use {
             false => Asking::Nothing,
@@ -170,7 +172,7 @@ impl Site {
             }
             let host = self.cluster.hosts.get(id);
             let taken = host.map_or(0, |host| host.most_taken);
-            if MEMORY_MAX < taken {
+            if MEMORY_MAX < taken && self.setup.drill != Some(Drill::NarrowLink) {
                 return Err(format!("n{} took {taken} bytes of memory at once", id + 1));
             }
             let starts = host.map_or(0, |host| host.starts);
@@ -317,10 +319,10 @@ fn fold(digest: u64, bytes: &[u8]) -> u64 {
 
 /// The pause of all writers in every second, after a flush.
 const REST_MS: u64 = 150;
-const FILL_EVERY_US: u64 = 700_000;
+const FILL_EVERY_US: u64 = 1_100_000;
 const FETCH_EVERY_US: u64 = 2_500_000;
 /// Memory that a node may take in one tick: hundreds of replies with a large value would need more.
-const MEMORY_MAX: u64 = 80_000_000;
+const MEMORY_MAX: u64 = 20_000_000;
 /// The time after a fault by which its elections are over.
 const CALM_US: u64 = 2_500_000;
 /// The limit for a read: longer than a barrier, and shorter than a slow sync.

@@ -43,11 +43,12 @@ impl Workload {
         asking: Asking,
         fraction_ms: u64,
     ) -> Vec<Request> {
+        let rarity = if asking == Asking::InAHurry { 30 } else { 6 };
         let len = match setup.drill {
             Some(Drill::StaleMap) => BURST.saturating_sub(self.count),
             Some(Drill::Backlog) => self.draw.between(1, 8),
             Some(Drill::NarrowLink) if self.id < BULK_CLIENTS => 1,
-            _ if setup.pipelines && self.draw.once_in(6) => self.draw.between(2, 4),
+            _ if setup.pipelines && self.draw.once_in(rarity) => self.draw.between(2, 4),
             _ => 1,
         };
         // Program order shows only between requests for the same key.

@@ -1,0 +1,47 @@
+//! Which scenarios are likely to show a planted bug, so that a search can try them first.
+
+use canary::Canary;
+
+use crate::drawn::{Drawn, Kind};
+use crate::scenario::{Drill, Joins, Load, Setup, Storage};
+
+/// Whether `setup` has the faults or the load that `canary` needs. A wrong guess only costs time.
+#[expect(clippy::wildcard_enum_match_arm, reason = "most scenarios can show the other bugs")]
+pub fn is_promising(canary: Canary, setup: &Setup) -> bool {
+    let is = |drill| setup.drill == Some(drill);
+    let draws = |kind| Drawn::new(setup).draws(kind);
+    let asks_nodes = !setup.agent || !setup.only_agent;
+    match canary {
+        Canary::AckBeforeFsync | Canary::VoteNotPersisted | Canary::NoDirectorySync => {
+            is(Drill::Power)
+        }
+        Canary::LeaseKeptInTransfer | Canary::LimitOfLeader => is(Drill::Transfer) && asks_nodes,
+        Canary::LeaseBackTooSoon => {
+            is(Drill::Transfer) && asks_nodes && !setup.election_ms.is_empty()
+        }
+        Canary::VoteNotWaitedFor | Canary::HeartbeatBehindDisk | Canary::PendingStampIgnored => {
+            is(Drill::SlowDisks)
+        }
+        Canary::OldImageTrusted | Canary::CopyTrusted => is(Drill::Disks),
+        Canary::SuccessorIgnored | Canary::RenewedTooSoon => is(Drill::Recovery),
+        Canary::StaleChange | Canary::RemovedCalledBack => is(Drill::Removal),
+        Canary::OneMajority | Canary::ServesWithoutVote => is(Drill::Heir),
+        Canary::LateBatchAccepted => is(Drill::LatePackets),
+        Canary::LeaderNeverSilent => is(Drill::PartialLinks),
+        Canary::DatesByClusterTime => is(Drill::WrongDates),
+        Canary::LeaverGivesUp => is(Drill::Stops),
+        Canary::LocalEviction => setup.load == Load::Flood,
+        Canary::BadChecksumAccepted => draws(Kind::FlipBit),
+        Canary::ReplicaIdReused => draws(Kind::Wipe),
+        Canary::OlderLearnerStays => setup.storage == Storage::Memory && setup.far,
+        Canary::UnlistedForms => matches!(setup.joins, Joins::First | Joins::Others),
+        Canary::RepliesUnbounded => setup.fetches,
+        Canary::LocalReadForAgent => setup.agent && asks_nodes && is(Drill::Transfer),
+        Canary::FlushForgotten => {
+            setup.flushes && setup.load == Load::Mixed && asks_nodes && !setup.far
+        }
+        Canary::SliceSlipsPastFlush => setup.flushes,
+        Canary::RecoveredMapTrusted => setup.loses_writes(),
+        _ => true,
+    }
+}
