@@ -2,8 +2,9 @@
 
 use canary::Canary;
 
-use crate::drawn::{Drawn, Kind};
-use crate::scenario::{Drill, Joins, Load, Setup, Storage};
+use crate::drawn::{Drawn, Kind, kills_twice};
+use crate::resizer::Aim;
+use crate::scenario::{Drill, Load, Setup};
 
 /// Whether `setup` has the faults or the load that `canary` needs. A wrong guess only costs time.
 #[expect(clippy::wildcard_enum_match_arm, reason = "most scenarios can show the other bugs")]
@@ -11,6 +12,7 @@ pub fn is_promising(canary: Canary, setup: &Setup) -> bool {
     let is = |drill| setup.drill == Some(drill);
     let draws = |kind| Drawn::new(setup).draws(kind);
     let asks_nodes = !setup.agent || !setup.only_agent;
+    let aims = |aim| Aim::draw(setup) == Some(aim) && !setup.flushes && !setup.loses_writes();
     match canary {
         Canary::AckBeforeFsync | Canary::VoteNotPersisted | Canary::NoDirectorySync => {
             is(Drill::Power)
@@ -24,8 +26,10 @@ pub fn is_promising(canary: Canary, setup: &Setup) -> bool {
         }
         Canary::OldImageTrusted | Canary::CopyTrusted => is(Drill::Disks),
         Canary::SuccessorIgnored | Canary::RenewedTooSoon => is(Drill::Recovery),
-        Canary::StaleChange | Canary::RemovedCalledBack => is(Drill::Removal),
-        Canary::OneMajority | Canary::ServesWithoutVote => is(Drill::Heir),
+        Canary::StaleChange => is(Drill::Removal),
+        Canary::OneMajority | Canary::RemovedCalledBack | Canary::ServesWithoutVote => {
+            is(Drill::Heir)
+        }
         Canary::LateBatchAccepted => is(Drill::LatePackets),
         Canary::LeaderNeverSilent => is(Drill::PartialLinks),
         Canary::DatesByClusterTime => is(Drill::WrongDates),
@@ -33,8 +37,8 @@ pub fn is_promising(canary: Canary, setup: &Setup) -> bool {
         Canary::LocalEviction => setup.load == Load::Flood,
         Canary::BadChecksumAccepted => draws(Kind::FlipBit),
         Canary::ReplicaIdReused => draws(Kind::Wipe),
-        Canary::OlderLearnerStays => setup.storage == Storage::Memory && setup.far,
-        Canary::UnlistedForms => matches!(setup.joins, Joins::First | Joins::Others),
+        Canary::OlderLearnerStays => kills_twice(setup) && draws(Kind::Kill),
+        Canary::UnlistedForms => Drawn::new(setup).hits_bootstrap(),
         Canary::RepliesUnbounded => setup.fetches,
         Canary::LocalReadForAgent => setup.agent && asks_nodes && is(Drill::Transfer),
         Canary::FlushForgotten => {
@@ -42,6 +46,9 @@ pub fn is_promising(canary: Canary, setup: &Setup) -> bool {
         }
         Canary::SliceSlipsPastFlush => setup.flushes,
         Canary::RecoveredMapTrusted => setup.loses_writes(),
+        Canary::EarlierCopiesKept => aims(Aim::Replies),
+        Canary::GivenBeforeCopied => aims(Aim::Copies),
+        Canary::LateCopyAccepted => aims(Aim::Leader),
         _ => true,
     }
 }

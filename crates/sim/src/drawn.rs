@@ -231,6 +231,11 @@ impl Drawn {
         self.kinds.contains(&kind)
     }
 
+    /// Whether the next fault comes while the cluster is forming.
+    pub fn hits_bootstrap(&self) -> bool {
+        self.next_at_us < EARLY_US
+    }
+
     /// How long a node that has just ended is down.
     pub fn down_ms(&mut self) -> u64 {
         self.ms(DOWN_MS / 20, DOWN_MS)
@@ -305,7 +310,7 @@ impl Drawn {
         let linked = (0..cluster.network.hosts()).map(Name).filter(|other| *other != node);
         let linked: Vec<_> = linked.collect();
         match kind {
-            Kind::Kill => vec![(0, Fault::Kill { node })],
+            Kind::Kill => self.kill(cluster, node),
             Kind::PowerLoss => vec![(0, Fault::PowerLoss { node })],
             Kind::KillAll => all.into_iter().map(|node| (0, Fault::Kill { node })).collect(),
             Kind::PowerLossAll => self.lose_all_power(cluster, &all),
@@ -365,6 +370,17 @@ impl Drawn {
                 vec![(0, Fault::RetireMember { asked: node, node: retired })]
             }
         }
+    }
+
+    /// Kills a node, and now and then again while its new replica is joining.
+    fn kill(&mut self, cluster: &Cluster, node: Name) -> Vec<(u64, Fault)> {
+        let mut faults = vec![(0, Fault::Kill { node })];
+        if kills_twice(&cluster.setup) && cluster.is_whole() && self.draw.once_in(2) {
+            let back = self.ms(200, 500);
+            faults.push((back, Fault::Start { node }));
+            faults.push((back + self.ms(8, 40), Fault::Kill { node }));
+        }
+        faults
     }
 
     /// Restarts a node with an older image of its disk, a truncated file or another node's disk.
@@ -625,6 +641,11 @@ impl Drawn {
         }
         Fault::WallJump { node, by_ms }
     }
+}
+
+/// Whether a killed node may be killed again just after its start.
+pub fn kills_twice(setup: &Setup) -> bool {
+    setup.storage == Storage::Memory && setup.joins == Joins::All && !setup.far
 }
 
 /// Whether there is one kind of fault only, and it takes seconds.

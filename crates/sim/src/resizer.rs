@@ -31,6 +31,26 @@ pub(crate) struct Resizer {
     requests: Vec<(usize, JoinHandle<Result<ResizePlan, MemberError>>)>,
     ask_at_ms: u64,
     heal_at_ms: u64,
+    aim: Option<Aim>,
+}
+
+/// The packets that are held back from the moment at which a slice closes, once in a run. Later
+/// faults seldom make a copy fail, because it takes only a few milliseconds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Aim {
+    /// The copies time out on their way to the receiver.
+    Copies,
+    /// The receiver stores the copies, and the giver does not learn of it.
+    Replies,
+    /// The giver's leader is replaced, and its copies arrive after those of its successor.
+    Leader,
+}
+
+impl Aim {
+    pub(crate) fn draw(setup: &Setup) -> Option<Self> {
+        let mut draw = Draw::new(setup.seed, 0x6169);
+        draw.pick(&[Self::Copies, Self::Replies, Self::Leader]).filter(|_| draw.once_in(3))
+    }
 }
 
 impl Resizer {
@@ -45,6 +65,7 @@ impl Resizer {
             requests: Vec::new(),
             ask_at_ms: FIRST_MS,
             heal_at_ms: 0,
+            aim: Aim::draw(setup),
         }
     }
 
@@ -156,6 +177,29 @@ impl Resizer {
         Some(())
     }
 
+    fn hold_back(&mut self, aim: Aim, giver: &mut Site, now_ms: u64) -> Option<()> {
+        let own = &giver.cluster.network;
+        let leader = giver.cluster.leader().filter(|_| !giver.faults.operator.is_recovering());
+        let leader = own.global(leader?);
+        for host in 0..self.network.hosts() {
+            match aim {
+                Aim::Copies | Aim::Replies if own.hosts.contains(&host) => {}
+                Aim::Copies | Aim::Leader => self.network.cut(leader, host),
+                Aim::Replies => self.network.cut(host, leader),
+            }
+        }
+        self.heal_at_ms = now_ms
+            + match aim {
+                Aim::Copies => 2300,
+                Aim::Replies => 1200,
+                Aim::Leader => 500,
+            };
+        giver
+            .faults
+            .note(&giver.cluster, format!("held back until {} ms: {aim:?}", self.heal_at_ms));
+        Some(())
+    }
+
     /// Hits the giver or the receiver while a slice with a key of the clients is closed, which
     /// faults at random times would seldom do.
     fn strike(&mut self, sites: &mut [Site], now_ms: u64) -> Option<()> {
@@ -164,6 +208,9 @@ impl Resizer {
             |share: &Share| self.keys.keys().any(|key| share.is_in_slice(key.as_bytes()));
         let (giver, share) = shares.clone().find(|(_, it)| it.is_author() && is_closed(it))?;
         let (receiver, _) = shares.find(|(_, it)| Some(it.id) == share.map.receiver())?;
+        if let Some(aim) = self.aim.take() {
+            return self.hold_back(aim, sites.get_mut(giver)?, now_ms);
+        }
         if now_ms < self.heal_at_ms || !self.draw.once_in(STRIKE_EVERY_MS) {
             return None;
         }
@@ -188,10 +235,6 @@ impl Resizer {
             }
             kind => {
                 // The packets arrive when the cut ends, perhaps behind those of a new leader.
-                if kind == 2 && self.draw.once_in(2) {
-                    // The cut outlasts the giver's timeout, so that the copy fails.
-                    self.heal_at_ms = now_ms + 1200;
-                }
                 let own = &site.cluster.network;
                 let cut_off =
                     (0..self.network.hosts()).filter(|host| kind != 2 || !own.hosts.contains(host));
