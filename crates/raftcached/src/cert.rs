@@ -1,9 +1,9 @@
 //! `raftcached cert`: the CA of a cluster, and a certificate for each of its nodes.
 
-use std::fs::{self, DirBuilder, OpenOptions};
+use std::fs::{self, OpenOptions};
 use std::io::{ErrorKind, Write as _};
 use std::net::IpAddr;
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
@@ -36,11 +36,7 @@ pub(crate) fn run(command: &CertCommand) -> anyhow::Result<u8> {
 fn init(options: &CertInitOptions) -> anyhow::Result<()> {
     let CertInitOptions { dir, cluster } = options;
     let shown = dir.display();
-    DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(dir)
-        .with_context(|| format!("--dir {shown}"))?;
+    replication::create_dir(dir).with_context(|| format!("--dir {shown}"))?;
     let key = KeyPair::generate()?;
     let mut params = params(&format!("{cluster} CA"), CA_DAYS);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -205,6 +201,7 @@ fn write_pair(dir: &Path, name: &str, certificate: &str, key: &str) -> anyhow::R
         }
         let mut file = file.with_context(shown)?;
         let written = file.write_all(pem.as_bytes()).and_then(|()| file.sync_all());
+        let written = written.and_then(|()| replication::sync_parent(&path));
         written.with_context(shown).inspect_err(|_| drop(fs::remove_file(&path)))
     };
     write("key", 0o600, key)?;

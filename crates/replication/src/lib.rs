@@ -107,3 +107,4 @@ pub use route::writes::RoutedProposal;
 pub use status::view::View;
 pub use time::timing::Timing;
 pub use wal::SEGMENT_LEN_DEFAULT;
+pub use wal::{create_dir, sync_parent};

@@ -1,9 +1,11 @@
 //! The disk behind a log: plain files in one directory.
 
+mod directory;
 mod os;
 
 use std::io;
 
+pub use directory::{create_dir, sync_parent};
 pub use os::OsDisk;
 
 /// One directory. Names are plain file names; all calls block, and fail with the error of the

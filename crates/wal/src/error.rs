@@ -108,8 +108,11 @@ impl Error {
 
     /// Whether the disk or the quota is full. No data is lost, and the operation can be retried.
     pub(crate) fn is_storage_full(&self) -> bool {
-        use io::ErrorKind::{QuotaExceeded, StorageFull};
-        matches!(self, Self::Io { source, .. }
-            if matches!(source.kind(), StorageFull | QuotaExceeded))
+        matches!(self, Self::Io { source, .. } if is_storage_full(source))
     }
+}
+
+/// Whether `error` says that the disk or the user's quota is full.
+pub fn is_storage_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

@@ -67,8 +67,8 @@ mod window;
 mod writer;
 
 pub use appender::Appender;
-pub use disk::{Disk, File, OsDisk};
-pub use error::Error;
+pub use disk::{Disk, File, OsDisk, create_dir, sync_parent};
+pub use error::{Error, is_storage_full};
 pub use state::{DroppedTail, Recovered};
 pub use steps::Steps;
 pub use wal::{Config, SEGMENT_LEN_MIN, Wal, Work};

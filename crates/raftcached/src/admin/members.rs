@@ -197,6 +197,7 @@ async fn save(admin: &Admin, discard: Vec<String>) -> Result<PathBuf, Refusal> {
     let file = file.map_err(|error| unsaved(&error))?;
     let handle = file.reopen().map_err(|error| unsaved(&error))?;
     admin.node.save_survivor(handle, discard).await.map_err(|error| refusal(&error))?;
+    replication::sync_parent(file.path()).map_err(|error| unsaved(&error))?;
     let (_, path) = file.keep().map_err(|error| unsaved(&error))?;
     Ok(path)
 }

@@ -78,6 +78,7 @@ impl Writer {
         } else {
             file.persist_noclobber(&self.path).with_context(unsaved)?;
         }
+        replication::sync_parent(&self.path).with_context(unsaved)?;
         Ok(self.count)
     }
 

@@ -3,13 +3,13 @@
 use std::fs;
 use std::io::{self, Read, Write};
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::{DirBuilderExt, FileExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, FallocateFlags, FlockOperation, Mode, OFlags};
 use rustix::io::Errno;
 
-use super::{Disk, File};
+use super::{Disk, File, create_dir};
 use crate::error::Error;
 
 /// A directory of the operating system, held by this process alone.
@@ -37,7 +37,7 @@ impl OsDisk {
             let shown = shown.clone();
             move |error: io::Error| Error::io(action, &shown, error)
         };
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(io("create"))?;
+        create_dir(dir).map_err(io("create"))?;
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let fd = rustix::fs::open(dir, flags, Mode::empty()).map_err(|e| io("open")(e.into()))?;
         refuse_symlinks(dir).map_err(io("list"))??;

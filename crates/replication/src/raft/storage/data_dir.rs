@@ -65,13 +65,17 @@ impl DataDir {
         let names: Vec<_> = names.flatten().map(|entry| entry.file_name()).collect();
         let number = (1..).find(|number| !self.path.join(format!("old-{number}")).exists());
         let aside = self.path.join(format!("old-{}", number.unwrap_or(0)));
-        std::fs::create_dir(&aside).map_err(|error| failed(&aside, error))?;
+        wal::create_dir(&aside).map_err(|error| failed(&aside, error))?;
         // The identity moves first, because no replica starts without it.
         for name in std::iter::once(IDENTITY.into()).chain(names) {
             let moves = name == IDENTITY || name.to_string_lossy().starts_with(REPLICA_PREFIX);
             let from = self.path.join(&name);
             if moves && from.exists() {
-                std::fs::rename(&from, aside.join(&name)).map_err(|error| failed(&from, error))?;
+                let to = aside.join(&name);
+                std::fs::rename(&from, &to)
+                    .and_then(|()| wal::sync_parent(&to))
+                    .and_then(|()| wal::sync_parent(&from))
+                    .map_err(|error| failed(&from, error))?;
             }
         }
         Ok(aside)
