@@ -61,8 +61,10 @@ fn replace(path: &Path, suffix: &str, text: &str) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
     }
-    File::create_new(&new)?.write_all(text.as_bytes())?;
-    std::fs::rename(&new, path)
+    let written = File::create_new(&new)?.write_all(text.as_bytes());
+    written
+        .and_then(|()| std::fs::rename(&new, path))
+        .inspect_err(|_| drop(std::fs::remove_file(&new)))
 }
 
 fn ports(tcp: &[SocketAddr], udp: &[SocketAddr]) -> String {

@@ -88,6 +88,7 @@ pub(crate) fn run(options: Options) -> Result<u8, Failure> {
     let reloading = reload_on_hangup(hangup, certificates.clone(), clients.users());
     engine::set_hash_secret(rand::random());
     let node = service::busy(|| start_node(&config, &advertised, listeners.peer, peer_tls))?;
+    delete_abandoned_recovery_files(&config);
     let serving = {
         let hosts = hosts(&config, &advertised);
         serve(&config, node, clients, (listeners.admin, listeners.metrics), hosts, certificates)
@@ -313,6 +314,19 @@ fn delete_recovery_file(config: &Config) {
     }
 }
 
+/// Deletes the files of a `member recover` that was interrupted. The data directory, which this
+/// process has locked, still has the state that they were made from.
+fn delete_abandoned_recovery_files(config: &Config) {
+    let (Some(dir), None) = (&config.data_dir, &config.begin_from) else { return };
+    for file in std::fs::read_dir(&dir.path).into_iter().flatten().flatten() {
+        if file.file_name().to_string_lossy().ends_with(RECOVERY_SUFFIX)
+            && let Err(error) = std::fs::remove_file(file.path())
+        {
+            tracing::warn!(%error, "cannot delete the recovery file {}", file.path().display());
+        }
+    }
+}
+
 /// Re-executes the program with the same options and the state in `path`. Returns only on failure.
 fn restart_recovered(path: &Path) -> anyhow::Error {
     tracing::warn!("restarting with the recovery file {}", path.display());
@@ -437,3 +451,4 @@ const MOVE_LIMIT: Duration = Duration::from_secs(1);
 const STOP_LIMIT: Duration = Duration::from_secs(8);
 const ADMIN_END_LIMIT: Duration = Duration::from_millis(500);
 const BEGIN_FROM: &str = "--begin-from";
+pub(crate) const RECOVERY_SUFFIX: &str = ".recovery.tmp";

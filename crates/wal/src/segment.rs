@@ -61,16 +61,12 @@ impl Segment {
             file.write_all_at(&header, 0)?;
             file.sync_data()
         };
-        if let Err(error) = write() {
-            let error = Error::io("write", &temporary, error);
-            if error.is_storage_full() {
-                // Remove the partial file, or its space may never be freed.
-                disk.remove(&temporary).map_err(|e| Error::io("remove", &temporary, e))?;
-            }
-            return Err(error);
-        }
         // Rename last, because recovery treats a segment without a valid header as damaged.
-        disk.rename(&temporary, &name).map_err(|e| Error::io("rename", &temporary, e))?;
+        let rename =
+            |()| disk.rename(&temporary, &name).map_err(|e| Error::io("rename", &temporary, e));
+        let written = write().map_err(|e| Error::io("write", &temporary, e)).and_then(rename);
+        // If the removal fails too, the next attempt or the next start repeats it.
+        written.inspect_err(|_| drop(disk.remove(&temporary)))?;
         if !Canary::NoDirectorySync.is_planted() {
             disk.sync_dir().map_err(|e| Error::io("sync the directory of", &name, e))?;
         }

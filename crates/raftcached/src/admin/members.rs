@@ -193,7 +193,10 @@ async fn save(admin: &Admin, discard: Vec<String>) -> Result<PathBuf, Refusal> {
         Refusal(StatusCode::CONFLICT, why)
     };
     let prefix = format!("raftcached-{}-", admin.name);
-    let file = tempfile::Builder::new().prefix(&prefix).tempfile_in(&admin.scratch);
+    let file = tempfile::Builder::new()
+        .prefix(&prefix)
+        .suffix(crate::server::RECOVERY_SUFFIX)
+        .tempfile_in(&admin.scratch);
     let file = file.map_err(|error| unsaved(&error))?;
     let handle = file.reopen().map_err(|error| unsaved(&error))?;
     admin.node.save_survivor(handle, discard).await.map_err(|error| refusal(&error))?;

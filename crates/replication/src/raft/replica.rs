@@ -28,6 +28,7 @@ use crate::raft::signals::Signals;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::storage::Storage;
 use crate::raft::storage::log::ReplicaLog;
+use crate::raft::storage::snapshot_file::SnapshotStore;
 use crate::raft::types::{BatchEntry, EntryResult, Metrics, SnapshotData, TypeConfig};
 use crate::raft::view::RaftView;
 use crate::time::clock::ClusterClock;
@@ -41,6 +42,8 @@ pub(crate) struct Replica {
     pub(super) raft: Raft,
     pub(crate) signals: Arc<Signals>,
     pub(crate) log: ReplicaLog,
+    /// `None` without a data directory.
+    pub(crate) snapshots: Option<Arc<SnapshotStore>>,
     pub(crate) channels: Arc<Channels>,
     pub(crate) timing: Timing,
     pub(crate) clock: Arc<ClusterClock>,
@@ -81,6 +84,7 @@ impl Replica {
             raft,
             signals,
             log,
+            snapshots: storage.disk.as_ref().map(|disk| Arc::clone(&disk.snapshots)),
             channels,
             timing,
             clock,

@@ -204,7 +204,7 @@ async fn save(
         };
         match offload.run("snapshot", work).await? {
             None => return Ok(()),
-            Some((error, kept)) if is_full(&error) => {
+            Some((error, kept)) if wal::is_storage_full(&error) => {
                 frozen = kept;
                 tracing::error!(%error, "disk full: snapshot not written, retrying in 1 s");
                 tokio::time::sleep(FULL_PAUSE).await;
@@ -212,10 +212,6 @@ async fn save(
             Some((error, _)) => return Err(error),
         }
     }
-}
-
-fn is_full(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// The state in `snapshot`, verified.

@@ -218,7 +218,7 @@ fn node_status(answer: &MemberStatus, leader: Option<ReplicaId>, quorum: bool) -
         bytes: said.bytes,
         // Without a quorum the node answers with errors.
         serving: said.serving && quorum,
-        disk_full: said.short_of_space,
+        disk_full: said.short_of_space || said.snapshot_blocked,
         memory_limit: said.memory_limit,
         clients: ClientFigures { connections, gets, hits, sets },
     }

@@ -105,6 +105,12 @@ impl Reporter {
             digests: digests.map(|(index, digest)| pb::DigestAt { index, digest }).collect(),
             waiting: self.members.waiting.reason(),
             short_of_space: signals.disk_space.is_short(),
+            snapshot_blocked: self
+                .members
+                .replica
+                .snapshots
+                .as_ref()
+                .is_some_and(|it| it.lacks_space()),
             members: view
                 .members()
                 .map(|(id, member)| pb::MemberOf { id, member: Some(member.into()) })

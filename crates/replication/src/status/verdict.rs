@@ -20,7 +20,7 @@ pub(super) fn verdict(
 fn with_quorum(answers: &[MemberStatus], here: &Members, can_lose: usize) -> String {
     let voters = answers.iter().filter(|answer| answer.voter).count();
     let is_full = |answer: &MemberStatus| answer.reply().is_some_and(|said| said.short_of_space);
-    let full = names(answers, is_full);
+    let full = names(answers, |it| is_full(it) || it.reply().is_some_and(|it| it.snapshot_blocked));
     let full_voters = answers.iter().filter(|answer| answer.voter && is_full(answer)).count();
     // The leader refuses writes already, or is about to.
     let closed =

@@ -10,7 +10,7 @@ use rustix::fs::{AtFlags, FallocateFlags, FlockOperation, Mode, OFlags};
 use rustix::io::Errno;
 
 use super::{Disk, File, create_dir};
-use crate::error::Error;
+use crate::error::{Error, is_storage_full};
 
 /// A directory of the operating system, held by this process alone.
 ///
@@ -53,7 +53,12 @@ impl OsDisk {
             }
             Err(error) => return Err(Error::io("lock", LOCK, error.into())),
         }
-        write_pid(&mut lock).map_err(|e| Error::io("write", LOCK, e))?;
+        // The process id only serves an error message, so a full disk must not prevent the start.
+        if let Err(error) = write_pid(&mut lock)
+            && !is_storage_full(&error)
+        {
+            return Err(Error::io("write", LOCK, error));
+        }
         Ok(Self { dir: fd, path: dir.to_owned(), _lock: lock })
     }
 

@@ -16,6 +16,7 @@
 //!                                           programs do not write it
 //!   alone-since-ms 1798000000000            wall clock time at which the replica formed a cluster
 //!                                           alone; absent if it did not, or an older program ran
+//!                                           spaces up to 512 bytes in all; may be absent
 //!   checksum 89abcdef                       crc32 of all lines above
 //! ```
 //!
@@ -184,6 +185,7 @@ impl OpenDir {
             .boot_id()
             .map_err(|source| DataDirError::Io { path: "boot id".into(), source })?;
         let identity = root.identify(name, fresh, renew, &boot_id)?;
+        root.remove_unfinished_files()?;
         let keeps_old = renew && !Canary::RenewedTooSoon.is_planted();
         // If the machine has crashed under an unsynced log, `identify` has made a new replica.
         let was_unsynced = identity.durability == Durability::Os && !identity.clean;
@@ -347,20 +349,44 @@ impl Root {
         }
     }
 
+    /// Frees the space of files that a dead process was writing, also those of earlier replicas.
+    fn remove_unfinished_files(&self) -> Result<(), DataDirError> {
+        for name in self.replica_names()? {
+            // The current replica reports this error when it opens its log.
+            let Ok(disk) = self.files.open(&self.path.join(name)) else { continue };
+            let names = disk.list().map_err(|source| self.io(source))?;
+            for name in names.iter().filter(|name| name.ends_with(UNFINISHED_SUFFIX)) {
+                disk.remove(name).map_err(|source| self.io(source))?;
+            }
+        }
+        Ok(())
+    }
+
     fn write_identity(&self, identity: &Identity) -> Result<(), DataDirError> {
-        let write = || {
-            let text = identity.to_text();
+        let text = identity.to_sector();
+        let write = |file: Box<dyn wal::File>| {
+            file.write_all_at(text.as_bytes(), 0)?;
+            file.sync_data()
+        };
+        let replace = || {
             if self.disk.list()?.iter().any(|name| name == IDENTITY_TMP) {
                 self.disk.remove(IDENTITY_TMP)?;
             }
-            let file = self.disk.create(IDENTITY_TMP, 0)?;
-            file.write_all_at(text.as_bytes(), 0)?;
-            file.sync_data()?;
-            self.disk.rename(IDENTITY_TMP, IDENTITY)?;
-            self.disk.sync_dir()
+            write(self.disk.create(IDENTITY_TMP, 0)?)?;
+            self.disk.rename(IDENTITY_TMP, IDENTITY)
         };
+        let written = replace().or_else(|error| {
+            let _ = self.disk.remove(IDENTITY_TMP);
+            match self.disk.open(IDENTITY) {
+                // Overwriting needs no space, and a disk writes one sector whole or not at all.
+                Ok(file) if wal::is_storage_full(&error) => write(file),
+                Ok(_) | Err(_) => Err(error),
+            }
+        });
         let path = self.path.join(IDENTITY);
-        write().map_err(|source| DataDirError::Io { path, source })
+        written
+            .and_then(|()| self.disk.sync_dir())
+            .map_err(|source| DataDirError::Io { path, source })
     }
 
     fn replica_names(&self) -> Result<Vec<String>, DataDirError> {
@@ -473,7 +499,16 @@ impl Identity {
         wal::Config { owner: self.replica, segment_len, durability, work: files.log_work() }
     }
 
+    /// The text with a line of spaces up to `SECTOR_LEN`, so that the file's length never changes.
+    fn to_sector(&self) -> String {
+        self.to_padded_text(SECTOR_LEN.saturating_sub(self.to_text().len()))
+    }
+
     fn to_text(&self) -> String {
+        self.to_padded_text(0)
+    }
+
+    fn to_padded_text(&self, padding: usize) -> String {
         let Self { name, replica, boots, durability, boot_id, clean, .. } = self;
         let durability = durability.name();
         let state = if *clean { "clean" } else { "running" };
@@ -486,6 +521,9 @@ impl Identity {
         }
         if let Some(since) = self.alone_since_ms {
             let _ = writeln!(text, "alone-since-ms {since}");
+        }
+        if let Some(spaces) = padding.checked_sub(1) {
+            let _ = writeln!(text, "{:spaces$}", "");
         }
         let checksum = crc32fast::hash(text.as_bytes());
         let _ = writeln!(text, "checksum {checksum:08x}");
@@ -543,6 +581,8 @@ impl Identity {
 const REPLICA_PREFIX: &str = "replica-";
 const IDENTITY: &str = "identity";
 const IDENTITY_TMP: &str = "identity.tmp";
+const UNFINISHED_SUFFIX: &str = ".tmp";
+const SECTOR_LEN: usize = 512;
 const TITLE_PREFIX: &str = "raftcached data directory, version ";
 const TITLE: &str = "raftcached data directory, version 1";
 /// The index of the first batch, counted from 0. The first membership and the first leader's blank

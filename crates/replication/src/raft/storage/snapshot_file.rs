@@ -42,6 +42,8 @@ pub(crate) struct SnapshotStore {
     /// Held while a snapshot is written.
     writing: Mutex<()>,
     saved: Notify,
+    /// The last attempt, with the bytes that it wrote, if it found the disk full.
+    unsaved: Mutex<Option<Latest>>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -102,6 +104,7 @@ impl SnapshotStore {
             latest: Mutex::new(latest),
             writing: Mutex::default(),
             saved: Notify::new(),
+            unsaved: Mutex::default(),
         };
         store.remove_older_than(latest.index)?;
         Ok((store, found))
@@ -115,6 +118,11 @@ impl SnapshotStore {
     /// The newest snapshot that is durable.
     pub(crate) fn latest(&self) -> Latest {
         *self.latest.lock()
+    }
+
+    /// Whether a snapshot is due for which the disk has no room. The log grows meanwhile.
+    pub(crate) fn lacks_space(&self) -> bool {
+        self.unsaved.lock().is_some()
     }
 
     /// Waits for a snapshot whose last entry is after `index`.
@@ -142,27 +150,42 @@ impl SnapshotStore {
         if index <= self.latest().index {
             return Ok(self.latest());
         }
-        if self.disk.list()?.iter().any(|name| name == UNFINISHED) {
-            self.disk.remove(UNFINISHED)?;
-        }
-        let file = self.disk.create(UNFINISHED, 0)?;
-        let header = convert::snapshot_header_to(&convert::no_vote(), meta).encode_to_vec();
-        let mut writer = Writer::new(&*file, pace);
-        writer.put(&[MAGIC.as_slice(), &VERSION.to_le_bytes()].concat())?;
-        writer.block(&header)?;
-        for chunk in frozen.encode() {
-            writer.block(&chunk)?;
-        }
-        writer.block(&[])?;
-        file.sync_data()?;
-        let bytes = writer.at;
-        self.disk.rename(UNFINISHED, &name_of(index))?;
-        self.disk.sync_dir()?;
-        let latest = Latest { index, bytes };
+        let earlier = self.unsaved.lock().filter(|unsaved| unsaved.index == index);
+        let mut latest = earlier.unwrap_or(Latest { index, bytes: 0 });
+        let written = self.write(meta, frozen, pace, &mut latest.bytes);
+        *self.unsaved.lock() = written.as_ref().is_err_and(wal::is_storage_full).then_some(latest);
+        // If the removal fails too, the next attempt or the next start repeats it.
+        written.inspect_err(|_| drop(self.disk.remove(UNFINISHED)))?;
         *self.latest.lock() = latest;
         self.saved.notify_waiters();
         self.remove_older_than(index)?;
         Ok(latest)
+    }
+
+    /// `bytes` is how far the last attempt at this snapshot came, and is updated.
+    fn write(
+        &self,
+        meta: &SnapshotMeta,
+        frozen: engine::Frozen,
+        pace: WriteSpeed,
+        bytes: &mut u64,
+    ) -> io::Result<()> {
+        if self.disk.list()?.iter().any(|name| name == UNFINISHED) {
+            self.disk.remove(UNFINISHED)?;
+        }
+        // Reserving that much fails at once on a disk that is still full, whereas writing would
+        // take the log's space again and again.
+        if *bytes != 0 {
+            self.disk.create(UNFINISHED, *bytes)?;
+            self.disk.remove(UNFINISHED)?;
+        }
+        let file = self.disk.create(UNFINISHED, 0)?;
+        let mut writer = Writer::new(&*file, pace);
+        let written = writer.snapshot(meta, frozen);
+        *bytes = writer.at;
+        written?;
+        self.disk.rename(UNFINISHED, &name_of(log_of(meta)))?;
+        self.disk.sync_dir()
     }
 
     fn remove_older_than(&self, index: u64) -> io::Result<()> {
@@ -190,9 +213,18 @@ impl<'a> Writer<'a> {
         Self { file, at: 0, number: 0, buffer: Vec::new(), pace, synced: 0 }
     }
 
+    fn snapshot(&mut self, meta: &SnapshotMeta, frozen: engine::Frozen) -> io::Result<()> {
+        self.put(&[MAGIC.as_slice(), &VERSION.to_le_bytes()].concat())?;
+        self.block(&convert::snapshot_header_to(&convert::no_vote(), meta).encode_to_vec())?;
+        frozen.encode().try_for_each(|chunk| self.block(&chunk))?;
+        self.block(&[])?;
+        self.file.sync_data()
+    }
+
     fn put(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.file.write_all_at(bytes, self.at)?;
+        let start = self.at;
         self.at += bytes.len() as u64;
+        self.file.write_all_at(bytes, start)?;
         if self.pace == WriteSpeed::Beside && SYNC_EVERY_BYTES <= self.at - self.synced {
             self.pause_for_log()?;
         }
