@@ -92,6 +92,7 @@ pub(crate) fn run_until_stopped(
         tokio::select! {
             status = serve(config, served, clients, (admin, metrics), certificates) => status,
             () = reloading => Ok(1),
+            () = service::keep_watchdog(async || pulse(&agent).await) => Ok(1),
             // A node without a copy ignores a mismatch: it serves the keys of its own cluster.
             why = agent.mismatch(), if config.without_copy.is_none() => {
                 Err(anyhow::anyhow!(why).context("--cluster"))
@@ -99,6 +100,13 @@ pub(crate) fn run_until_stopped(
         }
     });
     Ok(ended?)
+}
+
+/// Resolves once the agent's own thread has run a task.
+async fn pulse(agent: &Agent) {
+    if let Some(runtime) = agent.runtime() {
+        let _ = runtime.spawn(async {}).await;
+    }
 }
 
 /// Serves clients and the admin port until the agent has drained, and returns the exit status.

@@ -91,12 +91,20 @@ pub(crate) fn run(options: Options) -> Result<u8, Failure> {
     delete_abandoned_recovery_files(&config);
     let serving = {
         let hosts = hosts(&config, &advertised);
-        serve(&config, node, clients, (listeners.admin, listeners.metrics), hosts, certificates)
+        serve(
+            &config,
+            node.clone(),
+            clients,
+            (listeners.admin, listeners.metrics),
+            hosts,
+            certificates,
+        )
     };
     let both = async {
         tokio::select! {
             status = serving => status,
             () = reloading => Ok(1),
+            () = service::keep_watchdog(async || node.pulse().await) => Ok(1),
         }
     };
     runtime.block_on(both).map_err(|error| start_again(&config, error))
@@ -118,7 +126,7 @@ fn start_again(config: &Config, error: anyhow::Error) -> Failure {
             | Fatal::Succeeded { .. }
             | Fatal::Voted),
         ) => {
-            match config.data_dir.as_ref().map(DataDir::put_aside).transpose() {
+            match service::busy(|| config.data_dir.as_ref().map(DataDir::put_aside).transpose()) {
                 Ok(None) => tracing::warn!("{fatal}: restarting as a new replica without items"),
                 Ok(Some(aside)) => {
                     tracing::warn!("{fatal}: old files moved to {}", aside.display());
@@ -174,7 +182,6 @@ async fn serve(
     let ended = tokio::select! {
         ended = serve_until_stopped(config, &node, &phase, server, clients, &mut endings) => ended?,
         Some(ended) = http.join_next() => return ended.context("admin HTTP")?.map(|()| 1),
-        () = service::keep_watchdog(node.clone()) => return Ok(1),
     };
     let ended = match ended {
         StopReason::Drained => {

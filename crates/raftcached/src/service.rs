@@ -4,7 +4,6 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
-use replication::Node;
 use sd_notify::NotifyState;
 
 /// Reports that clients can connect.
@@ -29,7 +28,9 @@ pub(crate) fn busy<T>(work: impl FnOnce() -> T) -> T {
     let (done, ended) = mpsc::channel::<()>();
     thread::scope(|scope| {
         scope.spawn(move || {
-            while ended.recv_timeout((period / 2).max(SHORTEST)) == Err(RecvTimeoutError::Timeout) {
+            // After a re-execution, the last keep-alive is that of the previous program.
+            notify(&[NotifyState::Watchdog]);
+            while ended.recv_timeout(interval(period)) == Err(RecvTimeoutError::Timeout) {
                 notify(&[NotifyState::Watchdog]);
             }
         });
@@ -39,16 +40,22 @@ pub(crate) fn busy<T>(work: impl FnOnce() -> T) -> T {
     })
 }
 
-/// Feeds the watchdog twice per period, as long as the raft thread responds. Never resolves.
-pub(crate) async fn keep_watchdog(node: Node) {
+/// Feeds the watchdog as long as `pulse` resolves, which shows that the thread that speaks to the
+/// cluster does not hang. Never resolves.
+pub(crate) async fn keep_watchdog(pulse: impl AsyncFn()) {
     let Some(period) = sd_notify::watchdog_enabled() else {
         return std::future::pending().await;
     };
     loop {
-        node.pulse().await;
+        pulse().await;
         notify(&[NotifyState::Watchdog]);
-        tokio::time::sleep((period / 2).max(SHORTEST)).await;
+        tokio::time::sleep(interval(period)).await;
     }
+}
+
+/// Leaves most of the period for the steps between two phases, in which no keep-alive is sent.
+fn interval(period: Duration) -> Duration {
+    (period / 4).max(SHORTEST)
 }
 
 fn notify(states: &[NotifyState<'_>]) {
