@@ -3,6 +3,7 @@
 use futures_util::future::join_all;
 
 use crate::members::Members;
+use crate::pb;
 use crate::raft::quorum::majority;
 
 impl Members {
@@ -23,4 +24,10 @@ impl Members {
         let count = replies.into_iter().filter(|on_disk| *on_disk).count();
         majority(voters.len()) <= count + usize::from(identity.on_disk)
     }
+}
+
+/// Whether the peer knows the fields of its reply about disks and removals. Before version 3 of the
+/// protocol, `false` in them means "unknown".
+pub(super) fn is_complete(reply: &pb::HelloReply) -> bool {
+    3 <= reply.version_max
 }

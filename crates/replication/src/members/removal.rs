@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use crate::env::fatal::Fatal;
 use crate::members::Members;
+use crate::members::disks::is_complete;
 use crate::pb;
 use crate::raft::replica::Replica;
 
@@ -31,13 +32,17 @@ impl Members {
             if self.is_out_of_touch()
                 && let Some(removal) = self.ask_for_removal(join).await
             {
-                if self.identity().on_disk || removal.removed_you {
+                if removal.removed_you || self.identity().on_disk && !removal.gave_you_up {
                     return;
                 }
                 let since = *removed_since.get_or_insert_with(Instant::now);
                 if !removal.gave_you_up && since.elapsed() < EXPLAINED_WITHIN {
                     // The node that has made the change knows the reason, and may be out of reach.
                     continue;
+                }
+                if !removal.gave_you_up && !is_complete(&removal) {
+                    // A leader of that version gives no reason, and removes no node by itself.
+                    return;
                 }
                 let why =
                     "the other nodes have removed this node, because it was silent for too long";
@@ -66,7 +71,7 @@ impl Members {
         let proofs = replies.into_iter().flatten();
         let proofs = proofs.filter(|reply| says_removed(reply, cluster, known));
         // An earlier leader may have tried to remove the replica and failed.
-        proofs.max_by_key(|reply| (reply.removed_you, reply.gave_you_up))
+        proofs.max_by_key(|reply| (reply.removed_you, reply.gave_you_up, !is_complete(reply)))
     }
 }
 

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::members::Members;
+use crate::members::disks::is_complete;
 use crate::peer::member::ReplicaId;
 use crate::raft::quorum::majority;
 use crate::raft::view::RaftView;
@@ -95,7 +96,7 @@ impl Members {
         };
         let asked = unknown.into_iter().map(|(id, member)| async move {
             let reply = self.replica.channels.hello(&member.peer, Some(&member.name)).await.ok()?;
-            (reply.id == id).then_some((id, reply.on_disk))
+            (reply.id == id && is_complete(&reply)).then_some((id, reply.on_disk))
         });
         let replies = join_all(asked).await;
         self.silence.disks.lock().extend(replies.into_iter().flatten());
