@@ -9,6 +9,7 @@
 //! The log's length, cluster time and failed leaders have tasks of their own, because they wait for
 //! something else than a clock.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
 use crate::members::Members;
+use crate::peer::member::ReplicaId;
 use crate::raft::membership::Change;
 use crate::raft::replica::Replica;
 use crate::raft::view::RaftView;
@@ -131,7 +133,11 @@ impl Duties {
             return None;
         }
         self.members.replica.signals.note_logs(view);
-        let closed = !view.voter_sets().iter().all(|set| space.is_writable(set, view.id()));
+        let gone = self.members.replica.timing.voter_gone();
+        let is_dead =
+            |id| !view.answered_within(id, gone) && self.members.silence.has_lasted(id, gone);
+        let closed =
+            !view.voter_sets().iter().all(|set| space.is_writable(set, view.id(), is_dead));
         space.close(closed);
         let lately = self.members.replica.timing.alive_within();
         let successor = (is_short && !closed).then(|| successor(view, space, lately)).flatten();
@@ -150,23 +156,7 @@ async fn finished(under_way: &mut Option<BoxFuture<'static, Duration>>) -> Durat
 /// Carries out a duty, and returns the pause before the next duty.
 async fn perform(members: Arc<Members>, view: RaftView, due: Duty) -> Duration {
     match due {
-        Duty::Voters(voters) => {
-            for id in voters.difference(&view.voters()) {
-                // Promoting a learner that has just died could cost the quorum, and leave no leader
-                // to undo the change.
-                let member = view.member(*id).cloned().unwrap_or_default();
-                if !members.is_alive(*id, &member).await {
-                    return VOTE_PAUSE;
-                }
-            }
-            let names = voters.iter().map(|id| view.member(*id).map_or("?", |member| &member.name));
-            tracing::info!("the voters will be {}", names.collect::<Vec<_>>().join(", "));
-            if has_changed(&members, &view, Change::Voters(voters)).await {
-                Duration::ZERO
-            } else {
-                CHANGE_PAUSE
-            }
-        }
+        Duty::Voters(voters) => change_voters(&members, &view, voters).await,
         Duty::WithoutDead(left) => {
             let dead: Vec<_> = view.members().filter(|(id, _)| !left.contains(id)).collect();
             let names: Vec<_> = dead.iter().map(|(_, member)| member.name.as_str()).collect();
@@ -195,6 +185,47 @@ async fn perform(members: Arc<Members>, view: RaftView, due: Duty) -> Duration {
             }
         }
     }
+}
+
+/// Makes `voters` the voters. A learner that would be an additional voter takes the vote of a dead
+/// one instead, so that the cluster tolerates the next failure as soon as the learner is ready.
+async fn change_voters(
+    members: &Members,
+    view: &RaftView,
+    mut voters: BTreeSet<ReplicaId>,
+) -> Duration {
+    let present = view.voters();
+    let mut dead = None;
+    if let Some(learner) = voters.difference(&present).next().copied() {
+        if present.len() < voters.len() {
+            let Some(vacancies) = members.vacancies(view).await else { return CHANGE_PAUSE };
+            dead = vacancies.first().copied();
+            if dead.is_none() && members.voters_max() < voters.len() {
+                // The voter for which the learner was admitted has come back.
+                has_changed(members, view, Change::TurnAway(learner)).await;
+                return CHANGE_PAUSE;
+            }
+        }
+        // Promoting a learner that has just died could cost the quorum, and leave no leader to undo
+        // the change.
+        if !members.is_alive(learner, &view.member(learner).cloned().unwrap_or_default()).await {
+            return VOTE_PAUSE;
+        }
+    }
+    voters.retain(|id| Some(*id) != dead);
+    let names = voters.iter().map(|id| view.member(*id).map_or("?", |member| &member.name));
+    tracing::info!("the voters will be {}", names.collect::<Vec<_>>().join(", "));
+    let change = if dead.is_some() { Change::WithoutSilent } else { Change::Voters };
+    if !has_changed(members, view, change(voters)).await {
+        return CHANGE_PAUSE;
+    }
+    if let Some(dead) = dead.and_then(|id| view.member(id)) {
+        tracing::warn!(
+            "{} is silent and has no data directory: a new node has its vote",
+            dead.name
+        );
+    }
+    Duration::ZERO
 }
 
 async fn has_changed(members: &Members, view: &RaftView, change: Change) -> bool {

@@ -81,8 +81,8 @@ impl Members {
             member.replaces = other.name.clone();
         }
         let takes_a_place = !member.replaces.is_empty() || has_voter(&view, &member.name);
-        if !takes_a_place && self.rules.count_max <= view.members().count() - earlier.len() {
-            return Err(NotAdmitted::Enough);
+        if !takes_a_place {
+            self.check_room(&view, view.members().count() - earlier.len()).await?;
         }
         // Earlier learners never voted and are simply removed. An earlier voter must be replaced.
         let stale = earlier.iter().map(|(old, _)| *old).filter(|old| !voters.contains(old));
@@ -95,6 +95,13 @@ impl Members {
         changed.map_err(|_| NotAdmitted::Later)?;
         tracing::info!(name, id, "new replica joins as a learner");
         Ok(cluster)
+    }
+
+    /// Checks that there is a vote for one more node beside `count` members.
+    async fn check_room(&self, view: &RaftView, count: usize) -> Result<(), NotAdmitted> {
+        let Some(excess) = count.checked_sub(self.rules.count_max) else { return Ok(()) };
+        let vacancies = self.vacancies(view).await.ok_or(NotAdmitted::Later)?;
+        if excess < vacancies.len() { Ok(()) } else { Err(NotAdmitted::Enough) }
     }
 
     pub(crate) fn voter_count(&self) -> u32 {

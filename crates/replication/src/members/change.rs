@@ -165,7 +165,8 @@ impl Members {
     fn absent_member<'a>(&self, change: &'a MemberChange) -> Option<&'a str> {
         let MemberChange::Remove { name } = change else { return None };
         let absent = self.absent.list(&self.replica.view());
-        absent.iter().any(|member| member.name == *name).then_some(name)
+        (absent.iter().any(|member| member.name == *name) || self.silence.has_given_up(name))
+            .then_some(name)
     }
 
     /// Probes each member, and returns the results with the id of the membership; `None` if this

@@ -141,8 +141,11 @@ impl Members {
 
     /// Resolves once this replica votes, which it does when it has caught up.
     pub(crate) async fn has_vote(&self) {
-        if !self.replica.wait_until(|view| view.voters().contains(&view.id())).await {
-            std::future::pending::<()>().await;
+        let mut changes = self.replica.watch();
+        while !self.replica.view().has_final_vote() {
+            if changes.changed().await.is_err() {
+                std::future::pending::<()>().await;
+            }
         }
     }
 

@@ -44,8 +44,8 @@ impl Members {
                     // A leader of that version gives no reason, and removes no node by itself.
                     return;
                 }
-                let why =
-                    "the other nodes have removed this node, because it was silent for too long";
+                let why = "the other nodes have removed this node, because it was silent for too long or \
+                     no vote was left for it";
                 self.replica.fatal.raise(Fatal::Strayed(why.to_owned()));
             }
         }

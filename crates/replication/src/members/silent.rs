@@ -3,20 +3,22 @@
 //! Such a voter has nothing to bring back, and its machine may never return: an autoscaling group
 //! starts another one under a new name. Each dead voter that stays makes the quorum larger, until
 //! the live voters are no quorum. The removal is an ordinary membership change, so that a majority
-//! agrees and no write is lost.
+//! agrees and no write is lost. A node that joins takes such a vote much sooner, because the
+//! cluster loses nothing by that.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, timeout};
 
 use crate::members::Members;
 use crate::members::disks::is_complete;
 use crate::peer::member::ReplicaId;
 use crate::raft::quorum::majority;
+use crate::raft::removals::Removal;
 use crate::raft::view::RaftView;
 
 /// Facts about the other members that decide whether a silent one is given up.
@@ -26,20 +28,43 @@ pub(crate) struct Silence {
     disks: Mutex<BTreeMap<ReplicaId, bool>>,
     /// Since when this leader has found each silent voter silent.
     since: Mutex<BTreeMap<ReplicaId, Instant>>,
+    /// The names of the last voters that were given up, newest first.
+    given_up: Mutex<VecDeque<String>>,
 }
 
 /// Keeps a node's [`Silence`] up to date. Every node asks, because each may lead later, and must
 /// then know whether a dead voter had a data directory.
 pub(crate) async fn watch_silence(members: Arc<Members>) {
+    let mut changes = members.replica.watch_members();
+    let mut view = members.replica.view();
     loop {
-        sleep((members.rules.silent_max / 10).min(LOOK_EVERY)).await;
+        // A new member is asked at once, because it may be the next one to die.
+        let pause = (members.rules.silent_max / 10).min(LOOK_EVERY);
+        if matches!(timeout(pause, changes.changed()).await, Ok(Err(_))) {
+            return;
+        }
         members.learn_disks().await;
-        let view = members.replica.view();
+        let removals = &members.replica.signals.removals;
+        let gone = view.members().filter(|(id, _)| removals.reason(*id) == Some(Removal::Silent));
+        gone.for_each(|(_, member)| members.silence.note_given_up(&member.name));
+        view = members.replica.view();
         members.silence.update(&view, members.replica.timing.alive_within());
     }
 }
 
 impl Silence {
+    fn note_given_up(&self, name: &str) {
+        let mut names = self.given_up.lock();
+        names.retain(|known| known != name);
+        names.push_front(name.to_owned());
+        names.truncate(GIVEN_UP_MAX);
+    }
+
+    /// Whether a voter of this name was given up lately. An operator may still ask to remove it.
+    pub(super) fn has_given_up(&self, name: &str) -> bool {
+        self.given_up.lock().iter().any(|known| known == name)
+    }
+
     fn update(&self, view: &RaftView, lately: Duration) {
         let mut since = self.since.lock();
         if !view.leads() {
@@ -52,6 +77,11 @@ impl Silence {
         for id in silent.into_iter().filter(|id| *id != view.id()) {
             since.entry(id).or_insert_with(Instant::now);
         }
+    }
+
+    /// Whether this leader has found the voter `id` silent for at least `time`.
+    pub(crate) fn has_lasted(&self, id: ReplicaId, time: Duration) -> bool {
+        self.since.lock().get(&id).is_some_and(|since| time <= since.elapsed())
     }
 
     /// The voters that remain when permanently dead voters are removed, if the quorum shrinks by
@@ -80,6 +110,26 @@ impl Members {
         self.silence.without_dead(view, self.rules.silent_max)
     }
 
+    /// The dead voters without a data directory, whose votes go to nodes that join. `None` while
+    /// such a voter may only be pausing: ask again.
+    pub(crate) async fn vacancies(&self, view: &RaftView) -> Option<Vec<ReplicaId>> {
+        let mut voters = view.voters();
+        voters.retain(|id| self.silence.disks.lock().get(id) == Some(&false));
+        // A recent heartbeat is not enough, because a replacement may start within milliseconds.
+        let calls = view.members().filter(|(id, _)| voters.contains(id));
+        let calls = calls
+            .map(|(id, member)| async move { (!self.is_alive(id, member).await).then_some(id) });
+        let dead: Vec<_> = join_all(calls).await.into_iter().flatten().collect();
+        let timing = self.replica.timing;
+        self.silence.update(&self.replica.view(), timing.alive_within());
+        dead.iter().all(|id| self.silence.has_lasted(*id, timing.voter_gone())).then_some(dead)
+    }
+
+    /// The most voters that the cluster may have.
+    pub(crate) fn voters_max(&self) -> usize {
+        self.rules.count_max
+    }
+
     /// How long a voter without a data directory may be silent.
     pub(crate) fn silent_max(&self) -> Duration {
         self.rules.silent_max
@@ -103,6 +153,7 @@ impl Members {
     }
 }
 
+const GIVEN_UP_MAX: usize = 16;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

@@ -67,12 +67,19 @@ impl DiskSpace {
         self.short_there.lock().get(&replica).map_or(unknown, |short| !short)
     }
 
-    /// Whether a majority of `voters` has room. A voter that has not reported counts in favour of
-    /// the current decision.
-    pub(crate) fn is_writable(&self, voters: &BTreeSet<ReplicaId>, me: ReplicaId) -> bool {
+    /// Whether a majority of `voters` is alive and has room. A voter that has not reported counts
+    /// in favour of the current decision.
+    pub(crate) fn is_writable(
+        &self,
+        voters: &BTreeSet<ReplicaId>,
+        me: ReplicaId,
+        is_dead: impl Fn(ReplicaId) -> bool,
+    ) -> bool {
         let unknown = !self.is_closed();
-        let roomy = voters.iter().filter(|voter| self.has_room(**voter, me, unknown)).count();
-        majority(voters.len()) <= roomy
+        let alive = voters.iter().filter(|voter| !is_dead(**voter));
+        let roomy = alive.clone().filter(|voter| self.has_room(**voter, me, unknown)).count();
+        // If all live voters have room, a write can only fail for lack of a quorum.
+        majority(voters.len()).min(alive.count()) <= roomy
     }
 }
 
@@ -81,19 +88,21 @@ mod tests {
     use super::*;
 
     /// `roomy` and `short` are the voters that have reported; `closed` is whether writes were
-    /// refused before.
+    /// refused before. Voters from 10 on are dead.
     fn is_writable(voters: &[u64], roomy: &[u64], short: &[u64], closed: bool) -> bool {
         let space = DiskSpace::default();
         roomy.iter().for_each(|id| space.heard(*id, false));
         short.iter().for_each(|id| space.heard(*id, true));
         space.set_short(short.contains(&1));
         space.close(closed);
-        space.is_writable(&voters.iter().copied().collect(), 1)
+        space.is_writable(&voters.iter().copied().collect(), 1, |id| 10 <= id)
     }
 
     #[test]
     fn a_majority_must_have_room() {
-        let cases: [(&[u64], &[u64], bool); 6] = [
+        let cases: [(&[u64], &[u64], bool); 8] = [
+            (&[1, 2, 10], &[2], false),
+            (&[1, 10, 11], &[], true),
             (&[1, 2, 3], &[], true),
             (&[1, 2, 3], &[1], true),
             (&[1, 2, 3], &[1, 3], false),

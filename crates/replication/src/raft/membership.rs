@@ -19,6 +19,8 @@ pub(crate) enum Change {
     Admit { id: ReplicaId, member: Member, stale: BTreeSet<ReplicaId> },
     /// Removes a learner.
     Forget(ReplicaId),
+    /// Removes a learner for which no vote is left. The node starts again, without a copy.
+    TurnAway(ReplicaId),
     /// Members that are at other addresses now.
     Move(BTreeMap<ReplicaId, Member>),
     /// These replicas vote from now on. Replicas that lose their vote are no longer members.
@@ -62,6 +64,7 @@ impl Replica {
                 self.signals.removals.note(others(voters), Removal::Silent)
             }
             Change::Forget(id) => self.signals.removals.note([*id], Removal::Wanted),
+            Change::TurnAway(id) => self.signals.removals.note([*id], Removal::Silent),
             Change::Admit { .. } | Change::Move(_) => {}
         }
         let change = match change {
@@ -71,7 +74,7 @@ impl Replica {
                 ChangeMembers::RemoveNodes(stale),
                 ChangeMembers::AddNodes([(id, member)].into()),
             ]),
-            Change::Forget(id) => ChangeMembers::RemoveNodes([id].into()),
+            Change::Forget(id) | Change::TurnAway(id) => ChangeMembers::RemoveNodes([id].into()),
             Change::Move(members) => ChangeMembers::SetNodes(members),
             Change::Voters(voters) | Change::WithoutSilent(voters) => {
                 ChangeMembers::ReplaceAllVoters(voters)

@@ -86,6 +86,15 @@ impl RaftView {
         self.0.membership_config.membership().voter_ids().collect()
     }
 
+    /// Whether this replica votes, and the change that gave it the vote has ended. Between the two
+    /// steps of a change, the old voters must be a quorum too, without this replica.
+    pub(crate) fn has_final_vote(&self) -> bool {
+        let committed = self.0.committed_membership_config.membership().get_joint_config();
+        let votes_in =
+            |sets: &[BTreeSet<_>]| sets.first().is_some_and(|set| set.contains(&self.id()));
+        votes_in(committed) && votes_in(self.voter_sets())
+    }
+
     /// The members that do not vote yet.
     pub(crate) fn learners(&self) -> impl Iterator<Item = ReplicaId> {
         self.0.membership_config.membership().learner_ids()

@@ -63,6 +63,12 @@ impl Timing {
         self.at_least(1000)
     }
 
+    /// A voter that is silent for so long counts as dead: a node that joins may take its vote, and
+    /// the room on its disk does not count.
+    pub(crate) fn voter_gone(&self) -> Duration {
+        self.at_least(2000)
+    }
+
     /// The timeout of a read barrier. A live leader answers in a millisecond, and a dead leader is
     /// replaced within this time.
     pub(crate) fn proof(&self) -> Duration {
