@@ -32,6 +32,7 @@ pub(crate) mod report_uses;
 pub(crate) mod settings;
 pub(crate) mod tick;
 pub(crate) mod trim_log;
+pub(crate) mod verify_clock;
 
 use due::{Duty, due, successor};
 

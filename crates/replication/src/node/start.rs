@@ -16,6 +16,7 @@ use crate::duties::compare::compare_copies;
 use crate::duties::failure_detector::replace_dead_leader;
 use crate::duties::report_uses::report_uses;
 use crate::duties::trim_log::{MemoryTrimmer, trim_disk_log};
+use crate::duties::verify_clock::verify_clock;
 use crate::duties::{Duties, settings, tick};
 use crate::env::random;
 use crate::env::world::{Listener, World};
@@ -249,6 +250,7 @@ fn spawn_duties(tasks: &mut JoinSet<()>, node: &Node, config: &NodeConfig) {
     let (batcher, applied) = (Arc::clone(&writer.batcher), &members.replica.applied);
     let (copy, barrier) = (Some(Arc::clone(applied)), Arc::clone(barrier));
     tasks.spawn(Proposer::new(batcher, forward.clone(), copy).run().boxed());
+    tasks.spawn(verify_clock(Arc::clone(&members.replica), Arc::clone(&barrier)).boxed());
     tasks.spawn(BarrierKeeper::new(barrier, Arc::clone(applied), forward).run().boxed());
     let (replica, limits) = (|| Arc::clone(&members.replica), config.log_limits);
     match &node.storage.disk {

@@ -312,6 +312,7 @@ impl Incoming {
             self.late_since = None;
             return false;
         }
+        self.service.replica.signals.late_message.notify_one();
         let since = *self.late_since.get_or_insert_with(Instant::now);
         since.elapsed() < self.service.replica.timing.leader_silence()
     }

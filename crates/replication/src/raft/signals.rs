@@ -42,6 +42,8 @@ pub(crate) struct Signals {
     silent: AtomicBool,
     /// Notified at each heartbeat of a leader.
     pub(crate) heartbeat_heard: Notify,
+    /// Notified when a message looks late, which may mean that this node's clock is ahead.
+    pub(crate) late_message: Notify,
     /// Notified each time that `Duties` looks at the group.
     looked: Notify,
 }
@@ -64,6 +66,7 @@ impl Signals {
             is_retiring: AtomicBool::new(false),
             silent: AtomicBool::new(false),
             heartbeat_heard: Notify::new(),
+            late_message: Notify::new(),
             looked: Notify::new(),
         }
     }

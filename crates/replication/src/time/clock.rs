@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use engine::UnixMillis;
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Duration, Instant};
 
 use crate::env::world::WallClock;
 
@@ -31,6 +31,8 @@ pub(crate) struct ClusterClock {
     applied_ms: AtomicI64,
     /// The voters' clocks, minus the time since `started`; the latest heard last.
     voters_ms: Mutex<VecDeque<i64>>,
+    /// The largest offset that a leader has sent since [`ClusterClock::verify`] began.
+    heard_ms: AtomicI64,
 }
 
 impl ClusterClock {
@@ -43,6 +45,7 @@ impl ClusterClock {
             back_at_ms: AtomicI64::new(-BACK_EVERY_MS),
             applied_ms: AtomicI64::new(0),
             voters_ms: Mutex::default(),
+            heard_ms: AtomicI64::new(UNSET),
         }
     }
 
@@ -75,12 +78,32 @@ impl ClusterClock {
         }
         let (offset, elapsed) = (self.offset_ms.load(Ordering::Relaxed), self.elapsed_ms());
         let said = ms(leader) - elapsed;
+        self.heard_ms.fetch_max(said, Ordering::Relaxed);
         if offset <= said {
             self.offset_ms.store(said, Ordering::Relaxed);
         } else if self.back_at_ms.load(Ordering::Relaxed) + BACK_EVERY_MS <= elapsed {
             self.offset_ms.store(offset - BACK_MS, Ordering::Relaxed);
             self.back_at_ms.store(elapsed, Ordering::Relaxed);
         }
+    }
+
+    /// Sets the clock back if it is more than `tolerance` ahead of the time that `ask` gets from the
+    /// leader, and returns by how much. The whole round trip counts in favour of this clock, so that
+    /// a delayed answer never sets it back.
+    pub(crate) async fn verify(
+        &self,
+        tolerance: Duration,
+        ask: impl Future<Output = Option<UnixMillis>>,
+    ) -> Option<Duration> {
+        let asked_ms = self.elapsed_ms();
+        self.heard_ms.store(UNSET, Ordering::Relaxed);
+        let proven = (ms(ask.await?) - asked_ms).max(self.heard_ms.load(Ordering::Relaxed));
+        let ahead = self.offset_ms.load(Ordering::Relaxed).saturating_sub(proven);
+        let ahead = Duration::from_millis(ahead.try_into().ok()?);
+        (tolerance < ahead).then(|| {
+            self.offset_ms.store(proven, Ordering::Relaxed);
+            ahead
+        })
     }
 
     /// Notes a voter's clock, which counts until a leader has set the time.
@@ -258,5 +281,20 @@ mod tests {
         clock.slew();
         let after = clock.now().0;
         assert!(after > before && after < before + 1_000, "{before} {after}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_jump_is_undone_but_a_slow_answer_changes_nothing() {
+        let clock = ClusterClock::new(crate::env::world::system_wall());
+        let answer = async |time, delay_ms| {
+            tokio::time::advance(Duration::from_millis(delay_ms)).await;
+            Some(UnixMillis(time))
+        };
+        let tolerance = Duration::from_millis(150);
+        clock.follow(UnixMillis(1_000_000));
+        assert_eq!(clock.verify(tolerance, answer(1_000_000, 5000)).await, None);
+        tokio::time::advance(Duration::from_secs(60)).await;
+        assert!(clock.verify(tolerance, answer(1_005_001, 2)).await.is_some());
+        assert_eq!(clock.now().0, 1_005_003);
     }
 }
