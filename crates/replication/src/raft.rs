@@ -22,6 +22,7 @@ mod responder;
 mod runtime;
 pub(crate) mod serve;
 pub(crate) mod signals;
+mod stall;
 pub(crate) mod state_machine;
 pub(crate) mod storage;
 pub(crate) mod types;

@@ -144,10 +144,11 @@ impl Channels {
         let endpoint = Endpoint::from_shared(format!("http://{address}"));
         let endpoint = endpoint.map_err(|_| BadAddress(address.clone()))?;
         let dial = self.dial(address, name);
+        let ping = if traffic == Traffic::Bulk { BULK_PING_TIMEOUT } else { KEEP_ALIVE_TIMEOUT };
         let channel = endpoint
             .connect_timeout(self.patience)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
-            .keep_alive_timeout(self.patience.max(KEEP_ALIVE_TIMEOUT))
+            .keep_alive_timeout(self.patience.max(ping))
             .keep_alive_while_idle(true)
             .http2_reset_stream_duration(LATE_REPLIES)
             .initial_stream_window_size(WINDOW_LEN)
@@ -245,6 +246,8 @@ const LATE_REPLIES: Duration = Duration::from_secs(3600);
 /// A link that drops packets is closed after this interval plus `KEEP_ALIVE_TIMEOUT`.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(1000);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_millis(1000);
+/// A ping waits behind megabytes of a snapshot, which must not start over on a slow link.
+const BULK_PING_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Bytes in flight on one stream before the receiver must have read them.
 pub(crate) const WINDOW_LEN: u32 = 8 * 1024 * 1024;

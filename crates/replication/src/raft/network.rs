@@ -34,6 +34,7 @@ use crate::raft::convert;
 use crate::raft::packed::pack;
 use crate::raft::runtime::extend_limit;
 use crate::raft::signals::Signals;
+use crate::raft::stall::Unanswered;
 use crate::raft::storage::log::ReplicaLog;
 use crate::raft::types::{AppendRequest, Snapshot, SnapshotData, TypeConfig, Vote};
 use crate::time::clock::ClusterClock;
@@ -142,11 +143,15 @@ impl Link {
     /// Connecting earlier would skip the backoff and retry thousands of times a second.
     async fn replicate<S>(
         &mut self,
-        mut input: S,
+        input: S,
+        option: &RPCOption,
     ) -> Result<BoxStream<'static, AppendResult>, RpcError>
     where
         S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
     {
+        let unanswered = Unanswered::default();
+        let sent = unanswered.clone();
+        let mut input = input.inspect(move |request| sent.note(request));
         let Some(first) = input.next().await else {
             return Ok(Box::pin(stream::empty()));
         };
@@ -160,7 +165,10 @@ impl Link {
             Ok(pb::APPEND.open(connection, request).await.map_err(refused)?.into_inner())
         };
         let open = AppendStream::open(self.network.clone(), self.target, first, input, call);
-        Ok(Box::pin(stream::unfold(Some(open.await?), AppendStream::next)))
+        let limit = option.soft_ttl().max(self.network.channels.timing.stalled());
+        let open = tokio::time::timeout(limit, open).await.map_err(unreachable)??;
+        let replies = Box::pin(stream::unfold(Some(open), AppendStream::next));
+        Ok(Box::pin(unanswered.watch(replies, limit)))
     }
 
     /// Sends one heartbeat on the persistent stream.
@@ -230,14 +238,14 @@ impl RaftNetworkV2<TypeConfig> for Link {
     fn stream_append<'s, S>(
         &'s mut self,
         mut input: S,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> BoxFuture<'s, Result<BoxStream<'s, AppendResult>, RpcError>>
     where
         S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
             if self.purpose != Purpose::Heartbeat {
-                let replies: BoxStream<'s, _> = self.replicate(input).await?;
+                let replies: BoxStream<'s, _> = self.replicate(input, &option).await?;
                 return Ok(replies);
             }
             let Some(request) = input.next().await else {

@@ -86,6 +86,11 @@ impl Timing {
         self.at_least(300)
     }
 
+    /// An append stream is given up when a small append has had no reply for so long.
+    pub(crate) fn stalled(&self) -> Duration {
+        self.at_least(5000)
+    }
+
     /// The timeout of a vote request, including the syncs on both sides.
     pub(crate) fn vote(&self) -> Duration {
         self.at_least(1000)
