@@ -19,6 +19,7 @@ pub(crate) mod quorum;
 pub(crate) mod removals;
 pub(crate) mod replica;
 mod responder;
+mod reversions;
 mod runtime;
 pub(crate) mod serve;
 pub(crate) mod signals;

@@ -158,6 +158,7 @@ impl Link {
         let progress = &self.network.signals.streams.progress;
         let connection =
             self.network.channels.own_connection_to(&self.peer(), Traffic::Urgent, progress);
+        let fence = self.network.signals.reversions.fence(self.target);
         let connection = connection.map_err(unreachable)?;
         let envelope = self.envelope();
         let call = |outbound| async move {
@@ -168,7 +169,9 @@ impl Link {
         let limit = option.soft_ttl().max(self.network.channels.timing.stalled());
         let open = tokio::time::timeout(limit, open).await.map_err(unreachable)??;
         let replies = Box::pin(stream::unfold(Some(open), AppendStream::next));
-        Ok(Box::pin(unanswered.watch(replies, limit)))
+        #[expect(clippy::result_large_err, reason = "openraft defines the error type")]
+        let fenced = move |reply| fence().map_err(|error| unreachable(error).into()).and(reply);
+        Ok(Box::pin(unanswered.watch(replies, limit).map(fenced)))
     }
 
     /// Sends one heartbeat on the persistent stream.
@@ -185,7 +188,9 @@ impl Link {
         heartbeats.unanswered.push_back(Message::new(leader));
         match heartbeats.exchange(request).await {
             Ok((reply, answered)) => {
-                append_result(reply, answered, &self.network.signals, self.target)
+                let signals = &self.network.signals;
+                append_result(reply, answered, signals, self.target)
+                    .inspect(|answer| signals.reversions.note(self.target, answer))
             }
             Err(error) => {
                 self.heartbeats = None;
@@ -302,12 +307,14 @@ impl RaftNetworkV2<TypeConfig> for Link {
         let offload = self.network.offload.clone();
         let request = self.envelope().wrap(snapshot_parts(header, *frozen, offload));
         let channel = self.channel(Traffic::Bulk)?;
+        let fence = self.network.signals.reversions.fence(self.target);
         let send = pb::INSTALL_SNAPSHOT.ask_with(channel, request);
         let cancelled = std::pin::pin!(cancel);
         let reply = tokio::select! {
             reply = send => reply.map_err(unreachable)?,
             closed = cancelled => return Err(closed.into()),
         };
+        fence().map_err(unreachable)?;
         let vote = convert::vote_from(reply.vote).map_err(unreachable)?;
         Ok(SnapshotResponse::new(vote))
     }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use engine::Applied;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
-use openraft::raft::ClientWriteResult;
+use openraft::raft::{ClientWriteResult, VoteRequest};
 use openraft::type_config::alias::WatchReceiverOf;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -29,7 +29,10 @@ use crate::raft::state_machine::StateMachine;
 use crate::raft::storage::Storage;
 use crate::raft::storage::log::ReplicaLog;
 use crate::raft::storage::snapshot_file::SnapshotStore;
-use crate::raft::types::{BatchEntry, EntryResult, Metrics, SnapshotData, TypeConfig};
+use crate::raft::types::{
+    AppendRequest, BatchEntry, EntryResult, LogId, Metrics, Snapshot, SnapshotData, TypeConfig,
+    Vote,
+};
 use crate::raft::view::RaftView;
 use crate::time::clock::ClusterClock;
 use crate::time::stamps::Stamp;
@@ -178,11 +181,44 @@ impl Replica {
         self.raft.trigger().elect(true).await.map_err(stopped)
     }
 
-    /// Asks the voter `to` to take leadership over.
-    pub(crate) async fn transfer_to(&self, to: ReplicaId) -> Result<(), Stopped> {
+    /// Asks the voter `to` to take leadership over. This replica steps down if no other one leads
+    /// in time, because openraft would refuse writes for the rest of the term.
+    pub(crate) async fn transfer_to(self: &Arc<Self>, to: ReplicaId) -> Result<(), Stopped> {
+        let (replica, view) = (Arc::clone(self), self.view());
         // The successor does not take over before it has the whole log.
-        self.signals.streams.hurry(self.view().last_index());
+        self.signals.streams.hurry(view.last_index());
+        // A task, because the caller may be cancelled.
+        tokio::spawn(async move {
+            tokio::time::sleep(replica.timing.transfer()).await;
+            replica.step_down(view.term()).await;
+        });
         self.raft.trigger().transfer_leader(to).await.map_err(stopped)
+    }
+
+    /// Ends this replica's leadership of `term`, so that it can stand for election again.
+    async fn step_down(&self, term: u64) {
+        let view = self.view();
+        if !view.leads() || view.term() != term {
+            return;
+        }
+        tracing::warn!("no other node has taken leadership over: stepping down");
+        let _withdrawn = self.signals.lease.withdraw();
+        // openraft has no call for this. A vote for a replica that does not exist elects nobody,
+        // and in the same term it disturbs no leader that has been elected meanwhile.
+        let vote = Vote::new(term, ReplicaId::MAX);
+        let last_log_id = Some(LogId::new(view.leader_id(), view.last_index()));
+        let _ = self.raft.vote(VoteRequest { vote, last_log_id, leadership_transfer: true }).await;
+    }
+
+    /// Installs a leader's snapshot, and returns this replica's vote when the state is durable.
+    pub(super) async fn install(&self, vote: Vote, snapshot: Snapshot) -> Result<Vote, Stopped> {
+        let reply = self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
+        // openraft skips a snapshot of entries that are in the log, even if they are not on the
+        // disk yet. The answer to an empty append waits for them.
+        let empty =
+            AppendRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+        self.raft.append_entries(empty).await.map_err(stopped)?;
+        Ok(reply.vote)
     }
 
     /// Sends a heartbeat to all followers now, unless this leader is silent.
@@ -290,3 +326,6 @@ impl Watch {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

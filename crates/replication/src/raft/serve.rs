@@ -179,8 +179,8 @@ impl RaftService {
         self.votes_of(from).check(&vote)?;
         let restored = receive_snapshot(parts, self.replica.reader.clone()).await?;
         let snapshot = Snapshot { meta, snapshot: SnapshotData::Restored(Box::new(restored)) };
-        let reply = self.replica.raft.install_full_snapshot(vote, snapshot).await.map_err(fatal)?;
-        let vote = Some(convert::vote_to(&reply.vote));
+        let reply = self.replica.install(vote, snapshot).await.map_err(fatal)?;
+        let vote = Some(convert::vote_to(&reply));
         Ok(Response::new(iter([Ok(pb::SnapshotReply { vote })])))
     }
 }

@@ -16,6 +16,7 @@ use crate::raft::pasts::Pasts;
 use crate::raft::patience::Patience;
 use crate::raft::quiet::Quiet;
 use crate::raft::removals::Removals;
+use crate::raft::reversions::Reversions;
 use crate::raft::view::RaftView;
 use crate::time::timing::Timing;
 
@@ -31,6 +32,7 @@ pub(crate) struct Signals {
     pub(crate) quiet: Quiet,
     pub(crate) streams: Arc<AppendStreams>,
     pub(crate) removals: Removals,
+    pub(super) reversions: Reversions,
     /// Every member has the log up to this index, as the leader says.
     common: AtomicU64,
     /// Milliseconds without a leader before this node led; 0 if it has never followed another
@@ -61,6 +63,7 @@ impl Signals {
             quiet: Quiet::new(),
             streams: Arc::default(),
             removals: Removals::default(),
+            reversions: Reversions::default(),
             common: AtomicU64::new(0),
             gap_ms: AtomicU64::new(0),
             is_retiring: AtomicBool::new(false),
