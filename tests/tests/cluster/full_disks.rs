@@ -1,0 +1,138 @@
+//! Full disks: writes through agents, snapshots that do not fit, and restarts.
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::{
+    Agent, ClientError, Cluster, ClusterOptions, Durability, FileSystem, LoopDisk, Rng, TextClient,
+    alone, data_files, lacks_root, previous_binary, quick, wait_for,
+};
+use nix::sys::signal::Signal;
+
+/// Method: a client counts and stores through an agent until it is refused. Then that agent and
+/// those of the releases offer more than the log's reserve, and read after each write.
+#[test]
+fn agents_are_refused_and_go_on_reading() -> Result<()> {
+    let _alone = alone();
+    if lacks_root() {
+        return Ok(());
+    }
+    let dir = tempfile::tempdir()?;
+    let (disks, cluster) = start(dir.path(), 3)?;
+    let mut agents = vec![Agent::start(&cluster.peers(3), dir.path(), PATIENT)?];
+    // CI builds only the last release.
+    for release in ["9be72d5", "90777c0"].into_iter().take(if quick() { 1 } else { 2 }) {
+        let binary = previous_binary(release)?.context("the release is not in this checkout")?;
+        agents.push(Agent::start_as(&binary, &cluster.peers(3), dir.path(), PATIENT)?);
+    }
+    let connect = |agent: &Agent| TextClient::connect_within(agent.port(), SOON);
+    let mut clients = agents.iter().map(connect).collect::<Result<Vec<_>, _>>()?;
+    clients.iter_mut().try_for_each(|client| client.set("count", 0, 0, b"0"))?;
+    disks.iter().try_for_each(fill)?;
+    let (value, mut count) = (Rng::new(1).bytes(VALUE_LEN), 0);
+    let first = clients.first_mut().context("an agent")?;
+    let refusal = loop {
+        ensure!(count < 1000, "full disks take everything");
+        match first.set("large", 0, 0, &value).and_then(|()| first.incr("count", 1)) {
+            Ok(_) => count += 1,
+            Err(error) => break error.to_string(),
+        }
+    };
+    ensure!(refusal.contains(NO_SPACE), "after {count} sets: {refusal}");
+    for (number, client) in clients.iter_mut().enumerate() {
+        for _ in 0..150 {
+            let reply = client.set("count", 0, 0, &value);
+            let want = if number == 0 { NO_SPACE } else { "SERVER_ERROR" };
+            let is_refused = matches!(&reply, Err(ClientError::Refused(why)) if why.contains(want));
+            ensure!(is_refused, "agent {number}: {reply:?}");
+            let read = client.get("count")?.context("a false miss")?.value;
+            ensure!(read == count.to_string().as_bytes(), "a refused write has taken effect");
+        }
+    }
+    disks.iter().try_for_each(|disk| disk.fill(None))?;
+    for client in &mut clients {
+        wait_for("writes to work again", SOON, || Ok(client.set("again", 0, 0, b"")?))?;
+        count += 1;
+        ensure!(client.incr("count", 1)? == Some(count), "the counter is not at {count}");
+    }
+    cluster.finish()
+}
+
+/// Method: the disk has room for one more segment of the log, but not for the snapshot. Later
+/// another file takes the last byte, and the node is killed, stopped and started.
+#[test]
+fn a_snapshot_that_does_not_fit_is_reported_and_the_node_starts_again() -> Result<()> {
+    let _alone = alone();
+    if lacks_root() {
+        return Ok(());
+    }
+    let dir = tempfile::tempdir()?;
+    let (disks, cluster) = start(dir.path(), 1)?;
+    let (disk, data) = (disks.first().context("a disk")?, cluster.data_dir(0));
+    disk.fill(Some(80 << 20))?;
+    let mut client = TextClient::connect_within(cluster.client_port(0), SOON)?;
+    for key in 0..140 {
+        client.set(&format!("large-{key}"), 0, 0, &Rng::new(key).bytes(VALUE_LEN))?;
+    }
+    let unfinished = data_files::replica(&data)?.join("snapshot.tmp");
+    wait_for("a warning, and no temporary file", SOON, || {
+        let (verdict, stays) = (cluster.status(0)?.verdict, unfinished.exists());
+        ensure!(
+            verdict == "DEGRADED: no space on the disk of n1" && !stays,
+            "{verdict}; the file stays: {stays}"
+        );
+        Ok(())
+    })?;
+    cluster.store(0, b"alice")?;
+    let leftovers = [unfinished, data.join("identity.tmp"), data.join("n1.recovery.tmp")];
+    for signal in [Signal::SIGKILL, Signal::SIGTERM] {
+        cluster.signal(0, signal)?;
+        cluster.wait_exit(0, SOON)?;
+        leftovers.iter().try_for_each(|file| fs::write(file, ""))?;
+        fs::write(data.join("lock"), "")?;
+        fill(disk)?;
+        cluster.restart(0)?;
+        cluster.wait_ready(0, SOON)?;
+        cluster.expect(&[0], b"alice")?;
+        ensure!(!leftovers.iter().any(|file| file.exists()), "a temporary file stays");
+    }
+    cluster.finish()
+}
+
+/// Starts nodes on disks of their own, and waits until each has its spare segment.
+fn start(dir: &Path, nodes: usize) -> Result<(Vec<LoopDisk>, Cluster)> {
+    let create = |node| LoopDisk::create(dir, &format!("disk{node}"), FileSystem::Ext4, 512 << 20);
+    let disks = (0..nodes).map(create).collect::<Result<Vec<_>>>()?;
+    let data_dirs = disks.iter().map(|disk| disk.path().join("data")).collect();
+    let (data, args) = (Some(Durability::Fsync), format!("-m 128 {PATIENT}"));
+    let cluster = Cluster::start_with(ClusterOptions {
+        nodes,
+        data,
+        data_dirs,
+        args,
+        ..ClusterOptions::default()
+    })?;
+    for node in 0..nodes {
+        wait_for("the spare segment", SOON, || {
+            ensure!(data_files::segments(&cluster.data_dir(node))?.len() == 2, "not yet");
+            Ok(())
+        })?;
+    }
+    Ok((disks, cluster))
+}
+
+/// Takes the last block of the disk.
+fn fill(disk: &LoopDisk) -> Result<()> {
+    disk.fill(Some(64 * 1024))?;
+    let mut ballast = File::options().append(true).open(disk.path().join("ballast"))?;
+    while ballast.write_all(&[1; 1024]).and_then(|()| ballast.sync_all()).is_ok() {}
+    Ok(())
+}
+
+const NO_SPACE: &str = "no space on the disks of a majority";
+const PATIENT: &str = "--operation-budget 20000";
+const VALUE_LEN: usize = 500_000;
+const SOON: Duration = Duration::from_secs(60);

@@ -1,0 +1,49 @@
+//! Machines are replaced under new names.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use cluster_tests::{Fleet, alone};
+use nix::sys::signal::Signal;
+
+/// Method: a majority of the machines dies one by one, each as soon as the last replacement is
+/// ready. Five voters are the limit, beyond which a node gets no copy.
+#[test]
+fn the_next_node_may_die_once_the_replacement_is_ready() -> Result<()> {
+    let _alone = alone();
+    for count in [3, 5] {
+        let fleet = Fleet::new(count + 3)?;
+        fleet.form(count)?;
+        fleet.store(0, b"alice")?;
+        for new in count..count + 3 {
+            fleet.kill(new - count)?;
+            fleet.start(new, &fleet.join(new))?;
+            fleet
+                .wait_ready(new, SOON)
+                .with_context(|| format!("n{} of {count} voters", new + 1))?;
+        }
+        let members: Vec<_> = (3..count + 3).collect();
+        fleet.wait_members(&members, SOON)?;
+        fleet.member(3, "remove n3")?.check(0, "n3 is removed")?;
+        fleet.expect(&members, b"alice")?;
+        fleet.finish()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_paused_node_whose_vote_was_taken_joins_again() -> Result<()> {
+    let _alone = alone();
+    let fleet = Fleet::new(4)?;
+    fleet.form(3)?;
+    fleet.signal(2, Signal::SIGSTOP)?;
+    fleet.start(3, &fleet.join(2))?;
+    fleet.wait_members(&[0, 1, 3], SOON)?;
+    fleet.store(0, b"alice")?;
+    fleet.signal(2, Signal::SIGCONT)?;
+    fleet.wait_members(&fleet.all(), SOON)?;
+    fleet.expect(&fleet.all(), b"alice")?;
+    fleet.finish()
+}
+
+const SOON: Duration = Duration::from_secs(40);
