@@ -82,25 +82,30 @@ fn compare_random(shape: Shape) -> Result<()> {
     deployment.finish()
 }
 
-/// Method: each case goes through each endpoint in each protocol. In the short form, a case still
-/// meets each endpoint and each protocol, but in three of the nine combinations.
+/// Method: each case goes through each endpoint in each protocol. The short form runs a random
+/// sample of these combinations if there are more than [`QUICK_PIPELINES`].
 fn compare_cases(shape: Shape, draw: fn(&mut Rng) -> Vec<Case>) -> Result<()> {
     let _alone = alone();
     if lacks("memcached") {
         return Ok(());
     }
-    let (cases, deployment) = (draw(&mut Rng::new(seed())), Deployment::start(shape)?);
-    for (offset, (name, protocol)) in PROTOCOLS.into_iter().enumerate() {
-        let mut comparison = deployment.compare(protocol)?;
-        for (first, (case, requests)) in (offset..).zip(&cases) {
-            let batch: Vec<_> =
-                requests.iter().flat_map(|request| protocol.express(request)).collect();
-            for turn in (first..).take(if quick() { 1 } else { ENDPOINTS.len() }) {
-                let checked = comparison.check(&batch, turn % ENDPOINTS.len());
-                checked.with_context(|| format!("{case}, {name} protocol"))?;
+    let mut rng = Rng::new(seed());
+    let (cases, deployment) = (draw(&mut rng), Deployment::start(shape)?);
+    let combinations = cases.len() * PROTOCOLS.len() * ENDPOINTS.len();
+    for (name, protocol) in PROTOCOLS {
+        let (mut comparison, mut done) = (deployment.compare(protocol)?, 0);
+        for (case, requests) in &cases {
+            for endpoint in 0..ENDPOINTS.len() {
+                if quick() && QUICK_PIPELINES <= rng.index(combinations) {
+                    continue;
+                }
+                let batch: Vec<_> =
+                    requests.iter().flat_map(|request| protocol.express(request)).collect();
+                comparison.check(&batch, endpoint).with_context(|| format!("{case}, {name}"))?;
+                done += 1;
             }
         }
-        println!("{} {name} pipelines: the same replies", cases.len());
+        println!("{done} {name} pipelines: the same replies");
     }
     deployment.finish()
 }
@@ -236,5 +241,6 @@ fn addition(rng: &mut Rng) -> Vec<u8> {
 
 /// The number of earlier batches that a failure prints.
 const BATCHES_SHOWN: usize = 8;
+const QUICK_PIPELINES: usize = 200;
 const PROTOCOLS: [(&str, &dyn Protocol); 3] =
     [("text", &Text), ("binary", &Binary), ("meta", &Meta)];

@@ -49,13 +49,14 @@ pub(super) fn cases(rng: &mut Rng) -> Vec<Case> {
 
 /// Reads whose keys alone fill a small peer message.
 pub(super) fn many_long_keys(rng: &mut Rng) -> Vec<Case> {
-    let mut cases = Vec::from([255, 256, 257].map(|count| many_items(rng, count, 250, 10)));
-    for (count, key_len) in
-        [255, 400, 500].into_iter().flat_map(|count| [140, 200, 250].map(|len| (count, len)))
-    {
-        let get = Request::Get((0..count).map(|number| format!("{number:0key_len$}")).collect());
-        cases.push((format!("8 gets of {count} keys of {key_len} B"), vec![get; 8]));
+    let mut cases = Vec::new();
+    // Whether two gets are fetched together depends on how they lie in the read buffer.
+    for key_len in (140..=250).step_by(10) {
+        let keys: Vec<_> = (0..750).map(|number| format!("{number:0key_len$}")).collect();
+        let gets = keys.chunks(500).cycle().take(4).map(|keys| Request::Get(keys.into()));
+        cases.push((format!("gets of 500 and 250 keys of {key_len} B"), gets.collect()));
     }
+    cases.extend([255, 256, 257].map(|count| many_items(rng, count, 250, 10)));
     cases
 }
 
