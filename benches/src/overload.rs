@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Bed, BedOptions, Link, Resources, Rng, Server};
+use cluster_tests::{Bed, BedOptions, Link, Resources, Rng, Server, TextClient};
 use serde::Serialize;
 
 use self::flood::{Flood, Pace};
@@ -27,6 +27,8 @@ struct Row {
     offered: f64,
     goodput: f64,
     bulk_errors: u64,
+    /// Seconds from the end of the load until the endpoint has closed its connections.
+    drain_s: f64,
     elections: u64,
     before: PageViews,
     during: PageViews,
@@ -81,6 +83,8 @@ pub(crate) fn run(options: &Options) -> Result<Overload> {
 fn measure(options: &Options, case: &str, bottleneck: Bottleneck, flood: &Flood) -> Result<Row> {
     let server = Server::raftcached_or_control(options.raftcached_path()?)?;
     let bed = Bed::start(&server, &BedOptions { server: "-m 64".into(), ..BedOptions::default() })?;
+    // memcached counts its listening sockets, too.
+    let idle = count_connections(&mut bed.client(0)?)?;
     flood.store_items(&bed)?;
     let mut limited = match bottleneck {
         Bottleneck::AgentLink => bed.host_of(0)..bed.host_of(1),
@@ -92,24 +96,26 @@ fn measure(options: &Options, case: &str, bottleneck: Bottleneck, flood: &Flood)
     let mut peak = 0.0_f64;
     for bytes in PEAK_WINDOWS {
         peak = peak.max(flood.run(&bed, Pace::InFlight(bytes), options.measured())?.goodput);
-        bed.wait_served(0)?;
+        wait_drained(&bed, idle)?;
     }
     ensure!(0.0 < peak, "no request succeeded under moderate load: raise --seconds");
     let capacity = if bottleneck == Bottleneck::Cpu { peak } else { f64::from(LINK_MBIT) / 8.0 };
     let (offered, length, term) = (3.0 * capacity, 4 * options.measured(), bed.term()?);
-    let (bulk, during, after) = thread::scope(|scope| {
+    let (bulk, drain, during) = thread::scope(|scope| {
         let during = scope.spawn(|| view_pages(&bed, length));
         let bulk = flood.run(&bed, Pace::Offered(offered), length)?;
-        thread::sleep(RECOVERY);
-        let after = view_pages(&bed, CALM)?;
-        anyhow::Ok((bulk, during.join().ok().context("the light client has panicked")??, after))
+        let drain = wait_drained(&bed, idle)?;
+        anyhow::Ok((bulk, drain, during.join().ok().context("the light client has panicked")??))
     })?;
+    thread::sleep(RECOVERY);
+    let after = view_pages(&bed, CALM)?;
     let row = Row {
         case: case.to_owned(),
         peak,
         offered,
         goodput: bulk.goodput,
         bulk_errors: bulk.errors,
+        drain_s: drain.as_secs_f64(),
         elections: bed.term()?.saturating_sub(term),
         before,
         during,
@@ -121,16 +127,33 @@ fn measure(options: &Options, case: &str, bottleneck: Bottleneck, flood: &Flood)
     Ok(row)
 }
 
+/// Waits until the endpoint is back at `idle` connections, and returns how long that took. Like
+/// memcached, it still executes requests that it received before a client closed its side.
+fn wait_drained(bed: &Bed, idle: u64) -> Result<Duration> {
+    let (start, mut client) = (Instant::now(), bed.client(0)?);
+    loop {
+        let open = count_connections(&mut client)?;
+        if open <= idle {
+            return Ok(start.elapsed());
+        }
+        ensure!(start.elapsed() < DRAIN_MAX, "{open} connections are open after {DRAIN_MAX:?}");
+        interrupt::check()?;
+        thread::sleep(Duration::from_millis(50));
+    }
+}
+
+fn count_connections(client: &mut TextClient) -> Result<u64> {
+    Ok(client.stats()?.get("curr_connections").context("no curr_connections in stats")?.parse()?)
+}
+
 /// Stores and reads a 4 KB session, with think times. A miss or an old value counts as an error.
 fn view_pages(bed: &Bed, length: Duration) -> Result<PageViews> {
     let (mut client, mut rng, start) = (bed.client(0)?, Rng::new(1), Instant::now());
-    // The last page view of one phase may still be in flight in the next phase.
-    let key = format!("session:{:?}", thread::current().id());
     let (mut latencies, mut errors) = (Vec::new(), 0);
     while start.elapsed() < length {
         interrupt::check()?;
         let (session, begun) = (rng.bytes(4000), Instant::now());
-        let found = client.set(&key, 0, 0, &session).and_then(|()| client.get(&key));
+        let found = client.set("session", 0, 0, &session).and_then(|()| client.get("session"));
         latencies.push(begun.elapsed());
         if !matches!(found, Ok(Some(item)) if item.value == session) {
             errors += 1;
@@ -180,6 +203,7 @@ impl fmt::Display for Overload {
             let Row { case, peak, offered, bulk_errors, elections, during, .. } = row;
             let percent = 100.0 * row.goodput / peak;
             write!(f, "{case:17} {peak:6.1} {offered:7.1} {percent:5.0} % {bulk_errors:7} ")?;
+            write!(f, "{:7.1} ", row.drain_s)?;
             write!(f, "{elections:9} {:>8}", format!("{}/{}", during.errors, during.count))?;
             for PageViews { p50_ms, p99_ms, .. } in [&row.before, during, &row.after] {
                 write!(f, " {:>12}", format!("{p50_ms:.1}/{p99_ms:.0}"))?;
@@ -192,8 +216,8 @@ impl fmt::Display for Overload {
 }
 
 const HEADER: &str = "\
-overload            bulk clients, MB/s                       light client, p50/p99 in ms                   peak RSS, MB
-case                peak offered goodput  errors elections   errors       before       during    2 s after  node agent  missed goals";
+overload            bulk clients, MB/s                               light client, p50/p99 in ms                   peak RSS, MB
+case                peak offered goodput  errors drain s elections   errors       before       during    2 s after  node agent  missed goals";
 const BOTTLENECKS: [(&str, Bottleneck); 3] = [
     ("agent-link", Bottleneck::AgentLink),
     ("all-links", Bottleneck::AllLinks),
@@ -211,6 +235,7 @@ const PEAK_WINDOWS: [usize; 3] = [128_000, 2_000_000, 4_000_000];
 const LINK_MBIT: u32 = 100;
 /// The documented bound for `-m 64`.
 const RESIDENT_MB_MAX: u64 = 320;
+const DRAIN_MAX: Duration = Duration::from_secs(120);
 const CALM: Duration = Duration::from_secs(1);
 const RECOVERY: Duration = Duration::from_secs(2);
 const THINK_TIME: Duration = Duration::from_millis(10);
