@@ -214,12 +214,12 @@ mod tests {
     async fn goes_back_by_a_millisecond_however_many_old_messages_arrive() {
         let clock = ClusterClock::new(crate::env::world::system_wall());
         clock.follow(UnixMillis(1_000_000));
-        tokio::time::advance(std::time::Duration::from_secs(2)).await;
+        tokio::time::advance(Duration::from_secs(2)).await;
         (1..=90).for_each(|old| clock.follow(UnixMillis(1_000_000 + old * 20)));
         assert_eq!(clock.now().0, 1_001_999);
         clock.follow(UnixMillis(1_002_000));
         assert_eq!(clock.now().0, 1_002_000);
-        tokio::time::advance(std::time::Duration::from_millis(50)).await;
+        tokio::time::advance(Duration::from_millis(50)).await;
         clock.follow(UnixMillis(1_002_010));
         assert_eq!(clock.now().0, 1_002_049, "one that is fast comes back");
     }
