@@ -16,7 +16,8 @@ use super::workloads::{Action, FULL_CACHE_MIB, Workload};
 pub(super) struct Outcome {
     requests: usize,
     pub(super) errors: usize,
-    first_error: Option<String>,
+    /// Errors by command, key prefix and message.
+    causes: BTreeMap<String, usize>,
     /// Answered reads of keys with an acknowledged write.
     pub(super) reads: usize,
     pub(super) misses: usize,
@@ -169,9 +170,12 @@ impl<'a> Connection<'a> {
         replies.resize_with(requests.len(), || None);
         let mut outcome = self.application.outcome();
         outcome.requests += requests.len();
-        outcome.errors += replies.iter().filter(|reply| reply.is_none()).count();
         if let Some(error) = refusal.or(ended.err().map(|error| error.to_string())) {
-            outcome.first_error.get_or_insert(error);
+            let failed = replies.iter().filter(|reply| reply.is_none()).count();
+            let command = requests.iter().flatten().take_while(|byte| **byte != b':');
+            let command: String = command.copied().map(char::from).collect();
+            outcome.errors += failed;
+            *outcome.causes.entry(format!("{command}: {error}")).or_default() += failed;
         }
         replies
     }
@@ -204,7 +208,7 @@ impl fmt::Display for Outcome {
         let Self { requests, errors, reads, misses, .. } = self;
         write!(f, "errors {errors:4} of {requests:<6} misses {misses:5} of {reads:<6} ")?;
         write!(f, "logged out {:3} of {}", self.logged_out.len(), self.users.len())?;
-        self.first_error.iter().try_for_each(|error| write!(f, "  ({error})"))
+        self.causes.iter().try_for_each(|(cause, count)| write!(f, "\n{count:24} {cause}"))
     }
 }
 
