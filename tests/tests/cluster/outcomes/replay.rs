@@ -8,7 +8,7 @@ use std::time::Duration;
 use std::{fmt, slice, thread};
 
 use anyhow::Result;
-use cluster_tests::{Bed, BedOptions, ClientError, Rng, Server, TextClient};
+use cluster_tests::{Bed, BedOptions, ClientError, Rng, Server, TextClient, quick};
 
 use super::workloads::{Action, FULL_CACHE_MIB, Workload};
 
@@ -50,9 +50,13 @@ struct Written<'a> {
 
 pub(super) fn replay(server: &Server, workload: &Workload) -> Result<Outcome> {
     let memory = if workload.fills_cache { FULL_CACHE_MIB } else { 256 };
+    // CI must pass on a machine that stalls for seconds. Only a narrow link tests the budget.
+    let is_patient =
+        quick() && workload.link.mbit.is_none() && matches!(server, Server::Raftcached(_));
+    let common = if is_patient { "-I 2m --operation-budget 20000" } else { "-I 2m" };
     let options = BedOptions {
-        server: format!("-m {memory} -I 2m"),
-        agent: "-I 2m".into(),
+        server: format!("-m {memory} {common}"),
+        agent: common.into(),
         ..BedOptions::default()
     };
     let bed = Bed::start(server, &options)?;

@@ -45,6 +45,10 @@ pub(super) fn page_views_in_a_full_cache(rng: &mut Rng) -> Workload {
     for step in 0..STEPS {
         let mut keys = keys(&format!("page:{step}"), BYTES_PER_STEP / len, 0);
         workload.add(step, USER_CONNECTIONS, Action::Store { keys: keys.clone(), len });
+        // The third quarter belongs to a crawler, whose pages nobody reads.
+        if step / STEPS_TO_FILL == 2 {
+            continue;
+        }
         keys.truncate(keys.len() * percent / 100);
         for later in step..step + reads {
             workload.add(later, USER_CONNECTIONS, Action::Read(vec![keys.clone()]));
