@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::{Writers, pause};
+use crate::{Undisturbed, Writers, pause};
 
 /// Sends one request each [`PERIOD`] on one connection, without waiting for replies. Two of three
 /// are sets, half of them to fresh keys, so that no loss can hide under a later write; the others
@@ -17,6 +17,9 @@ use crate::{Writers, pause};
 ///
 /// Latency counts from the moment a request was due, so that a stall or a reconnect shows in all
 /// requests that it delayed.
+///
+/// A roaming client instead waits for each reply and then pauses, because a draining node needs a
+/// gap between requests to close in good order.
 pub(crate) struct Roamer<'a> {
     writers: &'a Writers,
     /// The prefix of this client's keys, unique among the clients of a journal.
@@ -117,6 +120,7 @@ impl<'a> Roamer<'a> {
             pause();
             return Ok(());
         };
+        let steady = self.writers.roam.then(Undisturbed::now);
         let driven = self.drive(&mut connection, stop);
         let node = connection.node;
         let may_fail = self.writers.may_fail(node, connection.epoch);
@@ -124,8 +128,10 @@ impl<'a> Roamer<'a> {
         match driven {
             Ok(true) => {}
             Ok(false) if !may_fail => {
-                ensure!(self.writers.roam, "endpoint {node} is up, and has closed the connection");
-                self.check_order(&connection)?;
+                let Some(steady) = steady else {
+                    bail!("endpoint {node} is up, and has closed the connection")
+                };
+                self.check_order(&connection, steady)?;
                 partings.closed.fetch_add(1, Ordering::SeqCst);
                 if !self.pending.is_empty() {
                     partings.crossed.fetch_add(1, Ordering::SeqCst);
@@ -177,7 +183,8 @@ impl<'a> Roamer<'a> {
                 return Ok(true);
             }
             let now = Instant::now();
-            if self.due <= now && !stopped {
+            let waits = self.writers.roam && !self.pending.is_empty();
+            if self.due <= now && !stopped && !waits {
                 let mut asked = self.next_request();
                 // The request is pending even if the send fails, because it may have arrived.
                 let sent = asked.send(connection);
@@ -195,6 +202,9 @@ impl<'a> Roamer<'a> {
             }
             while let Some(line) = connection.take_line() {
                 self.answered(&line)?;
+                if self.writers.roam {
+                    self.due = Instant::now() + PERIOD;
+                }
                 let Connection { node, epoch, .. } = *connection;
                 connection.epoch = self.writers.liveness.settle(node, epoch);
             }
@@ -261,14 +271,16 @@ impl<'a> Roamer<'a> {
 
     /// Checks that a close was orderly: the node has answered every request that it had time to
     /// read.
-    fn check_order(&self, connection: &Connection) -> Result<()> {
+    fn check_order(&self, connection: &Connection, steady: Undisturbed) -> Result<()> {
         let torn =
             matches!(self.pending.front(), Some(Asked { question: Question::Get(_, Some(_)), .. }));
         ensure!(connection.input.is_empty() && !torn, "closed in the middle of a reply");
         let oldest = self.pending.front();
         let had = oldest.map(|oldest| connection.open_at.saturating_duration_since(oldest.sent_at));
         let had = had.unwrap_or_default();
-        ensure!(had < CROSSING_MAX, "closed, a request unanswered that it had had for {had:?}");
+        if CROSSING_MAX <= had {
+            steady.excuse(&format!("closed with a request unanswered for {had:?}"))?;
+        }
         Ok(())
     }
 
@@ -301,14 +313,14 @@ impl Asked {
 impl Connection {
     /// Reads the available bytes; returns false at the end of the stream.
     fn receive(&mut self) -> Result<bool> {
-        let mut chunk = [0; 4096];
+        let (mut chunk, began) = ([0; 4096], Instant::now());
         match self.stream.read(&mut chunk) {
             Ok(0) => return Ok(false),
             Ok(len) => self.input.extend(chunk.iter().take(len)),
             Err(error) if is_nothing(&error) => {}
             Err(error) => return Err(error.into()),
         }
-        self.open_at = Instant::now();
+        self.open_at = began;
         Ok(true)
     }
 

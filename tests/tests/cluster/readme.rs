@@ -103,7 +103,7 @@ impl Reader {
     /// Copies the program as the README says, to a directory of this test.
     fn install(&mut self, command: &str) -> Result<()> {
         let binary = binary()?;
-        let bin = self.dir.path().join("bin/");
+        let bin = self.dir.path().join("bin/raftcached");
         let command = command
             .replace("sudo ", "")
             .replace("target/dist/raftcached", &binary.to_string_lossy())

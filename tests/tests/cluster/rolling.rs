@@ -54,7 +54,7 @@ fn rounds(binary: impl Fn(u64) -> PathBuf) -> Vec<PathBuf> {
     (0..count("ROUNDS", 3, 1)).map(binary).collect()
 }
 
-/// Method: two roaming clients per node make open-loop sets and gets. In each round every node in
+/// Method: two roaming clients per node make sets and gets. In each round every node in
 /// turn gets SIGTERM and restarts with the round's binary. The next node follows once the restarted
 /// one is ready and some writes have been acknowledged. Any error or disorderly close fails the
 /// test. Items from before the first restart must be unchanged on each restarted node. At the end
