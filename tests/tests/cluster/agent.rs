@@ -20,6 +20,7 @@ fn start(cluster: &Cluster, options: &str) -> Result<Agent> {
 /// never close, while the leader, a follower, and the node that the agent was told of are killed in
 /// turn. A session that is counted up must be there at any time, and never have a smaller number.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_client_of_an_agent_notices_no_death() -> Result<()> {
     let _alone = alone();
     let cluster = Cluster::start(3)?;
@@ -75,6 +76,7 @@ fn visit(mut client: Client, protocol: Protocol, stop: &AtomicBool) -> Result<u6
 
 /// Method: all nodes die, one client asks meanwhile, and they come back with their disks.
 #[test]
+#[ignore = "run by tests/run"]
 fn an_agent_without_a_cluster_says_so_and_goes_on() -> Result<()> {
     let _alone = alone();
     let options = ClusterOptions { data: Some(Durability::Os), ..ClusterOptions::default() };
@@ -98,6 +100,7 @@ fn an_agent_without_a_cluster_says_so_and_goes_on() -> Result<()> {
 
 /// Method: with certificates between the nodes, an agent needs one of its own kind.
 #[test]
+#[ignore = "run by tests/run"]
 fn an_agent_has_a_certificate_of_its_own() -> Result<()> {
     let _alone = alone();
     let options = ClusterOptions { peer_tls: true, ..ClusterOptions::default() };
@@ -132,6 +135,7 @@ fn an_agent_has_a_certificate_of_its_own() -> Result<()> {
 /// Method: a cluster with `--voters 3` is complete, and a fourth node starts with the same command
 /// line. The fourth node must serve the sessions without a copy, also after the death of a voter.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_node_too_many_serves_without_a_copy() -> Result<()> {
     let fleet = Fleet::new(4)?;
     let options = format!("{} --voters 3", fleet.join(3));
@@ -168,6 +172,7 @@ fn a_node_too_many_serves_without_a_copy() -> Result<()> {
 /// Method: seven nodes whose `--join` names all seven are restarted one after the other. Every node
 /// must hold a copy afterwards, also the sixth and the seventh.
 #[test]
+#[ignore = "run by tests/run"]
 fn all_that_join_names_hold_the_items() -> Result<()> {
     let _alone = alone();
     let fleet = Fleet::new(SEVEN)?;
@@ -189,6 +194,7 @@ fn all_that_join_names_hold_the_items() -> Result<()> {
 /// Method: a node without `--join` waits until an operator invites it. The cluster has enough
 /// voters, so the node serves without a copy, although none of its options names the cluster.
 #[test]
+#[ignore = "run by tests/run"]
 fn an_invited_node_too_many_finds_the_cluster() -> Result<()> {
     let fleet = Fleet::new(2)?;
     fleet.start(0, &format!("{} --voters 1", fleet.join(1)))?;

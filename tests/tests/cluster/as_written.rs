@@ -11,6 +11,7 @@ use cluster_tests::{Fleet, Process, TextClient, binary, free_port, wait_for};
 
 /// Method: `--check` with each mistake, by command line, environment and file.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_mistake_is_named_with_what_to_write() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let file = dir.path().join("raftcached.toml");
@@ -51,6 +52,7 @@ fn a_mistake_is_named_with_what_to_write() -> Result<()> {
 /// Method: runs the command of memcached's own image, with redirections that a service manager
 /// passes on as arguments. Clients that try only `::1` must be served too.
 #[test]
+#[ignore = "run by tests/run"]
 fn memcacheds_command_starts_a_node_for_all_of_this_machine() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let (port, log) = (free_port()?, dir.path().join("log"));
@@ -68,6 +70,7 @@ fn memcacheds_command_starts_a_node_for_all_of_this_machine() -> Result<()> {
 /// Method: an agent's `--cluster` names a closed port. The agent must log the address and the
 /// error.
 #[test]
+#[ignore = "run by tests/run"]
 fn an_agent_says_why_it_finds_no_cluster() -> Result<()> {
     let fleet = Fleet::new(1)?;
     fleet.start(0, &fleet.join(1))?;

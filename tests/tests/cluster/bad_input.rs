@@ -14,6 +14,7 @@ use cluster_tests::{
 /// Method: every input is sent to a node and to stock memcached, followed by `version`; all lines
 /// up to the version's must be the same, and so must be whether the connection is closed.
 #[test]
+#[ignore = "run by tests/run"]
 fn malformed_lines_are_answered_like_memcached_does() -> Result<()> {
     if lacks("memcached") {
         return Ok(());
@@ -107,6 +108,7 @@ fn reaction(port: u16, input: &[u8]) -> Result<(Vec<String>, bool)> {
 /// not kept. (memcached answers after the last byte; earlier is as good.) A value of 8 MB is sent
 /// to its end, after which the connection must be in step. Binary headers that lie are no success.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_length_of_two_gigabytes_costs_nothing() -> Result<()> {
     let _alone = alone();
     let cluster = Cluster::start(3)?;
@@ -158,6 +160,7 @@ fn lying_headers(port: u16) -> Result<()> {
 /// Method: bytes that are not the peer protocol are sent to every peer port, and fifty connections
 /// to each are left half open. No term may change.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_peer_that_speaks_garbage_is_ignored() -> Result<()> {
     let _alone = alone();
     let mut rng = Rng::new(seed());
@@ -218,6 +221,7 @@ fn shout(address: &str, bytes: &[u8]) -> Result<Vec<u8>> {
 /// Method: nodes that must not start are started beside a running cluster; each must end by itself
 /// with a failure, and say in words what was wrong.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_start_that_cannot_work_says_why() -> Result<()> {
     let _alone = alone();
     let cluster = Cluster::start(3)?;
@@ -252,6 +256,7 @@ fn a_start_that_cannot_work_says_why() -> Result<()> {
 /// Method: while n1 lives, a second process of that name joins from other ports. It must end by
 /// itself and say so; the first one must not even lose its connections.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_second_node_of_one_name_is_refused() -> Result<()> {
     let _alone = alone();
     let cluster = Cluster::start(3)?;
@@ -286,6 +291,7 @@ fn refused(cluster: &Cluster, name: &str, options: &str) -> Result<(i32, String)
 /// first cluster now talks to a stranger: neither may learn a term, a member or an item from the
 /// other, and once the stranger has gone n3 must find its own cluster again.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_node_of_another_cluster_is_refused() -> Result<()> {
     let _alone = alone();
     let first = Cluster::start(3)?;

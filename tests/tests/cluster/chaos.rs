@@ -34,6 +34,7 @@ use oracle::Operation;
 /// chosen first. A round counts only if the check reaches a verdict, and half of the rounds must
 /// count. `FAULT` selects the faults whose names contain its value.
 #[test]
+#[ignore = "run by tests/run"]
 fn every_history_is_linearizable() -> Result<()> {
     let _alone = alone();
     // Build the checker first, because no package registry is reachable from the nodes' network.
@@ -78,6 +79,7 @@ fn every_history_is_linearizable() -> Result<()> {
 
 /// Method: the same clients use three independent memcacheds. The checker must find a violation.
 #[test]
+#[ignore = "run by tests/run"]
 fn three_stock_memcacheds_are_found_out() -> Result<()> {
     let _alone = alone();
     if lacks("memcached") {
@@ -90,6 +92,7 @@ fn three_stock_memcacheds_are_found_out() -> Result<()> {
 /// Method: the clients use one memcached. The checker must accept the history of an undisturbed
 /// run, and find a violation when memcached is killed and restarted.
 #[test]
+#[ignore = "run by tests/run"]
 fn one_stock_memcached_is_found_out_when_it_is_killed() -> Result<()> {
     let _alone = alone();
     if lacks("memcached") {

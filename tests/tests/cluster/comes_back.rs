@@ -12,6 +12,7 @@ use nix::sys::signal::Signal;
 /// and the node is killed and restarted from the copy. This happens to a follower, then to the
 /// leader. All acknowledged writes must survive, and new writes must succeed.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_machine_that_is_set_back_is_a_new_replica() -> Result<()> {
     let _alone = alone();
     let fleet = durable()?;
@@ -41,6 +42,7 @@ fn a_machine_that_is_set_back_is_a_new_replica() -> Result<()> {
 /// empty disk while the others are paused, and so bootstraps another cluster. When the others
 /// resume, the node must rejoin them, even if it was restarted once more in between.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_first_node_with_a_new_disk_finds_its_cluster() -> Result<()> {
     let _alone = alone();
     for restarted in [false, true] {
@@ -74,6 +76,7 @@ fn a_first_node_with_a_new_disk_finds_its_cluster() -> Result<()> {
 /// Both must stop being voters, so that the others serve, and the larger cluster survives one more
 /// death.
 #[test]
+#[ignore = "run by tests/run"]
 fn nodes_without_a_disk_may_stop_together() -> Result<()> {
     let _alone = alone();
     for count in [3, 5] {
@@ -106,6 +109,7 @@ fn nodes_without_a_disk_may_stop_together() -> Result<()> {
 /// an autoscaling group. Unless `--silent-max` removes dead voters, the third death costs the
 /// quorum.
 #[test]
+#[ignore = "run by tests/run"]
 fn machines_that_never_return_are_given_up() -> Result<()> {
     let _alone = alone();
     let fleet = Fleet::new(7)?;
@@ -135,6 +139,7 @@ fn machines_that_never_return_are_given_up() -> Result<()> {
 /// Method: nodes without a disk and with slow heartbeats are restarted one after the other, each as
 /// soon as `raftcached health` has called the one before healthy, and nothing else is waited for.
 #[test]
+#[ignore = "run by tests/run"]
 fn health_alone_is_enough_for_a_rolling_restart() -> Result<()> {
     let _alone = alone();
     let fleet = Fleet::new(3)?;

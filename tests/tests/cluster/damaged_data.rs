@@ -99,6 +99,7 @@ const DAMAGES: &[Damage] = &[
 /// message while the others keep serving. After a wipe, the node must rejoin and catch up by
 /// itself.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_node_that_cannot_trust_its_files_stays_out() -> Result<()> {
     let _alone = alone();
     let cluster = start()?;
@@ -135,6 +136,7 @@ fn strike(cluster: &Cluster, node: usize, damage: &Damage) -> Result<()> {
 /// Method: a second process with ports of its own is started on the directory of a node that runs;
 /// then the node itself on a directory that it may not write.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_directory_that_cannot_be_had_is_refused() -> Result<()> {
     let _alone = alone();
     let options = ClusterOptions { data: Some(Durability::Fsync), ..ClusterOptions::default() };

@@ -8,6 +8,7 @@ use cluster_tests::{Bed, BedOptions, Link, TextClient, alone};
 /// Method: `-m 64` is full of 4 KB items that were read twice. 200 users log in, and then another
 /// 16 MB of new items arrive.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_full_cache_keeps_new_sessions() -> Result<()> {
     let _alone = alone();
     let options = BedOptions { server: "-m 64".into(), ..BedOptions::default() };
@@ -29,6 +30,7 @@ fn a_full_cache_keeps_new_sessions() -> Result<()> {
 /// Method: one write carries a `get` of 500 keys and one of 250, with keys of 140 bytes. The test
 /// has 20 rounds, because TCP may hand the two requests to the agent one by one.
 #[test]
+#[ignore = "run by tests/run"]
 fn pipelined_multi_gets_are_served() -> Result<()> {
     let _alone = alone();
     let Some(bed) = Bed::start_if_possible(&BedOptions::default())? else { return Ok(()) };
@@ -45,6 +47,7 @@ fn pipelined_multi_gets_are_served() -> Result<()> {
 /// Method: nodes have disks, and hosts are 5 ms RTT apart, so that one round trip for each set
 /// exceeds the budget with any disk. An idle agent gets 1,000 pipelined sets right after `grow`.
 #[test]
+#[ignore = "run by tests/run"]
 fn pipelined_sets_are_stored_right_after_grow() -> Result<()> {
     let _alone = alone();
     let link = Link::with_round_trip(Duration::from_millis(5));

@@ -87,6 +87,7 @@ fn find(tool: &str) -> Option<std::path::PathBuf> {
 
 /// Method: a visitor of the page clicks, all nodes die in turn, and no click is forgotten.
 #[test]
+#[ignore = "run by tests/run"]
 fn the_page_goes_on_counting() -> Result<()> {
     let _alone = alone();
     let port = free_port()?;
@@ -124,6 +125,7 @@ fn click(port: u16, cookie: &str) -> Result<String> {
 /// the value is still there. Then two nodes die at the same time. The commands that `dev` advises
 /// must bring the value back on all three nodes.
 #[test]
+#[ignore = "run by tests/run"]
 fn the_printed_commands_work_when_pasted() -> Result<()> {
     let _alone = alone();
     let dev = Dev::start("")?;
@@ -163,6 +165,7 @@ fn the_printed_commands_work_when_pasted() -> Result<()> {
 /// Method: two nodes die under `--respawn never`. The advice must also have a command that starts
 /// each dead node.
 #[test]
+#[ignore = "run by tests/run"]
 fn dead_nodes_can_be_started_by_hand() -> Result<()> {
     let _alone = alone();
     let dev = Dev::start("--respawn never -m 32")?;

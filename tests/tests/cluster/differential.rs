@@ -22,32 +22,38 @@ use self::meta::Meta;
 use self::text::Text;
 
 #[test]
+#[ignore = "run by tests/run"]
 fn random_commands_on_one_cluster() -> Result<()> {
     compare_random(Shape::OneCluster)
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn random_commands_on_shards() -> Result<()> {
     compare_random(Shape::Sharded)
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn sizes_around_limits_on_one_cluster() -> Result<()> {
     compare_cases(Shape::OneCluster, limits::cases)
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn sizes_around_limits_on_shards() -> Result<()> {
     compare_cases(Shape::Sharded, limits::cases)
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn reads_of_many_long_keys() -> Result<()> {
     compare_cases(Shape::OneCluster, limits::many_long_keys)?;
     compare_cases(Shape::Sharded, limits::many_long_keys)
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn a_get_line_above_one_mebibyte() -> Result<()> {
     compare_cases(Shape::OneCluster, limits::longest_get)?;
     compare_cases(Shape::Sharded, limits::longest_get)

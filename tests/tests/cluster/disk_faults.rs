@@ -16,6 +16,7 @@ use crate::operators_day::Page;
 /// name the file. No acknowledged write may be lost, and
 /// the node must recover when it restarts with a working disk.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_node_whose_sync_fails_ends_at_once() -> Result<()> {
     let _alone = alone();
     if lacks("strace") {
@@ -62,6 +63,7 @@ fn a_node_whose_sync_fails_ends_at_once() -> Result<()> {
 /// Method: closed-loop writers measure latency at the other two nodes, first with fast disks, then
 /// with 200 ms for each sync of one follower.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_follower_with_a_slow_disk_is_not_noticed() -> Result<()> {
     let _alone = alone();
     if lacks("strace") {
@@ -90,6 +92,7 @@ fn a_follower_with_a_slow_disk_is_not_noticed() -> Result<()> {
 /// Method: closed-loop writers use the followers while each sync of the leader takes 200 ms. No
 /// set may fail, whether or not leadership moves away.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_leader_with_a_slow_disk_does_not_hold_everybody_up() -> Result<()> {
     let _alone = alone();
     if lacks("strace") {
@@ -148,6 +151,7 @@ fn latencies(cluster: &Cluster, nodes: &[usize]) -> Result<Figures> {
 /// Method: one node's disk has no room for more segments of the log. 200 MB go through the other
 /// nodes, which must not notice; when there is space again, the node must catch up by itself.
 #[test]
+#[ignore = "run by tests/run"]
 fn one_full_disk_is_not_noticed() -> Result<()> {
     let _alone = alone();
     let world = tempfile::Builder::new().prefix("full-disk-").tempdir()?;
@@ -199,6 +203,7 @@ fn flood(cluster: &Cluster) -> Result<Figures> {
 /// reads through every node go on, of old clients and of new ones; with space everything works
 /// again, and everything that was acknowledged is there.
 #[test]
+#[ignore = "run by tests/run"]
 fn full_disks_everywhere_lose_nothing() -> Result<()> {
     let _alone = alone();
     let world = tempfile::Builder::new().prefix("full-disk-").tempdir()?;

@@ -15,6 +15,7 @@ use nix::unistd::Pid;
 /// Method: open-loop writers use the two nodes that stay while the leader is drained by
 /// `raftcached drain`, and in a second cluster a follower by SIGTERM. No request may fail.
 #[test]
+#[ignore = "run by tests/run"]
 fn clients_of_other_nodes_see_no_error() -> Result<()> {
     let _alone = alone();
     for follower in [false, true] {
@@ -48,6 +49,7 @@ fn clients_of_other_nodes_see_no_error() -> Result<()> {
 /// Method: 300 idle connections and a drain over two seconds. Once the request for it is answered,
 /// the node is not ready, and connections are still served; then they close bit by bit.
 #[test]
+#[ignore = "run by tests/run"]
 fn not_ready_comes_first_and_connections_close_bit_by_bit() -> Result<()> {
     let _alone = alone();
     let fleet = Fleet::new(1)?;
@@ -95,6 +97,7 @@ fn is_served(mut stream: &TcpStream) -> bool {
 /// Method: three nodes with data directories are drained in turn, and then all start again. With
 /// `--strict-quorum-check`, the drain of the second node must be refused.
 #[test]
+#[ignore = "run by tests/run"]
 fn all_nodes_with_data_directories_can_be_drained() -> Result<()> {
     let _alone = alone();
     let fleet = Fleet::new(3)?;
@@ -118,6 +121,7 @@ fn all_nodes_with_data_directories_can_be_drained() -> Result<()> {
 /// Neither survivor may be drained, because the quorum depends on a node that a restart would leave
 /// empty.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_node_in_memory_keeps_its_quorum() -> Result<()> {
     let _alone = alone();
     let fleet = Fleet::new(3)?;
@@ -140,6 +144,7 @@ fn on_disk(fleet: &Fleet, node: usize) -> String {
 
 /// An operator who sends a second signal does not want to wait for the drain.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_second_signal_ends_it_at_once() -> Result<()> {
     let _alone = alone();
     for (signal, code) in [(Signal::SIGTERM, 143), (Signal::SIGINT, 130)] {
@@ -164,6 +169,7 @@ fn a_second_signal_ends_it_at_once() -> Result<()> {
 /// Method: the test listens on `NOTIFY_SOCKET` like a service manager, and must receive READY,
 /// WATCHDOG and STOPPING, in this order.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_service_manager_is_told() -> Result<()> {
     let _alone = alone();
     let dir = tempfile::tempdir()?;

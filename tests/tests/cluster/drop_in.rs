@@ -18,6 +18,7 @@ use nix::unistd::{Pid, geteuid};
 /// Method: each invalid command line must give memcached's exit status, and a certain text on
 /// standard error.
 #[test]
+#[ignore = "run by tests/run"]
 fn refusals_have_memcacheds_exit_codes() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
@@ -51,6 +52,7 @@ fn refusals_have_memcacheds_exit_codes() -> Result<()> {
 /// Method: root starts a node without `-u`, with an unknown user, and with `-u nobody`. The test
 /// needs root.
 #[test]
+#[ignore = "run by tests/run"]
 fn root_says_whom_to_become() -> Result<()> {
     if lacks_root() {
         return Ok(());
@@ -75,6 +77,7 @@ fn root_says_whom_to_become() -> Result<()> {
 /// Method: a node starts with `-d` and relative paths. The parent must exit with 0, the pidfile
 /// must name the serving process, and SIGTERM must remove the pidfile and the socket.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_daemon_is_found_by_its_pidfile() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let words = ["-d", "-P", "pid", "-s", "socket", "-a", "0770", "-o", "relaxed_privileges"];
@@ -105,6 +108,7 @@ fn a_daemon_is_found_by_its_pidfile() -> Result<()> {
 /// Method: free ports on two addresses and a Unix socket; the file with the ports appears when
 /// clients can connect, and what is stored through one is read through the others.
 #[test]
+#[ignore = "run by tests/run"]
 fn several_addresses_and_the_file_with_their_ports() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let words = ["-p", "-1", "-l", "127.0.0.1,127.0.0.2", "-l", "unix:socket"];
@@ -130,6 +134,7 @@ fn several_addresses_and_the_file_with_their_ports() -> Result<()> {
 /// Method: two standalone nodes start, each with a Unix socket and no client port. Both must serve,
 /// and the second must log the peer and admin addresses that it uses in place of the defaults.
 #[test]
+#[ignore = "run by tests/run"]
 fn several_on_one_machine() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let (one, two) = (dir.path().join("one"), dir.path().join("two"));
@@ -149,6 +154,7 @@ fn several_on_one_machine() -> Result<()> {
 /// Method: a third client connects under `-c 2`, and must get an error. With `no_maxconns_fast` the
 /// client must wait until another one leaves, and `listen_disabled_num` must count the wait.
 #[test]
+#[ignore = "run by tests/run"]
 fn one_client_too_many_is_told_or_waits() -> Result<()> {
     for waits in [false, true] {
         let (dir, port) = (tempfile::tempdir()?, free_port()?);
@@ -185,6 +191,7 @@ fn one_client_too_many_is_told_or_waits() -> Result<()> {
 /// Method: SIGHUP reloads the file of `-Y`, first a valid and then an invalid one. The node must
 /// log both results and keep running.
 #[test]
+#[ignore = "run by tests/run"]
 fn sighup_reads_the_users_again() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let users = dir.path().join("users");
@@ -203,6 +210,7 @@ fn sighup_reads_the_users_again() -> Result<()> {
 /// Method: Debian's `memcached.conf` is converted, and a node starts with the result. A file with
 /// an unknown option must be refused with the line number.
 #[test]
+#[ignore = "run by tests/run"]
 fn memcacheds_file_becomes_one_of_ours() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let file = dir.path().join("memcached.conf");
@@ -235,6 +243,7 @@ fn memcacheds_file_becomes_one_of_ours() -> Result<()> {
 
 /// Method: checks the words in `-h` by which memcached's tests and other scripts detect features.
 #[test]
+#[ignore = "run by tests/run"]
 fn help_says_what_a_memcached_can_do() -> Result<()> {
     let output = Command::new(binary()?).arg("-h").output()?;
     let help = String::from_utf8(output.stdout)?;

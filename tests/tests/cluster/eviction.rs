@@ -11,6 +11,7 @@ use cluster_tests::{
 use nix::sys::signal::Signal;
 
 #[test]
+#[ignore = "run by tests/run"]
 fn a_stream_of_items_that_are_read_once_is_found() -> Result<()> {
     let (_alone, cluster) = (alone(), start("")?);
     let agent = Agent::start(&cluster.peers(3), cluster.dir(), "")?;
@@ -25,6 +26,7 @@ fn a_stream_of_items_that_are_read_once_is_found() -> Result<()> {
 
 /// Method: the sessions have the size of the flood's items, so that only their reads protect them.
 #[test]
+#[ignore = "run by tests/run"]
 fn reads_on_a_follower_count_although_the_cache_was_empty() -> Result<()> {
     let (_alone, cluster) = (alone(), start("")?);
     let follower = &mut cluster.client((cluster.leader()? + 1) % 3)?;
@@ -38,6 +40,7 @@ fn reads_on_a_follower_count_although_the_cache_was_empty() -> Result<()> {
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn an_idle_cluster_reclaims_items_that_expire_together() -> Result<()> {
     let (_alone, cluster) = (alone(), Cluster::start(3)?);
     let client = &mut cluster.client(0)?;
@@ -55,6 +58,7 @@ fn an_idle_cluster_reclaims_items_that_expire_together() -> Result<()> {
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn moved_sessions_outlive_older_items() -> Result<()> {
     let (_alone, old, new) = (alone(), start("")?, start("")?);
     let client = &mut old.client(0)?;
@@ -68,6 +72,7 @@ fn moved_sessions_outlive_older_items() -> Result<()> {
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn a_reserve_keeps_unread_sessions_and_is_shown() -> Result<()> {
     let (_alone, cluster) = (alone(), start("--reserve id==50% --reserve %22%ff=1m")?);
     let status = |format| {
@@ -101,11 +106,13 @@ fn a_reserve_keeps_unread_sessions_and_is_shown() -> Result<()> {
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn upgrading_a_full_cache_from_9be72d5_evicts_nothing() -> Result<()> {
     upgrade_full_cache("9be72d5")
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn upgrading_a_full_cache_from_90777c0_evicts_nothing() -> Result<()> {
     upgrade_full_cache("90777c0")
 }

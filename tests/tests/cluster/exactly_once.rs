@@ -65,6 +65,7 @@ struct Worker<'a> {
 /// operation in flight comes from a follower and no outcome may be unknown: one error fails the
 /// test, and the final values must equal the acknowledged operations exactly.
 #[test]
+#[ignore = "run by tests/run"]
 fn acknowledged_operations_happen_once() -> Result<()> {
     let kills = count("ROUNDS", 12, 3);
     let mut rng = Rng::new(seed());

@@ -15,6 +15,7 @@ use cluster_tests::{
 /// the first acknowledgement of a write that was *issued* after the leader was gone, so that no
 /// reply already under way counts. At the end every acknowledged write is read through every node.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_killed_leader_loses_no_write() -> Result<()> {
     let _alone = alone();
     let rounds = count("ROUNDS", 100, 10);
@@ -74,6 +75,7 @@ fn kill_leaders(
 /// Method: a writer in a tight loop, each time through the next node; the gap of a round is the
 /// longest time between two acknowledgements that touches the move.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_planned_move_fails_no_write() -> Result<()> {
     let _alone = alone();
     let rounds = count("MOVES", 20, 5);

@@ -12,6 +12,7 @@ use nix::sys::signal::Signal;
 /// Method: a node's `--join` names only another node, which is not running yet. The node must wait,
 /// because a cluster of its own would answer with false misses.
 #[test]
+#[ignore = "run by tests/run"]
 fn who_is_told_of_others_alone_waits_for_them() -> Result<()> {
     let fleet = Fleet::new(2)?;
     fleet.start(1, &fleet.join(1))?;
@@ -27,6 +28,7 @@ fn who_is_told_of_others_alone_waits_for_them() -> Result<()> {
 /// Method: a node listens on all addresses, is not in its own `--join`, and has a host name that no
 /// other machine can resolve. The test needs root.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_node_with_an_unknown_host_name_can_join() -> Result<()> {
     if lacks_root() || lacks("unshare") {
         return Ok(());
@@ -45,6 +47,7 @@ fn a_node_with_an_unknown_host_name_can_join() -> Result<()> {
 
 /// Method: each host name has two addresses, as for a machine in two networks. The test needs root.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_host_name_with_two_addresses_is_one_machine() -> Result<()> {
     if lacks_root() || lacks("unshare") {
         return Ok(());
@@ -69,6 +72,7 @@ fn a_host_name_with_two_addresses_is_one_machine() -> Result<()> {
 
 /// Method: a node joins with an unreachable advertised address.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_wrong_address_is_named() -> Result<()> {
     let fleet = Fleet::new(2)?;
     fleet.form(1)?;
@@ -80,6 +84,7 @@ fn a_wrong_address_is_named() -> Result<()> {
 /// Method: one node in memory grows to two and to three, and each time the new ones are stopped
 /// again.
 #[test]
+#[ignore = "run by tests/run"]
 fn nodes_that_are_tried_and_stopped_take_nothing_with_them() -> Result<()> {
     let fleet = Fleet::new(3)?;
     fleet.form(1)?;
@@ -101,6 +106,7 @@ fn nodes_that_are_tried_and_stopped_take_nothing_with_them() -> Result<()> {
 /// Method: a node is killed and returns to its address under a new name each time, as containers do
 /// whose host name is the node's name. Each time it must take its own place, not one more.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_renamed_node_takes_its_old_place() -> Result<()> {
     let fleet = Fleet::new(3)?;
     fleet.form(3)?;
@@ -123,6 +129,7 @@ fn a_renamed_node_takes_its_old_place() -> Result<()> {
 /// Then the two restart with their old files. They are a quorum of the old cluster, but must join
 /// the new one.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_cluster_that_was_succeeded_never_serves_again() -> Result<()> {
     let fleet = Fleet::new(3)?;
     let start = |node: usize| {
@@ -149,6 +156,7 @@ fn a_cluster_that_was_succeeded_never_serves_again() -> Result<()> {
 /// Method: two nodes join a first one that has no disk and lists only itself; then it is killed and
 /// started again with its own command, as a supervisor does.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_first_node_that_has_forgotten_all_is_called_back() -> Result<()> {
     let fleet = Fleet::new(3)?;
     (0..3).try_for_each(|node| fleet.start(node, &fleet.join(1)))?;
@@ -163,6 +171,7 @@ fn a_first_node_that_has_forgotten_all_is_called_back() -> Result<()> {
 
 /// Method: with one of three dead, the next is drained, as a playbook does that does not wait.
 #[test]
+#[ignore = "run by tests/run"]
 fn drain_does_not_end_the_quorum_without_a_word() -> Result<()> {
     let fleet = Fleet::new(3)?;
     fleet.form(3)?;
@@ -176,6 +185,7 @@ fn drain_does_not_end_the_quorum_without_a_word() -> Result<()> {
 
 /// Method: another user of the machine tries to join a node, and to drain one. The test needs root.
 #[test]
+#[ignore = "run by tests/run"]
 fn other_users_of_the_machine_are_strangers() -> Result<()> {
     if lacks_root() || lacks("setpriv") {
         return Ok(());
@@ -197,6 +207,7 @@ fn other_users_of_the_machine_are_strangers() -> Result<()> {
 /// Method: the status is requested with several `Host` headers. Only names that the operator has
 /// allowed are accepted, because a web page could point its own name at the node (DNS rebinding).
 #[test]
+#[ignore = "run by tests/run"]
 fn the_admin_port_has_the_names_that_it_was_given() -> Result<()> {
     let fleet = Fleet::new(1)?;
     fleet.start(0, "--admin-allowed-hosts status.example,.cache.example")?;
@@ -222,6 +233,7 @@ fn the_admin_port_has_the_names_that_it_was_given() -> Result<()> {
 /// Method: health checks must pass while silent connections exceed the admin port's limit, because
 /// an orchestrator replaces a node whose health check fails.
 #[test]
+#[ignore = "run by tests/run"]
 fn silent_connections_do_not_make_a_node_unhealthy() -> Result<()> {
     let fleet = Fleet::new(1)?;
     fleet.start(0, "")?;
@@ -239,6 +251,7 @@ fn silent_connections_do_not_make_a_node_unhealthy() -> Result<()> {
 /// Method: the test listens on a dead follower's address and counts incoming connections. The
 /// leader must back off between its retries.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_dead_follower_is_not_called_all_the_time() -> Result<()> {
     let fleet = Fleet::new(3)?;
     fleet.form(3)?;

@@ -11,11 +11,13 @@ use cluster_tests::{
 use nix::sys::signal::Signal;
 
 #[test]
+#[ignore = "run by tests/run"]
 fn in_memory() -> Result<()> {
     follow_again_and_again(None)
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn with_a_data_directory() -> Result<()> {
     follow_again_and_again(Some(Durability::Fsync))
 }

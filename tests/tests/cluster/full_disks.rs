@@ -15,6 +15,7 @@ use nix::sys::signal::Signal;
 /// Method: a client counts and stores through an agent until it is refused. Then that agent and
 /// those of the releases offer more than the log's reserve, and read after each write.
 #[test]
+#[ignore = "run by tests/run"]
 fn agents_are_refused_and_go_on_reading() -> Result<()> {
     let _alone = alone();
     if lacks_root() {
@@ -64,6 +65,7 @@ fn agents_are_refused_and_go_on_reading() -> Result<()> {
 /// Method: the disk has room for one more segment of the log, but not for the snapshot. Later
 /// another file takes the last byte, and the node is killed, stopped and started.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_snapshot_that_does_not_fit_is_reported_and_the_node_starts_again() -> Result<()> {
     let _alone = alone();
     if lacks_root() {

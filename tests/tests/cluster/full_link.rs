@@ -8,6 +8,7 @@ use cluster_tests::{Bed, BedOptions, Link, Rng, alone, in_parallel, pause};
 /// Method: 20 clients store 1.6 MB three times each through an agent on a link of 100 Mbit/s,
 /// while another client of that agent stores and reads a small session.
 #[test]
+#[ignore = "run by tests/run"]
 fn large_writes_all_succeed_beside_small_requests() -> Result<()> {
     let _alone = alone();
     let Some(bed) = Bed::start_if_possible(&for_large_items())? else { return Ok(()) };
@@ -41,6 +42,7 @@ fn large_writes_all_succeed_beside_small_requests() -> Result<()> {
 
 /// Method: two clients read 6 MB each at once through an agent on a link of 100 Mbit/s.
 #[test]
+#[ignore = "run by tests/run"]
 fn large_reads_are_served_and_cross_the_link_once() -> Result<()> {
     let _alone = alone();
     let Some(bed) = Bed::start_if_possible(&for_large_items())? else { return Ok(()) };
@@ -62,6 +64,7 @@ fn large_reads_are_served_and_cross_the_link_once() -> Result<()> {
 /// Method: one value needs longer than the operation budget to cross a link of 10 Mbit/s: first
 /// the agent's link in both directions, then the links between the nodes.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_transfer_that_makes_progress_outlasts_the_budget() -> Result<()> {
     let _alone = alone();
     let Some(bed) = Bed::start_if_possible(&for_large_items())? else { return Ok(()) };
@@ -83,6 +86,7 @@ fn a_transfer_that_makes_progress_outlasts_the_budget() -> Result<()> {
 /// Method: one connection pipelines large and small appends to one item through a slow link, and
 /// the leader is killed in the middle.
 #[test]
+#[ignore = "run by tests/run"]
 fn uploads_run_once_and_in_order_through_a_failover() -> Result<()> {
     let _alone = alone();
     let Some(bed) = Bed::start_if_possible(&for_large_items())? else { return Ok(()) };
@@ -115,6 +119,7 @@ fn uploads_run_once_and_in_order_through_a_failover() -> Result<()> {
 /// Once the first requests have failed, the budget of all is spent, because they arrived together.
 /// The user then logs out through another agent, and the partition heals.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_pipelined_write_never_runs_after_its_budget() -> Result<()> {
     let _alone = alone();
     let options = BedOptions { applications: 2, ..BedOptions::default() };

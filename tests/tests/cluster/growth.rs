@@ -48,11 +48,13 @@ fn check_sessions(port: u16, count: u64) -> Result<()> {
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn three_nodes_become_nine_and_three_again() -> Result<()> {
     there_and_back(false)
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn each_move_survives_the_death_of_all_leaders() -> Result<()> {
     there_and_back(true)
 }
@@ -113,6 +115,7 @@ fn kill_leaders_in_the_move(asked: &Cluster, clusters: &[Cluster]) -> Result<()>
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn slips_are_refused_and_a_full_receiver_evicts_only_if_allowed() -> Result<()> {
     let _alone = alone();
     let (old, new, single) = (start(64)?, start(64)?, Cluster::start(1)?);
@@ -153,6 +156,7 @@ fn slips_are_refused_and_a_full_receiver_evicts_only_if_allowed() -> Result<()> 
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn clusters_that_agents_have_shared_can_grow() -> Result<()> {
     let _alone = alone();
     let (a, b, c) = (Cluster::start(1)?, Cluster::start(1)?, start(64)?);
@@ -172,6 +176,7 @@ fn clusters_that_agents_have_shared_can_grow() -> Result<()> {
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn a_cluster_that_comes_back_empty_gets_its_own_keys_alone() -> Result<()> {
     let _alone = alone();
     let (a, b) = (start(64)?, start(64)?);

@@ -90,6 +90,7 @@ fn story(client: &Failover<'_>, keys: &[String]) -> Result<usize> {
 /// every surviving node is asked for every session, and a client that has been connected to the
 /// third node all along asks too: its connection must never have noticed.
 #[test]
+#[ignore = "run by tests/run"]
 fn the_session_is_the_new_one() -> Result<()> {
     let _alone = alone();
     let cluster = Cluster::start(3)?;
@@ -121,6 +122,7 @@ fn the_session_is_the_new_one() -> Result<()> {
 
 /// The control: the same story must go wrong with stock memcached, or it proves nothing.
 #[test]
+#[ignore = "run by tests/run"]
 fn stock_memcached_loses_the_session() -> Result<()> {
     if lacks("memcached") {
         return Ok(());

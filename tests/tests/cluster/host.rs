@@ -11,6 +11,7 @@ use cluster_tests::{
 use nix::sys::signal::Signal;
 
 #[test]
+#[ignore = "run by tests/run"]
 fn endpoints_without_a_copy_feed_the_watchdog() -> Result<()> {
     let _alone = alone();
     let mut fleet = Fleet::new(4)?;
@@ -50,6 +51,7 @@ fn hear_keep_alives(socket: &UnixDatagram) -> Result<()> {
 /// Method: the system calls of a first start, a backup and a new CA are traced. A sync of the
 /// parent directory must follow each new name.
 #[test]
+#[ignore = "run by tests/run"]
 fn new_names_are_made_durable() -> Result<()> {
     let _alone = alone();
     if lacks("strace") {
@@ -83,6 +85,7 @@ fn new_names_are_made_durable() -> Result<()> {
 /// Method: the leader is paused and deposed, and all its clocks jump an hour ahead. It must take
 /// leadership back, and an item with a TTL of half an hour must survive that.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_node_whose_monotonic_clock_has_jumped_leads_again() -> Result<()> {
     let _alone = alone();
     if WallClock::library().is_none() {

@@ -40,6 +40,7 @@ struct Case {
 /// node still serves, and finally the node's memory. The inputs come from memcached's fixed
 /// vulnerabilities and from its tests.
 #[test]
+#[ignore = "run by tests/run"]
 fn each_is_answered_or_closed_and_costs_nothing() -> Result<()> {
     let _alone = alone();
     let cluster = Cluster::start(1)?;
@@ -65,6 +66,7 @@ fn each_is_answered_or_closed_and_costs_nothing() -> Result<()> {
 /// Method: one client writes and reads while two others send all bad inputs. One thread serves all
 /// clients. No request may fail.
 #[test]
+#[ignore = "run by tests/run"]
 fn others_are_served_meanwhile() -> Result<()> {
     let _alone = alone();
     let args = "--threads 1".to_owned();
@@ -89,6 +91,7 @@ fn others_are_served_meanwhile() -> Result<()> {
 /// Method: at the same moment, hundreds of clients of the two followers fetch and touch one value
 /// of 1 MB. The leader must not hold a copy for each client.
 #[test]
+#[ignore = "run by tests/run"]
 fn many_who_touch_a_large_value_do_not_exhaust_the_leader() -> Result<()> {
     let _alone = alone();
     let args = "-m 64".to_owned();
@@ -121,6 +124,7 @@ fn many_who_touch_a_large_value_do_not_exhaust_the_leader() -> Result<()> {
 /// First through a node with `-m 64`, then through an agent. Beside them, a client that reads
 /// slowly gets its value.
 #[test]
+#[ignore = "run by tests/run"]
 fn overwritten_values_that_nobody_reads_fit_into_a_small_container() -> Result<()> {
     let _alone = alone();
     let dir = tempfile::tempdir()?;
@@ -171,6 +175,7 @@ fn read_slowly(port: u16) -> Result<()> {
 /// xxh3's public constants. All replicas apply them, and the second kind may not take much
 /// more CPU time.
 #[test]
+#[ignore = "run by tests/run"]
 fn keys_that_were_made_to_collide_are_ordinary_ones() -> Result<()> {
     let _alone = alone();
     let cluster = Cluster::start(3)?;
@@ -191,6 +196,7 @@ fn keys_that_were_made_to_collide_are_ordinary_ones() -> Result<()> {
 /// nodes, while another client reads and writes. No election may happen, and each node must fit
 /// into a container of 320 MB.
 #[test]
+#[ignore = "run by tests/run"]
 fn all_enemies_at_once_do_not_move_the_cluster() -> Result<()> {
     let _alone = alone();
     let args = "-m 64".to_owned();

@@ -18,6 +18,7 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 /// thousand more each store and read an item, so that they have used their buffers. The growth of
 /// resident memory is divided by their number.
 #[test]
+#[ignore = "run by tests/run"]
 fn ten_thousand_of_them_take_10_kib_each() -> Result<()> {
     let _alone = alone();
     let connections = usize::try_from(count("CONNECTIONS", 10_000, 10_000))?;
@@ -30,6 +31,7 @@ fn ten_thousand_of_them_take_10_kib_each() -> Result<()> {
 /// Method: measures the memory of idle TLS connections, with fewer of them because handshakes are
 /// slow. The limit is loose, because the only promise is that the memory is bounded.
 #[test]
+#[ignore = "run by tests/run"]
 fn those_over_tls_take_more() -> Result<()> {
     let _alone = alone();
     let connections = usize::try_from(count("TLS_CONNECTIONS", 2_000, 500))?;

@@ -13,6 +13,7 @@ use cluster_tests::{
 
 /// Method: a proxy in front of a memcached refuses the probe `mn`, as versions 1.4 and 1.5 do.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_memcached_without_meta_commands() -> Result<()> {
     if lacks("memcached") {
         return Ok(());
@@ -58,6 +59,7 @@ fn forward(client: &TcpStream, server: u16) -> Result<()> {
 
 /// Method: the source speaks TLS, and wants a password.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_server_with_tls_and_a_password() -> Result<()> {
     let _alone = alone();
     let cluster = Cluster::start(3)?;

@@ -18,11 +18,13 @@ struct Mortal {
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn nothing_acknowledged_is_lost_with_fsync() -> Result<()> {
     kill_all_again_and_again(Durability::Fsync)
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn nothing_acknowledged_is_lost_with_os() -> Result<()> {
     kill_all_again_and_again(Durability::Os)
 }
@@ -122,6 +124,7 @@ impl Mortal {
 /// gone when the nodes answer again. The second must expire at its deadline: not at the restart,
 /// and not delayed by the outage.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_ttl_goes_on_while_all_are_down() -> Result<()> {
     let _alone = alone();
     let both = [Durability::Fsync, Durability::Os];
@@ -164,6 +167,7 @@ fn a_ttl_goes_on_while_all_are_down() -> Result<()> {
 /// Method: all nodes are killed while they hold 100 MB of items. The time runs from the restart
 /// until every node is ready, and has served a write and a read of old data.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_hundred_megabytes_are_served_after_a_restart() -> Result<()> {
     let _alone = alone();
     let mut figures = Figures::default();

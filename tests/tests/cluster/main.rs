@@ -1,7 +1,8 @@
 //! Tests with real processes: clusters, their clients, and faults.
 //!
 //! All tests are in one binary, so that they are linked once. `tests/run cluster:NAME` runs the
-//! tests of one file; each has the machine to itself.
+//! tests of one file; each has the machine to itself. Together they take far too long for plain
+//! `cargo test`, and some need root, so all are `#[ignore]`.
 
 mod agent;
 mod as_written;

@@ -24,6 +24,7 @@ fn under_load(
 /// Method: one node under open-loop load; two join by themselves, two are added by the operator, a
 /// dry run before each changes nothing. No write is lost and no client sees an error.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_cluster_grows_from_one_to_five_under_load() -> Result<()> {
     let _alone = alone();
     let fleet = Fleet::new(5)?;
@@ -56,6 +57,7 @@ fn a_cluster_grows_from_one_to_five_under_load() -> Result<()> {
 /// Method: the leader of three is removed under load through a follower, and ends; then a node that
 /// waits takes the vote of the new leader.
 #[test]
+#[ignore = "run by tests/run"]
 fn the_leader_is_removed_and_the_next_one_replaced() -> Result<()> {
     let _alone = alone();
     let fleet = Fleet::new(4)?;
@@ -96,6 +98,7 @@ fn the_leader_is_removed_and_the_next_one_replaced() -> Result<()> {
 /// Method: tables of requests that must be refused with the reason, by the tool and by HTTP; the
 /// members are the same afterwards.
 #[test]
+#[ignore = "run by tests/run"]
 fn what_is_unsafe_or_wrong_is_refused() -> Result<()> {
     let _alone = alone();
     let fleet = Fleet::new(5)?;
@@ -178,6 +181,7 @@ fn refused_by_http(fleet: &Fleet) -> Result<()> {
 /// not form a second cluster. The status must name the command for recovery, which must bring back
 /// all items of the survivor, with cas uniques that go on growing.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_survivor_begins_again() -> Result<()> {
     let _alone = alone();
     let fleet = Fleet::new(3)?;
@@ -241,6 +245,7 @@ fn kill_and_restart_empty(fleet: &Fleet) -> Result<()> {
 
 /// When no node remembers the old cluster, an empty one forms without an operator.
 #[test]
+#[ignore = "run by tests/run"]
 fn three_killed_together_form_a_new_cluster() -> Result<()> {
     let _alone = alone();
     let fleet = Fleet::new(3)?;

@@ -56,6 +56,7 @@ struct Chaos<'a> {
 /// write may be lost, and all digests must be equal. Every run tests add, remove and replace with a
 /// killed leader.
 #[test]
+#[ignore = "run by tests/run"]
 fn changes_of_members_survive_kills_and_partitions() -> Result<()> {
     let Some(partitions) = Partitions::prepare_if_possible(POOL) else { return Ok(()) };
     let mut rng = Rng::new(seed());

@@ -13,6 +13,7 @@ use cluster_tests::{
 use nix::sys::signal::Signal;
 
 #[test]
+#[ignore = "run by tests/run"]
 fn the_limit_holds_for_items_and_for_the_process() -> Result<()> {
     let cluster = fill(count("SETS", 10_000_000, 300_000), |_, _| Ok(()))?;
     cluster.finish()
@@ -21,6 +22,7 @@ fn the_limit_holds_for_items_and_for_the_process() -> Result<()> {
 /// The leader must keep the log for a node that stalls for some hundred milliseconds. Otherwise the
 /// node would need a snapshot, and would hold all items twice for a moment.
 #[test]
+#[ignore = "run by tests/run"]
 fn the_limit_holds_while_nodes_stand_still_for_a_moment() -> Result<()> {
     let mut rng = Rng::new(seed());
     let mut pauses = 0;
@@ -46,6 +48,7 @@ fn the_limit_holds_while_nodes_stand_still_for_a_moment() -> Result<()> {
 /// Method: one application stores far more than there is memory for, and reads none of it. Each
 /// session of another one is read through all nodes and an agent in turn.
 #[test]
+#[ignore = "run by tests/run"]
 fn items_that_are_read_outlive_those_that_are_not() -> Result<()> {
     let cluster = fill(count("SETS_BESIDE_SESSIONS", 1_000_000, 300_000), |cluster, done| {
         let agent = Agent::start(&cluster.peers(3), cluster.dir(), "")?;
@@ -79,6 +82,7 @@ fn items_that_are_read_outlive_those_that_are_not() -> Result<()> {
 
 /// `-k` must not lock the whole GiB that the allocator reserves, which would take seconds.
 #[test]
+#[ignore = "run by tests/run"]
 fn locked_memory_is_what_a_node_uses() -> Result<()> {
     let fleet = Fleet::new(1)?;
     fleet.start(0, "-k")?;
@@ -101,6 +105,7 @@ fn locked_memory_is_what_a_node_uses() -> Result<()> {
 /// Each node leads once, and has compared the options when it has logged that they differ: all
 /// items must be there. The limit falls when the last node has the smaller `-m`, and not before.
 #[test]
+#[ignore = "run by tests/run"]
 fn no_leader_takes_memory_away() -> Result<()> {
     let data = Some(Durability::Os);
     let cluster = Cluster::start_with(ClusterOptions { data, ..ClusterOptions::default() })?;

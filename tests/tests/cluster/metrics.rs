@@ -16,6 +16,7 @@ use self::scrape::Scrape;
 /// Method: each node gets a different number of requests on one connection, and is then scraped.
 /// Request counters must be per node, item counts the same on all nodes, and one node must lead.
 #[test]
+#[ignore = "run by tests/run"]
 fn every_node_shows_its_clients_and_one_that_it_leads() -> Result<()> {
     let cluster = Cluster::start(3)?;
     let mut clients = Vec::new();
@@ -57,6 +58,7 @@ fn every_node_shows_its_clients_and_one_that_it_leads() -> Result<()> {
 /// series and in both directions. The output must have no metric that it lacks for a stock
 /// memcached.
 #[test]
+#[ignore = "run by tests/run"]
 fn the_exporter_says_the_same() -> Result<()> {
     if lacks("memcached") || lacks("go") {
         return Ok(());
@@ -87,6 +89,7 @@ fn the_exporter_says_the_same() -> Result<()> {
 
 /// Method: runs every mode of memcached-tool.
 #[test]
+#[ignore = "run by tests/run"]
 fn memcached_tool_reads_a_node() -> Result<()> {
     if lacks("memcached") || lacks("perl") {
         return Ok(());

@@ -10,6 +10,7 @@ use cluster_tests::{Agent, Cluster, StockMemcached, Store, TextClient, alone, la
 /// application gets two agents instead. All sessions and clicks must survive, and deleted sessions
 /// must stay deleted.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_thousand_users_move_while_they_click() -> Result<()> {
     if lacks("memcached") {
         return Ok(());
@@ -74,6 +75,7 @@ fn click(browser: usize, (stock, agents): (u16, [u16; 2])) -> Result<()> {
 /// Method: each command is the first access to an item that only memcached holds. Then memcached is
 /// killed: moved items must still work, and an unknown key must give an error, not a miss.
 #[test]
+#[ignore = "run by tests/run"]
 fn each_command_finds_what_is_in_the_old_server() -> Result<()> {
     if lacks("memcached") {
         return Ok(());

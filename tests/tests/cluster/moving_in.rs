@@ -14,6 +14,7 @@ use cluster_tests::{
 /// both sides change: what the memcached's clients do arrives, unless a client of the cluster has
 /// written to the same item.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_memcached_moves_in_while_it_is_used() -> Result<()> {
     if lacks("memcached") {
         return Ok(());
@@ -113,6 +114,7 @@ fn what_memcached_forgets_stays(old: &mut TextClient, new: &mut TextClient) -> R
 /// Method: the wall clocks of a memcached, of the import and of a node are wrong, and all are
 /// corrected while the import runs. Users read pages, which prolongs their sessions, and log out.
 #[test]
+#[ignore = "run by tests/run"]
 fn wrong_clocks_log_nobody_out() -> Result<()> {
     if lacks("memcached") || lacks("faketime") {
         return Ok(());
@@ -223,6 +225,7 @@ fn left(client: &mut TextClient, key: &str) -> Result<i64> {
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn a_backup_comes_back() -> Result<()> {
     let _alone = alone();
     let cluster = Cluster::start(3)?;

@@ -34,6 +34,7 @@ struct Run {
 /// versions already acknowledged or seen anywhere; an answer below them is stale, no answer a false
 /// miss. The nodes are killed in turn; each must have answered before the next one goes.
 #[test]
+#[ignore = "run by tests/run"]
 fn no_read_misses_and_none_is_stale() -> Result<()> {
     let rounds = count("ROUNDS", 50, 4);
     let mut rng = Rng::new(seed());

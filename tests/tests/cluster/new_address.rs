@@ -16,6 +16,7 @@ fn on_disk(fleet: &Fleet, node: usize) -> String {
 /// leader among them; at last all of them at once. The others' `--join` has the addresses of their
 /// own start.
 #[test]
+#[ignore = "run by tests/run"]
 fn machines_get_new_addresses() -> Result<()> {
     let mut fleet = Fleet::new(3)?;
     (0..3).try_for_each(|node| fleet.start(node, &on_disk(&fleet, node)))?;
@@ -38,6 +39,7 @@ fn machines_get_new_addresses() -> Result<()> {
 /// Method: a second node starts from a copy of a node's data directory while the original is
 /// paused. The copy must be refused, because two nodes with one vote could elect two leaders.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_copy_of_a_node_is_refused() -> Result<()> {
     let fleet = Fleet::new(3)?;
     let at = |fleet: &Fleet, name: &str| {
@@ -62,6 +64,7 @@ fn a_copy_of_a_node_is_refused() -> Result<()> {
 
 /// Method: a node is killed and removed, and started again with its old data at another address.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_removed_node_stays_away_wherever_it_is() -> Result<()> {
     let mut fleet = Fleet::new(3)?;
     (0..3).try_for_each(|node| fleet.start(node, &on_disk(&fleet, node)))?;
@@ -80,6 +83,7 @@ fn a_removed_node_stays_away_wherever_it_is() -> Result<()> {
 /// the others know the new address, before its own log has the change, and returns to its first
 /// address.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_node_returns_to_its_old_address() -> Result<()> {
     let mut fleet = Fleet::new(3)?;
     let (first, elsewhere) = (fleet.join(3), fleet.peer(2));
@@ -110,6 +114,7 @@ fn a_node_returns_to_its_old_address() -> Result<()> {
 /// nodes join. A client writes and reads all the time on one connection. Then the first node dies,
 /// and comes back with the same file.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_node_on_its_own_takes_others() -> Result<()> {
     let fleet = Fleet::new(3)?;
     let certificates = Certificates::init(&fleet.dir().join("certificates"))?;

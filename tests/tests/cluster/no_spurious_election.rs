@@ -13,6 +13,7 @@ use cluster_tests::{
 /// Method: six pipelined connections, two to each node, as fast as the nodes answer, on cores that
 /// load and nodes share. All nodes' terms and leaders are looked at ten times a second.
 #[test]
+#[ignore = "run by tests/run"]
 fn full_load_elects_nobody() -> Result<()> {
     let seconds = count("SECONDS", 300, 15);
     let seed = seed();
@@ -59,6 +60,7 @@ fn full_load_elects_nobody() -> Result<()> {
 /// lowers the memory limit below what hundreds of thousands of small items take. Meanwhile another
 /// client writes through another node, one value after the other.
 #[test]
+#[ignore = "run by tests/run"]
 fn expensive_commands_elect_nobody() -> Result<()> {
     let _alone = alone();
     let args = "-m 256".to_owned();

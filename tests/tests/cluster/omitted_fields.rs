@@ -8,6 +8,7 @@ use cluster_tests::{Fleet, alone, previous_binary, wait_for};
 /// Method: n5 has a disk and runs the first release, which does not say so. It dies before n6,
 /// which has no disk, so the removal of n6 shows that the time of n5 has passed too.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_voter_that_may_have_a_disk_keeps_its_vote() -> Result<()> {
     let _alone = alone();
     let old = previous_binary(FIRST_RELEASE)?.context("the release is not in this checkout")?;
@@ -32,6 +33,7 @@ fn a_voter_that_may_have_a_disk_keeps_its_vote() -> Result<()> {
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn a_node_that_an_old_leader_removes_stays_away() -> Result<()> {
     let _alone = alone();
     let old = previous_binary(FIRST_RELEASE)?.context("the release is not in this checkout")?;

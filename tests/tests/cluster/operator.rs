@@ -67,6 +67,7 @@ struct Operator<'a> {
 /// actions. Meanwhile clients keep reading one session through each node. No read may miss or be
 /// stale.
 #[test]
+#[ignore = "run by tests/run"]
 fn years_of_operation_forget_nothing() -> Result<()> {
     let version = include_str!("../../versions.txt").lines().find(|line| !line.starts_with('#'));
     let version = version.and_then(|line| line.split_whitespace().next());

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 use cluster_tests::{Certificates, Fleet, TextClient, alone, wait_for};
 
 #[test]
+#[ignore = "run by tests/run"]
 fn one_node_is_down() -> Result<()> {
     let _alone = alone();
     let page = Page::read("one-node-down")?;
@@ -27,6 +28,7 @@ fn one_node_is_down() -> Result<()> {
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn two_of_three_are_down() -> Result<()> {
     let _alone = alone();
     let page = Page::read("two-nodes-down")?;
@@ -53,6 +55,7 @@ fn two_of_three_are_down() -> Result<()> {
 
 /// The page's other half, an upgrade to another version, is in `rolling.rs`.
 #[test]
+#[ignore = "run by tests/run"]
 fn an_upgrade() -> Result<()> {
     let _alone = alone();
     let page = Page::read("upgrade")?;
@@ -72,6 +75,7 @@ fn an_upgrade() -> Result<()> {
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn a_machine_is_replaced() -> Result<()> {
     let _alone = alone();
     let page = Page::read("replace-a-machine")?;
@@ -91,6 +95,7 @@ fn a_machine_is_replaced() -> Result<()> {
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn a_certificate_expires() -> Result<()> {
     let _alone = alone();
     let page = Page::read("certificate-expires")?;
@@ -122,6 +127,7 @@ fn a_certificate_expires() -> Result<()> {
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn one_client_harms_the_others() -> Result<()> {
     let _alone = alone();
     let page = Page::read("harmful-client")?;
@@ -153,6 +159,7 @@ fn one_client_harms_the_others() -> Result<()> {
 /// `disk_faults.rs` plays the page that needs a disk of its own, and `watch.py` those of alerts
 /// that need a Prometheus.
 #[test]
+#[ignore = "run by tests/run"]
 fn every_page_is_played() -> Result<()> {
     let played = ["operators_day.rs", "disk_faults.rs", "../../monitoring/watch.py"]
         .map(|file| fs::read_to_string(root().join("tests/tests/cluster").join(file)));

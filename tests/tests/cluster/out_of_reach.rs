@@ -10,6 +10,7 @@ use nix::sys::signal::Signal;
 /// Method: n2 cannot resolve the name of n3, which becomes the leader; then n1 dies. The test needs
 /// root.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_peer_that_cannot_be_reached_is_named() -> Result<()> {
     if lacks_root() || lacks("unshare") {
         return Ok(());
@@ -63,6 +64,7 @@ fn a_peer_that_cannot_be_reached_is_named() -> Result<()> {
 /// Method: two of four nodes die. Recovery from one survivor must be refused until the operator
 /// names the other survivor in `--discard`.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_living_node_is_not_given_up_unasked() -> Result<()> {
     let fleet = Fleet::new(4)?;
     fleet.form(4)?;
@@ -83,6 +85,7 @@ fn a_living_node_is_not_given_up_unasked() -> Result<()> {
 /// Method: one of three nodes without a data directory gets SIGTERM. The status must report the
 /// node as down until it returns or is removed.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_node_that_has_left_is_missed() -> Result<()> {
     let fleet = Fleet::new(3)?;
     let start = |node| fleet.start(node, &fleet.join(3));

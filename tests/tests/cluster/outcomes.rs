@@ -17,31 +17,37 @@ use self::replay::{Outcome, replay};
 use self::workloads::Workload;
 
 #[test]
+#[ignore = "run by tests/run"]
 fn page_views() -> Result<()> {
     compare(workloads::page_views)
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn page_views_beside_an_application_that_fills_the_cache() -> Result<()> {
     compare(workloads::page_views_in_a_full_cache)
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn items_that_are_read_once_later() -> Result<()> {
     compare(workloads::read_once_later)
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn large_values_beside_small_ones() -> Result<()> {
     compare(workloads::large_beside_small)
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn pipelined_multi_gets() -> Result<()> {
     compare(workloads::pipelined_multi_gets)
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn a_connection_per_request() -> Result<()> {
     compare(workloads::connection_per_request)
 }

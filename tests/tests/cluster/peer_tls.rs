@@ -20,6 +20,7 @@ fn start() -> Result<Cluster> {
 /// Method: the leader is killed under a client of another node, whose next write is timed; then the
 /// node comes back.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_cluster_with_tls_survives_its_leader() -> Result<()> {
     let _alone = alone();
     let cluster = start()?;
@@ -44,6 +45,7 @@ fn a_cluster_with_tls_survives_its_leader() -> Result<()> {
 /// Method: peers without a certificate of the cluster try to connect or to join. Each refusal must
 /// be logged, and the cluster must stay undisturbed.
 #[test]
+#[ignore = "run by tests/run"]
 fn strangers_are_refused_and_named() -> Result<()> {
     let _alone = alone();
     let cluster = start()?;
@@ -90,6 +92,7 @@ fn strangers_are_refused_and_named() -> Result<()> {
 
 /// Method: nodes that must not start are started; each ends by itself and names option and file.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_certificate_that_does_not_fit_is_refused_at_the_start() -> Result<()> {
     let _alone = alone();
     let dir = tempfile::tempdir()?;
@@ -117,6 +120,7 @@ fn a_certificate_that_does_not_fit_is_refused_at_the_start() -> Result<()> {
 /// certificates from the new one, and trust only the new one. Then each node restarts, and would
 /// refuse any peer that still used its old certificate. An invalid file must change nothing.
 #[test]
+#[ignore = "run by tests/run"]
 fn certificates_rotate_without_a_restart() -> Result<()> {
     let _alone = alone();
     let cluster = start()?;
@@ -161,6 +165,7 @@ fn certificates_rotate_without_a_restart() -> Result<()> {
 /// and with an invalid certificate. Each time the node must report the result and keep running. The
 /// node also polls the files every two seconds, so a change may be loaded before the request.
 #[test]
+#[ignore = "run by tests/run"]
 fn certificates_are_loaded_when_an_operator_says_so() -> Result<()> {
     let _alone = alone();
     let cluster = start()?;
@@ -195,6 +200,7 @@ fn certificates_are_loaded_when_an_operator_says_so() -> Result<()> {
 /// Method: a node without certificates is asked to reload them. The node must report that it has
 /// none, and keep running.
 #[test]
+#[ignore = "run by tests/run"]
 fn without_certificates_there_is_nothing_to_load() -> Result<()> {
     let _alone = alone();
     let cluster = Cluster::start_with(ClusterOptions::default())?;

@@ -13,11 +13,13 @@ use tempfile::TempDir;
 
 /// Method: all nodes are killed under load and all disks cut at once, again and again.
 #[test]
+#[ignore = "run by tests/run"]
 fn all_nodes_lose_power_on_ext4() -> Result<()> {
     all_nodes_lose_power(FileSystem::Ext4)
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn all_nodes_lose_power_on_xfs() -> Result<()> {
     all_nodes_lose_power(FileSystem::Xfs)
 }
@@ -56,6 +58,7 @@ fn all_nodes_lose_power(file_system: FileSystem) -> Result<()> {
 /// Method: each node in turn loses power, whatever its role, while writers go on at the others. The
 /// node must come back as the same replica.
 #[test]
+#[ignore = "run by tests/run"]
 fn one_node_loses_power_and_is_itself_again() -> Result<()> {
     let _alone = alone();
     let Some(world) = World::begin()? else { return Ok(()) };
@@ -98,6 +101,7 @@ fn one_node_loses_power_and_is_itself_again() -> Result<()> {
 /// shows in the machine's boot id, which this node sees changed through a mount over the file in
 /// `/proc`; it must come back as a new replica, by itself, and lack nothing.
 #[test]
+#[ignore = "run by tests/run"]
 fn one_node_of_an_os_cluster_comes_back_as_a_new_replica() -> Result<()> {
     let _alone = alone();
     let Some(world) = World::begin()? else { return Ok(()) };

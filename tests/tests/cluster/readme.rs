@@ -23,6 +23,7 @@ const RUN_ELSEWHERE: &[(&str, &str)] = &[
 /// Method: the commands of all `sh` blocks are run from top to bottom, in a directory of their own
 /// and with the binary under test. A command that nothing here can run fails the test.
 #[test]
+#[ignore = "run by tests/run"]
 fn every_command_works() -> Result<()> {
     let _alone = alone();
     let text = read("README.md")?;
@@ -197,6 +198,7 @@ impl Reader {
 /// Method: each link of each document that has no scheme must name a file, and its anchor a
 /// heading.
 #[test]
+#[ignore = "run by tests/run"]
 fn every_link_leads_somewhere() -> Result<()> {
     let mut broken = Vec::new();
     for document in documents()? {
@@ -221,6 +223,7 @@ fn every_link_leads_somewhere() -> Result<()> {
 /// docker-compose reads `docker-compose.override.yml` by itself, so the file belongs to the user.
 /// If the repository had one, `git pull` would fail for users with a file of their own.
 #[test]
+#[ignore = "run by tests/run"]
 fn the_override_of_docker_compose_is_left_to_the_user() -> Result<()> {
     let mut git = Command::new("git");
     let git = git.args(["check-ignore", "docker-compose.override.yml"]).current_dir(root());
@@ -233,6 +236,7 @@ fn the_override_of_docker_compose_is_left_to_the_user() -> Result<()> {
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn the_readme_is_short() -> Result<()> {
     let count = read("README.md")?.lines().count();
     ensure!(count <= 150, "README.md has {count} lines; 150 are allowed: move details to docs/");

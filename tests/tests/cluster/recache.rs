@@ -8,12 +8,14 @@ use cluster_tests::{ClientError, Cluster, TextClient, alone, count};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 #[test]
+#[ignore = "run by tests/run"]
 fn one_of_a_thousand_wins() -> Result<()> {
     storms(false)
 }
 
 /// There must be no second winner if the leader dies before it replies to the first.
 #[test]
+#[ignore = "run by tests/run"]
 fn one_of_a_thousand_wins_while_the_leader_is_killed() -> Result<()> {
     storms(true)
 }

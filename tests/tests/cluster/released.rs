@@ -23,6 +23,7 @@ struct Interface(BTreeMap<String, BTreeSet<String>>);
 /// Method: the interface is collected from `--help` and from a cluster of three nodes. Every fact
 /// of the fixture must be present; additional facts are allowed.
 #[test]
+#[ignore = "run by tests/run"]
 fn all_that_was_released_is_still_there() -> Result<()> {
     let _alone = alone();
     let now = Interface::of_program()?;

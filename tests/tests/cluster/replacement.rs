@@ -9,6 +9,7 @@ use nix::sys::signal::Signal;
 /// Method: a majority of the machines dies one by one, each as soon as the last replacement is
 /// ready. Five voters are the limit, beyond which a node gets no copy.
 #[test]
+#[ignore = "run by tests/run"]
 fn the_next_node_may_die_once_the_replacement_is_ready() -> Result<()> {
     let _alone = alone();
     for count in [3, 5] {
@@ -32,6 +33,7 @@ fn the_next_node_may_die_once_the_replacement_is_ready() -> Result<()> {
 }
 
 #[test]
+#[ignore = "run by tests/run"]
 fn a_paused_node_whose_vote_was_taken_joins_again() -> Result<()> {
     let _alone = alone();
     let fleet = Fleet::new(4)?;

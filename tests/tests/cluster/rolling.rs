@@ -14,6 +14,7 @@ use cluster_tests::{
 use nix::sys::signal::Signal;
 
 #[test]
+#[ignore = "run by tests/run"]
 fn a_rolling_restart_goes_unnoticed_with_disks() -> Result<()> {
     let same = binary()?;
     roll(Some(Durability::Fsync), &same, &rounds(|_| same.clone()))
@@ -22,6 +23,7 @@ fn a_rolling_restart_goes_unnoticed_with_disks() -> Result<()> {
 /// In memory, each restart makes a new replica, which takes its predecessor's vote before it is
 /// ready.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_rolling_restart_goes_unnoticed_in_memory() -> Result<()> {
     let same = binary()?;
     roll(None, &same, &rounds(|_| same.clone()))
@@ -30,6 +32,7 @@ fn a_rolling_restart_goes_unnoticed_in_memory() -> Result<()> {
 /// Method: an earlier version of the program begins; it is replaced node by node by this one, then
 /// this one by the earlier one. Data directories stay; without them, each start is a new replica.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_rolling_upgrade_and_downgrade_goes_unnoticed() -> Result<()> {
     let versions = include_str!("../../versions.txt").lines();
     let versions = versions.filter(|line| !line.is_empty() && !line.starts_with('#'));

@@ -20,6 +20,7 @@ fn refusal(first: &Cluster, clusters: &[&Cluster]) -> Result<String> {
 /// Then one cluster dies with all its items. Only its keys may fail, and they must work again after
 /// its restart.
 #[test]
+#[ignore = "run by tests/run"]
 fn two_clusters_share_the_keys() -> Result<()> {
     let _alone = alone();
     let (first, second) = (Cluster::start(3)?, Cluster::start(3)?);
@@ -84,6 +85,7 @@ fn two_clusters_share_the_keys() -> Result<()> {
 /// are. Finally there is no older agent: a new one cannot tell whether an empty cluster belongs to
 /// the other, and must serve only the other cluster's keys.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_new_agent_starts_while_a_cluster_comes_back_empty() -> Result<()> {
     let _alone = alone();
     let (first, second) = (Cluster::start(1)?, Cluster::start(1)?);

@@ -9,6 +9,7 @@ use nix::sys::signal::Signal;
 /// Method: open-loop writers use all nodes. In each round the leader gets SIGTERM, must exit with
 /// status 0, and is restarted. Its log must say that leadership was transferred.
 #[test]
+#[ignore = "run by tests/run"]
 fn sigterm_moves_the_leader_first() -> Result<()> {
     let rounds = count("ROUNDS", 10, 3);
     let cluster = Cluster::start(3)?;

@@ -13,6 +13,7 @@ use cluster_tests::{Fleet, Rng, TextClient, alone, wait_for};
 /// Method: the connection that carries a certain value swallows everything from then on, while
 /// keep-alives still come back on it.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_stuck_append_stream_is_replaced() -> Result<()> {
     let _alone = alone();
     let fleet = start_leader()?;
@@ -26,6 +27,7 @@ fn a_stuck_append_stream_is_replaced() -> Result<()> {
 
 /// Method: the snapshot needs six seconds, and pings wait behind it in the sockets' buffers.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_snapshot_crosses_a_slow_link_once() -> Result<()> {
     let _alone = alone();
     let fleet = start_leader()?;

@@ -9,6 +9,7 @@ use nix::sys::signal::Signal;
 
 /// Method: the leader is suspended while its clients write; see [`stand_still`].
 #[test]
+#[ignore = "run by tests/run"]
 fn a_node_that_stood_still_executes_nothing_old() -> Result<()> {
     let _alone = alone();
     let cluster = Cluster::start(3)?;
@@ -22,6 +23,7 @@ fn a_node_that_stood_still_executes_nothing_old() -> Result<()> {
 
 /// Method: an agent is suspended while its clients write; see [`stand_still`].
 #[test]
+#[ignore = "run by tests/run"]
 fn an_agent_that_stood_still_executes_nothing_old() -> Result<()> {
     let _alone = alone();
     let cluster = Cluster::start(3)?;

@@ -13,6 +13,7 @@ use cluster_tests::{
 /// second the test checks leader and terms on all nodes, checks the leader's lease (which expires
 /// when heartbeats are late), and writes through another node.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_stuck_client_moves_no_leadership() -> Result<()> {
     let _alone = alone();
     let cluster = Cluster::start(3)?;

@@ -13,6 +13,7 @@ use nix::sys::signal::Signal;
 use crate::rolling::replace;
 
 #[test]
+#[ignore = "run by tests/run"]
 fn no_keys_move_while_a_node_or_an_agent_is_too_old() -> Result<()> {
     let _alone = alone();
     let Some(released) = previous_binary(FIRST_RELEASE)? else {
@@ -42,6 +43,7 @@ fn no_keys_move_while_a_node_or_an_agent_is_too_old() -> Result<()> {
 /// After that step, a node with the old program must be refused, with or without its data, while
 /// the others keep serving.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_new_command_waits_until_the_upgrade_is_finished() -> Result<()> {
     let _alone = alone();
     let (Some(old), Some(new)) = (previous_binary(FIRST_RELEASE)?, newer_binary()?) else {
@@ -111,6 +113,7 @@ fn a_new_command_waits_until_the_upgrade_is_finished() -> Result<()> {
 
 /// A new cluster has no old version to go back to, and so needs no `finish-upgrade`.
 #[test]
+#[ignore = "run by tests/run"]
 fn a_new_cluster_takes_every_command() -> Result<()> {
     let _alone = alone();
     let Some(new) = newer_binary()? else {
