@@ -457,7 +457,12 @@ impl Drawn {
             all.retain(|name| *name != leader);
             let deafen = Fault::Cut { from: all, to: vec![leader] };
             let transfer = Fault::MoveLeader { asked: leader };
-            return vec![(0, deafen), (0, transfer), (self.ms(50, 500), Fault::HealLinks)];
+            // The leader first asks its successor, and must still hear that reply.
+            return vec![
+                (0, transfer),
+                (self.ms(1, 8), deafen),
+                (self.ms(50, 500), Fault::HealLinks),
+            ];
         }
         let count = self.draw.between(1, 8);
         (0..count).map(|turn| (turn * 40, Fault::MoveLeader { asked: node })).collect()

@@ -208,7 +208,7 @@ impl Resizer {
             |share: &Share| self.keys.keys().any(|key| share.is_in_slice(key.as_bytes()));
         let (giver, share) = shares.clone().find(|(_, it)| it.is_author() && is_closed(it))?;
         let (receiver, _) = shares.find(|(_, it)| Some(it.id) == share.map.receiver())?;
-        if let Some(aim) = self.aim.take() {
+        if let Some(aim) = self.aim.take_if(|_| AIM_FROM_MS <= now_ms) {
             return self.hold_back(aim, sites.get_mut(giver)?, now_ms);
         }
         if now_ms < self.heal_at_ms || !self.draw.once_in(STRIKE_EVERY_MS) {
@@ -251,5 +251,7 @@ impl Resizer {
 
 /// The clusters have formed by then.
 const FIRST_MS: u64 = 200;
+/// Most keys have an item by then.
+const AIM_FROM_MS: u64 = 600;
 /// About one slice in four is hit.
 const STRIKE_EVERY_MS: u64 = 40;

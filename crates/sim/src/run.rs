@@ -111,6 +111,10 @@ impl Run {
             site.faults.heal(&mut site.cluster).map_err(|why| format!("{why:#}"))?;
         }
         self.step_until(true, |run| {
+            // The views of all nodes are too expensive for every tick.
+            if !run.now_us.is_multiple_of(20 * TICK_US) {
+                return Some(String::new());
+            }
             let missing =
                 |site: &Site| Some(format!("{}\n{}", site.unmet_condition()?, site.describe()));
             let moving = || run.resizer.as_ref()?.unmet_condition();
@@ -133,7 +137,8 @@ impl Run {
         self.resizer.as_mut().map_or(Ok(()), |it| it.step(&mut self.sites, self.now_us / 1000))
     }
 
-    /// Steps until `missing` returns `None`, and fails after the time limit for healing.
+    /// Steps until `missing` returns `None`, and fails after the time limit for healing. An empty
+    /// text means that `missing` has not looked.
     fn step_until(
         &mut self,
         asking: bool,
@@ -141,7 +146,7 @@ impl Run {
     ) -> Result<(), String> {
         let give_up = self.now_us + self.heal_us();
         while let Some(missing) = missing(self) {
-            if give_up < self.now_us {
+            if give_up < self.now_us && !missing.is_empty() {
                 return Err(format!(
                     "not healed after {} s: {missing}",
                     self.heal_us() / 1_000_000

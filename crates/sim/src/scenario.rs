@@ -30,6 +30,7 @@ use replication::{Durability, Timing};
 use serde::{Deserialize, Serialize};
 
 use crate::plan::Planned;
+use crate::resizer::Aim;
 use crate::rng::Draw;
 
 /// The requests of the clients.
@@ -181,8 +182,8 @@ pub enum Drill {
 }
 
 impl Drill {
-    /// The drills that seeds draw. The others reproduce known defects, and run with `--drill`.
-    const DRAWN: [Self; 12] = [
+    /// The drills that seeds draw. `StaleMap` reproduces a known defect, and needs `--drill`.
+    const DRAWN: [Self; 15] = [
         Self::Heir,
         Self::Removal,
         Self::Power,
@@ -195,6 +196,9 @@ impl Drill {
         Self::Disks,
         Self::Stops,
         Self::Recovery,
+        Self::NarrowLink,
+        Self::Backlog,
+        Self::ClockAhead,
     ];
 }
 
@@ -337,7 +341,11 @@ impl Setup {
             clients: 2,
             load: Load::Mixed,
             joins: Joins::All,
-            end_ms: draw.between(2000, 3500),
+            end_ms: if Aim::draw(&self) == Some(Aim::Copies) {
+                4000
+            } else {
+                draw.between(2000, 3300)
+            },
             disk_ms: self.disk_ms / 10,
             election_ms: Vec::new(),
             agent: true,

@@ -88,6 +88,9 @@ impl Workload {
             Some(Drill::StaleMap) => (format!("burst{}", self.count), set(value)),
             Some(Drill::NarrowLink) if self.id < BULK_CLIENTS => self.bulk(setup, &value),
             Some(Drill::Backlog | Drill::ClockAhead) => self.session(key, value),
+            // One client watches an item expire while the `touch` of another waits for the disks.
+            Some(Drill::SlowDisks) if self.id == 0 => self.hurry(1, value, fraction_ms),
+            Some(Drill::SlowDisks) if self.id == 2 => ("key1".to_owned(), Input::Get),
             // Late packets are harmless unless there is a write in them.
             Some(Drill::LatePackets) if key.is_multiple_of(2) => ("key0".to_owned(), set(value)),
             Some(Drill::LatePackets) => self.hurry(key, value, fraction_ms),
