@@ -49,6 +49,11 @@ impl Reader {
         self.shared.uses.take(&self.shared)
     }
 
+    /// Whether the reads to take are a backlog from before the cache was half full.
+    pub fn has_overdue_uses(&self) -> bool {
+        self.shared.uses.is_overdue()
+    }
+
     /// Registers a callback that runs when [`Reader::take_uses`] may have reads. Only the
     /// first registration counts.
     pub fn on_use(&self, call: Wake) {

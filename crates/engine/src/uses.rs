@@ -59,6 +59,8 @@ pub(crate) struct Uses {
     /// The hashes of the items.
     listed: Mutex<Vec<u64>>,
     has_unlisted: AtomicBool,
+    /// Set from the moment at which reports become due until a sweep has ended.
+    is_overdue: AtomicBool,
     /// The stripes that the current sweep has yet to visit.
     sweep: Mutex<Range<usize>>,
     pub(crate) on_use: OnceLock<Wake>,
@@ -76,6 +78,7 @@ impl Uses {
         self.unprotected.store(wanted.unprotected, Ordering::Relaxed);
         if self.is_due.load(Ordering::Relaxed) != wanted.is_due {
             self.is_due.store(wanted.is_due, Ordering::Relaxed);
+            self.is_overdue.store(wanted.is_due, Ordering::Relaxed);
             self.wake();
         }
     }
@@ -132,10 +135,15 @@ impl Uses {
                 visited += 1;
             }
         }
+        self.is_overdue.fetch_and(!sweep.is_empty(), Ordering::Relaxed);
         if !sweep.is_empty() || self.has_unlisted.load(Ordering::Relaxed) {
             self.wake();
         }
         uses
+    }
+
+    pub(crate) fn is_overdue(&self) -> bool {
+        self.is_overdue.load(Ordering::Relaxed)
     }
 
     fn wake(&self) {

@@ -17,7 +17,7 @@ pub(crate) async fn report_uses(writer: Arc<Writer>) {
     writer.reader.on_use(Box::new(move || wake.notify_one()));
     loop {
         gathered.notified().await;
-        sleep(GATHER_FOR).await;
+        sleep(if writer.reader.has_overdue_uses() { OVERDUE_PAUSE } else { GATHER_FOR }).await;
         let uses = writer.reader.take_uses();
         let commands = uses.iter().map(Use::command);
         let commands = commands.filter(|command| writer.reader.takes(command));
@@ -34,3 +34,5 @@ pub(crate) async fn report_uses(writer: Arc<Writer>) {
 /// Long enough to batch hundreds of uses, which still arrive long before their items would be
 /// evicted.
 const GATHER_FOR: Duration = Duration::from_millis(20);
+/// The reads from a half-empty cache must reach the log before a flood fills the other half.
+const OVERDUE_PAUSE: Duration = Duration::from_millis(1);
