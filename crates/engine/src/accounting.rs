@@ -31,6 +31,7 @@ impl MemoryRules {
     /// Includes what mimalloc rounds up: it has four size classes between powers of two, so that a
     /// value of 1 KiB takes 1280 bytes. Not counting it would let the process outgrow `-m` by a
     /// fifth.
+    #[inline]
     pub(crate) fn item_bytes(self, data_len: u64) -> u64 {
         let first = data_len + FIRST_OVERHEAD + rounding(data_len + FIRST_HEADER_LEN);
         match self {
@@ -46,6 +47,7 @@ impl MemoryRules {
 }
 
 /// Bytes that mimalloc adds to an allocation of this length.
+#[inline]
 fn rounding(allocated: u64) -> u64 {
     match allocated.saturating_sub(1).checked_ilog2() {
         Some(log) if SMALL_CLASSES_LOG <= log => {
@@ -72,6 +74,7 @@ pub(crate) struct Totals {
 }
 
 impl Totals {
+    #[inline]
     pub(crate) fn of(slot: &Slot) -> Self {
         let bytes_by_use = MemoryRules::ByUse.item_bytes(slot.data.len());
         let items_on_probation = u64::from(slot.bits.segment() == Segment::Probation);
@@ -86,6 +89,7 @@ impl Totals {
     }
 
     /// Counts `new` instead of `old`.
+    #[inline]
     pub(crate) fn replace(&mut self, old: &Self, new: &Self) {
         let change = |sum: &mut u64, old: u64, new| *sum = sum.wrapping_sub(old).wrapping_add(new);
         change(&mut self.items, old.items, new.items);
@@ -97,6 +101,7 @@ impl Totals {
     }
 
     /// Accounted bytes by these rules.
+    #[inline]
     pub(crate) fn bytes(&self, rules: MemoryRules) -> u64 {
         match rules {
             MemoryRules::First => self.bytes_first,

@@ -46,12 +46,20 @@ pub(crate) struct Class {
 
 impl Class {
     /// The class of an item whose key and value have `data_len` bytes together.
+    #[inline]
     pub(crate) fn of(reserves: &Reserves, key: &[u8], data_len: u64) -> Self {
-        let size = CHUNK_LENS.partition_point(|len| *len < crate::item_len(0, 0, data_len));
+        let len = data_len + CHUNK_OVERHEAD;
+        // Each doubling has at least three classes, which leaves a few steps to search.
+        let mut size = (3 * len.ilog2() as usize).saturating_sub(19).min(CHUNK_LENS.len());
+        while CHUNK_LENS.get(size).is_some_and(|chunk| *chunk < len) {
+            size += 1;
+        }
         Self { group: reserves.group_of(key), size: u8::try_from(size).unwrap_or(u8::MAX) }
     }
 }
 
+/// The bytes that memcached adds to key and value.
+const CHUNK_OVERHEAD: u64 = 59;
 /// memcached's default slab classes, so that items that do not compete there do not compete here.
 #[expect(clippy::indexing_slicing, reason = "evaluated by the compiler")]
 const CHUNK_LENS: [u64; 38] = {
@@ -80,8 +88,10 @@ pub(crate) struct ClassView {
 }
 
 impl ClassView {
+    #[inline]
     pub(crate) fn bytes(&self) -> u64 {
-        self.queues.iter().map(|queue| queue.bytes).sum()
+        let [probation, protected, used] = &self.queues;
+        probation.bytes + protected.bytes + used.bytes
     }
 
     /// The segment and the age of the class's next victim. An item placed at `now` is spared.

@@ -117,6 +117,7 @@ impl Deadline {
     }
 
     /// Whether an item with this deadline has expired at `at`.
+    #[inline]
     pub(crate) fn passed(self, at: UnixMillis) -> bool {
         self != Self::NEVER && self.0 <= at.0
     }
@@ -158,10 +159,12 @@ impl Marks {
         if set { marks } else { Self::NONE }
     }
 
+    #[inline]
     pub(crate) fn to_byte(self) -> u8 {
         self.0
     }
 
+    #[inline]
     pub(crate) fn from_byte(byte: u8) -> Option<Self> {
         (byte < 8).then_some(Self(byte))
     }
@@ -204,6 +207,7 @@ impl Data {
         data
     }
 
+    #[inline]
     pub(crate) fn key(&self) -> &[u8] {
         self.split().0
     }
@@ -229,15 +233,18 @@ impl Data {
     }
 
     /// Bytes of key and value together.
+    #[inline]
     pub(crate) fn len(&self) -> u64 {
         self.0.slice.len().saturating_sub(1) as u64
     }
 
     /// The hash of the key's length, the key and the value.
+    #[inline]
     pub(crate) fn content_hash(&self) -> u64 {
         self.0.header.header
     }
 
+    #[inline]
     fn split(&self) -> (&[u8], &[u8]) {
         let Some((key_len, rest)) = self.0.slice.split_first() else { return (&[], &[]) };
         rest.split_at_checked(usize::from(*key_len)).unwrap_or((rest, &[]))

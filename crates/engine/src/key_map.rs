@@ -185,6 +185,7 @@ impl KeyMap {
     }
 }
 
+#[inline]
 pub(crate) fn lane_of(hash: u64) -> u32 {
     u32::try_from(hash % u64::from(LANES)).unwrap_or_default()
 }

@@ -29,10 +29,12 @@ impl Tournament {
         tournament
     }
 
+    #[inline]
     pub(crate) fn root(&self) -> Rank {
         self.nodes.first().copied().unwrap_or(Rank::NONE)
     }
 
+    #[inline]
     pub(crate) fn leaf(&self, leaf: usize) -> Rank {
         self.nodes.get(self.first_leaf + leaf).copied().unwrap_or(Rank::NONE)
     }
@@ -49,7 +51,7 @@ impl Tournament {
             // The siblings are read only if they may take over, because each costs a cache miss.
             rank = match self.nodes.get(index) {
                 Some(parent) if *parent != old => rank.min(*parent),
-                _ => self.children(index).copied().fold(Rank::NONE, Rank::min),
+                _ => self.children(index).iter().copied().fold(Rank::NONE, Rank::min),
             };
         }
     }
@@ -58,14 +60,16 @@ impl Tournament {
     pub(crate) fn winner(&self) -> Option<usize> {
         let mut index = 0;
         while index < self.first_leaf {
-            let child = self.children(index).position(|child| *child == self.root())?;
+            let child = self.children(index).iter().position(|child| *child == self.root())?;
             index = index * FAN_OUT + 1 + child;
         }
         Some(index - self.first_leaf)
     }
 
-    fn children(&self, index: usize) -> impl Iterator<Item = &Rank> {
-        self.nodes.iter().skip(index * FAN_OUT + 1).take(FAN_OUT)
+    #[inline]
+    fn children(&self, index: usize) -> &[Rank] {
+        let rest = self.nodes.get(index * FAN_OUT + 1..).unwrap_or_default();
+        rest.get(..FAN_OUT).unwrap_or(rest)
     }
 }
 

@@ -354,6 +354,7 @@ pub(crate) fn decode_item(cursor: &mut Cursor<'_>) -> Option<Item> {
 }
 
 /// Hashes up to eight words into one.
+#[inline]
 pub(crate) fn mix<const N: usize>(words: [u64; N]) -> u64 {
     const { assert!(N <= 8) };
     let mut bytes = [0; 64];

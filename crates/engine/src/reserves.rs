@@ -65,6 +65,7 @@ impl Reserves {
     }
 
     /// The number of the key's reserve, from 1; 0 if the key has none.
+    #[inline]
     pub(crate) fn group_of(&self, key: &[u8]) -> u8 {
         // A prefix sorts after its own prefixes, so the last match is the longest.
         let found = self.0.iter().rposition(|(prefix, _)| key.starts_with(prefix));

@@ -78,6 +78,7 @@ pub(crate) struct Times {
 
 impl Times {
     /// Whether a reader at `at` sees an item of this age and deadline.
+    #[inline]
     pub(crate) fn is_live(&self, order: LogPosition, deadline: Deadline, at: UnixMillis) -> bool {
         let at = at.max(self.now);
         self.watermark <= order && !deadline.passed(at) && !self.flush_at.passed(at)
@@ -120,6 +121,7 @@ impl Stripes {
     }
 
     /// The result of `look` on the item under `key`, or why a reader at `at` does not see it.
+    #[inline]
     pub(crate) fn get<R>(
         &self,
         key: &[u8],
@@ -168,6 +170,7 @@ impl Stripes {
     }
 
     /// The module's documentation explains the order of the loads.
+    #[inline]
     pub(crate) fn times(&self) -> Times {
         let flush_at = Deadline(self.flush_at.load(Ordering::Acquire));
         let watermark = LogPosition(self.watermark.load(Ordering::Acquire));
@@ -191,6 +194,7 @@ impl Stripes {
 
     /// The stripe that holds the keys of this hash.
     #[expect(clippy::indexing_slicing, reason = "each lane has a stripe")]
+    #[inline]
     pub(crate) fn stripe(&self, hash: u64) -> &RwLock<Arc<Stripe>> {
         &self.stripes[stripe_of(hash)]
     }
@@ -205,6 +209,7 @@ impl Stripes {
 }
 
 /// The number of the stripe that holds the keys of this hash.
+#[inline]
 pub(crate) fn stripe_of(hash: u64) -> usize {
     lane_of(hash) as usize / STRIPE_LANES
 }

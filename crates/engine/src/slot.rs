@@ -24,12 +24,14 @@ pub(crate) struct Slot {
 const _: () = assert!(size_of::<Slot>() == 40);
 
 impl Slot {
+    #[inline]
     pub(crate) fn item(&self) -> Item {
         let Self { flags, deadline, cas, .. } = *self;
         Item { data: self.data.clone(), flags, deadline, cas, marks: self.bits.marks() }
     }
 
     /// The item's rank in the order of expiry.
+    #[inline]
     pub(crate) fn expiry(&self) -> Rank {
         if self.deadline == Deadline::NEVER {
             Rank::NONE

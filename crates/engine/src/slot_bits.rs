@@ -25,6 +25,7 @@ impl SlotBits {
         bits
     }
 
+    #[inline]
     pub(crate) fn marks(&self) -> Marks {
         Marks::from_byte((self.load() >> MARKS_SHIFT) as u8).unwrap_or_default()
     }
@@ -33,6 +34,7 @@ impl SlotBits {
         *self.0.get_mut() = self.load() & !MARKS | u32::from(marks.to_byte()) << MARKS_SHIFT;
     }
 
+    #[inline]
     pub(crate) fn segment(&self) -> Segment {
         match (self.load() & SEGMENT) >> SEGMENT_SHIFT {
             0 => Segment::Probation,
@@ -46,6 +48,7 @@ impl SlotBits {
     }
 
     /// Notes that the item is read.
+    #[inline]
     pub(crate) fn fetch(&self, at: UnixMillis) {
         let old = self.load();
         let new = old & !SECOND | FETCHED | second(at);
@@ -56,12 +59,14 @@ impl SlotBits {
     }
 
     /// Counts an unreported read, up to two. Returns whether it is the first.
+    #[inline]
     pub(crate) fn count_read(&self) -> bool {
         let old = self.load();
         old & READS < 2 * READ && self.replace(old, old + READ) && old & READS == 0
     }
 
     /// Returns the number of unreported reads, and resets it.
+    #[inline]
     pub(crate) fn take_reads(&self) -> u32 {
         if self.load() & READS == 0 {
             return 0;
@@ -74,6 +79,7 @@ impl SlotBits {
         self.0.compare_exchange(old, new, Ordering::Relaxed, Ordering::Relaxed).is_ok()
     }
 
+    #[inline]
     pub(crate) fn usage(&self, at: UnixMillis) -> Usage {
         let bits = self.load();
         let idle_s = second(at).wrapping_sub(bits) & SECOND;
@@ -81,6 +87,7 @@ impl SlotBits {
         Usage { fetched: bits & FETCHED != 0, idle_s: if is_behind { 0 } else { idle_s.into() } }
     }
 
+    #[inline]
     fn load(&self) -> u32 {
         self.0.load(Ordering::Relaxed)
     }
@@ -92,6 +99,7 @@ impl Clone for SlotBits {
     }
 }
 
+#[inline]
 fn second(at: UnixMillis) -> u32 {
     u32::try_from((at.0 / 1000) & u64::from(SECOND)).unwrap_or_default()
 }

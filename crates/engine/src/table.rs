@@ -38,15 +38,18 @@ impl Table {
     }
 
     /// The bucket for `hash`; `None` if the table has no buckets.
+    #[inline]
     pub(crate) fn bucket(&self, hash: u64) -> Option<&Bucket> {
         self.buckets.get(bucket_of(hash, self.buckets.len())).map(AsRef::as_ref)
     }
 
+    #[inline]
     pub(crate) fn find(&self, hash: u64, is_it: impl FnMut(&Slot) -> bool) -> Option<&Slot> {
         self.bucket(hash)?.find(hash, is_it)
     }
 
     /// The rank of the item that expires first.
+    #[inline]
     pub(crate) fn expiry(&self) -> Rank {
         self.fronts.root()
     }

@@ -60,6 +60,7 @@ struct Candidate {
 
 impl Policy {
     /// The order of the next item; `None` before state version 7.
+    #[inline]
     pub(crate) fn clock(&self) -> Option<LogPosition> {
         (self.clock != 0).then_some(LogPosition(self.clock))
     }
@@ -71,6 +72,7 @@ impl Policy {
 
     /// Returns the order for a command's item, and keeps the order after next for a demoted item.
     /// Odd orders are left to items from other clusters.
+    #[inline]
     pub(crate) fn tick(&mut self) -> Option<LogPosition> {
         let now = self.clock()?;
         self.clock += TICK;
@@ -98,6 +100,7 @@ impl Policy {
         self.accounts.entry(class).or_default().inflow += bytes;
     }
 
+    #[inline]
     pub(crate) fn reserves(&self) -> &Reserves {
         &self.reserves
     }

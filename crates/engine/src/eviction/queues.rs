@@ -114,8 +114,9 @@ impl Queues {
         }
     }
 
+    #[inline]
     fn index(&self, class: Class, segment: Segment) -> Option<usize> {
-        Some(self.classes.binary_search(&class).ok()? * SEGMENTS + segment as usize)
+        Some(self.classes.binary_search_by(|it| it.cmp(&class)).ok()? * SEGMENTS + segment as usize)
     }
 
     /// Counts an item without listing it.
@@ -181,14 +182,18 @@ impl Queues {
             (zone.oldest.len() < enough).then(|| Vec::with_capacity(zone.items))
         });
         let mut found: Vec<_> = found.collect();
+        let mut last = (None, None);
         for (stripe, table) in &tables {
-            table.scan().for_each(|slot| {
+            for slot in table.scan() {
                 let class = Class::of(reserves, slot.data.key(), slot.data.len());
-                let index = self.index(class, slot.bits.segment());
+                if last.0 != Some(class) {
+                    last = (Some(class), self.index(class, Segment::Probation));
+                }
+                let index = last.1.map(|first| first + slot.bits.segment() as usize);
                 if let Some(Some(slots)) = index.and_then(|index| found.get_mut(index)) {
                     slots.push((Rank(slot.order.0, *stripe), slot));
                 }
-            });
+            }
         }
         for (queue, slots) in self.queues.iter_mut().zip(found) {
             let (Some(zone), Some(mut slots)) = (queue.zones.get_mut(number), slots) else {
@@ -220,6 +225,7 @@ impl Zone {
 
     /// The length of a full list in a cache of `all` items. Zones differ, so that their lists do
     /// not run out together. The minimum keeps a short, busy queue from causing many scans.
+    #[inline]
     fn list_len(&self, number: usize, all: usize) -> usize {
         let len = (self.items / 16).max(all / ZONES / 128);
         (len + len * (number % 64) / 64).max(LIST_LEN_MIN)
@@ -232,14 +238,17 @@ fn view(class: Class, queues: &[Queue; SEGMENTS]) -> ClassView {
         items,
         oldest: (items != 0).then(|| LogPosition(fronts.root().0)),
     };
-    ClassView { class, queues: queues.each_ref().map(view) }
+    let [probation, protected, used] = queues;
+    ClassView { class, queues: [view(probation), view(protected), view(used)] }
 }
 
 /// The stripe breaks ties, because the rest of the hash differs between replicas.
+#[inline]
 fn rank((order, hash): &(LogPosition, u64)) -> Rank {
     Rank(order.0, stripe_of(*hash) as u64)
 }
 
+#[inline]
 fn zone_of(hash: u64) -> usize {
     stripe_of(hash) / ZONE_STRIPES
 }

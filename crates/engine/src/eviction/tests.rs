@@ -113,6 +113,15 @@ impl Replica {
 const SESSIONS: [Kind; 3] = [Kind("sess:", 300), Kind("sess:", 4000), Kind("sess:", 20_000)];
 
 #[test]
+fn size_classes_end_where_memcacheds_do() {
+    assert_eq!([0, 11, 37].map(|class| super::CHUNK_LENS[class]), [96, 1184, 394_840]);
+    for (size, chunk) in (0..).zip(super::CHUNK_LENS) {
+        let of = |len| super::Class::of(&Reserves::default(), b"", len - item_len(0, 0, 0)).size;
+        assert_eq!((of(chunk), of(chunk + 1)), (size, size + 1));
+    }
+}
+
+#[test]
 fn new_sessions_survive_in_a_cache_full_of_used_items() {
     for sessions in SESSIONS {
         let mut cache = Replica::new(&[]);

@@ -28,9 +28,16 @@ impl Bucket {
     }
 
     pub(super) fn expiry(&self) -> Rank {
-        self.iter().map(Slot::expiry).fold(Rank::NONE, Rank::min)
+        let mut first = Rank::NONE;
+        for block in &self.blocks {
+            for slot in block.iter().flatten() {
+                first = first.min(slot.expiry());
+            }
+        }
+        first
     }
 
+    #[inline]
     fn slot(&self, place: usize) -> Option<&Slot> {
         self.blocks.get(place / BLOCK_LEN)?.get(place % BLOCK_LEN)?.as_ref()
     }
@@ -40,10 +47,12 @@ impl Bucket {
         self.blocks.get_mut(place / BLOCK_LEN)?.get_mut(place % BLOCK_LEN)
     }
 
+    #[inline]
     fn position(&self, hash: u64, mut is_it: impl FnMut(&Slot) -> bool) -> Option<usize> {
         memchr_iter(tag(hash), &self.tags).find(|place| self.slot(*place).is_some_and(&mut is_it))
     }
 
+    #[inline]
     pub(crate) fn find(&self, hash: u64, is_it: impl FnMut(&Slot) -> bool) -> Option<&Slot> {
         self.slot(self.position(hash, is_it)?)
     }
