@@ -30,6 +30,8 @@ pub(crate) struct Lead {
     window: Arc<ProposalWindow>,
     stamps: Arc<Stamps>,
     log_room: LogRoom,
+    /// Keeps the order of the batches that wait for delayed heartbeats.
+    held: Arc<tokio::sync::Mutex<()>>,
     /// Noted when a large batch has been applied.
     progress: Arc<Progress>,
 }
@@ -38,7 +40,7 @@ impl Lead {
     pub(crate) fn new(replica: Arc<Replica>) -> Self {
         let replication = Arc::clone(&replica.signals.streams.progress);
         let stamps = Arc::new(Stamps::new(Arc::clone(&replica.clock), replication));
-        let (backpressure, given_up, window, log_room, progress) = Default::default();
-        Self { replica, backpressure, given_up, window, stamps, log_room, progress }
+        let (backpressure, given_up, window, log_room, held, progress) = Default::default();
+        Self { replica, backpressure, given_up, window, stamps, log_room, held, progress }
     }
 }

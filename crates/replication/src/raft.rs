@@ -7,6 +7,7 @@ pub(crate) mod confirmations;
 pub(crate) mod convert;
 pub(crate) mod disk_space;
 mod error;
+mod heartbeats;
 pub(crate) mod leader;
 pub(crate) mod lease;
 pub(crate) mod membership;

@@ -17,7 +17,8 @@ pub(super) fn renew(replica: &Replica, view: &RaftView, now: Instant) {
             replica.clock.settle();
             let granted = replica.granted_lease(view, timing.lease);
             signals.lease.renew(confirmed, read_lease(granted));
-            if now < confirmed + timing.lease {
+            let queue = if signals.streams.is_loaded() { timing.proof() } else { Duration::ZERO };
+            if now < confirmed + timing.lease + queue {
                 contact.confirm_quorum();
             }
         }

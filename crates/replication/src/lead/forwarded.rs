@@ -38,7 +38,7 @@ impl ForwardedStream {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let has_room = self.pending.len() < PENDING_MAX;
-            let is_busy = !self.pending.is_empty() || self.upload.is_active();
+            let is_busy = !self.pending.is_empty() || self.upload.len() != 0;
             let reply = tokio::select! {
                 Some(reply) = self.pending.next() => Some(reply),
                 () = self.upload.turn() => Some(Reply::PartReceived),
@@ -52,6 +52,7 @@ impl ForwardedStream {
                     Request::Part { bytes, left } => {
                         self.can_commit().then_some(())?;
                         self.upload.add(&bytes, left, &self.lead.log_room)?;
+                        self.lead.replica.signals.streams.note_load(self.upload.len());
                         (left != 0).then_some(Reply::PartReceived)
                     }
                     Request::Uploaded { header, until } => {
@@ -90,6 +91,7 @@ impl ForwardedStream {
         let (lead, finds_outcomes) = (self.lead.clone(), self.end.finds_outcomes);
         self.pending.push(Box::pin(async move {
             let len = body.len();
+            lead.replica.signals.streams.note_load(len);
             let mut verdict = lead.propose(body, until).await;
             drop(room);
             if let Verdict::Done(_) = verdict {

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use canary::Canary;
 use engine::{Applied, BatchHeader, UnixMillis};
+use tokio::time::{Instant, sleep};
 
 use crate::forward::message::Verdict;
 use crate::lead::Lead;
@@ -17,6 +18,7 @@ impl Lead {
             return refusal;
         }
         let turn = self.window.join().await;
+        self.await_heartbeats().await;
         // The log may have a batch of the same origin with a newer epoch, from an earlier leader.
         if !self.has_applied_past().await {
             return Verdict::Retry;
@@ -43,6 +45,26 @@ impl Lead {
             Some(Applied::Gap { next_seq }) => Verdict::Gap { next_seq },
             Some(Applied::Forgotten) => Verdict::Forgotten,
             None => Verdict::Retry,
+        }
+    }
+
+    /// Holds a batch back while a full link delays heartbeats. openraft would refuse the batch, and
+    /// its sender would put all bytes in flight on that link again.
+    async fn await_heartbeats(&self) {
+        let (signals, timing) = (&self.replica.signals, &self.replica.timing);
+        let is_delayed = || {
+            !signals.lease.is_valid() && signals.streams.is_loaded() && {
+                let view = self.replica.view();
+                view.leads() && !view.has_quorum_within(timing.lease * 3 / 4)
+            }
+        };
+        if self.held.try_lock().is_ok() && !is_delayed() {
+            return;
+        }
+        let until = Instant::now() + timing.leader_gone();
+        let _first = self.held.lock().await;
+        while is_delayed() && Instant::now() < until {
+            sleep(timing.heartbeat / 10).await;
         }
     }
 

@@ -44,8 +44,9 @@ impl Upload {
         Some(())
     }
 
-    pub(super) fn is_active(&self) -> bool {
-        !self.body.is_empty()
+    /// Bytes received so far.
+    pub(super) fn len(&self) -> usize {
+        self.body.len()
     }
 
     /// Waits until the complete upload may enter the log. Cancel safe.

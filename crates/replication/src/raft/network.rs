@@ -1,6 +1,5 @@
 //! openraft's calls to a peer, over persistent gRPC streams.
 
-use std::collections::VecDeque;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,12 +24,12 @@ use tonic::transport::Channel;
 
 use crate::env::world::Offload;
 use crate::pb;
-use crate::peer::call::Messages;
 use crate::peer::channels::{BadAddress, Channels, Envelope, Traffic};
 use crate::peer::member::{InvalidMessage, Member, ReplicaId};
 use crate::raft::append_stream::AppendStream;
 use crate::raft::confirmations::{Message, Promise};
 use crate::raft::convert;
+use crate::raft::heartbeats::Heartbeats;
 use crate::raft::packed::pack;
 use crate::raft::runtime::extend_limit;
 use crate::raft::signals::Signals;
@@ -114,15 +113,6 @@ pub(crate) struct Link {
     heartbeats: Option<Heartbeats>,
 }
 
-/// An append stream that carries one heartbeat at a time.
-struct Heartbeats {
-    requests: mpsc::Sender<pb::AppendRequest>,
-    replies: Messages<pb::AppendReply>,
-    /// Several heartbeats can be unanswered, because openraft abandons a slow heartbeat whose reply
-    /// still comes.
-    unanswered: VecDeque<Message>,
-}
-
 impl Link {
     fn envelope(&self) -> Envelope {
         self.network.channels.identity.envelope(self.target)
@@ -176,8 +166,6 @@ impl Link {
 
     /// Sends one heartbeat on the persistent stream.
     async fn heartbeat(&mut self, request: AppendRequest) -> AppendResult {
-        let leader = request.vote.leader_id;
-        let request = pb::AppendRequest { only_lease: true, ..self.network.message(request) };
         if self.heartbeats.is_none() {
             self.heartbeats = Some(self.open_heartbeats().await?);
         }
@@ -185,18 +173,8 @@ impl Link {
         let Some(heartbeats) = &mut self.heartbeats else {
             return Err(RpcError::Unreachable(unreachable(Closed)));
         };
-        heartbeats.unanswered.push_back(Message::new(leader));
-        match heartbeats.exchange(request).await {
-            Ok((reply, answered)) => {
-                let signals = &self.network.signals;
-                append_result(reply, answered, signals, self.target)
-                    .inspect(|answer| signals.reversions.note(self.target, answer))
-            }
-            Err(error) => {
-                self.heartbeats = None;
-                Err(error)
-            }
-        }
+        let result = heartbeats.exchange(request, &self.network, self.target).await;
+        result.inspect_err(|_| self.heartbeats = None)
     }
 
     async fn open_heartbeats(&self) -> Result<Heartbeats, RpcError> {
@@ -204,28 +182,7 @@ impl Link {
         let request = self.envelope().wrap(ReceiverStream::new(outbound));
         let replies =
             pb::APPEND.open(self.channel(Traffic::Urgent)?, request).await.map_err(refused)?;
-        Ok(Heartbeats { requests, replies: replies.into_inner(), unanswered: VecDeque::new() })
-    }
-}
-
-impl Heartbeats {
-    /// Sends `request`, the newest message in `unanswered`. Skips replies to older messages, and
-    /// returns the reply with its message.
-    async fn exchange(
-        &mut self,
-        request: pb::AppendRequest,
-    ) -> Result<(pb::AppendReply, Option<Message>), RpcError> {
-        if self.requests.try_send(request).is_err() {
-            return Err(RpcError::Unreachable(unreachable(Closed)));
-        }
-        loop {
-            let reply = self.replies.message().await.map_err(refused)?;
-            let reply = reply.ok_or_else(|| RpcError::Unreachable(unreachable(Closed)))?;
-            let answered = self.unanswered.pop_front();
-            if self.unanswered.is_empty() {
-                return Ok((reply, answered));
-            }
-        }
+        Ok(Heartbeats::new(requests, replies.into_inner()))
     }
 }
 

@@ -144,6 +144,12 @@ impl RaftView {
         replicas.map(|(id, matched)| (*id, matched.map_or(0, |log_id| log_index(&log_id).0)))
     }
 
+    /// Whether openraft has counted the answers of a quorum within `limit`.
+    pub(crate) fn has_quorum_within(&self, limit: Duration) -> bool {
+        self.0.last_quorum_acked.is_some_and(|last| last.elapsed() < limit)
+            || self.voters().len() == 1
+    }
+
     /// Whether a member has answered this leader's heartbeats within `limit`.
     pub(crate) fn answered_within(&self, id: ReplicaId, limit: Duration) -> bool {
         let last = self.0.heartbeat.as_ref().and_then(|last| last.get(&id));

@@ -67,7 +67,9 @@ impl ClusterService {
                 Err(_) => return pb::ReadReply::default(),
             },
         };
-        find(&self.members.replica.reader, request, at)
+        let reply = find(&self.members.replica.reader, request, at);
+        self.members.replica.signals.streams.note_load(reply.findings.len());
+        reply
     }
 
     /// Refuses callers that are no members. Only for calls to the leader: other nodes may not know

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};
-use tokio::time::Instant;
+use tokio::time::{Duration, Instant};
 
 use crate::env::flow::Progress;
 use crate::peer::member::ReplicaId;
@@ -37,6 +37,7 @@ pub(crate) struct AppendStreams {
     hurried: Notify,
     /// Noted while a follower receives a long message.
     pub(crate) progress: Arc<Progress>,
+    load: Progress,
 }
 
 /// Two followers, of which one is enough for a quorum and gets each entry at once. The spare
@@ -50,6 +51,18 @@ struct Pair {
 }
 
 impl AppendStreams {
+    /// Notes that this node receives or sends a message of `len` bytes for an endpoint.
+    pub(crate) fn note_load(&self, len: usize) {
+        if LOAD_LEN_MIN <= len {
+            self.load.note();
+        }
+    }
+
+    /// Whether this node's own traffic may be what delays the replies of followers.
+    pub(crate) fn is_loaded(&self) -> bool {
+        self.load.is_within(LOAD_LASTS) || self.progress.is_within(LOAD_LASTS)
+    }
+
     /// Sets the voting followers; `None` while the voters change.
     pub(crate) fn set_followers(&self, followers: Option<BTreeSet<ReplicaId>>) {
         let followers = followers.filter(|followers| followers.len() == 2).unwrap_or_default();
@@ -103,6 +116,7 @@ impl Default for AppendStreams {
             urgent: AtomicU64::new(0),
             hurried: Notify::new(),
             progress: Arc::default(),
+            load: Progress::default(),
         }
     }
 }
@@ -195,6 +209,10 @@ impl Drop for Registration {
         }
     }
 }
+
+/// Smaller messages queue for a few milliseconds even at 100 Mbit/s.
+const LOAD_LEN_MIN: usize = 64 * 1024;
+const LOAD_LASTS: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {
