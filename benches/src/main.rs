@@ -14,8 +14,6 @@
 //! 2. CPU time is that of *all* processes of a server, including threads that have ended.
 //! 3. Every ratio is between two turns, seconds apart, under one load.
 //!
-//! Not here: failover times (they are tests).
-//!
 //! Source: `README.md` beside this package says what each number is for.
 
 mod agents;
@@ -26,6 +24,7 @@ mod contest;
 mod cpu;
 mod durable;
 mod etcd;
+mod failover;
 mod growth;
 mod hits;
 mod interrupt;
@@ -83,6 +82,11 @@ fn run(options: &Options) -> anyhow::Result<bool> {
             println!("{lines}");
             met = within;
         }
+    }
+    if options.has(Part::Failover) {
+        let pauses = failover::run(options)?;
+        show("failover", &pauses)?;
+        met &= pauses.are_within_limits();
     }
     if options.has(Part::Durable) {
         show("durable", &durable::run(options)?)?;

@@ -14,6 +14,8 @@ use crate::contest::{Turns, VALUE_LEN};
 pub(crate) enum Part {
     /// Get and set beside a stock memcached, without a disk
     Cache,
+    /// The pause when the leader is killed, stopped or transferred
+    Failover,
     /// Sets that are on disk before they are answered, beside etcd
     Durable,
     /// What clients notice of a snapshot that is written beside their requests
