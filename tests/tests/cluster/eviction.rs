@@ -153,7 +153,8 @@ fn upgrade_full_cache(release: &str) -> Result<()> {
             cluster.wait_exit(step, SOON)?;
             cluster.restart_as(step, &binary()?)?;
         } else {
-            cluster.member(0, "finish-upgrade")?.check(0, "")?;
+            let reply = http::post(cluster.admin_port(0), "/v1/members/finish-upgrade")?;
+            ensure!(reply.code == 200, "{reply:?}");
         }
         let after = counters()?;
         ensure!(0 < before.0 && before == after, "step {step}: {before:?}, then {after:?}");
