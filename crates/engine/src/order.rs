@@ -1,7 +1,7 @@
 //! Finds the first item of an order without linking the items.
 //!
-//! Each set of items records the [`Rank`] of its first item, and a [`Tournament`] finds the set with
-//! the first item of all. A set is scanned only when its first item changes.
+//! Each set of items records the [`Rank`] of its first item, and a [`Tournament`] finds the set
+//! with the first item of all. A set is scanned only when its first item changes.
 
 /// The sort key of an item: a value, and a tiebreaker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -39,9 +39,9 @@
 //! ```
 //!
 //! The order of records: one State; optionally a Limit, a Part, a Share and a Policy; the Items by
-//! `order` and stripe, oldest first; the Origins by node and epoch, each with its Batches, each with
-//! its Outcomes; one final End. A chunk ends as soon as its payload reaches 256 KiB, so the payload
-//! exceeds that length by one record at most.
+//! `order` and stripe, oldest first; the Origins by node and epoch, each with its Batches, each
+//! with its Outcomes; one final End. A chunk ends as soon as its payload reaches 256 KiB, so the
+//! payload exceeds that length by one record at most.
 
 mod freeze;
 mod record;

@@ -67,8 +67,8 @@ pub(crate) struct Options {
     ///
     /// While these keys use no more than SIZE, no other key evicts them. Other keys borrow the
     /// unused part. SIZE is in bytes, with k, m or g as the unit, or a percentage of -m. Repeat the
-    /// option for up to 8 prefixes; a key counts for the longest one that matches. In PREFIX, %XX is
-    /// a byte in hexadecimal: write %2C, %3B and %25 for a comma, a semicolon and a percent sign.
+    /// option for up to 8 prefixes; a key counts for the longest one that matches. In PREFIX, %XX
+    /// is a byte in hexadecimal: write %2C, %3B and %25 for a comma, a semicolon and a percent sign.
     #[arg(long, value_name = "PREFIX=SIZE,...", env = "RAFTCACHED_RESERVE")]
     #[arg(hide_env_values = true, help_heading = "Memory")]
     #[serde(deserialize_with = "values::list")]

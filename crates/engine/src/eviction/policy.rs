@@ -5,7 +5,8 @@
 //!
 //! ```text
 //! clock, second, busy_seconds, allowance u64, reserves (len u32, bytes), evictions u64 for each
-//! reserve, count u32, then for each class: group u8, size u8, quota u64, inflow u64, has_overflowed u8
+//! reserve, count u32, then for each class: group u8, size u8, quota u64, inflow u64,
+//! has_overflowed u8
 //! ```
 
 use std::collections::BTreeMap;

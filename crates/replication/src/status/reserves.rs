@@ -62,7 +62,8 @@ impl Reporter {
             Some("--reserve has no effect until the upgrade is finished.")
         } else if !reader.settings().evict {
             Some(
-                "--reserve has no effect with -M: nothing is evicted, and any key can fill the memory.",
+                "--reserve has no effect with -M: nothing is evicted, and any key can fill the \
+                 memory.",
             )
         } else {
             (reader.stats().memory_limit < sum).then_some(
