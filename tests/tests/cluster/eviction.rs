@@ -111,15 +111,9 @@ fn upgrading_a_full_cache_from_9be72d5_evicts_nothing() -> Result<()> {
     upgrade_full_cache("9be72d5")
 }
 
-#[test]
-#[ignore = "run by tests/run"]
-fn upgrading_a_full_cache_from_90777c0_evicts_nothing() -> Result<()> {
-    upgrade_full_cache("90777c0")
-}
-
 /// Method: between the steps, clients cause evictions, on which old and new nodes must agree. The
 /// steps themselves must change no counter.
-fn upgrade_full_cache(release: &str) -> Result<()> {
+pub(crate) fn upgrade_full_cache(release: &str) -> Result<()> {
     let _alone = alone();
     let Some(old) = previous_binary(release)? else {
         skip(format!("{release} is not in this checkout"));

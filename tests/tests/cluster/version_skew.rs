@@ -35,6 +35,12 @@ fn no_keys_move_while_a_node_or_an_agent_is_too_old() -> Result<()> {
     [old, first, second].into_iter().try_for_each(Cluster::finish)
 }
 
+#[test]
+#[ignore = "run by tests/run"]
+fn upgrading_a_full_cache_of_the_first_release_evicts_nothing() -> Result<()> {
+    crate::eviction::upgrade_full_cache(FIRST_RELEASE)
+}
+
 /// A log entry with a command that the old version does not know would stop all old nodes.
 ///
 /// Method: a cluster of [`FIRST_RELEASE`] is upgraded to a build in which `gat` counts as a new
