@@ -837,39 +837,60 @@ pub mod move_leader_reply {
     }
 }
 /// Log entries and heartbeats, in order; one reply for each request, in order. Stays open.
-pub const APPEND: Call<AppendRequest, AppendReply> = Call::new("/raftcached.peer.v1.Raft/Append");
+pub const APPEND: Call<AppendRequest, AppendReply> = Call::new(
+    "/raftcached.peer.v1.Raft/Append",
+);
 /// Asks whether a vote would be granted, without changing anything (dissertation 9.6).
-pub const PRE_VOTE: Call<VoteRequest, VoteReply> = Call::new("/raftcached.peer.v1.Raft/PreVote");
+pub const PRE_VOTE: Call<VoteRequest, VoteReply> = Call::new(
+    "/raftcached.peer.v1.Raft/PreVote",
+);
 /// Asks for a vote.
-pub const VOTE: Call<VoteRequest, VoteReply> = Call::new("/raftcached.peer.v1.Raft/Vote");
+pub const VOTE: Call<VoteRequest, VoteReply> = Call::new(
+    "/raftcached.peer.v1.Raft/Vote",
+);
 /// The leader hands leadership over (dissertation 3.10).
-pub const TRANSFER_LEADER: Call<TransferLeaderRequest, TransferLeaderReply> =
-    Call::new("/raftcached.peer.v1.Raft/TransferLeader");
+pub const TRANSFER_LEADER: Call<TransferLeaderRequest, TransferLeaderReply> = Call::new(
+    "/raftcached.peer.v1.Raft/TransferLeader",
+);
 /// Sends a snapshot in chunks: the first message has the header, every later one a chunk.
-pub const INSTALL_SNAPSHOT: Call<SnapshotPart, SnapshotReply> =
-    Call::new("/raftcached.peer.v1.Raft/InstallSnapshot");
+pub const INSTALL_SNAPSHOT: Call<SnapshotPart, SnapshotReply> = Call::new(
+    "/raftcached.peer.v1.Raft/InstallSnapshot",
+);
 /// Asks a node for its identity. Any node answers at any time, even a blank node.
-pub const HELLO: Call<HelloRequest, HelloReply> = Call::new("/raftcached.peer.v1.Cluster/Hello");
+pub const HELLO: Call<HelloRequest, HelloReply> = Call::new(
+    "/raftcached.peer.v1.Cluster/Hello",
+);
 /// The first formation: asks a blank node to wait for this cluster and no other.
-pub const FORM: Call<FormRequest, FormReply> = Call::new("/raftcached.peer.v1.Cluster/Form");
+pub const FORM: Call<FormRequest, FormReply> = Call::new(
+    "/raftcached.peer.v1.Cluster/Form",
+);
 /// Asks to admit a new replica. Only the leader admits; other nodes name the leader.
-pub const JOIN: Call<JoinRequest, JoinReply> = Call::new("/raftcached.peer.v1.Cluster/Join");
+pub const JOIN: Call<JoinRequest, JoinReply> = Call::new(
+    "/raftcached.peer.v1.Cluster/Join",
+);
 /// Batches of commands and read barriers, from a node to the leader. Stays open.
-pub const FORWARD: Call<ForwardRequest, ForwardReply> =
-    Call::new("/raftcached.peer.v1.Cluster/Forward");
+pub const FORWARD: Call<ForwardRequest, ForwardReply> = Call::new(
+    "/raftcached.peer.v1.Cluster/Forward",
+);
 /// Items, for an agent, from any replica; one reply for each request, in order. Stays open.
-pub const READ: Call<ReadRequest, ReadReply> = Call::new("/raftcached.peer.v1.Cluster/Read");
+pub const READ: Call<ReadRequest, ReadReply> = Call::new(
+    "/raftcached.peer.v1.Cluster/Read",
+);
 /// Tells a waiting blank node which cluster to join. The node then calls Join, as if it had been
 /// started with that address.
-pub const INVITE: Call<InviteRequest, InviteReply> =
-    Call::new("/raftcached.peer.v1.Cluster/Invite");
+pub const INVITE: Call<InviteRequest, InviteReply> = Call::new(
+    "/raftcached.peer.v1.Cluster/Invite",
+);
 /// An operator's change of the membership; only the leader makes it. Carries the metadata of
 /// `Forward`.
-pub const CHANGE_MEMBER: Call<ChangeMemberRequest, ChangeMemberReply> =
-    Call::new("/raftcached.peer.v1.Cluster/ChangeMember");
+pub const CHANGE_MEMBER: Call<ChangeMemberRequest, ChangeMemberReply> = Call::new(
+    "/raftcached.peer.v1.Cluster/ChangeMember",
+);
 /// Returns this node's status, and for agents also the status of its cluster.
-pub const STATUS: Call<StatusRequest, StatusReply> =
-    Call::new("/raftcached.peer.v1.Cluster/Status");
+pub const STATUS: Call<StatusRequest, StatusReply> = Call::new(
+    "/raftcached.peer.v1.Cluster/Status",
+);
 /// Asks the leader to transfer leadership. Other nodes name the leader.
-pub const MOVE_LEADER: Call<MoveLeaderRequest, MoveLeaderReply> =
-    Call::new("/raftcached.peer.v1.Cluster/MoveLeader");
+pub const MOVE_LEADER: Call<MoveLeaderRequest, MoveLeaderReply> = Call::new(
+    "/raftcached.peer.v1.Cluster/MoveLeader",
+);
