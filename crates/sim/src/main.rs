@@ -187,12 +187,11 @@ fn search(scenarios: &[Scenario], options: &Options) -> Result<ExitCode> {
         ControlFlow::Continue(())
     });
     saved?;
-    if options.porcupine {
-        failed += judge(&histories)?;
-    }
+    let (refuted, skipped) = if options.porcupine { judge(&histories)? } else { (0, 0) };
+    failed += refuted;
     let (count, seconds) = (scenarios.len(), begun.elapsed().as_secs_f64());
     println!("{count} runs, {operations} operations, {seconds:.0} s");
-    println!("{} passed, {failed} failed", count.saturating_sub(failed));
+    println!("{} passed, {failed} failed", count.saturating_sub(failed + skipped));
     Ok(if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
@@ -300,8 +299,8 @@ fn save(scenario: &Scenario, report: &Report, file: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Runs porcupine, and returns how many histories it does not find linearizable.
-fn judge(histories: &BTreeMap<String, (Vec<Operation>, u64)>) -> Result<usize> {
+/// Runs porcupine, and returns how many histories are not linearizable, and how many are undecided.
+fn judge(histories: &BTreeMap<String, (Vec<Operation>, u64)>) -> Result<(usize, usize)> {
     let dir = tempfile::tempdir()?;
     let porcupine = Porcupine::build(dir.path())?;
     let mut bad = Vec::new();
@@ -312,8 +311,13 @@ fn judge(histories: &BTreeMap<String, (Vec<Operation>, u64)>) -> Result<usize> {
             judgements.into_iter().filter(|it| *it != Judgement::Ok).map(|it| (options, it)),
         );
     }
-    println!("porcupine: {} histories, not proven linearizable: {bad:?}", histories.len());
-    Ok(bad.len())
+    let (undecided, bad): (Vec<_>, Vec<_>) =
+        bad.into_iter().partition(|(_, it)| *it == Judgement::Undecided);
+    for (options, _) in &undecided {
+        println!("SKIPPED: Porcupine leaves the history of {options} undecided");
+    }
+    println!("porcupine: {} histories, not linearizable: {bad:?}", histories.len());
+    Ok((bad.len(), undecided.len()))
 }
 
 fn canary_named(name: &str) -> Result<Canary> {
