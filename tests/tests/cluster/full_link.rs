@@ -1,9 +1,10 @@
 //! A full link slows the clients that fill it, and a cut link fails requests for good.
 
 use std::thread;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Bed, BedOptions, Link, Rng, alone, in_parallel, pause};
+use cluster_tests::{Bed, BedOptions, Link, Rng, Undisturbed, alone, in_parallel, pause};
 
 /// Method: 20 clients store 1.6 MB three times each through an agent on a link of 100 Mbit/s,
 /// while another client of that agent stores and reads a small session.
@@ -112,6 +113,30 @@ fn uploads_run_once_and_in_order_through_a_failover() -> Result<()> {
         sender.join().unwrap().context("appends")
     })?;
     ensure!(client.get("log")?.is_some_and(|item| item.value == pieces.concat()), "wrong order");
+    bed.finish()
+}
+
+/// Method: while large writes fill the leader's link, that link gets a standing queue of two
+/// heartbeat intervals.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_leader_behind_a_full_queue_keeps_leading_and_takes_each_value_once() -> Result<()> {
+    let _alone = alone();
+    let Some(bed) = Bed::start_if_possible(&for_large_items())? else { return Ok(()) };
+    let (value, leader) = (Rng::new(1).bytes(2_000_000), bed.nodes.leader(0)?);
+    let (begun, term) = (Undisturbed::now(), bed.term()?);
+    let store = |writer| Ok(bed.client(0)?.set(&format!("large:{writer}"), 0, 0, &value)?);
+    store(0)?;
+    bed.hosts
+        .set_link(leader, Link { delay: Duration::from_millis(20), ..Link::with_mbit(100) })?;
+    in_parallel(8, store)?;
+    bed.hosts.set_link(leader, Link::LAN)?;
+    let (elections, received) = (bed.term()? - term, bed.hosts.traffic(leader)?.received);
+    let outcome = format!("{elections} elections, {received} bytes received for 18 MB");
+    println!("{outcome}");
+    if elections != 0 || 24_000_000 < received {
+        begun.excuse(&outcome)?;
+    }
     bed.finish()
 }
 
