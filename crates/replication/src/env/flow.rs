@@ -52,7 +52,14 @@ impl ByteWindow {
         let allowed = idle + (idle + QUEUE_MIN).min(QUEUE_MAX);
         let pace = took.max(allowed / GROWTH_MAX);
         let fitting = u128::from(bytes) * allowed.as_micros() / pace.as_micros();
-        let floor = if took <= allowed { self.limit } else { self.limit * 3 / 4 };
+        let floor = if took <= allowed {
+            self.limit
+        } else if took <= allowed + QUEUE_MAX {
+            // A paused thread or disk explains so short a delay as well as a slower link does.
+            self.limit * 3 / 4
+        } else {
+            0
+        };
         let fitting = usize::try_from(fitting).unwrap_or(WINDOW_MAX);
         self.limit = fitting.max(floor).clamp(WINDOW_MIN, WINDOW_MAX);
         took
@@ -139,6 +146,17 @@ mod tests {
             let (used, took) = saturate(&mut window, per_ms, delay_ms).await;
             assert!(80 <= used, "{used} % of {per_ms} bytes/ms at {delay_ms} ms");
             assert!(took < Duration::from_millis(2 * delay_ms + 150), "{took:?} at {per_ms}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_very_slow_transfer_closes_a_wide_window() {
+        let mut window = ByteWindow::default();
+        for (took_ms, want) in [(1, WINDOW_MAX), (1000, WINDOW_MIN)] {
+            let departure = window.depart();
+            advance(Duration::from_millis(took_ms)).await;
+            window.deliver(departure, 1_000_000);
+            assert_eq!(window.limit(), want);
         }
     }
 
