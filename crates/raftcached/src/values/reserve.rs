@@ -33,6 +33,12 @@ impl FromStr for Reserve {
     fn from_str(text: &str) -> Result<Self, BadValue> {
         let expected = BadValue("expected PREFIX=SIZE, such as sess:=256m or sess:=25%");
         let (prefix, amount) = text.rsplit_once('=').ok_or(expected)?;
+        if prefix.trim().contains(char::is_whitespace) {
+            return Err(BadValue("a prefix has no spaces: separate reserves with commas"));
+        }
+        if prefix.trim().strip_suffix('*').is_some_and(|rest| !rest.is_empty()) {
+            return Err(BadValue("a prefix is not a pattern: omit the *, or write %2a for it"));
+        }
         let prefix = percent_decode(prefix.trim()).ok_or(BadValue(
             "% in a prefix needs two hexadecimal digits: write %25 for % itself",
         ))?;
@@ -85,6 +91,9 @@ mod tests {
         for bad in "s =1m s= s=64 s=0% s=101% s=-1% s=% s=0.125% s=1x %=1m %+1=1m %aü=1m".split(' ')
         {
             assert!(bad.parse::<Reserve>().is_err(), "case: {bad}");
+        }
+        for matches_nothing in ["a=1m b=1m", "sess*=1m"] {
+            assert!(matches_nothing.parse::<Reserve>().is_err(), "case: {matches_nothing}");
         }
     }
 
