@@ -95,28 +95,35 @@ impl ClassView {
     }
 
     /// The segment and the age of the class's next victim. An item placed at `now` is spared.
-    fn victim(&self, now: LogPosition) -> Option<(Segment, u64)> {
+    /// `is_writer` tells whether the room is for an item of this class.
+    fn victim(&self, now: LogPosition, is_writer: bool) -> Option<(Segment, u64)> {
         let [probation, protected, used] = self.queues;
-        // The age of a used item is divided by a factor, the patience.
         let is_within = |queue: QueueView, percent| queue.bytes * 100 <= self.bytes() * percent;
+        let is_few = |queue| is_within(queue, FEW_PERCENT);
         let is_flooded = protected.bytes + used.bytes < probation.bytes;
-        let for_used =
-            if is_flooded && is_within(used, FEW_PERCENT) { PATIENCE_WITH_FEW } else { 1 };
-        let for_protected = if is_within(protected, FEW_PERCENT) {
+        let for_probation = if is_few(probation) { PATIENCE_WITH_FEW } else { PATIENCE };
+        let for_used = if is_flooded && is_few(used) {
             PATIENCE_WITH_FEW
-        } else if is_within(protected, OVERFLOW_PERCENT) {
-            PATIENCE
+        } else if is_few(protected) && !is_within(used, OVERFLOW_PERCENT) {
+            PATIENCE_WITH_READ_ONCE
         } else {
-            1
+            PATIENCE
+        };
+        let for_protected = if is_few(protected) {
+            PATIENCE_WITH_FEW
+        } else if !is_writer || is_within(protected, OVERFLOW_PERCENT) {
+            PATIENCE_WITH_PROTECTED
+        } else {
+            PATIENCE
         };
         let queues = [
             (Segment::Protected, protected, for_protected),
             (Segment::Used, used, for_used),
-            (Segment::Probation, probation, 1),
+            (Segment::Probation, probation, for_probation),
         ];
         let ages = queues.into_iter().filter_map(|(segment, queue, patience)| {
             let oldest = queue.oldest.filter(|oldest| *oldest != now)?;
-            Some((segment, now.0.saturating_sub(oldest.0) / patience))
+            Some((segment, now.0.saturating_sub(oldest.0).saturating_mul(PATIENCE) / patience))
         });
         ages.max_by_key(|(_, age)| *age)
     }
@@ -140,12 +147,16 @@ pub(crate) fn fresh_from(now: LogPosition, limit: u64) -> LogPosition {
 
 /// Above this part, each promotion demotes another item.
 const PROTECTED_PERCENT: u64 = 28;
-/// Above this part, protected items are evicted by their age alone.
+/// Above this part, used and protected items give way to the new items of their class.
 const OVERFLOW_PERCENT: u64 = 33;
 /// A queue of up to this part costs new items little, and so is kept much longer.
 const FEW_PERCENT: u64 = 12;
-const PATIENCE: u64 = 3;
-const PATIENCE_WITH_FEW: u64 = 32;
+/// How long the items of a queue stay, relative to those of other queues.
+const PATIENCE: u64 = 100;
+/// Where second reads are rare, an item that has been read is worth less than one that has not.
+const PATIENCE_WITH_READ_ONCE: u64 = 85;
+const PATIENCE_WITH_PROTECTED: u64 = 250;
+const PATIENCE_WITH_FEW: u64 = 3200;
 
 #[cfg(test)]
 mod tests;

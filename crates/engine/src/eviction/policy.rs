@@ -158,7 +158,8 @@ impl Policy {
                 let account = self.accounts.entry(class).or_default();
                 let claimed = bytes.saturating_sub(account.quota).min(unowned);
                 (account.quota, unowned) = (account.quota + claimed, unowned - claimed);
-                if exceeds && let Some((segment, age)) = view.victim(now) {
+                let is_writer = writer.is_some_and(|it| it.0 == class);
+                if exceeds && let Some((segment, age)) = view.victim(now, is_writer) {
                     let (account, unused_bytes) = (*account, view.queues[0].bytes);
                     candidates.push(Candidate {
                         class,
@@ -313,11 +314,17 @@ impl Policy {
 
 impl Candidate {
     /// The bytes above `kept`, of which those of used items count a quarter. A class that has
-    /// never had to evict counts much less, because its users may rely on that.
+    /// never had to evict counts much less, because its users may rely on that. One that
+    /// evicts and is not read counts much more.
     fn dispensable(&self, kept: u64) -> u64 {
         let surplus = self.bytes.saturating_sub(kept);
-        (surplus + 3 * surplus.min(self.unused_bytes))
-            * if self.account.has_overflowed { 16 } else { 1 }
+        let is_read = self.bytes / 256 < self.bytes - self.unused_bytes;
+        let weight = match (self.account.has_overflowed, is_read) {
+            (false, _) => 1,
+            (true, true) => 16,
+            (true, false) => 256,
+        };
+        (surplus + 3 * surplus.min(self.unused_bytes)) * weight
     }
 
     /// The victim's age, which counts less in a small class, and more in a class whose items are

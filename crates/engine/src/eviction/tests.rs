@@ -166,6 +166,41 @@ fn items_that_are_read_once_do_not_displace_those_that_wait_for_their_read() {
 }
 
 #[test]
+fn unread_sessions_outlive_a_stream_of_items_that_have_been_read() {
+    for (delay, volume) in [(0, 300), (PAGES.filling(50).end, 110)] {
+        let mut cache = Replica::new(&[]);
+        cache.fill(SESSIONS[1], 2, 0);
+        for number in PAGES.filling(volume) {
+            cache.set(PAGES, number);
+            assert!(number < delay || cache.get(PAGES, number - delay));
+        }
+        assert_eq!(cache.lost(SESSIONS[1], 2), 0, "{delay}");
+    }
+}
+
+#[test]
+fn a_class_that_shrinks_keeps_its_protected_items() {
+    let mut cache = Replica::new(&[]);
+    cache.fill(SESSIONS[1], 25, 2);
+    cache.fill(PAGES, 75, 0);
+    cache.fill(Kind("large:", 20_000), 100, 0);
+    assert_eq!(cache.lost(SESSIONS[1], 25), 0);
+}
+
+#[test]
+fn a_new_size_takes_its_room_from_a_class_that_is_never_read() {
+    let mut cache = Replica::new(&[]);
+    for number in PAGES.filling(100) {
+        cache.set(Kind("unread:", 6000), number);
+        cache.set(PAGES, number);
+        assert!(number % 50 != 0 || cache.get(PAGES, number));
+    }
+    let before = cache.lost(PAGES, 100);
+    cache.fill(SESSIONS[2], 40, 0);
+    assert_eq!((cache.lost(PAGES, 100), cache.lost(SESSIONS[2], 40)), (before, 0));
+}
+
+#[test]
 fn reads_in_an_empty_cache_cost_no_entry_and_count_when_it_fills() {
     let mut cache = Replica::new(&[]);
     cache.fill(SESSIONS[1], 30, 3);
