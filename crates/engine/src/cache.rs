@@ -382,9 +382,6 @@ impl Cache {
             self.times.flush_at = Deadline(at);
         }
         self.store.shared.set_times(&self.times);
-        if self.store.policy.clock().is_some() {
-            self.reclaim(RECLAIM_MIN);
-        }
     }
 
     fn invalidate_all(&mut self, position: LogPosition) {
