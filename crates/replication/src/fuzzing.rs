@@ -183,7 +183,7 @@ fn forwarded(bytes: &[u8]) -> Option<()> {
         What::Batch(body) => {
             engine::BatchHeader::check(&body).ok()?;
         }
-        What::Barrier(_) => {}
+        What::Barrier(_) | What::Part(_) | What::UploadHeader(_) => {}
     }
     Some(())
 }
