@@ -119,11 +119,12 @@ disk_is_full() {
     systemctl stop raftcached
     fails dd if=/dev/zero of=/disk/filled bs=1M
     systemctl start --no-block raftcached
-    soon typed_says all-nodes-down journalctl "No space left on device"
-    soon typed_says all-nodes-down "systemctl status" "Active: activating"
+    soon has kept
+    soon typed_says all-nodes-down "systemctl status" "Active: active"
+    soon typed_says all-nodes-down journalctl "ready for clients"
     rm /disk/filled
     serves_and_remembers
-    store more 0
+    soon store more 0
 }
 
 # The clock is an hour ahead at the start, and is set back.
