@@ -398,7 +398,7 @@ pub const DOWN_MS: u64 = 2000;
 /// The longest time from `TornPowerLoss` to the `PowerLoss` that completes it.
 pub const TORN_WITHIN_MS: u64 = 300;
 /// The longest time that a shutdown may take, when the peers are distant and unreachable.
-const STOP_EXCUSE_US: u64 = 20_000_000;
+const STOP_EXCUSE_US: u64 = 30_000_000;
 const DISASTER_EXCUSE_US: u64 = 60_000_000;
 /// How long after a fault of its disk a node may still end because of it.
 const EXCUSE_US: u64 = 20_000_000;
