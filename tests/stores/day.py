@@ -1,7 +1,10 @@
 """A user's day: login, lifetimes, read-only pages, ten seconds without a quorum, logout."""
 
+import concurrent.futures
+import contextlib
 import os
 import signal
+import threading
 import time
 
 import cluster
@@ -9,6 +12,9 @@ import users
 
 LONG_S = 31 * 86_400
 NO_MAJORITY_S = 4.0 if os.environ.get("QUICK") else 10.0
+# Longer than the 2 s after which a read fails, and so short that the write after it succeeds.
+SHORT_OUTAGE_S = 3.0
+SHORT_OUTAGE_USERS = 10
 
 
 def clicks(user, path="/"):
@@ -18,12 +24,12 @@ def clicks(user, path="/"):
     return int(number) if status == 200 and number.isdigit() else f"status {status}: {body[:80]}"
 
 
-def play(make_user, nodes, short_s):
+def play(make_user, nodes, store):
     """Returns the expected and the observed result for each claim.
 
-    A majority of `nodes` is paused for a while. `short_s` is the shortest lifetime that works.
+    A majority of `nodes` is paused for a while.
     """
-    found = {}
+    found, short_s = {}, store.short_s
 
     user = make_user()
     clicks(user)
@@ -49,8 +55,14 @@ def play(make_user, nodes, short_s):
     while time.monotonic() < ends:
         seen = clicks(user, "/read")
         time.sleep(users.PAUSE_S)
-    found["who only reads pages stays logged in"] = 1, seen
+    if store.renews_on_read:
+        found["who only reads pages stays logged in"] = 1, seen
     found["a session ends that nobody uses"] = 1, clicks(absent)
+
+    if store.has_short_outage:
+        crowd = [make_user() for _ in range(SHORT_OUTAGE_USERS)]
+        found["a short outage logs nobody out and loses no change"] = (
+            len(crowd), short_outage(crowd, nodes))
 
     user = make_user()
     clicks(user)
@@ -67,15 +79,58 @@ def play(make_user, nodes, short_s):
     return found
 
 
+@contextlib.contextmanager
+def majority_paused(nodes):
+    stopped = [node.child.pid for node in nodes[:2]]
+    try:
+        for pid in stopped:
+            os.killpg(pid, signal.SIGSTOP)
+        yield
+    finally:
+        for pid in stopped:
+            os.killpg(pid, signal.SIGCONT)
+
+
+def short_outage(crowd, nodes):
+    """Lets users click through an outage; returns the number of users whose count only rose.
+
+    A count may rise by more than one, because the write of a failed page may have happened.
+    """
+    counts = [[] for _ in crowd]
+    stop = threading.Event()
+
+    def browse(user, seen):
+        while not stop.wait(users.PAUSE_S):
+            status, body = user.request()
+            if status != 500:
+                # An error page with another status counts as a logout.
+                seen.append(int(body) if body.isdigit() else 0)
+
+    def wait_for_pages():
+        goals = [len(seen) + 2 for seen in counts]
+        cluster.wait_until("two pages for each user", lambda: all(
+            len(seen) >= goal for seen, goal in zip(counts, goals)), cluster.HEALTHY_TIMEOUT_S)
+
+    with concurrent.futures.ThreadPoolExecutor(len(crowd)) as pool:
+        ends = pool.map(browse, crowd, counts)
+        try:
+            wait_for_pages()
+            with majority_paused(nodes):
+                time.sleep(SHORT_OUTAGE_S)
+            wait_for_pages()
+        finally:
+            stop.set()
+            # Raises the exception that ended a user's thread.
+            list(ends)
+    return sum(seen == sorted(set(seen)) for seen in counts)
+
+
 def without_majority(user, nodes):
     """Requests pages while two of three nodes are paused; returns the slowest page's time.
 
     A page that hangs raises TimeoutError, which fails the test.
     """
-    stopped = [node.child.pid for node in nodes[:2]]
-    try:
-        for pid in stopped:
-            os.killpg(pid, signal.SIGSTOP)
+    with majority_paused(nodes):
         ends = time.monotonic() + NO_MAJORITY_S
         longest = 0.0
         while time.monotonic() < ends:
@@ -84,9 +139,6 @@ def without_majority(user, nodes):
             longest = max(longest, time.monotonic() - began)
             time.sleep(users.PAUSE_S)
         return longest
-    finally:
-        for pid in stopped:
-            os.killpg(pid, signal.SIGCONT)
 
 
 def wait_for_click(user):

@@ -87,7 +87,7 @@ class Scenario(scenario.Scenario):
         return cluster.Process(name, ["haproxy", "-f", path], directory), port
 
     def user(self):
-        return users.User(self.balancer, self.store.cookie)
+        return users.User(self.balancer, self.store.cookie, login_cookie=self.store.login_cookie)
 
     def run(self):
         try:
@@ -97,7 +97,7 @@ class Scenario(scenario.Scenario):
             cluster.wait_until("the application's memcached", self.fronts_serve, START_TIMEOUT_S)
             self.restart_application()
             if self.has_day:
-                self.day = day.play(self.user, self.backend.processes, self.store.short_s)
+                self.day = day.play(self.user, self.backend.processes, self.store)
                 self.backend.wait_healthy()
             if self.day_only:
                 return

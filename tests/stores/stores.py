@@ -1,5 +1,6 @@
 """The applications: how each is made of a page under docs/sessions/, and started."""
 
+import concurrent.futures
 import dataclasses
 import os
 import pathlib
@@ -43,6 +44,14 @@ class Store:
     short_s: int = 2
     # Whether its sessions have a login, a lifetime and a logout.
     has_day: bool = True
+    # Whether a page that is only read extends the lifetime.
+    renews_on_read: bool = True
+    # Whether its day includes `day.short_outage`.
+    has_short_outage: bool = False
+    # A second cookie, which a login sets.
+    login_cookie: str | None = None
+    # Whether the system of `run.sh --debian` has its packages.
+    in_other_debian: bool = True
     # The fields below are for balanced.py.
     servers: int = 1
     front: str = "agent"
@@ -129,6 +138,26 @@ def mediawiki(place):
         "MW_CONFIG_FILE": place.work / "LocalSettings.php"}
 
 
+def laravel(place):
+    fill("laravel.php", "laravel", place, "index.php")
+    text = f"<?php\n{block('laravel', 0, place)}"
+    (place.work / "Sessions.php").write_text(text, encoding="utf-8")
+    (place.work / ".env").write_text(block("laravel", 2, place), encoding="utf-8")
+    (place.work / "bootstrap/cache").mkdir(parents=True)
+    # A worker for each user, so that an outage hits all of them in the middle of a page.
+    return ["php", "-S", f"{cluster.HOST}:{place.port}", "-t", place.work], {
+        "PHP_CLI_SERVER_WORKERS": "10"}
+
+
+def simplesamlphp(place):
+    shutil.copy(APPS / "simplesamlphp.php", place.work / "index.php")
+    fill("simplesamlphp-config.php", "simplesamlphp", place, "config.php")
+    text = f"<?php\n{block('simplesamlphp', 0, place)}"
+    (place.work / "Sessions.php").write_text(text, encoding="utf-8")
+    return ["php", "-S", f"{cluster.HOST}:{place.port}", "-t", place.work], {
+        "PHP_CLI_SERVER_WORKERS": "10", "SIMPLESAMLPHP_CONFIG_DIR": place.work}
+
+
 def puma(place, template):
     fill(template, "rails", place)
     return ["puma", "--quiet", "--threads", "8:8", "--bind", f"tcp://{cluster.HOST}:{place.port}",
@@ -198,6 +227,17 @@ def store_too_much(user):
     return None if status == 500 else status
 
 
+def click_in_parallel(user):
+    """Requests a page that locks the session several times at once; returns what is wrong."""
+    user.click()
+    tabs = [users.User(user.balancer, user.cookie_name) for _ in range(4)]
+    for tab in tabs:
+        tab.cookies = dict(user.cookies)
+    with concurrent.futures.ThreadPoolExecutor(len(tabs)) as pool:
+        pages = sorted(pool.map(lambda tab: tab.request("/locked")[1], tabs))
+    return None if pages == ["2", "3", "4", "5"] else pages
+
+
 STORES = (
     Store("tomcat", "tomcat", "JSESSIONID", tomcat9),
     Store("tomcat7", "tomcat", "JSESSIONID", tomcat7),
@@ -205,6 +245,15 @@ STORES = (
     Store("symfony", "symfony", "PHPSESSID", symfony),
     # MediaWiki renews a session after more than half of its lifetime, in whole seconds.
     Store("mediawiki", "mediawiki", "wiki_session", mediawiki, short_s=4),
+    # Laravel and SimpleSAMLphp send absolute times in whole seconds, which cost up to a second.
+    Store("laravel", "laravel", "laravel_session", laravel,
+          {"a session that was not stored is an error": store_too_much,
+           "parallel requests with a lock lose no change": click_in_parallel},
+          short_s=3, has_short_outage=True, in_other_debian=False),
+    Store("simplesamlphp", "simplesamlphp", "SimpleSAMLSessionID", simplesamlphp,
+          {"a session that was not stored is an error": store_too_much},
+          short_s=3, renews_on_read=False, has_short_outage=True,
+          login_cookie="SimpleSAMLAuthToken", in_other_debian=False),
     Store("django", "django", "sessionid", django),
     Store("flask", "flask", "session", flask,
           {"a session that was not stored is an error": store_too_much}),
@@ -222,7 +271,7 @@ def application(store: Store, place: Place, debian: str | None) -> cluster.Proce
     work = place.work
     work.mkdir()
     argv, environment = store.argv(place)
-    if debian and argv[0] in ("php", "puma"):
+    if debian and store.in_other_debian and argv[0] in ("php", "puma"):
         argv = ["bwrap", "--bind", debian, "/", "--dev", "/dev", "--proc", "/proc", "--bind", work,
                 work, "--chdir", work, "--unshare-pid", "--die-with-parent", *argv]
     environment = {**os.environ, **{name: str(value) for name, value in environment.items()}}

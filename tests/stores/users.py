@@ -52,8 +52,10 @@ class Click:
 class User:
     """A user with cookies, who knows which count the next page must show."""
 
-    def __init__(self, balancer: Balancer, cookie_name: str, keep_alive: bool = False) -> None:
+    def __init__(self, balancer: Balancer, cookie_name: str, keep_alive: bool = False,
+                 login_cookie: str | None = None) -> None:
         self.balancer, self.cookie_name, self.keep_alive = balancer, cookie_name, keep_alive
+        self.login_cookie = login_cookie
         self.connections = {server.name: http.client.HTTPConnection(cluster.HOST, server.port)
                             for server in balancer.servers}
         self.cookies: dict[str, str] = {}
@@ -124,7 +126,7 @@ class User:
                 connection.close()
         for header in reply.headers.get_all("Set-Cookie") or []:
             name, _, value = header.partition(";")[0].partition("=")
-            if name == self.cookie_name:
+            if name in (self.cookie_name, self.login_cookie):
                 self.cookies[name] = value
         return reply.status, body
 

@@ -1,0 +1,97 @@
+<?php
+// An application of Laravel in one file, whose pages count clicks.
+use Illuminate\Contracts;
+use Illuminate\Foundation;
+use Illuminate\Foundation\Bootstrap;
+use Illuminate\Http\Request;
+use Illuminate\Support\Facades\Route;
+
+require 'Illuminate/autoload.php';
+require 'Sessions.php';
+
+class AppServiceProvider extends Illuminate\Support\ServiceProvider
+{
+    public function boot(): void
+    {
+        // PAGE 1
+
+        Route::middleware([
+            Illuminate\Cookie\Middleware\EncryptCookies::class,
+            Illuminate\Session\Middleware\StartSession::class,
+        ])->group(routes(...));
+    }
+}
+
+function routes(): void
+{
+    $click = fn () => (string) session()->increment('clicks');
+    Route::get('/', $click);
+    Route::get('/read', fn () => (string) session('clicks'));
+    Route::get('/login', function () use ($click) {
+        session()->regenerate(true);
+        return $click();
+    });
+    Route::get('/logout', fn () => (string) session()->invalidate());
+    Route::get('/large', fn () => session(['large' => random_bytes(2 << 20)]));
+    Route::get('/locked', function () use ($click) {
+        // Without the lock, parallel requests would overlap here.
+        usleep(50_000);
+        return $click();
+    })->block();
+}
+
+/** Takes the place of the files in config/. */
+class Settings
+{
+    public function bootstrap(Foundation\Application $app): void
+    {
+        $lifetime = $_COOKIE['lifetime'] ?? null;
+        $app['env'] = 'production';
+        $app->instance('config', new Illuminate\Config\Repository([
+            'app' => ['key' => str_repeat('k', 32), 'cipher' => 'AES-256-CBC', 'providers' => [
+                Illuminate\Cache\CacheServiceProvider::class,
+                Illuminate\Cookie\CookieServiceProvider::class,
+                Illuminate\Encryption\EncryptionServiceProvider::class,
+                Illuminate\Session\SessionServiceProvider::class,
+                AppServiceProvider::class,
+            ]],
+            'logging' => ['default' => 'errors', 'channels' => ['errors' => ['driver' => 'errorlog']]],
+            'session' => [
+                'driver' => env('SESSION_DRIVER'),
+                'store' => env('SESSION_STORE'),
+                'lifetime' => $lifetime ? $lifetime / 60 : (int) env('SESSION_LIFETIME'),
+                // Laravel's nearest to a session without a lifetime.
+                'expire_on_close' => $lifetime === '0',
+                'cookie' => 'laravel_session', 'path' => '/', 'domain' => null, 'lottery' => [2, 100],
+            ],
+        ]));
+    }
+}
+
+class Kernel extends Foundation\Http\Kernel
+{
+    protected $bootstrappers = [
+        Bootstrap\LoadEnvironmentVariables::class,
+        Settings::class,
+        Bootstrap\HandleExceptions::class,
+        Bootstrap\RegisterFacades::class,
+        Bootstrap\RegisterProviders::class,
+        Bootstrap\BootProviders::class,
+    ];
+}
+
+/** Renders errors without templates, which would have to be compiled. */
+class Errors extends Foundation\Exceptions\Handler
+{
+    public function render($request, Throwable $error)
+    {
+        return new Illuminate\Http\Response($error->getMessage(), 500);
+    }
+}
+
+$app = new Foundation\Application(__DIR__);
+$app->instance('files', new Illuminate\Filesystem\Filesystem());
+$app->singleton(Contracts\Debug\ExceptionHandler::class, Errors::class);
+$kernel = $app->make(Kernel::class);
+$request = Request::capture();
+$kernel->terminate($request, $kernel->handle($request)->send());

@@ -1,0 +1,14 @@
+<?php
+$config = [
+    'baseurlpath' => '/',
+    'secretsalt' => 'for tests',
+    'timezone' => 'UTC',
+    'logging.handler' => 'errorlog',
+    'session.cookie.secure' => false,
+];
+
+// PAGE 1
+
+if (!empty($_COOKIE['lifetime'])) {
+    $config['session.duration'] = (int) $_COOKIE['lifetime'];
+}
