@@ -62,7 +62,8 @@ class Settings
                 'lifetime' => $lifetime ? $lifetime / 60 : (int) env('SESSION_LIFETIME'),
                 // Laravel's nearest to a session without a lifetime.
                 'expire_on_close' => $lifetime === '0',
-                'cookie' => 'laravel_session', 'path' => '/', 'domain' => null, 'lottery' => [2, 100],
+                'cookie' => 'laravel_session', 'path' => '/', 'domain' => null, 'secure' => false,
+                'lottery' => [2, 100],
             ],
         ]));
     }
