@@ -50,7 +50,8 @@ pub(crate) async fn serve<B: Backend>(
         Connection::new(stream, Arc::clone(&backend), &shared, roused, context, entry);
     connection.wait(Need::Input).await?;
     if connection.input.filled().starts_with(TLS_HANDSHAKE) {
-        // A TLS handshake on a port without TLS: the client could not read a reply.
+        // The client could not read a reply.
+        shared.refusals.log(connection.entry.address(), "TLS on a port without TLS: see -Z");
         return linger(connection.stream).await;
     }
     loop {
@@ -62,6 +63,7 @@ pub(crate) async fn serve<B: Backend>(
             Need::Close => {
                 if connection.session.was_refused() {
                     connection.entry.refuse();
+                    return connection.end().await;
                 }
                 return connection.wait(need).await;
             }
@@ -180,7 +182,7 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
             settling: None,
             stepped_at_ms: 0,
             stream,
-            session: Session::new(backend, context.clone(), entry.fd()),
+            session: Session::new(backend, context.clone(), Arc::clone(&entry)),
             input: InputBuffer::default(),
             input_ended: false,
             closing: Closing::NotYet,
@@ -317,7 +319,7 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         let stall = self.stall.get_or_insert_with(|| Stall::new(self.moved_len));
         let patience = if account.is_waiting() { WAITING_TICKS_MAX } else { STILL_TICKS_MAX };
         ready!(stall.poll(cx, self.moved_len, over, patience));
-        self.context.counters.read_buf_oom.add(1);
+        self.note_lack_of_memory();
         let between_replies = need == Need::Input && self.session.output.len() == 0;
         if !between_replies || self.session.owes_answers() {
             // An error cannot stand in the middle of a reply.
@@ -325,6 +327,11 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         }
         self.end_without_memory("out of memory reading request");
         Poll::Ready(Ok(()))
+    }
+
+    fn note_lack_of_memory(&self) {
+        self.context.counters.read_buf_oom.add(1);
+        self.shared.refusals.log(self.entry.address(), "slow clients use up the buffer memory");
     }
 
     /// Sends the reason to the client, if its protocol has a reply for it, and closes the
@@ -347,7 +354,7 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         self.session.output.account.set_waiting(true);
         while !self.session.output.account.has_room(len) {
             if MEMORY_WITHIN <= since.elapsed() {
-                self.context.counters.read_buf_oom.add(1);
+                self.note_lack_of_memory();
                 return self.end_without_memory(NO_ROOM);
             }
             sleep(MEMORY_PAUSE).await;

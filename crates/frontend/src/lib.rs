@@ -62,6 +62,7 @@ mod lower;
 mod options;
 mod output;
 mod pending;
+mod refusals;
 mod registry;
 mod server;
 mod session;

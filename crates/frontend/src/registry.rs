@@ -109,6 +109,10 @@ impl SocketRecord {
         self.fd
     }
 
+    pub(crate) fn address(&self) -> &Address {
+        &self.address
+    }
+
     /// Sets the activity of the connection.
     pub(crate) fn enter(&self, state: SocketState) {
         self.state.store(state as u8, Ordering::Relaxed);

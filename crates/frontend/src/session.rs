@@ -17,6 +17,7 @@ use crate::lower;
 use crate::options::{Auth, FrontendConfig};
 use crate::output::Output;
 use crate::pending::{Kind, Pending, PendingReply, unavailable};
+use crate::registry::SocketRecord;
 use crate::state::IoThreadState;
 use crate::stats::prefixes::PrefixEvent;
 use crate::waits::RequestKind;
@@ -65,8 +66,7 @@ pub(crate) struct Session<B: Backend> {
     logins_failed: u32,
     /// Requests since the connection last yielded.
     turn_count: usize,
-    /// The socket's descriptor, for `watch` events.
-    fd: i32,
+    socket: Arc<SocketRecord>,
     /// Set when the client uses `watch`: it then receives events and sends no more requests.
     watcher: Option<Arc<Watcher>>,
     /// Whether a SASL authentication has begun and waits for the client.
@@ -148,7 +148,7 @@ enum PartialRequest {
 }
 
 impl<B: Backend> Session<B> {
-    pub(crate) fn new(backend: Arc<B>, context: IoThreadState, fd: i32) -> Self {
+    pub(crate) fn new(backend: Arc<B>, context: IoThreadState, socket: Arc<SocketRecord>) -> Self {
         let options = &context.shared.options;
         let limits = Limits { item_len_max: options.item_len_max as u64, compat: options.compat };
         let output = Output::new(options.cas_disabled, context.open_account());
@@ -169,7 +169,7 @@ impl<B: Backend> Session<B> {
             logins_failed: 0,
             refused: false,
             turn_count: 0,
-            fd,
+            socket,
             watcher: None,
             sasl_started: false,
             awaited: RequestKind::Other,
@@ -379,6 +379,9 @@ impl<B: Backend> Session<B> {
             }
             reply_to.error(error, self.output.bytes());
         }
+        if let Some(why) = logged_as(error, close) {
+            self.context.shared.refusals.log(self.socket.address(), why);
+        }
         self.closing = close;
         self.refused = close;
         Ok(())
@@ -509,6 +512,17 @@ impl<B: Backend> Session<B> {
         self.deadlines.charge(error);
         unavailable(error.text(), reply_to, &mut self.output, &self.context.counters);
         Ok(())
+    }
+}
+
+/// The log line for a request that exceeds a limit or costs the client its connection.
+fn logged_as(error: ProtocolError, closes: bool) -> Option<&'static str> {
+    if error == ProtocolError::TooLarge {
+        Some("the item is larger than -I allows")
+    } else if error == ProtocolError::NotMemcached {
+        Some("the client does not speak this port's memcached protocol")
+    } else {
+        (closes || error == ProtocolError::GetLineTooLong).then(|| error.text())
     }
 }
 

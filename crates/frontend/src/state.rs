@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use crate::budget::{Account, Budget};
 use crate::counters::{AllCounters, Counters, Totals};
 use crate::options::{DRAIN_AT_ONCE, FrontendConfig};
+use crate::refusals::Refusals;
 use crate::registry::Registry;
 use crate::standstill::Standstills;
 use crate::stats::prefixes::Prefixes;
@@ -74,6 +75,7 @@ pub(crate) struct ServerState {
     pub(crate) budget: Arc<Budget>,
     pub(crate) started: Instant,
     pub(crate) registry: Arc<Registry>,
+    pub(crate) refusals: Refusals,
     pub(crate) standstills: Standstills,
     drain: Notify,
     draining: OnceLock<Draining>,
@@ -104,6 +106,7 @@ impl ServerState {
             acceptors_waiting: AtomicUsize::new(0),
             started: Instant::now(),
             registry: Arc::default(),
+            refusals: Refusals::default(),
             drain: Notify::new(),
             draining: OnceLock::new(),
         }

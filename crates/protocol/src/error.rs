@@ -67,6 +67,10 @@ pub enum ProtocolError {
     DuplicateMetaFlag,
     /// The operator has forbidden `flush_all` (`-F`).
     FlushNotAllowed,
+    /// A get whose line is longer than [`crate::GET_LINE_LEN_MAX`].
+    GetLineTooLong,
+    /// Another line that is longer than [`crate::LINE_LEN_MAX`].
+    LineTooLong,
     /// `cache_memlimit` with a number that must be meant in bytes.
     MemlimitNotMegabytes,
     /// `cache_memlimit` below twice the largest item (`-I`), or above `-m`.
@@ -75,8 +79,8 @@ pub enum ProtocolError {
     MemlimitTooSmall,
     /// The operator has forbidden dumps (`-X`).
     MetaDumpNotAllowed,
-    /// The client does not speak the protocol (a line without end, HTTP, a bad magic byte), so the
-    /// connection is closed without a reply.
+    /// The client does not speak the protocol (HTTP, a bad magic byte), so the connection is
+    /// closed without a reply.
     NotMemcached,
     /// A meta opaque (`O`) of more than 31 bytes.
     OpaqueTooLong,
@@ -133,6 +137,8 @@ impl ProtocolError {
             Self::CrawlerClass => "BADCLASS invalid class id",
             Self::DuplicateMetaFlag => "CLIENT_ERROR duplicate flag",
             Self::FlushNotAllowed => "CLIENT_ERROR flush_all not allowed",
+            Self::GetLineTooLong => "CLIENT_ERROR line is longer than 8 MiB: ask for fewer keys",
+            Self::LineTooLong => "CLIENT_ERROR line is longer than 2048 bytes",
             Self::MemlimitNotMegabytes => {
                 "MEMLIMIT_ADJUST_FAILED input value is megabytes not bytes"
             }

@@ -45,13 +45,13 @@ impl Default for Limits {
     }
 }
 
-/// The longest unterminated text line, in bytes, except for gets. A longer line closes the
-/// connection.
+/// The longest unterminated text line, in bytes, except for gets. A longer line gets an error and
+/// closes the connection, because a value may follow it.
 pub const LINE_LEN_MAX: usize = 2048;
 
-/// The longest line of a text get, in bytes: about 4,000 keys of maximal length. A longer line
-/// closes the connection; memcached has no such limit.
-pub const GET_LINE_LEN_MAX: usize = 1024 * 1024;
+/// The longest line of a text get, in bytes: over 30,000 keys of maximal length. A longer line gets
+/// an error and is skipped; memcached has no such limit.
+pub const GET_LINE_LEN_MAX: usize = 8 * 1024 * 1024;
 
 /// The longest body of a binary request, in bytes. A longer body closes the connection, as in
 /// memcached 1.6.45; 1.6.18 loses the framing instead.

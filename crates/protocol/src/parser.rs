@@ -1,7 +1,7 @@
 //! The entry to the text and binary parsers, and their state between reads.
 
 use crate::step::{AuthState, Step};
-use crate::{Limits, Parsed, Refusal, binary, text};
+use crate::{Limits, Parsed, ProtocolError, Refusal, binary, text};
 
 /// Which dialect a connection speaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -36,12 +36,14 @@ pub struct Parser {
     needed: usize,
     /// Bytes at the front that hold no line end.
     scanned: usize,
+    /// Whether the input begins inside a line that was refused for its length.
+    skips_line: bool,
 }
 
 impl Parser {
     /// A parser that detects the dialect by the first byte.
     pub fn new() -> Self {
-        Self { protocol: None, auth: AuthState::Open, needed: 1, scanned: 0 }
+        Self { protocol: None, auth: AuthState::Open, needed: 1, scanned: 0, skips_line: false }
     }
 
     /// A binary parser that lets nothing through but SASL and VERSION (`-S`), until
@@ -106,6 +108,7 @@ impl Parser {
         let step = match *self.protocol.get_or_insert(detected) {
             Protocol::Binary => binary::parse(input, limits, self.auth),
             Protocol::Text if self.auth == AuthState::TextRequired => text::auth::parse(input),
+            Protocol::Text if self.skips_line => text::skip_line(input),
             Protocol::Text => text::parse(input, self.scanned, limits),
         };
         (self.needed, self.scanned) = match step {
@@ -114,7 +117,11 @@ impl Parser {
         };
         match step {
             Step::More { .. } => Ok(None),
-            Step::Refused(refusal) => Err(refusal),
+            Step::Refused(refusal) => {
+                self.skips_line = refusal.error == ProtocolError::GetLineTooLong
+                    && input.get(refusal.consumed - 1) != Some(&b'\n');
+                Err(refusal)
+            }
             Step::Request(parsed) => Ok(Some(parsed)),
         }
     }

@@ -39,15 +39,30 @@ pub(crate) fn parse<'a>(input: &'a [u8], scanned: usize, limits: &Limits) -> Ste
         return if fits {
             Step::More { needed: input.len() + 1, scanned: input.len() }
         } else {
-            Step::hang_up(input.len())
+            too_long(input, input.len())
         };
     };
     if GET_LINE_LEN_MAX < line_end {
-        return Step::hang_up(input.len());
+        return too_long(input, line_end + 1);
     }
     let (line, block) = input.split_at(line_end);
     let block = block.get(1..).unwrap_or_default();
     CommandLine { line: without_cr(line), consumed: line_end + 1, block, limits }.parse()
+}
+
+/// Refuses a line of which `len` bytes have arrived.
+fn too_long(input: &[u8], len: usize) -> Step<'static> {
+    if starts_like_get(input) {
+        Step::refused(ProtocolError::GetLineTooLong, ReplyTo::Text(REPLY), len)
+    } else {
+        Step::fatal(ProtocolError::LineTooLong, ReplyTo::Text(REPLY), len)
+    }
+}
+
+/// Drops more of a line that has got its error already.
+pub(crate) fn skip_line(input: &[u8]) -> Step<'static> {
+    let len = memchr(b'\n', input).map_or(input.len(), |end| end + 1);
+    Step::refused(ProtocolError::GetLineTooLong, ReplyTo::Text(NOREPLY), len)
 }
 
 /// Whether `input` begins like a get, the only kind of line that may exceed `LINE_LEN_MAX`.

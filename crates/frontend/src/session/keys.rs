@@ -85,6 +85,10 @@ impl<B: Backend> Session<B> {
                 halt = Some(Halt::Need(Need::Flush));
                 break;
             }
+            if hit_count + miss_count == KEYS_PER_TURN {
+                halt = Some(Halt::Need(Need::Yield));
+                break;
+            }
         }
         let counters = &self.context.counters;
         counters.cmd_get.add(hit_count + miss_count);
@@ -194,3 +198,5 @@ fn wanted_by(request: &Request<'_>) -> Option<Wanted> {
 
 /// Keys that are fetched at a time for one connection.
 const WANTED_MAX: usize = 256;
+/// A longer get lets the other connections of its thread run in between.
+const KEYS_PER_TURN: u64 = 8192;

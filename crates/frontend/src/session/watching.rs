@@ -36,7 +36,7 @@ impl<B: Backend> Session<B> {
 
     /// Reports a read to watchers. `found` is the length of the value, or the reason for the miss.
     pub(super) fn report_fetch(&self, key: &[u8], found: Result<usize, Missing>) {
-        self.context.shared.watchers.fetched(key, found, self.fd);
+        self.context.shared.watchers.fetched(key, found, self.socket.fd());
     }
 
     /// The event to show once the outcome of a store is known; none without a watcher.
@@ -47,7 +47,8 @@ impl<B: Backend> Session<B> {
         }
         let Command::Store(Store { mode, key, value, cas, .. }) = *command else { return None };
         let name = watch::name_of(mode, cas.is_some());
-        let store = WatchedStore { key: key.into(), name, value_len: value.len(), fd: self.fd };
+        let store =
+            WatchedStore { key: key.into(), name, value_len: value.len(), fd: self.socket.fd() };
         Some(Box::new(WatchedWrite { shared: Arc::clone(shared), store }))
     }
 }

@@ -117,6 +117,8 @@ impl BinaryReply {
             | ProtocolError::MemlimitTooSmall
             | ProtocolError::MetaDumpNotAllowed
             | ProtocolError::OpaqueTooLong
+            | ProtocolError::GetLineTooLong
+            | ProtocolError::LineTooLong
             | ProtocolError::TooManyMetaFlags
             | ProtocolError::TooManyWatchers
             | ProtocolError::WatchNotAllowed => {

@@ -24,7 +24,7 @@ pub(crate) fn parse(input: &[u8]) -> Step<'_> {
         return if input.len() <= LINE_LEN_MAX {
             Step::More { needed: input.len() + 1, scanned: 0 }
         } else {
-            Step::hang_up(input.len())
+            Step::fatal(ProtocolError::LineTooLong, ReplyTo::Text(REPLY), input.len())
         };
     };
     let (line, block) = input.split_at(line_end);

@@ -473,16 +473,30 @@ fn long_lines() {
         ("gat", start("gat 10 ", long), true),
         ("all spaces", " ".repeat(14_000), false),
         ("get, longest", start("get ", GET_LINE_LEN_MAX - 4), true),
-        ("get, too long", start("get ", GET_LINE_LEN_MAX - 3), false),
     ] {
-        let want = if waits { Ok(None) } else { hung_up(line.len()) };
+        let error = Refusal::new(ProtocolError::LineTooLong, ReplyTo::Text(REPLY), line.len());
+        let want = if waits { Ok(None) } else { Err(Refusal { close: true, ..error }) };
         assert_eq!(parse(line.as_bytes()), want, "case: {name}");
     }
     // A long line is answered if its end has already arrived.
     let line = format!("set {} 0 0 0\r\n", "x".repeat(3_000));
     assert_eq!(parse(line.as_bytes()), refused(ProtocolError::BadFormat, line.len()));
     let line = format!("get {}\r\n", "x ".repeat(GET_LINE_LEN_MAX / 2));
-    assert_eq!(parse(line.as_bytes()), hung_up(line.len()));
+    assert_eq!(parse(line.as_bytes()), refused(ProtocolError::GetLineTooLong, line.len()));
+}
+
+#[test]
+fn the_rest_of_an_overlong_get_is_skipped() {
+    let (mut parser, mut replies) = (Parser::new(), Vec::new());
+    let first = format!("get {}", "x ".repeat(GET_LINE_LEN_MAX / 2));
+    for (input, consumed) in [(&*first, first.len()), ("quit ", 5), ("quit\r\nmn\r\n", 6)] {
+        let refusal = parser.parse(input.as_bytes(), &LIMITS).unwrap_err();
+        assert_eq!((refusal.consumed, refusal.close), (consumed, false));
+        refusal.reply_to.error(refusal.error, &mut replies);
+    }
+    assert_eq!(replies, b"CLIENT_ERROR line is longer than 8 MiB: ask for fewer keys\r\n");
+    let next = parser.parse(b"mn\r\n", &LIMITS).unwrap().unwrap();
+    assert_eq!(next.request, Request::Admin(Admin::MetaNoop));
 }
 
 const LIMITS: Limits = Limits { item_len_max: 1024 * 1024, compat: Compat::V1_6_18 };

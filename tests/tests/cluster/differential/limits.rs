@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | value | 1 KiB to `-I` | read buffer, copied replies, small peer messages, batch, output buffer |
 //! | requests, keys | 16 to 4,096 | batches in flight, batch, keys per fetch, pending replies |
-//! | line of a get | 2 KiB to 1 MiB | text line, read buffer, fetch request, line of a get |
+//! | line of a get | 2 KiB to 1 MiB | text line, read buffer, fetch request, keys per turn |
 //! | pipeline | 256 KiB to 16 MiB | append window, write queue, log tail, kept outcomes |
 
 use cluster_tests::Rng;
@@ -42,7 +42,7 @@ pub(super) fn cases(rng: &mut Rng) -> Vec<Case> {
     cases.extend([3, 5, 9, 17].map(|count| many_items(rng, count, 8, 1_000_000)));
     cases.extend([7, 8, 9, 63, 64, 65, 127, 128, 129].map(|count| many_items(rng, count, 250, 10)));
     for power in (11..=20).map(|exponent| 1 << exponent) {
-        cases.extend((power - 1..=GET_LINE_LEN_MAX.min(power + 1)).map(long_get));
+        cases.extend((power - 1..=power + 1).map(long_get));
     }
     cases
 }
@@ -60,9 +60,9 @@ pub(super) fn many_long_keys(rng: &mut Rng) -> Vec<Case> {
     cases
 }
 
-/// A get of some 15,000 keys.
+/// A get of 15,000 keys.
 pub(super) fn longest_get(_: &mut Rng) -> Vec<Case> {
-    vec![long_get(GET_LINE_LEN_MAX + 50_000)]
+    vec![long_get(15_000 * 73)]
 }
 
 fn one_value(rng: &mut Rng, len: usize) -> Case {
@@ -111,4 +111,3 @@ fn long_get(line_len: usize) -> Case {
 
 /// The longest value with a key of 5 bytes under `-I 1m`; memcached adds 59 bytes to each item.
 const VALUE_LEN_MAX: usize = (1 << 20) - 59 - 5;
-const GET_LINE_LEN_MAX: usize = 1 << 20;
