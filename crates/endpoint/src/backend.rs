@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::{
-    Backend, Command, EngineStats, Full, Item, Lookup, OnEviction, Unavailable, UnixMillis, Usage,
-    Wanted,
+    Backend, Command, EngineStats, Full, Listing, Lookup, Scope, Unavailable, UnixMillis, Wanted,
 };
 use replication::{Agent, Fetched, Prefetched, RoutedProposal};
 
@@ -76,22 +75,29 @@ impl Backend for AgentBackend {
         self.agent.ready().await
     }
 
-    /// An agent accepts clients even while the cluster is unavailable: they get the reason as an
-    /// error.
+    fn outage(&self) -> Option<Unavailable> {
+        self.agent.outage()
+    }
+
     fn accepting(&self) -> bool {
-        true
+        !self.agent.is_isolated()
+    }
+
+    async fn refresh_stats(&self) {
+        self.agent.refresh_stats().await;
     }
 
     fn engine_stats(&self) -> EngineStats {
         self.agent.engine_stats()
     }
 
-    /// Dumps are refused, because an agent has no items.
-    fn stripe(&self, _stripe: usize) -> Option<Vec<(Item, Usage)>> {
-        None
+    fn memory_limit_max(&self) -> u64 {
+        self.agent.memory_limit_max()
     }
 
-    fn on_eviction(&self, _show: OnEviction) {}
+    fn list(&self, scope: Scope) -> Listing {
+        self.agent.list(scope)
+    }
 
     fn cluster_stats(&self, stat: &mut dyn FnMut(&str, &dyn Display)) {
         self.agent.cluster_stats(stat);

@@ -20,7 +20,7 @@ use crate::backend::AgentBackend;
 use crate::moving::Migration;
 
 /// The memcached servers that items are moved out of, and how to connect to them.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct OldServers {
     /// The servers as `HOST:PORT`, with IPv6 addresses in brackets.
     pub addresses: Vec<String>,
@@ -28,6 +28,8 @@ pub struct OldServers {
     pub login: Option<Vec<u8>>,
     /// The TLS configuration, or `None` for plaintext.
     pub tls: Option<Arc<ClientConfig>>,
+    /// Longer values are not moved (`-I`).
+    pub value_len_max: u64,
 }
 
 /// Opens `listeners` for clients of a node.

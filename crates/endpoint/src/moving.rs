@@ -1,33 +1,38 @@
 //! `agent --move-from`: items leave an old memcached when a client first uses them.
 //!
 //! ```text
-//!   absent in the cluster ── get ──▶ add to the cluster ── delete on the old server ──▶ moved
-//!                                                               └─ not found: undo the add
+//!   an old server has the key ──▶ lock ─▶ absent in the cluster? ─▶ get ─▶ add ─▶ unlock
+//!                                                  then delete on all old servers ◀──┘
 //! ```
 //!
-//! A client's delete goes to the old server first, then to the cluster. If an item is deleted
-//! during its move, the last step does not find it and undoes the add, so that the item does not
-//! reappear.
+//! Two rules keep an old value from coming back:
+//!
+//! 1. A write goes to the cluster only when no old server has its key. So it does not matter how
+//!    many servers had a copy, or at which step an agent was killed.
+//! 2. One agent at a time copies an item, under a lock in the cluster. Otherwise its add could
+//!    arrive after another agent has moved and deleted the item.
 
 use std::collections::HashSet;
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher as _;
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use engine::{Command, Delete, Lookup, Missing, Outcome, Store, StoreMode, Unavailable, Wanted};
+use engine::{
+    CasUnique, Command, Delete, Expiry, Lookup, Missing, Outcome, Store, StoreMode, Unavailable,
+    Wanted,
+};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use replication::{Agent, Fetched};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
+use xxhash_rust::xxh3::xxh3_128;
 
 use crate::OldServers;
-use crate::old_server::{OldItem, OldServer};
+use crate::old_server::{OldItem, OldServer, Request};
 
 /// Moves the items that one connection uses.
-#[derive(Debug)]
 pub(crate) struct ConnectionMigration {
     old: Arc<Migration>,
     next: Mutex<PendingWrite>,
@@ -39,10 +44,7 @@ pub(crate) struct ConnectionMigration {
 enum PendingWrite {
     #[default]
     Nothing,
-    Asked {
-        key: Box<[u8]>,
-        deletes: bool,
-    },
+    Asked(Box<[u8]>),
     Settled {
         key: Box<[u8]>,
         result: Result<(), Unavailable>,
@@ -50,14 +52,20 @@ enum PendingWrite {
 }
 
 /// The old servers, which together hold the items that have not been moved yet.
-#[derive(Debug)]
 pub(crate) struct Migration {
-    servers: Vec<OldServer>,
+    servers: Vec<Arc<OldServer>>,
     /// Hashes of the keys that need no move, so that writes to them skip the old servers.
     settled: Mutex<HashSet<u64>>,
     hasher: RandomState,
     moved: AtomicU64,
     warned_at: Mutex<Option<Instant>>,
+}
+
+/// The request for which an item is moved.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Read,
+    Write,
 }
 
 impl ConnectionMigration {
@@ -82,11 +90,8 @@ impl ConnectionMigration {
     /// If the cluster or an old server has not answered.
     pub(crate) fn is_settled(&self, command: &Command<'_>) -> Result<bool, Unavailable> {
         let key = command.key();
-        // A delete that may leave the item in place is treated as an ordinary write.
-        let deletes = matches!(
-            command,
-            Command::Delete(Delete { cas: None, mark_stale: false, drop_value: false, .. })
-        );
+        // An application that still uses the old servers may have stored the key there again.
+        let deletes = matches!(command, Command::Delete(_));
         let mut next = self.next.lock();
         if let PendingWrite::Settled { key: settled, result } = std::mem::take(&mut *next)
             && *settled == *key
@@ -95,7 +100,7 @@ impl ConnectionMigration {
         }
         let may_pass = key.is_empty() || !deletes && self.old.is_settled(key);
         if !may_pass {
-            *next = PendingWrite::Asked { key: key.into(), deletes };
+            *next = PendingWrite::Asked(key.into());
         }
         Ok(may_pass)
     }
@@ -103,8 +108,8 @@ impl ConnectionMigration {
     /// Moves the item of the waiting write, if a write waits.
     pub(crate) async fn settle(&self, agent: &Agent) -> Result<(), Unavailable> {
         let asked = std::mem::take(&mut *self.next.lock());
-        let PendingWrite::Asked { key, deletes } = asked else { return Ok(()) };
-        let result = self.old.settle(agent, &key, deletes).await;
+        let PendingWrite::Asked(key) = asked else { return Ok(()) };
+        let result = self.old.move_in(agent, &key, Purpose::Write).await;
         *self.next.lock() = PendingWrite::Settled { key, result };
         result
     }
@@ -122,7 +127,7 @@ impl ConnectionMigration {
         if !matches!(known, Lookup::Miss(Missing::Absent)) {
             return;
         }
-        *known = match self.old.move_in(agent, key).await {
+        *known = match self.old.move_in(agent, key, Purpose::Read).await {
             // Read again even if no old server had the item, because another agent may have moved
             // it since the first read.
             Ok(()) => look(agent, key, true).await,
@@ -134,7 +139,7 @@ impl ConnectionMigration {
 impl Migration {
     pub(crate) fn new(old: &OldServers) -> Self {
         let addresses = old.addresses.iter().cloned();
-        let open = |address| OldServer::new(address, old.login.clone(), old.tls.clone());
+        let open = |address| OldServer::new(address, old.clone());
         Self {
             servers: addresses.map(open).collect(),
             settled: Mutex::default(),
@@ -149,65 +154,111 @@ impl Migration {
         self.settled.lock().contains(&self.hasher.hash_one(key))
     }
 
-    /// Moves the item under `key` if only an old server has it. With `deletes`, also deletes the
-    /// key on every old server.
-    async fn settle(
+    /// Moves the item under `key`, if an old server has it. Goes on after a timeout, so that the
+    /// lock is released.
+    async fn move_in(
         self: &Arc<Self>,
         agent: &Agent,
         key: &[u8],
-        deletes: bool,
+        purpose: Purpose,
     ) -> Result<(), Unavailable> {
-        match look(agent, key, false).await {
-            Lookup::Miss(Missing::Absent) => self.move_in(agent, key).await?,
-            Lookup::Unknown(error) => return Err(error),
-            Lookup::Hit(..) | Lookup::Miss(_) => {}
-        }
-        if deletes {
-            let (this, key) = (Arc::clone(self), Box::<[u8]>::from(key));
-            spawn_and_wait(async move {
-                for server in &this.servers {
-                    this.check_reply(server, server.delete(&key).await)?;
-                }
-                Ok(())
-            })
-            .await?;
+        let (this, agent, key) = (Arc::clone(self), agent.clone(), Box::<[u8]>::from(key));
+        let moving = tokio::spawn(async move { this.move_now(&agent, &key, purpose).await });
+        timeout(WAIT_MAX, moving)
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .unwrap_or(Err(Unavailable::Timeout))
+    }
+
+    async fn move_now(
+        &self,
+        agent: &Agent,
+        key: &[u8],
+        purpose: Purpose,
+    ) -> Result<(), Unavailable> {
+        if self.ask_all(Request::Look, key).await?.is_some() {
+            // An item that cannot move stays until a client replaces or deletes it.
+            if !self.copy_once(agent, key).await? && purpose == Purpose::Read {
+                return Ok(());
+            }
+            self.ask_all(Request::Delete, key).await?;
+        } else if purpose == Purpose::Read {
+            return Ok(());
         }
         self.note_settled(key);
         Ok(())
     }
 
-    /// Moves the item under `key`, which is not in the cluster, if an old server has it.
-    async fn move_in(self: &Arc<Self>, agent: &Agent, key: &[u8]) -> Result<(), Unavailable> {
-        let (this, agent, key) = (Arc::clone(self), agent.clone(), Box::<[u8]>::from(key));
-        spawn_and_wait(async move { this.move_now(&agent, &key).await }).await
+    /// Copies the item under the lock, unless the cluster has one. False if it is too large.
+    async fn copy_once(&self, agent: &Agent, key: &[u8]) -> Result<bool, Unavailable> {
+        let lock = format!("{LOCK_PREFIX}{:032x}", xxh3_128(key));
+        let (lock, began) = (lock.as_bytes(), Instant::now());
+        loop {
+            let asked_at = Instant::now();
+            let locked = take_lock(agent, lock).await?;
+            // Under the lock, a miss means that no move has begun, or that the old copies are gone.
+            let copied = match look(agent, key, false).await {
+                Lookup::Hit(..) => Ok(true),
+                Lookup::Unknown(error) => Err(error),
+                Lookup::Miss(_) if locked.is_some() => self.copy(agent, key, asked_at).await,
+                Lookup::Miss(_) if WAIT_MAX < began.elapsed() => Err(Unavailable::Timeout),
+                Lookup::Miss(_) => {
+                    sleep(LOCK_RETRY_AFTER.max(began.elapsed() / 4)).await;
+                    continue;
+                }
+            };
+            // An add whose outcome is unknown keeps the lock until that expires.
+            if let Some(cas) = locked.filter(|_| copied != Err(Unavailable::OutcomeUnknown)) {
+                let unlock = Delete { key: lock, cas: Some(cas), ..Delete::default() };
+                propose(agent, &Command::Delete(unlock)).await.map_err(not_done)?;
+            }
+            return copied.map_err(not_done);
+        }
     }
 
-    async fn move_now(&self, agent: &Agent, key: &[u8]) -> Result<(), Unavailable> {
-        for server in &self.servers {
-            let Some(item) = self.check_reply(server, server.get(key).await)? else { continue };
-            let OldItem { flags, expiry, value } = &item;
-            let (flags, expiry, mode) = (*flags, *expiry, StoreMode::Add);
-            let add = Store { mode, key, flags, expiry, value, ..Store::default() };
-            let stored = propose(agent, &Command::Store(add)).await?;
-            if let Outcome::Stored(cas) = stored {
-                if !self.check_reply(server, server.delete(key).await)? {
-                    let taken_back = Delete { key, cas: Some(cas), ..Delete::default() };
-                    propose(agent, &Command::Delete(taken_back)).await?;
-                    return Ok(());
-                }
-                self.moved.fetch_add(1, Ordering::Relaxed);
-            } else if stored != Outcome::NotStored {
-                // `NotStored` is no error: another client has moved the item.
-                self.warn(format_args!(
-                    "the cluster refuses an item of {}: {stored:?}",
-                    server.address
-                ));
-                return Err(Unavailable::NoQuorum);
-            }
-            self.note_settled(key);
-            return Ok(());
+    /// Adds the item of the first old server that has one, under a lock from `locked_at`.
+    async fn copy(
+        &self,
+        agent: &Agent,
+        key: &[u8],
+        locked_at: Instant,
+    ) -> Result<bool, Unavailable> {
+        let Some(OldItem { flags, expiry, value }) = self.ask_all(Request::Get, key).await? else {
+            return Ok(true);
+        };
+        if agent.budget() < locked_at.elapsed() {
+            return Err(Unavailable::Timeout);
         }
-        Ok(())
+        let outcome = match &value {
+            Some(value) => {
+                let add =
+                    Store { mode: StoreMode::Add, key, flags, expiry, value, ..Store::default() };
+                propose(agent, &Command::Store(add)).await?
+            }
+            None => Outcome::TooLarge,
+        };
+        if outcome == Outcome::OutOfMemory {
+            return Err(Unavailable::NoRoomForOldItem);
+        }
+        if outcome == Outcome::TooLarge {
+            let key = key.escape_ascii();
+            self.warn(format_args!(
+                "--move-from: {key} is larger than -I allows, and counts as missing"
+            ));
+        }
+        self.moved.fetch_add(matches!(outcome, Outcome::Stored(_)).into(), Ordering::Relaxed);
+        Ok(outcome != Outcome::TooLarge)
+    }
+
+    /// Sends a request to all old servers, and returns the item of the first that has one.
+    async fn ask_all(&self, request: Request, key: &[u8]) -> Result<Option<OldItem>, Unavailable> {
+        let replies = join_all(self.servers.iter().map(|server| server.ask(request, key))).await;
+        let mut first = None;
+        for (server, reply) in self.servers.iter().zip(replies) {
+            first = first.or(self.check_reply(server, reply)?);
+        }
+        Ok(first)
     }
 
     fn note_settled(&self, key: &[u8]) {
@@ -218,7 +269,11 @@ impl Migration {
         settled.insert(self.hasher.hash_one(key));
     }
 
-    fn check_reply<T>(&self, server: &OldServer, answer: io::Result<T>) -> Result<T, Unavailable> {
+    fn check_reply<T>(
+        &self,
+        server: &OldServer,
+        answer: Result<T, String>,
+    ) -> Result<T, Unavailable> {
         answer.map_err(|error| {
             self.warn(format_args!(
                 "--move-from {}: {error}: clients get errors for items that may be there; \
@@ -239,15 +294,29 @@ impl Migration {
     }
 }
 
-/// Waits at most `WAIT_MAX` for `work`. After a timeout `work` keeps running, because a cancelled
-/// move could bring a deleted item back.
-async fn spawn_and_wait(
-    work: impl Future<Output = Result<(), Unavailable>> + Send + 'static,
-) -> Result<(), Unavailable> {
-    match timeout(WAIT_MAX, tokio::spawn(work)).await {
-        Ok(Ok(done)) => done,
-        Ok(Err(_)) | Err(_) => Err(Unavailable::OldServer),
+/// Returns the lock's cas unique; `None` if another move has the lock. The lock outlasts the budget
+/// within which its owner may send an add, and the budget of that add.
+async fn take_lock(agent: &Agent, key: &[u8]) -> Result<Option<CasUnique>, Unavailable> {
+    let ttl_ms = u64::try_from((agent.budget() * 5 / 2).as_millis()).unwrap_or(u64::MAX);
+    let add = Store {
+        mode: StoreMode::Add,
+        key,
+        expiry: Expiry::AfterMillis(ttl_ms),
+        ..Store::default()
+    };
+    let outcome = propose(agent, &Command::Store(add)).await.map_err(not_done)?;
+    if let Outcome::Stored(cas) = outcome {
+        Ok(Some(cas))
+    } else if outcome == Outcome::NotStored {
+        Ok(None)
+    } else {
+        Err(Unavailable::NoRoomForOldItem)
     }
+}
+
+/// The client's own request has not been sent, whatever has become of a step of the move.
+fn not_done(error: Unavailable) -> Unavailable {
+    if error == Unavailable::OutcomeUnknown { Unavailable::Timeout } else { error }
 }
 
 /// The item that the cluster has under `key`.
@@ -255,7 +324,7 @@ async fn look(agent: &Agent, key: &[u8], is_use: bool) -> Lookup {
     let fetched = agent.fetch(vec![Wanted { key: key.into(), is_use }]).await;
     match fetched.map(|mut fetched| fetched.known.pop_front()) {
         Ok(Some((_, lookup))) => lookup,
-        Ok(None) => Lookup::Unknown(Unavailable::NoQuorum),
+        Ok(None) => Lookup::Unknown(Unavailable::Timeout),
         Err(error) => Lookup::Unknown(error),
     }
 }
@@ -273,19 +342,8 @@ async fn propose(agent: &Agent, command: &Command<'_>) -> Result<Outcome, Unavai
 /// The timeout for work on old servers. Together with the cluster's own time, it stays below the
 /// timeouts of memcached clients.
 const WAIT_MAX: Duration = Duration::from_millis(1500);
+const LOCK_PREFIX: &str = "raftcached:moving:";
+const LOCK_RETRY_AFTER: Duration = Duration::from_millis(2);
 const WARN_EVERY: Duration = Duration::from_secs(10);
 /// The set of settled keys is cleared at this size. A key takes 8 bytes plus table overhead.
 const SETTLED_MAX: usize = 100_000;
-
-#[cfg(test)]
-mod tests {
-    use std::future::pending;
-
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_client_does_not_wait_for_ever() {
-        assert_eq!(spawn_and_wait(async { Ok(()) }).await, Ok(()));
-        assert_eq!(spawn_and_wait(pending()).await, Err(Unavailable::OldServer));
-    }
-}

@@ -1,57 +1,55 @@
-//! A memcached that items are moved out of: reads and deletes them one by one.
-//!
-//! Source: `doc/protocol.txt` of memcached.
+//! A memcached that items are moved out of. All requests share a few connections, on which they are
+//! pipelined, so that the server keeps its connections for its own clients.
 
-use std::fmt;
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use engine::{Expiry, KEY_LEN_MAX};
+use engine::Expiry;
 use parking_lot::Mutex;
-use rustls::ClientConfig;
+use protocol::client::{Dialect, Found, Ttl, parse_delete};
 use rustls::pki_types::ServerName;
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
 };
 use tokio::net::TcpStream;
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-/// One old server, with a pool of idle connections.
-#[derive(Debug)]
+use crate::OldServers;
+
+/// One old server, with its queue of requests.
 pub(crate) struct OldServer {
     /// `HOST:PORT`.
     pub(crate) address: String,
-    login: Option<Vec<u8>>,
-    tls: Option<Arc<ClientConfig>>,
-    idle: Mutex<Vec<Connection>>,
+    options: OldServers,
+    queue: Mutex<Queue>,
 }
 
-#[derive(Debug)]
-struct Connection {
-    stream: BufReader<Box<dyn Duplex>>,
-    /// Whether the server has meta commands (1.6 or newer), which report an item's lifetime.
-    has_meta: bool,
+#[derive(Default)]
+struct Queue {
+    waiting: VecDeque<Asked>,
+    idle: Vec<Connection>,
+    /// The tasks that work on `waiting`, each with one connection.
+    worker_count: usize,
 }
 
-/// A connection, encrypted or not.
-trait Duplex: AsyncRead + AsyncWrite + fmt::Debug + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + fmt::Debug + Send + Unpin> Duplex for T {}
+struct Asked {
+    request: Request,
+    key: Box<[u8]>,
+    reply: oneshot::Sender<Result<Option<OldItem>, String>>,
+}
 
-#[derive(Debug, Clone, Copy)]
-enum Request {
+/// Each request can be repeated.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Request {
+    /// Returns an item without its value.
+    Look,
     Get,
+    /// Returns no item.
     Delete,
-}
-
-#[derive(Debug)]
-enum Reply {
-    Found(OldItem),
-    Deleted,
-    Nothing,
 }
 
 /// An item as read from an old server.
@@ -59,57 +57,104 @@ enum Reply {
 pub(crate) struct OldItem {
     pub(crate) flags: u32,
     pub(crate) expiry: Expiry,
-    pub(crate) value: Vec<u8>,
+    /// `None` if the value was not asked for, or is larger than [`OldServers::value_len_max`].
+    pub(crate) value: Option<Vec<u8>>,
 }
 
+struct Connection {
+    stream: BufReader<Box<dyn Duplex>>,
+    dialect: Dialect,
+}
+
+/// A connection, encrypted or not.
+trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
+
 impl OldServer {
-    pub(crate) fn new(
-        address: String,
-        login: Option<Vec<u8>>,
-        tls: Option<Arc<ClientConfig>>,
-    ) -> Self {
-        Self { address, login, tls, idle: Mutex::default() }
+    pub(crate) fn new(address: String, options: OldServers) -> Arc<Self> {
+        Arc::new(Self { address, options, queue: Mutex::default() })
     }
 
-    pub(crate) async fn get(&self, key: &[u8]) -> io::Result<Option<OldItem>> {
-        match self.ask(Request::Get, key).await? {
-            (Reply::Found(item), _) => Ok(Some(item)),
-            _ => Ok(None),
-        }
-    }
-
-    /// Deletes the item and returns whether it existed. A retry counts as `true`, because the first
-    /// attempt may have deleted the item and lost its reply.
-    pub(crate) async fn delete(&self, key: &[u8]) -> io::Result<bool> {
-        let (reply, is_repeated) = self.ask(Request::Delete, key).await?;
-        Ok(matches!(reply, Reply::Deleted) || is_repeated)
-    }
-
-    /// Sends the request on an idle or a new connection. Returns the reply, and whether the request
-    /// was retried.
-    async fn ask(&self, request: Request, key: &[u8]) -> io::Result<(Reply, bool)> {
-        // The server may have closed an idle connection, so a failure is retried on a new one.
-        let idle = self.idle.lock().pop();
-        let is_repeated = idle.is_some();
-        if let Some(mut connection) = idle
-            && let Ok(Ok(reply)) = timeout(REPLY_WITHIN, connection.ask(request, key)).await
+    /// Returns the reply, or the reason why there is none.
+    pub(crate) async fn ask(
+        self: &Arc<Self>,
+        request: Request,
+        key: &[u8],
+    ) -> Result<Option<OldItem>, String> {
+        let (reply, replied) = oneshot::channel();
         {
-            self.idle.lock().push(connection);
-            return Ok((reply, false));
+            let mut queue = self.queue.lock();
+            queue.waiting.push_back(Asked { request, key: key.into(), reply });
+            if queue.worker_count < CONNECTIONS_MAX {
+                queue.worker_count += 1;
+                tokio::spawn(Arc::clone(self).work());
+            }
         }
-        let reply = async {
-            let mut connection = self.connect().await?;
-            let reply = connection.ask(request, key).await?;
-            self.idle.lock().push(connection);
-            Ok((reply, is_repeated))
+        let replied = timeout(REPLY_WITHIN, replied).await.ok().and_then(Result::ok);
+        replied.unwrap_or_else(|| Err(format!("no reply within {REPLY_WITHIN:?}")))
+    }
+
+    /// Sends the waiting requests, until there are none.
+    async fn work(self: Arc<Self>) {
+        let mut connection = self.queue.lock().idle.pop();
+        loop {
+            let mut batch: VecDeque<_> = {
+                let mut queue = self.queue.lock();
+                queue.waiting.retain(|asked| !asked.reply.is_closed());
+                if queue.waiting.is_empty() {
+                    queue.worker_count -= 1;
+                    return queue.idle.extend(connection);
+                }
+                let count = queue.waiting.len().min(PIPELINE_COUNT_MAX);
+                queue.waiting.drain(..count).collect()
+            };
+            // The server may have closed an idle connection, so a failure is retried on a new one.
+            let was_idle = connection.is_some();
+            let mut result = self.exchange(&mut connection, &mut batch).await;
+            if was_idle && result.is_err() {
+                result = self.exchange(&mut connection, &mut batch).await;
+            }
+            if let Err(error) = result {
+                batch.into_iter().for_each(|asked| drop(asked.reply.send(Err(error.to_string()))));
+            }
+        }
+    }
+
+    /// Answers the requests of `batch` and removes them. After an error, `kept` has no connection.
+    async fn exchange(
+        &self,
+        kept: &mut Option<Connection>,
+        batch: &mut VecDeque<Asked>,
+    ) -> io::Result<()> {
+        let exchange = async {
+            let mut connection = match kept.take() {
+                Some(connection) => connection,
+                None => self.connect().await?,
+            };
+            let (dialect, mut requests) = (connection.dialect, Vec::new());
+            for Asked { request, key, .. } in batch.iter().filter(|it| dialect.can_name(&it.key)) {
+                match request {
+                    Request::Delete => dialect.put_delete(key, &mut requests),
+                    Request::Get | Request::Look => {
+                        dialect.put_get(key, *request == Request::Get, &mut requests)
+                    }
+                }
+            }
+            connection.send(&requests).await?;
+            while let Some(Asked { request, key, .. }) = batch.front() {
+                let item = connection.reply(*request, key, self.options.value_len_max).await?;
+                batch.pop_front().map(|asked| asked.reply.send(Ok(item)));
+            }
+            *kept = Some(connection);
+            Ok(())
         };
-        timeout(REPLY_WITHIN, reply).await?
+        timeout(REPLY_WITHIN, exchange).await?
     }
 
     async fn connect(&self) -> io::Result<Connection> {
         let stream = TcpStream::connect(&self.address).await?;
         stream.set_nodelay(true)?;
-        let stream: Box<dyn Duplex> = match &self.tls {
+        let stream: Box<dyn Duplex> = match &self.options.tls {
             Some(tls) => {
                 let host = self.address.rsplit_once(':').map_or("", |(host, _)| host);
                 let host = host.trim_matches(['[', ']']).to_owned();
@@ -118,146 +163,89 @@ impl OldServer {
             }
             None => Box::new(stream),
         };
-        let mut connection = Connection { stream: BufReader::new(stream), has_meta: false };
-        if let Some(login) = &self.login {
-            let reply = connection.reply(login).await?;
-            if reply != b"STORED" {
+        let mut connection =
+            Connection { stream: BufReader::new(stream), dialect: Dialect::Classic };
+        if let Some(login) = &self.options.login {
+            connection.send(login).await?;
+            if connection.line().await? != b"STORED" {
                 return Err(io::Error::other("the server refuses the password"));
             }
         }
-        connection.has_meta = connection.reply(b"mn\r\n").await? == b"MN";
+        connection.send(Dialect::PROBE).await?;
+        // A proxy may answer an unknown command with any error.
+        connection.dialect = Dialect::of(&connection.line().await?).unwrap_or(Dialect::Classic);
         Ok(connection)
     }
 }
 
 impl Connection {
-    async fn ask(&mut self, request: Request, key: &[u8]) -> io::Result<Reply> {
-        let Some(key) = self.spell(key) else { return Ok(Reply::Nothing) };
-        match request {
-            Request::Get => self.get(&key).await,
-            Request::Delete => {
-                let command = if key.ends_with(BASE64_FLAG) { &b"md "[..] } else { b"delete " };
-                match self.reply(&[command, &key, b"\r\n"].concat()).await?.as_slice() {
-                    b"DELETED" | b"HD" => Ok(Reply::Deleted),
-                    b"NOT_FOUND" | b"NF" => Ok(Reply::Nothing),
-                    line if is_base64_refused(&key, line) => Ok(Reply::Nothing),
-                    line => Err(unexpected(line)),
-                }
-            }
+    async fn reply(
+        &mut self,
+        request: Request,
+        key: &[u8],
+        value_len_max: u64,
+    ) -> io::Result<Option<OldItem>> {
+        if !self.dialect.can_name(key) {
+            return Ok(None);
         }
-    }
-
-    /// The words that name `key` in a request; `None` if only the binary protocol can name the key.
-    fn spell(&self, key: &[u8]) -> Option<Vec<u8>> {
-        if key.iter().all(|byte| b' ' < *byte && *byte != 0x7f) {
-            return Some(key.to_vec());
+        let line = self.line().await?;
+        if request == Request::Delete {
+            return parse_delete(key, &line).map(|()| None).map_err(io::Error::other);
         }
-        let encoded = STANDARD.encode(key);
-        (self.has_meta && encoded.len() <= KEY_LEN_MAX)
-            .then(|| [encoded.as_bytes(), BASE64_FLAG].concat())
-    }
-
-    async fn get(&mut self, key: &[u8]) -> io::Result<Reply> {
-        let request = if self.has_meta {
-            [b"mg ", key, b" v f t\r\n"].concat()
-        } else {
-            [b"get ", key, b"\r\n"].concat()
+        let found = self.dialect.parse_get(key, &line).map_err(io::Error::other)?;
+        let Some(Found { flags, ttl, value_len, .. }) = found else { return Ok(None) };
+        let value = match value_len {
+            Some(len) => self.value(len, request == Request::Get && len <= value_len_max).await?,
+            None => None,
         };
-        let line = self.reply(&request).await?;
-        if line == b"EN" || line == b"END" || is_base64_refused(key, &line) {
-            return Ok(Reply::Nothing);
-        }
-        let found = if self.has_meta { meta_header(&line) } else { header(&line) };
-        let (flags, expiry, len) = found.ok_or_else(|| unexpected(&line))?;
-        let mut value = vec![0; len];
-        self.stream.read_exact(&mut value).await?;
-        let end = if self.has_meta { &b"\r\n"[..] } else { b"\r\nEND\r\n" };
-        let mut ended = vec![0; end.len()];
-        self.stream.read_exact(&mut ended).await?;
-        if ended != end {
-            return Err(unexpected(&ended));
-        }
-        Ok(Reply::Found(OldItem { flags, expiry, value }))
+        let left = match ttl {
+            Ttl::Endless => None,
+            Ttl::Left(left) => Some(left.max(Duration::from_secs(1))),
+            Ttl::Unknown => Some(UNKNOWN_TTL),
+        };
+        let after = |left: Duration| Expiry::AfterMillis(left.as_secs().saturating_mul(1000));
+        Ok(Some(OldItem { flags, expiry: left.map_or(Expiry::Never, after), value }))
     }
 
-    /// Sends a request, and reads a line.
-    async fn reply(&mut self, request: &[u8]) -> io::Result<Vec<u8>> {
-        self.stream.write_all(request).await?;
+    async fn value(&mut self, len: u64, is_kept: bool) -> io::Result<Option<Vec<u8>>> {
+        let (mut value, mut bytes) = (Vec::new(), (&mut self.stream).take(len));
+        if is_kept {
+            bytes.read_to_end(&mut value).await?;
+        } else {
+            tokio::io::copy(&mut bytes, &mut tokio::io::sink()).await?;
+        }
+        let mut end = self.dialect.value_end().to_vec();
+        self.stream.read_exact(&mut end).await?;
+        if end != self.dialect.value_end() {
+            return Err(io::Error::other("a value has another length than announced"));
+        }
+        Ok(is_kept.then_some(value))
+    }
+
+    async fn send(&mut self, requests: &[u8]) -> io::Result<()> {
+        self.stream.write_all(requests).await?;
+        self.stream.flush().await
+    }
+
+    async fn line(&mut self) -> io::Result<Vec<u8>> {
         let mut line = Vec::new();
-        (&mut self.stream).take(LINE_LEN_MAX).read_until(b'\n', &mut line).await?;
-        match line.strip_suffix(b"\r\n") {
-            Some(line) => Ok(line.to_vec()),
-            None => Err(io::ErrorKind::UnexpectedEof.into()),
-        }
+        (&mut self.stream).take(Dialect::LINE_LEN_MAX).read_until(b'\n', &mut line).await?;
+        Ok(line.strip_suffix(b"\r\n").ok_or(io::ErrorKind::UnexpectedEof)?.to_vec())
     }
 }
 
-/// Early versions of memcached 1.6 have meta commands without base64.
-fn is_base64_refused(key: &[u8], reply: &[u8]) -> bool {
-    key.ends_with(BASE64_FLAG) && reply.starts_with(b"CLIENT_ERROR")
-}
-
-fn unexpected(line: &[u8]) -> io::Error {
-    io::Error::other(format!("unexpected reply {:?}", line.escape_ascii().to_string()))
-}
-
-/// Flags, lifetime and length of `VA LENGTH fFLAGS tSECONDS`.
-fn meta_header(line: &[u8]) -> Option<(u32, Expiry, usize)> {
-    let words: Vec<_> = std::str::from_utf8(line).ok()?.split(' ').collect();
-    let ["VA", len, flags, ttl, ..] = words[..] else { return None };
-    let expiry = match ttl.strip_prefix('t')?.parse().ok()? {
-        -1 => Expiry::Never,
-        seconds => Expiry::AfterMillis(u64::try_from(seconds).ok()?.max(1).saturating_mul(1000)),
-    };
-    Some((flags.strip_prefix('f')?.parse().ok()?, expiry, checked(len)?))
-}
-
-/// Flags, lifetime and length of `VALUE KEY FLAGS LENGTH`. The line has no lifetime, so
-/// `UNKNOWN_LIFETIME_MS` is used.
-fn header(line: &[u8]) -> Option<(u32, Expiry, usize)> {
-    let mut words = line.rsplitn(3, |byte| *byte == b' ');
-    let mut word = || std::str::from_utf8(words.next()?).ok();
-    let (len, flags) = (checked(word()?)?, word()?.parse().ok()?);
-    words.next()?.starts_with(b"VALUE ").then_some((
-        flags,
-        Expiry::AfterMillis(UNKNOWN_LIFETIME_MS),
-        len,
-    ))
-}
-
-fn checked(len: &str) -> Option<usize> {
-    len.parse().ok().filter(|len| *len <= VALUE_LEN_MAX)
-}
-
-/// The lifetime of an item whose server reports none: a day. Session stores renew the lifetime at
-/// the next page view.
-const UNKNOWN_LIFETIME_MS: u64 = 24 * 60 * 60 * 1000;
-/// memcached's own limit for `-I`.
-const VALUE_LEN_MAX: usize = 1 << 30;
-const BASE64_FLAG: &[u8] = b" b";
-const LINE_LEN_MAX: u64 = 2048;
-/// The timeout of one attempt, shorter than a client waits for the cluster.
+/// The connections of one agent to one old server.
+const CONNECTIONS_MAX: usize = 4;
+/// So many requests fit into a socket's buffer, so that sending them never waits for the replies.
+const PIPELINE_COUNT_MAX: usize = 128;
+/// The TTL of an item whose server reports none. Session stores renew it at the next page view.
+const UNKNOWN_TTL: Duration = Duration::from_secs(24 * 60 * 60);
+/// Shorter than a client waits for the cluster.
 const REPLY_WITHIN: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn headers_of_both_protocols() {
-        let minute = Expiry::AfterMillis(60_000);
-        assert_eq!(meta_header(b"VA 5 f7 t60"), Some((7, minute, 5)));
-        assert_eq!(meta_header(b"VA 5 f7 t60 W"), Some((7, minute, 5)));
-        assert_eq!(meta_header(b"VA 5 f7 t-1"), Some((7, Expiry::Never, 5)));
-        let day = Expiry::AfterMillis(UNKNOWN_LIFETIME_MS);
-        assert_eq!(header(b"VALUE k 7 5"), Some((7, day, 5)));
-        for line in ["VA 5", "VA x f7 t60", "VA 99999999999 f7 t60", "SERVER_ERROR out of memory"] {
-            assert_eq!(meta_header(line.as_bytes()), None, "{line}");
-        }
-        for line in ["VALUE k 7", "VALUE k 7 -5", "ERROR", "END OF WORLD 1"] {
-            assert_eq!(header(line.as_bytes()), None, "{line}");
-        }
-    }
 
     /// Method: a server that knows no meta commands, as those of version 1.5, and closes
     /// connections.
@@ -270,8 +258,9 @@ mod tests {
                 let mut stream = BufReader::new(listener.accept().await.unwrap().0);
                 for (asked, reply) in [
                     ("mn\r\n", "ERROR\r\n"),
-                    ("get k\r\n", "VALUE k 7 5\r\nvalue\r\nEND\r\n"),
-                    ("get none\r\n", "END\r\n"),
+                    ("gets k\r\n", "VALUE k 7 5 1\r\nvalue\r\nEND\r\n"),
+                    ("gets large\r\n", "VALUE large 7 6 1\r\nvalues\r\nEND\r\n"),
+                    ("gets none\r\n", "END\r\n"),
                 ] {
                     let mut line = String::new();
                     stream.read_line(&mut line).await.unwrap();
@@ -280,14 +269,17 @@ mod tests {
                 }
             }
         });
-        let server = OldServer::new(address, None, None);
+        let options = OldServers { value_len_max: 5, ..OldServers::default() };
+        let server = OldServer::new(address, options);
+        let get = async |key: &str| server.ask(Request::Get, key.as_bytes()).await;
         for _ in 0..2 {
-            let item = server.get(b"k").await.unwrap().unwrap();
-            assert_eq!((item.flags, &item.value[..]), (7, &b"value"[..]));
-            assert!(server.get(b"none").await.unwrap().is_none());
+            let item = get("k").await.unwrap().unwrap();
+            assert_eq!((item.flags, item.value), (7, Some(b"value".to_vec())));
+            assert_eq!(get("large").await.unwrap().unwrap().value, None);
+            assert!(get("none").await.unwrap().is_none());
         }
         serving.await.unwrap();
-        assert!(server.get(b"a key").await.unwrap().is_none(), "no item can have it");
-        assert!(server.get(b"k").await.is_err(), "the server has ended");
+        assert!(get("a key").await.unwrap().is_none(), "no item can have it");
+        assert!(get("k").await.is_err(), "the server has ended");
     }
 }

@@ -4,8 +4,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use crate::{
-    Command, EngineStats, Full, Item, Lookup, OnEviction, Outcome, Unavailable, UnixMillis, Usage,
-    Wanted,
+    Command, EngineStats, Full, Listing, Lookup, Outcome, Scope, Unavailable, UnixMillis, Wanted,
 };
 
 /// The replicated cache, as a connection sees it.
@@ -74,21 +73,27 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// If the commands ahead have failed. The wait then counts against the request's budget.
     fn ready(&self) -> impl Future<Output = Result<(), Unavailable>> + Send;
 
-    /// False while the node must not take new clients (isolated, draining).
+    /// The reason why requests time out at the moment, if this endpoint knows one.
+    fn outage(&self) -> Option<Unavailable>;
+
+    /// False while the endpoint has been cut off from its cluster for some seconds.
     fn accepting(&self) -> bool;
 
-    /// The counters of this node's replica, for `stats`.
+    /// Brings [`Backend::engine_stats`] and [`Backend::memory_limit_max`] up to date, if they come
+    /// from another process. Ready in bounded time, also during an outage.
+    fn refresh_stats(&self) -> impl Future<Output = ()> + Send {
+        std::future::ready(())
+    }
+
+    /// The counters for `stats`: those of a node's own replica, or of an agent's clusters.
     fn engine_stats(&self) -> EngineStats;
 
-    /// The live items of one stripe of this node's replica, in no particular order, with their
-    /// usage on this node; `None` past the last stripe.
-    ///
-    /// A dump iterates over the stripes from 0, which costs as much as reading all items.
-    fn stripe(&self, stripe: usize) -> Option<Vec<(Item, Usage)>>;
+    /// The highest limit that `cache_memlimit` may set, in bytes: the `-m` of the nodes.
+    fn memory_limit_max(&self) -> u64;
 
-    /// Registers the callback for items that this replica evicts. Call this method once; `show`
-    /// must not block.
-    fn on_eviction(&self, show: OnEviction);
+    /// Lists items of all clusters that share the keys. A listing of [`Scope::Items`] reflects all
+    /// writes that were acknowledged before it began, and each of its pages comes in bounded time.
+    fn list(&self, scope: Scope) -> Listing;
 
     /// Calls `stat` with each name and value of `stats cluster`.
     fn cluster_stats(&self, stat: &mut dyn FnMut(&str, &dyn Display));

@@ -61,6 +61,7 @@ mod hash;
 mod ids;
 mod item;
 mod key_map;
+mod listing;
 mod lookup;
 mod map_command;
 #[cfg(any(test, fuzzing))]
@@ -98,6 +99,7 @@ pub use hash::{HashSecret, set_hash_secret};
 pub use ids::{LogIndex, LogPosition, Origin};
 pub use item::{Item, Marks};
 pub use key_map::{ALL_PPM, Holder, HolderId, KeyMap, LANES, MapVersion, MoveLimits};
+pub use listing::{Listed, Listing, Page, Scope};
 pub use lookup::{Lookup, Missing, Usage, Wanted, decode_lookups, encode_lookup};
 pub use map_command::{ItemCopy, JoinAs, MapCommand};
 pub use operation::{

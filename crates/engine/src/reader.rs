@@ -7,8 +7,8 @@ use crate::batch::version_of;
 use crate::shared::Stripes;
 use crate::slot::Slot;
 use crate::{
-    Command, EngineStats, Item, Lookup, OnEviction, Part, ReserveStats, Reserves, Settings, Share,
-    UnixMillis, Usage, Use, Wake,
+    Command, EngineStats, Item, Listed, Lookup, OnEviction, Page, Part, ReserveStats, Reserves,
+    Settings, Share, UnixMillis, Use, Wake,
 };
 
 /// Looks items up while the state machine applies entries; a cheap clone, one per thread.
@@ -115,21 +115,32 @@ impl Reader {
         self.shared.published().0
     }
 
-    /// The items of one stripe that are live at `at`, in no particular order; `None` past the last
-    /// stripe.
+    /// The live items of the stripes from `stripe` on, until a page is full; `None` past the last
+    /// stripe. Advances `stripe`.
     ///
-    /// A dump iterates over the stripes from 0, and sees exactly once each item that exists
-    /// throughout. No lock is held after the call.
-    pub fn stripe(&self, stripe: usize, at: UnixMillis) -> Option<Vec<(Item, Usage)>> {
-        let stripe = self.shared.stripe_at(stripe)?;
-        let (times, share) = (self.shared.times(), self.share());
-        let live = |slot: &&Slot| {
-            times.is_live(slot.order, slot.deadline, at)
-                && share.as_ref().is_none_or(|share| share.holds(slot.data.key()))
-        };
-        let usage = |slot: &Slot| (slot.item(), slot.bits.usage(at));
-        let items = stripe.read().iter().filter(live).map(usage).collect();
-        Some(items)
+    /// A listing that begins with stripe 0 sees exactly once each item that exists throughout. No
+    /// lock is held after the call.
+    pub fn page(&self, stripe: &mut usize, at: UnixMillis) -> Option<Page> {
+        self.shared.stripe_at(*stripe)?;
+        let mut items = Vec::new();
+        while items.len() < Page::ITEMS_MAX
+            && let Some(slots) = self.shared.stripe_at(*stripe)
+        {
+            let (times, share) = (self.shared.times(), self.share());
+            let live = |slot: &&Slot| {
+                times.is_live(slot.order, slot.deadline, at)
+                    && share.as_ref().is_none_or(|share| share.holds(slot.data.key()))
+            };
+            let listed = |slot: &Slot| Listed::new(&slot.item(), slot.bits.usage(at));
+            items.extend(slots.read().iter().filter(live).map(listed));
+            *stripe += 1;
+        }
+        Some(Page { items, ..self.empty_page(at) })
+    }
+
+    /// A page with this replica's map, and without items.
+    pub fn empty_page(&self, at: UnixMillis) -> Page {
+        Page { at, map: self.share().map(|share| Arc::clone(&share.map)), ..Page::default() }
     }
 
     /// Registers a callback that gets each evicted item while the evicting entry is being applied.

@@ -11,8 +11,17 @@ use parking_lot::Mutex;
 pub enum Unavailable {
     /// The node is shutting down; nothing was done.
     Draining,
-    /// No quorum answered within the operation budget; nothing was done.
+    /// The operation budget has passed; nothing was done. Before a client gets this error,
+    /// [`Backend::outage`](crate::Backend::outage) replaces it by one of the next three, if it can.
+    Timeout,
+    /// The nodes that this endpoint reaches have no quorum; nothing was done.
     NoQuorum,
+    /// This endpoint reaches no node of a cluster; nothing was done.
+    Unreachable,
+    /// This endpoint reaches only followers; nothing was done.
+    LeaderUnreachable,
+    /// The nodes run a release that cannot list items for another endpoint.
+    NoListing,
     /// The disks of too many nodes are full; nothing was done.
     NoSpace,
     /// Several clusters share the keys, and another one holds this key; nothing was done.
@@ -20,6 +29,8 @@ pub enum Unavailable {
     /// The item may still be in the old memcached (`--move-from`), which does not reply; nothing
     /// was done.
     OldServer,
+    /// The cluster has no memory for an item of the old memcached, which stays there.
+    NoRoomForOldItem,
     /// The operation budget ended while the command was under way: it may or may not be applied.
     OutcomeUnknown,
     /// The command needs a newer state version; nothing was done. The text says what to do. The
@@ -46,10 +57,15 @@ impl Unavailable {
     pub fn text(self) -> &'static str {
         match self {
             Self::Draining => "node is shutting down",
+            Self::Timeout => "timed out, nothing was done",
             Self::NoQuorum => "no quorum",
+            Self::Unreachable => "no node of the cluster is reachable",
+            Self::LeaderUnreachable => "the leader is not reachable",
+            Self::NoListing => "the nodes are too old to list items here: upgrade them",
             Self::NoSpace => "no space on the disks of a majority",
             Self::Elsewhere => "another cluster holds this key",
             Self::OldServer => "the old server does not reply (--move-from)",
+            Self::NoRoomForOldItem => "out of memory moving an item (--move-from)",
             Self::OutcomeUnknown => "timed out, outcome unknown",
             #[cfg(newer)]
             Self::TooNew(text) => text,

@@ -11,18 +11,54 @@ use tokio::sync::mpsc;
 
 use crate::io_thread::Job;
 use crate::listener::{Accepted, Listener};
-use crate::registry::Registered;
+use crate::registry::{Registered, SocketRecord};
 use crate::slot::ConnectionPermit;
 use crate::state::{IoThreadState, ServerState};
 
-/// Accepts on one address and gives each connection to the thread with the fewest.
+/// Accepts clients on one address.
 pub(crate) struct ClientAcceptor<B> {
     /// The listener, which is open already.
     pub(crate) listener: Listener,
     pub(crate) registered: Registered,
     pub(crate) backend: B,
     pub(crate) shared: Arc<ServerState>,
+    pub(crate) placer: Placer,
+}
+
+/// Gives each connection to the thread with the fewest. The threads end when all clones are gone.
+#[derive(Debug, Clone)]
+pub(crate) struct Placer {
+    pub(crate) shared: Arc<ServerState>,
     pub(crate) inboxes: Vec<mpsc::Sender<Job>>,
+}
+
+impl Placer {
+    /// `standstills_past` and `is_authenticated` are as in [`IoThreadState`].
+    pub(crate) async fn place(
+        &self,
+        stream: Accepted,
+        listener: &Arc<SocketRecord>,
+        (standstills_past, is_authenticated): (u64, bool),
+        is_tls: bool,
+    ) {
+        let fewest = (0..self.inboxes.len()).min_by_key(|thread| {
+            self.shared.open.get(*thread).map(|open| open.load(Ordering::Relaxed))
+        });
+        let Some(thread) = fewest else { return };
+        let (fd, address) = stream.endpoint();
+        let registered = self.shared.registry.add(fd, address, Some(Arc::clone(listener)));
+        let context = IoThreadState {
+            standstills_past,
+            is_authenticated,
+            is_movable: !is_tls,
+            ..IoThreadState::new(&self.shared, thread)
+        };
+        let slot = ConnectionPermit::take(context, registered, is_tls);
+        if let Some(inbox) = self.inboxes.get(thread) {
+            // Fails only if the thread has ended, at shutdown; the connection is closed then.
+            let _ = inbox.send(Job::Connection(stream, slot)).await;
+        }
+    }
 }
 
 impl<B: Backend> ClientAcceptor<B> {
@@ -35,8 +71,8 @@ impl<B: Backend> ClientAcceptor<B> {
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
             // If the address cannot be suspended, connections are accepted and closed.
-            let suspended = !self.backend.accepting() && self.listener.suspend();
-            while suspended && !self.backend.accepting() {
+            let suspended = !self.takes_clients() && self.listener.suspend();
+            while suspended && !self.takes_clients() {
                 tokio::time::sleep(ACCEPTING_POLL).await;
             }
             if let Err(error) = self.listener.listen(self.shared.options.backlog) {
@@ -70,13 +106,18 @@ impl<B: Backend> ClientAcceptor<B> {
                     past = count;
                     more.set(standstills.more_than(past));
                 }
-                // An agent always accepts clients, so it needs no polling.
                 _ = poll.tick(), if !B::IS_AGENT => {}
             }
-            if !self.backend.accepting() && self.listener.can_suspend() {
+            if !self.takes_clients() && self.listener.can_suspend() {
                 return Ok(());
             }
         }
+    }
+
+    /// An agent takes clients during an outage, too: they have no other endpoint to turn to, and
+    /// get the reason as an error.
+    fn takes_clients(&self) -> bool {
+        B::IS_AGENT || self.backend.accepting()
     }
 
     /// Accepts nothing while there are too many connections, as long as the node may take clients.
@@ -87,7 +128,7 @@ impl<B: Backend> ClientAcceptor<B> {
         if is_first {
             self.shared.admissions.lock().listen_disabled += 1;
         }
-        while self.backend.accepting() {
+        while self.takes_clients() {
             let room = self.shared.room.notified();
             if !self.shared.is_full() {
                 break;
@@ -105,7 +146,7 @@ impl<B: Backend> ClientAcceptor<B> {
     /// Gives a connection to a thread. The first `past` standstills ended before the connection was
     /// opened.
     async fn place(&self, stream: Accepted, past: u64) {
-        if !self.backend.accepting() {
+        if !self.takes_clients() {
             self.shared.admissions.lock().unaccepted += 1;
             return;
         }
@@ -115,20 +156,8 @@ impl<B: Backend> ClientAcceptor<B> {
             refuse(stream);
             return;
         }
-        let fewest = (0..self.inboxes.len()).min_by_key(|thread| {
-            self.shared.open.get(*thread).map(|open| open.load(Ordering::Relaxed))
-        });
-        let Some(thread) = fewest else { return };
-        let (fd, address) = stream.endpoint();
-        let listener = Arc::clone(self.registered.entry());
-        let registered = self.shared.registry.add(fd, address, Some(listener));
-        let context =
-            IoThreadState { standstills_past: past, ..IoThreadState::new(&self.shared, thread) };
-        let slot = ConnectionPermit::take(context, registered, self.listener.is_tls());
-        if let Some(inbox) = self.inboxes.get(thread) {
-            // Fails only if the thread has ended, at shutdown; the connection is closed then.
-            let _ = inbox.send(Job::Connection(stream, slot)).await;
-        }
+        let (listener, is_tls) = (self.registered.entry(), self.listener.is_tls());
+        self.placer.place(stream, listener, (past, false), is_tls).await;
     }
 }
 

@@ -28,6 +28,16 @@ pub(crate) trait ClientStream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> ClientStream for S {}
 
+/// How a connection has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum End {
+    Closed,
+    /// The socket is open and between two requests: see `handover`.
+    HandedOver {
+        is_authenticated: bool,
+    },
+}
+
 /// Serves one client until it hangs up, asks to quit, or the node shuts down.
 ///
 /// # Errors
@@ -39,7 +49,7 @@ pub(crate) async fn serve<B: Backend>(
     backend: B,
     context: IoThreadState,
     entry: Arc<SocketRecord>,
-) -> io::Result<()> {
+) -> io::Result<End> {
     let shared = context.shared.clone();
     let mut roused = pin!(shared.standstills.roused.notified());
     // Poll once to register the waker, so that a drain or the end of a standstill wakes this task.
@@ -52,12 +62,17 @@ pub(crate) async fn serve<B: Backend>(
     if connection.input.filled().starts_with(TLS_HANDSHAKE) {
         // The client could not read a reply.
         shared.refusals.log(connection.entry.address(), "TLS on a port without TLS: see -Z");
-        return linger(connection.stream).await;
+        return linger(connection.stream).await.map(|()| End::Closed);
     }
     loop {
         let need = connection.step();
         match need {
             Need::AllAnswers | Need::AnAnswer | Need::Flush => connection.wait(need).await?,
+            Need::Input if connection.may_hand_over() => {
+                connection.wait(Need::Close).await?;
+                let is_authenticated = connection.session.is_authenticated();
+                return Ok(End::HandedOver { is_authenticated });
+            }
             Need::Input | Need::Watch if connection.is_ending() => return connection.end().await,
             Need::Input => connection.wait(need).await?,
             Need::Close => {
@@ -65,29 +80,15 @@ pub(crate) async fn serve<B: Backend>(
                     connection.entry.refuse();
                     return connection.end().await;
                 }
-                return connection.wait(need).await;
+                return connection.wait(need).await.map(|()| End::Closed);
             }
             Need::Memory(len) => {
                 connection.wait(Need::Flush).await?;
                 connection.wait_for_memory(len).await;
             }
-            Need::Barrier => {
+            Need::Barrier | Need::Certs | Need::Page | Need::Room | Need::Stats => {
                 connection.wait(Need::Flush).await?;
-                let wanted = connection.session.wanted_next(connection.input.filled());
-                let covers = connection.input.len();
-                let passed = connection.wait_for_cluster(pin!(backend.read_barrier(wanted))).await;
-                connection.session.resume(WaitResult::Barrier(passed), covers);
-            }
-            Need::Room => {
-                connection.wait(Need::Flush).await?;
-                if let Err(error) = connection.wait_for_cluster(pin!(backend.ready())).await {
-                    connection.session.deadlines.charge(error);
-                }
-            }
-            Need::Certs => {
-                connection.wait(Need::Flush).await?;
-                let read = shared.refresh_certs().await.map_err(|error| error.to_string());
-                connection.session.resume(WaitResult::Certs(read), connection.input.len());
+                connection.wait_for_backend(need, &backend).await;
             }
             Need::Watch => connection.watch().await?,
             Need::Yield => {
@@ -125,6 +126,8 @@ struct Connection<'a, 's, B: Backend> {
     /// Whether the client has closed its side.
     input_ended: bool,
     closing: Closing,
+    /// Whether the connection is to go on in another process instead of closing.
+    hands_over: bool,
     /// Watches for the client's silence, with `idle_timeout`.
     idle: Option<Idle>,
     /// Set while the connection holds much memory or waits for some.
@@ -186,6 +189,7 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
             input: InputBuffer::default(),
             input_ended: false,
             closing: Closing::NotYet,
+            hands_over: false,
             idle: shared.options.idle_timeout.map(Idle::new),
             stall: None,
             short_since: None,
@@ -200,6 +204,17 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
     /// True when the connection reads no more, and closes after the replies to executed requests.
     fn is_ending(&self) -> bool {
         self.input_ended || matches!(self.closing, Closing::Now)
+    }
+
+    /// Whether the next process may take the socket once all replies are sent. Requests that have
+    /// waited through an outage or a standstill must fail here, because it would take them for new.
+    fn may_hand_over(&self) -> bool {
+        self.hands_over
+            && self.input.len() == 0
+            && !self.input_ended
+            && self.session.is_between_requests()
+            && !self.session.deadlines.has_old_backlog()
+            && self.context.standstills_past == self.shared.standstills.count()
     }
 
     /// Executes requests until the session has to wait.
@@ -217,6 +232,10 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         }
         if self.input.len() != before_len {
             self.entry.asked();
+        }
+        // A request that waits for the cluster or for memory is still in the input.
+        let is_held_up = matches!(need, Need::Barrier | Need::Memory(_) | Need::Room);
+        if is_held_up || self.input.len() != before_len {
             self.turn.get_or_insert(began);
         }
         need
@@ -229,22 +248,56 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         waits.into_iter().for_each(|waits| waits.add(began.elapsed()));
     }
 
+    /// Waits for a `need` that does not depend on the client, and gives the session the result.
+    async fn wait_for_backend(&mut self, need: Need, backend: &B) {
+        let covers = self.input.len();
+        let result = match need {
+            Need::Barrier => {
+                let wanted = self.session.wanted_next(self.input.filled());
+                let mut barrier = pin!(backend.read_barrier(wanted));
+                WaitResult::Barrier(self.wait_for_cluster(|_, cx| barrier.as_mut().poll(cx)).await)
+            }
+            Need::Certs => {
+                WaitResult::Certs(self.shared.refresh_certs().await.map_err(|it| it.to_string()))
+            }
+            Need::Page => WaitResult::Page(self.wait_for_cluster(Session::poll_page).await),
+            Need::Stats => {
+                Box::pin(backend.refresh_stats()).await;
+                WaitResult::Stats
+            }
+            Need::Room => {
+                let mut ready = pin!(backend.ready());
+                let waited = self.wait_for_cluster(|_, cx| ready.as_mut().poll(cx)).await;
+                return waited.unwrap_or_else(|error| self.session.deadlines.charge(error));
+            }
+            Need::AllAnswers
+            | Need::AnAnswer
+            | Need::Close
+            | Need::Flush
+            | Need::Input
+            | Need::Memory(_)
+            | Need::Watch
+            | Need::Yield => return,
+        };
+        self.session.resume(result, covers);
+    }
+
     /// Awaits the backend for the request at the front, within the rest of that request's budget.
     async fn wait_for_cluster<T>(
         &mut self,
-        mut result: Pin<&mut impl Future<Output = Result<T, Unavailable>>>,
+        mut poll: impl FnMut(&mut Session<B>, &mut Context<'_>) -> Poll<Result<T, Unavailable>>,
     ) -> Result<T, Unavailable> {
         let (spent, budget) =
             (self.session.deadlines.spent()?, self.shared.options.operation_budget);
         // The backend keeps a whole budget by itself.
         let mut limit = (!spent.is_zero()).then(|| Box::pin(sleep(budget - spent)));
         poll_fn(|cx| {
-            if let Poll::Ready(result) = result.as_mut().poll(cx) {
+            if let Poll::Ready(result) = poll(&mut self.session, cx) {
                 return Poll::Ready(result);
             }
             self.read_ahead(cx);
             ready!(limit.as_mut().map_or(Poll::Pending, |limit| limit.as_mut().poll(cx)));
-            Poll::Ready(Err(Unavailable::NoQuorum))
+            Poll::Ready(Err(Unavailable::Timeout))
         })
         .await
     }
@@ -257,7 +310,9 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
             | Need::Barrier
             | Need::Certs
             | Need::Memory(_)
+            | Need::Page
             | Need::Room
+            | Need::Stats
             | Need::Yield => SocketState::Executing,
             _ if self.session.owes_answers() => SocketState::Executing,
             _ if self.session.output.len() != 0 => SocketState::Replying,
@@ -274,31 +329,40 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
     }
 
     /// Sends the pending replies, and closes.
-    async fn end(&mut self) -> io::Result<()> {
+    async fn end(&mut self) -> io::Result<End> {
         self.wait(Need::Close).await?;
-        if self.input_ended { Ok(()) } else { linger(self.stream).await }
+        if !self.input_ended {
+            linger(self.stream).await?;
+        }
+        Ok(End::Closed)
     }
 
     /// Waits for an event that the client watches, or for input or its end.
     async fn watch(&mut self) -> io::Result<()> {
         self.wait(Need::Flush).await?;
         let Some(watcher) = self.session.watcher() else { return Ok(()) };
-        tokio::select! {
-            () = watcher.filled.notified() => Ok(()),
-            read = self.wait(Need::Input) => read,
-        }
+        let mut filled = pin!(watcher.filled.notified());
+        poll_fn(|cx| {
+            self.session.poll_evictions(cx);
+            if filled.as_mut().poll(cx).is_ready() {
+                return Poll::Ready(Ok(()));
+            }
+            self.poll_wait(cx, Need::Input)
+        })
+        .await
     }
 
     async fn wait(&mut self, need: Need) -> io::Result<()> {
-        poll_fn(|cx| {
-            let met = self.poll(cx, need);
-            if met.is_pending() {
-                self.rest(need);
-                return self.poll_stall(cx, need);
-            }
-            met
-        })
-        .await
+        poll_fn(|cx| self.poll_wait(cx, need)).await
+    }
+
+    fn poll_wait(&mut self, cx: &mut Context<'_>, need: Need) -> Poll<io::Result<()>> {
+        let met = self.poll(cx, need);
+        if met.is_pending() {
+            self.rest(need);
+            return self.poll_stall(cx, need);
+        }
+        met
     }
 
     /// Accounts for the memory that the connection holds while it waits. Ready when the connection
@@ -345,7 +409,7 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
         self.session.output.account.set_waiting(false);
         self.input = InputBuffer::default();
         self.stall = None;
-        self.closing = Closing::Now;
+        (self.closing, self.hands_over) = (Closing::Now, false);
     }
 
     /// Waits until other clients have read their values, or were disconnected because they did not.
@@ -374,6 +438,9 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
     /// too fast.
     fn poll(&mut self, cx: &mut Context<'_>, need: Need) -> Poll<io::Result<()>> {
         self.poll_closing(cx);
+        if need == Need::Input && self.may_hand_over() {
+            return Poll::Ready(Ok(()));
+        }
         let answered = self.session.poll_answers(cx);
         // The backlog is read before its errors are sent, because the client may react to them with
         // a new request, which would pass for a part of the backlog.
@@ -399,7 +466,9 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
             | Need::Certs
             | Need::Flush
             | Need::Memory(_)
+            | Need::Page
             | Need::Room
+            | Need::Stats
             | Need::Watch
             | Need::Yield => flushed,
         };
@@ -414,6 +483,9 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
             && let Some(turn) = self.context.shared.take_turn_to_close()
         {
             self.closing = Closing::Waits(Box::pin(sleep_until(turn.into())));
+            self.hands_over = self.context.is_movable
+                && self.shared.successor.get().is_some()
+                && self.session.watcher().is_none();
         }
         if let Closing::Waits(turn) = &mut self.closing
             && turn.as_mut().poll(cx).is_ready()
@@ -434,6 +506,13 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
     fn poll_input(&mut self, cx: &mut Context<'_>, flushed: bool) -> Poll<io::Result<()>> {
         let read = self.poll_read(cx);
         let answered = flushed && !self.session.owes_answers() && self.input.len() == 0;
+        if self.hands_over {
+            return if read.is_pending() && self.may_hand_over() {
+                Poll::Ready(Ok(()))
+            } else {
+                read
+            };
+        }
         if let Closing::Due { quiet, .. } = &mut self.closing {
             if read.is_ready() || !answered {
                 *quiet = None;

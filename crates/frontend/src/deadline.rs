@@ -50,7 +50,7 @@ impl Deadlines {
             read_len: 0,
             is_drained: true,
             waits_since: Instant::now(),
-            cause: Unavailable::NoQuorum,
+            cause: Unavailable::Timeout,
         }
     }
 
@@ -101,7 +101,7 @@ impl Deadlines {
             return;
         }
         let is_unknown = error == Unavailable::OutcomeUnknown;
-        self.cause = if is_unknown { Unavailable::NoQuorum } else { error };
+        self.cause = if is_unknown { Unavailable::Timeout } else { error };
         let now = Instant::now();
         let since = std::mem::replace(&mut self.waits_since, now);
         for arrival in self.later.iter_mut().chain([&mut self.front]) {
@@ -118,6 +118,11 @@ impl Deadlines {
     pub(crate) fn spent(&self) -> Result<Duration, Unavailable> {
         let spent = self.front.spent;
         if spent.is_zero() || spent < self.budget * 7 / 8 { Ok(spent) } else { Err(self.cause) }
+    }
+
+    /// Whether the socket may hold requests that have waited behind a failure.
+    pub(crate) fn has_old_backlog(&self) -> bool {
+        self.is_charged() && !self.is_drained
     }
 
     /// Whether the request at the front has waited behind a failure.

@@ -1,6 +1,7 @@
 //! Threads that serve connections, and nothing else.
 
 use std::io;
+use std::os::fd::OwnedFd;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +13,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::connection::{self, ClientStream};
+use crate::connection::{self, ClientStream, End};
+use crate::handover::OpenConnection;
 use crate::listener::Accepted;
 use crate::registry::Registered;
 use crate::slot::ConnectionPermit;
@@ -96,27 +98,35 @@ impl<B: Backend> IoThread<B> {
                     if let Some(tls) = slot.tls() {
                         connections.spawn(self.serve_tls(stream, slot, tls));
                     } else {
-                        connections.spawn(self.serve(stream, slot));
+                        connections.spawn(self.serve(stream, slot, |it| Ok(it.into_std()?.into())));
                     }
                 }
             }
             Accepted::Unix(stream) => {
                 if let Ok(stream) = UnixStream::from_std(stream) {
-                    connections.spawn(self.serve(stream, slot));
+                    connections.spawn(self.serve(stream, slot, |it| Ok(it.into_std()?.into())));
                 }
             }
         }
     }
 
-    fn serve(
+    /// `detach` takes the socket out of this thread's runtime.
+    fn serve<S: ClientStream + 'static>(
         &self,
-        mut stream: impl ClientStream + 'static,
+        mut stream: S,
         slot: ConnectionPermit,
+        detach: fn(S) -> io::Result<OwnedFd>,
     ) -> ConnectionTask {
         let (backend, context, entry) = (self.backend.clone(), slot.context(), slot.entry());
         Box::pin(async move {
             // An error, such as a reset, concerns only this connection.
-            let _ = connection::serve(&mut stream, backend, context, entry).await;
+            if let Ok(End::HandedOver { is_authenticated }) =
+                connection::serve(&mut stream, backend, context, entry).await
+                && let Some(successor) = slot.context().shared.successor.get()
+                && let Ok(socket) = detach(stream)
+            {
+                let _ = successor.send(OpenConnection { socket, is_authenticated });
+            }
             drop(slot);
         })
     }
@@ -135,7 +145,7 @@ impl<B: Backend> IoThread<B> {
                 let served = connection::serve(&mut stream, backend, context.clone(), entry).await;
                 match served {
                     // Send `close_notify`, so that the client can tell the end from a truncation.
-                    Ok(()) => drop(timeout(GOODBYE, stream.shutdown()).await),
+                    Ok(_) => drop(timeout(GOODBYE, stream.shutdown()).await),
                     Err(error) if is_tls(&error) => context.counters.ssl_proto_errors.add(1),
                     // A connection reset.
                     Err(_) => {}

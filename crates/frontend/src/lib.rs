@@ -55,6 +55,7 @@ mod counters;
 mod deadline;
 #[cfg(fuzzing)]
 pub mod fuzzing;
+mod handover;
 mod idle;
 mod io_thread;
 mod listener;
@@ -81,6 +82,7 @@ mod watch;
 
 pub use auth::{Credentials, CredentialsError};
 pub use counters::Totals;
+pub use handover::OpenConnection;
 pub use listener::{Address, ListenError, Listener};
 pub use options::{Auth, DRAIN_AT_ONCE, FrontendConfig, Shutdown};
 pub use protocol::{Compat, Protocol};

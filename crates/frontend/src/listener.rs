@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::{Shutdown, SocketAddr};
-use std::os::fd::{AsRawFd, RawFd};
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
@@ -23,6 +23,8 @@ pub struct Listener {
     address: Address,
     /// Whether clients speak TLS.
     tls: bool,
+    /// Whether the file of a Unix socket stays when the listener is dropped.
+    keeps_file: bool,
 }
 
 /// The address of a [`Listener`].
@@ -65,6 +67,22 @@ pub enum ListenError {
 }
 
 impl Listener {
+    /// Takes a non-blocking socket that is bound to `address`, and may be open already.
+    pub fn of(socket: Socket, address: Address) -> Self {
+        Self { socket, address, tls: false, keeps_file: false }
+    }
+
+    /// A second handle of the socket, with which another process can go on. The caller removes the
+    /// file of a Unix socket if none does.
+    ///
+    /// # Errors
+    ///
+    /// If the process has no file descriptor left.
+    pub fn share(&mut self) -> io::Result<OwnedFd> {
+        self.keeps_file = true;
+        Ok(self.socket.try_clone()?.into())
+    }
+
     /// Reserves a TCP address; port 0 takes a free port. Clients cannot connect yet.
     ///
     /// Linux lets two processes reserve the same address as long as none of them is open, so a
@@ -82,7 +100,7 @@ impl Listener {
             drop(socket);
             socket = bind_tcp(bound).map_err(|error| error_at(error, Address::Tcp(bound)))?;
         }
-        Ok(Self { socket, address: Address::Tcp(bound), tls: false })
+        Ok(Self::of(socket, Address::Tcp(bound)))
     }
 
     /// Binds a UDP address (`-U`); port 0 takes a free port. Datagrams wait in the kernel until the
@@ -107,7 +125,7 @@ impl Listener {
         };
         let socket = bind().map_err(|error| error_at(error, Address::Udp(address)))?;
         let bound = local_address(&socket).unwrap_or(address);
-        Ok(Self { socket, address: Address::Udp(bound), tls: false })
+        Ok(Self::of(socket, Address::Udp(bound)))
     }
 
     /// Reserves a Unix domain socket at `path` with the access bits `mode` (`-a`), in the place of
@@ -130,7 +148,7 @@ impl Listener {
             Ok(socket)
         };
         match bind() {
-            Ok(socket) => Ok(Self { socket, address, tls: false }),
+            Ok(socket) => Ok(Self::of(socket, address)),
             Err(error) => Err(error_at(error, address)),
         }
     }
@@ -207,7 +225,7 @@ impl Listener {
 
 impl Drop for Listener {
     fn drop(&mut self) {
-        if let Address::Unix(path) = &self.address {
+        if let (Address::Unix(path), false) = (&self.address, self.keeps_file) {
             let _ = std::fs::remove_file(path);
         }
     }

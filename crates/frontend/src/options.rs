@@ -27,9 +27,6 @@ pub struct FrontendConfig {
     pub backlog: i32,
     /// Largest item in bytes as memcached counts it (`-I`): header, key and value.
     pub item_len_max: usize,
-    /// The highest limit that `cache_memlimit` may set, in bytes (`-m`), because every node must
-    /// hold that much.
-    pub memory_limit_max: u64,
     /// Bytes that all connections together may hold for partial requests and unread replies
     /// (`-o read_buf_mem_limit`). The first 32 KiB of each connection count, but are never refused.
     pub buffers_len_max: usize,
@@ -110,7 +107,6 @@ impl Default for FrontendConfig {
             maxconns_fast: true,
             backlog: 1024,
             item_len_max: 1024 * 1024,
-            memory_limit_max: u64::MAX,
             buffers_len_max: 256 * 1024 * 1024,
             requests_per_turn: 1024,
             operation_budget: Duration::from_secs(2),

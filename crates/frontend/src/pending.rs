@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use engine::{Command, Direction, Item, Outcome, Unavailable};
+use engine::{Backend, Command, Direction, Item, Outcome, Unavailable};
 use protocol::{ProtocolError, ReplyTo};
 
 use crate::budget::ValueCharge;
@@ -164,6 +164,7 @@ where
     pub(crate) fn poll(
         &mut self,
         cx: &mut Context<'_>,
+        backend: &impl Backend,
         output: &mut Output,
         counters: &Counters,
     ) -> bool {
@@ -171,6 +172,7 @@ where
         while let Some((proposal, _)) = self.queue.front_mut() {
             let Poll::Ready(result) = Pin::new(proposal).poll(cx) else { break };
             let Some((_, answer)) = self.queue.pop_front() else { break };
+            let result = result.map_err(|error| cause_of(error, backend));
             self.failure = result.as_ref().err().copied().or(self.failure);
             self.answer(answer, result, output, counters);
             answered = true;
@@ -296,6 +298,11 @@ where
             output.hit(reply_to, hit.key(), item);
         }
     }
+}
+
+/// Replaces a timeout by its cause, if the backend knows one.
+pub(crate) fn cause_of(error: Unavailable, backend: &impl Backend) -> Unavailable {
+    if error == Unavailable::Timeout { backend.outage().unwrap_or(error) } else { error }
 }
 
 /// Replies `SERVER_ERROR` with the reason why a request has no result.

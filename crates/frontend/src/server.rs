@@ -8,10 +8,12 @@ use engine::Backend;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use crate::acceptor::ClientAcceptor;
+use crate::acceptor::{ClientAcceptor, Placer};
+use crate::handover::{OpenConnection, adopt};
 use crate::io_thread::{IoThread, Job};
 use crate::listener::{Address, ListenError, Listener};
 use crate::options::FrontendConfig;
+use crate::registry::SocketRecord;
 use crate::state::{Figures, IoThreadState, ServerState};
 use crate::stats::settings::idle_setting;
 
@@ -57,7 +59,6 @@ impl Server {
             }
             listener.listen(shared.options.backlog)?;
         }
-        shared.report_evictions(&backend);
         let (done, all_done) = mpsc::channel::<()>(1);
         let mut inboxes = Vec::new();
         for thread in 0..shared.open.len() {
@@ -72,36 +73,50 @@ impl Server {
         let ticking = shared.clone();
         ticks.spawn(async move { ticking.standstills.keep_ticking().await });
 
-        let mut acceptors = JoinSet::new();
+        let (mut acceptors, mut plaintext) = (JoinSet::new(), Vec::new());
+        let placer = Placer { shared: Arc::clone(&shared), inboxes };
         for (number, listener) in listeners.into_iter().enumerate() {
             if let Some(socket) = listener.datagrams()? {
                 let address = listener.address().clone();
                 let registered = shared.registry.add(socket.as_raw_fd(), address, None);
-                if let Some(inbox) = inboxes.get(number % inboxes.len()) {
+                if let Some(inbox) = placer.inboxes.get(number % placer.inboxes.len()) {
                     // This cannot fail, because the inbox has room and the thread has not ended.
                     let _ = inbox.try_send(Job::Datagrams(socket, registered));
                 }
                 continue;
             }
             let registered = shared.registry.add(listener.fd(), listener.address().clone(), None);
-            let (backend, shared, inboxes) = (backend.clone(), shared.clone(), inboxes.clone());
-            let acceptor = ClientAcceptor { listener, registered, backend, shared, inboxes };
+            plaintext.extend((!listener.is_tls()).then(|| Arc::clone(registered.entry())));
+            let (backend, shared, placer) = (backend.clone(), shared.clone(), placer.clone());
+            let acceptor = ClientAcceptor { listener, registered, backend, shared, placer };
             acceptors.spawn(acceptor.run());
         }
-        Ok(Serving { shared, acceptors, _ticks: ticks, all_done })
+        Ok(Serving { placer, plaintext, acceptors, _ticks: ticks, all_done })
     }
 }
 
 /// Open addresses. Clients can connect until this is dropped.
 #[derive(Debug)]
 pub struct Serving {
-    shared: Arc<ServerState>,
+    placer: Placer,
+    /// The listeners for connections without TLS.
+    plaintext: Vec<Arc<SocketRecord>>,
     acceptors: JoinSet<()>,
     _ticks: JoinSet<()>,
     all_done: mpsc::Receiver<()>,
 }
 
 impl Serving {
+    /// Serves the connections that the process before this one hands over.
+    pub fn adopt(&mut self, arrivals: mpsc::UnboundedReceiver<OpenConnection>) {
+        self.acceptors.spawn(adopt(arrivals, self.plaintext.clone(), self.placer.clone()));
+    }
+
+    /// Makes [`Serving::end_after`] pass connections to `successor` instead of closing them.
+    pub fn hand_over_to(&self, successor: mpsc::UnboundedSender<OpenConnection>) {
+        let _ = self.placer.shared.successor.set(successor);
+    }
+
     /// Returns when `shutdown` is ready and all clients are gone.
     ///
     /// At shutdown the listeners close and received requests are answered. Connections close over
@@ -110,7 +125,8 @@ impl Serving {
     pub async fn end_after(mut self, shutdown: impl Future<Output = ()>) {
         shutdown.await;
         self.acceptors.shutdown().await;
-        self.shared.start_draining();
+        self.placer.shared.start_draining();
+        drop(self.placer);
         // Each thread ends by itself within the drain timeout, and drops its sender.
         let _ = self.all_done.recv().await;
     }

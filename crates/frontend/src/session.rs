@@ -5,10 +5,12 @@ use std::task::Context;
 use std::time::Duration;
 
 use engine::{
-    Arithmetic, Backend, Command, Delete, Expiry, Full, Item, KEY_LEN_MAX, Lookup, Missing,
-    Outcome, Unavailable, UnixMillis, Usage,
+    Arithmetic, Backend, Command, Delete, Expiry, Full, Item, KEY_LEN_MAX, Listing, Lookup,
+    Missing, Outcome, Page, Unavailable, UnixMillis, Usage,
 };
-use protocol::{Admin, Keys, Limits, Parser, ProtocolError, Refusal, ReplyTo, Request, decode_key};
+use protocol::{
+    Admin, Keys, Limits, Parser, ProtocolError, Refusal, ReplyTo, Request, StatsTopic, decode_key,
+};
 
 use crate::buffer::InputBuffer;
 use crate::clock::wall_clock;
@@ -16,7 +18,7 @@ use crate::deadline::Deadlines;
 use crate::lower;
 use crate::options::{Auth, FrontendConfig};
 use crate::output::Output;
-use crate::pending::{Kind, Pending, PendingReply, unavailable};
+use crate::pending::{Kind, Pending, PendingReply, cause_of, unavailable};
 use crate::registry::SocketRecord;
 use crate::state::IoThreadState;
 use crate::stats::prefixes::PrefixEvent;
@@ -38,7 +40,6 @@ mod watching;
 /// Writes overlap: they are proposed as they come, up to a limit, and answered in order as their
 /// outcomes arrive. Everything else waits for the writes before it. So a client reads its own
 /// writes, `noreply` ones too, and replies never change places.
-#[derive(Debug)]
 pub(crate) struct Session<B: Backend> {
     /// Shared with the connection, which reads ahead while it waits for the backend.
     backend: Arc<B>,
@@ -49,7 +50,7 @@ pub(crate) struct Session<B: Backend> {
     pub(crate) output: Output,
     pending: Pending<B::Proposal>,
     /// Bytes still to arrive and to be dropped: the rest of a value that was refused.
-    skip: usize,
+    pub(crate) skip: usize,
     /// Bytes at the front of the input that may have waited there while the process stood still.
     pub(crate) old_len: usize,
     /// The result of the last wait, until the request that waited uses it.
@@ -58,6 +59,8 @@ pub(crate) struct Session<B: Backend> {
     covers: usize,
     /// The progress of the request at the front of the input, if it is half done.
     partial: PartialRequest,
+    /// The dump that the request at the front of the input has begun.
+    dump: Option<Box<dump::Dump>>,
     /// Set when the connection closes after the replies that are pending.
     closing: bool,
     /// Whether `closing` was set because of a request that cannot be served.
@@ -69,6 +72,8 @@ pub(crate) struct Session<B: Backend> {
     socket: Arc<SocketRecord>,
     /// Set when the client uses `watch`: it then receives events and sends no more requests.
     watcher: Option<Arc<Watcher>>,
+    /// The source of the watcher's evictions, if it wants them.
+    evictions: Option<Listing>,
     /// Whether a SASL authentication has begun and waits for the client.
     sasl_started: bool,
     /// The kind of the last request, under which its wait time is counted.
@@ -94,8 +99,12 @@ pub(crate) enum Need {
     Input,
     /// Memory for a reply of this many bytes, which the client may read slowly.
     Memory(usize),
+    /// The next page of a dump: see [`Session::poll_page`].
+    Page,
     /// Room for a proposal.
     Room,
+    /// Fresh figures of the cluster; ends with [`WaitResult::Stats`].
+    Stats,
     /// An event that [`Session::watcher`] shows.
     Watch,
     /// A turn for the other connections.
@@ -123,6 +132,10 @@ pub(crate) enum WaitResult {
     Barrier(Result<UnixMillis, Unavailable>),
     /// The result of reloading the certificates: whether they changed, or the error text.
     Certs(Result<bool, String>),
+    /// The next page of the dump; `None` at its end.
+    Page(Result<Option<Page>, Unavailable>),
+    /// The backend's figures are fresh.
+    Stats,
 }
 
 /// A request of several keys that is half done.
@@ -136,8 +149,6 @@ enum PartialRequest {
         reply_to: ReplyTo,
         at: UnixMillis,
     },
-    /// A dump is in progress.
-    Dump(dump::Dump),
     /// The keys in the last `rest_len` bytes of a text `gat` are to be proposed yet.
     GetAndTouch {
         rest_len: usize,
@@ -152,10 +163,14 @@ impl<B: Backend> Session<B> {
         let options = &context.shared.options;
         let limits = Limits { item_len_max: options.item_len_max as u64, compat: options.compat };
         let output = Output::new(options.cas_disabled, context.open_account());
+        let mut parser = parser(options);
+        if context.is_authenticated {
+            parser.mark_authenticated();
+        }
         Self {
             backend,
             deadlines: Deadlines::new(options.operation_budget),
-            parser: parser(options),
+            parser,
             context,
             limits,
             output,
@@ -165,12 +180,14 @@ impl<B: Backend> Session<B> {
             passed: None,
             covers: 0,
             partial: PartialRequest::None,
+            dump: None,
             closing: false,
             logins_failed: 0,
             refused: false,
             turn_count: 0,
             socket,
             watcher: None,
+            evictions: None,
             sasl_started: false,
             awaited: RequestKind::Other,
         }
@@ -181,6 +198,17 @@ impl<B: Backend> Session<B> {
         self.parser.needed()
     }
 
+    /// Whether the next byte of input begins a request, if the input is empty.
+    pub(crate) fn is_between_requests(&self) -> bool {
+        self.skip == 0 && !self.sasl_started && !self.parser.skips_line()
+    }
+
+    /// Whether the client has given a password.
+    pub(crate) fn is_authenticated(&self) -> bool {
+        !matches!(self.context.shared.options.auth, Auth::None)
+            && !self.parser.awaits_authentication()
+    }
+
     /// True while some write is not answered.
     pub(crate) fn owes_answers(&self) -> bool {
         !self.pending.is_empty()
@@ -189,7 +217,8 @@ impl<B: Backend> Session<B> {
     /// Answers writes whose outcomes have arrived; returns whether there were any. If not, the
     /// task is woken when there is one.
     pub(crate) fn poll_answers(&mut self, cx: &mut Context<'_>) -> bool {
-        let answered = self.pending.poll(cx, &mut self.output, &self.context.counters);
+        let answered =
+            self.pending.poll(cx, &*self.backend, &mut self.output, &self.context.counters);
         if let Some(error) = self.pending.take_failure() {
             self.deadlines.charge(error);
         }
@@ -208,7 +237,7 @@ impl<B: Backend> Session<B> {
 
     /// Gives up the request that is half done.
     pub(crate) fn abandon_request(&mut self) {
-        self.partial = PartialRequest::None;
+        (self.partial, self.dump) = (PartialRequest::None, None);
     }
 
     /// The client's queue of events, if the client uses `watch`.
@@ -281,8 +310,8 @@ impl<B: Backend> Session<B> {
             let keys = Keys::resume(input.get(..line_len).unwrap_or_default(), rest_len);
             return self.get_and_touch(expiry, keys, line_len, reply_to).map(|()| line_len);
         }
-        if let PartialRequest::Dump(dump) = self.partial {
-            return self.resume_dump(dump);
+        if self.dump.is_some() {
+            return self.resume_dump();
         }
         match self.parser.parse(input, &self.limits) {
             Ok(None) => Err(Need::Input),
@@ -348,9 +377,14 @@ impl<B: Backend> Session<B> {
             Request::CacheMemlimit { megabytes } => self.limit_memory(megabytes, reply_to),
             Request::RefreshCerts => self.refresh_certs(reply_to),
             Request::Watch { topics } => self.watch(topics, reply_to),
-            Request::Dump { form, classes } => {
-                let read = self.dump(form, classes, reply_to, len);
-                self.end_read(read, reply_to)
+            Request::Dump { form, classes } => self.dump(form, classes, reply_to, len),
+            Request::Admin(Admin::Stats { topic: StatsTopic::CacheDump { class, limit } }) => {
+                self.cache_dump(class, limit, reply_to, len)
+            }
+            Request::Admin(Admin::Stats { topic: StatsTopic::Sizes })
+                if self.context.shared.options.sizes_tracked =>
+            {
+                self.count_sizes(reply_to, len)
             }
             Request::Admin(request) => self.administer(request, reply_to),
         }
@@ -451,7 +485,7 @@ impl<B: Backend> Session<B> {
         if self.old_len != 0 {
             return Err(STOOD_STILL);
         }
-        self.deadlines.spent().map_err(Unavailable::text)
+        self.deadlines.spent().map_err(|error| cause_of(error, &*self.backend).text())
     }
 
     fn refuse_old(&mut self, error: &str, reply_to: ReplyTo) -> Result<(), Need> {
@@ -509,6 +543,7 @@ impl<B: Backend> Session<B> {
     }
 
     fn unavailable(&mut self, error: Unavailable, reply_to: ReplyTo) -> Result<(), Need> {
+        let error = cause_of(error, &*self.backend);
         self.deadlines.charge(error);
         unavailable(error.text(), reply_to, &mut self.output, &self.context.counters);
         Ok(())

@@ -4,12 +4,12 @@ use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use engine::Backend;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, mpsc};
 
 use crate::budget::{Account, Budget};
 use crate::counters::{AllCounters, Counters, Totals};
+use crate::handover::OpenConnection;
 use crate::options::{DRAIN_AT_ONCE, FrontendConfig};
 use crate::refusals::Refusals;
 use crate::registry::Registry;
@@ -77,6 +77,8 @@ pub(crate) struct ServerState {
     pub(crate) registry: Arc<Registry>,
     pub(crate) refusals: Refusals,
     pub(crate) standstills: Standstills,
+    /// Takes the connections at the drain, if another process goes on with them.
+    pub(crate) successor: OnceLock<mpsc::UnboundedSender<OpenConnection>>,
     drain: Notify,
     draining: OnceLock<Draining>,
 }
@@ -107,20 +109,10 @@ impl ServerState {
             started: Instant::now(),
             registry: Arc::default(),
             refusals: Refusals::default(),
+            successor: OnceLock::new(),
             drain: Notify::new(),
             draining: OnceLock::new(),
         }
-    }
-
-    /// Registers a callback that reports the evictions of `backend` to watchers.
-    pub(crate) fn report_evictions(self: &Arc<Self>, backend: &impl Backend) {
-        // The reference is weak, because the replica and its callback outlive the server.
-        let shared = Arc::downgrade(self);
-        backend.on_eviction(Box::new(move |item, usage, at| {
-            if let Some(shared) = shared.upgrade() {
-                shared.watchers.evicted(item, usage, at);
-            }
-        }));
     }
 
     pub(crate) fn figures(&self) -> Figures {
@@ -180,7 +172,7 @@ impl ServerState {
 
     pub(crate) fn start_draining(&self) {
         let open = u32::try_from(self.open_count()).unwrap_or(u32::MAX);
-        let many = DRAIN_AT_ONCE < self.open_count();
+        let many = DRAIN_AT_ONCE < self.open_count() && self.successor.get().is_none();
         let step = if many { self.options.drain_time / open } else { Duration::ZERO };
         let draining = Draining { began: Instant::now(), step, turns: AtomicU32::new(0) };
         // Setting fails only if the drain has begun already.
@@ -199,13 +191,18 @@ pub(crate) struct IoThreadState {
     pub(crate) thread: usize,
     /// The number of standstills that had ended when the client's socket was last found empty.
     pub(crate) standstills_past: u64,
+    /// Whether the client has authenticated with the process before this one.
+    pub(crate) is_authenticated: bool,
+    /// Whether the socket alone is enough for another process to go on with the client.
+    pub(crate) is_movable: bool,
 }
 
 impl IoThreadState {
     pub(crate) fn new(shared: &Arc<ServerState>, thread: usize) -> Self {
         let standstills_past = shared.standstills.count();
         let counters = shared.counters.of(thread);
-        Self { shared: Arc::clone(shared), counters, thread, standstills_past }
+        let (shared, is_authenticated, is_movable) = (Arc::clone(shared), false, false);
+        Self { shared, counters, thread, standstills_past, is_authenticated, is_movable }
     }
 
     /// Opens the budget account of a new connection on this thread.

@@ -6,20 +6,24 @@
 pub(crate) mod prefixes;
 pub(crate) mod settings;
 
-use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
 
-use engine::{Backend, EngineStats};
+use engine::{Backend, EngineStats, Unavailable};
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeVal;
 use protocol::{Compat, ProtocolError, ReplyTo, StatsDetail, StatsTopic};
 
 use crate::clock::wall_clock;
-use crate::lower;
 use crate::registry::ConnectionInfo;
 use crate::state::{Figures, ServerState};
 
-/// Appends the whole answer to one `stats` request.
+/// Whether the reply has figures of the backend.
+pub(crate) fn shows_cluster(topic: StatsTopic<'_>) -> bool {
+    use StatsTopic::{General, Items, Other, Settings, Slabs};
+    matches!(topic, General | Settings | Items | Slabs | Other(b"cluster"))
+}
+
+/// Appends the whole answer to one `stats` request that is no dump.
 pub(crate) fn encode<B: Backend>(
     topic: StatsTopic<'_>,
     backend: &B,
@@ -33,7 +37,7 @@ pub(crate) fn encode<B: Backend>(
         StatsTopic::Settings => stats.settings(backend, shared),
         StatsTopic::Items => stats.items(backend),
         StatsTopic::Slabs => stats.slabs(backend, shared),
-        StatsTopic::Sizes => stats.sizes(backend, shared),
+        StatsTopic::Sizes => stats.put("sizes_status", "disabled"),
         StatsTopic::Conns => stats.connections(shared),
         StatsTopic::Detail(StatsDetail::Dump) => {
             if let ReplyTo::Text(_) = reply_to {
@@ -44,14 +48,16 @@ pub(crate) fn encode<B: Backend>(
             shared.prefixes.turn(turn == StatsDetail::On);
             return reply_to.done(out);
         }
-        StatsTopic::CacheDump { class, limit } => stats.cache_dump(backend, class, limit),
         StatsTopic::Other(b"cluster") => {
             backend.cluster_stats(&mut |name, value| stats.put(name, value));
             let figures = shared.figures();
+            stats.put("outage", backend.outage().map_or("none", Unavailable::text));
+            // Earlier releases list the keys of their own cluster alone.
+            stats.put("lists_all_clusters", 1);
             stats.put("unavailable", figures.totals.unavailable);
             stats.put("unaccepted_connections", figures.admissions.unaccepted);
         }
-        StatsTopic::Other(_) | StatsTopic::Reset => {
+        StatsTopic::Other(_) | StatsTopic::CacheDump { .. } | StatsTopic::Reset => {
             return reply_to.error(ProtocolError::UnknownStats, out);
         }
     }
@@ -295,42 +301,6 @@ impl Stats<'_> {
             self.put(&format!("{fd}:secs_since_last_cmd"), idle_s);
         });
     }
-
-    /// Lists the keys of class 1, which holds all items, up to memcached's limit for one reply.
-    fn cache_dump<B: Backend>(&mut self, backend: &B, class: u32, limit: u32) {
-        if class != 1 {
-            return;
-        }
-        let item_count_max = if limit == 0 { u32::MAX } else { limit };
-        let len_max = self.out.len() + DUMP_LEN_MAX;
-        let mut item_count = 0;
-        let parts = (0..).map_while(|stripe| backend.stripe(stripe));
-        for (item, _) in parts.flatten() {
-            let deadline_s = item.deadline().map_or(0, |deadline| deadline.0 / 1000);
-            self.reply_to.cachedump_item(item.key(), item.value().len(), deadline_s, self.out);
-            item_count += 1;
-            if item_count_max <= item_count || len_max <= self.out.len() {
-                return;
-            }
-        }
-    }
-
-    /// Counts items by size, in steps of 32 bytes. Unlike memcached, which keeps running counts,
-    /// this function scans all items.
-    fn sizes<B: Backend>(&mut self, backend: &B, shared: &ServerState) {
-        if !shared.options.sizes_tracked {
-            return self.put("sizes_status", "disabled");
-        }
-        let mut counts = BTreeMap::new();
-        for (item, _) in (0..).map_while(|stripe| backend.stripe(stripe)).flatten() {
-            let len = lower::total_len(&item);
-            *counts.entry(len.next_multiple_of(SIZE_STEP)).or_insert(0_u64) += 1;
-        }
-        self.put("sizes_status", "enabled");
-        for (len, count) in counts {
-            self.put(&len.to_string(), count);
-        }
-    }
 }
 
 /// The one class of items, in memcached's terms: as if its memory were pages of 1 MiB, cut into
@@ -355,9 +325,6 @@ impl OnlyClass {
 }
 
 const PAGE_LEN: u64 = 1024 * 1024;
-const SIZE_STEP: u64 = 32;
 /// The room that the budget must have for a dump to proceed. The dump uses a part, and the rest
 /// stays for clients that read items.
 pub(crate) const DUMP_ROOM_LEN: usize = 32 * 1024 * 1024;
-/// Longest answer to `stats cachedump`; memcached has the same limit.
-const DUMP_LEN_MAX: usize = 2 * 1024 * 1024;

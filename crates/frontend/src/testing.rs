@@ -14,10 +14,11 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use engine::{
-    Applied, Backend, BatchBuilder, Command, EngineStats, Full, Item, LogIndex, Lookup, OnEviction,
-    Origin, Outcome, Reader, Settings, StateMachine, Unavailable, UnixMillis, Usage, Wanted,
+    Applied, Backend, BatchBuilder, Command, EngineStats, Full, Listed, Listing, LogIndex, Lookup,
+    Origin, Outcome, Page, Reader, Scope, Settings, StateMachine, Unavailable, UnixMillis, Wanted,
 };
-use tokio::sync::{Notify, oneshot};
+use futures_util::{StreamExt, stream};
+use tokio::sync::{Notify, mpsc, oneshot};
 
 use crate::{Address, FrontendConfig, ListenError, Listener, Server};
 
@@ -221,7 +222,7 @@ impl Backend for OneNode {
         self.0.barrier_count.fetch_add(1, Ordering::AcqRel);
         if self.0.barriers_time_out.load(Ordering::Acquire) {
             tokio::time::sleep(FrontendConfig::default().operation_budget).await;
-            return Err(Unavailable::NoQuorum);
+            return Err(Unavailable::Timeout);
         }
         loop {
             let changed = self.0.changed.notified();
@@ -275,6 +276,10 @@ impl Backend for OneNode {
         }
     }
 
+    fn outage(&self) -> Option<Unavailable> {
+        self.0.barriers_time_out.load(Ordering::Acquire).then_some(Unavailable::NoQuorum)
+    }
+
     fn accepting(&self) -> bool {
         self.0.accepting.load(Ordering::Acquire)
     }
@@ -283,12 +288,26 @@ impl Backend for OneNode {
         self.0.reader.stats()
     }
 
-    fn stripe(&self, stripe: usize) -> Option<Vec<(Item, Usage)>> {
-        self.0.reader.stripe(stripe, self.now())
+    fn memory_limit_max(&self) -> u64 {
+        self.0.reader.settings().memory_limit
     }
 
-    fn on_eviction(&self, show: OnEviction) {
-        self.0.reader.on_eviction(show);
+    /// Only the first listing of evictions has any.
+    fn list(&self, scope: Scope) -> Listing {
+        let (node, mut stripe) = (self.clone(), 0);
+        if let Some(error) = self.log().unavailable {
+            return stream::iter([Err(error)]).boxed();
+        }
+        if scope == Scope::Items {
+            let page = move || node.0.reader.page(&mut stripe, node.now()).map(Ok);
+            return stream::iter(std::iter::from_fn(page)).boxed();
+        }
+        let (evicted, mut pages) = mpsc::unbounded_channel();
+        self.0.reader.on_eviction(Box::new(move |item, usage, at| {
+            let items = vec![Listed::new(item, usage)];
+            let _ = evicted.send(Ok(Page { at, items, ..Page::default() }));
+        }));
+        stream::poll_fn(move |cx| pages.poll_recv(cx)).boxed()
     }
 
     fn cluster_stats(&self, stat: &mut dyn FnMut(&str, &dyn Display)) {
@@ -328,7 +347,7 @@ pub(crate) fn text_get() -> protocol::ReplyTo {
 
 /// An item as a reader finds it.
 #[cfg(test)]
-pub(crate) fn item(key: &[u8], value: &[u8]) -> Item {
+pub(crate) fn item(key: &[u8], value: &[u8]) -> engine::Item {
     let node = OneNode::default();
     let command = Command::Store(engine::Store { key, value, ..engine::Store::default() });
     drop(node.propose(&command, Duration::ZERO).unwrap());

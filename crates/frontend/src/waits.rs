@@ -82,14 +82,26 @@ pub struct Waits {
 
 impl WaitCounters {
     pub(crate) fn add(&self, wait: Duration) {
-        let us = u64::try_from(wait.as_micros()).unwrap_or(u64::MAX);
-        let range = WAIT_BOUNDS_US.partition_point(|bound| *bound < us);
+        let (range, us) = range_of(wait);
         self.counts.iter().skip(range).take(1).for_each(|count| count.add(1));
         self.sum_us.add(us);
     }
 }
 
+/// The bucket of a wait, and the wait in microseconds.
+fn range_of(wait: Duration) -> (usize, u64) {
+    let us = u64::try_from(wait.as_micros()).unwrap_or(u64::MAX);
+    (WAIT_BOUNDS_US.partition_point(|bound| *bound < us), us)
+}
+
 impl Waits {
+    /// Adds one sample.
+    pub fn note(&mut self, wait: Duration) {
+        let (range, us) = range_of(wait);
+        self.counts.iter_mut().skip(range).take(1).for_each(|count| *count += 1);
+        self.sum_us = self.sum_us.wrapping_add(us);
+    }
+
     pub(crate) fn add(&mut self, counters: &WaitCounters) {
         for (sum, count) in self.counts.iter_mut().zip(&counters.counts) {
             *sum = sum.wrapping_add(count.value());

@@ -10,14 +10,13 @@
 //! # Source
 //!
 //! memcached's `logger.c`. Its events of the proxy, disk storage and background threads do not
-//! exist here. All replicas evict the same items, and each node reports the evictions to its own
-//! watchers.
+//! exist here. Evictions are those of all clusters; other events are those of this endpoint's clients.
 
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::SystemTime;
 
-use engine::{Item, Missing, Outcome, StoreMode, UnixMillis, Usage};
+use engine::{Listed, Missing, Outcome, Page, StoreMode, UnixMillis};
 use parking_lot::Mutex;
 use protocol::WatchTopics;
 use tokio::sync::Notify;
@@ -115,19 +114,23 @@ impl Watchers {
         });
     }
 
-    /// Reports that this replica, like all others, evicted an item at cluster time `at`.
-    pub(crate) fn evicted(&self, item: &Item, usage: Usage, at: UnixMillis) {
-        self.broadcast(WatchTopics::EVICTIONS, |line| {
-            line.extend_from_slice(b"type=eviction key=");
-            protocol::uri_encode(item.key(), line);
-            let fetched = if usage.fetched { "yes" } else { "no" };
-            let left_s = |deadline: UnixMillis| deadline.0.saturating_sub(at.0).div_ceil(1000);
-            let ttl =
-                item.deadline().map_or_else(|| "-1".to_owned(), |end| left_s(end).to_string());
-            let (idle_s, value_len) = (usage.idle_s, item.value().len());
-            let rest = format!(" fetch={fetched} ttl={ttl} la={idle_s} clsid=1 size={value_len}");
-            line.extend_from_slice(rest.as_bytes());
-        });
+    /// Reports a page of evictions to the watcher that has fetched it.
+    pub(crate) fn evicted(&self, watcher: &Watcher, page: &Page) {
+        watcher.queue.lock().skipped_count += page.skipped;
+        self.skipped_count.fetch_add(page.skipped, Ordering::Relaxed);
+        let left_s = |deadline: UnixMillis| deadline.0.saturating_sub(page.at.0).div_ceil(1000);
+        for Listed { key, value_len, deadline, usage, .. } in &page.items {
+            let line = self.line(|line| {
+                line.extend_from_slice(b"type=eviction key=");
+                protocol::uri_encode(key, line);
+                let (fetched, idle_s) = (if usage.fetched { "yes" } else { "no" }, usage.idle_s);
+                let ttl = deadline.map_or_else(|| "-1".to_owned(), |end| left_s(end).to_string());
+                let rest =
+                    format!(" fetch={fetched} ttl={ttl} la={idle_s} clsid=1 size={value_len}");
+                line.extend_from_slice(rest.as_bytes());
+            });
+            self.send(watcher, &line);
+        }
     }
 
     /// Reports an opened or closed connection; `what` returns the line without time and event
@@ -141,27 +144,36 @@ impl Watchers {
         if !self.wants(topic) {
             return;
         }
-        let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let event = self.event_count.fetch_add(1, Ordering::Relaxed) + 1;
-        let (seconds, micros) = (since.as_secs(), since.subsec_micros());
-        let mut line = format!("ts={seconds}.{micros} gid={event} ").into_bytes();
-        write(&mut line);
-        line.push(b'\n');
+        let line = self.line(write);
         let mut watchers = self.watchers.lock();
         let mut wanted = WatchTopics::NONE;
         watchers.retain(|watcher| {
             let Some(watcher) = watcher.upgrade() else { return false };
             wanted = wanted.with(watcher.topics);
             if watcher.topics.intersects(topic) {
-                match watcher.push(&line) {
-                    true => self.sent_len.fetch_add(line.len() as u64, Ordering::Relaxed),
-                    false => self.skipped_count.fetch_add(1, Ordering::Relaxed),
-                };
+                self.send(&watcher, &line);
             }
             true
         });
         // Store under the lock, so that the topics of a concurrent `add` are not overwritten.
         self.wanted.store(wanted.bits(), Ordering::Relaxed);
+    }
+
+    fn line(&self, write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
+        let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        let event = self.event_count.fetch_add(1, Ordering::Relaxed) + 1;
+        let (seconds, micros) = (since.as_secs(), since.subsec_micros());
+        let mut line = format!("ts={seconds}.{micros} gid={event} ").into_bytes();
+        write(&mut line);
+        line.push(b'\n');
+        line
+    }
+
+    fn send(&self, watcher: &Watcher, line: &[u8]) {
+        match watcher.push(line) {
+            true => self.sent_len.fetch_add(line.len() as u64, Ordering::Relaxed),
+            false => self.skipped_count.fetch_add(1, Ordering::Relaxed),
+        };
     }
 }
 

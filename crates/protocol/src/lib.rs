@@ -26,7 +26,8 @@
 //!    [`LINE_LEN_MAX`] is served if its end is already there, and ends the connection if not.)
 //! 4. *Linear.* A partial request is not scanned again when more of it arrives.
 //! 5. *In step.* After a refusal the stream goes on exactly where memcached's would.
-//! 6. *No allocation.* Neither parsing nor encoding allocates, but for the output's growth.
+//! 6. *No allocation.* Neither parsing requests nor encoding replies allocates,
+//!    but for the output's growth.
 //!
 //! Not here: sockets, time (an exptime stays as relative as it was), items, raft, metrics.
 //!
@@ -38,6 +39,7 @@
 
 mod base64;
 mod binary;
+pub mod client;
 mod error;
 mod limits;
 mod opcode;

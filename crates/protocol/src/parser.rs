@@ -83,6 +83,11 @@ impl Parser {
         self.needed
     }
 
+    /// Whether the next bytes belong to a line that was refused for its length.
+    pub fn skips_line(&self) -> bool {
+        self.skips_line
+    }
+
     /// Parses one request from the front of `input`, everything read and not yet consumed.
     ///
     /// - `Ok(Some(parsed))`: whole; drop [`Parsed::consumed`] bytes, then call again.

@@ -7,12 +7,13 @@ use std::net::{
 
 use anyhow::Context as _;
 use frontend::{Address, ListenError, Listener};
-use socket2::{Domain, Protocol, Socket, Type};
+use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 
 use crate::config::{
     CLIENT_PORT, ClientAddress, Config, HostAddress, LOCALHOST, Listen, NodeAddress,
 };
 use crate::failure::Failure;
+use crate::handover::Inherited;
 use crate::listen_address::ListenTls;
 use crate::values::HostPort;
 
@@ -35,8 +36,10 @@ impl Listeners {
     ///
     /// If an address cannot be bound; the error names the address.
     pub(crate) fn bind(listen: &Listen) -> Result<Self, Failure> {
-        let (peer, peer_address) = bind_node("peer", &listen.peer).map_err(Failure::system)?;
-        let (admin, metrics, admin_address) = bind_http(listen)?;
+        let none = &mut Inherited::default();
+        let (peer, peer_address) =
+            bind_node("peer", &listen.peer, none).map_err(Failure::system)?;
+        let (admin, metrics, admin_address) = bind_http(listen, none)?;
         Ok(Self { peer, admin, metrics, peer_address, admin_address })
     }
 
@@ -104,9 +107,11 @@ fn client_place(clients: &[Listener]) -> Option<Address> {
 /// If an address cannot be bound; the error names the address.
 pub(crate) fn bind_http(
     listen: &Listen,
+    inherited: &mut Inherited,
 ) -> Result<(TcpListener, Option<TcpListener>, SocketAddr), Failure> {
-    let (admin, admin_address) = bind_node("admin", &listen.admin).map_err(Failure::system)?;
-    let metrics = listen.metrics.as_ref().map(|address| bind_node("metrics", address));
+    let (admin, admin_address) =
+        bind_node("admin", &listen.admin, inherited).map_err(Failure::system)?;
+    let metrics = listen.metrics.as_ref().map(|address| bind_node("metrics", address, inherited));
     let metrics = metrics.transpose().map_err(Failure::system)?.map(|(metrics, _)| metrics);
     Ok((admin, metrics, admin_address))
 }
@@ -143,7 +148,9 @@ pub(crate) fn warn_of_unreachable(config: &Config, listening: SocketAddr) {
 
 /// Returns an error line for each address in `wanted` that cannot be bound at the moment.
 pub(crate) fn in_use(wanted: &[(&str, HostPort)]) -> Vec<String> {
-    let refusals = wanted.iter().filter_map(|(purpose, address)| bind(purpose, address).err());
+    let none = &mut Inherited::default();
+    let refusals =
+        wanted.iter().filter_map(|(purpose, address)| bind(purpose, address, none).err());
     refusals.map(|error| format!("{error:#}")).collect()
 }
 
@@ -207,7 +214,7 @@ fn address_towards(peer: &HostPort) -> Option<IpAddr> {
     })
 }
 
-fn host_name() -> String {
+pub(crate) fn host_name() -> String {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let name = name.trim();
     if name.is_empty() { "localhost".to_owned() } else { name.to_owned() }
@@ -218,23 +225,41 @@ fn host_name() -> String {
 /// # Errors
 ///
 /// If an address cannot be bound; the error names the address.
-pub(crate) fn bind_clients(listen: &Listen, has_tls: bool) -> anyhow::Result<Vec<Listener>> {
+pub(crate) fn bind_clients(
+    listen: &Listen,
+    has_tls: bool,
+    inherited: &mut Inherited,
+) -> anyhow::Result<Vec<Listener>> {
     let mut clients = Vec::new();
     for address in &listen.clients {
         match address {
             ClientAddress::Tcp(host, tls) => {
-                let listeners = bind_all("client", host, Listener::bind)?.into_iter();
+                let bind = |at: SocketAddr| match inherited.take(&at.into(), Type::STREAM) {
+                    Some(socket) => Ok(Listener::of(socket, Address::Tcp(at))),
+                    None => Listener::bind(at),
+                };
+                let listeners = bind_all("client", host, bind)?.into_iter();
                 if has_tls && *tls != ListenTls::Off {
                     clients.extend(listeners.map(Listener::with_tls));
                 } else {
                     clients.extend(listeners);
                 }
             }
-            ClientAddress::Unix(path) => clients.push(Listener::bind_unix(path, listen.unix_mode)?),
+            ClientAddress::Unix(path) => {
+                let known = SockAddr::unix(path).ok().filter(|_| path.exists());
+                clients.push(match known.and_then(|at| inherited.take(&at, Type::STREAM)) {
+                    Some(socket) => Listener::of(socket, Address::Unix(path.clone())),
+                    None => Listener::bind_unix(path, listen.unix_mode)?,
+                });
+            }
         }
     }
     for host in &listen.udp {
-        clients.extend(bind_all("UDP", host, Listener::bind_udp)?);
+        let bind = |at: SocketAddr| match inherited.take(&at.into(), Type::DGRAM) {
+            Some(socket) => Ok(Listener::of(socket, Address::Udp(at))),
+            None => Listener::bind_udp(at),
+        };
+        clients.extend(bind_all("UDP", host, bind)?);
     }
     Ok(clients)
 }
@@ -244,7 +269,7 @@ pub(crate) fn bind_clients(listen: &Listen, has_tls: bool) -> anyhow::Result<Vec
 fn bind_all(
     purpose: &str,
     address: &HostAddress,
-    bind: impl Fn(SocketAddr) -> Result<Listener, ListenError>,
+    mut bind: impl FnMut(SocketAddr) -> Result<Listener, ListenError>,
 ) -> anyhow::Result<Vec<Listener>> {
     let what = || format!("cannot listen on {purpose} address {address}");
     let addresses = match &address.host {
@@ -298,12 +323,16 @@ fn is_missing(error: &io::Error) -> bool {
 }
 
 /// Binds a peer, admin or metrics address. With `or_any_port`, falls back to any free port.
-fn bind_node(purpose: &str, node: &NodeAddress) -> anyhow::Result<(TcpListener, SocketAddr)> {
+fn bind_node(
+    purpose: &str,
+    node: &NodeAddress,
+    inherited: &mut Inherited,
+) -> anyhow::Result<(TcpListener, SocketAddr)> {
     let NodeAddress { address, or_any_port } = node;
-    let taken = match bind(purpose, address) {
+    let taken = match bind(purpose, address, inherited) {
         Err(error) if *or_any_port && address.port != 0 => {
             let any_port = HostPort::new(&address.host, 0);
-            let taken = bind(purpose, &any_port)?;
+            let taken = bind(purpose, &any_port, inherited)?;
             tracing::info!("{error:#}: using {purpose} address {} instead", taken.1);
             taken
         }
@@ -325,10 +354,14 @@ pub(crate) fn socket_address(address: &HostPort) -> io::Result<SocketAddr> {
     first.ok_or_else(|| io::Error::other("the host name has no address"))
 }
 
-fn bind(purpose: &str, address: &HostPort) -> anyhow::Result<(TcpListener, SocketAddr)> {
+fn bind(
+    purpose: &str,
+    address: &HostPort,
+    inherited: &mut Inherited,
+) -> anyhow::Result<(TcpListener, SocketAddr)> {
     let what = || what(purpose, address);
     let first = socket_address(address).with_context(what)?;
-    let listener = listen_at(first).map_err(|error| {
+    let listener = listen_at(first, inherited).map_err(|error| {
         if error.kind() == ErrorKind::AddrInUse {
             anyhow::anyhow!("{purpose} address {first} is already in use")
         } else {
@@ -342,7 +375,10 @@ fn bind(purpose: &str, address: &HostPort) -> anyhow::Result<(TcpListener, Socke
 }
 
 /// Binds `address`. `[::]` includes IPv4, and falls back to `0.0.0.0` on a machine without IPv6.
-fn listen_at(address: SocketAddr) -> io::Result<TcpListener> {
+fn listen_at(address: SocketAddr, inherited: &mut Inherited) -> io::Result<TcpListener> {
+    if let Some(socket) = inherited.take(&address.into(), Type::STREAM) {
+        return Ok(socket.into());
+    }
     if address.ip() != IpAddr::from(Ipv6Addr::UNSPECIFIED) {
         return TcpListener::bind(address);
     }
@@ -357,7 +393,7 @@ fn listen_at(address: SocketAddr) -> io::Result<TcpListener> {
     };
     both().or_else(|error| {
         let all = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), address.port());
-        if is_missing(&error) { TcpListener::bind(all) } else { Err(error) }
+        if is_missing(&error) { listen_at(all, inherited) } else { Err(error) }
     })
 }
 

@@ -1,5 +1,5 @@
-//! The admin HTTP of one node: health, status, metrics, leadership transfer, members, drain,
-//! certificates. `without_copy.rs` has the routes of an endpoint without a copy of the items.
+//! The admin HTTP of a node or an agent: health, status, metrics, drain, certificates, and on a node
+//! also leadership transfer and members.
 //!
 //! Every program that reaches the port may read; `operator.rs` decides which callers may make
 //! changes. The metrics are defined in `metrics.rs`.
@@ -8,14 +8,14 @@ mod hosts;
 mod members;
 mod opening;
 mod operator;
+mod role;
 mod state;
-mod without_copy;
 
 pub(crate) use state::{Admin, Phase};
 
 #[cfg(fuzzing)]
 pub(crate) use members::fuzzing;
-pub(crate) use without_copy::WithoutCopy;
+pub(crate) use role::Role;
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -32,7 +32,7 @@ use axum::middleware::Next;
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use replication::{MemberError, Node};
+use replication::MemberError;
 use serde_json::json;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
@@ -40,18 +40,17 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::Sleep;
 
-use crate::certificates::Certificates;
 use crate::ending;
 use crate::metrics::{self, Metrics};
 
-/// Serves `router` on the admin port, and `of_monitoring` on the port of `--metrics-listen`, if
-/// any. After `end`, the admin port only finishes the requests in progress.
-pub(crate) fn serve(
+/// Serves the admin port, and the port of `--metrics-listen`, if any, where nothing can be changed.
+/// After `end`, the admin port only finishes the requests in progress.
+pub(crate) fn serve<R: Role>(
     (admin, metrics): (std::net::TcpListener, Option<std::net::TcpListener>),
-    router: Router,
-    of_monitoring: Router,
+    state: Admin<R>,
     end: impl Future<Output = ()> + Send + 'static,
 ) -> JoinSet<anyhow::Result<()>> {
+    let (of_monitoring, router) = (guarded(monitoring().with_state(state.clone())), all(state));
     let mut tasks = JoinSet::new();
     if let Some(metrics) = metrics {
         let serving = serve_one(metrics, of_monitoring, std::future::pending());
@@ -72,25 +71,18 @@ async fn serve_one(
     axum::serve(listener, router).with_graceful_shutdown(end).await
 }
 
-/// The paths of `--metrics-listen`, where nothing can be changed.
-pub(crate) fn of_monitoring(admin: Admin) -> Router {
-    guarded(monitoring().with_state(admin))
-}
-
-fn monitoring() -> Router<Admin> {
+fn monitoring<R: Role>() -> Router<Admin<R>> {
     Router::new().route("/readyz", get(readyz)).route("/metrics", get(metrics))
 }
 
-/// The paths of a node.
-pub(crate) fn of_node(admin: Admin) -> Router {
+fn all<R: Role>(admin: Admin<R>) -> Router {
     let hosts = Arc::clone(&admin.hosts);
     let router = Router::new()
         .route("/", get(console))
         .route("/v1/status", get(status))
-        .route("/v1/leader", post(move_leader))
         .route("/v1/drain", post(drain_node))
         .route("/v1/certs/reload", post(reload_certificates))
-        .merge(members::routes())
+        .merge(R::routes())
         .layer(axum::middleware::from_fn_with_state(hosts, hosts::refuse_others))
         .merge(monitoring());
     guarded(router.with_state(admin))
@@ -124,28 +116,29 @@ async fn console() -> Response {
     (headers, Html(include_str!("admin/console.html"))).into_response()
 }
 
-async fn readyz(State(admin): State<Admin>) -> Response {
+async fn readyz<R: Role>(State(admin): State<Admin<R>>) -> Response {
     let why_not = match admin.phase.now() {
-        Phase::OPEN if admin.node.is_serving() => return "ready\n".into_response(),
-        Phase::OPEN => "no quorum\n",
-        Phase::DRAINING => "shutting down\n",
-        _ => "joining the cluster\n",
+        Phase::OPEN => match admin.role.outage().await {
+            None => return "ready\n".into_response(),
+            Some(why) => why,
+        },
+        Phase::DRAINING => "shutting down",
+        _ => "joining the cluster",
     };
-    (StatusCode::SERVICE_UNAVAILABLE, why_not).into_response()
+    (StatusCode::SERVICE_UNAVAILABLE, format!("{why_not}\n")).into_response()
 }
 
-async fn status(State(admin): State<Admin>) -> Response {
-    Json(admin.node.status().await).into_response()
+async fn status<R: Role>(State(admin): State<Admin<R>>) -> Response {
+    match admin.role.status().await {
+        Ok(status) => ([(header::CONTENT_TYPE, "application/json")], status).into_response(),
+        Err((status, why)) => failed(status, &why),
+    }
 }
 
-async fn metrics(State(admin): State<Admin>) -> Response {
-    let is_open = admin.phase.now() == Phase::OPEN;
-    reply(&Metrics::gather(admin.name, &admin.node, &admin.clients, is_open).await)
-}
-
-/// Replies with the metrics in the text format of Prometheus.
-fn reply(metrics: &Metrics) -> Response {
-    match metrics.text() {
+async fn metrics<R: Role>(State(admin): State<Admin<R>>) -> Response {
+    let mut cache = admin.role.figures(&admin.name).await;
+    cache.accepting &= admin.phase.now() == Phase::OPEN;
+    match Metrics::gather(admin.name, cache, &admin.clients).text() {
         Ok(text) => ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response(),
         Err(error) => failed(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
     }
@@ -156,7 +149,7 @@ async fn move_leader(State(admin): State<Admin>, uri: Uri) -> Response {
         Ok(to) => to,
         Err(why) => return failed(StatusCode::BAD_REQUEST, why),
     };
-    match admin.node.move_leader(to).await {
+    match admin.role.move_leader(to).await {
         Ok(leader) => format!("{leader} leads\n").into_response(),
         Err(error) => {
             let status = match error {
@@ -171,8 +164,8 @@ async fn move_leader(State(admin): State<Admin>, uri: Uri) -> Response {
     }
 }
 
-async fn drain_node(State(admin): State<Admin>, uri: Uri) -> Response {
-    let warning = match check_drain(&admin.node, uri.query()).await {
+async fn drain_node<R: Role>(State(admin): State<Admin<R>>, uri: Uri) -> Response {
+    let warning = match admin.role.check_drain(uri.query()).await {
         Ok(warning) => warning,
         Err(error) => return failed(StatusCode::CONFLICT, &error.to_string()),
     };
@@ -190,26 +183,8 @@ async fn drain_node(State(admin): State<Admin>, uri: Uri) -> Response {
     Json(reply).into_response()
 }
 
-/// Refuses the end of a node that would cost the cluster its quorum. Where the items are on disk,
-/// returns a warning instead, so that all nodes can be drained one after the other.
-async fn check_drain(node: &Node, query: Option<&str>) -> Result<Option<String>, MemberError> {
-    if query == Some(FORCE) {
-        return Ok(None);
-    }
-    match node.check_end().await {
-        Err(error) if query != Some(STRICT) && node.survives_stop_of_all().await => {
-            Ok(Some(error.to_string()))
-        }
-        checked => checked.map(|()| None),
-    }
-}
-
-async fn reload_certificates(State(admin): State<Admin>) -> Response {
-    reload(&admin.certificates).await
-}
-
-async fn reload(certificates: &Certificates) -> Response {
-    match certificates.reload().await {
+async fn reload_certificates<R: Role>(State(admin): State<Admin<R>>) -> Response {
+    match admin.certificates.reload().await {
         Ok(loaded) => Json(loaded).into_response(),
         Err(error) => failed(StatusCode::CONFLICT, &format!("{error:#}")),
     }

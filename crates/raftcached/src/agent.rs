@@ -1,34 +1,36 @@
 //! `raftcached agent`: an endpoint for clients that holds no items, from start to end.
 
-use std::future::pending;
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use endpoint::OldServers;
-use frontend::FrontendConfig;
 use replication::tls::PeerTls;
 use replication::world::World;
 use replication::{Agent, AgentConfig};
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::oneshot;
 
-use crate::addresses::bind_http;
-use crate::admin::{self, WithoutCopy};
-use crate::certificates::{Certificates, reload_on_hangup};
-use crate::check;
+use crate::addresses::{bind_http, host_name};
 use crate::cli::AgentOptions;
 use crate::clients::Clients;
-use crate::config::Config;
-use crate::ending::{Ending, Endings};
+use crate::config::{ClientAddress, Config, is_node_name};
 use crate::extended::Tuning;
 use crate::failure::Failure;
+use crate::handover::{Handover, Inherited};
+use crate::life::{AdminPort, Host, Life};
 use crate::options::Options;
-use crate::setup::{configure, load_peer_tls, warn_of_unprotected};
+use crate::report::keep_reporting;
+use crate::setup::{configure, prepare, warn_of_unprotected};
 use crate::transfer::access;
 use crate::values::{HostPorts, Millis};
-use crate::{environment, process, runtime_files, service};
+use crate::{check, process};
+
+/// The options that only an endpoint without a copy of the items has.
+pub(crate) struct AgentSetup {
+    pub(crate) clusters: Vec<HostPorts>,
+    /// The servers of `--move-from`.
+    pub(crate) old_servers: Option<OldServers>,
+    pub(crate) takes_over: bool,
+}
 
 /// Runs an agent until it is told to end, and returns the exit status.
 ///
@@ -37,27 +39,32 @@ use crate::{environment, process, runtime_files, service};
 /// If the agent cannot start or continue.
 pub(crate) fn run(options: AgentOptions) -> Result<u8, Failure> {
     let old_servers = old_servers(&options).map_err(Failure::bad_option)?;
-    let AgentOptions { clusters, options, .. } = options;
+    let AgentOptions { clusters, take_over: takes_over, options, .. } = options;
     check(&options).map_err(Failure::bad_option)?;
-    // Applications connect again at once, so nothing is gained by letting their connections close
-    // in turn.
-    let drain_time = Some(options.drain_time.unwrap_or(Millis(0)));
-    // One thread is enough for the clients of one application, and avoids cross-thread wakeups.
-    let threads = Some(options.threads.unwrap_or(1));
     let checks_only = options.check;
-    let (config, tuning) = configure(Options { drain_time, threads, ..options })?;
+    let (config, tuning) = configure(options, with_defaults)?;
     if checks_only {
         return check::files(&config, None);
     }
-    crate::logging::init(config.verbosity);
-    environment::warn();
-    process::prepare(&config.process, config.clients.frontend.connections_max)?;
-    let tls = load_peer_tls(&config, None).map_err(Failure::bad_option)?;
-    run_until_stopped(&config, tuning, (&clusters, old_servers), tls)
+    let tls = prepare(&config, None)?;
+    let old_servers =
+        old_servers.map(|old| OldServers { value_len_max: config.item_len_max, ..old });
+    run_until_stopped(&config, tuning, AgentSetup { clusters, old_servers, takes_over }, tls)
 }
 
-/// Serves clients without a copy of the items. The caller has run `process::prepare`. `old_servers`
-/// are the servers of `--move-from`.
+fn with_defaults(options: Options) -> Options {
+    let host = || Some(host_name()).filter(|name| is_node_name(name));
+    Options {
+        name: options.name.clone().or_else(host).or_else(|| Some("agent".to_owned())),
+        // Applications connect again at once, so nothing is gained by closing connections in turn.
+        drain_time: options.drain_time.or(Some(Millis(0))),
+        // One thread is enough for the clients of one application, and avoids cross-thread wakeups.
+        threads: options.threads.or(Some(1)),
+        ..options
+    }
+}
+
+/// Serves clients without a copy of the items. The caller has run [`prepare`].
 ///
 /// # Errors
 ///
@@ -65,115 +72,103 @@ pub(crate) fn run(options: AgentOptions) -> Result<u8, Failure> {
 pub(crate) fn run_until_stopped(
     config: &Config,
     tuning: Tuning,
-    (clusters, old_servers): (&[HostPorts], Option<OldServers>),
+    setup: AgentSetup,
     tls: Option<Arc<PeerTls>>,
 ) -> Result<u8, Failure> {
-    let clients = Clients::open(config, tuning)?;
-    let (admin, metrics, _) = bind_http(&config.listen)?;
+    let first = config.listen.clients.first().map(|address| match address {
+        ClientAddress::Tcp(address, _) => address.to_string(),
+        ClientAddress::Unix(path) => path.display().to_string(),
+    });
+    let age_max = config.timing.budget + START_WITHIN;
+    let inherited = Inherited::receive(&first.unwrap_or_default(), setup.takes_over, age_max);
+    let mut inherited = inherited.map_err(Failure::system)?;
+    let mut clients = Clients::open(config, tuning, &mut inherited)?;
+    let (admin, metrics, _) = bind_http(&config.listen, &mut inherited)?;
+    let http = [&admin].into_iter().chain(&metrics).map(std::net::TcpListener::try_clone);
+    let sockets = Handover::share(&mut clients.listeners, http)?;
     let addresses = |HostPorts(one): &HostPorts| one.iter().map(ToString::to_string).collect();
-    let clusters: Vec<Vec<_>> = clusters.iter().map(addresses).collect();
+    let clusters: Vec<Vec<_>> = setup.clusters.iter().map(addresses).collect();
     let shown = clusters.iter().map(|one| one.join(",")).collect::<Vec<_>>().join(";");
     tracing::info!(clients = clients.shown(), cluster = shown, "starting an agent");
     warn_of_unprotected(clients.unprotected_addresses());
 
-    let _pidfile = process::settle(config)?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .context("cannot start the runtime")?;
-    let certificates = Certificates::new(tls.clone(), clients.options.tls.clone());
-    let hangup = runtime.block_on(async { signal(SignalKind::hangup()) }).context("SIGHUP")?;
-    let reloading = reload_on_hangup(hangup, certificates.clone(), clients.users());
+    let host = Host::new(config, &clients, tls.clone())?;
     let agent =
         Agent::start(AgentConfig { clusters, tls, timing: config.timing, net: World::real().net });
     let agent = agent.context("cannot start a thread")?;
-    let served = (agent.clone(), old_servers);
-    let ended = runtime.block_on(async {
+    clients.options.runtime = agent.runtime().filter(|_| clients.options.threads == 1);
+    let admin = AdminPort {
+        listeners: (admin, metrics),
+        hosts: Vec::new(),
+        // An agent is no member: with a member's name, its metrics would be those of that node.
+        name: config.without_copy.as_ref().map(|_| config.name.clone()).unwrap_or_default(),
+        certificates: host.certificates.clone(),
+    };
+    let life = async {
         tokio::select! {
-            status = serve(config, served, clients, (admin, metrics), certificates) => status,
-            () = reloading => Ok(1),
-            () = service::keep_watchdog(async || pulse(&agent).await) => Ok(1),
+            status = serve(config, (&agent, setup.old_servers), clients, admin, (inherited, sockets)) => status,
             // A node without a copy ignores a mismatch: it serves the keys of its own cluster.
             why = agent.mismatch(), if config.without_copy.is_none() => {
                 Err(anyhow::anyhow!(why).context("--cluster"))
             }
         }
-    });
-    Ok(ended?)
-}
-
-/// Resolves once the agent's own thread has run a task.
-async fn pulse(agent: &Agent) {
-    if let Some(runtime) = agent.runtime() {
-        let _ = runtime.spawn(async {}).await;
-    }
+    };
+    Ok(host.run(&agent, life)?)
 }
 
 /// Serves clients and the admin port until the agent has drained, and returns the exit status.
 async fn serve(
     config: &Config,
-    (agent, old_servers): (Agent, Option<OldServers>),
+    (agent, old_servers): (&Agent, Option<OldServers>),
     clients: Clients,
-    listeners: (TcpListener, Option<TcpListener>),
-    certificates: Certificates,
+    admin: AdminPort,
+    (inherited, sockets): (Inherited, Vec<std::os::fd::OwnedFd>),
 ) -> anyhow::Result<u8> {
-    let (mut endings, requests) = Endings::new()?;
-    let (tcp, udp) = (clients.tcp(), clients.udp());
-    let options = FrontendConfig {
-        // An agent has no items to dump, and the memory limit belongs to the nodes.
-        dump_refused: true,
-        memory_limit_max: 0,
-        sizes_tracked: false,
-        shutdown: config.clients.may_shut_down.then(|| endings.for_clients()),
-        runtime: agent.runtime().filter(|_| clients.options.threads == 1),
-        ..clients.options
-    };
-    let (drain, drain_started) = oneshot::channel::<()>();
-    let drain_started = async { drop(drain_started.await) };
-    let server = frontend::Server::new(options);
-    let reached = agent.clone();
-    let handlers = WithoutCopy {
-        agent: agent.clone(),
-        clients: server.clone(),
-        // An agent is no member: with the default name, its metrics would be those of n1.
-        name: config.without_copy.as_ref().map(|_| config.name.clone()).unwrap_or_default(),
-        hosts: hosts(config).into(),
-        requests,
-        certificates,
-    };
-    let of_monitoring = handlers.clone().monitoring();
-    let mut http = admin::serve(listeners, handlers.router(), of_monitoring, pending());
-    let serving = endpoint::open_agent(server, clients.listeners, agent, old_servers);
-    let mut serving = std::pin::pin!(serving.context("clients")?.end_after(drain_started));
-    runtime_files::write_ports(&tcp, &udp)?;
-    service::ready();
+    if inherited.has_predecessor() {
+        tokio::time::timeout(TAKE_OVER_WITHIN, reach_cluster(agent)).await.ok().context(
+            "--take-over: this agent does not reach the cluster, so the running one stays",
+        )?;
+    }
+    let _pidfile = process::write_pidfile(config)?;
+    let mut life = Life::begin(config, agent.clone(), &clients, admin)?;
+    let addresses: Vec<_> = clients.listeners.iter().map(|it| it.address().clone()).collect();
+    let (server, listeners) = (life.server.clone(), clients.listeners);
+    let serving = endpoint::open_agent(server.clone(), listeners, agent.clone(), old_servers);
+    let mut serving = serving.context("clients")?;
+    let mut handover = Handover::offer(inherited, sockets, &addresses, &mut serving)?;
+    life.open()?;
     tracing::info!("listening for clients, looking for the cluster");
-    tokio::spawn(async move {
-        while !reached.reaches_cluster().await {
-            tokio::time::sleep(LOOK_EVERY).await;
-        }
+    let client = addresses.first().map(ToString::to_string).unwrap_or_default();
+    let announcing = async {
+        reach_cluster(agent).await;
         tracing::info!("ready for clients");
-    });
-    tokio::select! {
-        () = &mut serving => return Ok(0),
-        Some(ended) = http.join_next() => return ended?.map(|()| 1),
-        ending = endings.next() => match ending {
-            Ending::Signal(signal) => {
-                tracing::info!(signal = signal.as_raw_value(), "signal received: stopping");
+        std::future::pending().await
+    };
+    let successor = tokio::select! {
+        ending = life.next_ending() => ending.map(|_| None)?,
+        successor = handover.taken_over() => Some(successor),
+        () = keep_reporting(agent, &config.name, &client, || server.figures().into()) => None,
+        () = announcing => None,
+    };
+    if let Some(successor) = successor {
+        tracing::info!("another agent has taken over: stopping");
+        life.finish(successor.take(serving)).await;
+    } else {
+        let closing = async {
+            match handover.store(config.timing.budget) {
+                Some(systemd) => systemd.take(serving).await,
+                None => serving.end_after(async {}).await,
             }
-            Ending::Client(_) | Ending::Request(_) => tracing::info!("stopping"),
-        },
+        };
+        life.drain(closing).await;
     }
-    service::stopping("closing client connections");
-    drop(drain);
-    tokio::select! {
-        () = serving => {}
-        signal = endings.signal() => {
-            return Ok(u8::try_from(128 + signal.as_raw_value()).unwrap_or(1));
-        }
+    Ok(life.end().await)
+}
+
+async fn reach_cluster(agent: &Agent) {
+    while !agent.reaches_cluster().await {
+        tokio::time::sleep(LOOK_EVERY).await;
     }
-    tracing::info!("stopped");
-    Ok(0)
 }
 
 /// The servers of `--move-from`, with their login and TLS settings.
@@ -184,13 +179,8 @@ fn old_servers(options: &AgentOptions) -> anyhow::Result<Option<OldServers>> {
         addresses: addresses.iter().map(ToString::to_string).collect(),
         login: password.map(|path| access::login("--move-from-password", path)).transpose()?,
         tls: ca.map(|path| access::tls("--move-from-ca", path)).transpose()?,
+        ..OldServers::default()
     }))
-}
-
-/// Names under which browsers may ask for this endpoint; they may also use its IP addresses.
-fn hosts(config: &Config) -> Vec<String> {
-    let own = std::iter::once(config.listen.admin.address.host.clone());
-    own.chain(config.admin_allowed_hosts.iter().map(|host| host.0.clone())).collect()
 }
 
 /// Refuses options that have no effect without a copy of the items, so that no user relies on them.
@@ -210,3 +200,6 @@ fn check(options: &Options) -> anyhow::Result<()> {
 }
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// The time that systemd gets to start the new process, after the old one has drained.
+const START_WITHIN: Duration = Duration::from_secs(1);
+const TAKE_OVER_WITHIN: Duration = Duration::from_secs(10);

@@ -51,7 +51,7 @@ pub(crate) enum CliCommand {
     ///
     /// The first line is a summary. Exit status: 0 ok, 1 unhealthy, 2 usage, 3 no quorum.
     Status(StatusOptions),
-    /// Show the load of each node, every second
+    /// Show the load of each node and agent, every second
     ///
     /// Exit status: 0 done, 1 no node responds, 2 usage.
     Top(TopOptions),
@@ -132,6 +132,14 @@ pub(crate) struct AgentOptions {
     #[arg(env = "RAFTCACHED_AGENT_CLUSTER", hide_env_values = true)]
     pub(crate) clusters: Vec<HostPorts>,
 
+    /// Replace the agent that runs at the same client address, without a failed request
+    ///
+    /// This agent gets the other one's listening sockets and connections once it reaches the
+    /// cluster, and the other one exits. Both must run as the same user. If no agent runs there,
+    /// this one starts as usual. Under systemd, `systemctl restart` does the same.
+    #[arg(long)]
+    pub(crate) take_over: bool,
+
     /// Move items out of these memcacheds when clients first use them
     ///
     /// For servers that do not list their items, so that `import` cannot copy them. An item that
@@ -171,6 +179,10 @@ fn hide_node_option(option: Arg) -> Arg {
         ]
         .contains(&id);
     let is_hidden = option.is_hide_set() || is_of_nodes;
+    if id == "name" {
+        let help = "Name under which the cluster lists this agent [default: the host name]";
+        return option.help(help).long_help(help);
+    }
     option.hide(is_hidden)
 }
 

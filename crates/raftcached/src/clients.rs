@@ -11,6 +11,7 @@ use crate::addresses::bind_clients;
 use crate::config::{AuthFile, Config};
 use crate::extended::Tuning;
 use crate::failure::Failure;
+use crate::handover::Inherited;
 
 /// The loaded options, users and certificates, and the bound addresses. Connections are refused
 /// until the endpoint can serve them.
@@ -25,9 +26,14 @@ impl Clients {
     /// # Errors
     ///
     /// If a file cannot be used or an address cannot be bound; the error names it.
-    pub(crate) fn open(config: &Config, tuning: Tuning) -> Result<Self, Failure> {
+    pub(crate) fn open(
+        config: &Config,
+        tuning: Tuning,
+        inherited: &mut Inherited,
+    ) -> Result<Self, Failure> {
         let (auth, tls) = load(config)?;
-        let listeners = bind_clients(&config.listen, tls.is_some()).map_err(Failure::system)?;
+        let listeners =
+            bind_clients(&config.listen, tls.is_some(), inherited).map_err(Failure::system)?;
         let mut clients = Self { options: config.clients.frontend.clone(), listeners };
         let settings = clients.settings(config, tuning);
         // A node with a small `-m` often runs in a container that is hardly larger.
@@ -35,7 +41,6 @@ impl Clients {
         let is_on = |name| !settings.iter().any(|(known, value)| known == name && value == "no");
         clients.options = FrontendConfig {
             item_len_max: usize::try_from(config.item_len_max).unwrap_or(usize::MAX),
-            memory_limit_max: config.memory_limit,
             buffers_len_max: buffers_len.unwrap_or(usize::MAX).min(clients.options.buffers_len_max),
             operation_budget: config.timing.budget,
             auth,

@@ -52,6 +52,7 @@ pub(crate) struct Config {
     pub(crate) timing: Timing,
     pub(crate) quorum_reads: bool,
     pub(crate) drain_time_ms: u64,
+    pub(crate) drain_delay: Duration,
     pub(crate) begin_from: Option<PathBuf>,
     /// If set, the process holds no items and acts as an agent of this member's cluster.
     pub(crate) without_copy: Option<HostPort>,
@@ -94,6 +95,7 @@ impl TryFrom<Options> for Config {
             timing: timing(&options)?,
             quorum_reads: options.quorum_reads.unwrap_or(false),
             drain_time_ms: drain_time(&options)?,
+            drain_delay: drain_delay(&options)?,
             reserves: reserves(&options, memory_limit)?,
             begin_from: options.begin_from,
             without_copy: options.without_copy,
@@ -314,6 +316,13 @@ fn drain_time(options: &Options) -> Result<u64, OptionError> {
     match options.drain_time.map_or(1000, |time| time.0) {
         time if time <= TIMING_MAX_MS => Ok(time),
         time => refuse("--drain-time", time, "must be at most 60000 ms"),
+    }
+}
+
+fn drain_delay(options: &Options) -> Result<Duration, OptionError> {
+    match options.drain_delay.map_or(0, |time| time.0) {
+        time @ ..=30_000 => Ok(Duration::from_millis(time)),
+        time => refuse("--drain-delay", time, "must be at most 30000 ms"),
     }
 }
 

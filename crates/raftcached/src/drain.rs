@@ -59,6 +59,6 @@ async fn drain(options: &DrainOptions) -> anyhow::Result<u8> {
 }
 
 const REPLY_LIMIT: Duration = Duration::from_secs(2);
-/// Covers the longest `--drain-time` and the rest of the shutdown.
-const END_LIMIT: Duration = Duration::from_secs(75);
+/// Covers the longest `--drain-delay` and `--drain-time`, and the rest of the shutdown.
+const END_LIMIT: Duration = Duration::from_secs(105);
 const LOOK_EVERY: Duration = Duration::from_millis(50);

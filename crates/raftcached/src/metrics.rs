@@ -8,13 +8,14 @@
 //! `memcached_*` are the metrics of memcached's exporter (`exporter.rs`), and `raftcached_*` those
 //! that memcached does not have (`cluster.rs`).
 
+mod agents;
 mod cluster;
 mod exporter;
 mod families;
 
 use std::fmt;
 
-use engine::{Backend as _, EngineStats};
+use engine::EngineStats;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeVal;
 use nix::unistd::{SysconfVar, sysconf};
@@ -22,7 +23,6 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, prometheus_text};
 use prometheus_client::registry::Registry;
 use replication::status::ClusterStatus;
-use replication::{Agent, Node};
 
 use crate::process::unix_s;
 use families::Families;
@@ -48,6 +48,15 @@ pub(crate) struct Metrics {
     process: Process,
 }
 
+/// The fields of [`Metrics`] that come from the replicated cache.
+pub(crate) struct Cache {
+    pub(crate) serving: bool,
+    pub(crate) accepting: bool,
+    pub(crate) lease_valid: bool,
+    pub(crate) engine: EngineStats,
+    pub(crate) cluster: ClusterStatus,
+}
+
 /// Figures of the system about this process.
 #[derive(Debug, Clone, Copy)]
 struct Process {
@@ -59,49 +68,18 @@ struct Process {
 }
 
 impl Metrics {
-    /// Gathers the figures of a node, and waits for its peers as `Node::status` does. `is_open` is
-    /// false before clients may connect and during a drain.
-    pub(crate) async fn gather(
-        name: String,
-        node: &Node,
-        clients: &frontend::Server,
-        is_open: bool,
-    ) -> Self {
-        let cluster = node.status().await;
-        let client = node.client();
-        let serving = cluster.nodes.iter().any(|node| node.name == name && node.serving);
+    /// Adds the figures of the clients and of the process to those of the cluster.
+    pub(crate) fn gather(name: String, cache: Cache, clients: &frontend::Server) -> Self {
+        let Cache { serving, accepting, lease_valid, engine, cluster } = cache;
         Self {
             name,
             serving,
-            accepting: is_open && client.accepting(),
-            lease_valid: client.read_now().is_some(),
+            accepting,
+            lease_valid,
             clients: clients.figures(),
             lru_settings: exporter::lru_settings(|name| clients.idle_setting(name)),
-            engine: client.engine_stats(),
+            engine,
             cluster,
-            process: Process::now(),
-        }
-    }
-
-    /// Gathers the figures of an endpoint without a copy of the items, which is `serving` if it
-    /// reaches the cluster.
-    pub(crate) async fn gather_without_copy(
-        name: String,
-        serving: bool,
-        agent: &Agent,
-        clients: &frontend::Server,
-    ) -> Self {
-        let cluster = agent.status().await.ok();
-        let cluster = cluster.and_then(|status| serde_json::from_str(&status).ok());
-        Self {
-            name,
-            serving,
-            accepting: true,
-            lease_valid: false,
-            clients: clients.figures(),
-            lru_settings: exporter::lru_settings(|name| clients.idle_setting(name)),
-            engine: agent.engine_stats(),
-            cluster: cluster.unwrap_or_default(),
             process: Process::now(),
         }
     }
@@ -124,7 +102,8 @@ impl Collector for Metrics {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let mut families = Families(encoder);
         exporter::encode(self, &mut families)?;
-        cluster::encode(self, &mut families)
+        cluster::encode(self, &mut families)?;
+        agents::encode(&self.cluster.agents, &mut families)
     }
 }
 

@@ -432,6 +432,15 @@ pub(crate) struct Options {
     #[serde(deserialize_with = "values::scalar")]
     pub(crate) drain_time: Option<Millis>,
 
+    /// Milliseconds for which new clients are still served after SIGTERM [default: 0]
+    ///
+    /// /readyz fails meanwhile, so that a load balancer or Kubernetes can turn to another endpoint
+    /// before this one refuses connections. At most 30000.
+    #[arg(long, value_name = "MS", env = "RAFTCACHED_DRAIN_DELAY", hide_env_values = true)]
+    #[arg(allow_negative_numbers = true, help_heading = "Timing")]
+    #[serde(deserialize_with = "values::scalar")]
+    pub(crate) drain_delay: Option<Millis>,
+
     /// TOML file with options; the command line and the environment take precedence
     #[arg(long, value_name = "FILE", env = "RAFTCACHED_CONFIG", hide_env_values = true)]
     #[serde(skip)]
@@ -590,7 +599,7 @@ impl Options {
             admin_allowed_hosts, metrics_listen, join, bootstrap_expect,
             voters, advertise_client, advertise_peer, advertise_admin, data_dir, durability, peer_ca,
             peer_cert, peer_key, insecure_peers, heartbeat, election_timeout, operation_budget,
-            isolation_close, quorum_reads, drain_time, reserve
+            isolation_close, quorum_reads, drain_time, drain_delay, reserve
         }
     }
 }

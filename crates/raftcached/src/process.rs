@@ -87,14 +87,13 @@ pub(crate) fn take_name() {
     }
 }
 
-/// Daemonizes, locks memory and writes the pidfile, as configured. Must be called after all errors
-/// in the options have been reported, and before a second thread starts. Dropping the result
-/// removes the pidfile.
+/// Daemonizes and locks memory, as configured. Must be called after all errors in the options have
+/// been reported, and before a second thread starts.
 ///
 /// # Errors
 ///
-/// If the system refuses a child, a thread or the file.
-pub(crate) fn settle(config: &Config) -> anyhow::Result<Option<Pidfile>> {
+/// If the system refuses a child or a thread.
+pub(crate) fn settle(config: &Config) -> anyhow::Result<()> {
     if config.process.daemon {
         into_background(0 < config.verbosity)?;
     }
@@ -104,6 +103,11 @@ pub(crate) fn settle(config: &Config) -> anyhow::Result<Option<Pidfile>> {
     if config.exit_on_stdin_eof {
         exit_on_stdin_eof()?;
     }
+    Ok(())
+}
+
+/// Writes the file of `-P`, if any. Dropping the result removes the file.
+pub(crate) fn write_pidfile(config: &Config) -> anyhow::Result<Option<Pidfile>> {
     config.process.pidfile.as_deref().map(Pidfile::write).transpose()
 }
 
@@ -190,6 +194,6 @@ pub(crate) fn unix_s() -> u64 {
 }
 
 const AGAIN: &str = "--started-again";
-/// Peers, admin connections, listeners, and a reserve.
-const DESCRIPTORS_BESIDE_CLIENTS: u64 = 2560;
+/// Agents, nodes, their handshakes, admin connections, listeners, and a reserve.
+const DESCRIPTORS_BESIDE_CLIENTS: u64 = 9216;
 const DESCRIPTORS_AT_LEAST: u64 = 64;

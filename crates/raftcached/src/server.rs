@@ -8,12 +8,11 @@
 //!
 //! Start: all addresses are bound, the node joins and catches up, and then clients may connect.
 //! End: health checks fail, leadership is transferred, clients' requests are answered and their
-//! connections closed over `--drain-time`, raft stops, exit status 0. A second signal ends the
-//! program at once, with 128 plus the signal's number.
+//! connections closed over `--drain-time`, raft stops, exit status 0.
 
 use std::ffi::OsString;
 use std::net::TcpListener;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,25 +23,21 @@ use replication::world::{Listener, World};
 use replication::{
     Addresses, DataDir, Fatal, LogLimits, MemberError, Node, NodeConfig, RecoveryImage,
 };
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::oneshot;
 
 use crate::addresses::{self, Advertised, Listeners};
-use crate::admin::{self, Admin, Phase};
-use crate::agent;
-use crate::certificates::{Certificates, reload_on_hangup};
+use crate::agent::{self, AgentSetup};
 use crate::check;
 use crate::clients::Clients;
 use crate::config::{Config, PeerSecurity};
 use crate::drop_in;
-use crate::ending::{Ending, Endings, Request};
-use crate::environment;
+use crate::ending::{Ending, Request};
 use crate::failure::Failure;
+use crate::handover::Inherited;
+use crate::life::{AdminPort, Host, Life};
 use crate::options::Options;
 use crate::process;
-use crate::runtime_files;
 use crate::service;
-use crate::setup::{check_peer_address, configure, load_peer_tls, warn_of_unprotected};
+use crate::setup::{check_peer_address, configure, prepare, warn_of_unprotected};
 use crate::values::HostPorts;
 
 /// Runs one node until it is told to end, and returns the exit status.
@@ -56,58 +51,41 @@ pub(crate) fn run(options: Options) -> Result<u8, Failure> {
         return Ok(0);
     }
     let (checks_only, ignored) = (options.check, options.ignored.join(" "));
-    let (config, tuning) = configure(options)?;
+    let (config, tuning) = configure(options, |options| options)?;
     if checks_only {
         return check::files(&config, Some(&config.name));
     }
-    crate::logging::init(config.verbosity);
-    warn_of_ignored(&ignored);
-    process::prepare(&config.process, config.clients.frontend.connections_max)?;
-    let peer_tls = load_peer_tls(&config, Some(&config.name));
-    let peer_tls = peer_tls.map_err(Failure::bad_option)?;
+    let peer_tls = prepare(&config, Some(&config.name))?;
+    if !ignored.is_empty() {
+        tracing::warn!("ignored, because these words are not options: {ignored}");
+    }
     if let Some(member) = config.without_copy.clone() {
         // A node that was invited has no --join.
-        let cluster = [config.join.clone(), vec![member]].concat();
-        return agent::run_until_stopped(&config, tuning, (&[HostPorts(cluster)], None), peer_tls);
+        let clusters = vec![HostPorts([config.join.clone(), vec![member]].concat())];
+        let setup = AgentSetup { clusters, old_servers: None, takes_over: false };
+        return agent::run_until_stopped(&config, tuning, setup, peer_tls);
     }
-    let clients = Clients::open(&config, tuning)?;
+    let clients = Clients::open(&config, tuning, &mut Inherited::default())?;
     let listeners = Listeners::bind(&config.listen)?;
     check_peer_address(&config, listeners.peer_address).map_err(Failure::bad_option)?;
     addresses::warn_of_unreachable(&config, listeners.peer_address);
     let advertised = listeners.advertised(&config, &clients.listeners);
     describe(&config, &clients, &listeners, &advertised);
 
-    let _pidfile = process::settle(&config)?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .context("cannot start the runtime")?;
-    let certificates = Certificates::new(peer_tls.clone(), clients.options.tls.clone());
-    // Install the handler before the slow loading of the state, so that SIGHUP cannot end the node.
-    let hangup = runtime.block_on(async { signal(SignalKind::hangup()) }).context("SIGHUP")?;
-    let reloading = reload_on_hangup(hangup, certificates.clone(), clients.users());
+    let host = Host::new(&config, &clients, peer_tls.clone())?;
+    let _pidfile = process::write_pidfile(&config)?;
     engine::set_hash_secret(rand::random());
     let node = service::busy(|| start_node(&config, &advertised, listeners.peer, peer_tls))?;
     delete_abandoned_recovery_files(&config);
-    let serving = {
-        let hosts = hosts(&config, &advertised);
-        serve(
-            &config,
-            node.clone(),
-            clients,
-            (listeners.admin, listeners.metrics),
-            hosts,
-            certificates,
-        )
+    let own = [&advertised.peer, &advertised.admin].into_iter().chain(&config.join);
+    let admin = AdminPort {
+        listeners: (listeners.admin, listeners.metrics),
+        hosts: own.map(|address| address.host.clone()).collect(),
+        name: config.name.clone(),
+        certificates: host.certificates.clone(),
     };
-    let both = async {
-        tokio::select! {
-            status = serving => status,
-            () = reloading => Ok(1),
-            () = service::keep_watchdog(async || node.pulse().await) => Ok(1),
-        }
-    };
-    runtime.block_on(both).map_err(|error| start_again(&config, error))
+    let served = host.run(&node, serve(&config, &node, clients, admin));
+    served.map_err(|error| start_again(&config, error))
 }
 
 /// Re-executes the program without a copy of the items, or as an empty replica, if `error` calls
@@ -139,71 +117,23 @@ fn start_again(config: &Config, error: anyhow::Error) -> Failure {
     }
 }
 
-fn warn_of_ignored(words: &str) {
-    environment::warn();
-    if !words.is_empty() {
-        tracing::warn!("ignored, because these words are not options: {words}");
-    }
-}
-
 async fn serve(
     config: &Config,
-    node: Node,
-    mut clients: Clients,
-    listeners: (TcpListener, Option<TcpListener>),
-    hosts: Vec<String>,
-    certificates: Certificates,
+    node: &Node,
+    clients: Clients,
+    admin: AdminPort,
 ) -> anyhow::Result<u8> {
-    let (mut endings, requests) = Endings::new()?;
-    if config.clients.may_shut_down {
-        clients.options.shutdown = Some(endings.for_clients());
-    }
-    let phase = Phase::default();
-    let name = config.name.clone();
-    let scratch = config.data_dir.as_ref().map_or_else(std::env::temp_dir, |dir| dir.path.clone());
-    let server = frontend::Server::new(clients.options.clone());
-    let counted = server.clone();
+    let mut life = Life::begin(config, node.clone(), &clients, admin)?;
+    let counted = life.server.clone();
     node.count_clients_by(move || client_figures(&counted));
-    let handlers = Admin {
-        node: node.clone(),
-        phase: phase.clone(),
-        clients: server.clone(),
-        name,
-        hosts: hosts.into(),
-        scratch,
-        requests,
-        certificates,
-    };
-    let (end_admin, admin_ends) = oneshot::channel::<()>();
-    let ends = async { drop(admin_ends.await) };
-    let of_monitoring = admin::of_monitoring(handlers.clone());
-    let mut http = admin::serve(listeners, admin::of_node(handlers), of_monitoring, ends);
-
-    let ended = tokio::select! {
-        ended = serve_until_stopped(config, &node, &phase, server, clients, &mut endings) => ended?,
-        Some(ended) = http.join_next() => return ended.context("admin HTTP")?.map(|()| 1),
-    };
-    let ended = match ended {
-        StopReason::Drained => {
-            stop(&node, &mut endings).await.map_or(StopReason::Drained, StopReason::AtOnce)
-        }
-        StopReason::AtOnce(_) | StopReason::Begin(_) => ended,
-    };
-    // Pending requests are answered, but slow clients are not waited for.
-    drop(end_admin);
-    let _ = tokio::time::timeout(ADMIN_END_LIMIT, http.join_next()).await;
-    match ended {
-        StopReason::Drained => {
-            tracing::info!("stopped");
-            Ok(0)
-        }
-        StopReason::AtOnce(signal) => {
-            tracing::warn!("second signal received: stopping immediately");
-            // A shell reports the same status for a process that this signal has killed.
-            Ok(u8::try_from(128 + signal.as_raw_value()).unwrap_or(1))
-        }
-        StopReason::Begin(path) => Err(restart_recovered(&path)),
+    if let Some(Ending::Request(Request::BeginFrom(path))) =
+        serve_until_stopped(config, node, &mut life, clients).await?
+    {
+        life.close_admin_port().await;
+        return Err(restart_recovered(&path));
     }
+    life.finish(stop(node)).await;
+    Ok(life.end().await)
 }
 
 /// Figures of this node's clients, for `raftcached top`.
@@ -217,86 +147,49 @@ fn client_figures(server: &frontend::Server) -> ClientFigures {
     }
 }
 
-/// How the node came to its end.
-enum StopReason {
-    /// Clients are gone; replication is still to be stopped.
-    Drained,
-    /// A second signal cut the shutdown short.
-    AtOnce(SignalKind),
-    /// The program is to start again with the state in this file.
-    Begin(PathBuf),
-}
-
 /// Waits until the node has joined, serves clients until the node is told to end, and drains them.
+/// Returns `None` if the node was removed from its cluster.
 async fn serve_until_stopped(
     config: &Config,
     node: &Node,
-    phase: &Phase,
-    server: frontend::Server,
+    life: &mut Life,
     clients: Clients,
-    endings: &mut Endings,
-) -> anyhow::Result<StopReason> {
+) -> anyhow::Result<Option<Ending>> {
     service::status("joining the cluster");
     tokio::select! {
         joined = node.serving() => match joined {
             Err(Fatal::Removed) => {
                 removed(config);
-                return Ok(StopReason::Drained);
+                return Ok(None);
             }
             joined => joined?,
         },
-        ending = endings.next() => {
+        ending = life.next_ending() => {
             tracing::info!("stopping before the node was ready");
-            return Ok(match ending {
-                Ending::Request(Request::BeginFrom(path)) => StopReason::Begin(path),
-                Ending::Signal(_) | Ending::Client(_) | Ending::Request(Request::Drain) => {
-                    StopReason::Drained
-                }
-            });
+            return ending.map(Some);
         }
     }
     delete_recovery_file(config);
 
-    let (drain, drain_started) = oneshot::channel::<()>();
-    let drain_started = async { drop(drain_started.await) };
-    let (tcp, udp) = (clients.tcp(), clients.udp());
-    let serving = endpoint::open_node(server, clients.listeners, node.client());
-    let mut clients = std::pin::pin!(serving.context("clients")?.end_after(drain_started));
-    runtime_files::write_ports(&tcp, &udp)?;
-    phase.enter(Phase::OPEN);
-    service::ready();
+    let serving = endpoint::open_node(life.server.clone(), clients.listeners, node.client());
+    let serving = serving.context("clients")?;
+    life.open()?;
     tracing::info!(name = config.name, "ready for clients");
-    tokio::select! {
-        () = &mut clients => return Ok(StopReason::Drained),
+    let ending = tokio::select! {
         fatal = node.stopped() => {
             if fatal != Fatal::Removed {
                 return Err(fatal.into());
             }
             removed(config);
+            None
         }
-        ending = endings.next() => match ending {
-            Ending::Request(Request::BeginFrom(path)) => return Ok(StopReason::Begin(path)),
-            Ending::Request(Request::Drain) => tracing::info!("drain requested: stopping"),
-            Ending::Client(how) => tracing::info!(?how, "shutdown requested by a client: stopping"),
-            Ending::Signal(signal) => {
-                tracing::info!(signal = signal.as_raw_value(), "signal received: stopping");
-            }
-        },
-    }
-
-    phase.enter(Phase::DRAINING);
-    service::stopping("closing client connections");
-    let drained = async {
-        // Transfer leadership first, so that the clients' last requests find a leader.
-        move_leader_away(node).await;
-        drop(drain);
-        clients.await
+        ending = life.next_ending() => Some(ending?),
     };
-    tokio::select! {
-        () = drained => {}
-        signal = endings.signal() => return Ok(StopReason::AtOnce(signal)),
+    if !matches!(ending, Some(Ending::Request(Request::BeginFrom(_)))) {
+        // Transfer leadership first, so that the clients' last requests find a leader.
+        life.drain(serving.end_after(move_leader_away(node))).await;
     }
-    Ok(StopReason::Drained)
+    Ok(ending)
 }
 
 fn removed(config: &Config) {
@@ -374,16 +267,11 @@ async fn move_leader_away(node: &Node) {
     }
 }
 
-/// Stops replication. Returns the signal that interrupted the wait, if any.
-async fn stop(node: &Node, endings: &mut Endings) -> Option<SignalKind> {
-    tokio::select! {
-        () = node.shutdown() => {}
-        () = tokio::time::sleep(STOP_LIMIT) => {
-            tracing::warn!("replication did not stop within {} s", STOP_LIMIT.as_secs());
-        },
-        signal = endings.signal() => return Some(signal),
+/// Stops replication.
+async fn stop(node: &Node) {
+    if tokio::time::timeout(STOP_LIMIT, node.shutdown()).await.is_err() {
+        tracing::warn!("replication did not stop within {} s", STOP_LIMIT.as_secs());
     }
-    None
 }
 
 fn start_node(
@@ -425,13 +313,6 @@ fn start_node(
     node.context("cannot start replication")
 }
 
-/// Names under which browsers may ask for this node; they may also use its IP addresses.
-fn hosts(config: &Config, advertised: &Advertised) -> Vec<String> {
-    let own = [&advertised.peer, &advertised.admin, &config.listen.admin.address];
-    let own = own.into_iter().chain(&config.join).map(|address| address.host.clone());
-    own.chain(config.admin_allowed_hosts.iter().map(|host| host.0.clone())).collect()
-}
-
 fn describe(config: &Config, clients: &Clients, listeners: &Listeners, advertised: &Advertised) {
     tracing::info!(
         name = config.name,
@@ -456,6 +337,5 @@ fn describe(config: &Config, clients: &Clients, listeners: &Listeners, advertise
 const MOVE_LIMIT: Duration = Duration::from_secs(1);
 /// Orchestrators wait for ten seconds or more before they kill a process.
 const STOP_LIMIT: Duration = Duration::from_secs(8);
-const ADMIN_END_LIMIT: Duration = Duration::from_millis(500);
 const BEGIN_FROM: &str = "--begin-from";
 pub(crate) const RECOVERY_SUFFIX: &str = ".recovery.tmp";

@@ -10,16 +10,32 @@ use crate::extended::{self, Tuning};
 use crate::failure::Failure;
 use crate::options::Options;
 
-/// Merges and validates the options of all sources. Also returns the settings without effect.
-pub(crate) fn configure(mut options: Options) -> Result<(Config, Tuning), Failure> {
+/// Merges and validates the options of all sources. `defaults` fills in options that no source has
+/// set. Also returns the settings without effect.
+pub(crate) fn configure(
+    mut options: Options,
+    defaults: impl FnOnce(Options) -> Options,
+) -> Result<(Config, Tuning), Failure> {
     if let Some(word) = options.ignored.first().filter(|_| !options.as_memcached) {
         return Err(Failure::bad_option(anyhow::anyhow!("unexpected argument '{word}'")));
     }
     let tuning = extended::take(&mut options).map_err(anyhow::Error::from)?;
     let options = options.with_memcacheds_environment().with_file();
-    let config = Config::try_from(options.map_err(Failure::bad_option)?);
+    let config = Config::try_from(defaults(options.map_err(Failure::bad_option)?));
     let config = config.map_err(Failure::bad_option)?;
     Ok((config, tuning))
+}
+
+/// Sets up the log and the process of the node called `name`, or of an agent, and loads its
+/// certificate as [`load_peer_tls`] does.
+pub(crate) fn prepare(
+    config: &Config,
+    name: Option<&str>,
+) -> Result<Option<Arc<PeerTls>>, Failure> {
+    crate::logging::init(config.verbosity);
+    crate::environment::warn();
+    crate::process::prepare(&config.process, config.clients.frontend.connections_max)?;
+    load_peer_tls(config, name).map_err(Failure::bad_option)
 }
 
 /// Loads the certificate of the node called `name`, or of an agent, and checks it as peers will.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use replication::status::{
-    ClusterStatus, HolderStatus, NodeStatus, ReserveStatus, ShardStatus, percent,
+    AgentStatus, ClusterStatus, HolderStatus, NodeStatus, ReserveStatus, ShardStatus, percent,
 };
 
 use crate::http;
@@ -129,6 +129,7 @@ fn text(status: &ClusterStatus) -> String {
         let rows = status.nodes.iter().map(node_row);
         table(&mut out, &[vec![head.map(str::to_owned)], rows.collect()].concat());
     }
+    agents_table(&mut out, &status.agents);
     if !status.reserves.is_empty() {
         line(&mut out, format_args!(""));
         let head = ["prefix", "reserved", "bytes", "items", "evictions"];
@@ -156,6 +157,35 @@ fn text(status: &ClusterStatus) -> String {
         table(&mut out, &[vec![head.map(str::to_owned)], rows.collect()].concat());
     }
     out
+}
+
+/// Appends an empty line and a table of the agents, if there are any.
+pub(crate) fn agents_table(out: &mut String, agents: &[AgentStatus]) {
+    if agents.is_empty() {
+        return;
+    }
+    let head =
+        ["agent", "address", "gets/s", "sets/s", "clients", "errors", "p50", "p99", "version"];
+    let row = |agent: &AgentStatus| {
+        let figure =
+            |count: u64| if agent.version.is_empty() { "-".to_owned() } else { count.to_string() };
+        let latency = |us: u64| {
+            if us == 0 { "-".to_owned() } else { format!("{}.{} ms", us / 1000, us % 1000 / 100) }
+        };
+        [
+            agent.name.clone(),
+            agent.address.clone(),
+            figure(agent.per_second.gets),
+            figure(agent.per_second.sets),
+            figure(agent.connections),
+            figure(agent.total.errors),
+            latency(agent.latency_us_p50),
+            latency(agent.latency_us_p99),
+            if agent.version.is_empty() { "before 0.2".to_owned() } else { agent.version.clone() },
+        ]
+    };
+    line(out, format_args!(""));
+    table(out, &[vec![head.map(str::to_owned)], agents.iter().map(row).collect()].concat());
 }
 
 fn cluster_row(cluster: &HolderStatus) -> [String; 5] {
@@ -244,6 +274,7 @@ mod tests {
         };
         ClusterStatus {
             keys: None,
+            agents: Vec::new(),
             reserves: Vec::new(),
             verdict: "OK: 2 voters, tolerates 1 failure".to_owned(),
             notes: vec!["There is something to do.".to_owned()],

@@ -1,4 +1,4 @@
-//! `raftcached top`: what the nodes do, second by second.
+//! `raftcached top`: what the nodes and agents do, second by second.
 
 use std::io::{IsTerminal as _, Read as _, stdin};
 use std::time::{Duration, Instant};
@@ -7,12 +7,12 @@ use clap::ValueEnum;
 use nix::sys::termios::{
     LocalFlags, SetArg, SpecialCharacterIndices, Termios, tcgetattr, tcsetattr,
 };
-use replication::status::{ClusterStatus, NodeStatus};
+use replication::status::{AgentStatus, ClusterStatus, NodeStatus};
 use serde::Serialize;
 
 use crate::output::Output;
 use crate::print_line;
-use crate::status::{self, table};
+use crate::status::{self, agents_table, table};
 use crate::values::HostPort;
 
 /// Options of `top`.
@@ -23,7 +23,7 @@ pub(crate) struct TopOptions {
     #[arg(default_value = "127.0.0.1:31211", env = "RAFTCACHED_CLUSTER", hide_env_values = true)]
     cluster: Vec<HostPort>,
 
-    /// Sort the nodes by this column; numbers descend
+    /// Sort nodes and agents by this column; numbers descend
     #[arg(short = 's', long, value_enum, value_name = "FIGURE", default_value = "name")]
     sort: Sort,
 
@@ -57,6 +57,16 @@ struct Sample {
     verdict: String,
     notes: Vec<String>,
     nodes: Vec<Row>,
+    agents: Vec<AgentStatus>,
+    total: Total,
+}
+
+/// The clients of all nodes and agents during one second.
+#[derive(Debug, Default, Serialize)]
+struct Total {
+    gets_per_s: f64,
+    sets_per_s: f64,
+    connections: u64,
 }
 
 /// One node during one second.
@@ -93,9 +103,11 @@ pub(crate) fn run(options: &TopOptions) -> anyhow::Result<u8> {
             match options.output {
                 Output::Json => print_line(format_args!("{}", serde_json::to_string(&seen)?)),
                 Output::Text if options.once || !std::io::stdout().is_terminal() => {
-                    print_line(format_args!("{}", seen.text()));
+                    print_line(format_args!("{}", seen.text(usize::MAX)));
                 }
-                Output::Text => print_line(format_args!("{CLEAR}{}\nq ends this.", seen.text())),
+                Output::Text => {
+                    print_line(format_args!("{CLEAR}{}\nq ends this.", seen.text(AGENTS_ON_SCREEN)))
+                }
             }
             if options.once {
                 return Ok(0);
@@ -156,10 +168,30 @@ impl Sample {
             Sort::Clients => most(&|row| row.connections as f64, &mut nodes),
             Sort::Behind => most(&|row| row.behind.unwrap_or(u64::MAX) as f64, &mut nodes),
         }
-        Self { verdict: now.verdict.clone(), notes: now.notes.clone(), nodes }
+        let mut agents = now.agents.clone();
+        agents.sort_by_key(|agent| {
+            std::cmp::Reverse(match sort {
+                Sort::Name | Sort::Behind => 0,
+                Sort::Gets => agent.per_second.gets,
+                Sort::Sets => agent.per_second.sets,
+                Sort::Clients => agent.connections,
+            })
+        });
+        let of_nodes = nodes.iter().map(|it| (it.gets_per_s, it.sets_per_s, it.connections));
+        let of_agents = agents
+            .iter()
+            .map(|it| (it.per_second.gets as f64, it.per_second.sets as f64, it.connections));
+        let mut total = Total::default();
+        for (gets, sets, connections) in of_nodes.chain(of_agents) {
+            total.gets_per_s += gets;
+            total.sets_per_s += sets;
+            total.connections += connections;
+        }
+        Self { verdict: now.verdict.clone(), notes: now.notes.clone(), nodes, agents, total }
     }
 
-    fn text(&self) -> String {
+    /// Lists at most `agents_max` agents.
+    fn text(&self, agents_max: usize) -> String {
         let head =
             ["node", "state", "gets/s", "hits", "sets/s", "clients", "items", "memory", "behind"];
         let mut rows = vec![head.map(str::to_owned)];
@@ -168,6 +200,14 @@ impl Sample {
         let mut out: String = first.map(|line| format!("{line}\n")).collect();
         out.push('\n');
         table(&mut out, &rows);
+        agents_table(&mut out, self.agents.get(..agents_max).unwrap_or(&self.agents));
+        if !self.agents.is_empty() {
+            let Total { gets_per_s, sets_per_s, connections } = self.total;
+            let count = self.agents.len();
+            out += &format!(
+                "\nIn all: {gets_per_s:.0} gets/s, {sets_per_s:.0} sets/s, {connections} clients. Agents: {count}.\n"
+            );
+        }
         out
     }
 }
@@ -217,6 +257,8 @@ impl Row {
     }
 }
 
+/// A longer table would push the nodes off a terminal.
+const AGENTS_ON_SCREEN: usize = 12;
 const EVERY: Duration = Duration::from_secs(1);
 /// Moves the cursor to the top left, and clears the screen.
 const CLEAR: &str = "\x1b[H\x1b[2J";
@@ -266,7 +308,7 @@ There is something to do.
   n1    follower  10      50.0 %  0       1        7      0 MiB   0
   n3    down      -       -       -       -        -      -       -
 ";
-        assert_eq!(seen.text(), want);
+        assert_eq!(seen.text(0), want);
         let reset = Sample::new(&now, &before, Duration::from_secs(2), Sort::Name);
         assert_eq!(reset.nodes.first().map(|row| row.gets_per_s), Some(0.0), "after stats reset");
     }

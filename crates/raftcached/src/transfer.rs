@@ -13,6 +13,7 @@ pub(crate) mod access;
 mod connection;
 mod file;
 mod import;
+mod spool;
 
 use std::path::PathBuf;
 use std::sync::LazyLock;
@@ -26,6 +27,7 @@ use crate::{print_error, print_line};
 use access::Access;
 use connection::{Condition, Connection, ListedItem, Stored};
 use file::{Reader, Writer};
+use spool::Spool;
 
 pub(crate) use import::{ImportOptions, run as import};
 
@@ -40,7 +42,7 @@ pub(crate) struct BackupOptions {
     #[arg(long)]
     replace: bool,
 
-    /// Client address of a node, or of a memcached
+    /// Client address of a node, an agent or a memcached
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:11211")]
     from: HostPort,
 
@@ -55,7 +57,7 @@ pub(crate) struct RestoreOptions {
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
-    /// Client address of a node
+    /// Client address of a node or an agent
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:11211")]
     to: HostPort,
 }
@@ -76,29 +78,27 @@ struct Item {
 pub(crate) fn backup(options: &BackupOptions) -> anyhow::Result<u8> {
     let began = Instant::now();
     let mut server = Connection::open_source(&options.from, &options.access)?;
+    server.check_lists_all()?;
     catch_interrupt()?;
     let mut writer = Writer::create(&options.file, options.replace)?;
-    let (listed, unnamed) = server.list()?;
-    let mut progress = Progress::new(listed.len(), "saved");
-    for batch in batches(&listed) {
-        anyhow::ensure!(
-            !is_interrupted(),
-            "interrupted: {} is not written",
-            options.file.display()
-        );
-        let items = server.read(batch)?;
-        items.iter().flatten().try_for_each(|item| writer.push(item))?;
-        progress.add(batch.len());
-    }
+    let mut spool = Spool::beside(&options.file)?;
+    let check_interrupt = || {
+        let file = options.file.display();
+        anyhow::ensure!(!is_interrupted(), "interrupted: {file} is not written");
+        Ok(())
+    };
+    let unnamed = server.list(|item| check_interrupt().and_then(|()| spool.push(&item)))?;
+    let mut progress = Progress::new(spool.count(), "saved");
+    spool.for_each_chunk(BATCH_COUNT, |listed| {
+        batches(listed).try_for_each(|batch| {
+            check_interrupt()?;
+            progress.add(batch.len());
+            server.read(batch)?.iter().flatten().try_for_each(|item| writer.push(item))
+        })
+    })?;
     let count = writer.finish()?;
     let seconds = began.elapsed().as_secs_f64();
     print_line(format_args!("{count} items saved to {} in {seconds:.1} s", options.file.display()));
-    if let Ok(share @ ..engine::ALL_PPM) = server.key_share_ppm() {
-        let share = replication::status::percent(share);
-        print_error(format_args!(
-            "this cluster holds only {share} of the keys: back up the others, too"
-        ));
-    }
     if 0 < unnamed {
         print_error(format_args!("{unnamed} items not saved: {UNNAMED}"));
     }

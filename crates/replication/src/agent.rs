@@ -7,6 +7,7 @@
 //! There may be several clusters, with a link to each. They share the keys by parts (`sharing`), or
 //! by a map (`route`).
 
+pub(crate) mod report;
 mod sharing;
 
 use std::future::pending;
@@ -14,23 +15,25 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::{Command, EngineStats, Full, Unavailable, Wanted};
+use engine::{Command, EngineStats, Full, Listing, Outcome, Scope, Unavailable, Wanted};
 use futures_util::FutureExt;
-use futures_util::future::select_ok;
+use futures_util::future::{join_all, select_ok, try_join_all};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use crate::env::low_priority::{BESIDE_CLIENTS, Worker};
 use crate::env::world::Net;
 use crate::link::fetcher::Fetched;
-use crate::link::lookout::ClusterView;
 use crate::link::{Dialer, Link, NoStatus};
 use crate::peer::tls::{PeerTls, reload_on_change};
 use crate::route::directory::Directory;
 use crate::route::router::Router;
+use crate::route::target::Target;
 use crate::route::writes::{RoutedProposal, Writes};
 use crate::time::timing::Timing;
+use crate::write::writer::LIMIT_STEP;
 
+use report::AgentStatus;
 use sharing::Sharing;
 
 /// The configuration of an agent.
@@ -51,6 +54,7 @@ pub struct AgentConfig {
 pub struct Agent {
     writes: Writes,
     mismatch: watch::Receiver<Option<String>>,
+    dialer: Dialer,
     /// The thread that speaks to the clusters, if the agent has one of its own.
     worker: Option<Arc<Worker>>,
 }
@@ -100,7 +104,7 @@ impl Agent {
     ///
     /// # Errors
     ///
-    /// [`Unavailable::NoQuorum`] after the operation budget.
+    /// [`Unavailable::Timeout`] after the operation budget.
     pub async fn fetch(&self, wanted: Vec<Wanted>) -> Result<Fetched, Unavailable> {
         self.writes.router().fetch(wanted).await
     }
@@ -119,6 +123,13 @@ impl Agent {
     ///
     /// [`Full`], if the command has to wait.
     pub fn propose(&self, command: &Command<'_>, spent: Duration) -> Result<RoutedProposal, Full> {
+        if let Command::LimitMemory { memory_limit } = *command {
+            let links = self.writes.router().routes().links.clone();
+            let limited = try_join_all(links.into_iter().map(move |it| limit(it, memory_limit)));
+            return Ok(RoutedProposal::in_steps(
+                limited.map(|all| all.map(|_| Outcome::Done)).boxed(),
+            ));
+        }
         self.writes.propose(command, spent)
     }
 
@@ -131,16 +142,63 @@ impl Agent {
         self.writes.ready().await
     }
 
+    /// The time within which a request is answered.
+    pub fn budget(&self) -> Duration {
+        self.dialer.timing.budget
+    }
+
+    /// As [`engine::Backend::outage`].
+    pub fn outage(&self) -> Option<Unavailable> {
+        self.writes.router().outage()
+    }
+
+    /// Whether all clusters have been unavailable for so long that a node would turn clients away.
+    pub fn is_isolated(&self) -> bool {
+        self.writes.router().routes().links.iter().all(|link| {
+            let outage = link.health.borrow().outage();
+            outage.is_some_and(|(_, since)| self.dialer.timing.isolation_close <= since.elapsed())
+        })
+    }
+
+    /// As [`engine::Backend::list`].
+    pub fn list(&self, scope: Scope) -> Listing {
+        self.writes.router().list(scope)
+    }
+
+    /// As [`engine::Backend::refresh_stats`].
+    pub async fn refresh_stats(&self) {
+        let routes = self.writes.router().routes();
+        join_all(routes.links.iter().map(|link| link.fresh_view())).await;
+    }
+
     /// The sums of the figures that the clusters reported last.
     pub fn engine_stats(&self) -> EngineStats {
         let mut sums = EngineStats::default();
         for link in &self.writes.router().routes().links {
-            let ClusterView { items, bytes, memory_limit, .. } = *link.heard.borrow();
-            sums.items += items;
-            sums.bytes += bytes;
-            sums.memory_limit += memory_limit;
+            let stats = link.heard.borrow().stats;
+            sums.items += stats.items;
+            sums.total_items += stats.total_items;
+            sums.bytes += stats.bytes;
+            sums.memory_limit += stats.memory_limit;
+            sums.evictions += stats.evictions;
+            sums.evicted_unexpired += stats.evicted_unexpired;
+            sums.reclaimed += stats.reclaimed;
+            sums.flushed += stats.flushed;
+            sums.out_of_memory += stats.out_of_memory;
         }
         sums
+    }
+
+    /// The smallest `-m` of all clusters, because `cache_memlimit` sets the limit of each.
+    pub fn memory_limit_max(&self) -> u64 {
+        let links = &self.writes.router().routes().links;
+        links.iter().map(|link| link.heard.borrow().memory_limit_max).min().unwrap_or_default()
+    }
+
+    /// Has the clusters list this agent with `status`, until the next call.
+    pub fn report(&self, status: &AgentStatus) {
+        let report = serde_json::to_string(status).unwrap_or_default();
+        self.dialer.report.send_if_modified(|last| std::mem::replace(last, report) != *last);
     }
 
     /// The cluster as one of its nodes sees it, in the JSON of a [`ClusterStatus`].
@@ -150,7 +208,7 @@ impl Agent {
     /// # Errors
     ///
     /// [`NoStatus`], if no node reports the status or there are several clusters without a map.
-    pub async fn status(&self) -> Result<String, NoStatus> {
+    pub async fn status(&self, with_agents: bool) -> Result<String, NoStatus> {
         let routes = self.writes.router().routes();
         if routes.map.is_none() && 1 < routes.links.len() {
             return Err(NoStatus::Several);
@@ -158,7 +216,7 @@ impl Agent {
         let mut status = Err(NoStatus::Silent);
         for link in &routes.links {
             if status.is_err() {
-                status = link.status().await;
+                status = link.status(with_agents).await.map(|reply| reply.cluster);
             }
         }
         status
@@ -187,20 +245,36 @@ impl Agent {
     }
 }
 
+/// Sets a cluster's memory limit. A lower one is approached in steps, as on a node, so that other
+/// writers do not wait for all evictions at once.
+async fn limit(link: Arc<Link>, target: u64) -> Result<(), Unavailable> {
+    let view = link.heard.borrow().clone();
+    let mut bytes = if view.evicts { view.stats.bytes } else { 0 };
+    loop {
+        bytes = bytes.saturating_sub(LIMIT_STEP).max(target);
+        let command = Command::LimitMemory { memory_limit: bytes };
+        (&*link as &dyn Target).enqueue(&command, None).await.await?;
+        if bytes == target {
+            return Ok(());
+        }
+    }
+}
+
 /// The agent, and the task that chooses its routes. Must be called within the runtime of that task.
 fn build(config: AgentConfig, worker: Option<Worker>) -> (Agent, impl Future<Output = ()>) {
     let AgentConfig { clusters, tls, timing, net } = config;
-    let (dialer, news) = (Dialer { tls, timing, net }, Arc::default());
+    let (dialer, news) = (Dialer::new(tls, timing, net), Arc::default());
     let links: Vec<_> =
         clusters.iter().map(|given| Link::open(&dialer, given, None, &news)).collect();
     let (mismatch_sender, mismatch) = watch::channel(None);
     let sharing = Sharing::new(links.clone(), dialer.clone(), mismatch_sender);
     let router = Router::new(None, links, news, timing.budget);
     let writes = Writes::new(Arc::clone(&router));
+    let agent = Agent { writes, mismatch, dialer: dialer.clone(), worker: worker.map(Arc::new) };
     let life = async move {
         if let Some(map) = sharing.run(&router.news).await {
             Directory::new(router, dialer, None, map).run().await;
         }
     };
-    (Agent { writes, mismatch, worker: worker.map(Arc::new) }, life.boxed())
+    (agent, life.boxed())
 }

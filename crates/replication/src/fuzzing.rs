@@ -80,7 +80,7 @@ pub fn unpack(raw_len: u32, bytes: &[u8]) -> Option<Vec<u8>> {
 /// If a valid message does not survive a round trip.
 pub fn peer_message(kind: u8, bytes: &[u8]) -> bool {
     type Check = fn(&[u8]) -> Option<()>;
-    const CHECKS: [Check; 10] = [
+    const CHECKS: [Check; 11] = [
         append,
         append_reply,
         vote_request,
@@ -91,8 +91,15 @@ pub fn peer_message(kind: u8, bytes: &[u8]) -> bool {
         change,
         forwarded,
         forward_reply,
+        page,
     ];
     CHECKS.get(usize::from(kind) % CHECKS.len()).is_some_and(|check| check(bytes).is_some())
+}
+
+fn page(bytes: &[u8]) -> Option<()> {
+    let page = engine::Page::decode(&pb::ListReply::decode(bytes).ok()?.page)?;
+    assert_eq!(engine::Page::decode(&page.encode()), Some(page));
+    Some(())
 }
 
 fn append(bytes: &[u8]) -> Option<()> {

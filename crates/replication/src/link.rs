@@ -7,26 +7,33 @@
 //! ```
 
 pub(crate) mod fetcher;
+mod health;
+mod listing;
 pub(crate) mod lookout;
+mod poller;
 mod replicas;
 pub(crate) mod survey;
 
 use std::io;
 use std::sync::Arc;
 
-use engine::{Command, Holder, Outcome, Unavailable};
+use engine::{Command, Holder, Listing, Outcome, Scope, Unavailable};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
 
 use self::fetcher::{FetchKeeper, Fetcher};
+use self::health::Health;
 use self::lookout::{ClusterView, Lookout, Sought};
+use self::replicas::Replicas;
 use crate::env::random;
 use crate::env::world::{Net, Wire};
 use crate::forward::stream::Forward;
+use crate::pb;
 use crate::peer::accept::AGENT;
 use crate::peer::channels::Channels;
 use crate::peer::identity::Identity;
@@ -44,6 +51,7 @@ pub(crate) struct Link {
     /// The cluster as its nodes describe it.
     pub(crate) heard: watch::Receiver<ClusterView>,
     pub(crate) sought: Arc<Mutex<Sought>>,
+    pub(crate) health: watch::Receiver<Health>,
     /// [`LeaderWatch::doubt`] makes the lookout ask the nodes again.
     pub(crate) watch: LeaderWatch,
     pub(crate) channels: Arc<Channels>,
@@ -70,14 +78,27 @@ impl Link {
         let sought =
             Arc::new(Mutex::new(Sought { given: given.to_vec(), holder, is_unmapped: false }));
 
-        let lookout = Lookout::new(Arc::clone(&channels), Arc::clone(&sought), watch.clone(), hear);
+        let lookout =
+            Lookout::new(dialer, Arc::clone(&channels), Arc::clone(&sought), watch.clone(), hear);
+        let health = lookout.health();
         let keeper =
             FetchKeeper::new(Arc::clone(&fetcher), Arc::clone(&channels), watch.clone(), view);
         let proposer = propose_to(Arc::clone(&channels), watch.clone(), Arc::clone(&batcher));
         let tasks =
             [lookout.run(Arc::clone(news)).boxed(), keeper.run().boxed(), proposer.run().boxed()];
         let tasks = Mutex::new(tasks.into_iter().collect());
-        Arc::new(Self { batcher, fetcher, heard, sought, watch, channels, usable, leader, tasks })
+        Arc::new(Self {
+            batcher,
+            fetcher,
+            heard,
+            sought,
+            health,
+            watch,
+            channels,
+            usable,
+            leader,
+            tasks,
+        })
     }
 
     /// Ends the link's tasks. A request that still waits is never answered.
@@ -107,18 +128,41 @@ impl Link {
         self.usable.send_replace(view);
     }
 
-    /// The cluster as its leader sees it, or another node if that does not reply; in JSON.
-    pub(crate) async fn status(&self) -> Result<String, NoStatus> {
+    /// Lists this cluster's items.
+    pub(crate) fn listing(&self, scope: Scope) -> Listing {
+        let (channels, leader) = (Arc::clone(&self.channels), self.watch.clone());
+        Replicas { channels, leader, view: self.usable.subscribe() }.list(scope)
+    }
+
+    /// The figures of the leader at this moment, or else the last known ones.
+    pub(crate) async fn fresh_view(&self) -> ClusterView {
+        let (asked_at, mut heard) = (Instant::now(), self.heard.clone());
+        let is_fresh = |view: &ClusterView| Some(asked_at) <= view.counted_at;
+        let fresh = async {
+            loop {
+                // A lookout does not hear a doubt while it waits for a reply.
+                self.watch.doubt();
+                if timeout(lookout::ASK_AGAIN, heard.wait_for(is_fresh)).await.is_ok() {
+                    return;
+                }
+            }
+        };
+        let _ = timeout(2 * self.channels.timing.call(), fresh).await;
+        self.heard.borrow().clone()
+    }
+
+    /// The cluster as its leader sees it, or another node if that does not reply.
+    pub(crate) async fn status(&self, wants_agents: bool) -> Result<pb::StatusReply, NoStatus> {
         let view = self.heard.borrow().clone();
         let mut members: Vec<_> = view.members.iter().collect();
         members.sort_by_key(|(id, _)| **id != view.leader);
         let mut why = NoStatus::Silent;
         for (_, member) in members {
-            let Ok(status) = self.channels.cluster_status(member).await else { continue };
-            if !status.is_empty() {
-                return Ok(status);
+            match self.channels.cluster_status(member, wants_agents).await {
+                Ok(reply) if reply.cluster.is_empty() => why = NoStatus::Old,
+                Ok(reply) => return Ok(reply),
+                Err(_) => {}
             }
-            why = NoStatus::Old;
         }
         Err(why)
     }
@@ -144,12 +188,18 @@ pub(crate) struct Dialer {
     pub(crate) tls: Option<Arc<PeerTls>>,
     pub(crate) timing: Timing,
     pub(crate) net: Arc<dyn Net>,
+    /// An agent's report about itself, as in [`pb::StatusRequest::agent`].
+    pub(crate) report: watch::Sender<String>,
 }
 
 impl Dialer {
     /// Dials with the certificate of the node that has these channels.
     pub(crate) fn of_node(channels: &Channels) -> Self {
-        Self { tls: channels.tls(), timing: channels.timing, net: Arc::clone(&channels.net) }
+        Self::new(channels.tls(), channels.timing, Arc::clone(&channels.net))
+    }
+
+    pub(crate) fn new(tls: Option<Arc<PeerTls>>, timing: Timing, net: Arc<dyn Net>) -> Self {
+        Self { tls, timing, net, report: watch::Sender::default() }
     }
 
     /// Channels with an identity of their own.
@@ -170,7 +220,7 @@ impl Dialer {
         channels.identity.enter(cluster);
         let (_leader, leader) = LeaderWatch::new(leader);
         let proposer = propose_to(Arc::new(channels), leader, Arc::clone(&batcher));
-        let proposal = batcher.propose(command, 0).map_err(|_| Unavailable::NoQuorum)?;
+        let proposal = batcher.propose(command, 0).map_err(|_| Unavailable::Timeout)?;
         tokio::select! {
             () = proposer.run() => Err(Unavailable::Draining),
             outcome = proposal => outcome,

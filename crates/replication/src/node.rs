@@ -32,7 +32,7 @@ use crate::resize::keeper::MapKeeper;
 use crate::resize::plan::{Resize, ResizePlan};
 use crate::status::collect::no_status;
 use crate::status::view::View;
-use crate::status::{ClientFigures, ClusterStatus, Reporter};
+use crate::status::{AgentStatus, ClientFigures, ClusterStatus, Reporter};
 
 mod client;
 mod config;
@@ -98,6 +98,13 @@ impl Node {
         let reporter = Arc::clone(self.reporter());
         let status = self.on_raft_thread(async move { reporter.gather().await }).await;
         status.unwrap_or_else(no_status)
+    }
+
+    /// The agents of the cluster, which [`Node::status`] leaves out because there may be hundreds.
+    pub async fn agents(&self) -> Vec<AgentStatus> {
+        let reporter = Arc::clone(self.reporter());
+        let agents = self.on_raft_thread(async move { reporter.gather_agents().await }).await;
+        agents.unwrap_or_default()
     }
 
     /// Sets the callback that counts this node's clients. Only the first call has an effect.

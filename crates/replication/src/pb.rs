@@ -620,7 +620,7 @@ pub struct BarrierReply {
     #[prost(uint64, tag = "4")]
     pub at: u64,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StatusRequest {
     /// Whether the reply is to have `cluster`, for which the node asks the others.
     #[prost(bool, tag = "1")]
@@ -628,6 +628,16 @@ pub struct StatusRequest {
     /// The id of the cluster that the caller's map of the keys has at this address; 0: there is no map.
     #[prost(uint64, tag = "2")]
     pub expected_holder: u64,
+    /// The node may hold its reply back for a moment, until it knows a leader of this term or a later
+    /// one. So agents need not poll during an election.
+    #[prost(uint64, tag = "3")]
+    pub awaits_term: u64,
+    /// The calling agent, in the JSON of an element of `agents` in GET /v1/status; empty: not reported.
+    #[prost(string, tag = "4")]
+    pub agent: ::prost::alloc::string::String,
+    /// Whether the reply is to have `agents`.
+    #[prost(bool, tag = "5")]
+    pub wants_agents: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StatusReply {
@@ -724,6 +734,32 @@ pub struct StatusReply {
     /// The node's `--reserve`, see crate `engine`, module `reserves`; empty: not reported.
     #[prost(bytes = "bytes", tag = "31")]
     pub reserves: ::prost::bytes::Bytes,
+    /// None from a node that does not know the call List either.
+    #[prost(message, optional, tag = "32")]
+    pub counters: ::core::option::Option<Counters>,
+    /// The node is sure that it has lost its quorum.
+    #[prost(bool, tag = "33")]
+    pub lacks_quorum: bool,
+    /// The agents that have called this node lately, in the JSON of `agents` in GET /v1/status; empty
+    /// unless the request asked for them.
+    #[prost(string, tag = "34")]
+    pub agents: ::prost::alloc::string::String,
+}
+/// See `EngineStats` in crate `engine`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Counters {
+    #[prost(uint64, tag = "1")]
+    pub total_items: u64,
+    #[prost(uint64, tag = "2")]
+    pub evictions: u64,
+    #[prost(uint64, tag = "3")]
+    pub evicted_unexpired: u64,
+    #[prost(uint64, tag = "4")]
+    pub reclaimed: u64,
+    #[prost(uint64, tag = "5")]
+    pub flushed: u64,
+    #[prost(uint64, tag = "6")]
+    pub out_of_memory: u64,
 }
 /// The limits of `Settings` in crate `engine`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -811,6 +847,19 @@ pub struct Served {
     #[prost(uint64, tag = "2")]
     pub next_len: u64,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListRequest {
+    /// In the first request: list evictions as they happen, instead of the live items.
+    #[prost(bool, tag = "1")]
+    pub evictions: bool,
+}
+/// A stream that ends before the empty reply has failed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListReply {
+    /// See crate `engine`, module `listing`; empty after the last page.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub page: ::prost::bytes::Bytes,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MoveLeaderRequest {
     /// Name of the node that is to lead; empty: the best one.
@@ -875,6 +924,10 @@ pub const FORWARD: Call<ForwardRequest, ForwardReply> = Call::new(
 /// Items, for an agent, from any replica; one reply for each request, in order. Stays open.
 pub const READ: Call<ReadRequest, ReadReply> = Call::new(
     "/raftcached.peer.v1.Cluster/Read",
+);
+/// One listing of items without their values, from any replica; one reply for each request.
+pub const LIST: Call<ListRequest, ListReply> = Call::new(
+    "/raftcached.peer.v1.Cluster/List",
 );
 /// Tells a waiting blank node which cluster to join. The node then calls Join, as if it had been
 /// started with that address.

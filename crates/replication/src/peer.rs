@@ -7,6 +7,7 @@ pub(crate) mod calls;
 pub(crate) mod channels;
 pub(crate) mod contact;
 pub(crate) mod dial;
+mod handshakes;
 pub(crate) mod identity;
 pub(crate) mod leader;
 pub(crate) mod local_user;

@@ -12,6 +12,7 @@
 
 pub(crate) mod directory;
 mod flush;
+mod listing;
 pub(crate) mod reads;
 pub(crate) mod router;
 pub(crate) mod target;

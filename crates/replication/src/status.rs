@@ -1,5 +1,6 @@
 //! The status of a cluster, as `/v1/status` and `raftcached status -o json` show it.
 
+pub(crate) mod agents;
 pub(crate) mod collect;
 pub(crate) mod copies;
 pub(crate) mod heard;
@@ -16,6 +17,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::agent::report::{AgentStatus, Rates};
 pub use keys::{HolderStatus, KeysStatus, MoveStatus, percent};
 pub(crate) use own::Reporter;
 pub use reserves::{ReserveStatus, prefix_text};
@@ -42,6 +44,9 @@ pub struct ClusterStatus {
     /// The shares of `--reserve` in this cluster, ordered by prefix.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reserves: Vec<ReserveStatus>,
+    /// The agents that have called the cluster lately, ordered by name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub agents: Vec<AgentStatus>,
 }
 
 /// One node.

@@ -32,6 +32,16 @@ impl KeyMap {
         map
     }
 
+    /// Whether both maps give each key to the same cluster when their moves have ended.
+    pub fn has_goal_of(&self, other: &Self) -> bool {
+        self.whole == other.whole && self.after_move().places_keys_as(&other.after_move())
+    }
+
+    /// Whether the rest of the move brings keys to this cluster.
+    pub fn moves_keys_to(&self, id: HolderId) -> bool {
+        self.transfers.iter().any(|transfer| transfer.to == id)
+    }
+
     /// The share of all keys that a cluster holds, in millionths.
     pub fn share_ppm(&self, id: HolderId) -> u64 {
         let moved = |is_party| if is_party { self.width_moved() } else { 0 };

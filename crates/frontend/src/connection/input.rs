@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use engine::Backend;
+use protocol::LINE_LEN_MAX;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::task::coop::has_budget_remaining;
 use tokio::time::sleep;
@@ -44,7 +45,10 @@ impl<B: Backend> Connection<'_, '_, B> {
     }
 
     fn poll_fill(&mut self, cx: &mut Context<'_>, needed: usize) -> Poll<io::Result<usize>> {
-        let mut buffer = ReadBuf::new(self.input.spare(needed));
+        let len_max = if self.hands_over { self.rest_of_request() } else { usize::MAX };
+        let spare = self.input.spare(needed);
+        let len_max = len_max.min(spare.len());
+        let mut buffer = ReadBuf::new(spare.split_at_mut(len_max).0);
         ready!(Pin::new(&mut self.stream).poll_read(cx, &mut buffer))?;
         let len = buffer.filled().len();
         self.input.fill(len);
@@ -57,9 +61,26 @@ impl<B: Backend> Connection<'_, '_, B> {
         Poll::Ready(Ok(len))
     }
 
+    /// The bytes that can be read without passing the end of the request that has begun, so that
+    /// even a client that never pauses can be handed over. Long lines are read as usual.
+    fn rest_of_request(&self) -> usize {
+        let (len, needed) = (self.input.len(), self.session.input_len_needed());
+        match (len, self.session.skip) {
+            (0, 0) => usize::MAX,
+            (0, skip) => skip,
+            _ if LINE_LEN_MAX < len
+                && needed == len + 1
+                && self.input.filled().starts_with(b"g") =>
+            {
+                usize::MAX
+            }
+            _ => needed.saturating_sub(len).max(1),
+        }
+    }
+
     /// Reads into the free part of the input buffer, so that `deadline` learns when requests arrive.
     pub(super) fn read_ahead(&mut self, cx: &mut Context<'_>) {
-        while !self.is_ending() && self.input.len() < READ_LEN / 2 {
+        while !self.is_ending() && !self.hands_over && self.input.len() < READ_LEN / 2 {
             match self.poll_fill(cx, 0) {
                 Poll::Ready(Ok(len)) => self.session.deadlines.note_read_ahead(len),
                 // The requests that were read are executed, as after an orderly close.

@@ -32,21 +32,22 @@ impl<B: Backend> Session<B> {
                 return self.refuse_old(super::STOOD_STILL, reply_to);
             }
             Admin::Shutdown { graceful } => self.shutdown(graceful, reply_to),
-            Admin::Stats { topic: StatsTopic::CacheDump { .. } } if shared.options.dump_refused => {
-                reply_to.error(ProtocolError::CacheDumpNotAllowed, self.output.bytes());
-            }
             Admin::Stats { topic: StatsTopic::Reset } => {
                 shared.counters.reset();
                 shared.prefixes.clear();
                 reply_to.stats_reset(self.output.bytes());
             }
-            Admin::Stats {
-                topic: StatsTopic::CacheDump { .. } | StatsTopic::Conns | StatsTopic::Detail(_),
-            } if !self.output.account.has_room(DUMP_ROOM_LEN) => {
+            Admin::Stats { topic: StatsTopic::Conns | StatsTopic::Detail(_) }
+                if !self.output.account.has_room(DUMP_ROOM_LEN) =>
+            {
                 return Err(Need::Memory(DUMP_ROOM_LEN));
             }
             Admin::Stats { topic } => {
-                stats::encode(topic, &*self.backend, shared, reply_to, self.output.bytes());
+                if stats::shows_cluster(topic) {
+                    self.with_fresh_stats()?;
+                }
+                let (backend, shared) = (&*self.backend, &self.context.shared);
+                stats::encode(topic, backend, shared, reply_to, self.output.bytes());
             }
             Admin::Version => {
                 reply_to.version(shared.options.compat.version(), self.output.bytes());
@@ -55,13 +56,19 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
+    /// Makes the request at the front wait until an agent has asked its clusters for their figures.
+    fn with_fresh_stats(&mut self) -> Result<(), Need> {
+        let is_fresh = !B::IS_AGENT || matches!(self.passed.take(), Some(WaitResult::Stats));
+        if is_fresh { Ok(()) } else { Err(Need::Stats) }
+    }
+
     /// Executes `cache_memlimit` for the whole cluster, because all replicas must evict alike.
     pub(super) fn limit_memory(&mut self, megabytes: u32, reply_to: ReplyTo) -> Result<(), Need> {
+        self.in_order()?;
+        self.with_fresh_stats()?;
         let memory_limit = u64::from(megabytes) * 1024 * 1024;
-        let options = &self.context.shared.options;
-        let item_len_max = options.item_len_max as u64;
-        if memory_limit / 2 < item_len_max || options.memory_limit_max < memory_limit {
-            self.in_order()?;
+        let item_len_max = self.context.shared.options.item_len_max as u64;
+        if memory_limit / 2 < item_len_max || self.backend.memory_limit_max() < memory_limit {
             reply_to.error(ProtocolError::MemlimitOutOfBounds, self.output.bytes());
             return Ok(());
         }
@@ -79,7 +86,9 @@ impl<B: Backend> Session<B> {
         match self.passed.take() {
             Some(WaitResult::Certs(Ok(_))) => reply_to.done(self.output.bytes()),
             Some(WaitResult::Certs(Err(why))) => reply_to.server_error(&why, self.output.bytes()),
-            None | Some(WaitResult::Barrier(_)) => return Err(Need::Certs),
+            None | Some(WaitResult::Barrier(_) | WaitResult::Page(_) | WaitResult::Stats) => {
+                return Err(Need::Certs);
+            }
         }
         Ok(())
     }

@@ -1,88 +1,176 @@
-//! `lru_crawler metadump` and `mgdump`: all items, one stripe of the state at a time. On every
-//! node, a dump reflects all writes that were acknowledged before it began.
+//! The requests that go through all items, page by page: `lru_crawler metadump` and `mgdump`,
+//! `stats cachedump` and `stats sizes`. If a dump fails, an error takes the place of its end.
 
-use engine::{Backend, UnixMillis};
-use protocol::{Compat, DumpClasses, DumpForm, ProtocolError, ReplyTo};
+use std::collections::BTreeMap;
+use std::task::{Context, Poll};
 
-use super::{Halt, Need, PartialRequest, Session};
+use engine::{Backend, Listed, Listing, Page, Scope, Unavailable, UnixMillis, item_len};
+use futures_util::StreamExt;
+use protocol::{Compat, DumpClasses, DumpForm, DumpedItem, ProtocolError, ReplyTo};
+
+use super::{Need, Session, WaitResult};
 use crate::clock::wall_clock;
-use crate::lower;
 use crate::stats::DUMP_ROOM_LEN;
 
-/// How far a dump has come.
-#[derive(Debug, Clone, Copy)]
+/// A dump in progress.
 pub(super) struct Dump {
-    form: DumpForm,
-    /// The next stripe of the state; past the last stripe if no items are left to show.
-    stripe: usize,
+    /// `None` if the request selects no item.
+    listing: Option<Listing>,
+    form: Form,
     reply_to: ReplyTo,
     /// Length of the command, which stays in the input until it is answered.
     line_len: usize,
-    /// Seconds by which the wall clock is ahead of cluster time, rounded so that each dump shows
-    /// the same dates.
-    ahead_s: i64,
+}
+
+enum Form {
+    Crawler(DumpForm),
+    /// `stats cachedump`, with the number of keys that are still wanted. The reply has no limit of
+    /// 2 MiB as in memcached, because all items are in one class here.
+    Keys(u64),
+    /// `stats sizes`: the number of items of each size so far.
+    Sizes(BTreeMap<u64, u64>),
 }
 
 impl<B: Backend> Session<B> {
-    /// Begins a dump, which [`Session::resume_dump`] carries out.
     pub(super) fn dump(
         &mut self,
         form: DumpForm,
         classes: DumpClasses,
         reply_to: ReplyTo,
         line_len: usize,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), Need> {
         self.in_order()?;
         let options = &self.context.shared.options;
         if options.dump_refused {
             reply_to.error(ProtocolError::MetaDumpNotAllowed, self.output.bytes());
             return Ok(());
         }
-        let at = self.read_at(line_len)?;
-        let ahead_ms = wall_clock().0.wrapping_sub(at.0).cast_signed();
-        let ahead_s = (ahead_ms + 500).div_euclid(1000);
-        if self.context.shared.options.compat == Compat::V1_6_45 && form == DumpForm::Metadump {
+        if options.compat == Compat::V1_6_45 && form == DumpForm::Metadump {
             reply_to.done(self.output.bytes());
         }
-        let stripe = match classes {
-            DumpClasses::All => 0,
-            DumpClasses::Empty => usize::MAX,
-        };
-        self.partial = PartialRequest::Dump(Dump { form, stripe, reply_to, line_len, ahead_s });
-        Err(Need::Flush.into())
+        self.begin_dump(Form::Crawler(form), classes == DumpClasses::All, reply_to, line_len)
     }
 
-    /// Appends the items of one stripe. After the last stripe, returns the length of the request.
-    pub(super) fn resume_dump(&mut self, dump: Dump) -> Result<usize, Need> {
-        let Dump { form, stripe, reply_to, line_len, ahead_s } = dump;
-        if !self.output.account.has_room(DUMP_ROOM_LEN) {
-            return Err(Need::Memory(DUMP_ROOM_LEN));
+    pub(super) fn cache_dump(
+        &mut self,
+        class: u32,
+        limit: u32,
+        reply_to: ReplyTo,
+        line_len: usize,
+    ) -> Result<(), Need> {
+        self.in_order()?;
+        if self.context.shared.options.dump_refused {
+            reply_to.error(ProtocolError::CacheDumpNotAllowed, self.output.bytes());
+            return Ok(());
         }
-        let Some(items) = self.backend.stripe(stripe) else {
-            self.partial = PartialRequest::None;
-            reply_to.dump_end(form, self.output.bytes());
-            return Ok(line_len);
-        };
-        let now_s = wall_clock().0 / 1000;
-        // Show deadlines by the wall clock, because a client may use them as exptimes on another
-        // server.
-        let date_s = |deadline: UnixMillis| (deadline.0 / 1000).saturating_add_signed(ahead_s);
-        for (item, usage) in items {
-            let shown = protocol::DumpedItem {
-                key: item.key(),
-                key_is_base64: item.marks().has(engine::Marks::BASE64),
-                deadline_s: item.deadline().map(date_s),
-                used_s: now_s.saturating_sub(usage.idle_s),
-                cas: item.cas_unique().0,
-                fetched: usage.fetched,
-                flags: item.flags(),
-                total_len: lower::total_len(&item),
-            };
-            let with_flags = self.context.shared.options.compat == Compat::V1_6_45;
-            reply_to.dump_item(form, &shown, with_flags, self.output.bytes());
+        let wanted = if limit == 0 { u64::MAX } else { limit.into() };
+        self.begin_dump(Form::Keys(wanted), class == 1, reply_to, line_len)
+    }
+
+    /// Unlike memcached, which keeps running counts, this scans all items.
+    pub(super) fn count_sizes(&mut self, reply_to: ReplyTo, line_len: usize) -> Result<(), Need> {
+        self.in_order()?;
+        self.begin_dump(Form::Sizes(BTreeMap::new()), true, reply_to, line_len)
+    }
+
+    fn begin_dump(
+        &mut self,
+        form: Form,
+        has_items: bool,
+        reply_to: ReplyTo,
+        line_len: usize,
+    ) -> Result<(), Need> {
+        let listing = has_items.then(|| self.backend.list(Scope::Items));
+        self.dump = Some(Box::new(Dump { listing, form, reply_to, line_len }));
+        self.passed = None;
+        Err(Need::Flush)
+    }
+
+    /// Polls for the result of [`Need::Page`].
+    pub(crate) fn poll_page(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Option<Page>, Unavailable>> {
+        let listing = self.dump.as_mut().and_then(|dump| dump.listing.as_mut());
+        listing.map_or(Poll::Ready(None), |it| it.poll_next_unpin(cx)).map(Option::transpose)
+    }
+
+    /// Appends the page that has come, if any. At the end, returns the length of the request.
+    pub(super) fn resume_dump(&mut self) -> Result<usize, Need> {
+        let Some(dump) = &mut self.dump else { return Ok(0) };
+        let (reply_to, line_len) = (dump.reply_to, dump.line_len);
+        match self.passed.take() {
+            Some(WaitResult::Page(Ok(Some(page)))) => {
+                let with_flags = self.context.shared.options.compat == Compat::V1_6_45;
+                dump.show(&page, with_flags, self.output.bytes());
+                // Other connections run after each page, and the client can read.
+                return Err(Need::Yield);
+            }
+            Some(WaitResult::Page(Err(error))) => self.unavailable(error, reply_to)?,
+            Some(WaitResult::Page(Ok(None))) => dump.end(self.output.bytes()),
+            _ if dump.listing.is_none() => dump.end(self.output.bytes()),
+            _ if self.output.account.has_room(DUMP_ROOM_LEN) => return Err(Need::Page),
+            _ => return Err(Need::Memory(DUMP_ROOM_LEN)),
         }
-        self.partial = PartialRequest::Dump(Dump { stripe: stripe + 1, ..dump });
-        // Pause after each stripe, so that other connections run and the client can read.
-        Err(if self.output.must_be_read() { Need::Flush } else { Need::Yield })
+        self.dump = None;
+        Ok(line_len)
     }
 }
+
+impl Dump {
+    fn show(&mut self, page: &Page, with_flags: bool, out: &mut Vec<u8>) {
+        // Deadlines are shown by the wall clock, because a client may use them as exptimes on
+        // another server. The offset is rounded, so that each dump shows the same dates.
+        let now = wall_clock();
+        let ahead_s = (now.0.wrapping_sub(page.at.0).cast_signed() + 500).div_euclid(1000);
+        let date_s = |deadline: UnixMillis| (deadline.0 / 1000).saturating_add_signed(ahead_s);
+        for Listed { key, is_base64, flags, value_len, deadline, cas, usage } in &page.items {
+            let (deadline_s, total_len) =
+                (deadline.map(date_s), item_len(key.len(), *flags, *value_len));
+            match &mut self.form {
+                Form::Crawler(form) => {
+                    let item = DumpedItem {
+                        key,
+                        key_is_base64: *is_base64,
+                        deadline_s,
+                        used_s: (now.0 / 1000).saturating_sub(usage.idle_s),
+                        cas: cas.0,
+                        fetched: usage.fetched,
+                        flags: *flags,
+                        total_len,
+                    };
+                    self.reply_to.dump_item(*form, &item, with_flags, out);
+                }
+                Form::Keys(wanted) => {
+                    let value_len = usize::try_from(*value_len).unwrap_or(usize::MAX);
+                    self.reply_to.cachedump_item(key, value_len, deadline_s.unwrap_or(0), out);
+                    *wanted -= 1;
+                    if *wanted == 0 {
+                        self.listing = None;
+                        return;
+                    }
+                }
+                Form::Sizes(counts) => {
+                    *counts.entry(total_len.next_multiple_of(SIZE_STEP)).or_default() += 1;
+                }
+            }
+        }
+    }
+
+    fn end(&self, out: &mut Vec<u8>) {
+        match &self.form {
+            Form::Crawler(form) => return self.reply_to.dump_end(*form, out),
+            Form::Keys(_) => {}
+            Form::Sizes(counts) => {
+                self.reply_to.stat(b"sizes_status", b"enabled", out);
+                for (len, count) in counts {
+                    let [len, count] = [len, count].map(u64::to_string);
+                    self.reply_to.stat(len.as_bytes(), count.as_bytes(), out);
+                }
+            }
+        }
+        self.reply_to.stats_end(out);
+    }
+}
+
+const SIZE_STEP: u64 = 32;

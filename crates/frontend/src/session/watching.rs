@@ -1,12 +1,14 @@
 //! `watch`, and the events that this connection's requests cause.
 
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
-use engine::{Backend, Command, Missing, Store};
+use engine::{Backend, Command, Missing, Scope, Store};
+use futures_util::StreamExt;
 use protocol::{ProtocolError, ReplyTo, WatchTopics};
 
 use super::{Need, Session};
-use crate::pending::WatchedWrite;
+use crate::pending::{WatchedWrite, cause_of};
 use crate::watch::{self, WatchedStore};
 
 impl<B: Backend> Session<B> {
@@ -25,6 +27,8 @@ impl<B: Backend> Session<B> {
                 None => ProtocolError::TooManyWatchers,
                 watcher => {
                     self.watcher = watcher;
+                    self.evictions = (topics.intersects(WatchTopics::EVICTIONS))
+                        .then(|| self.backend.list(Scope::Evictions));
                     reply_to.done(self.output.bytes());
                     return Ok(());
                 }
@@ -32,6 +36,22 @@ impl<B: Backend> Session<B> {
         };
         reply_to.error(error, self.output.bytes());
         Ok(())
+    }
+
+    /// Passes the next page of evictions to this connection's watcher, which notifies its waiter.
+    pub(crate) fn poll_evictions(&mut self, cx: &mut Context<'_>) {
+        let (Some(evictions), Some(watcher)) = (&mut self.evictions, &self.watcher) else { return };
+        match evictions.poll_next_unpin(cx) {
+            Poll::Pending => return,
+            Poll::Ready(Some(Ok(page))) => self.context.shared.watchers.evicted(watcher, &page),
+            Poll::Ready(Some(Err(error))) => {
+                let error = format!("SERVER_ERROR {}\r\n", cause_of(error, &*self.backend));
+                self.output.bytes().extend_from_slice(error.as_bytes());
+                self.closing = true;
+            }
+            Poll::Ready(None) => self.closing = true,
+        }
+        watcher.filled.notify_one();
     }
 
     /// Reports a read to watchers. `found` is the length of the value, or the reason for the miss.

@@ -142,11 +142,7 @@ async fn the_memory_limit_is_changed_for_all() {
     assert_eq!(engine::Backend::engine_stats(&fixture.node).memory_limit, 100 << 20);
     assert_eq!(fixture.talk(1, b"cache_memlimit 64 noreply\r\n").await, "");
     assert_eq!(engine::Backend::engine_stats(&fixture.node).memory_limit, 64 << 20);
-    let options = FrontendConfig {
-        item_len_max: 8 << 20,
-        memory_limit_max: 64 << 20,
-        ..FrontendConfig::default()
-    };
+    let options = FrontendConfig { item_len_max: 8 << 20, ..FrontendConfig::default() };
     let bounded = with(options);
     for refused in ["15", "65"] {
         let have = bounded.talk(1, format!("cache_memlimit {refused}\r\n").as_bytes()).await;
@@ -336,10 +332,24 @@ async fn a_watcher_sees_reads_and_stores_of_others() {
     assert!(!fixture.shared.watchers.wants(all), "nobody is left who wants to know");
 }
 
+/// The keys alone exceed the 2 MiB at which memcached cuts off one of its classes.
+#[tokio::test]
+async fn cachedump_lists_every_key_or_fails() {
+    let fixture = Fixture::new();
+    let sets: String = (0..11_000).map(|n| format!("set {n:0200} 0 0 0 noreply\r\n\r\n")).collect();
+    fixture.talk(65_536, sets.as_bytes()).await;
+    for (limit, count) in [(0, 11_000), (700, 700)] {
+        let have = fixture.talk(65_536, format!("stats cachedump 1 {limit}\r\n").as_bytes()).await;
+        assert_eq!((have.matches("ITEM ").count(), have.lines().last()), (count, Some("END")));
+    }
+    fixture.node.set_unavailable(Some(engine::Unavailable::Timeout));
+    let have = fixture.talk(64, b"stats cachedump 1 0\r\nmn\r\n").await;
+    assert_eq!(have, "SERVER_ERROR timed out, nothing was done\r\nMN\r\n");
+}
+
 #[tokio::test]
 async fn a_watcher_sees_what_is_evicted() {
     let fixture = Fixture::new();
-    fixture.shared.report_evictions(&fixture.node);
     let mut watcher = fixture.connect(64);
     watcher.write_all(b"watch evictions\r\n").await.unwrap();
     expect(&mut watcher, "OK\r\n").await;

@@ -22,6 +22,21 @@ async fn without_a_lease_one_barrier_serves_all_reads_that_have_arrived() {
     assert_eq!(fixture.node.barrier_count(), 2);
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_latency_of_a_read_includes_its_barrier() {
+    let fixture = Fixture::new();
+    fixture.node.set_lease(false);
+    fixture.node.hold_barriers(true);
+    let mut client = fixture.connect(1024);
+    client.write_all(b"get a\r\n").await.unwrap();
+    fixture.until("it waits", |fixture| fixture.node.barrier_count() == 1).await;
+    tokio::time::advance(std::time::Duration::from_millis(300)).await;
+    fixture.node.hold_barriers(false);
+    expect(&mut client, "END\r\n").await;
+    fixture.settle().await;
+    assert_eq!(fixture.shared.counters.waits()[0].sum_us, 300_000);
+}
+
 /// A barrier from before a write does not show that this replica has applied the write.
 #[tokio::test]
 async fn a_barrier_does_not_outlive_a_write() {

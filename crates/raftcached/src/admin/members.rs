@@ -134,7 +134,7 @@ async fn replace(State(admin): State<Admin>, body: Body) -> Result<Response, Ref
 }
 
 async fn change_members(admin: &Admin, change: MemberChange, dry_run: bool) -> Response {
-    match admin.node.change_members(change, dry_run).await {
+    match admin.role.change_members(change, dry_run).await {
         Ok(steps) => Json(json!({ "steps": steps })).into_response(),
         Err(error) => refusal(&error).into_response(),
     }
@@ -151,7 +151,7 @@ async fn resize(State(admin): State<Admin>, body: Body, grows: bool) -> Result<R
         ));
     };
     let limits = MoveLimits { bytes_per_second: u64::from(rate_mib.get()) << 20, may_evict };
-    let plan = admin.node.resize(Resize { grows, cluster, others, limits, dry_run }).await;
+    let plan = admin.role.resize(Resize { grows, cluster, others, limits, dry_run }).await;
     Ok(Json(plan.map_err(|error| refusal(&error))?).into_response())
 }
 
@@ -161,7 +161,7 @@ async fn recover(State(admin): State<Admin>, body: Body) -> Result<Response, Ref
         let why = format!("this node is {}, not {from}", admin.name);
         return Err(Refusal(StatusCode::MISDIRECTED_REQUEST, why));
     }
-    let survivor = admin.node.survivor().await.map_err(|error| refusal(&error))?;
+    let survivor = admin.role.survivor().await.map_err(|error| refusal(&error))?;
     if lose_writes {
         let path = save(&admin, discard).await?;
         let _ = admin.requests.try_send(Request::BeginFrom(path));
@@ -180,7 +180,7 @@ async fn open(State(admin): State<Admin>) -> Response {
 }
 
 async fn finish_upgrade(State(admin): State<Admin>) -> Result<Response, Refusal> {
-    admin.node.finish_upgrade().await.map_err(|error| refusal(&error))?;
+    admin.role.finish_upgrade().await.map_err(|error| refusal(&error))?;
     let done = "the upgrade is finished: all commands of the new version are allowed";
     Ok(Json(json!({ "steps": [done] })).into_response())
 }
@@ -199,7 +199,7 @@ async fn save(admin: &Admin, discard: Vec<String>) -> Result<PathBuf, Refusal> {
         .tempfile_in(&admin.scratch);
     let file = file.map_err(|error| unsaved(&error))?;
     let handle = file.reopen().map_err(|error| unsaved(&error))?;
-    admin.node.save_survivor(handle, discard).await.map_err(|error| refusal(&error))?;
+    admin.role.save_survivor(handle, discard).await.map_err(|error| refusal(&error))?;
     replication::sync_parent(file.path()).map_err(|error| unsaved(&error))?;
     let (_, path) = file.keep().map_err(|error| unsaved(&error))?;
     Ok(path)

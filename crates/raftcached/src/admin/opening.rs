@@ -35,7 +35,7 @@ pub(crate) async fn open(admin: Admin) -> anyhow::Result<Vec<String>> {
         anyhow::Ok((advertised_peer(&config, address).to_string(), address, tls))
     });
     let (peer, address, tls) = read.await??;
-    admin.node.open_to_peers(address, tls.clone(), peer.clone()).await?;
+    admin.role.open_to_peers(address, tls.clone(), peer.clone()).await?;
     admin.certificates.set_peers(tls);
     tracing::info!("other nodes may join this one at {peer}");
     let next = if address.ip().is_loopback() {
@@ -62,6 +62,6 @@ fn own_config() -> anyhow::Result<Config> {
     let CliCommand::Server(options) = Cli::read(words)?.command else {
         anyhow::bail!("this process is not a node")
     };
-    let (config, _) = configure(options).map_err(|failure| failure.error)?;
+    let (config, _) = configure(options, |options| options).map_err(|failure| failure.error)?;
     Ok(config)
 }

@@ -12,11 +12,11 @@ use crate::ending;
 
 /// The state that all handlers share.
 #[derive(Clone)]
-pub(crate) struct Admin {
-    pub(crate) node: Node,
+pub(crate) struct Admin<R = Node> {
+    pub(crate) role: R,
     pub(crate) phase: Phase,
     pub(crate) clients: frontend::Server,
-    /// The name of this node.
+    /// The name of this node; empty for an agent.
     pub(crate) name: String,
     /// Host names that browsers may use for this node; `.DOMAIN` matches all names in a domain.
     pub(crate) hosts: Arc<[String]>,

@@ -2,6 +2,8 @@
 //! their clicks. The session is in the cluster, and the application reaches it through an agent.
 
 use std::net::TcpListener;
+use std::sync::Arc;
+use std::time::Instant;
 
 use anyhow::Context as _;
 use axum::extract::State;
@@ -10,12 +12,14 @@ use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use engine::{Arithmetic, Command, Expiry, Initial, Outcome};
+use parking_lot::Mutex;
 use replication::world::World;
 use replication::{Agent, AgentConfig, Timing};
 use serde_json::json;
 
 use super::NodePlan;
 use crate::config::LOOPBACK;
+use crate::report::{Sample, keep_reporting};
 
 /// The demo application, bound to its port but not serving yet.
 pub(super) struct Page(TcpListener);
@@ -49,16 +53,34 @@ impl Page {
             timing: Timing::default(),
             net: World::real().net,
         })?;
+        let clicks = Clicks::default();
         let router = Router::new()
             .route("/", get(async || Html(include_str!("page.html"))))
             .route("/click", post(click))
-            .with_state(agent);
-        Ok(axum::serve(tokio::net::TcpListener::from_std(self.0)?, router).await?)
+            .with_state((agent.clone(), Arc::clone(&clicks)));
+        let client = self.0.local_addr()?.to_string();
+        tokio::select! {
+            served = axum::serve(tokio::net::TcpListener::from_std(self.0)?, router) => Ok(served?),
+            () = keep_reporting(&agent, "page", &client, || *clicks.lock()) => Ok(()),
+        }
     }
 }
 
 /// Counts a click in the visitor's session. A new visitor gets a session cookie.
-async fn click(State(agent): State<Agent>, headers: HeaderMap) -> Response {
+async fn click(State((agent, clicks)): State<(Agent, Clicks)>, headers: HeaderMap) -> Response {
+    let began = Instant::now();
+    let response = count_click(&agent, &headers).await;
+    let mut clicks = clicks.lock();
+    clicks.total.sets += 1;
+    clicks.total.errors += u64::from(!response.status().is_success());
+    clicks.waits.note(began.elapsed());
+    response
+}
+
+/// The page's requests, which the console shows as those of an agent.
+type Clicks = Arc<Mutex<Sample>>;
+
+async fn count_click(agent: &Agent, headers: &HeaderMap) -> Response {
     let known = headers.get(header::COOKIE).and_then(|cookies| session(cookies.to_str().ok()?));
     let session = known.unwrap_or_else(|| format!("{:032x}", rand::random::<u128>()));
     let key = format!("session:{session}");

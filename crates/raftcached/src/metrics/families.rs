@@ -72,6 +72,21 @@ impl Families<'_> {
         Ok(())
     }
 
+    /// As [`Self::gauges`], for values in microseconds.
+    pub(super) fn seconds<V: EncodeLabelValue, const LABELS: usize>(
+        &mut self,
+        name: &str,
+        help: &str,
+        samples: impl IntoIterator<Item = ([(&'static str, V); LABELS], u64)>,
+    ) -> fmt::Result {
+        let mut encoder = self.0.encode_descriptor(name, help, None, MetricType::Gauge)?;
+        for (labels, us) in samples {
+            let seconds = std::time::Duration::from_micros(us).as_secs_f64();
+            ConstGauge::new(seconds).encode(encoder.encode_family(&labels)?)?;
+        }
+        Ok(())
+    }
+
     /// One [`Self::counter`] for each set of labels, of which no two may be equal.
     pub(super) fn counters<V: EncodeLabelValue, const LABELS: usize>(
         &mut self,

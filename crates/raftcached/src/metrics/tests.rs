@@ -81,6 +81,7 @@ fn leader() -> Metrics {
 
 fn cluster() -> ClusterStatus {
     ClusterStatus {
+        agents: Vec::new(),
         keys: None,
         reserves: Vec::new(),
         verdict: "DEGRADED: n3 is down, tolerates no further failure".to_owned(),

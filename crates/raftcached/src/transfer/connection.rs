@@ -2,14 +2,12 @@
 //!
 //! Source: `doc/protocol.txt` of memcached, "Meta Commands" and `lru_crawler metadump`.
 
-use std::borrow::Cow;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use protocol::client::{Dialect, Found, Ttl, number, put_meta};
 
 use super::access::{Access, Duplex};
 use super::{Item, now};
@@ -19,8 +17,8 @@ use crate::values::HostPort;
 pub(super) struct Connection {
     stream: BufReader<Box<dyn Duplex>>,
     address: String,
-    /// Whether the server has meta commands (1.6 or later), which writing items requires.
-    has_meta: bool,
+    /// Writing items requires meta commands.
+    dialect: Dialect,
     /// By how many seconds the clock of [`now`] is ahead of the server's.
     ahead_s: i64,
 }
@@ -80,7 +78,7 @@ impl Connection {
     pub(super) fn open(address: &HostPort) -> anyhow::Result<Self> {
         let connection = Self::open_source(address, &Access::default())?;
         ensure!(
-            connection.has_meta,
+            connection.dialect == Dialect::Meta,
             "{address} must be a node, an agent, or a memcached of version 1.6 or later"
         );
         Ok(connection)
@@ -108,71 +106,65 @@ impl Connection {
 
     fn begin(stream: Box<dyn Duplex>, address: String, access: &Access) -> anyhow::Result<Self> {
         let stream = BufReader::with_capacity(BUFFER_LEN, stream);
-        let mut connection = Self { stream, address, has_meta: false, ahead_s: 0 };
+        let mut connection = Self { stream, address, dialect: Dialect::Classic, ahead_s: 0 };
         if let Some(login) = access.login()? {
             connection.send(&login)?;
             let reply = connection.line()?;
             let shown = reply.escape_ascii();
             ensure!(reply == b"STORED", "{} refuses the password: {shown}", connection.address);
         }
-        connection.send(b"mn\r\n")?;
-        let reply = connection.line()?;
-        connection.has_meta = reply == b"MN";
-        ensure!(
-            connection.has_meta || reply == b"ERROR",
-            "{} replies {:?}: it must be a memcached or a node; if it wants a password, use --from-password",
-            connection.address,
-            reply.escape_ascii().to_string()
-        );
+        connection.send(Dialect::PROBE)?;
+        connection.dialect = Dialect::of(&connection.line()?).with_context(|| {
+            let address = &connection.address;
+            format!("{address} must be a memcached or a node; if it wants a password, use --from-password")
+        })?;
         Ok(connection)
     }
 
-    /// All items that the server has.
-    pub(super) fn list(&mut self) -> anyhow::Result<(Vec<ListedItem>, UnnamedCount)> {
+    /// Passes each item that the server has to `take`.
+    pub(super) fn list(
+        &mut self,
+        mut take: impl FnMut(ListedItem) -> anyhow::Result<()>,
+    ) -> anyhow::Result<UnnamedCount> {
         // Prefer a walk of the hash table, where an item does not move when a client uses it.
-        let list = if self.has_meta {
+        let list = if self.dialect == Dialect::Meta {
             &b"lru_crawler metadump hash\r\n"[..]
         } else {
             self.ahead_s = now().cast_signed() - self.stats()?.time.cast_signed();
             b"lru_crawler metadump all\r\n"
         };
         self.send(list)?;
-        let (mut listed, mut unnamed, began) = (Vec::new(), 0, Instant::now());
+        let (mut unnamed, began) = (0, Instant::now());
         loop {
             let line = self.line()?;
+            let (address, shown) = (&self.address, line.escape_ascii());
             match line.as_slice() {
                 b"OK" => {}
-                b"END" => return Ok((listed, unnamed)),
+                b"END" => return Ok(unnamed),
                 // memcached makes one list at a time.
                 line if line.starts_with(b"BUSY") && began.elapsed() < REPLY_WITHIN => {
                     std::thread::sleep(BUSY_PAUSE);
                     self.send(list)?;
                 }
+                line if line.starts_with(b"SERVER_ERROR") => {
+                    bail!("{address} has failed to list all items: {shown}")
+                }
                 line => match listed_from(line) {
-                    Some(item) if self.can_name(&item.key) => listed.push(item),
+                    Some(item) if self.dialect.can_name(&item.key) => take(item)?,
                     Some(_) => unnamed += 1,
-                    None => {
-                        bail!(
-                            "{} does not list its items: {}; raftcached agent --move-from moves them \
-                             without a list",
-                            self.address,
-                            line.escape_ascii()
-                        )
-                    }
+                    None => bail!(
+                        "{address} does not list its items: {shown}; if it is a memcached, \
+                         raftcached agent --move-from moves them without a list"
+                    ),
                 },
             }
         }
     }
 
-    /// Whether a request can ask for this key.
-    fn can_name(&self, key: &[u8]) -> bool {
-        word(key).is_some_and(|(_, is_base64)| self.has_meta || !is_base64)
-    }
-
     /// The items under these keys, as they are now.
     pub(super) fn read(&mut self, listed: &[ListedItem]) -> anyhow::Result<Vec<Option<Item>>> {
-        let mut items = self.get(listed.iter().map(|listed| listed.key.as_slice()), "v f t c")?;
-        if !self.has_meta {
+        let mut items = self.get(listed.iter().map(|listed| listed.key.as_slice()), true)?;
+        if self.dialect == Dialect::Classic {
             // Without meta commands, only the listing has the deadline.
             let ends = |listed: &ListedItem| {
                 listed.ends_at.map(|at| at.saturating_add_signed(self.ahead_s))
@@ -186,66 +178,44 @@ impl Connection {
 
     /// Like [`Self::read`], but asks only for deadlines and cas uniques.
     pub(super) fn look(&mut self, keys: &[&[u8]]) -> anyhow::Result<Vec<Option<Item>>> {
-        self.get(keys.iter().copied(), "t c")
+        self.get(keys.iter().copied(), false)
     }
 
     fn get<'a>(
         &mut self,
         keys: impl Iterator<Item = &'a [u8]> + Clone,
-        options: &str,
+        wants_value: bool,
     ) -> anyhow::Result<Vec<Option<Item>>> {
         let mut requests = Vec::new();
-        if self.has_meta {
-            keys.clone().for_each(|key| push_request("mg", key, options, &mut requests));
-        } else {
-            keys.clone().for_each(|key| requests.extend([b"gets ", key, b"\r\n"].concat()));
-        }
+        keys.clone().for_each(|key| self.dialect.put_get(key, wants_value, &mut requests));
         self.send(&requests)?;
-        keys.map(|key| if self.has_meta { self.item(key) } else { self.old_item(key) }).collect()
-    }
-
-    /// Reads the reply to `gets`, which servers without meta commands are sent.
-    fn old_item(&mut self, key: &[u8]) -> anyhow::Result<Option<Item>> {
-        let line = self.line()?;
-        if line == b"END" {
-            return Ok(None);
-        }
-        let wrong = || format!("{} replies to gets: {}", self.address, line.escape_ascii());
-        let words: Vec<_> = line.split(|byte| *byte == b' ').collect();
-        let [b"VALUE", _, flags, len, cas] = words[..] else { bail!(wrong()) };
-        let flags =
-            number(flags).and_then(|flags| u32::try_from(flags).ok()).with_context(wrong)?;
-        let (len, cas) = number(len).zip(number(cas)).with_context(wrong)?;
-        let value = self.value(len)?;
-        ensure!(self.line()? == b"END", "{} sends more than was asked for", self.address);
-        Ok(Some(Item { key: key.to_vec(), flags, ends_at: None, value, cas }))
-    }
-
-    fn value(&mut self, len: u64) -> anyhow::Result<Vec<u8>> {
-        ensure!(len <= VALUE_LEN_MAX, "{} sends a value of {len} bytes", self.address);
-        // Allocate as bytes arrive, because the announced length may be wrong.
-        let mut value = Vec::new();
-        let read = (&mut self.stream).take(len).read_to_end(&mut value);
-        read.with_context(|| self.lost())?;
-        ensure!(self.line()?.is_empty(), "{} sends a value of another length", self.address);
-        Ok(value)
+        keys.map(|key| self.item(key)).collect()
     }
 
     fn item(&mut self, key: &[u8]) -> anyhow::Result<Option<Item>> {
-        let line = self.line()?;
-        let wrong = || format!("{} replies to mg: {}", self.address, line.escape_ascii());
-        let mut words = line.split(|byte| *byte == b' ');
-        let value_len = match words.next() {
-            Some(b"EN") => return Ok(None),
-            Some(b"HD") => None,
-            Some(b"VA") => Some(words.next().and_then(number).with_context(wrong)?),
-            _ => bail!(wrong()),
+        let found = self.dialect.parse_get(key, &self.line()?);
+        let found = found.with_context(|| format!("cannot read an item from {}", self.address))?;
+        let Some(Found { flags, ttl, cas, value_len }) = found else { return Ok(None) };
+        let ends_at = match ttl {
+            Ttl::Left(left) => Some(now().saturating_add(left.as_secs())),
+            Ttl::Endless | Ttl::Unknown => None,
         };
-        let mut item = item_from(key, words).with_context(wrong)?;
-        if let Some(value_len) = value_len {
-            item.value = self.value(value_len)?;
-        }
-        Ok(Some(item))
+        let value = value_len.map(|len| self.value(len)).transpose()?.unwrap_or_default();
+        Ok(Some(Item { key: key.to_vec(), flags, ends_at, value, cas }))
+    }
+
+    fn value(&mut self, len: u64) -> anyhow::Result<Vec<u8>> {
+        // Allocate as bytes arrive, because the announced length may be wrong.
+        let (mut value, end) = (Vec::new(), self.dialect.value_end());
+        let read = (&mut self.stream).take(len + end.len() as u64).read_to_end(&mut value);
+        let is_whole = read.with_context(|| self.lost())? as u64 == len + end.len() as u64;
+        ensure!(
+            is_whole && value.ends_with(end),
+            "{} sends a value of another length",
+            self.address
+        );
+        value.truncate(value.len() - end.len());
+        Ok(value)
     }
 
     /// Writes items, each where its condition holds.
@@ -263,7 +233,7 @@ impl Connection {
             let Item { flags, value, .. } = item;
             let options =
                 format!("{} c F{flags} T{} {condition}", value.len(), ttl(left(item), time));
-            push_request("ms", &item.key, &options, &mut requests);
+            put_meta("ms", &item.key, &options, &mut requests);
             requests.extend_from_slice(value);
             requests.extend_from_slice(b"\r\n");
         }
@@ -291,7 +261,7 @@ impl Connection {
     pub(super) fn delete(&mut self, deletes: &[(&[u8], u64)]) -> anyhow::Result<()> {
         let mut requests = Vec::new();
         for (key, cas) in deletes {
-            push_request("md", key, &format!("C{cas}"), &mut requests);
+            put_meta("md", key, &format!("C{cas}"), &mut requests);
         }
         self.send(&requests)?;
         // All replies are read first, so that the connection can be used for a retry.
@@ -304,15 +274,23 @@ impl Connection {
         })
     }
 
-    /// The share of all keys that the server's cluster holds, in millionths.
-    pub(super) fn key_share_ppm(&mut self) -> anyhow::Result<u64> {
+    /// Fails if the server's listing lacks the keys of other clusters, as in release 0.1.
+    pub(super) fn check_lists_all(&mut self) -> anyhow::Result<()> {
         self.send(b"stats cluster\r\n")?;
-        let mut share = None;
+        let (mut share, mut lists_all) = (None, false);
         // The last line is `END`, or `ERROR` from a memcached.
         while let Some(stat) = self.line()?.strip_prefix(b"STAT ") {
             share = share.or(stat.strip_prefix(b"key_share_ppm ").and_then(number));
+            lists_all |= stat.starts_with(b"lists_all_clusters ");
         }
-        Ok(share.unwrap_or(engine::ALL_PPM))
+        match share {
+            Some(share @ ..engine::ALL_PPM) if !lists_all => bail!(
+                "{} lists only the {} of the keys that its own cluster holds: upgrade the nodes",
+                self.address,
+                replication::status::percent(share)
+            ),
+            _ => Ok(()),
+        }
     }
 
     pub(super) fn stats(&mut self) -> anyhow::Result<Stats> {
@@ -348,7 +326,7 @@ impl Connection {
     /// The next line, without its end.
     fn line(&mut self) -> anyhow::Result<Vec<u8>> {
         let mut line = Vec::new();
-        let read = (&mut self.stream).take(LINE_LEN_MAX).read_until(b'\n', &mut line);
+        let read = (&mut self.stream).take(Dialect::LINE_LEN_MAX).read_until(b'\n', &mut line);
         read.with_context(|| self.lost())?;
         ensure!(line.pop() == Some(b'\n'), "{} closed the connection", self.address);
         if line.last() == Some(&b'\r') {
@@ -360,21 +338,6 @@ impl Connection {
     fn lost(&self) -> String {
         format!("the connection to {} failed", self.address)
     }
-}
-
-/// Parses the return flags of `mg` into an item without a value.
-fn item_from<'a>(key: &[u8], words: impl Iterator<Item = &'a [u8]>) -> Option<Item> {
-    let mut item = Item { key: key.to_vec(), flags: 0, ends_at: None, value: vec![], cas: 0 };
-    for word in words {
-        match word.split_first()? {
-            (b'f', rest) => item.flags = u32::try_from(number(rest)?).ok()?,
-            (b't', b"-1") => item.ends_at = None,
-            (b't', rest) => item.ends_at = Some(now().saturating_add(number(rest)?)),
-            (b'c', rest) => item.cas = number(rest)?,
-            _ => {}
-        }
-    }
-    Some(item)
 }
 
 /// `key=<percent-encoded> exp=... la=... cas=N fetch=... cls=N size=N`.
@@ -411,27 +374,6 @@ fn decoded(text: &[u8]) -> Option<Vec<u8>> {
     Some(out)
 }
 
-/// Adds a request of one line.
-fn push_request(command: &str, key: &[u8], options: &str, out: &mut Vec<u8>) {
-    // Keys that cannot be named were left out of the list.
-    let (word, is_base64) = word(key).unwrap_or_default();
-    out.extend_from_slice(command.as_bytes());
-    out.push(b' ');
-    out.extend_from_slice(&word);
-    let base64 = if is_base64 { " b" } else { "" };
-    out.extend_from_slice(format!(" {options}{base64}\r\n").as_bytes());
-}
-
-/// Encodes a key for a request, and returns whether base64 was needed for blanks or control bytes.
-/// Returns `None` if the encoded key is too long.
-fn word(key: &[u8]) -> Option<(Cow<'_, [u8]>, bool)> {
-    if key.iter().all(|byte| b' ' < *byte && *byte != 0x7f) {
-        return Some((Cow::Borrowed(key), false));
-    }
-    let encoded = STANDARD.encode(key).into_bytes();
-    (encoded.len() <= engine::KEY_LEN_MAX).then_some((Cow::Owned(encoded), true))
-}
-
 /// The exptime for the flag `T` of an item that expires after `left` seconds. The server reads
 /// numbers above 30 days as dates, so these need its clock `time`.
 fn ttl(left: Option<u64>, time: u64) -> i64 {
@@ -439,10 +381,6 @@ fn ttl(left: Option<u64>, time: u64) -> i64 {
     let number = if left <= TTL_MAX { left } else { time.saturating_add(left) };
     // An exptime of 0 would never expire.
     if left == 0 { -1 } else { i64::try_from(number).unwrap_or(i64::MAX) }
-}
-
-fn number(text: &[u8]) -> Option<u64> {
-    str::from_utf8(text).ok()?.parse().ok()
 }
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
@@ -454,10 +392,6 @@ const LASTING: [&[u8]; 2] =
 /// 30 days in seconds.
 const TTL_MAX: u64 = 30 * 86_400;
 const BUFFER_LEN: usize = 256 * 1024;
-/// A key of 250 bytes in percent encoding, and numbers.
-const LINE_LEN_MAX: u64 = 4096;
-/// memcached's own limit for `-I`.
-const VALUE_LEN_MAX: u64 = 1024 * 1024 * 1024;
 
 #[cfg(test)]
 mod tests {
@@ -482,13 +416,6 @@ mod tests {
         let deletes = [(&b"a"[..], 1), (b"b", 2)];
         assert!(node.delete(&deletes).unwrap_err().to_string().ends_with("no quorum"));
         node.delete(&deletes).unwrap();
-    }
-
-    #[test]
-    fn keys() {
-        assert_eq!(word("s\u{e9}".as_bytes()).map(|(_, is_base64)| is_base64), Some(false));
-        assert_eq!(word(b"a key"), Some((b"YSBrZXk=".into(), true)));
-        assert_eq!(word(&[b' '; 188]), None);
     }
 
     #[test]

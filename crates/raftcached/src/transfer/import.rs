@@ -89,6 +89,7 @@ struct Import {
 pub(crate) fn run(options: &ImportOptions) -> anyhow::Result<u8> {
     let began = Instant::now();
     let mut from = Connection::open_source(&options.from, &options.access)?;
+    from.check_lists_all()?;
     let mut to = Connection::open(&options.to)?;
     let (stats, before) = (from.stats()?, to.stats()?);
     let (to_address, copied) = (options.to.clone(), HashMap::new());
@@ -128,7 +129,11 @@ impl Import {
     /// deleted.
     fn round(&mut self, tally: &mut Tally) -> anyhow::Result<u64> {
         let removals = self.from.stats()?.removals;
-        let (listed, unnamed) = self.from.list()?;
+        let mut listed = Vec::new();
+        let unnamed = self.from.list(|item| {
+            listed.push(item);
+            Ok(())
+        })?;
         if 0 < unnamed {
             tally.refused += unnamed;
             tally.example.get_or_insert_with(|| UNNAMED.to_owned());

@@ -219,7 +219,7 @@ fn whole_of(views: &[ClusterView], known: Option<u64>) -> Result<Option<u64>, St
         return Ok(whole.or(new));
     }
     // A cluster that was lost comes back empty.
-    match views.iter().find(|view| view.part.is_none() && view.items != 0) {
+    match views.iter().find(|view| view.part.is_none() && view.stats.items != 0) {
         Some(other) => Err(format!(
             "the cluster at {} has items, and the others share the keys with one that is not here: \
              every agent needs the same clusters",
@@ -291,7 +291,13 @@ mod tests {
             &[second.clone(), unknown.clone()],
             std::slice::from_ref(&first),
             &[first.clone(), second.clone(), view(7, None)],
-            &[first.clone(), ClusterView { items: 1, ..view(7, None) }],
+            &[
+                first.clone(),
+                ClusterView {
+                    stats: engine::EngineStats { items: 1, ..Default::default() },
+                    ..view(7, None)
+                },
+            ],
             &[first.clone(), view(7, Some((new + 1, 1, 2)))],
         ];
         for views in bad {

@@ -141,7 +141,7 @@ impl AppliedIndex {
         waiters.retain(|waiter| {
             let expired = waiter.born < before;
             if expired {
-                waiter.cell.complete(Err(Unavailable::NoQuorum));
+                waiter.cell.complete(Err(Unavailable::Timeout));
             }
             !expired
         });
@@ -201,7 +201,7 @@ mod tests {
         assert_eq!(early_cell.wait().await, Ok(UnixMillis(5)));
         assert!(applied.expire(Instant::now() - std::time::Duration::from_secs(1)));
         assert!(!applied.expire(Instant::now() + std::time::Duration::from_secs(1)));
-        assert_eq!(late_cell.wait().await, Err(Unavailable::NoQuorum));
+        assert_eq!(late_cell.wait().await, Err(Unavailable::Timeout));
 
         let (reached, cell) = waiter(4);
         applied.wait(reached);

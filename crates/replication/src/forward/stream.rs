@@ -54,6 +54,8 @@ pub(crate) struct LeadersEnd {
     pub(crate) finds_outcomes: bool,
     /// Whether the sender knows [`Reply::Progress`].
     pub(crate) hears_progress: bool,
+    /// Whether the sender has only the rights of an agent's certificate.
+    pub(crate) is_restricted: bool,
     pub(crate) sender: ReplicaId,
 }
 
@@ -73,6 +75,7 @@ impl Forward {
                     replies,
                     finds_outcomes: false,
                     hears_progress: true,
+                    is_restricted: false,
                     sender: self.channels.identity.id,
                 });
                 (Replies::Here(inbound, serving), None, true)
@@ -138,6 +141,7 @@ impl LeadersEnd {
         sender: ReplicaId,
         finds_outcomes: bool,
         hears_progress: bool,
+        is_restricted: bool,
     ) -> (Self, BoxStream<'static, pb::ForwardReply>) {
         let (replies, outbound) = mpsc::channel(REPLIES_MAX);
         // The stream ends with the first request that cannot be read.
@@ -145,8 +149,9 @@ impl LeadersEnd {
         let requests =
             requests.scan((), move |(), request| std::future::ready(request.ok().and_then(read)));
         let outbound = ReceiverStream::new(outbound).map(pb::ForwardReply::from).boxed();
+        let requests = requests.boxed();
         (
-            Self { requests: requests.boxed(), replies, finds_outcomes, hears_progress, sender },
+            Self { requests, replies, finds_outcomes, hears_progress, is_restricted, sender },
             outbound,
         )
     }

@@ -89,10 +89,11 @@ impl ForwardedStream {
         room: Option<OwnedSemaphorePermit>,
     ) {
         let (lead, finds_outcomes) = (self.lead.clone(), self.end.finds_outcomes);
+        let is_restricted = self.end.is_restricted;
         self.pending.push(Box::pin(async move {
             let len = body.len();
             lead.replica.signals.streams.note_load(len);
-            let mut verdict = lead.propose(body, until).await;
+            let mut verdict = lead.propose(body, until, is_restricted).await;
             drop(room);
             if let Verdict::Done(_) = verdict {
                 lead.progress.note_delivery(len);

@@ -13,8 +13,13 @@ impl Lead {
     /// Stamps a batch with cluster time and hands it to raft; waits for its outcomes, and for room
     /// for the next batch. A batch that arrives after the cluster time `until` is refused, and so
     /// is one whose sender has given it up: see [`GivenUp`](crate::lead::given_up::GivenUp).
-    pub(crate) async fn propose(&self, body: Bytes, until: Option<UnixMillis>) -> Verdict {
-        if let Some(refusal) = self.refusal(&body).await {
+    pub(crate) async fn propose(
+        &self,
+        body: Bytes,
+        until: Option<UnixMillis>,
+        is_restricted: bool,
+    ) -> Verdict {
+        if let Some(refusal) = self.refusal(&body, is_restricted).await {
             return refusal;
         }
         let turn = self.window.join().await;

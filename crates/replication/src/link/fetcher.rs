@@ -16,7 +16,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot, watch};
-use tokio::time::{Duration, Instant};
+use tokio::time::{Duration, Instant, MissedTickBehavior, interval};
 
 use super::lookout::ClusterView;
 use super::replicas::{Findings, Replicas};
@@ -166,7 +166,11 @@ impl FetchKeeper {
     /// Runs until the task is dropped.
     pub(crate) async fn run(self) {
         let Self { fetcher, replicas } = self;
-        let (mut traffic, mut idle) = (Traffic::default(), Vec::new());
+        let mut traffic = Traffic::default();
+        // The newest stream is used first, so that the others stay idle and are closed.
+        let mut idle = VecDeque::<(_, Instant)>::new();
+        let mut closing = interval(IDLE_MAX);
+        closing.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut rounds = FuturesUnordered::new();
         let mut alarm = replicas.channels.alarm();
         loop {
@@ -178,16 +182,21 @@ impl FetchKeeper {
                 let born =
                     round.reads.iter().map(|read| read.born).fold(round.departure.at, Instant::min);
                 let (born, is_large) = (traffic.progress.renew(born), round.large_len.is_some());
-                let reply = replicas.read(traffic.request(&round), idle.pop(), born, is_large);
+                let stream = idle.pop_back().map(|(stream, _)| stream);
+                let reply = replicas.read(traffic.request(&round), stream, born, is_large);
                 rounds.push(reply.map(move |reply| (round, reply.unzip())));
             };
             tokio::select! {
                 Some((round, (stream, findings))) = rounds.next() => {
-                    idle.extend(stream);
+                    idle.extend(stream.map(|stream| (stream, round.departure.at)));
                     traffic.end(round, findings, &fetcher, replicas.channels.timing.budget);
                 }
                 () = fetcher.wanted.notified() => {}
                 () = ring(&mut alarm, held_until) => {}
+                _ = closing.tick(), if 1 < idle.len() => {
+                    let is_old = |(_, used_at): &mut (_, Instant)| IDLE_MAX <= used_at.elapsed();
+                    while 1 < idle.len() && idle.pop_front_if(is_old).is_some() {}
+                }
             }
         }
     }
@@ -253,7 +262,7 @@ impl Traffic {
             (late, reads) = reads.into_iter().partition(is_late);
             for read in late {
                 // The client may have gone.
-                let _ = read.answer.send(Err(Unavailable::NoQuorum));
+                let _ = read.answer.send(Err(Unavailable::Timeout));
             }
             departure.at.elapsed()
         };
@@ -290,6 +299,8 @@ impl Traffic {
 /// Shared requests in flight at the same time, each on a stream of its own.
 const ROUNDS_MAX: usize = 8;
 const LARGE_ROUNDS_MAX: usize = 4;
+/// All idle streams but one are closed after this time, because each is a connection to a node.
+const IDLE_MAX: Duration = Duration::from_secs(2);
 /// Limit for the keys of one request, in bytes. A node accepts twice as much.
 const REQUEST_LEN_MAX: usize = 32 * 1024;
 /// Tag and length of a key on the wire, and its position in `looks`.

@@ -1,19 +1,24 @@
 //! Asks all nodes for the members of the cluster and its leader.
 //!
-//! Nodes are polled every few seconds, and almost without a pause while the leader does not answer.
+//! Nodes are polled every few seconds, and at once when a request doubts the leader. During an
+//! election, a node holds its reply until it knows the next leader, so that hundreds of agents do
+//! not take its CPU time. Each call carries the agent's report, and the leader gets each new one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::{Holder, HolderId, Part, Share};
+use engine::{EngineStats, Holder, HolderId, Part, Share};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tonic::Status;
 
+use super::Dialer;
+use super::health::{Health, NodeHealth};
+use super::poller::{Asked, Poller};
 use crate::pb;
 use crate::peer::channels::Channels;
 use crate::peer::leader::{Leader, LeaderWatch};
@@ -29,9 +34,15 @@ pub(crate) struct ClusterView {
     /// The leader of this term; 0: not known.
     pub(crate) leader: ReplicaId,
     pub(crate) members: BTreeMap<ReplicaId, Member>,
-    pub(crate) items: u64,
-    pub(crate) bytes: u64,
-    pub(crate) memory_limit: u64,
+    /// The leader's counters, as far as nodes report them, and when it was asked for them.
+    pub(crate) stats: EngineStats,
+    pub(crate) counted_at: Option<Instant>,
+    /// The leader's `-m`; 0: not known.
+    pub(crate) memory_limit_max: u64,
+    /// Whether the leader evicts items when the memory is full.
+    pub(crate) evicts: bool,
+    /// Whether the nodes know the call `List`.
+    pub(crate) lists: bool,
     /// The part of the keys that the cluster holds, if other clusters hold the rest.
     pub(crate) part: Option<Part>,
     /// The cluster's copy of the map of the keys, if any, as of the log index `share_at`.
@@ -78,6 +89,8 @@ pub(crate) struct Lookout {
     sought: Arc<Mutex<Sought>>,
     watch: LeaderWatch,
     view: watch::Sender<ClusterView>,
+    health: watch::Sender<Health>,
+    report: watch::Sender<String>,
     /// When a node of the cluster last answered.
     heard_at: Instant,
     /// The cluster id that each contact reported last; 0 if an unexpected node answered.
@@ -87,10 +100,11 @@ pub(crate) struct Lookout {
 }
 
 /// An address, and the node that must answer there, if it is known.
-type Contact = (String, Option<String>);
+pub(super) type Contact = (String, Option<String>);
 
 impl Lookout {
     pub(crate) fn new(
+        dialer: &Dialer,
         channels: Arc<Channels>,
         sought: Arc<Mutex<Sought>>,
         watch: LeaderWatch,
@@ -98,36 +112,62 @@ impl Lookout {
     ) -> Self {
         let heard_at = Instant::now();
         let (answers, silent) = (BTreeMap::new(), SilentAddresses::default());
-        Self { channels, sought, watch, view, heard_at, answers, silent }
+        let (health, report) = (watch::Sender::default(), dialer.report.clone());
+        Self { channels, sought, watch, view, health, report, heard_at, answers, silent }
+    }
+
+    pub(super) fn health(&self) -> watch::Receiver<Health> {
+        self.health.subscribe()
     }
 
     /// Runs until the task is dropped.
     pub(crate) async fn run(mut self, news: Arc<Notify>) {
         let mut asked = FuturesUnordered::new();
-        let mut under_way: BTreeMap<Contact, ()> = BTreeMap::new();
-        let mut pause = Duration::ZERO;
+        let mut under_way = BTreeSet::new();
+        // The contact that has just been asked, and the least pause before its next call.
+        let mut last: Option<(Contact, Duration)> = None;
         loop {
-            for contact in self.contacts() {
-                if under_way.insert(contact.clone(), ()).is_none() {
-                    let (channels, watch) = (Arc::clone(&self.channels), self.watch.clone());
-                    let holder = self.sought.lock().holder.as_ref().map(|holder| holder.id);
-                    asked.push(ask(channels, watch, contact, holder, pause));
-                }
+            let contacts = self.contacts();
+            let gone = last.take_if(|(contact, _)| !contacts.contains(contact));
+            if let Some(((address, name), _)) = gone {
+                self.channels.forget(&address, name.as_deref());
+            }
+            for contact in contacts.into_iter().filter(|it| under_way.insert(it.clone())) {
+                let pause = last.as_ref().filter(|it| it.0 == contact).map(|it| it.1);
+                asked.push(self.poller().ask(contact, pause));
             }
             // There is always a contact, so `asked` is never empty.
-            let Some((contact, reply)) = asked.next().await else { return };
+            let Some(Asked { contact, pause, at, reply }) = asked.next().await else { return };
             under_way.remove(&contact);
-            match reply {
+            let pause = if reply.is_ok() { ASK_AGAIN } else { 2 * pause.unwrap_or(ASK_AGAIN) };
+            let health = match reply {
                 Ok(reply) => {
-                    self.hear(contact, reply);
+                    let health = self.hear(contact.clone(), reply, at);
                     news.notify_one();
+                    health
                 }
-                Err(status) if self.view.borrow().cluster == 0 => {
-                    self.silent.note(contact.0, &status, self.heard_at);
+                Err(status) => {
+                    if self.view.borrow().cluster == 0 {
+                        self.silent.note(contact.0.clone(), &status, self.heard_at);
+                    }
+                    NodeHealth::Silent
                 }
-                Err(_) => {}
-            }
-            pause = ASK_EVERY;
+            };
+            let contacts = self.contacts();
+            let is_asked = |address: &str| contacts.iter().any(|it| it.0 == address);
+            self.health.send_modify(|all| all.note(&contact.0, health, is_asked));
+            last = Some((contact, pause.min(SILENT_PAUSE_MAX)));
+        }
+    }
+
+    fn poller(&self) -> Poller {
+        Poller {
+            channels: Arc::clone(&self.channels),
+            sought: Arc::clone(&self.sought),
+            watch: self.watch.clone(),
+            view: self.view.subscribe(),
+            health: self.health.subscribe(),
+            report: self.report.subscribe(),
         }
     }
 
@@ -148,15 +188,29 @@ impl Lookout {
         given.chain(view.members.values().map(named)).collect()
     }
 
-    fn hear(&mut self, contact: Contact, reply: pb::StatusReply) {
-        let Some(pb::Member { cluster, name, .. }) = reply.member else { return };
-        let Ok(members) = members_from(reply.members) else { return };
-        if cluster == 0 || members.is_empty() {
-            return;
-        }
+    /// Takes the reply to a call that was made at `asked_at`.
+    fn hear(&mut self, contact: Contact, reply: pb::StatusReply, asked_at: Instant) -> NodeHealth {
+        let health = NodeHealth::of(&reply);
+        let is_current = self.update_view(contact, reply, asked_at).is_some();
+        if is_current { health } else { NodeHealth::WithoutQuorum }
+    }
+
+    /// `None` if the node is not in the sought cluster, or does not know its current leader.
+    fn update_view(
+        &mut self,
+        contact: Contact,
+        mut reply: pb::StatusReply,
+        asked_at: Instant,
+    ) -> Option<()> {
+        let pb::Member { cluster, name, .. } = reply.member.take()?;
+        let members = members_from(std::mem::take(&mut reply.members)).ok()?;
         let share = Share::decode(&reply.share).map(Arc::new);
-        if !self.is_sought(cluster, share.as_deref()) || reply.awaits_map {
-            return;
+        if cluster == 0
+            || members.is_empty()
+            || !self.is_sought(cluster, share.as_deref())
+            || reply.awaits_map
+        {
+            return None;
         }
         let known = self.view.borrow().clone();
         // A member may have moved, and another node may have its old address.
@@ -170,7 +224,7 @@ impl Lookout {
                 // The cluster's other nodes may have lost their memory, too.
                 self.watch.doubt();
             }
-            return;
+            return None;
         }
         let is_other = known.cluster != cluster;
         if is_other {
@@ -180,7 +234,7 @@ impl Lookout {
             tracing::info!(cluster, "found the cluster");
         }
         self.heard_at = Instant::now();
-        let pb::StatusReply { term, leader, items, bytes, memory_limit, .. } = reply;
+        let pb::StatusReply { term, leader, .. } = reply;
         let part = reply.part.and_then(|part| part_from(&part));
         let is_newer = is_other || known.share_at <= reply.applied;
         let (share, share_at) =
@@ -188,16 +242,22 @@ impl Lookout {
         // A node in an older term, or without a leader, must not overwrite the known leader.
         if !is_other && (term < known.term || leader == 0) {
             self.view.send_modify(|view| (view.share, view.share_at) = (share, share_at));
-            return;
+            return None;
         }
+        // A follower's counters may be older than those that the leader has reported.
+        let leads = leader == reply.id;
+        let is_first = is_other || known.counted_at.is_none();
+        let limits = reply.started_with.unwrap_or_default();
         self.view.send_replace(ClusterView {
             cluster,
             term,
             leader,
             members,
-            items,
-            bytes,
-            memory_limit,
+            stats: if leads || is_first { stats_of(&reply) } else { known.stats },
+            counted_at: if leads { Some(asked_at) } else { known.counted_at },
+            memory_limit_max: if leads { limits.memory_limit } else { known.memory_limit_max },
+            evicts: limits.evict,
+            lists: reply.counters.is_some() || known.lists && !leads,
             // A lagging node may not know the part yet.
             part: part.or(known.part.filter(|_| !is_other)),
             share,
@@ -205,6 +265,7 @@ impl Lookout {
             state_version: u8::try_from(reply.state_in_use).unwrap_or(u8::MAX),
             heard_at: Some(self.heard_at),
         });
+        Some(())
     }
 
     fn is_sought(&self, cluster: u64, share: Option<&Share>) -> bool {
@@ -229,6 +290,30 @@ impl Lookout {
             || GONE_AFTER <= self.heard_at.elapsed()
             // All nodes of the known cluster have lost their memory.
             || self.contacts().iter().all(is_replaced)
+    }
+}
+
+fn stats_of(reply: &pb::StatusReply) -> EngineStats {
+    let pb::StatusReply { items, bytes, memory_limit, .. } = *reply;
+    let pb::Counters {
+        total_items,
+        evictions,
+        evicted_unexpired,
+        reclaimed,
+        flushed,
+        out_of_memory,
+    } = reply.counters.unwrap_or_default();
+    EngineStats {
+        items,
+        total_items,
+        bytes,
+        memory_limit,
+        evictions,
+        evicted_unexpired,
+        reclaimed,
+        flushed,
+        out_of_memory,
+        ..EngineStats::default()
     }
 }
 
@@ -263,50 +348,29 @@ impl SilentAddresses {
     }
 }
 
-/// Asks a node after a pause, which ends when the leader does not answer.
-async fn ask(
-    channels: Arc<Channels>,
-    watch: LeaderWatch,
-    contact: Contact,
-    holder: Option<HolderId>,
-    pause: Duration,
-) -> (Contact, Result<pb::StatusReply, Status>) {
-    if !pause.is_zero() {
-        sleep(ASK_AGAIN).await;
-        tokio::select! {
-            () = sleep(pause) => {}
-            () = watch.doubted() => {}
-        }
-    }
-    let (address, name) = &contact;
-    let reply = channels.status_at(address, name.as_deref(), holder).await;
-    (contact, reply)
-}
-
 const SILENT_AFTER: Duration = Duration::from_secs(2);
-const ASK_EVERY: Duration = Duration::from_secs(5);
-/// The polling interval while the leader does not answer.
-const ASK_AGAIN: Duration = Duration::from_millis(5);
+/// The least pause between two calls to a node. It doubles while the node does not answer.
+pub(super) const ASK_AGAIN: Duration = Duration::from_millis(5);
+const SILENT_PAUSE_MAX: Duration = Duration::from_millis(100);
 /// A cluster of which no node answers for so long may be forgotten for another one.
 const GONE_AFTER: Duration = Duration::from_secs(15);
 
 #[cfg(test)]
 mod tests {
-    use super::super::Dialer;
     use super::*;
     use crate::env::world::World;
     use crate::time::timing::Timing;
 
     /// A lookout that knows cluster 5, with the nodes n1 and n2 at addresses of the same name.
     fn lookout() -> Lookout {
-        let channels =
-            Dialer { tls: None, timing: Timing::default(), net: World::real().net }.channels();
+        let dialer = Dialer::new(None, Timing::default(), World::real().net);
+        let channels = dialer.channels();
         let sought = Sought { given: vec!["n1".to_owned()], holder: None, is_unmapped: false };
         let (_, watch) = LeaderWatch::new(Leader::Nobody);
         let (view, _) = watch::channel(ClusterView::default());
         let mut lookout =
-            Lookout::new(Arc::new(channels), Arc::new(Mutex::new(sought)), watch, view);
-        lookout.hear(("n1".to_owned(), None), reply("n1", 5, &["n1", "n2"]));
+            Lookout::new(&dialer, Arc::new(channels), Arc::new(Mutex::new(sought)), watch, view);
+        lookout.hear(("n1".to_owned(), None), reply("n1", 5, &["n1", "n2"]), Instant::now());
         assert_eq!(lookout.view.borrow().cluster, 5);
         lookout
     }
@@ -327,7 +391,11 @@ mod tests {
         let mut lookout = lookout();
         lookout.sought.lock().holder = Some(Holder { id: 5, peers: Vec::new(), leaves: false });
         for name in ["n1", "n2"] {
-            lookout.hear((name.to_owned(), Some(name.to_owned())), reply(name, 6, &["n1", "n2"]));
+            lookout.hear(
+                (name.to_owned(), Some(name.to_owned())),
+                reply(name, 6, &["n1", "n2"]),
+                Instant::now(),
+            );
         }
         assert_eq!(lookout.view.borrow().cluster, 5);
     }
@@ -337,7 +405,7 @@ mod tests {
         let mut lookout = lookout();
         let mut hear = |at: &str, name, cluster| {
             let contact = (at.to_owned(), Some(at.to_owned()));
-            lookout.hear(contact, reply(name, cluster, &["n1", "n2"]));
+            lookout.hear(contact, reply(name, cluster, &["n1", "n2"]), Instant::now());
             lookout.view.borrow().cluster
         };
         assert_eq!(hear("n1", "n1", 6), 5, "n2 may have the items");

@@ -106,7 +106,7 @@ impl Replicas {
     }
 
     /// The replica for attempt `count`: the leader first, then the other members in turn.
-    fn choose(&self, count: usize) -> Option<Arc<Peer>> {
+    pub(super) fn choose(&self, count: usize) -> Option<Arc<Peer>> {
         let leader = match self.leader.current() {
             Leader::Peer(peer) => Some(peer),
             Leader::Me | Leader::Nobody => None,

@@ -31,7 +31,7 @@ impl Survey {
     /// For an operator: why no leader has replied.
     pub(crate) async fn of(channels: &Channels, addresses: &[String]) -> Result<Self, String> {
         let ask = async |address: String| {
-            let reply = channels.status_at(&address, None, None).await;
+            let reply = channels.status_at(&address, None, pb::StatusRequest::default()).await;
             (address, reply.map_err(|status| why(&status)))
         };
         let mut replies = BTreeMap::from_iter(join_all(addresses.iter().cloned().map(ask)).await);
@@ -95,7 +95,7 @@ impl Survey {
         (id, role): (HolderId, JoinAs),
         map: &KeyMap,
     ) -> Result<bool, Unavailable> {
-        let member = self.members.get(&self.leader.id).cloned().ok_or(Unavailable::NoQuorum)?;
+        let member = self.members.get(&self.leader.id).cloned().ok_or(Unavailable::Timeout)?;
         let leader = Leader::Peer(Arc::new(Peer { id: self.leader.id, member }));
         let join = Command::Map(MapCommand::Join { id, role, map: &map.encode() });
         Ok(dialer.propose_once(cluster_of(&self.leader), leader, &join).await? == Outcome::Done)

@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use canary::Canary;
 use engine::{
-    Backend, Command, EngineStats, Full, Item, Lookup, OnEviction, Part, Settings, Share,
-    Unavailable, UnixMillis, Usage, Wanted,
+    Backend, Command, EngineStats, Full, Listing, Lookup, Part, Scope, Settings, Share,
+    Unavailable, UnixMillis, Wanted,
 };
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, StreamExt, TryFutureExt, stream};
 use tokio::time::Duration;
 
 use crate::env::lanes::Lane;
@@ -20,6 +20,7 @@ use crate::link::fetcher::Fetched;
 use crate::members::Members;
 use crate::peer::member::peers_of;
 use crate::read::barrier::Barrier;
+use crate::read::evictions::Evictions;
 use crate::route::reads::{Prefetched, is_elsewhere};
 use crate::route::router::Router;
 use crate::route::target::Target;
@@ -45,6 +46,7 @@ pub(super) struct Parts {
     pub(super) lead: Lead,
     pub(super) reporter: Arc<Reporter>,
     pub(super) writer: Arc<Writer>,
+    evictions: Evictions,
 }
 
 impl Client {
@@ -66,6 +68,7 @@ impl Client {
             lead: Lead::new(Arc::clone(replica)),
             reporter: Arc::new(Reporter::new(Arc::clone(members), started_with, reserves, named)),
             writer: Arc::new(writer),
+            evictions: Evictions::default(),
         });
         let home = Some(Arc::clone(&parts) as _);
         Self::of(
@@ -131,6 +134,31 @@ impl Target for Parts {
         })
     }
 
+    fn list(self: Arc<Self>, scope: Scope) -> Listing {
+        let (reader, clock) = (self.writer.reader.clone(), Arc::clone(&self.lead.replica.clock));
+        if scope == Scope::Evictions {
+            let first = stream::iter([reader.empty_page(clock.now())]);
+            return first.chain(self.evictions.watch(&reader)).map(Ok).boxed();
+        }
+        let pages = async move {
+            let at = match self.read_now() {
+                Some(at) => at,
+                None => self.read_barrier().await?,
+            };
+            if self.share().is_some_and(|share| share.is_fenced) {
+                return Err(Unavailable::Elsewhere);
+            }
+            let (first, mut stripe) = (reader.empty_page(at), 0);
+            let rest = std::iter::from_fn(move || reader.page(&mut stripe, clock.now()));
+            Ok(stream::iter([first].into_iter().chain(rest).map(Ok)))
+        };
+        pages.try_flatten_stream().boxed()
+    }
+
+    fn outage(&self) -> Option<Unavailable> {
+        self.writer.contact.lacks_quorum(&self.writer.timing).then_some(Unavailable::NoQuorum)
+    }
+
     fn part(&self) -> Option<Part> {
         self.writer.reader.part()
     }
@@ -156,7 +184,7 @@ impl Backend for Client {
     }
 
     async fn read_barrier(&self, wanted: Vec<Wanted>) -> Result<UnixMillis, Unavailable> {
-        // A request without keys, such as a dump, is about this node's copy.
+        // The connection reads from this node's copy.
         if wanted.is_empty() {
             self.forget();
             return self.parts.read_barrier().await;
@@ -196,6 +224,10 @@ impl Backend for Client {
         self.writes.ready().await
     }
 
+    fn outage(&self) -> Option<Unavailable> {
+        self.parts.outage().or_else(|| self.writes.router().outage())
+    }
+
     fn accepting(&self) -> bool {
         !self.parts.writer.contact.is_isolated(&self.parts.writer.timing)
     }
@@ -204,12 +236,12 @@ impl Backend for Client {
         self.parts.lead.replica.reader.stats()
     }
 
-    fn stripe(&self, stripe: usize) -> Option<Vec<(Item, Usage)>> {
-        self.parts.lead.replica.reader.stripe(stripe, self.parts.lead.replica.clock.now())
+    fn memory_limit_max(&self) -> u64 {
+        self.parts.reporter.started_with.memory_limit
     }
 
-    fn on_eviction(&self, show: OnEviction) {
-        self.parts.lead.replica.reader.on_eviction(show);
+    fn list(&self, scope: Scope) -> Listing {
+        self.writes.router().list(scope)
     }
 
     fn cluster_stats(&self, stat: &mut dyn FnMut(&str, &dyn Display)) {

@@ -245,7 +245,7 @@ async fn recall_cluster(members: &Members, storage: &Storage, join: &[String]) {
 ///
 /// The tasks are boxed: tokio's code for them is compiled once then, and not for each.
 fn spawn_duties(tasks: &mut JoinSet<()>, node: &Node, config: &NodeConfig) {
-    let Parts { barrier, lead, reporter, writer } = &*node.client.parts;
+    let Parts { barrier, lead, reporter, writer, .. } = &*node.client.parts;
     let (members, forward) = (&node.members, node.forward());
     let (batcher, applied) = (Arc::clone(&writer.batcher), &members.replica.applied);
     let (copy, barrier) = (Some(Arc::clone(applied)), Arc::clone(barrier));
@@ -302,6 +302,7 @@ fn spawn_peers(
         reporter: Arc::clone(reporter),
         lead: lead.clone(),
         barrier: Arc::clone(barrier),
+        home: Arc::clone(&node.client.parts) as _,
         runtime: node.runtime.clone(),
     };
     let raft = RaftService { replica: Arc::clone(&members.replica) };

@@ -1,13 +1,12 @@
 //! Accepts connections of peers, so that a slow or hostile caller does not delay other callers.
 //!
 //! ```text
-//!   listener ──▶ handshakes, each with a deadline ──▶ queue of nodes ───▶ raft thread
-//!                                                 └─▶ queue of agents ──▶ agents' thread
+//!   listener ──▶ first byte ──▶ handshakes of nodes ───▶ limit of nodes ───▶ raft thread
+//!                           └─▶ handshakes of agents ──▶ limit of agents ──▶ agents' thread
 //! ```
 //!
-//! So whatever agents ask for, heartbeats are not late.
+//! So whatever agents ask for and however many there are, nodes get in and heartbeats are not late.
 
-use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
@@ -16,17 +15,19 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, Stream, StreamExt};
+use rustix::process::{Resource, getrlimit};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::env::low_priority::{BESIDE_CLIENTS, Worker};
+use crate::env::low_priority::Worker;
 use crate::env::world::{Listen, Listener, Offload, Wire, prepare};
 use crate::peer::dial::tls_cause;
+use crate::peer::handshakes::Handshakes;
 use crate::peer::local_user::LocalUser;
 use crate::peer::refusals::{RefusalKind, Refusals};
 use crate::peer::stream::PeerStream;
@@ -42,15 +43,11 @@ pub(crate) struct PeerAcceptor {
     /// The task that reloads the files of `tls`.
     fresh: JoinSet<()>,
     refusals: Arc<Refusals>,
-    permits: Arc<Semaphore>,
-    /// The thread for TLS handshakes: a client that begins thousands of them must not delay
-    /// heartbeats.
-    worker: Option<Worker>,
-    handshakes: JoinSet<()>,
-    /// The handshakes in progress, oldest in front.
-    under_way: VecDeque<AbortHandle>,
-    ready: mpsc::Sender<PeerStream>,
-    agents: Agents,
+    /// Connections whose first byte has not come yet.
+    silent: Handshakes<Option<Opened>>,
+    of_nodes: Handshakes<()>,
+    of_agents: Handshakes<()>,
+    servers: Servers,
     /// The thread of the agents' server.
     _agents: Option<Worker>,
 }
@@ -71,11 +68,39 @@ pub(crate) struct Accepted<S> {
     pub(crate) agents_runtime: Handle,
 }
 
-/// The runtime and the queue for connections of agents.
+/// A connection whose first byte has come.
+struct Opened {
+    stream: Wire,
+    address: SocketAddr,
+    is_agent: bool,
+}
+
+/// The queues of the two servers, and the limits of their connections.
 #[derive(Clone)]
-struct Agents {
-    runtime: Handle,
-    ready: mpsc::Sender<PeerStream>,
+struct Servers {
+    of_nodes: mpsc::Sender<PeerStream>,
+    of_agents: mpsc::Sender<PeerStream>,
+    agents_runtime: Handle,
+    node_permits: Arc<Semaphore>,
+    agent_permits: Arc<Semaphore>,
+}
+
+impl Servers {
+    async fn admit(&self, stream: PeerStream, address: SocketAddr, has_tls: bool, log: &Refusals) {
+        let caller = stream.caller();
+        // With TLS the certificate counts, so that an agent cannot pass for a node.
+        let is_agent = if has_tls { caller.is_restricted() } else { caller.is_agent() };
+        let (permits, kind) =
+            if is_agent { (&self.agent_permits, "agents") } else { (&self.node_permits, "nodes") };
+        let Ok(permit) = Arc::clone(permits).try_acquire_owned() else {
+            let why =
+                format_args!("connection from {address} closed: too many {kind} are connected");
+            return log.log(RefusalKind::Crowd, why);
+        };
+        let server = if caller.is_agent() { &self.of_agents } else { &self.of_nodes };
+        // Sending fails only when the node has stopped.
+        drop(server.send(stream.with_permit(permit)).await);
+    }
 }
 
 impl PeerAcceptor {
@@ -105,6 +130,10 @@ impl PeerAcceptor {
         let agents_thread = offload.worker("agents")?;
         let agents_runtime =
             agents_thread.as_ref().map_or_else(Handle::current, |worker| worker.handle().clone());
+        // Agents must not use up the file descriptors either.
+        let files = getrlimit(Resource::Nofile).current.and_then(|it| usize::try_from(it).ok());
+        let agents_max = files.map_or(usize::MAX, |files| files / 2).min(AGENT_CONNECTIONS_MAX);
+        let crowd_max = (agents_max / 4).max(NODE_HANDSHAKES_MAX);
         let mut acceptor = Self {
             listener,
             address,
@@ -112,12 +141,16 @@ impl PeerAcceptor {
             tls: None,
             fresh: JoinSet::new(),
             refusals,
-            permits: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
-            worker: None,
-            handshakes: JoinSet::new(),
-            under_way: VecDeque::new(),
-            ready,
-            agents: Agents { runtime: agents_runtime.clone(), ready: agents_ready },
+            silent: Handshakes::new(crowd_max),
+            of_nodes: Handshakes::new(NODE_HANDSHAKES_MAX),
+            of_agents: Handshakes::new(crowd_max),
+            servers: Servers {
+                of_nodes: ready,
+                of_agents: agents_ready,
+                agents_runtime: agents_runtime.clone(),
+                node_permits: Arc::new(Semaphore::new(NODE_CONNECTIONS_MAX)),
+                agent_permits: Arc::new(Semaphore::new(agents_max)),
+            },
             _agents: agents_thread,
         };
         acceptor.prepare_for(tls.as_ref())?;
@@ -132,7 +165,7 @@ impl PeerAcceptor {
         loop {
             tokio::select! {
                 accepted = self.listener.accept() => match accepted {
-                    Ok((stream, address)) => self.begin(stream, address),
+                    Ok((stream, address)) => self.await_first_byte(stream, address),
                     Err(error) => {
                         // The likely cause is a temporary lack of file descriptors. Retrying at
                         // once would only take time from heartbeats.
@@ -141,7 +174,9 @@ impl PeerAcceptor {
                         sleep(ACCEPT_PAUSE).await;
                     }
                 },
-                Some(_) = self.handshakes.join_next() => {}
+                Some(opened) = self.silent.next() => opened.into_iter().for_each(|it| self.begin(it)),
+                Some(()) = self.of_nodes.next() => {}
+                Some(()) = self.of_agents.next() => {}
                 Some(Opening { address, tls, done }) = self.openings.recv() => {
                     // The caller may have gone.
                     let _ = done.send(self.open(address, tls).await);
@@ -179,65 +214,51 @@ impl PeerAcceptor {
         self.tls = tls;
     }
 
-    /// Starts the thread for TLS handshakes. This step can fail, so it comes before `require_tls`.
+    /// Starts the threads for TLS handshakes. This step can fail, so it comes before `require_tls`.
     fn prepare_for(&mut self, tls: Option<&Arc<PeerTls>>) -> io::Result<()> {
-        if tls.is_some() && self.worker.is_none() {
-            self.worker = Some(Worker::start("handshakes", BESIDE_CLIENTS)?);
+        if tls.is_some() {
+            self.of_nodes.use_thread()?;
+            self.of_agents.use_thread()?;
         }
         Ok(())
     }
 
-    fn begin(&mut self, stream: Wire, address: SocketAddr) {
-        let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
-            let why = format_args!(
-                "connection from {address} closed: {CONNECTIONS_MAX} peer connections are open"
-            );
-            self.refusals.log(RefusalKind::Crowd, why);
-            return;
+    fn await_first_byte(&mut self, stream: Wire, address: SocketAddr) {
+        let refusals = Arc::clone(&self.refusals);
+        let opening = async move {
+            let (is_agent, stream) = in_time(stream.begins_with(AGENT), address, &refusals).await?;
+            Some(Opened { stream, address, is_agent })
         };
-        self.make_room();
-        let (tls, refusals) = (self.tls.clone(), Arc::clone(&self.refusals));
-        let (ready, agents) = (self.ready.clone(), self.agents.clone());
-        let handshake = async move {
-            let shaken = handshake(tls.as_deref(), stream, address, permit, &agents.runtime);
-            match timeout(HANDSHAKE_TIMEOUT, shaken).await {
-                // Sending fails only when the node has stopped.
-                Ok(Ok(stream)) if stream.caller().is_agent() => {
-                    drop(agents.ready.send(stream).await);
-                }
-                Ok(Ok(stream)) => drop(ready.send(stream).await),
-                Ok(Err(error)) => log_failure(&refusals, address, &error),
-                Err(_) => {
-                    let why = format_args!(
-                        "connection from {address} closed: no handshake in {HANDSHAKE_TIMEOUT:?}"
-                    );
-                    refusals.log(RefusalKind::Handshake, why);
-                }
-            }
-        }
-        .boxed();
-        let handle = match &self.worker {
-            Some(worker) => self.handshakes.spawn_on(handshake, worker.handle()),
-            None => self.handshakes.spawn(handshake),
-        };
-        self.under_way.push_back(handle);
+        self.silent.begin(opening.boxed(), &self.refusals);
     }
 
-    /// Gives up on the oldest handshake when there are too many: peers need milliseconds, and a
-    /// client that holds connections without speaking must not keep them out.
-    fn make_room(&mut self) {
-        if self.under_way.len() < HANDSHAKES_MAX {
-            return;
-        }
-        self.under_way.retain(|handle| !handle.is_finished());
-        if HANDSHAKES_MAX <= self.under_way.len()
-            && let Some(oldest) = self.under_way.pop_front()
-        {
-            oldest.abort();
-            let why = format_args!("{HANDSHAKES_MAX} handshakes in progress: oldest one aborted");
-            self.refusals.log(RefusalKind::Crowd, why);
-        }
+    fn begin(&mut self, opened: Opened) {
+        let (tls, refusals) = (self.tls.clone(), Arc::clone(&self.refusals));
+        let (servers, address) = (self.servers.clone(), opened.address);
+        let handshakes = if opened.is_agent { &mut self.of_agents } else { &mut self.of_nodes };
+        let admitting = async move {
+            let shaken = handshake(tls.as_deref(), opened, &servers.agents_runtime);
+            if let Some(stream) = in_time(shaken, address, &refusals).await {
+                servers.admit(stream, address, tls.is_some(), &refusals).await;
+            }
+        };
+        handshakes.begin(admitting.boxed(), &self.refusals);
     }
+}
+
+/// The result of one step of a handshake. A failure is logged.
+async fn in_time<T>(
+    step: impl Future<Output = io::Result<T>>,
+    address: SocketAddr,
+    refusals: &Refusals,
+) -> Option<T> {
+    let Ok(result) = timeout(HANDSHAKE_TIMEOUT, step).await else {
+        let why =
+            format_args!("connection from {address} closed: no handshake in {HANDSHAKE_TIMEOUT:?}");
+        refusals.log(RefusalKind::Handshake, why);
+        return None;
+    };
+    result.inspect_err(|error| log_failure(refusals, address, error)).ok()
 }
 
 /// A listener that accepts no connection, while the address changes.
@@ -261,24 +282,18 @@ impl Listen for TcpListener {
 
 async fn handshake(
     tls: Option<&PeerTls>,
-    stream: Wire,
-    address: SocketAddr,
-    permit: OwnedSemaphorePermit,
+    Opened { mut stream, address, is_agent }: Opened,
     agents: &Handle,
 ) -> io::Result<PeerStream> {
     if let (None, Wire::Tcp(stream)) = (tls, &stream) {
         check_user(address, stream.local_addr()?)?;
     }
-    let (is_agent, mut stream) = stream.begins_with(AGENT).await?;
     if is_agent {
         stream = stream.moved_to(agents)?;
     }
     let mut stream = match tls {
-        None => PeerStream::plain(stream, Some(permit)),
-        Some(tls) => {
-            let stream = TlsAcceptor::from(tls.server()).accept(stream).await?;
-            PeerStream::tls(stream, Some(permit))
-        }
+        None => PeerStream::plain(stream),
+        Some(tls) => PeerStream::tls(TlsAcceptor::from(tls.server()).accept(stream).await?),
     };
     stream.peek().await?;
     Ok(if is_agent { stream.of_agent(address.ip()) } else { stream })
@@ -316,10 +331,11 @@ fn log_failure(refusals: &Refusals, address: SocketAddr, error: &io::Error) {
 /// HTTP/2.
 pub(crate) const AGENT: u8 = b'A';
 
-/// Four connections for each of 500 agents: see
-/// [`Channels::own_connection_to`](crate::peer::channels::Channels).
-const CONNECTIONS_MAX: usize = 2048;
-const HANDSHAKES_MAX: usize = 64;
+/// Room for the members, and for the nodes of 63 other clusters.
+const NODE_CONNECTIONS_MAX: usize = 2048;
+/// An agent keeps three connections to the leader, and opens a few more while reads overlap.
+const AGENT_CONNECTIONS_MAX: usize = 4096;
+const NODE_HANDSHAKES_MAX: usize = 64;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Connections that the server has not looked at yet.
 const READY_MAX: usize = 64;

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::{HolderId, STATE_VERSION};
+use engine::STATE_VERSION;
 use futures_util::Stream;
 use tokio::time::timeout;
 use tonic::{Code, Response, Status};
@@ -79,35 +79,56 @@ impl Channels {
 
     /// Asks a member of this cluster for its status.
     pub(crate) async fn status(&self, of: &Peer) -> Result<pb::StatusReply, Status> {
+        self.status_with(of, pb::StatusRequest::default()).await
+    }
+
+    /// As [`Channels::status`], for further parts of the status.
+    pub(crate) async fn status_with(
+        &self,
+        of: &Peer,
+        request: pb::StatusRequest,
+    ) -> Result<pb::StatusReply, Status> {
         let channel = self.channel_to(&of.member, Traffic::Forward)?;
-        let request = self.identity.envelope(of.id).wrap(pb::StatusRequest::default());
+        let request = self.identity.envelope(of.id).wrap(request);
         self.within(self.timing.call(), pb::STATUS.ask(channel, request)).await
     }
 
-    /// Asks the node at `address` for its status, without being in its cluster: for agents. The
-    /// node learns which `holder` of a map of the keys the caller expects there.
+    /// Asks the node at `address` for its status, without being in its cluster: for agents.
     pub(crate) async fn status_at(
         &self,
         address: &str,
         name: Option<&str>,
-        holder: Option<HolderId>,
+        request: pb::StatusRequest,
     ) -> Result<pb::StatusReply, Status> {
         let channel = self.open(address, name, Traffic::Forward)?;
-        let expected_holder = holder.unwrap_or_default();
-        let request = greeting(pb::StatusRequest { expected_holder, wants_cluster: false });
-        let reply = self.within(self.timing.call(), pb::STATUS.ask(channel, request)).await;
-        self.forget_silent(address, name, reply)
+        let asked = pb::STATUS.ask(channel, greeting(request));
+        self.forget_silent(address, name, self.within(self.timing.call(), asked).await)
     }
 
-    /// Asks `member` for the status of its cluster in JSON, which is empty if `member` is too old
-    /// to say it: for agents.
-    pub(crate) async fn cluster_status(&self, member: &Member) -> Result<String, Status> {
+    /// Asks `member` for the status of its cluster, which is empty if `member` is too old to say
+    /// it: for agents.
+    pub(crate) async fn cluster_status(
+        &self,
+        member: &Member,
+        wants_agents: bool,
+    ) -> Result<pb::StatusReply, Status> {
         let channel = self.channel_to(member, Traffic::Forward)?;
-        let request = greeting(pb::StatusRequest { wants_cluster: true, expected_holder: 0 });
+        let request = pb::StatusRequest { wants_cluster: true, wants_agents, ..Default::default() };
         // The node asks the other members, and waits one `call` timeout for members that are
         // down.
-        let limit = 2 * self.timing.call();
-        Ok(self.within(limit, pb::STATUS.ask(channel, request)).await?.cluster)
+        self.within(2 * self.timing.call(), pb::STATUS.ask(channel, greeting(request))).await
+    }
+
+    /// Opens a stream on which an endpoint lists the items of another cluster.
+    pub(crate) async fn list(
+        &self,
+        replica: &Peer,
+        requests: impl Stream<Item = pb::ListRequest> + Send + 'static,
+    ) -> Result<Messages<pb::ListReply>, Status> {
+        let connection =
+            self.own_connection_to(&replica.member, Traffic::Forward, &Arc::default())?;
+        let request = self.identity.envelope(replica.id).wrap(requests);
+        Ok(self.within(self.timing.call(), pb::LIST.open(connection, request)).await?.into_inner())
     }
 
     /// Opens a stream on which an agent reads items.

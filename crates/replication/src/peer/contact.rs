@@ -70,6 +70,11 @@ impl LeaderContact {
         self.started.elapsed().saturating_sub(last)
     }
 
+    /// Whether no quorum has been known for longer than an election takes.
+    pub(crate) fn lacks_quorum(&self, timing: &Timing) -> bool {
+        timing.call() <= self.without_quorum()
+    }
+
     /// Whether no quorum has been known for so long that new clients are turned away.
     pub(crate) fn is_isolated(&self, timing: &Timing) -> bool {
         timing.isolation_close <= self.without_quorum()

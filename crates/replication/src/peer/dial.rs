@@ -37,12 +37,12 @@ impl Dial {
     pub(crate) async fn connect(self) -> io::Result<PeerStream> {
         let stream = self.net.connect(&self.address).await?;
         let Some(tls) = &self.tls else {
-            return Ok(PeerStream::plain(stream, None));
+            return Ok(PeerStream::plain(stream));
         };
         let nobody = ServerName::IpAddress(std::net::Ipv4Addr::UNSPECIFIED.into());
         let connected = TlsConnector::from(tls.client()).connect(nobody, stream).await;
         let stream = connected.inspect_err(|error| self.log_failure(error))?;
-        let stream = PeerStream::tls(stream, None);
+        let stream = PeerStream::tls(stream);
         if let (Some(wanted), Caller::Certified(found)) = (&self.name, stream.caller())
             && found != *wanted
         {

@@ -20,7 +20,6 @@ pub(crate) struct PeerStream {
     caller: Caller,
     /// The first byte, if it has been peeked and not yet read.
     first: Option<u8>,
-    /// Counts against the connection limit until the stream is dropped.
     _permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -31,9 +30,12 @@ pub(crate) enum Caller {
     Certified(String),
     /// An unauthenticated peer, because there is no TLS.
     Anybody,
-    /// An agent, or a node of another cluster, with its address if that is known. It has few
-    /// rights.
-    Agent(Option<IpAddr>),
+    /// An agent, or a node of another cluster. It has few rights.
+    Agent {
+        address: Option<IpAddr>,
+        /// Whether the caller has an agent's certificate, which gives no right to move keys.
+        is_restricted: bool,
+    },
 }
 
 impl fmt::Display for Caller {
@@ -41,14 +43,18 @@ impl fmt::Display for Caller {
         match self {
             Self::Certified(name) => write!(f, "node `{name}`"),
             Self::Anybody => f.write_str("an unknown node"),
-            Self::Agent(_) => f.write_str("an agent"),
+            Self::Agent { .. } => f.write_str("an agent"),
         }
     }
 }
 
 impl Caller {
     pub(crate) fn is_agent(&self) -> bool {
-        matches!(self, Self::Agent(_))
+        matches!(self, Self::Agent { .. })
+    }
+
+    pub(crate) fn is_restricted(&self) -> bool {
+        matches!(self, Self::Agent { is_restricted: true, .. })
     }
 
     /// Whether the caller may be the node called `name`.
@@ -56,35 +62,38 @@ impl Caller {
         match self {
             Self::Certified(certified) => certified == name,
             Self::Anybody => true,
-            Self::Agent(_) => false,
+            Self::Agent { .. } => false,
         }
     }
 }
 
 impl PeerStream {
-    pub(crate) fn plain(stream: Wire, permit: Option<OwnedSemaphorePermit>) -> Self {
-        Self { io: Box::new(stream), caller: Caller::Anybody, first: None, _permit: permit }
+    pub(crate) fn plain(stream: Wire) -> Self {
+        Self { io: Box::new(stream), caller: Caller::Anybody, first: None, _permit: None }
     }
 
-    pub(crate) fn tls(
-        stream: impl Into<TlsStream<Wire>>,
-        permit: Option<OwnedSemaphorePermit>,
-    ) -> Self {
+    pub(crate) fn tls(stream: impl Into<TlsStream<Wire>>) -> Self {
         let stream = stream.into();
         let certificate = stream.get_ref().1.peer_certificates().unwrap_or_default().first();
         let caller = if certificate.and_then(agent_name).is_some() {
-            Caller::Agent(None)
+            Caller::Agent { address: None, is_restricted: true }
         } else {
             // The handshake refuses certificates without a name, and the empty default matches no
             // node.
             Caller::Certified(certificate.and_then(node_name).unwrap_or_default())
         };
-        Self { io: Box::new(stream), caller, first: None, _permit: permit }
+        Self { io: Box::new(stream), caller, first: None, _permit: None }
     }
 
     /// Marks the connection as opened by an agent.
     pub(crate) fn of_agent(self, address: IpAddr) -> Self {
-        Self { caller: Caller::Agent(Some(address)), ..self }
+        let is_restricted = self.caller.is_agent();
+        Self { caller: Caller::Agent { address: Some(address), is_restricted }, ..self }
+    }
+
+    /// Counts the connection against a limit, until the stream is dropped.
+    pub(crate) fn with_permit(self, permit: OwnedSemaphorePermit) -> Self {
+        Self { _permit: Some(permit), ..self }
     }
 
     /// Peeks at the first byte without consuming it.

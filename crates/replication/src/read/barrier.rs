@@ -247,7 +247,7 @@ impl BarrierKeeper {
         while let Some(late) =
             self.asked.pop_front_if(|asked| timing.budget <= asked.gathering.born.elapsed())
         {
-            late.gathering.cell.complete(Err(Unavailable::NoQuorum));
+            late.gathering.cell.complete(Err(Unavailable::Timeout));
         }
         if self.asked.front().is_some_and(|asked| timing.proof() <= asked.sent_at.elapsed()) {
             self.stream = None;

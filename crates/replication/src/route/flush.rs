@@ -20,8 +20,8 @@ impl Router {
         after_ms: u64,
         since: Instant,
     ) -> Result<Outcome, Unavailable> {
-        let (routes, map) = self.pause(since).await.ok_or(Unavailable::NoQuorum)?;
-        let author = routes.holder(map.author()).ok_or(Unavailable::NoQuorum)?;
+        let (routes, map) = self.pause(since).await.ok_or(Unavailable::Timeout)?;
+        let author = routes.holder(map.author()).ok_or(Unavailable::Timeout)?;
         let others = routes.targets.iter().filter(|target| !Arc::ptr_eq(target, author));
         let flush = |target| flush_one(target, &map, after_ms, since);
         let others: Vec<_> = others.map(flush).collect();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use engine::{HolderId, KeyMap, Part};
+use engine::{HolderId, KeyMap, Part, Unavailable};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -83,6 +83,11 @@ impl Router {
 
     pub(crate) fn routes(&self) -> Arc<Routes> {
         self.with_routes(Arc::clone)
+    }
+
+    /// The outage of the first cluster that has one.
+    pub(crate) fn outage(&self) -> Option<Unavailable> {
+        self.with_routes(|routes| routes.targets.iter().find_map(|target| target.outage()))
     }
 
     pub(super) fn set_routes(&self, routes: Routes) {

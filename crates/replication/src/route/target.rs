@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use engine::{Command, Full, MapCommand, Outcome, Part, Share, Unavailable, Wanted};
+use engine::{
+    Command, Full, Listing, MapCommand, Outcome, Part, Scope, Share, Unavailable, Wanted,
+};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
@@ -24,6 +26,12 @@ pub(crate) trait Target: Send + Sync {
 
     /// Reads the first key of `wanted` at least, linearizably.
     fn fetch(&self, wanted: Vec<Wanted>) -> BoxFuture<'_, Result<Fetched, Unavailable>>;
+
+    /// Lists the cluster's items from one replica. An error may follow pages, if that fails.
+    fn list(self: Arc<Self>, scope: Scope) -> Listing;
+
+    /// As [`engine::Backend::outage`].
+    fn outage(&self) -> Option<Unavailable>;
 
     /// The cluster's part of the keys, as far as this endpoint knows.
     fn part(&self) -> Option<Part>;
@@ -81,6 +89,14 @@ impl Target for Link {
 
     fn fetch(&self, wanted: Vec<Wanted>) -> BoxFuture<'_, Result<Fetched, Unavailable>> {
         self.batcher.read(self.channels.timing.budget, self.fetcher.fetch(wanted)).boxed()
+    }
+
+    fn list(self: Arc<Self>, scope: Scope) -> Listing {
+        self.listing(scope)
+    }
+
+    fn outage(&self) -> Option<Unavailable> {
+        self.health.borrow().outage().map(|(why, _)| why)
     }
 
     fn part(&self) -> Option<Part> {

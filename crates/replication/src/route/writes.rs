@@ -173,7 +173,7 @@ impl Routes {
         let others = others.iter().map(|other| {
             other
                 .propose(command, Source { backlog: None, ..source })
-                .unwrap_or_else(|Full| Proposal::refused(Unavailable::NoQuorum))
+                .unwrap_or_else(|Full| Proposal::refused(Unavailable::Timeout))
         });
         Ok(proposal.with(others.collect()))
     }
@@ -226,6 +226,11 @@ impl RoutedProposal {
         Self::direct(Proposal::refused(why))
     }
 
+    /// A command that takes several log entries, and keeps no order with other commands.
+    pub(crate) fn in_steps(steps: BoxFuture<'static, Result<Outcome, Unavailable>>) -> Self {
+        Self { stage: Stage::Steps(steps), place: None }
+    }
+
     /// A proposal that is never sent to another cluster.
     fn direct(proposal: Proposal) -> Self {
         Self { stage: Stage::FirstTry(proposal), place: None }
@@ -271,7 +276,7 @@ const KEPT_WRITES: usize = 16;
 
 #[cfg(test)]
 mod tests {
-    use engine::{Delete, Origin, Outcomes, Part, Share, Wanted};
+    use engine::{Delete, Listing, Origin, Outcomes, Part, Scope, Share, Wanted};
 
     use super::*;
     use crate::link::fetcher::Fetched;
@@ -305,6 +310,14 @@ mod tests {
 
         fn fetch(&self, _: Vec<Wanted>) -> BoxFuture<'_, Result<Fetched, Unavailable>> {
             unreachable!()
+        }
+
+        fn list(self: Arc<Self>, _: Scope) -> Listing {
+            unreachable!()
+        }
+
+        fn outage(&self) -> Option<Unavailable> {
+            None
         }
 
         fn part(&self) -> Option<Part> {

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use canary::Canary;
 use futures_util::{Stream, StreamExt};
 use tokio::runtime::Handle;
 use tonic::{Request, Response, Status};
@@ -27,8 +26,10 @@ use crate::peer::stream::Caller;
 use crate::peer::version::Versions;
 use crate::raft::removals::Removal;
 use crate::read::barrier::Barrier;
-use crate::read::findings::find;
+use crate::route::target::Target;
 use crate::status::Reporter;
+
+mod agents;
 
 /// The service `Cluster` of `proto/peer.proto`; cheap to clone.
 #[derive(Clone)]
@@ -37,6 +38,8 @@ pub(crate) struct ClusterService {
     pub(crate) reporter: Arc<Reporter>,
     pub(crate) lead: Lead,
     pub(crate) barrier: Arc<Barrier>,
+    /// This node's own cluster.
+    pub(crate) home: Arc<dyn Target>,
     /// The runtime of the raft thread.
     pub(crate) runtime: Handle,
 }
@@ -52,24 +55,6 @@ impl ClusterService {
         let why =
             format!("the caller claims to be {name}, but the certificate belongs to {caller}");
         Err(self.refused(why))
-    }
-
-    /// Reads the first keys of `request`, by the rules that hold for this node's own clients.
-    async fn find(&self, request: &pb::ReadRequest) -> pb::ReadReply {
-        if !self.reporter.is_serving() {
-            return pb::ReadReply::default();
-        }
-        let at = match self.lead.read_now() {
-            Some(at) => at,
-            None if Canary::LocalReadForAgent.is_planted() => self.members.replica.reader.now(),
-            None => match self.barrier.pass().await {
-                Ok(at) => at,
-                Err(_) => return pb::ReadReply::default(),
-            },
-        };
-        let reply = find(&self.members.replica.reader, request, at);
-        self.members.replica.signals.streams.note_load(reply.findings.len());
-        reply
     }
 
     /// Refuses callers that are no members. Only for calls to the leader: other nodes may not know
@@ -268,47 +253,16 @@ impl ClusterService {
         let theirs = versions(request.metadata().as_ref());
         let finds_outcomes = !is_agent(&request) && theirs.is_some_and(|theirs| 2 <= theirs.max);
         let hears_progress = theirs.is_some_and(|theirs| 4 <= theirs.max);
+        let is_restricted = request.extensions().get::<Caller>().is_some_and(Caller::is_restricted);
+        let requests = request.into_inner();
         let (mut end, replies) =
-            LeadersEnd::of_peer(request.into_inner(), from, finds_outcomes, hears_progress);
+            LeadersEnd::of_peer(requests, from, finds_outcomes, hears_progress, is_restricted);
         let replica = Arc::clone(&self.lead.replica);
         end.requests = end.requests.inspect(move |_| replica.signals.quiet.end()).boxed();
         self.runtime.spawn(self.lead.clone().serve(end));
         let mut reply = Response::new(replies.map(Ok));
         write_versions(reply.metadata_mut());
         write_clock(reply.metadata_mut(), self.lead.replica.clock.for_peers());
-        Ok(reply)
-    }
-
-    pub(crate) async fn read(
-        &self,
-        request: Request<Messages<pb::ReadRequest>>,
-    ) -> Result<Response<impl Stream<Item = Result<pb::ReadReply, Status>> + use<>>, Status> {
-        let service = self.clone();
-        let replies = request.into_inner().then(move |request| {
-            let service = service.clone();
-            async move { Ok(service.find(&request?).await) }
-        });
-        Ok(Response::new(replies))
-    }
-
-    pub(crate) async fn status(
-        &self,
-        request: Request<pb::StatusRequest>,
-    ) -> Result<pb::StatusReply, Status> {
-        if let Some(Caller::Agent(Some(address))) = request.extensions().get()
-            && versions(request.metadata().as_ref()).is_some_and(|theirs| theirs.max < 3)
-        {
-            self.reporter.note_old_agent(*address);
-        }
-        let pb::StatusRequest { wants_cluster, expected_holder } = request.into_inner();
-        if expected_holder != 0 {
-            self.members.waiting.expect_as(expected_holder);
-        }
-        let mut reply = self.reporter.own();
-        if wants_cluster {
-            let status = serde_json::to_string(&self.reporter.gather().await);
-            reply.cluster = status.map_err(|error| Status::internal(error.to_string()))?;
-        }
         Ok(reply)
     }
 

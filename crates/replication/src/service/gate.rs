@@ -59,6 +59,9 @@ impl Gate {
             path if path == pb::READ.path => {
                 pb::READ.reply_to_all(request, small, |it| cluster.read(it)).await
             }
+            path if path == pb::LIST.path => {
+                pb::LIST.reply_to_all(request, small, |it| cluster.list(it)).await
+            }
             path if path == pb::PRE_VOTE.path => {
                 pb::PRE_VOTE.reply(request, small, |it| raft.pre_vote(it)).await
             }
@@ -230,7 +233,7 @@ fn undated(mut response: Response<Body>) -> Response<Body> {
 const OPEN: [&str; 4] = [pb::FORM.path, pb::HELLO.path, pb::INVITE.path, pb::JOIN.path];
 
 /// The only calls of agents.
-const AGENTS: [&str; 3] = [pb::FORWARD.path, pb::READ.path, pb::STATUS.path];
+const AGENTS: [&str; 4] = [pb::FORWARD.path, pb::LIST.path, pb::READ.path, pb::STATUS.path];
 
 /// Calls of replicas about the log and its leader.
 const RAFT: &str = "/raftcached.peer.v1.Raft/";

@@ -193,6 +193,7 @@ fn summarize(answers: &[MemberStatus], here: &Members) -> ClusterStatus {
         shards: vec![shard],
         keys: None,
         reserves: Vec::new(),
+        agents: Vec::new(),
     }
 }
 

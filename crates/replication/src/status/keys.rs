@@ -1,15 +1,11 @@
 //! The part of the status about the clusters that share the keys.
 
-use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use engine::{ALL_PPM, Holder, KeyMap};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
 
 use crate::link::Dialer;
 use crate::link::survey::Survey;
@@ -77,29 +73,11 @@ impl std::fmt::Display for MoveStatus {
 pub(super) struct MoveFacts {
     /// The reason why this leader cannot give the next slice away.
     pub(super) obstacle: Mutex<Option<&'static str>>,
-    /// The time of the last call of each agent that cannot follow a map.
-    old_agents: Mutex<BTreeMap<IpAddr, Instant>>,
     /// The connections on which the clusters of the map are asked.
     channels: OnceLock<Channels>,
 }
 
-impl MoveFacts {
-    pub(super) fn old_agents(&self) -> Vec<String> {
-        let mut agents = self.old_agents.lock();
-        agents.retain(|_, called| called.elapsed() < AGENT_GONE_AFTER);
-        agents.keys().map(ToString::to_string).collect()
-    }
-}
-
 impl Reporter {
-    pub(crate) fn note_old_agent(&self, address: IpAddr) {
-        let mut agents = self.moves.old_agents.lock();
-        agents.insert(address.to_canonical(), Instant::now());
-        if OLD_AGENTS_MAX < agents.len() {
-            agents.pop_last();
-        }
-    }
-
     pub(crate) fn set_move_obstacle(&self, obstacle: Option<&'static str>) {
         let before = std::mem::replace(&mut *self.moves.obstacle.lock(), obstacle);
         if let Some(obstacle) = obstacle.filter(|_| before != obstacle) {
@@ -203,8 +181,3 @@ pub fn percent(ppm: u64) -> String {
 pub(crate) fn mebibytes(bytes: u64) -> String {
     format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20))
 }
-
-/// Agents call every node every five seconds.
-const AGENT_GONE_AFTER: Duration = Duration::from_secs(12);
-/// Enough addresses for one message to the operator.
-const OLD_AGENTS_MAX: usize = 16;

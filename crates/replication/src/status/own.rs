@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use engine::{Reserves, STATE_VERSION, Settings};
+use engine::{EngineStats, Reserves, STATE_VERSION, Settings};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -13,6 +13,7 @@ use crate::peer::member::ReplicaId;
 use crate::raft::replica::Replica;
 use crate::raft::view::RaftView;
 use crate::status::ClientFigures;
+use crate::status::agents::Agents;
 use crate::status::keys::MoveFacts;
 use crate::status::upgrade::UpgradeStep;
 
@@ -20,13 +21,14 @@ use crate::status::upgrade::UpgradeStep;
 pub(crate) struct Reporter {
     pub(crate) members: Arc<Members>,
     /// This node's options.
-    pub(super) started_with: Settings,
+    pub(crate) started_with: Settings,
     reserves: Reserves,
     /// How many nodes the option `--join` names.
     pub(super) named: usize,
     /// The next step of an upgrade, by the last replies of the members.
     pub(super) upgrade: Mutex<Option<UpgradeStep>>,
     pub(super) moves: MoveFacts,
+    pub(crate) agents: Agents,
     /// Whether this replica has caught up and answers clients.
     serving: AtomicBool,
     started_at: Instant,
@@ -41,7 +43,7 @@ impl Reporter {
         reserves: Reserves,
         named: usize,
     ) -> Self {
-        let (upgrade, moves, serving, clients) = Default::default();
+        let (upgrade, moves, agents, serving, clients) = Default::default();
         let started_at = Instant::now();
         Self {
             members,
@@ -50,6 +52,7 @@ impl Reporter {
             named,
             upgrade,
             moves,
+            agents,
             serving,
             started_at,
             clients,
@@ -87,7 +90,7 @@ impl Reporter {
 
     /// This node's part of the status.
     pub(crate) fn own(&self) -> pb::StatusReply {
-        let Replica { signals, applied, reader, .. } = &*self.members.replica;
+        let Replica { signals, applied, reader, contact, timing, .. } = &*self.members.replica;
         let (view, identity) = (self.members.replica.view(), self.members.identity());
         let (stats, digests) = (reader.stats(), applied.digests().into_iter());
         pb::StatusReply {
@@ -136,8 +139,22 @@ impl Reporter {
             state_in_use: reader.state_version().into(),
             on_disk: identity.on_disk,
             awaits_map: self.awaits_map(),
-            old_agents: self.moves.old_agents(),
+            old_agents: self.agents.without_maps(),
+            counters: Some(counters(&stats)),
+            lacks_quorum: contact.lacks_quorum(timing),
+            agents: String::new(),
             move_obstacle: self.moves.obstacle.lock().unwrap_or_default().to_owned(),
         }
+    }
+}
+
+fn counters(stats: &EngineStats) -> pb::Counters {
+    pb::Counters {
+        total_items: stats.total_items,
+        evictions: stats.evictions,
+        evicted_unexpired: stats.evicted_unexpired,
+        reclaimed: stats.reclaimed,
+        flushed: stats.flushed,
+        out_of_memory: stats.out_of_memory,
     }
 }

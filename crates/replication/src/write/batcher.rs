@@ -203,7 +203,7 @@ impl Batcher {
             {
                 let queue = self.queue.lock();
                 if queue.failure_count != failure_count {
-                    return Err(Unavailable::NoQuorum);
+                    return Err(Unavailable::Timeout);
                 }
                 if queue.draining || queue.has_room(lane) {
                     return Ok(());
@@ -252,7 +252,7 @@ impl Batcher {
     ///
     /// # Errors
     ///
-    /// The errors of `read`, and [`Unavailable::NoQuorum`] if waiting and reading together take
+    /// The errors of `read`, and [`Unavailable::Timeout`] if waiting and reading together take
     /// longer than `budget`.
     pub(crate) async fn read<T>(
         self: &Arc<Self>,
@@ -274,7 +274,7 @@ impl Batcher {
                 settled.await;
             }
         };
-        timeout(budget, settled).await.unwrap_or(Err(Unavailable::NoQuorum))
+        timeout(budget, settled).await.unwrap_or(Err(Unavailable::Timeout))
     }
 
     /// Fails the batches that were never sent and that `is_late` selects by their birth.
@@ -283,7 +283,7 @@ impl Batcher {
         if !late.is_empty() {
             self.note_failure();
         }
-        late.iter().for_each(|cell| cell.complete(Err(Unavailable::NoQuorum)));
+        late.iter().for_each(|cell| cell.complete(Err(Unavailable::Timeout)));
     }
 
     /// Tells the connections that wait for room that commands ahead of them have timed out.
@@ -344,7 +344,7 @@ mod tests {
         let mut ready = Box::pin(batcher.ready(Lane::of(1_000_000)));
         assert!(futures_util::poll!(ready.as_mut()).is_pending());
         batcher.expire(|_| true);
-        assert_eq!(ready.await, Err(Unavailable::NoQuorum), "this room is no progress");
+        assert_eq!(ready.await, Err(Unavailable::Timeout), "this room is no progress");
     }
 
     fn touch(batcher: &Arc<Batcher>) -> Result<Proposal, Full> {
@@ -381,7 +381,7 @@ mod tests {
     /// Three commands of this thread, of which the first two have just been answered.
     fn answered_and_waiting(batcher: &Arc<Batcher>) -> [Proposal; 3] {
         let [first, second] = [touch(batcher).unwrap(), touch(batcher).unwrap()];
-        batcher.take(UnderWay::default()).unwrap().cell.complete(Err(Unavailable::NoQuorum));
+        batcher.take(UnderWay::default()).unwrap().cell.complete(Err(Unavailable::Timeout));
         [first, second, touch(batcher).unwrap()]
     }
 
@@ -413,7 +413,7 @@ mod tests {
         let batcher = Arc::new(Batcher::default());
         for _ in 0..3 {
             let _proposal = touch(&batcher).unwrap();
-            batcher.take(UnderWay::default()).unwrap().cell.complete(Err(Unavailable::NoQuorum));
+            batcher.take(UnderWay::default()).unwrap().cell.complete(Err(Unavailable::Timeout));
         }
     }
 
@@ -451,7 +451,7 @@ mod tests {
         batcher.expire(|born| Instant::now() < born);
         assert!(!batcher.is_empty());
         batcher.expire(|born| born <= Instant::now());
-        assert!(matches!(proposal.await, Err(Unavailable::NoQuorum)));
+        assert!(matches!(proposal.await, Err(Unavailable::Timeout)));
     }
 
     #[tokio::test]

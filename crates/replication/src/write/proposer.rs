@@ -324,7 +324,7 @@ impl Proposer {
             // The leader drops the parts together with the stream.
             self.stream = None;
             self.batcher.note_failure();
-            large.cell.complete(Err(Unavailable::NoQuorum));
+            large.cell.complete(Err(Unavailable::Timeout));
         }
         if self.in_flight.iter().any(|batch| !batch.done && is_late(batch.born)) {
             self.abandon();

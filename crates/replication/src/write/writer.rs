@@ -67,4 +67,4 @@ impl Writer {
 }
 
 /// One step evicts some ten thousand small items, in a few milliseconds.
-const LIMIT_STEP: u64 = 4 * 1024 * 1024;
+pub(crate) const LIMIT_STEP: u64 = 4 * 1024 * 1024;

@@ -174,9 +174,12 @@ fn exptime(ttl: Ttl) -> i32 {
 }
 
 /// The error texts that guarantee that a request never takes effect.
-const NOT_DONE: [&str; 4] = [
+const NOT_DONE: [&str; 7] = [
     "node is shutting down",
+    "timed out, nothing was done",
     "no quorum",
+    "no node of the cluster is reachable",
+    "the leader is not reachable",
     "no space on the disks of a majority",
     "endpoint was suspended",
 ];

@@ -124,7 +124,8 @@ fn ask(mut stream: &TcpStream, request: &[u8], protocol: &dyn Protocol) -> Resul
             bytes.extend_from_slice(chunk.get(..len).unwrap_or_default());
             // Each further request of the pipeline might take a whole budget to fail.
             let tail = excerpt(&bytes, bytes.len());
-            ensure!(!tail.contains("no quorum"), "a healthy cluster replied \"{tail}\"");
+            let has_failed = tail.contains("no quorum") || tail.contains("timed out");
+            ensure!(!has_failed, "a healthy cluster replied \"{tail}\"");
         }
     })
 }

@@ -16,9 +16,13 @@ use tonic::transport::{Channel, Endpoint};
 use super::*;
 use crate::env::fatal::Fatal;
 use crate::env::world::{Listener, Wire, World};
+use crate::link::Dialer;
+use crate::link::survey::Survey;
 use crate::node::{Addresses, Node, NodeConfig, start};
 use crate::pb;
 use crate::peer::dial::Dial;
+use crate::peer::leader::Leader;
+use crate::peer::member::{Member, Peer};
 use crate::peer::own_connection::OwnConnection;
 use crate::peer::stream::PeerStream;
 use crate::peer::tls::testing::{TestCa, client_with};
@@ -163,7 +167,7 @@ impl Service<http::Uri> for Presenting {
             let stream = Wire::Tcp(TcpStream::connect(address).await?);
             let name = ServerName::IpAddress(Ipv4Addr::UNSPECIFIED.into());
             let stream = tokio_rustls::TlsConnector::from(config).connect(name, stream).await?;
-            Ok(TokioIo::new(PeerStream::tls(stream, None)))
+            Ok(TokioIo::new(PeerStream::tls(stream)))
         })
     }
 }
@@ -432,6 +436,50 @@ async fn an_agent_reads_and_writes_and_does_nothing_else() {
     under.check_unchanged(term).await;
 }
 
+/// Method: the same commands with an agent's certificate, and then with a node's.
+#[tokio::test]
+async fn only_a_node_changes_the_map_of_the_keys() {
+    use engine::{
+        Command, Holder, JoinAs, KeyMap, MapCommand, Outcome, STATE_VERSION_OF_MAPS, Settings,
+    };
+
+    let ca = TestCa::new();
+    let under = Under::start(Some(ca.tls("n1"))).await;
+    let files = ca.issue_with("shop", |params| {
+        params.subject_alt_names = vec![SanType::URI(agent_uri("shop").try_into().unwrap())];
+    });
+    let timing = crate::Timing { budget: Duration::from_secs(5), ..crate::Timing::default() };
+    let [agent, node] = [PeerTls::load(files, None).unwrap(), ca.tls("n4")]
+        .map(|tls| Dialer::new(Some(Arc::new(tls)), timing, World::real().net));
+    let member = Member { name: "n1".into(), peer: under.address.to_string(), ..Member::default() };
+    let leader = Leader::Peer(Arc::new(Peer { id: under.id, member }));
+    let send = async |dialer: &Dialer, command| {
+        dialer.propose_once(under.cluster, leader.clone(), &command).await
+    };
+    let holder = Holder { id: 1, peers: vec![under.address.to_string()], leaves: false };
+    let first = KeyMap::new(7, vec![holder]);
+    let [map, next] = [first.encode(), first.successor().encode()];
+    let join = Command::Map(MapCommand::Join { id: 1, role: JoinAs::Founder, map: &map });
+    let settings = Command::Configure(Settings::default());
+
+    let (channels, address) = (node.channels(), [under.address.to_string()]);
+    let takes_maps = |it: Survey| u32::from(STATE_VERSION_OF_MAPS) <= it.leader.state_in_use;
+    let upgraded = async { while !Survey::of(&channels, &address).await.is_ok_and(takes_maps) {} };
+    tokio::time::timeout(Duration::from_secs(30), upgraded).await.unwrap();
+    assert_eq!(send(&agent, Command::FlushAll { after_ms: 0 }).await, Ok(Outcome::Done));
+    for command in [settings, join, Command::Map(MapCommand::Amend { map: &next })] {
+        let before = under.node.share();
+        assert!(send(&agent, command).await.is_err(), "{command:?}");
+        assert_eq!(under.node.share(), before);
+        assert_eq!(send(&node, command).await, Ok(Outcome::Done), "{command:?}");
+    }
+    assert!(send(&agent, Command::Map(MapCommand::Adopt { map: &next })).await.is_ok());
+    let forged = first.successor().successor().encode();
+    let adopt = Command::Map(MapCommand::Adopt { map: &forged });
+    let _ = tokio::time::timeout(Duration::from_millis(300), send(&agent, adopt)).await;
+    assert_eq!(under.node.share().unwrap().map.version, first.successor().version);
+}
+
 #[tokio::test]
 async fn only_streams_may_be_large() {
     let known: BTreeSet<_> = methods().into_iter().map(|(path, _)| path).collect();
@@ -443,7 +491,7 @@ async fn only_streams_may_be_large() {
     let envelope = headers(under.envelope(2).wrap(()));
     let small_len_max = u32::try_from(SMALL_LEN_MAX).unwrap();
     for (path, streams) in methods() {
-        let may_be_large = streams && path != pb::READ.path;
+        let may_be_large = streams && ![pb::LIST.path, pb::READ.path].contains(&path.as_str());
         for len in [small_len_max + 1, u32::MAX] {
             if may_be_large && len != u32::MAX {
                 continue;

@@ -1,0 +1,60 @@
+//! Connections that go on in another process.
+//!
+//! A connection is handed over between two requests, when all its replies are sent. The requests
+//! that have arrived since are still in its socket, so the client notices nothing. Connections with
+//! TLS and watchers have state that cannot be passed on, and are closed as in a drain.
+
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+
+use socket2::Socket;
+use tokio::sync::mpsc;
+
+use crate::acceptor::Placer;
+use crate::listener::{Accepted, Address};
+use crate::registry::SocketRecord;
+
+/// A client's socket on its way from one process to the next.
+#[derive(Debug)]
+pub struct OpenConnection {
+    /// The socket, whose next byte begins a request.
+    pub socket: OwnedFd,
+    /// Whether the client has given a password.
+    pub is_authenticated: bool,
+}
+
+/// Serves each connection of `arrivals` that one of the plaintext `listeners` could have accepted.
+/// Others are closed, because the options of this process do not allow them.
+pub(crate) async fn adopt(
+    mut arrivals: mpsc::UnboundedReceiver<OpenConnection>,
+    listeners: Vec<Arc<SocketRecord>>,
+    placer: Placer,
+) {
+    while let Some(OpenConnection { socket, is_authenticated }) = arrivals.recv().await {
+        let Some((local, stream)) = accepted(socket.into()) else { continue };
+        if let Some(listener) = listeners.iter().find(|it| covers(it.address(), &local)) {
+            let standstills_past = placer.shared.standstills.count();
+            placer.place(stream, listener, (standstills_past, is_authenticated), false).await;
+        }
+    }
+}
+
+/// The local address of a connection, and the connection; `None` if the client has gone.
+fn accepted(socket: Socket) -> Option<(Address, Accepted)> {
+    socket.set_nonblocking(true).ok()?;
+    let local = socket.local_addr().ok()?;
+    if let Some(path) = local.as_pathname() {
+        return Some((Address::Unix(path.to_owned()), Accepted::Unix(socket.into())));
+    }
+    let client = socket.peer_addr().ok()?.as_socket()?;
+    Some((Address::Tcp(local.as_socket()?), Accepted::Tcp(socket.into(), client)))
+}
+
+fn covers(listener: &Address, local: &Address) -> bool {
+    match (listener, local) {
+        (Address::Tcp(listener), Address::Tcp(local)) if listener.ip().is_unspecified() => {
+            (listener.port(), listener.is_ipv4()) == (local.port(), local.is_ipv4())
+        }
+        _ => listener == local,
+    }
+}

@@ -1,0 +1,226 @@
+//! The client's side of the text protocol, as far as moving items out of a memcached needs it.
+//!
+//! Servers from version 1.6 on are asked with meta commands, which report TTLs and can name any key.
+//! Older ones get `gets` and `delete`.
+
+use std::time::Duration;
+
+use operation::KEY_LEN_MAX;
+
+use crate::base64;
+use crate::words::Words;
+
+/// The commands that a server knows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Dialect {
+    /// Only the classic commands.
+    Classic,
+    /// The meta commands, too.
+    Meta,
+}
+
+/// The first line of the reply to [`Dialect::put_get`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Found {
+    /// The client's opaque number.
+    pub flags: u32,
+    /// The time that the item has left.
+    pub ttl: Ttl,
+    /// The cas unique; 0 if the server has disabled them.
+    pub cas: u64,
+    /// The length of the value that follows the line, and is followed by [`Dialect::value_end`].
+    pub value_len: Option<u64>,
+}
+
+/// The time that an item has left.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Ttl {
+    /// The classic commands do not report it.
+    #[default]
+    Unknown,
+    /// The item never expires.
+    Endless,
+    /// The time, in whole seconds.
+    Left(Duration),
+}
+
+/// A line that is no reply to the request.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("unexpected reply \"{}\"", .0.escape_ascii())]
+pub struct Unexpected(pub Vec<u8>);
+
+impl Dialect {
+    /// The request whose reply [`Dialect::of`] reads.
+    pub const PROBE: &[u8] = b"mn\r\n";
+    /// The longest reply line: a key of 250 bytes in percent encoding, and numbers.
+    pub const LINE_LEN_MAX: u64 = 4096;
+    /// memcached's own limit for `-I`.
+    const VALUE_LEN_MAX: u64 = 1 << 30;
+
+    /// The dialect of a server that replies `line` to [`Dialect::PROBE`].
+    ///
+    /// # Errors
+    ///
+    /// If the server is no memcached, or wants a password.
+    pub fn of(line: &[u8]) -> Result<Self, Unexpected> {
+        match line {
+            b"MN" => Ok(Self::Meta),
+            b"ERROR" => Ok(Self::Classic),
+            _ => Err(Unexpected(line.into())),
+        }
+    }
+
+    /// Whether a request can name `key`. Spaces and control bytes need base64, which is longer.
+    pub fn can_name(self, key: &[u8]) -> bool {
+        is_plain(key) || self == Self::Meta && key.len().div_ceil(3) * 4 <= KEY_LEN_MAX
+    }
+
+    /// Appends a request for an item whose key [`Dialect::can_name`]. The classic dialect always
+    /// gets the value.
+    pub fn put_get(self, key: &[u8], wants_value: bool, out: &mut Vec<u8>) {
+        match self {
+            Self::Classic => out.extend([b"gets ", key, b"\r\n"].concat()),
+            Self::Meta => put_meta("mg", key, if wants_value { "v f t c" } else { "t c" }, out),
+        }
+    }
+
+    /// Appends a delete of an item whose key [`Dialect::can_name`].
+    pub fn put_delete(self, key: &[u8], out: &mut Vec<u8>) {
+        if is_plain(key) {
+            out.extend([b"delete ", key, b"\r\n"].concat());
+        } else {
+            put_meta("md", key, "", out);
+        }
+    }
+
+    /// Reads the first line of the reply to a get of `key`, without its end; `None` is a miss.
+    ///
+    /// # Errors
+    ///
+    /// If the server reports an error, or the line is malformed.
+    pub fn parse_get(self, key: &[u8], line: &[u8]) -> Result<Option<Found>, Unexpected> {
+        let mut words = Words::new(line);
+        let found = match (self, words.next().unwrap_or_default()) {
+            (Self::Classic, b"END") | (Self::Meta, b"EN") => return Ok(None),
+            _ if lacks_base64(key, line) => return Ok(None),
+            (Self::Classic, b"VALUE") => classic_item(words),
+            (Self::Meta, b"HD") => meta_item(None, words),
+            (Self::Meta, b"VA") => {
+                words.next().and_then(number).and_then(|len| meta_item(Some(len), words))
+            }
+            _ => None,
+        };
+        let found = found.filter(|found| found.value_len <= Some(Self::VALUE_LEN_MAX));
+        found.map(Some).ok_or_else(|| Unexpected(line.into()))
+    }
+
+    /// The bytes that end the reply after a value.
+    pub fn value_end(self) -> &'static [u8] {
+        match self {
+            Self::Classic => b"\r\nEND\r\n",
+            Self::Meta => b"\r\n",
+        }
+    }
+}
+
+/// Checks the reply to a delete of `key`: the item is gone, whether it was there or not.
+///
+/// # Errors
+///
+/// If the server reports an error.
+pub fn parse_delete(key: &[u8], line: &[u8]) -> Result<(), Unexpected> {
+    let is_gone = matches!(line, b"DELETED" | b"HD" | b"NOT_FOUND" | b"NF");
+    if is_gone || lacks_base64(key, line) { Ok(()) } else { Err(Unexpected(line.into())) }
+}
+
+/// Appends the line of a meta command, with the key in base64 if it needs that.
+pub fn put_meta(command: &str, key: &[u8], arguments: &str, out: &mut Vec<u8>) {
+    out.extend([command.as_bytes(), b" "].concat());
+    if is_plain(key) {
+        out.extend_from_slice(key);
+    } else {
+        base64::encode(key, out);
+    }
+    if !arguments.is_empty() {
+        out.extend([b" ", arguments.as_bytes()].concat());
+    }
+    out.extend_from_slice(if is_plain(key) { b"\r\n" } else { b" b\r\n" });
+}
+
+/// Reads a decimal number.
+pub fn number(word: &[u8]) -> Option<u64> {
+    str::from_utf8(word).ok()?.parse().ok()
+}
+
+fn is_plain(key: &[u8]) -> bool {
+    key.iter().all(|byte| b' ' < *byte && *byte != 0x7f)
+}
+
+/// Early releases of memcached 1.6 have meta commands without base64.
+fn lacks_base64(key: &[u8], reply: &[u8]) -> bool {
+    !is_plain(key) && reply.starts_with(b"CLIENT_ERROR")
+}
+
+/// `KEY FLAGS LENGTH CAS`.
+fn classic_item(words: Words<'_>) -> Option<Found> {
+    let mut numbers = words.skip(1).map(number);
+    let (flags, value_len) = (numbers.next()??.try_into().ok()?, Some(numbers.next()??));
+    Some(Found { flags, ttl: Ttl::Unknown, cas: numbers.next().unwrap_or(Some(0))?, value_len })
+}
+
+fn meta_item(value_len: Option<u64>, flags: Words<'_>) -> Option<Found> {
+    let mut found = Found { value_len, ..Found::default() };
+    for word in flags {
+        match word.split_first()? {
+            (b'f', rest) => found.flags = number(rest)?.try_into().ok()?,
+            (b't', b"-1") => found.ttl = Ttl::Endless,
+            (b't', rest) => found.ttl = Ttl::Left(Duration::from_secs(number(rest)?)),
+            (b'c', rest) => found.cas = number(rest)?,
+            _ => {}
+        }
+    }
+    Some(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replies_of_both_dialects() {
+        let found = Found { flags: 7, ttl: Ttl::Endless, cas: 9, value_len: Some(5) };
+        let minute = Ttl::Left(Duration::from_secs(60));
+        for (dialect, line, want) in [
+            (Dialect::Meta, "VA 5 f7 t-1 c9", Some(found)),
+            (
+                Dialect::Meta,
+                "HD f7 t60 c9 W",
+                Some(Found { ttl: minute, value_len: None, ..found }),
+            ),
+            (Dialect::Meta, "EN", None),
+            (Dialect::Classic, "VALUE k 7 5 9", Some(Found { ttl: Ttl::Unknown, ..found })),
+            (Dialect::Classic, "END", None),
+        ] {
+            assert_eq!(dialect.parse_get(b"k", line.as_bytes()), Ok(want), "{line}");
+        }
+        for line in ["", "VA", "VA x", "VA 9999999999", "VALUE k 7", "VALUE k 7 -5", "CLIENT_ERROR"]
+        {
+            for dialect in [Dialect::Classic, Dialect::Meta] {
+                assert!(dialect.parse_get(b"k", line.as_bytes()).is_err(), "{line}");
+            }
+        }
+    }
+
+    #[test]
+    fn no_key_can_forge_a_request() {
+        let mut out = Vec::new();
+        for key in ["s\u{e9}", "a key"] {
+            Dialect::Meta.put_get(key.as_bytes(), false, &mut out);
+            Dialect::Meta.put_delete(key.as_bytes(), &mut out);
+        }
+        let want = "mg s\u{e9} t c\r\ndelete s\u{e9}\r\nmg YSBrZXk= t c b\r\nmd YSBrZXk= b\r\n";
+        assert_eq!(str::from_utf8(&out), Ok(want));
+        let named = [186, 187].map(|len| Dialect::Meta.can_name(&vec![b' '; len]));
+        assert_eq!((named, Dialect::Classic.can_name(b"a key")), ([true, false], false));
+    }
+}

@@ -1,0 +1,106 @@
+//! Tells the cluster what an agent's clients do, so that `status`, `top` and the console show it.
+
+use std::time::Duration;
+
+use frontend::{Figures, WAIT_BOUNDS_US, Waits};
+use replication::Agent;
+use replication::status::{AgentStatus, Rates};
+use tokio::time::{Instant, sleep};
+
+/// The counters of an agent's clients at one moment.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Sample {
+    pub(crate) connections: u64,
+    pub(crate) total: Rates,
+    pub(crate) waits: Waits,
+}
+
+/// Reports the clients that `count` knows, every second. Never resolves.
+pub(crate) async fn keep_reporting(
+    agent: &Agent,
+    name: &str,
+    client: &str,
+    count: impl Fn() -> Sample,
+) {
+    // Newest first.
+    let mut earlier = [count(); LATENCY_SAMPLES];
+    let mut counted_at = Instant::now();
+    loop {
+        let (now, [last, .., oldest]) = (count(), &earlier);
+        let took = std::mem::replace(&mut counted_at, Instant::now()).elapsed();
+        agent.report(&AgentStatus {
+            name: name.to_owned(),
+            address: String::new(),
+            client: client.to_owned(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            connections: now.connections,
+            total: now.total,
+            per_second: rates(last.total, now.total, took.max(REPORT_EVERY)),
+            latency_us_p50: percentile_us(&oldest.waits, &now.waits, 50),
+            latency_us_p99: percentile_us(&oldest.waits, &now.waits, 99),
+        });
+        earlier.rotate_right(1);
+        earlier[0] = now;
+        sleep(REPORT_EVERY).await;
+    }
+}
+
+impl From<Figures> for Sample {
+    fn from(Figures { connections_open, admissions, totals, waits, .. }: Figures) -> Self {
+        let refused = totals.store_too_large + totals.store_no_memory + totals.read_buf_oom;
+        let errors = totals.unavailable + refused + admissions.rejected;
+        let total =
+            Rates { gets: totals.cmd_get, hits: totals.get_hits, sets: totals.cmd_set, errors };
+        let mut all = Waits::default();
+        for of_kind in waits {
+            all.counts.iter_mut().zip(of_kind.counts).for_each(|(sum, count)| *sum += count);
+        }
+        Self { connections: connections_open as u64, total, waits: all }
+    }
+}
+
+fn rates(before: Rates, now: Rates, took: Duration) -> Rates {
+    let took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
+    // `stats reset` starts the counts again.
+    let rate = |count: fn(&Rates) -> u64| {
+        (count(&now).saturating_sub(count(&before)) * 1000 + took_ms / 2) / took_ms
+    };
+    Rates {
+        gets: rate(|it| it.gets),
+        hits: rate(|it| it.hits),
+        sets: rate(|it| it.sets),
+        errors: rate(|it| it.errors),
+    }
+}
+
+/// Interpolates within a bucket, as Prometheus does; 0 without waits.
+fn percentile_us(before: &Waits, now: &Waits, percent: u64) -> u64 {
+    let counts = || now.counts.iter().zip(before.counts).map(|(now, before)| now - before);
+    let (mut rank, mut lower) = ((counts().sum::<u64>() * percent).div_ceil(100), 0);
+    for (count, upper) in counts().zip(WAIT_BOUNDS_US) {
+        if rank <= count {
+            return lower + ((upper - lower) * rank).checked_div(count).unwrap_or(0);
+        }
+        (rank, lower) = (rank - count, upper);
+    }
+    lower
+}
+
+const REPORT_EVERY: Duration = Duration::from_secs(1);
+const LATENCY_SAMPLES: usize = 10;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn percentiles_are_of_the_recent_waits() {
+        let mut before = Waits::default();
+        (0..1000).for_each(|_| before.note(Duration::from_secs(5)));
+        let mut now = before;
+        (0..98).for_each(|_| now.note(Duration::from_millis(2)));
+        (0..2).for_each(|_| now.note(Duration::from_secs(2)));
+        assert_eq!([50, 99].map(|it| percentile_us(&before, &now, it)), [1765, 1_000_000]);
+        assert_eq!(percentile_us(&now, &now, 99), 0);
+    }
+}

@@ -1,0 +1,41 @@
+//! An agent's report about itself and its clients, which the status of the cluster lists.
+
+use serde::{Deserialize, Serialize};
+
+/// One agent. Agents of earlier releases have only an address, which is also their name.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AgentStatus {
+    /// The agent's `--name`, or its host name. Several agents may have the same.
+    pub name: String,
+    /// The IP address from which the agent calls; the node fills it in.
+    pub address: String,
+    /// The agent's first address for clients.
+    pub client: String,
+    /// The version of the program.
+    pub version: String,
+    /// Open connections of clients.
+    pub connections: u64,
+    /// The counts since the agent's start or `stats reset`.
+    pub total: Rates,
+    /// The counts of the last second.
+    pub per_second: Rates,
+    /// The median latency of the last ten seconds, in microseconds; 0 without requests.
+    pub latency_us_p50: u64,
+    /// The 99th percentile of the same.
+    pub latency_us_p99: u64,
+}
+
+/// Counts of an agent's requests.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Rates {
+    /// Keys that clients have asked for.
+    pub gets: u64,
+    /// Keys that were found.
+    pub hits: u64,
+    /// Storage commands.
+    pub sets: u64,
+    /// Requests that got `SERVER_ERROR`, and connections that were refused.
+    pub errors: u64,
+}

@@ -1,0 +1,63 @@
+//! A bounded set of connections that are not admitted yet.
+
+use std::collections::VecDeque;
+use std::io;
+
+use futures_util::future::BoxFuture;
+use tokio::task::{AbortHandle, JoinSet};
+
+use crate::env::low_priority::{BESIDE_CLIENTS, Worker};
+use crate::peer::refusals::{RefusalKind, Refusals};
+
+/// The tasks of one kind of handshake. When there are too many, the oldest is given up: peers need
+/// milliseconds, and a client that holds connections without speaking must not keep them out.
+pub(super) struct Handshakes<T> {
+    tasks: JoinSet<T>,
+    /// Oldest in front.
+    in_progress: VecDeque<AbortHandle>,
+    count_max: usize,
+    worker: Option<Worker>,
+}
+
+impl<T: Send + 'static> Handshakes<T> {
+    pub(super) fn new(count_max: usize) -> Self {
+        Self { tasks: JoinSet::new(), in_progress: VecDeque::new(), count_max, worker: None }
+    }
+
+    /// Runs later handshakes on a thread of their own, so that thousands of TLS handshakes delay
+    /// neither heartbeats nor the handshakes of another set.
+    pub(super) fn use_thread(&mut self) -> io::Result<()> {
+        if self.worker.is_none() {
+            self.worker = Some(Worker::start("handshakes", BESIDE_CLIENTS)?);
+        }
+        Ok(())
+    }
+
+    pub(super) fn begin(&mut self, handshake: BoxFuture<'static, T>, refusals: &Refusals) {
+        let count_max = self.count_max;
+        if count_max <= self.in_progress.len() {
+            self.in_progress.retain(|task| !task.is_finished());
+        }
+        if count_max <= self.in_progress.len()
+            && let Some(oldest) = self.in_progress.pop_front()
+        {
+            oldest.abort();
+            let why = format_args!("{count_max} handshakes in progress: oldest one aborted");
+            refusals.log(RefusalKind::Crowd, why);
+        }
+        while self.in_progress.pop_front_if(|task| task.is_finished()).is_some() {}
+        self.in_progress.push_back(match &self.worker {
+            Some(worker) => self.tasks.spawn_on(handshake, worker.handle()),
+            None => self.tasks.spawn(handshake),
+        });
+    }
+
+    /// The result of the next handshake that ends by itself; `None` if there is none. Cancel safe.
+    pub(super) async fn next(&mut self) -> Option<T> {
+        loop {
+            if let Ok(result) = self.tasks.join_next().await? {
+                return Some(result);
+            }
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! The calls with which agents and other clusters read: items, listings and the status.
+
+use std::sync::Arc;
+
+use canary::Canary;
+use engine::{Listing, Scope};
+use futures_util::{Stream, StreamExt, stream};
+use serde::Serialize;
+use tokio::time::timeout;
+use tonic::{Request, Response, Status};
+
+use super::ClusterService;
+use crate::pb;
+use crate::peer::call::Messages;
+use crate::peer::channels::versions;
+use crate::peer::stream::Caller;
+use crate::read::findings::find;
+
+impl ClusterService {
+    pub(crate) async fn read(
+        &self,
+        request: Request<Messages<pb::ReadRequest>>,
+    ) -> Result<Response<impl Stream<Item = Result<pb::ReadReply, Status>> + use<>>, Status> {
+        let service = self.clone();
+        let replies = request.into_inner().then(move |request| {
+            let service = service.clone();
+            async move { Ok(service.find(&request?).await) }
+        });
+        Ok(Response::new(replies))
+    }
+
+    /// Reads the first keys of `request`, by the rules that hold for this node's own clients.
+    async fn find(&self, request: &pb::ReadRequest) -> pb::ReadReply {
+        if !self.reporter.is_serving() {
+            return pb::ReadReply::default();
+        }
+        let at = match self.lead.read_now() {
+            Some(at) => at,
+            None if Canary::LocalReadForAgent.is_planted() => self.members.replica.reader.now(),
+            None => match self.barrier.pass().await {
+                Ok(at) => at,
+                Err(_) => return pb::ReadReply::default(),
+            },
+        };
+        let reply = find(&self.members.replica.reader, request, at);
+        self.members.replica.signals.streams.note_load(reply.findings.len());
+        reply
+    }
+
+    pub(crate) async fn list(
+        &self,
+        request: Request<Messages<pb::ListRequest>>,
+    ) -> Result<Response<impl Stream<Item = Result<pb::ListReply, Status>> + use<>>, Status> {
+        let state = (self.clone(), request.into_inner(), None::<Listing>);
+        let replies = stream::unfold(state, async |(service, mut requests, listing)| {
+            let request = requests.next().await?.ok().filter(|_| service.reporter.is_serving())?;
+            let scope = if request.evictions { Scope::Evictions } else { Scope::Items };
+            let mut listing =
+                listing.unwrap_or_else(|| Arc::clone(&service.home).list(scope).fuse().boxed());
+            let page = listing.next().await.transpose().ok()?;
+            let page = page.map(|page| page.encode()).unwrap_or_default().into();
+            Some((Ok(pb::ListReply { page }), (service, requests, Some(listing))))
+        });
+        Ok(Response::new(replies))
+    }
+
+    pub(crate) async fn status(
+        &self,
+        request: Request<pb::StatusRequest>,
+    ) -> Result<pb::StatusReply, Status> {
+        if let Some(Caller::Agent { address: Some(address), .. }) = request.extensions().get()
+            && let Some(theirs) = versions(request.metadata().as_ref())
+        {
+            self.reporter.agents.note(*address, theirs.max, &request.get_ref().agent);
+        }
+        let request = request.into_inner();
+        if request.expected_holder != 0 {
+            self.members.waiting.expect_as(request.expected_holder);
+        }
+        if request.awaits_term != 0 {
+            self.await_leader(request.awaits_term).await;
+        }
+        let mut reply = self.reporter.own();
+        if request.wants_cluster {
+            let mut status = self.reporter.gather().await;
+            if request.wants_agents {
+                status.agents = self.reporter.gather_agents().await;
+            }
+            reply.cluster = json(&status)?;
+        } else if request.wants_agents {
+            reply.agents = json(&self.reporter.agents.list())?;
+        }
+        Ok(reply)
+    }
+
+    /// Waits until this node knows a leader of `term` or a later one, for a third of the caller's
+    /// timeout at most.
+    async fn await_leader(&self, term: u64) {
+        let replica = &self.members.replica;
+        let mut leader = replica.leader.fresh();
+        let is_known = || {
+            let view = replica.view();
+            term <= view.term() && view.leader().is_some()
+        };
+        let known = async {
+            while !is_known() {
+                leader.changed().await;
+            }
+        };
+        let _ = timeout(AWAIT_MAX, known).await;
+    }
+}
+
+fn json(value: &impl Serialize) -> Result<String, Status> {
+    serde_json::to_string(value).map_err(|error| Status::internal(error.to_string()))
+}
+
+const AWAIT_MAX: std::time::Duration = std::time::Duration::from_millis(100);

@@ -1,0 +1,143 @@
+//! The agents that have called this node lately.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::pb;
+use crate::peer::leader::Leader;
+use crate::status::{AgentStatus, Rates, Reporter};
+
+/// The last report of each agent, by name, address and client address. A restarted agent therefore
+/// takes the place of its predecessor.
+#[derive(Default)]
+pub(crate) struct Agents(Mutex<BTreeMap<[String; 3], Report>>);
+
+struct Report {
+    status: AgentStatus,
+    /// The newest version of the peer protocol that the agent speaks.
+    protocol: u32,
+    at: Instant,
+}
+
+impl Agents {
+    /// Notes a call with `report` as in [`pb::StatusRequest::agent`].
+    pub(crate) fn note(&self, address: IpAddr, protocol: u32, report: &str) {
+        let address = address.to_canonical().to_string();
+        let status = match serde_json::from_str::<AgentStatus>(report) {
+            Ok(said) => AgentStatus {
+                name: printable(&said.name),
+                client: printable(&said.client),
+                version: printable(&said.version),
+                address,
+                ..said
+            },
+            // A caller of this release without a report is a node of another cluster.
+            Err(_) if PROTOCOL_OF_REPORTS <= protocol => return,
+            Err(_) => AgentStatus { name: address.clone(), address, ..AgentStatus::default() },
+        };
+        let key = [&status.name, &status.address, &status.client].map(String::clone);
+        let mut agents = self.0.lock();
+        if AGENTS_MAX <= agents.len() {
+            agents.retain(|_, report| report.is_recent());
+        }
+        if agents.len() < AGENTS_MAX || agents.contains_key(&key) {
+            agents.insert(key, Report { status, protocol, at: Instant::now() });
+        }
+    }
+
+    /// The agents that this node knows, ordered by name.
+    pub(crate) fn list(&self) -> Vec<AgentStatus> {
+        let mut agents = self.0.lock();
+        agents.retain(|_, report| report.is_recent());
+        let current = |Report { status, at, .. }: &Report| {
+            let per_second =
+                if at.elapsed() < RATES_HOLD_FOR { status.per_second } else { Rates::default() };
+            AgentStatus { per_second, ..status.clone() }
+        };
+        agents.values().map(current).collect()
+    }
+
+    /// The addresses of some agents that cannot follow a map of the keys.
+    pub(super) fn without_maps(&self) -> Vec<String> {
+        let agents = self.0.lock();
+        let old = agents.values().filter(|it| it.protocol < PROTOCOL_OF_MAPS && it.is_recent());
+        old.take(OLD_AGENTS_MAX).map(|report| report.status.address.clone()).collect()
+    }
+}
+
+impl Report {
+    fn is_recent(&self) -> bool {
+        self.at.elapsed() < GONE_AFTER
+    }
+}
+
+impl Reporter {
+    /// The leader's agents, because the leader gets each report; this node's, if it does not reply.
+    pub(crate) async fn gather_agents(&self) -> Vec<AgentStatus> {
+        let replica = &self.members.replica;
+        if let Leader::Peer(leader) = replica.leader.current()
+            && let request = (pb::StatusRequest { wants_agents: true, ..Default::default() })
+            && let Ok(reply) = replica.channels.status_with(&leader, request).await
+            && let Ok(agents) = serde_json::from_str(&reply.agents)
+        {
+            return agents;
+        }
+        self.agents.list()
+    }
+}
+
+/// An agent's words reach terminals and the labels of metrics, so they must not contain control
+/// characters, quotation marks or backslashes.
+fn printable(text: &str) -> String {
+    let is_plain = |it: char| it == ' ' || it.is_ascii_graphic() && !['"', '\\'].contains(&it);
+    text.chars().take(TEXT_LEN_MAX).map(|it| if is_plain(it) { it } else { '?' }).collect()
+}
+
+const PROTOCOL_OF_MAPS: u32 = 3;
+const PROTOCOL_OF_REPORTS: u32 = 4;
+/// Agents call every node every five seconds.
+const GONE_AFTER: Duration = Duration::from_secs(12);
+/// A busy agent reports to the leader every second.
+const RATES_HOLD_FOR: Duration = Duration::from_secs(3);
+/// A node has connections for fewer agents.
+const AGENTS_MAX: usize = 4096;
+const TEXT_LEN_MAX: usize = 128;
+/// Enough addresses for one message to the operator.
+const OLD_AGENTS_MAX: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 7));
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_agent_loses_its_rates_and_then_its_row() {
+        let agents = Agents::default();
+        agents.note(HOST, 4, r#"{"name":"a\u001b[2J\"","address":"x","per_second":{"gets":9}}"#);
+        agents.note(HOST, 4, "");
+        let shown = |it: AgentStatus| (it.name, it.address, it.per_second.gets);
+        let rows = || agents.list().into_iter().map(shown).collect::<Vec<_>>();
+        assert_eq!(rows(), [("a?[2J?".to_owned(), "10.0.0.7".to_owned(), 9)]);
+        tokio::time::advance(RATES_HOLD_FOR).await;
+        assert_eq!(rows().pop().map(|row| row.2), Some(0));
+        tokio::time::advance(GONE_AFTER).await;
+        assert_eq!(rows(), []);
+    }
+
+    #[test]
+    fn an_agent_of_an_earlier_release_is_listed_by_its_address() {
+        let agents = Agents::default();
+        agents.note(HOST, 3, "");
+        assert_eq!(
+            (agents.list().remove(0).name.as_str(), agents.without_maps().len()),
+            ("10.0.0.7", 0)
+        );
+        agents.note(HOST, 2, "");
+        assert_eq!(agents.without_maps(), ["10.0.0.7"]);
+    }
+}
