@@ -91,12 +91,30 @@ class Process:
         self.log = pathlib.Path(directory) / f"{name}.log"
         self.child = None
 
-    def start(self):
+    def start(self, *options):
+        """`options` are added to the command line for this start only."""
         # A group of its own, because php's server forks workers that must die with it.
         with self.log.open("ab") as log:
             self.child = subprocess.Popen(
-                self.argv, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.env,
-                cwd=self.work, start_new_session=True)
+                [*self.argv, *options], stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+                env=self.env, cwd=self.work, start_new_session=True)
+
+    def take_over(self):
+        """Starts a second agent with `--take-over`, and waits until the first one has exited."""
+        old = self.child
+        self.start("--take-over")
+
+        def has_exited() -> bool:
+            self.check()
+            return old.poll() is not None
+
+        try:
+            wait_until(f"the old {self.name} exits", has_exited, HEALTHY_TIMEOUT_S)
+        finally:
+            old.kill()
+            old.wait()
+        if old.returncode:
+            raise RuntimeError(f"the old {self.name} exited with {old.returncode}, see {self.log}")
 
     def check(self):
         """Raises if the process ended by itself."""

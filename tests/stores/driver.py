@@ -1,9 +1,10 @@
 """Every page under docs/sessions/: its code keeps users logged in, whichever node dies.
 
 For each session store, a small application is made of the page's code. Ten users click all the
-time; fifty others log in and come back at the end. Meanwhile the leader dies by kill -9, then a
-follower, then all nodes are restarted one after the other, and at last the application itself is
-killed. What happens when the agent dies is shown, and not judged.
+time; fifty others log in and come back at the end. Meanwhile the agent is restarted with
+--take-over, the leader dies by kill -9, then a follower, then all nodes are restarted one after the
+other, and at last the application itself is killed. What happens when the agent dies is shown, and
+not judged.
 
 The applications of balanced.py have several servers. There, each node dies in turn, then a server,
 and then a server together with a node.
@@ -40,6 +41,10 @@ LOCAL_DOWN_S = 4.0
 # Clicks of each visitor after an event.
 CLICKS_AFTER = 10
 QUICK = bool(os.environ.get("QUICK"))
+# Planned restarts of each agent, and the clicks of each visitor between two of them.
+RESTARTS = 3 if QUICK else 20
+CLICKS_BETWEEN = 2
+RESTARTS_PHASE = "agent restarted"
 UNJUDGED = ("application killed", "agent killed")
 FRONTS = ("agent", "haproxy", "node")
 
@@ -65,7 +70,10 @@ class Scenario(scenario.Scenario):
             self.applications.append(stores.application(store, place, arguments.root))
             self.servers.append(users.Server(name, port))
         self.balancer = users.Balancer(self.servers, settings.get("sticky") == "true")
-        self.has_day = store.has_day and self.kind == "raftcached" and self.front_name == "agent"
+        self.has_agent = self.kind == "raftcached" and self.front_name == "agent"
+        self.has_day = store.has_day and self.has_agent and not arguments.restarts
+        self.restarts_only, self.takes_over = arguments.restarts, not arguments.no_take_over
+        self.restarts, self.repeated = 0, []
         self.day_only, self.day, self.broken = arguments.day, {}, {}
         self.users = [self.user() for _ in range(store.users)]
         pause_s = BALANCED_PAUSE_S if self.is_balanced else users.PAUSE_S
@@ -112,7 +120,11 @@ class Scenario(scenario.Scenario):
             for visitor in self.workers:
                 visitor.start()
             self.go_on()
-            if self.is_balanced:
+            if self.has_agent:
+                self.restart_agents()
+            if self.restarts_only:
+                self.return_to_new_application()
+            elif self.is_balanced:
                 self.kill_behind_balancer()
             else:
                 self.kill_nodes()
@@ -122,6 +134,29 @@ class Scenario(scenario.Scenario):
             for process in (*self.applications, *self.fronts):
                 process.kill()
             self.backend.stop()
+
+    def restart_agents(self) -> None:
+        self.begin(RESTARTS_PHASE)
+        for agent in list(self.fronts) * RESTARTS:
+            if self.takes_over:
+                agent.take_over()
+            else:
+                agent.terminate()
+                agent.start()
+            self.restarts += 1
+            self.wait_progress(CLICKS_BETWEEN, 0.0)
+        self.go_on()
+        if self.is_balanced:
+            # The balancer hides a failed page by asking the next server.
+            self.repeated = [failure for user in self.users for failure in user.unexplained]
+
+    def return_to_new_application(self) -> None:
+        """Reveals lost writes that a sticky Tomcat hides with the sessions in its own memory."""
+        self.end_workers()
+        self.restart_application()
+        self.returned = [guest.click() for guest in self.guests]
+        faults = [fault for user in self.users if (fault := user.click())]
+        self.broken["a new application finds every last change"] = faults or None
 
     def kill_application_and_front(self) -> None:
         self.begin("application killed")
@@ -167,7 +202,7 @@ class Scenario(scenario.Scenario):
         self.go_on()
 
     def kill_nodes(self):
-        if self.kind != "raftcached" or self.front_name != "agent":
+        if not self.has_agent:
             # Without an agent, there is one node whose death counts.
             self.begin("local node killed")
             self.backend.kill(0)
@@ -249,6 +284,8 @@ def judge(report, played):
         longest = max((click.seconds for click in clicks), default=0.0)
         print(f"     {name}, {phase}: {len(clicks)} clicks, longest gap {longest * 1000:.0f} ms, "
               f"{len(wrong)} wrong {sorted(set(wrong))}", flush=True)
+        if phase == RESTARTS_PHASE:
+            judge_restarts(report, played, len(clicks), wrong)
         if phase not in UNJUDGED:
             faults += wrong
     back = sum(not fault for fault in played.returned)
@@ -270,6 +307,16 @@ def judge(report, played):
                  f"{back} of {GUESTS}")
 
 
+def judge_restarts(report, played, pages, faults):
+    failed = sum(fault.startswith("error") for fault in faults)
+    logouts = faults.count("logged out")
+    report.check(f"{played.store.name}: no user notices a planned restart of the agent",
+                 not faults and not played.repeated,
+                 f"{played.restarts} restarts, {pages} pages, {failed} failed, "
+                 f"{len(played.repeated)} repeated by the balancer, {logouts} logouts, "
+                 f"{len(faults) - failed - logouts} wrong counts")
+
+
 def setting(text: str) -> tuple[str, str]:
     name, value = text.split("=", 1)
     return name, value
@@ -284,11 +331,19 @@ def main():
                         help="a setting of a load-balanced application, see README.md")
     parser.add_argument("--root", help="a system whose PHP and Ruby are used, see run.sh")
     parser.add_argument("--front", choices=FRONTS, help="what the application talks to")
-    parser.add_argument("--day", action="store_true", help="only a user's day, without deaths")
+    only = parser.add_mutually_exclusive_group()
+    only.add_argument("--day", action="store_true", help="only a user's day, without deaths")
+    only.add_argument("--restarts", action="store_true", help="only planned restarts of the agent")
+    parser.add_argument("--no-take-over", action="store_true",
+                        help="restart the agent by SIGTERM and a new start: must fail")
     arguments = parser.parse_args()
     report = cluster.Report()
     usual = [name for name, store in known.items() if store.in_quick or not QUICK]
     for name in arguments.variant or usual:
+        front = arguments.front or known[name].front
+        if arguments.restarts and (arguments.kind, front) != ("raftcached", "agent"):
+            report.skip(name, "there is no agent to restart")
+            continue
         began = time.monotonic()
         scenario.play(
             report, "stores", name,
