@@ -368,6 +368,10 @@ pub(crate) enum Generated {
     Express,
     /// MediaWiki with php-memcached
     Mediawiki,
+    /// Laravel with php-memcached
+    Laravel,
+    /// SimpleSAMLphp with php-memcached
+    Simplesamlphp,
     /// Symfony's MemcachedSessionHandler
     Symfony,
     /// Spring Session with spymemcached

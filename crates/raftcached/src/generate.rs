@@ -35,8 +35,14 @@ pub(crate) fn run(options: &GenerateOptions) -> anyhow::Result<u8> {
         Generated::Symfony => {
             store(include_str!("../../../docs/sessions/symfony.md"), 0..2, &options.address)
         }
+        Generated::Laravel => {
+            store(include_str!("../../../docs/sessions/laravel.md"), 0..3, &options.address)
+        }
         Generated::Mediawiki => {
             store(include_str!("../../../docs/sessions/mediawiki.md"), 0..1, &options.address)
+        }
+        Generated::Simplesamlphp => {
+            store(include_str!("../../../docs/sessions/simplesamlphp.md"), 0..2, &options.address)
         }
         Generated::Django => {
             store(include_str!("../../../docs/sessions/django.md"), 0..2, &options.address)
@@ -177,6 +183,8 @@ mod tests {
             (TOMCAT, 0..1, "memcachedNodes=\"10.0.0.7:11300\""),
             (TOMCAT, 1..2, "memcachedNodes=\"n1:10.0.0.7:11300\""),
             (include_str!("../../../docs/sessions/symfony.md"), 0..1, "('10.0.0.7', 11300)"),
+            (include_str!("../../../docs/sessions/laravel.md"), 0..3, "('10.0.0.7', 11300)"),
+            (include_str!("../../../docs/sessions/simplesamlphp.md"), 0..2, "('10.0.0.7', 11300)"),
             (RAILS, 1..2, "use Rack::Session::Dalli, memcache_server: \"10.0.0.7:11300\""),
             (include_str!("../../../docs/sessions/spring.md"), 0..1, "(\"10.0.0.7\", 11300)"),
         ] {
