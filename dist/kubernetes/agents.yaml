@@ -34,6 +34,9 @@ spec:
     metadata:
       # The network policy of the nodes admits this label.
       labels: {app: raftcached-agent, raftcached-agent: "true"}
+      annotations:
+        prometheus.io/scrape: "true"
+        prometheus.io/port: "31212"
     spec:
       enableServiceLinks: false
       securityContext:
@@ -49,11 +52,15 @@ spec:
             - name: RAFTCACHED_AGENT_CLUSTER
               value: "raftcached-0.raftcached-nodes:21211,raftcached-1.raftcached-nodes:21211,raftcached-2.raftcached-nodes:21211"
             - {name: RAFTCACHED_LISTEN, value: "*"}
+            - {name: RAFTCACHED_METRICS_LISTEN, value: "[::]:31212"}
+            # The service still sends connections to a pod for a moment after it was told to end.
+            - {name: RAFTCACHED_DRAIN_DELAY, value: "5000"}
             #certificates - {name: RAFTCACHED_PEER_CA, value: /certificates/ca.crt}
             #certificates - {name: RAFTCACHED_PEER_CERT, value: /certificates/agent.crt}
             #certificates - {name: RAFTCACHED_PEER_KEY, value: /certificates/agent.key}
           ports:
             - {name: memcached, containerPort: 11211}
+            - {name: metrics, containerPort: 31212}
           # Clients that read slowly make up the difference. An agent has nothing to lose.
           resources:
             requests: {cpu: 50m, memory: 64Mi}

@@ -17,6 +17,9 @@ spec:
     metadata:
       # The network policy of the nodes admits this label.
       labels: {app: shop, raftcached-agent: "true"}
+      annotations:
+        prometheus.io/scrape: "true"
+        prometheus.io/port: "31212"
     spec:
       containers:
         - name: shop
@@ -33,9 +36,12 @@ spec:
             - name: RAFTCACHED_AGENT_CLUSTER
               value: "raftcached-0.raftcached-nodes:21211,raftcached-1.raftcached-nodes:21211,raftcached-2.raftcached-nodes:21211"
             - {name: RAFTCACHED_LISTEN, value: localhost}
+            - {name: RAFTCACHED_METRICS_LISTEN, value: "[::]:31212"}
             #certificates - {name: RAFTCACHED_PEER_CA, value: /certificates/ca.crt}
             #certificates - {name: RAFTCACHED_PEER_CERT, value: /certificates/agent.crt}
             #certificates - {name: RAFTCACHED_PEER_KEY, value: /certificates/agent.key}
+          ports:
+            - {name: metrics, containerPort: 31212}
           # Clients that read slowly make up the difference. An agent has nothing to lose.
           resources:
             requests: {cpu: 50m, memory: 64Mi}

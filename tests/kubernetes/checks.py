@@ -9,7 +9,7 @@ import sys
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from clients import Client, Endpoint, Standstill
+from clients import Client, Endpoint, Proxy, Standstill
 from cluster import http_get, wait_until
 from controllers import DaemonSet, StatefulSet
 from kubelet import Image, Manifest, Pod, Surroundings
@@ -64,7 +64,7 @@ STANDSTILL = Standstill()
 
 
 def metrics(pod: Pod, address: str) -> str:
-    """The metrics of a node; empty if the node does not answer."""
+    """The metrics of a pod; empty if it does not answer."""
     host = f"[{address}]" if ":" in address else address
     return str(http_get(f"http://{host}:{pod.port('metrics')}/metrics")[1], "utf-8")
 
@@ -86,6 +86,8 @@ class Cluster:
         if "DaemonSet" in workload:
             self.agents = DaemonSet(self.around, workload["DaemonSet"])
             self.clients["agent"] = Client("agent", lambda: self.endpoints("raftcached-agent"))
+            proxy = Proxy(lambda: self.endpoints("raftcached-agent"))
+            self.clients["proxy"] = Client("proxy", proxy.endpoints, is_persistent=False)
         if "Deployment" in workload:
             template = workload["Deployment"]["spec"]["template"]
             self.application = Pod(self.around, "shop-1", template)
@@ -131,7 +133,7 @@ class Cluster:
 
         `allowed` says how many errors each client may get; without it, those of agents get none.
         """
-        limits = {"agent": 0, "sidecar": 0} if allowed is None else allowed
+        limits = {"agent": 0, "proxy": 0, "sidecar": 0} if allowed is None else allowed
         STANDSTILL.longest_s = 0.0
         for client in self.clients.values():
             client.errors.clear()
@@ -170,7 +172,7 @@ class Cluster:
                 keys += len(client.acknowledged)
                 wrong += client.lost
         self.check("each node has all items", not wrong, wrong[:3] or f"{keys} reads")
-        addresses = [(pod, each) for pod in self.nodes.pods.values() for each in pod.addresses]
+        addresses = [(pod, each) for pod in self.pods() for each in pod.addresses]
         silent = [address for pod, address in addresses if not metrics(pod, address)]
         self.check("each address has metrics", not silent, silent or f"{len(addresses)} addresses")
         first = self.nodes.pods[0].containers[0]
@@ -204,7 +206,9 @@ def in_memory(cluster: Cluster) -> None:
             client.recv(LARGE)
     cluster.during("a rolling update", nodes.roll_out)
     if cluster.agents:
-        cluster.during("a rolling update of agents", cluster.agents.roll_out, {"agent": 1})
+        # A connection cannot move to another pod.
+        allowed = {"agent": 1, "proxy": 0}
+        cluster.during("a rolling update of agents", cluster.agents.roll_out, allowed)
     cluster.during("the leader's machine dies", lambda: nodes.replace(cluster.leader(), grace_s=0))
     cluster.during("two pods end at the same moment", lambda: nodes.scale(1))
     cluster.during("they come back", lambda: nodes.scale(NODES))

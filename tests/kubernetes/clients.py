@@ -15,6 +15,7 @@ KEYS = 20
 REPLY_S = 5
 # The clients of one machine must leave time for its nodes.
 PAUSE_S = 0.004
+PROXY_LAG_S = 1
 
 Endpoint = tuple[str, int]
 
@@ -41,6 +42,19 @@ def enter(namespace: str) -> None:
             raise OSError(ctypes.get_errno(), "setns")
 
 
+class Proxy:
+    """Passes on the endpoints of a service late, as kube-proxy does."""
+
+    def __init__(self, endpoints: Callable[[], list[Endpoint]]) -> None:
+        self.current = endpoints
+        self.seen: dict[Endpoint, float] = {}
+
+    def endpoints(self) -> list[Endpoint]:
+        now = time.monotonic()
+        self.seen |= dict.fromkeys(self.current(), now)
+        return [each for each, seen in self.seen.items() if now - seen < PROXY_LAG_S]
+
+
 class Client(threading.Thread):
     """Writes rising numbers to keys of its own.
 
@@ -48,12 +62,18 @@ class Client(threading.Thread):
     """
 
     def __init__(
-        self, name: str, endpoints: Callable[[], list[Endpoint]], inside: str | None = None
+        self,
+        name: str,
+        endpoints: Callable[[], list[Endpoint]],
+        inside: str | None = None,
+        *,
+        is_persistent: bool = True,
     ) -> None:
         """`inside` is the network namespace in which the client runs."""
         super().__init__(name=name, daemon=True)
         self.endpoints = endpoints
         self.inside = inside
+        self.is_persistent = is_persistent
         self.stopped = threading.Event()
         self.connection: socket.socket | None = None
         self.acknowledged: dict[str, int] = {}
@@ -84,6 +104,8 @@ class Client(threading.Thread):
                 self.longest_s = max(self.longest_s, now - answered)
                 answered = now
                 self.replies += 1
+                if not self.is_persistent:
+                    self.disconnect()
         self.disconnect()
 
     def write(self, key: str, number: int) -> None:

@@ -334,7 +334,8 @@ class Pod:
 
     def port(self, name: str) -> int:
         """The number of a port that the manifest names."""
-        ports = (port for each in self.spec["containers"] for port in each.get("ports", []))
+        containers = self.spec["containers"] + self.spec.get("initContainers", [])
+        ports = (port for each in containers for port in each.get("ports", []))
         return next(port["containerPort"] for port in ports if port["name"] == name)
 
     def delete(self, grace_s: float = GRACE_S) -> None:

@@ -127,6 +127,10 @@ def main() -> int:
     small = free_port()
     prometheus = Prometheus(directory, [*(port + 20_000 + node for node in range(3)), small])
     load = cramped = None
+    agent_port = free_port()
+    command = [PROGRAM, "agent", "-p", str(agent_port), "--cluster", f"127.0.0.1:{port + 10_000}"]
+    command += ["--admin-listen", f"127.0.0.1:{free_port()}"]
+    agent = subprocess.Popen(command, stdout=log, stderr=log)
 
     def fires(alert: str, seconds: float = 60) -> None:
         fired = wait_for(f"{alert} does not fire", seconds, lambda: alert in prometheus.firing())
@@ -200,6 +204,7 @@ def main() -> int:
                 "--seconds",
                 "60",
                 *(f"127.0.0.1:{port + node}" for node in range(3)),
+                f"127.0.0.1:{agent_port}",
             ],
             stdout=log,
             stderr=log,
@@ -263,6 +268,7 @@ def main() -> int:
             cramped.kill()
             cramped.wait()
             subprocess.run(["umount", f"{directory}/disk"], check=True)
+        agent.kill()
         prometheus.process.kill()
         nodes.terminate()
         nodes.wait()

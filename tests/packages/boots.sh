@@ -286,6 +286,30 @@ node_is_upgraded() {
     soon is_whole
 }
 
+# A client keeps one connection, and a second one connects for each request.
+agent_is_restarted() {
+    local client restart reply
+    printf '%s\n' RAFTCACHED_AGENT_CLUSTER=n1.test:21211 RAFTCACHED_INSECURE_PEERS=true \
+        RAFTCACHED_PORT=11210 > /etc/raftcached/agent.env
+    typed operating "systemctl enable --now raftcached-agent"
+    soon store count 0 11210
+    exec {client}<> /dev/tcp/127.0.0.1/11210
+    (set +x; while [ ! -e /tmp/restarted ]; do has kept 11210 > /dev/null || exit 1; done) &
+    for restart in {2..21}; do
+        typed upgrade "systemctl restart raftcached-agent"
+        printf 'incr count 1\r\n' >&"$client"
+        read -r -t 5 reply <&"$client"
+        [ "$reply" = "$restart"$'\r' ]
+    done
+    touch /tmp/restarted
+    wait $!
+    [ "$(property NFileDescriptorStore raftcached-agent)" = 0 ]
+    # A stopped agent must not leave clients waiting at a socket without a process.
+    systemctl stop raftcached-agent
+    fails read -r -t 5 reply <&"$client"
+    fails bash -c ': <> /dev/tcp/127.0.0.1/11210'
+}
+
 all_is_typed() { diff <(sort commands) <(sort --unique /tmp/typed-commands); }
 
 # Packages are upgraded on all machines at once, so this must not restart a node.
@@ -347,6 +371,7 @@ play "docs: a machine is replaced" machine_is_replaced
 play "docs: a node is upgraded" node_is_upgraded
 play "docs: the journal names each leader" leader_changes
 play "docs: the journal says that items differ" memory_breaks
+play "docs: an agent is restarted 20 times, and no request fails" agent_is_restarted
 play "docs: each command of this stage has run" all_is_typed
 play "an upgrade of the package leaves the node alone" upgraded
 play "the package is removed, comes back and is purged" removed

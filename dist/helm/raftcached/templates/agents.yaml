@@ -25,6 +25,9 @@ spec:
   template:
     metadata:
       labels: {app: {{ $name }}, raftcached-agent: "true"}
+      annotations:
+        prometheus.io/scrape: "true"
+        prometheus.io/port: "31212"
     spec:
       enableServiceLinks: false
       securityContext:
@@ -39,6 +42,9 @@ spec:
           env:
             - {name: RAFTCACHED_AGENT_CLUSTER, value: {{ include "peers" . | quote }}}
             - {name: RAFTCACHED_LISTEN, value: "*"}
+            - {name: RAFTCACHED_METRICS_LISTEN, value: "[::]:31212"}
+            # The service still sends connections to a pod for a moment after it was told to end.
+            - {name: RAFTCACHED_DRAIN_DELAY, value: "5000"}
             {{- if .Values.certificates }}
             - {name: RAFTCACHED_PEER_CA, value: /certificates/ca.crt}
             - {name: RAFTCACHED_PEER_CERT, value: /certificates/agent.crt}
@@ -46,6 +52,7 @@ spec:
             {{- end }}
           ports:
             - {name: memcached, containerPort: 11211}
+            - {name: metrics, containerPort: 31212}
           resources:
             requests: {cpu: 50m, memory: 64Mi}
             limits: {memory: 320Mi}
