@@ -22,7 +22,9 @@ PROGRAM = os.environ["RAFTCACHED_BIN"]
 PAGE = os.environ.get("CONSOLE_PAGE")
 ADMINS = {f"n{1 + node}": f"127.0.0.1:{31211 + node}" for node in range(3)}
 CLIENTS = {f"n{1 + node}": f"127.0.0.1:{11211 + node}" for node in range(3)}
-CONNECTIONS = 20
+PEERS = ",".join(f"127.0.0.1:{21211 + node}" for node in range(3))
+AGENT_PORT = 11210
+CONNECTIONS = 21
 
 passed = 0
 
@@ -44,6 +46,7 @@ class StrangeNode:
     def __init__(self, admin: str) -> None:
         self.admin = admin
         self.status = json.loads(fetch(f"http://{admin}/v1/status"))
+        assert self.status["agents"], self.status
         self.metrics = fetch(f"http://{admin}/metrics")
         self.started = time.monotonic()
         self.counted_before = 1_000_000
@@ -94,6 +97,7 @@ def look_at_strange_replies(page: Page, node: StrangeNode, port: int) -> None:
     node.is_marked_up = True
     wait_for("markup in the verdict", lambda: "<b class=strange>" in page.text("#verdict"))
     assert "<b class=strange>n2</b>" in page.text("#nodes"), page.text("#nodes")
+    assert "<b class=strange>shop1</b>" in page.text("#agents"), page.text("#agents")
     assert page.run("document.querySelector('.strange') === null"), "markup became an element"
     ok("texts of other machines stay texts")
     node.is_marked_up = False
@@ -124,17 +128,24 @@ def look_at_cluster(page: Page, own: str, others: list[str]) -> None:
     ok("the page says that all is well")
 
     def has_totals() -> bool:
-        cells = "[...document.querySelectorAll('#nodes tr')].map(row => row.cells[%d].innerText)"
+        cells = (
+            "[...at('nodes').rows, ...at('agents').rows]"
+            ".map(row => row.querySelector('[data-name=\"%s\"]').innerText)"
+        )
         totals = "at('requests').innerText, at('connections').innerText"
-        rates, connections, *totals = page.run(f"[{cells % 3}, {cells % 4}, {totals}]")
+        columns = f"{cells % 'Requests/s'}, {cells % 'Connections'}"
+        rates, connections, *totals = page.run(f"[{columns}, {totals}]")
         rates, connections = ([number(text) for text in texts] for texts in (rates, connections))
         # Each rate of the table is rounded.
         is_sum = abs(sum(rates) - number(totals[0])) <= 2 and sum(connections) == number(totals[1])
         is_idle = connections[int(own[1:]) - 1] == 0
-        return is_sum and is_idle and 0 < sum(rates) and sum(connections) == CONNECTIONS
+        has_agent = len(rates) == len(ADMINS) + 1 and 0 < rates[-1] and 0 < connections[-1]
+        return is_sum and is_idle and has_agent and sum(connections) == CONNECTIONS
 
     wait_for("totals of all nodes", has_totals)
-    ok("the totals count the clients of all nodes, also if this node has none")
+    ok("the totals count the clients of all nodes and agents, also if this node has none")
+    assert re.search(r"shop1.* ms.* ms.*\d\.\d", page.text("#agents"), re.DOTALL), page.text()
+    ok("the agent is listed with its latency and version")
 
     def length() -> int:
         return page.count("document.querySelector('path.gets').getAttribute('d').length")
@@ -216,8 +227,11 @@ def main(pictures: str | None = None) -> None:
         leader = json.loads(fetch(f"http://{ADMINS['n1']}/v1/status"))["shards"][0]["leader"]
         own = next(name for name in ADMINS if name != leader)
         others = [name for name in ADMINS if name != own]
+        agent = [PROGRAM, "agent", "--name", "shop1", "-p", str(AGENT_PORT), "--cluster", PEERS]
+        stack.callback(end, subprocess.Popen(agent, stderr=subprocess.DEVNULL))
+        wait_for("the agent", lambda: "shop1" in fetch(f"http://{ADMINS[own]}/v1/status"))
         load = [PROGRAM, "bench", "--rate", "2000", "--connections", str(CONNECTIONS)]
-        load += ["--seconds", "120", *(CLIENTS[name] for name in others)]
+        load += ["--seconds", "120", f"127.0.0.1:{AGENT_PORT}", *(CLIENTS[name] for name in others)]
         stack.callback(end, subprocess.Popen(load, stdout=subprocess.DEVNULL))
 
         page = Path(PAGE).read_text() if PAGE else fetch(f"http://{ADMINS[own]}/")
