@@ -206,7 +206,7 @@ impl Dialer {
     pub(crate) fn channels(&self) -> Channels {
         let identity = Arc::new(Identity::new(random::id(), Member::default(), String::new()));
         let net = Arc::new(AgentNet(Arc::clone(&self.net)));
-        Channels::new(identity, self.timing, net, self.tls.clone(), Arc::default())
+        Channels::new(identity, self.timing, net, self.tls.clone(), Arc::default()).of_agent()
     }
 
     /// Sends one command to a cluster that clients may not use yet.

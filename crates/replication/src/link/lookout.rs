@@ -1,8 +1,9 @@
 //! Asks all nodes for the members of the cluster and its leader.
 //!
-//! Nodes are polled every few seconds, and at once when a request doubts the leader. During an
-//! election, a node holds its reply until it knows the next leader, so that hundreds of agents do
-//! not take its CPU time. Each call carries the agent's report, and the leader gets each new one.
+//! Nodes are polled every few seconds, at once when a request doubts the leader, and again and again
+//! during an outage. A node then holds its reply until it knows the next leader, so that hundreds
+//! of agents do not take its CPU time. Each call carries the agent's report, and the leader gets
+//! each new one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

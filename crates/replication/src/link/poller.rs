@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
 use super::health::Health;
@@ -34,14 +34,24 @@ pub(super) struct Asked {
 
 impl Poller {
     /// Calls a new contact at once, and any other after `pause` at the earliest.
+    ///
+    /// Pauses and timeouts grow with the length of an outage, because the calls of hundreds of
+    /// agents may be its cause.
     pub(super) async fn ask(mut self, contact: Contact, pause: Option<Duration>) -> Asked {
         let (address, name) = &contact;
         if let Some(pause) = pause {
-            sleep(pause).await;
-            self.wait_for_reason(address).await;
+            let outage = self.outage_len().unwrap_or_default().saturating_sub(ELECTION_MAX);
+            sleep(pause.max(OUTAGE_PAUSE_MAX.min(outage / 4))).await;
+            if self.outage_len().is_none() {
+                self.wait_for_reason(address).await;
+            } else if !outage.is_zero() {
+                let _ = timeout(outage.min(IDLE_PAUSE_MAX), self.watch.doubted()).await;
+            }
         }
-        let term = self.view.borrow().term;
-        let is_unled = term != 0 && self.health.borrow().outage().is_some();
+        let (term, outage) = (self.view.borrow().term, self.outage_len());
+        let is_unled = term != 0 && outage.is_some();
+        let timing = self.channels.timing;
+        let limit = (outage.unwrap_or_default() / 2).min(timing.budget).max(timing.call());
         let request = pb::StatusRequest {
             expected_holder: self.sought.lock().holder.as_ref().map_or(0, |holder| holder.id),
             awaits_term: if is_unled { term + 1 } else { 0 },
@@ -49,12 +59,16 @@ impl Poller {
             ..Default::default()
         };
         let at = Instant::now();
-        let reply = self.channels.status_at(address, name.as_deref(), request).await;
+        let reply = self.channels.status_at(address, name.as_deref(), request, limit).await;
         Asked { contact, pause, at, reply }
     }
 
+    fn outage_len(&self) -> Option<Duration> {
+        self.health.borrow().outage().map(|(_, since)| since.elapsed())
+    }
+
     async fn wait_for_reason(&mut self, address: &str) {
-        let Self { watch, view, report, .. } = self;
+        let Self { watch, view, report, health, .. } = self;
         let leads = || {
             let view = view.borrow();
             view.members.get(&view.leader).is_some_and(|leader| leader.peer == address)
@@ -71,8 +85,14 @@ impl Poller {
             () = sleep(ASK_EVERY) => {}
             () = watch.doubted() => {}
             () = news_for_leader => {}
+            _ = health.wait_for(|health| health.outage().is_some()) => {}
         }
     }
 }
 
 const ASK_EVERY: Duration = Duration::from_secs(5);
+/// An outage of up to this length is an ordinary change of the leader, which no pause may delay.
+const ELECTION_MAX: Duration = Duration::from_millis(500);
+const OUTAGE_PAUSE_MAX: Duration = Duration::from_millis(500);
+/// The further pause during an outage while no request waits.
+const IDLE_PAUSE_MAX: Duration = Duration::from_millis(1500);

@@ -11,7 +11,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use smallvec::SmallVec;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::lookout::ClusterView;
@@ -66,6 +66,8 @@ impl Replicas {
             if since + budget <= now {
                 return None;
             }
+            // The pauses grow, so that a fleet of agents does not prolong an outage.
+            let waited = now.saturating_duration_since(since);
             if ask_at <= now {
                 if let Some(replica) = self.choose(count) {
                     let stream = idle.take().filter(|stream| stream.replica == replica.id);
@@ -76,7 +78,8 @@ impl Replicas {
                     asked.push(ask(&self.channels, replica, stream, progress, request.clone()));
                 }
                 count += 1;
-                ask_at = now + if is_large { budget / 4 } else { ASK_ANOTHER_AFTER };
+                ask_at =
+                    now + if is_large { budget / 4 } else { ASK_ANOTHER_AFTER.max(waited / 2) };
             }
             let mut patience = budget / 2;
             tokio::select! {
@@ -85,11 +88,10 @@ impl Replicas {
                     if reply.is_some() {
                         return reply;
                     }
-                    sleep(RETRY_AFTER).await;
-                    ask_at = now;
+                    ask_at = ask_at.min(Instant::now() + RETRY_AFTER.max(waited / 8));
                 }
                 () = leader.changed() => (ask_at, patience) = (now, ASK_ANOTHER_AFTER),
-                () = sleep_until((since + budget).min(now + ASK_ANOTHER_AFTER)) => {}
+                () = sleep_until((since + budget).min(now + ASK_ANOTHER_AFTER).min(ask_at)) => {}
             }
             since = transfers.iter().map(|it| it.renew(born)).fold(since, Instant::max);
             // An attempt that has failed has dropped its reference.

@@ -31,7 +31,9 @@ impl Survey {
     /// For an operator: why no leader has replied.
     pub(crate) async fn of(channels: &Channels, addresses: &[String]) -> Result<Self, String> {
         let ask = async |address: String| {
-            let reply = channels.status_at(&address, None, pb::StatusRequest::default()).await;
+            let reply = channels
+                .status_at(&address, None, pb::StatusRequest::default(), channels.timing.call())
+                .await;
             (address, reply.map_err(|status| why(&status)))
         };
         let mut replies = BTreeMap::from_iter(join_all(addresses.iter().cloned().map(ask)).await);

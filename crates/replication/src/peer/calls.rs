@@ -99,10 +99,11 @@ impl Channels {
         address: &str,
         name: Option<&str>,
         request: pb::StatusRequest,
+        limit: Duration,
     ) -> Result<pb::StatusReply, Status> {
         let channel = self.open(address, name, Traffic::Forward)?;
         let asked = pb::STATUS.ask(channel, greeting(request));
-        self.forget_silent(address, name, self.within(self.timing.call(), asked).await)
+        self.forget_silent(address, name, self.within(limit, asked).await)
     }
 
     /// Asks `member` for the status of its cluster, which is empty if `member` is too old to say
@@ -140,7 +141,7 @@ impl Channels {
     ) -> Result<Messages<pb::ReadReply>, Status> {
         let connection = self.own_connection_to(&replica.member, Traffic::Forward, progress)?;
         let request = self.identity.envelope(replica.id).wrap(requests);
-        Ok(self.within(self.timing.call(), pb::READ.open(connection, request)).await?.into_inner())
+        Ok(self.within(self.open_limit(), pb::READ.open(connection, request)).await?.into_inner())
     }
 
     /// Asks the leader to hand leadership over to the voter called `to`; empty: to the best one.
@@ -175,7 +176,7 @@ impl Channels {
     ) -> Result<Response<Messages<pb::ForwardReply>>, Status> {
         let connection = self.own_connection_to(&leader.member, Traffic::Forward, progress)?;
         let request = self.identity.envelope(leader.id).wrap(requests);
-        self.within(self.timing.call(), pb::FORWARD.open(connection, request)).await
+        self.within(self.open_limit(), pb::FORWARD.open(connection, request)).await
     }
 
     /// The reply, if it comes within `limit`.

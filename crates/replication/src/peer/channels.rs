@@ -37,6 +37,7 @@ pub(crate) struct Channels {
     channels: Mutex<BTreeMap<Target, Channel>>,
     /// The timeout for connecting, and for the answer to a keepalive ping.
     patience: Duration,
+    is_of_agent: bool,
 }
 
 /// The destination of a channel.
@@ -74,7 +75,29 @@ impl Channels {
     ) -> Self {
         let (patience, tls) = (timing.connection(), Mutex::new(tls));
         let (leader_link, channels) = (LeaderLink::default(), Mutex::default());
-        Self { identity, timing, leader_link, net, tls, refusals, channels, patience }
+        Self {
+            identity,
+            timing,
+            leader_link,
+            net,
+            tls,
+            refusals,
+            channels,
+            patience,
+            is_of_agent: false,
+        }
+    }
+
+    /// Agents are many: they send no pings on idle connections, and wait longer for a busy node.
+    pub(crate) fn of_agent(self) -> Self {
+        Self { is_of_agent: true, ..self }
+    }
+
+    /// The timeout for opening a stream. An attempt that is given up has cost the node as much as
+    /// one that succeeds, and all agents open their streams at once after an election.
+    pub(super) fn open_limit(&self) -> Duration {
+        let call = self.timing.call();
+        if self.is_of_agent { call.max(self.timing.budget / 2) } else { call }
     }
 
     /// A timer for the periods between messages.
@@ -149,7 +172,7 @@ impl Channels {
             .connect_timeout(self.patience)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(self.patience.max(ping))
-            .keep_alive_while_idle(true)
+            .keep_alive_while_idle(!self.is_of_agent)
             .http2_reset_stream_duration(LATE_REPLIES)
             .initial_stream_window_size(WINDOW_LEN)
             .initial_connection_window_size(WINDOW_LEN)

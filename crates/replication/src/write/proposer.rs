@@ -65,6 +65,8 @@ pub(crate) struct Proposer {
     numbered_at: Instant,
     /// Whether the last tick had nothing to do. The next one then comes later.
     rests: bool,
+    /// The attempts to open a stream that have failed since the leader last changed or answered.
+    failure_count: u32,
 }
 
 struct InFlight {
@@ -115,6 +117,7 @@ impl Proposer {
             finding: FuturesUnordered::new(),
             numbered_at: Instant::now(),
             rests: false,
+            failure_count: 0,
         }
     }
 
@@ -126,13 +129,13 @@ impl Proposer {
         loop {
             let held_until = self.fill();
             if self.rests && !self.is_idle() {
-                self.rests = false;
-                tick.as_mut().reset(Instant::now() + EXPIRE_EVERY);
+                self.failure_count = 0;
+                self.schedule(tick.as_mut());
             }
             match self.next_event(tick.as_mut(), ring(&mut alarm, held_until)).await {
                 Event::Filled => {}
                 Event::PartReceived => self.uploader.confirm(&self.batcher.progress),
-                Event::LeaderChanged => self.follow_leader().await,
+                Event::LeaderChanged => self.follow_leader(tick.as_mut()).await,
                 Event::StreamBroken => self.break_stream(tick.as_mut()),
                 Event::Verdict { seq, verdict } => {
                     if self.on_verdict(seq, verdict) {
@@ -144,9 +147,7 @@ impl Proposer {
                     if self.stream.is_none() {
                         self.find_leader().await;
                     }
-                    self.rests = self.is_idle() && self.stream.is_some();
-                    let pause = self.tick_after();
-                    tick.as_mut().reset(Instant::now() + pause);
+                    self.schedule(tick.as_mut());
                 }
             }
         }
@@ -206,9 +207,12 @@ impl Proposer {
         });
     }
 
-    async fn follow_leader(&mut self) {
+    async fn follow_leader(&mut self, tick: std::pin::Pin<&mut Sleep>) {
         if self.stream.is_none() || self.forward.leader.current() != self.routed_to {
             self.find_leader().await;
+            if self.stream.is_none() {
+                self.schedule(tick);
+            }
         }
     }
 
@@ -218,7 +222,10 @@ impl Proposer {
         // forgotten that it applied them.
         self.expire();
         let mut leader = self.forward.leader.fresh();
-        self.routed_to = self.forward.leader.current();
+        let tried = std::mem::replace(&mut self.routed_to, self.forward.leader.current());
+        if tried != self.routed_to {
+            self.failure_count = 0;
+        }
         let (forward, to) = (self.forward.clone(), self.routed_to.clone());
         let progress = Arc::clone(&self.batcher.progress);
         let mut opening = std::pin::pin!(forward.open(&to, &progress));
@@ -231,8 +238,10 @@ impl Proposer {
             }
         };
         if self.stream.is_none() {
-            return self.forward.leader.doubt();
+            self.failure_count = self.failure_count.saturating_add(1);
+            return self.doubt_leader();
         }
+        self.failure_count = 0;
         self.refusals.note_resending(self.next_seq);
         // Each batch gets one verdict, and only after this stream has carried all of it.
         (self.finding, self.uploader) = Default::default();
@@ -241,8 +250,21 @@ impl Proposer {
 
     fn break_stream(&mut self, tick: std::pin::Pin<&mut Sleep>) {
         self.stream = None;
-        self.forward.leader.doubt();
-        tick.reset(Instant::now() + RETRY_AFTER);
+        self.doubt_leader();
+        self.schedule(tick);
+    }
+
+    fn schedule(&mut self, tick: std::pin::Pin<&mut Sleep>) {
+        self.rests = self.is_idle();
+        tick.reset(Instant::now() + self.tick_after());
+    }
+
+    /// An idle agent leaves the nodes to the busy ones, and finds the new leader with its next
+    /// report or request.
+    fn doubt_leader(&self) {
+        if !self.is_idle() {
+            self.forward.leader.doubt();
+        }
     }
 
     /// Returns whether all batches in flight must be sent again.
@@ -353,11 +375,14 @@ impl Proposer {
     }
 
     fn tick_after(&self) -> Duration {
-        match self.stream {
-            None if !self.is_idle() => RETRY_AFTER,
-            None => IDLE_RETRY_AFTER,
-            Some(_) if self.rests => REST,
-            Some(_) => EXPIRE_EVERY,
+        if self.is_idle() {
+            REST
+        } else if self.stream.is_some() {
+            EXPIRE_EVERY
+        } else {
+            // Hundreds of agents may be trying, and a new leader ends the pause at once.
+            let factor = 4_u32.saturating_pow(self.failure_count.saturating_sub(1));
+            RETRY_AFTER.saturating_mul(factor).min(EXPIRE_EVERY)
         }
     }
 
@@ -374,7 +399,6 @@ const SILENCE_MAX: Duration = Duration::from_secs(300);
 const DOUBT_AFTER: Duration = Duration::from_millis(100);
 
 const RETRY_AFTER: Duration = Duration::from_millis(1);
-const IDLE_RETRY_AFTER: Duration = Duration::from_millis(20);
 const EXPIRE_EVERY: Duration = Duration::from_millis(50);
 /// The time between two ticks while there is nothing to send.
 const REST: Duration = Duration::from_secs(1);

@@ -53,7 +53,10 @@ impl ClusterService {
     ) -> Result<Response<impl Stream<Item = Result<pb::ListReply, Status>> + use<>>, Status> {
         let state = (self.clone(), request.into_inner(), None::<Listing>);
         let replies = stream::unfold(state, async |(service, mut requests, listing)| {
-            let request = requests.next().await?.ok().filter(|_| service.reporter.is_serving())?;
+            let request = match requests.next().await? {
+                Ok(request) => service.reporter.is_serving().then_some(request)?,
+                Err(refusal) => return Some((Err(refusal), (service, requests, listing))),
+            };
             let scope = if request.evictions { Scope::Evictions } else { Scope::Items };
             let mut listing =
                 listing.unwrap_or_else(|| Arc::clone(&service.home).list(scope).fuse().boxed());
