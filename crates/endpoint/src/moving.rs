@@ -58,8 +58,13 @@ pub(crate) struct Migration {
     settled: Mutex<HashSet<u64>>,
     hasher: RandomState,
     moved: AtomicU64,
-    warned_at: Mutex<Option<Instant>>,
+    large_items: Warning,
+    silent_servers: Warning,
 }
+
+/// A kind of warning, which is logged at most once per `WARN_EVERY`.
+#[derive(Default)]
+struct Warning(Mutex<Option<Instant>>);
 
 /// The request for which an item is moved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -145,7 +150,8 @@ impl Migration {
             settled: Mutex::default(),
             hasher: RandomState::new(),
             moved: AtomicU64::new(0),
-            warned_at: Mutex::default(),
+            large_items: Warning::default(),
+            silent_servers: Warning::default(),
         }
     }
 
@@ -243,7 +249,7 @@ impl Migration {
         }
         if outcome == Outcome::TooLarge {
             let key = key.escape_ascii();
-            self.warn(format_args!(
+            self.large_items.log(format_args!(
                 "--move-from: {key} is larger than -I allows, and counts as missing"
             ));
         }
@@ -275,7 +281,7 @@ impl Migration {
         answer: Result<T, String>,
     ) -> Result<T, Unavailable> {
         answer.map_err(|error| {
-            self.warn(format_args!(
+            self.silent_servers.log(format_args!(
                 "--move-from {}: {error}: clients get errors for items that may be there; \
                  without this server, start the agent without the option",
                 server.address
@@ -283,10 +289,11 @@ impl Migration {
             Unavailable::OldServer
         })
     }
+}
 
-    /// Logs a warning, at most once per `WARN_EVERY`.
-    fn warn(&self, what: std::fmt::Arguments<'_>) {
-        let mut warned_at = self.warned_at.lock();
+impl Warning {
+    fn log(&self, what: std::fmt::Arguments<'_>) {
+        let mut warned_at = self.0.lock();
         if warned_at.is_none_or(|at| WARN_EVERY < at.elapsed()) {
             *warned_at = Some(Instant::now());
             tracing::warn!("{what}");

@@ -206,6 +206,8 @@ fn dumped_keys_are_those_that_are_there() -> anyhow::Result<()> {
         "END",
         "END",
         "STAT nodes 1",
+        "STAT outage none",
+        "STAT lists_all_clusters 1",
         "STAT unavailable 0",
         "STAT unaccepted_connections 0",
         "END",

@@ -40,7 +40,7 @@ pub(crate) struct AgentSetup {
 pub(crate) fn run(options: AgentOptions) -> Result<u8, Failure> {
     let old_servers = old_servers(&options).map_err(Failure::bad_option)?;
     let AgentOptions { clusters, take_over: takes_over, options, .. } = options;
-    check(&options).map_err(Failure::bad_option)?;
+    check(&options, takes_over).map_err(Failure::bad_option)?;
     let checks_only = options.check;
     let (config, tuning) = configure(options, with_defaults)?;
     if checks_only {
@@ -82,7 +82,15 @@ pub(crate) fn run_until_stopped(
     let age_max = config.timing.budget + START_WITHIN;
     let inherited = Inherited::receive(&first.unwrap_or_default(), setup.takes_over, age_max);
     let mut inherited = inherited.map_err(Failure::system)?;
-    let mut clients = Clients::open(config, tuning, &mut inherited)?;
+    let is_lone_successor = setup.takes_over && !inherited.has_predecessor();
+    let mut clients = Clients::open(config, tuning, &mut inherited).inspect_err(|_| {
+        if is_lone_successor {
+            tracing::warn!(
+                "--take-over has found no agent: it needs one of version 0.2 or later, with the \
+                 same -l, -p and -s"
+            );
+        }
+    })?;
     let (admin, metrics, _) = bind_http(&config.listen, &mut inherited)?;
     let http = [&admin].into_iter().chain(&metrics).map(std::net::TcpListener::try_clone);
     let sockets = Handover::share(&mut clients.listeners, http)?;
@@ -184,7 +192,7 @@ fn old_servers(options: &AgentOptions) -> anyhow::Result<Option<OldServers>> {
 }
 
 /// Refuses options that have no effect without a copy of the items, so that no user relies on them.
-fn check(options: &Options) -> anyhow::Result<()> {
+fn check(options: &Options, takes_over: bool) -> anyhow::Result<()> {
     let of_nodes = [
         ("--join", options.join.is_some()),
         ("--bootstrap-expect", options.bootstrap_expect.is_some()),
@@ -195,6 +203,11 @@ fn check(options: &Options) -> anyhow::Result<()> {
     ];
     if let Some((option, _)) = of_nodes.iter().find(|(_, given)| *given) {
         anyhow::bail!("{option} is for nodes: an agent holds no items; --cluster names the nodes");
+    }
+    if takes_over && options.daemon == Some(true) {
+        anyhow::bail!(
+            "--take-over with -d could not report a failure: use & or setsid instead of -d"
+        );
     }
     Ok(())
 }

@@ -175,6 +175,7 @@ fn hide_node_option(option: Arg) -> Arg {
             "election_timeout",
             "isolation_close",
             "quorum_reads",
+            "reserve",
             "insecure_peers",
         ]
         .contains(&id);

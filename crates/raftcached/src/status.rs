@@ -164,8 +164,10 @@ pub(crate) fn agents_table(out: &mut String, agents: &[AgentStatus]) {
     if agents.is_empty() {
         return;
     }
-    let head =
-        ["agent", "address", "gets/s", "sets/s", "clients", "errors", "p50", "p99", "version"];
+    let head = [
+        "agent", "address", "client", "gets/s", "sets/s", "clients", "errors", "p50", "p99",
+        "version",
+    ];
     let row = |agent: &AgentStatus| {
         let figure =
             |count: u64| if agent.version.is_empty() { "-".to_owned() } else { count.to_string() };
@@ -175,6 +177,7 @@ pub(crate) fn agents_table(out: &mut String, agents: &[AgentStatus]) {
         [
             agent.name.clone(),
             agent.address.clone(),
+            if agent.client.is_empty() { "-".to_owned() } else { agent.client.clone() },
             figure(agent.per_second.gets),
             figure(agent.per_second.sets),
             figure(agent.connections),

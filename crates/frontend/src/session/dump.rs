@@ -10,6 +10,7 @@ use protocol::{Compat, DumpClasses, DumpForm, DumpedItem, ProtocolError, ReplyTo
 
 use super::{Need, Session, WaitResult};
 use crate::clock::wall_clock;
+use crate::pending::cause_of;
 use crate::stats::DUMP_ROOM_LEN;
 
 /// A dump in progress.
@@ -105,6 +106,13 @@ impl<B: Backend> Session<B> {
                 dump.show(&page, with_flags, self.output.bytes());
                 // Other connections run after each page, and the client can read.
                 return Err(Need::Yield);
+            }
+            // libmemcached aborts its process at a `SERVER_ERROR` in this place.
+            Some(WaitResult::Page(Err(error))) if matches!(dump.form, Form::Keys(_)) => {
+                let line = format!("CLIENT_ERROR {}\r\n", cause_of(error, &*self.backend));
+                self.deadlines.charge(error);
+                self.context.counters.unavailable.add(1);
+                self.output.bytes().extend_from_slice(line.as_bytes());
             }
             Some(WaitResult::Page(Err(error))) => self.unavailable(error, reply_to)?,
             Some(WaitResult::Page(Ok(None))) => dump.end(self.output.bytes()),

@@ -136,10 +136,10 @@ async fn shutdown_tells_the_node_where_it_is_allowed() {
 #[tokio::test]
 async fn the_memory_limit_is_changed_for_all() {
     let fixture = Fixture::new();
-    let have = fixture.talk(1, b"cache_memlimit 100\r\ncache_memlimit 7\r\nversion\r\n").await;
+    let have = fixture.talk(1, b"cache_memlimit 50\r\ncache_memlimit 7\r\nversion\r\n").await;
     let small = "MEMLIMIT_TOO_SMALL cannot set maxbytes to less than 8m";
     assert_eq!(have, format!("OK\r\n{small}\r\nVERSION 1.6.27\r\n"));
-    assert_eq!(engine::Backend::engine_stats(&fixture.node).memory_limit, 100 << 20);
+    assert_eq!(engine::Backend::engine_stats(&fixture.node).memory_limit, 50 << 20);
     assert_eq!(fixture.talk(1, b"cache_memlimit 64 noreply\r\n").await, "");
     assert_eq!(engine::Backend::engine_stats(&fixture.node).memory_limit, 64 << 20);
     let options = FrontendConfig { item_len_max: 8 << 20, ..FrontendConfig::default() };

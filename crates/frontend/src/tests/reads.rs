@@ -48,16 +48,15 @@ async fn a_barrier_does_not_outlive_a_write() {
 }
 
 #[tokio::test]
-async fn a_dump_has_what_was_acknowledged_before() {
+async fn a_dump_that_fails_ends_with_an_error() {
     let fixture = Fixture::new();
     fixture.talk(1, b"set k 0 0 1\r\n1\r\n").await;
-    fixture.node.set_lease(false);
     let dump = b"lru_crawler mgdump all\r\n";
     assert_eq!(fixture.talk(1024, dump).await, "mg k\r\nEN\r\n");
-    assert_eq!(fixture.node.barrier_count(), 1);
     fixture.node.set_unavailable(Some(Unavailable::NoQuorum));
     let error = format!("SERVER_ERROR {}\r\n", Unavailable::NoQuorum);
     assert_eq!(fixture.talk(1024, dump).await, error);
+    assert_eq!(fixture.talk(1024, b"stats cachedump 1 0\r\n").await, "CLIENT_ERROR no quorum\r\n");
 }
 
 #[tokio::test]

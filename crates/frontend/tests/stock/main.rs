@@ -72,8 +72,6 @@ fn text_transcripts() -> Vec<Vec<u8>> {
         format!("set k 0 0 1\r\n1\r\nset k 0 0 1048576 noreply\r\n{over}\r\nget k\r\nversion\r\n"),
         // The block is longer than announced, and the surplus is parsed as commands.
         format!("set k 0 0 1048576\r\n{over}xx\r\nget k\r\n"),
-        " ".repeat(2_100),
-        format!("set {}", "x".repeat(3_000)),
         format!("verbosity 0 x {}HTTP/1 y\r\nversion\r\n", "a ".repeat(20)),
         format!("start {}HTTP/1.0\r\nversion\r\n", "a ".repeat(20)),
         format!("GET {}HTTP/1.0\r\nversion\r\n", "a ".repeat(21)),

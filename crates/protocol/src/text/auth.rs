@@ -105,7 +105,7 @@ mod tests {
             (b"set a 0 0 2147483648\r\n", &["CLIENT_ERROR auth token too long"], true),
             (b"set a 0 0 16385\r\n", &["CLIENT_ERROR auth token too long"], true),
             (b"set a 0 0 7\r\nfoo", &[], false),
-            (&long, &[""], true),
+            (&long, &["CLIENT_ERROR line is longer than 2048 bytes"], true),
         ];
         for (input, answers, closes) in cases {
             let (have, have_closes) = talk(input);

@@ -17,8 +17,9 @@ pub(super) fn encode(agents: &[AgentStatus], families: &mut Families<'_>) -> fmt
         let pairs = agents.iter().zip(&ids);
         pairs.map(|(agent, id)| ([("agent", name(agent)), ("id", id.as_str())], agent))
     };
+    let reporting = || labelled().filter(|(_, agent)| !agent.version.is_empty());
     let each = |figure: fn(&AgentStatus) -> u64| {
-        labelled().map(move |(labels, agent)| (labels, figure(agent)))
+        reporting().map(move |(labels, agent)| (labels, figure(agent)))
     };
     families.gauges(
         "raftcached_agent_info",
@@ -53,7 +54,7 @@ pub(super) fn encode(agents: &[AgentStatus], families: &mut Families<'_>) -> fmt
     families.seconds(
         "raftcached_agent_latency_seconds",
         "Latency of the agent's clients during the last ten seconds.",
-        labelled().flat_map(|([name, id], agent)| {
+        reporting().flat_map(|([name, id], agent)| {
             let quantiles = [("0.5", agent.latency_us_p50), ("0.99", agent.latency_us_p99)];
             quantiles.map(|(quantile, us)| ([name, id, ("quantile", quantile)], us))
         }),
