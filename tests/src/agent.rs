@@ -1,8 +1,9 @@
 //! An agent: an endpoint for clients that holds no items.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use nix::sys::signal::Signal;
 
 use crate::{Partitions, Process, Resources, TextClient, binary, free_port};
@@ -12,6 +13,8 @@ use crate::{Partitions, Process, Resources, TextClient, binary, free_port};
 pub struct Agent {
     process: Process,
     port: u16,
+    command: String,
+    log: PathBuf,
 }
 
 impl Agent {
@@ -44,6 +47,16 @@ impl Agent {
         Self::start_under(&Partitions::wrapper(node), &binary()?, peers, dir, "")
     }
 
+    /// As [`Self::start`], on the CPU time that other processes leave, so that hundreds of agents do
+    /// not starve the nodes, which would have machines of their own.
+    ///
+    /// # Errors
+    ///
+    /// When the agent does not accept clients within a minute.
+    pub fn start_behind(peers: &str, dir: &Path) -> Result<Self> {
+        Self::start_under("chrt --idle 0", &binary()?, peers, dir, "")
+    }
+
     fn start_under(
         wrapper: &str,
         binary: &Path,
@@ -54,9 +67,22 @@ impl Agent {
         let (port, binary) = (free_port()?, binary.display());
         let command =
             format!("{wrapper} {binary} agent -l 127.0.0.1 -p {port} --cluster {peers} {options}");
-        let mut process = Process::start(&command, &dir.join("agent.log"))?;
+        let log = dir.join("agent.log");
+        let mut process = Process::start(&command, &log)?;
         process.wait_until("listening", |_| TextClient::connect(port).is_ok())?;
-        Ok(Self { process, port })
+        Ok(Self { process, port, command, log })
+    }
+
+    /// Replaces the process by a new one with `--take-over`.
+    ///
+    /// # Errors
+    ///
+    /// When the old process does not exit with status 0 within a minute.
+    pub fn take_over(&mut self) -> Result<()> {
+        let new = Process::start(&format!("{} --take-over", self.command), &self.log)?;
+        let status = std::mem::replace(&mut self.process, new).wait(Duration::from_secs(60))?;
+        ensure!(status.success(), "the old agent ended with {status}: {}", self.log()?);
+        Ok(())
     }
 
     /// The process id.

@@ -5,6 +5,9 @@
 //! `cargo test`, and some need root, so all are `#[ignore]`.
 
 mod agent;
+mod agent_as_node;
+mod agent_fleet;
+mod agent_restart;
 mod as_written;
 mod bad_input;
 mod chaos;

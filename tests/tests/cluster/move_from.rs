@@ -124,8 +124,86 @@ fn each_command_finds_what_is_in_the_old_server() -> Result<()> {
     cluster.finish()
 }
 
+/// Method: eight clients ask for 200 keys at a time, of a memcached that allows 64 connections.
+#[test]
+#[ignore = "run by tests/run"]
+fn the_old_server_keeps_its_connections() -> Result<()> {
+    if lacks("memcached") {
+        return Ok(());
+    }
+    let _alone = alone();
+    let (stock, cluster) = (StockMemcached::start_with(1, "-c 64 -t 1")?, Cluster::start(3)?);
+    let agent = start(&cluster, &stock)?;
+    let mut old = TextClient::connect(stock.client_port(0))?;
+    let keys: Vec<_> = (0..1600).map(session).collect();
+    old.store_sessions(&keys, 300)?;
+    let mut clients = Vec::new();
+    for keys in keys.chunks(200) {
+        let mut client = TextClient::connect(agent.port())?;
+        client.send(format!("get {}\r\n", keys.join(" ")).as_bytes())?;
+        clients.push(client);
+    }
+    for client in &mut clients {
+        ensure!(client.items()?.len() == 200, "sessions are missing");
+    }
+    let open: usize = old.stats()?.get("curr_connections").context("no count")?.parse()?;
+    ensure!(open <= 5, "the old server has {open} connections");
+    cluster.finish()
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn an_item_that_is_too_large_is_a_logged_miss() -> Result<()> {
+    if lacks("memcached") {
+        return Ok(());
+    }
+    let _alone = alone();
+    let (stock, cluster) = (StockMemcached::start_with(1, "-I 4m")?, Cluster::start(3)?);
+    let agent = start(&cluster, &stock)?;
+    let mut old = TextClient::connect(stock.client_port(0))?;
+    let mut new = TextClient::connect(agent.port())?;
+    for key in ["replaced", "deleted"] {
+        old.set(key, 0, 0, &vec![b'x'; 2 << 20])?;
+        ensure!(new.get(key)?.is_none() && old.get(key)?.is_some(), "{key} has moved");
+    }
+    ensure!(agent.log()?.contains("replaced is larger than -I"), "{}", agent.log()?);
+    new.set("replaced", 0, 0, b"new")?;
+    new.delete("deleted")?;
+    ensure!(new.get("replaced")?.is_some_and(|item| item.value == b"new"), "not replaced");
+    ensure!(old.get_many(&["replaced", "deleted"])?.is_empty(), "an old item could come back");
+    cluster.finish()
+}
+
+/// Method: one key is on two old servers. Another is in the cluster and on an old server, as an
+/// agent leaves it that is killed during a move. Both get a new value, which then expires.
+#[test]
+#[ignore = "run by tests/run"]
+fn an_old_value_never_returns() -> Result<()> {
+    if lacks("memcached") {
+        return Ok(());
+    }
+    let _alone = alone();
+    let (stock, cluster) = (StockMemcached::start(2)?, Cluster::start(3)?);
+    let agent = start(&cluster, &stock)?;
+    let mut new = TextClient::connect(agent.port())?;
+    for server in 0..2 {
+        TextClient::connect(stock.client_port(server))?.set("twice", 0, 0, b"old")?;
+    }
+    TextClient::connect(stock.client_port(1))?.set("half-moved", 0, 0, b"old")?;
+    cluster.client(0)?.set("half-moved", 0, 0, b"old")?;
+    for key in ["twice", "half-moved"] {
+        ensure!(new.get(key)?.is_some(), "{key} has not moved");
+        new.set(key, 0, -1, b"new")?;
+        let other = start(&cluster, &stock)?;
+        let found = (new.get(key)?, TextClient::connect(other.port())?.get(key)?);
+        ensure!(found == (None, None), "{key} is back: {found:?}");
+    }
+    cluster.finish()
+}
+
 fn start(cluster: &Cluster, stock: &StockMemcached) -> Result<Agent> {
-    let options = format!("--move-from 127.0.0.1:{}", stock.client_port(0));
+    let old = (0..stock.nodes()).map(|server| format!("127.0.0.1:{}", stock.client_port(server)));
+    let options = format!("--move-from {}", old.collect::<Vec<_>>().join(","));
     Agent::start(&cluster.peers(3), cluster.dir(), &options)
 }
 

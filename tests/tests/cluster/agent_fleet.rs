@@ -1,0 +1,192 @@
+//! Many agents on one cluster: what operators see of them, and what they cost the leader.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use cluster_tests::{
+    Agent, ClientError, Cluster, Figures, TextClient, alone, count, http, wait_for,
+};
+use nix::sys::signal::Signal;
+use serde_json::Value;
+
+#[test]
+#[ignore = "run by tests/run"]
+fn each_node_lists_the_agents_and_their_traffic() -> Result<()> {
+    let _alone = alone();
+    let cluster = Cluster::start(3)?;
+    let start = |name| Agent::start(&cluster.peers(1), cluster.dir(), &format!("--name {name}"));
+    let (shop, idle) = (start("shop")?, start("idle")?);
+    let mut client = TextClient::connect(shop.port())?;
+    client.set("session", 0, 0, b"here")?;
+    let mut gets = 0;
+    for node in cluster.up() {
+        wait_for("the agent's traffic", SOON, || {
+            client.get("session")?;
+            gets += 1;
+            let agents = listed(&cluster, node)?;
+            let [idle, shop] = agents.as_slice() else { anyhow::bail!("{agents:?}") };
+            ensure!(idle["name"] == "idle" && idle["total"]["gets"] == 0, "{idle}");
+            ensure!(shop["name"] == "shop" && shop["connections"] == 1, "{shop}");
+            ensure!(shop["per_second"]["gets"] != 0 && shop["latency_us_p99"] != 0, "{shop}");
+            ensure!(shop["version"] == env!("CARGO_PKG_VERSION"), "{shop}");
+            Ok(())
+        })?;
+    }
+    let leader = cluster.admin_port(cluster.leader()?);
+    wait_for("the agent's metrics", SOON, || {
+        let metrics = http::get(leader, "/metrics")?.body;
+        let is_it = |line: &str| {
+            line.starts_with(r#"raftcached_agent_gets_total{agent="shop","#)
+                && line.ends_with(&format!("}} {gets}"))
+        };
+        ensure!(metrics.lines().any(is_it) && !metrics.contains("127.0.0.1"), "{metrics}");
+        Ok(())
+    })?;
+    cluster.run(&format!("status --cluster 127.0.0.1:{leader}"))?.check(0, "  shop ")?;
+    let top = cluster.run(&format!("top --once --cluster 127.0.0.1:{leader}"))?;
+    top.check(0, "1 clients. Agents: 2.")?;
+
+    drop(idle);
+    cluster.kill(cluster.leader()?)?;
+    wait_for("the new leader to list the agent that is left", SOON, || {
+        let agents = listed(&cluster, cluster.leader()?)?;
+        ensure!(matches!(agents.as_slice(), [one] if one["name"] == "shop"), "{agents:?}");
+        Ok(())
+    })?;
+    cluster.finish()
+}
+
+fn listed(cluster: &Cluster, node: usize) -> Result<Vec<Value>> {
+    let status: Value =
+        serde_json::from_str(&http::get(cluster.admin_port(node), "/v1/status")?.body)?;
+    status.get("agents").and_then(Value::as_array).cloned().context("the status has no agents")
+}
+
+/// Method: each agent has one client, which reads and writes a session every four seconds. The leader
+/// is measured, paused for 40 ms, measured again, and killed. `AGENTS` is the size of the fleet.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_fleet_rides_out_the_death_of_the_leader() -> Result<()> {
+    let _alone = alone();
+    let size = usize::try_from(count("AGENTS", 500, 50))?;
+    let cluster = Cluster::start(3)?;
+    let start = |_| {
+        let (peers, dir) = (cluster.peers(3), cluster.dir());
+        let agent = if size <= 50 {
+            Agent::start(&peers, dir, "")?
+        } else {
+            Agent::start_behind(&peers, dir)?
+        };
+        TextClient::connect(agent.port())?.get("first")?;
+        Ok(agent)
+    };
+    let agents = (0..size).map(start).collect::<Result<Vec<_>>>()?;
+    let (stop, clicks) = (AtomicBool::new(false), AtomicU64::new(0));
+    let play_round = || {
+        let goal = clicks.load(Ordering::SeqCst) + u64::try_from(size)?;
+        wait_for("the clients to get on", SOON, || {
+            ensure!(goal <= clicks.load(Ordering::SeqCst), "too few clicks");
+            Ok(())
+        })
+    };
+    let measure = |when: &str| {
+        let leader = cluster.leader()?;
+        let (pid, began) = (cluster.pid(leader)?, Instant::now());
+        let before = cpu_time(pid)?;
+        play_round()?;
+        let cpu = 100.0 * cpu_time(pid)?.saturating_sub(before).div_duration_f64(began.elapsed());
+        let (sockets, mib) = (socket_count(pid)?, cluster.resources(leader)?.resident >> 20);
+        println!("{size} agents, {when}: {sockets} sockets, {mib} MiB, {cpu:.0} % of a CPU");
+        wait_for("idle connections to close", SOON, || {
+            let sockets = socket_count(pid)?;
+            ensure!(sockets <= SOCKETS_PER_AGENT * size + SOCKETS_OF_NODES, "{sockets} sockets");
+            Ok(leader)
+        })
+    };
+    let faults = || {
+        play_round()?;
+        let leader = measure("at first")?;
+        cluster.signal(leader, Signal::SIGSTOP)?;
+        // The length of the fault, not a wait for a condition.
+        thread::sleep(Duration::from_millis(40));
+        cluster.signal(leader, Signal::SIGCONT)?;
+        cluster.kill(measure("after a pause")?)?;
+        play_round()?;
+        let leader = measure("after the kill")?;
+        wait_for("the list of agents", SOON, || {
+            let count = listed(&cluster, leader)?.len();
+            ensure!(count == size, "{count} agents are listed");
+            Ok(())
+        })
+    };
+    let (mut waits, mut errors) = (Figures::default(), Vec::new());
+    thread::scope(|scope| {
+        let (stop, clicks) = (&stop, &clicks);
+        let user = |(place, agent): (u32, &Agent)| {
+            let (port, first) = (agent.port(), CLICK_EVERY * place / agents.len().try_into()?);
+            anyhow::Ok(scope.spawn(move || click(port, first, clicks, stop)))
+        };
+        let users = (0..).zip(&agents).map(user).collect::<Result<Vec<_>>>()?;
+        let played = faults();
+        stop.store(true, Ordering::SeqCst);
+        for user in users {
+            let (its_waits, its_errors) =
+                user.join().map_err(|_| anyhow!("a client panicked"))??;
+            waits.absorb(its_waits);
+            errors.extend(its_errors);
+        }
+        played
+    })?;
+    println!("{size} agents: {} errors; clicks: {waits}", errors.len());
+    ensure!(errors.is_empty(), "{} clicks failed, such as: {}", errors.len(), errors[0]);
+    cluster.finish()
+}
+
+/// Clicks at a fixed rate, beginning after `first`. Returns the time of each click, and the errors.
+fn click(
+    port: u16,
+    first: Duration,
+    clicks: &AtomicU64,
+    stop: &AtomicBool,
+) -> Result<(Figures, Vec<ClientError>)> {
+    let (mut client, key) = (TextClient::connect(port)?, format!("session:{port}"));
+    let (mut waits, mut errors, mut stored) = (Figures::default(), Vec::new(), None);
+    let mut pause = first;
+    while !stop.load(Ordering::SeqCst) {
+        thread::sleep(pause);
+        let (began, value) = (Instant::now(), format!("{:1000}", waits.count()).into_bytes());
+        match client.get(&key).and_then(|item| client.set(&key, 0, 1800, &value).map(|()| item)) {
+            Ok(item) => {
+                let is_right = item.map(|item| item.value) == stored.replace(value);
+                ensure!(is_right || !errors.is_empty(), "{key} is wrong");
+            }
+            Err(error) => errors.push(error),
+        }
+        waits.push(began.elapsed());
+        clicks.fetch_add(1, Ordering::SeqCst);
+        pause = CLICK_EVERY.saturating_sub(began.elapsed());
+    }
+    Ok((waits, errors))
+}
+
+fn socket_count(pid: u32) -> Result<usize> {
+    let targets = std::fs::read_dir(format!("/proc/{pid}/fd"))?
+        .filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok());
+    Ok(targets.filter(|target| target.to_string_lossy().starts_with("socket:")).count())
+}
+
+/// User and system time, which `/proc` has in hundredths of a second.
+fn cpu_time(pid: u32) -> Result<Duration> {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
+    let fields = stat.rsplit_once(") ").context("no name in stat")?.1.split(' ');
+    let ticks = fields.skip(11).take(2).map(str::parse::<u64>).sum::<Result<u64, _>>()?;
+    Ok(Duration::from_millis(10 * ticks))
+}
+
+/// One each for reads, writes and reports.
+const SOCKETS_PER_AGENT: usize = 3;
+const SOCKETS_OF_NODES: usize = 40;
+const CLICK_EVERY: Duration = Duration::from_secs(4);
+const SOON: Duration = Duration::from_secs(30);
