@@ -200,9 +200,13 @@ fn dumped_keys_are_those_that_are_there() -> anyhow::Result<()> {
     client.read_to_string(&mut text)?;
     let mut lines: Vec<&str> = text.lines().skip(3).collect();
     lines.get_mut(..2).context("too few lines")?.sort_unstable();
+    // The cluster time of this server is years behind, and dates are by the wall clock.
+    let date = lines.remove(1).strip_prefix("ITEM b [0 b; ").and_then(|it| it.strip_suffix(" s]"));
+    let date: u64 = date.context("no item b")?.parse()?;
+    let now = std::time::UNIX_EPOCH.elapsed()?.as_secs();
+    ensure!(date.abs_diff(now + 100) < 50, "{date} is not 100 s after {now}");
     let want = [
         "ITEM a [3 b; 0 s]",
-        "ITEM b [0 b; 1600000100 s]",
         "END",
         "END",
         "STAT nodes 1",
