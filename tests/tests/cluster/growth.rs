@@ -137,9 +137,9 @@ fn slips_are_refused_and_a_full_receiver_evicts_only_if_allowed() -> Result<()> 
     let (admin, mixed) = (old.admin_port(0), format!("{},{}", old.peers(3), new.peer(0)));
     old.run(&format!("shrink --admin 127.0.0.1:{admin} --cluster {mixed}"))?
         .check(4, "different clusters")?;
-    let (port, file) = (old.client_port(0), old.dir().join("half.items"));
+    let (port, file) = (old.client_port(0), old.dir().join("all.items"));
     old.run(&format!("backup --from 127.0.0.1:{port} {}", file.display()))?
-        .check(0, "only 50.0 % of the keys")?;
+        .check(0, "10000 items saved")?;
 
     resize(&old, "shrink --rate 1 --no-wait", &old)?.check(0, "goes on")?;
     node.send(b"cache_memlimit 8\r\n")?;

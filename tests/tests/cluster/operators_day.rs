@@ -66,7 +66,7 @@ fn an_upgrade() -> Result<()> {
         fleet.drain(node, "")?.check(0, "stopped")?;
         fleet.wait_exit(node, SOON)?;
         start(&fleet, node, &[])?;
-        ensure!(page.commands.last().is_some_and(|command| command == "raftcached health"));
+        ensure!(page.commands.get(4).is_some_and(|command| command == "raftcached health"));
         let health = format!("health --admin 127.0.0.1:{}", fleet.admin_port(node));
         wait_for("the node to be ready", SOON, || fleet.run(&health)?.check(0, ""))?;
     }

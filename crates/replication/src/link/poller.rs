@@ -40,18 +40,18 @@ impl Poller {
     pub(super) async fn ask(mut self, contact: Contact, pause: Option<Duration>) -> Asked {
         let (address, name) = &contact;
         if let Some(pause) = pause {
-            let outage = self.outage_len().unwrap_or_default().saturating_sub(ELECTION_MAX);
+            let outage = self.backoff_base().saturating_sub(ELECTION_MAX);
             sleep(pause.max(OUTAGE_PAUSE_MAX.min(outage / 4))).await;
-            if self.outage_len().is_none() {
+            if self.health.borrow().outage().is_none() {
                 self.wait_for_reason(address).await;
             } else if !outage.is_zero() {
                 let _ = timeout(outage.min(IDLE_PAUSE_MAX), self.watch.doubted()).await;
             }
         }
-        let (term, outage) = (self.view.borrow().term, self.outage_len());
-        let is_unled = term != 0 && outage.is_some();
+        let term = self.view.borrow().term;
+        let is_unled = term != 0 && self.health.borrow().outage().is_some();
         let timing = self.channels.timing;
-        let limit = (outage.unwrap_or_default() / 2).min(timing.budget).max(timing.call());
+        let limit = (self.backoff_base() / 2).min(timing.budget).max(timing.call());
         let request = pb::StatusRequest {
             expected_holder: self.sought.lock().holder.as_ref().map_or(0, |holder| holder.id),
             awaits_term: if is_unled { term + 1 } else { 0 },
@@ -63,8 +63,10 @@ impl Poller {
         Asked { contact, pause, at, reply }
     }
 
-    fn outage_len(&self) -> Option<Duration> {
-        self.health.borrow().outage().map(|(_, since)| since.elapsed())
+    /// The length of the current outage, unless backing off is not allowed.
+    fn backoff_base(&self) -> Duration {
+        let outage = self.health.borrow().outage().filter(|_| !self.watch.is_vigilant());
+        outage.map_or(Duration::ZERO, |(_, since)| since.elapsed())
     }
 
     async fn wait_for_reason(&mut self, address: &str) {

@@ -1,6 +1,7 @@
 //! The leader, as far as this process knows.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::{Notify, watch};
 
@@ -19,13 +20,14 @@ pub(crate) enum Leader {
 pub(crate) struct LeaderWatch {
     leader: watch::Receiver<Leader>,
     doubted: Arc<Notify>,
+    is_vigilant: Arc<AtomicBool>,
 }
 
 impl LeaderWatch {
     /// A watch, and the sender that updates it.
     pub(crate) fn new(leader: Leader) -> (watch::Sender<Leader>, Self) {
         let (sender, leader) = watch::channel(leader);
-        (sender, Self { leader, doubted: Arc::default() })
+        (sender, Self { leader, doubted: Arc::default(), is_vigilant: Arc::default() })
     }
 
     pub(crate) fn current(&self) -> Leader {
@@ -52,6 +54,16 @@ impl LeaderWatch {
     /// leader from raft anyway.
     pub(crate) fn doubt(&self) {
         self.doubted.notify_waiters();
+    }
+
+    /// Ends all backing off, for a cluster that shares the keys with others. Its nodes may come back
+    /// empty, and must be called within `Timing::call_back`, or they would report false misses.
+    pub(crate) fn be_vigilant(&self) {
+        self.is_vigilant.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_vigilant(&self) -> bool {
+        self.is_vigilant.load(Ordering::Relaxed)
     }
 
     /// Waits until a caller doubts that the leader is alive.

@@ -74,6 +74,7 @@ impl Directory {
                 same.next().map_or_else(open, |(link, _)| link)
             });
             link.sought.lock().holder = Some(holder.clone());
+            link.watch.be_vigilant();
             link.use_if(true, &link.heard.borrow());
         }
         let unused = self.spare.extract_if(.., |(_, until)| *until <= Instant::now());

@@ -262,7 +262,7 @@ impl Proposer {
     /// An idle agent leaves the nodes to the busy ones, and finds the new leader with its next
     /// report or request.
     fn doubt_leader(&self) {
-        if !self.is_idle() {
+        if !self.is_idle() || self.forward.leader.is_vigilant() {
             self.forward.leader.doubt();
         }
     }
@@ -376,7 +376,8 @@ impl Proposer {
 
     fn tick_after(&self) -> Duration {
         if self.is_idle() {
-            REST
+            let is_urgent = self.stream.is_none() && self.forward.leader.is_vigilant();
+            if is_urgent { VIGILANT_RETRY_AFTER } else { REST }
         } else if self.stream.is_some() {
             EXPIRE_EVERY
         } else {
@@ -399,6 +400,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(300);
 const DOUBT_AFTER: Duration = Duration::from_millis(100);
 
 const RETRY_AFTER: Duration = Duration::from_millis(1);
+const VIGILANT_RETRY_AFTER: Duration = Duration::from_millis(20);
 const EXPIRE_EVERY: Duration = Duration::from_millis(50);
 /// The time between two ticks while there is nothing to send.
 const REST: Duration = Duration::from_secs(1);
