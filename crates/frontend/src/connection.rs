@@ -8,6 +8,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use engine::{Backend, Unavailable};
+use protocol::ProtocolError;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::futures::Notified;
 use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
@@ -76,9 +77,12 @@ pub(crate) async fn serve<B: Backend>(
             Need::Input | Need::Watch if connection.is_ending() => return connection.end().await,
             Need::Input => connection.wait(need).await?,
             Need::Close => {
-                if connection.session.was_refused() {
+                if let Some(error) = connection.session.refusal() {
                     connection.entry.refuse();
-                    return connection.end().await;
+                    // The rest of the line is still arriving, and a reset could lose the error.
+                    if matches!(error, ProtocolError::GetLineTooLong | ProtocolError::LineTooLong) {
+                        return connection.end().await;
+                    }
                 }
                 return connection.wait(need).await.map(|()| End::Closed);
             }

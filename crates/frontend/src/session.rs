@@ -63,8 +63,8 @@ pub(crate) struct Session<B: Backend> {
     dump: Option<Box<dump::Dump>>,
     /// Set when the connection closes after the replies that are pending.
     closing: bool,
-    /// Whether `closing` was set because of a request that cannot be served.
-    refused: bool,
+    /// The error of the request for which `closing` was set.
+    refused: Option<ProtocolError>,
     /// Wrong passwords so far.
     logins_failed: u32,
     /// Requests since the connection last yielded.
@@ -183,7 +183,7 @@ impl<B: Backend> Session<B> {
             dump: None,
             closing: false,
             logins_failed: 0,
-            refused: false,
+            refused: None,
             turn_count: 0,
             socket,
             watcher: None,
@@ -230,8 +230,8 @@ impl<B: Backend> Session<B> {
         (self.passed, self.covers) = (Some(passed), covers);
     }
 
-    /// Whether the connection closes because of an invalid request.
-    pub(crate) fn was_refused(&self) -> bool {
+    /// The error of the invalid request for which the connection closes, if any.
+    pub(crate) fn refusal(&self) -> Option<ProtocolError> {
         self.refused
     }
 
@@ -417,7 +417,7 @@ impl<B: Backend> Session<B> {
             self.context.shared.refusals.log(self.socket.address(), why);
         }
         self.closing = close;
-        self.refused = close;
+        self.refused = close.then_some(error);
         Ok(())
     }
 
