@@ -107,9 +107,9 @@ impl<B: Backend> Session<B> {
                 // Other connections run after each page, and the client can read.
                 return Err(Need::Yield);
             }
-            // libmemcached aborts its process at a `SERVER_ERROR` in this place.
+            // Here, libmemcached aborts at `SERVER_ERROR` and takes `CLIENT_ERROR` for success.
             Some(WaitResult::Page(Err(error))) if matches!(dump.form, Form::Keys(_)) => {
-                let line = format!("CLIENT_ERROR {}\r\n", cause_of(error, &*self.backend));
+                let line = format!("ERROR {}\r\n", cause_of(error, &*self.backend));
                 self.deadlines.charge(error);
                 self.context.counters.unavailable.add(1);
                 self.output.bytes().extend_from_slice(line.as_bytes());

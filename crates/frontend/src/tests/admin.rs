@@ -344,7 +344,7 @@ async fn cachedump_lists_every_key_or_fails() {
     }
     fixture.node.set_unavailable(Some(engine::Unavailable::Timeout));
     let have = fixture.talk(64, b"stats cachedump 1 0\r\nmn\r\n").await;
-    assert_eq!(have, "CLIENT_ERROR timed out, nothing was done\r\nMN\r\n");
+    assert_eq!(have, "ERROR timed out, nothing was done\r\nMN\r\n");
 }
 
 #[tokio::test]

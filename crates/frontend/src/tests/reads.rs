@@ -56,7 +56,7 @@ async fn a_dump_that_fails_ends_with_an_error() {
     fixture.node.set_unavailable(Some(Unavailable::NoQuorum));
     let error = format!("SERVER_ERROR {}\r\n", Unavailable::NoQuorum);
     assert_eq!(fixture.talk(1024, dump).await, error);
-    assert_eq!(fixture.talk(1024, b"stats cachedump 1 0\r\n").await, "CLIENT_ERROR no quorum\r\n");
+    assert_eq!(fixture.talk(1024, b"stats cachedump 1 0\r\n").await, "ERROR no quorum\r\n");
 }
 
 #[tokio::test]
