@@ -158,7 +158,7 @@ impl Proposer {
         tick: std::pin::Pin<&mut Sleep>,
         held: impl Future<Output = ()>,
     ) -> Event {
-        let may_send = self.may_number();
+        let takes_work = self.may_number() || self.rests;
         let stream = &mut self.stream;
         let reply = async {
             match stream {
@@ -175,7 +175,7 @@ impl Proposer {
                 Some(Reply::Barrier { .. } | Reply::Progress) | None => Event::StreamBroken,
             },
             () = self.forward.leader.changed() => Event::LeaderChanged,
-            () = self.batcher.filled(), if may_send => Event::Filled,
+            () = self.batcher.filled(), if takes_work => Event::Filled,
             () = held => Event::Filled,
             () = tick => Event::Tick,
         }
@@ -388,7 +388,10 @@ impl Proposer {
     }
 
     fn is_idle(&self) -> bool {
-        self.in_flight.is_empty() && self.large.is_none() && self.batcher.is_empty()
+        self.in_flight.is_empty()
+            && self.large.is_none()
+            && self.batcher.is_empty()
+            && !self.batcher.wants_settling()
     }
 }
 
