@@ -72,17 +72,7 @@ fn a_fleet_rides_out_the_death_of_the_leader() -> Result<()> {
     let _alone = alone();
     let size = usize::try_from(count("AGENTS", 500, 50))?;
     let cluster = Cluster::start(3)?;
-    let start = |_| {
-        let (peers, dir) = (cluster.peers(3), cluster.dir());
-        let agent = if size <= 50 {
-            Agent::start(&peers, dir, "")?
-        } else {
-            Agent::start_behind(&peers, dir)?
-        };
-        TextClient::connect(agent.port())?.get("first")?;
-        Ok(agent)
-    };
-    let agents = (0..size).map(start).collect::<Result<Vec<_>>>()?;
+    let agents = (0..size).map(|_| join_fleet(&cluster, size)).collect::<Result<Vec<_>>>()?;
     let (stop, clicks) = (AtomicBool::new(false), AtomicU64::new(0));
     let play_round = || {
         let goal = clicks.load(Ordering::SeqCst) + u64::try_from(size)?;
@@ -142,6 +132,15 @@ fn a_fleet_rides_out_the_death_of_the_leader() -> Result<()> {
     println!("{size} agents: {} errors; clicks: {waits}", errors.len());
     ensure!(errors.is_empty(), "{} clicks failed, such as: {}", errors.len(), errors[0]);
     cluster.finish()
+}
+
+/// Starts one agent of a fleet of `size`, and waits until it serves.
+fn join_fleet(cluster: &Cluster, size: usize) -> Result<Agent> {
+    let (peers, dir) = (cluster.peers(3), cluster.dir());
+    let agent =
+        if size <= 50 { Agent::start(&peers, dir, "")? } else { Agent::start_behind(&peers, dir)? };
+    TextClient::connect(agent.port())?.get("first")?;
+    Ok(agent)
 }
 
 /// Clicks at a fixed rate, beginning after `first`. Returns the time of each click, and the errors.
