@@ -236,7 +236,7 @@ impl Connection {
 
 /// The connections of one agent to one old server.
 const CONNECTIONS_MAX: usize = 4;
-/// So many requests fit into a socket's buffer, so that sending them never waits for the replies.
+/// A pipeline of this length fits into a socket buffer, so sending never waits for the replies.
 const PIPELINE_COUNT_MAX: usize = 128;
 /// The TTL of an item whose server reports none. Session stores renew it at the next page view.
 const UNKNOWN_TTL: Duration = Duration::from_secs(24 * 60 * 60);

@@ -734,7 +734,7 @@ pub struct StatusReply {
     /// The node's `--reserve`, see crate `engine`, module `reserves`; empty: not reported.
     #[prost(bytes = "bytes", tag = "31")]
     pub reserves: ::prost::bytes::Bytes,
-    /// None from a node that does not know the call List either.
+    /// Absent if the node is too old, in which case it lacks the call List too.
     #[prost(message, optional, tag = "32")]
     pub counters: ::core::option::Option<Counters>,
     /// The node is sure that it has lost its quorum.
