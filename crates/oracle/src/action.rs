@@ -12,11 +12,10 @@ pub(crate) struct Op {
     /// The index among the operations of the key.
     pub(crate) index: u32,
     pub(crate) call: u64,
-    /// `UNKNOWN_RETURN` for an unknown outcome.
+    /// `UNKNOWN_RETURN` if the operation may take effect at any later time.
     pub(crate) ret: u64,
+    /// Whether the outcome is unknown: the operation takes effect before `ret`, or never.
     pub(crate) unknown: bool,
-    /// Whether the outcome is unknown, but the operation takes effect before `ret` or never.
-    pub(crate) settled: bool,
     /// The index of an overlapping known operation that must take effect before this one.
     pub(crate) after: Option<u32>,
     pub(crate) action: Action,

@@ -78,17 +78,13 @@ impl Model {
     pub(crate) fn op(&mut self, index: u32, operation: &Operation) -> Option<Op> {
         let call = operation.call_us;
         self.expires |= expires(&operation.input);
-        if operation.is_unknown() {
-            let action = self.effect(&operation.input)?;
-            let (settled, ret) = match operation.return_us {
-                Some(ret) => (true, ret),
-                None => (false, UNKNOWN_RETURN),
-            };
-            return Some(Op { index, call, ret, unknown: !settled, settled, after: None, action });
-        }
-        let ret = operation.return_us.unwrap_or(UNKNOWN_RETURN);
-        let action = self.action(&operation.input, &operation.output);
-        Some(Op { index, call, ret, unknown: false, settled: false, after: None, action })
+        let (ret, unknown) = (operation.return_us.unwrap_or(UNKNOWN_RETURN), operation.is_unknown());
+        let action = if unknown {
+            self.effect(&operation.input)?
+        } else {
+            self.action(&operation.input, &operation.output)
+        };
+        Some(Op { index, call, ret, unknown, after: None, action })
     }
 
     /// Records the uses of all tokens. Each operation comes with the event number of its return.
@@ -268,7 +264,7 @@ impl Model {
                 State { value, token: 0, ..state }
             }),
             // A removal with an unknown outcome that comes after the expiry leaves no item either.
-            Action::Remove => (alive || (op.unknown || op.settled) && state.value != ABSENT)
+            Action::Remove => (alive || op.unknown && state.value != ABSENT)
                 .then_some(State::ABSENT),
             Action::Renew { ttl } => alive.then(|| self.expiring(state, op, ttl)),
             Action::Count { by, up, number } => {

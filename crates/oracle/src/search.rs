@@ -10,13 +10,14 @@
 //!
 //! 1. *Only where needed.* An unknown operation takes effect only directly before a known operation
 //!    that is illegal without it or leaves another state with it, and not if it could as well
-//!    follow.
+//!    follow; or at its own return, if it has one.
 //! 2. *Reads at once.* A known operation that never changes the state takes effect as soon as it is
 //!    legal.
 //! 3. *Subsumption.* A config is dropped if another config has used a subset of its unknown
 //!    operations and has a state that allows at least as much (`Model::covers`).
 //! 4. *Later is as good.* A config is dropped if another config leads to it by one open operation.
-//! 5. *Symmetry.* Among unknown operations with equal effects, the earliest is used first.
+//! 5. *Symmetry.* Among unknown operations with equal effects, the one that was called and
+//!    returns earliest is used first.
 //! 6. *Unread values.* Values that no later operation reads count as one value (`Values`), and an
 //!    incr or decr that cannot lead to a relevant number is not tried (`Numbers`).
 //!
@@ -205,15 +206,10 @@ impl Search {
             steps_left: &mut self.steps_left,
             done: Vec::new(),
         };
-        let ran = closing.run(&self.configs);
+        closing.run(&self.configs)?;
         let mut done = closing.done;
-        match ran {
-            // A settled operation may also have had no effect.
-            Err(Failure::Stuck(_)) | Ok(()) if op.settled => done.extend(&self.configs),
-            ran => ran?,
-        }
-        self.pending.close(slot, op.action.shows());
         if let Slot::Known(slot) = slot {
+            self.pending.close(slot, op.action.shows());
             done.iter_mut().for_each(|config| config.known &= !(1 << slot));
         }
         let everywhere = done.iter().fold(Slots::ALL, |all, config| all.and(&config.unknown));

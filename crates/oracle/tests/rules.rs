@@ -6,7 +6,7 @@ use oracle::Output::{
 };
 use oracle::Output::{Touched, Unknown};
 use oracle::Ttl::{Millis, Never, Past};
-use oracle::{Limits, Operation, check, check_pipelined, final_reads, survived};
+use oracle::{Limits, Operation, Verdict, check, check_pipelined, final_reads, survived};
 
 /// Steps one after the other, a millisecond each: from 0 to 900 us, from 1000 to 1900 us.
 type Steps = Vec<(Input, Output)>;
@@ -343,5 +343,25 @@ fn what_was_settled_takes_effect_in_time_or_never() {
     for (name, settled, seen, want) in cases {
         let history = [writes(settled), reads(&seen)].concat();
         assert_eq!(linearizable(&history), want, "case: {name}");
+    }
+}
+
+/// A partition leaves many pipelined writes without an outcome, which one later reply settles.
+#[test]
+fn many_writes_that_are_settled_together_are_decided() {
+    let write = |number: u64| {
+        let input = match number % 3 {
+            0 => Touch { ttl: Millis(100 + number) },
+            _ => Set { value: format!("v{number}"), ttl: Millis(200 + number) },
+        };
+        Operation { return_us: Some(5000), ..Operation::at("k", number, 0, input, Unknown) }
+    };
+    for (seen, is_legal) in [(["v7", "v7"], true), (["v7", "v8"], false)] {
+        let read = |(at, seen)| Operation::at("k", at, at, Get, hit(seen).1);
+        let reads = [6000, 7000].into_iter().zip(seen).map(read);
+        let history: Vec<_> = (0..40).map(write).chain(reads).collect();
+        let verdict = check(&history, Limits { clock_slack_us: 500, steps_max: 1_000_000 });
+        assert_eq!(verdict == Verdict::Linearizable, is_legal, "{verdict}");
+        assert_eq!(verdict.is_violation(), !is_legal, "{verdict}");
     }
 }

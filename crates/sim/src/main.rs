@@ -164,22 +164,15 @@ fn search(scenarios: &[Scenario], options: &Options) -> Result<ExitCode> {
     let begun = Instant::now();
     let canary = options.canary.as_deref().map(canary_named).transpose()?;
     let (mut operations, mut failed, mut histories) = (0, 0, BTreeMap::new());
-    let (mut saved, mut undecided) = (Ok(()), 0);
+    let mut saved = Ok(());
     let examine = |scenario: &Scenario| examine(scenario, canary, options.twice);
     run_all(scenarios, jobs(options), examine, |scenario, report| {
         if scenarios.len() == 1 {
             print_report(scenario, &report);
         }
-        match report.violation.as_deref() {
-            Some(why) if why.starts_with("undecided: ") => {
-                undecided += 1;
-                println!("SKIPPED: the history of {} is {why}", scenario.options);
-            }
-            Some(violation) => {
-                failed += 1;
-                print_violation(scenario, violation);
-            }
-            None => {}
+        if let Some(violation) = &report.violation {
+            failed += 1;
+            print_violation(scenario, violation);
         }
         if let Some(file) = &options.save {
             saved = save(scenario, &report, file);
@@ -198,7 +191,7 @@ fn search(scenarios: &[Scenario], options: &Options) -> Result<ExitCode> {
     failed += refuted;
     let (count, seconds) = (scenarios.len(), begun.elapsed().as_secs_f64());
     println!("{count} runs, {operations} operations, {seconds:.0} s");
-    println!("{} passed, {failed} failed", count.saturating_sub(failed + skipped + undecided));
+    println!("{} passed, {failed} failed", count.saturating_sub(failed + skipped));
     Ok(if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

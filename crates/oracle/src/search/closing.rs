@@ -8,7 +8,7 @@ use super::{Failure, Trail};
 use crate::action::{Action, Op, When};
 use crate::model::{Model, State};
 
-/// The return of one operation with a known outcome.
+/// The return of one operation.
 pub(super) struct Closing<'a> {
     pub(super) op: Op,
     pub(super) slot: Slot,
@@ -30,6 +30,10 @@ impl Closing<'_> {
         let mut levels = Levels::default();
         for config in configs {
             self.arrive(*config, &mut levels)?;
+            // An unknown operation may also have had no effect.
+            if self.op.unknown && !config.has(self.slot) {
+                self.done.push(config.after(self.slot, config.state));
+            }
         }
         let mut deepest: Option<Config> = None;
         let mut seen = self.seen();
@@ -197,7 +201,7 @@ impl Closing<'_> {
         Ok(())
     }
 
-    /// The operations that are open with known outcomes, the returning one first.
+    /// The returning operation, and then the open operations with known outcomes.
     fn known(&self) -> Vec<Open> {
         let returning = self.pending.get(self.slot);
         let others = self.others.iter().filter(|other| !other.op.unknown);

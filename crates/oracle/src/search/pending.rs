@@ -56,7 +56,7 @@ impl Pending {
         );
         let expires = matches!(op.action.ttl(), Some(Ttl::Millis(_)));
         if op.unknown && !expires && (always || !model.expires) {
-            let equal = slots.iter().flatten().filter(|open| open.effect == effect);
+            let equal = slots.iter().flatten().filter(|open| open.effect == effect && open.op.ret <= op.ret);
             for open in equal {
                 if let Slot::Unknown(index) = open.slot {
                     alike.add(index);
@@ -71,9 +71,10 @@ impl Pending {
         Some(slot)
     }
 
-    /// Where a known operation is kept.
+    /// Where an open operation is kept.
     pub(super) fn slot_of(&self, index: u32) -> Option<Slot> {
-        self.known.iter().flatten().find(|open| open.op.index == index).map(|open| open.slot)
+        let mut all = self.known.iter().chain(&self.unknown).flatten();
+        all.find(|open| open.op.index == index).map(|open| open.slot)
     }
 
     /// The open operations, except the one in `slot`.
@@ -90,10 +91,8 @@ impl Pending {
     }
 
     /// Frees the slot of a known operation that has returned, and marks `token` as shown.
-    pub(super) fn close(&mut self, slot: Slot, token: TokenId) {
-        if let Slot::Known(slot) = slot
-            && let Some(open) = self.known.get_mut(slot)
-        {
+    pub(super) fn close(&mut self, slot: usize, token: TokenId) {
+        if let Some(open) = self.known.get_mut(slot) {
             *open = None;
         }
         let token = token as usize;
