@@ -78,7 +78,8 @@ impl Model {
     pub(crate) fn op(&mut self, index: u32, operation: &Operation) -> Option<Op> {
         let call = operation.call_us;
         self.expires |= expires(&operation.input);
-        let (ret, unknown) = (operation.return_us.unwrap_or(UNKNOWN_RETURN), operation.is_unknown());
+        let (ret, unknown) =
+            (operation.return_us.unwrap_or(UNKNOWN_RETURN), operation.is_unknown());
         let action = if unknown {
             self.effect(&operation.input)?
         } else {
@@ -264,8 +265,9 @@ impl Model {
                 State { value, token: 0, ..state }
             }),
             // A removal with an unknown outcome that comes after the expiry leaves no item either.
-            Action::Remove => (alive || op.unknown && state.value != ABSENT)
-                .then_some(State::ABSENT),
+            Action::Remove => {
+                (alive || op.unknown && state.value != ABSENT).then_some(State::ABSENT)
+            }
             Action::Renew { ttl } => alive.then(|| self.expiring(state, op, ttl)),
             Action::Count { by, up, number } => {
                 let old = if alive { self.values.number(state.value)? } else { return None };

@@ -33,6 +33,8 @@ impl Cache {
         {
             let (bytes, limit) = (self.store.rules.item_bytes(data_len), self.memory_limit());
             self.store.policy.admit(class(data_len), bytes, limit);
+        } else {
+            self.store.policy.note_use(class(data_len));
         }
         let is_drawn = self.store.policy.clock().is_none() && legacy::is_drawn(self.position);
         if old.is_some() || is_drawn { self.store.segment_of_used() } else { Segment::Probation }
@@ -43,6 +45,7 @@ impl Cache {
         let Some(found) = self.live(key) else { return };
         let counts_reads = self.store.policy.clock().is_some();
         if counts_reads && found.segment == Segment::Probation {
+            self.store.policy.note_use(self.store.class_of(key, found.data_len));
             // Many items are read once and never again, so the item keeps its age.
             self.store.place(&found, found.deadline, Segment::Used, found.order);
         } else if counts_reads || found.order == placed_at {
@@ -57,10 +60,11 @@ impl Cache {
             Segment::Used | Segment::Protected => Segment::Protected,
         };
         self.store.place(found, deadline, segment, self.order);
+        let (class, limit) = (self.store.class_of(key, found.data_len), self.memory_limit());
+        self.store.policy.note_use(class);
         if found.segment != Segment::Used {
             return;
         }
-        let (class, limit) = (self.store.class_of(key, found.data_len), self.memory_limit());
         let (queues, free) = (&self.store.queues, limit.saturating_sub(self.store.bytes()));
         if queues.view(class).is_some_and(|view| view.must_demote(self.order, free, limit))
             && let Some(oldest) = queues.front(class, segment).and_then(|it| self.store.at(it))

@@ -6,7 +6,7 @@
 //! ```text
 //! clock, second, busy_seconds, allowance u64, reserves (len u32, bytes), evictions u64 for each
 //! reserve, count u32, then for each class: group u8, size u8, quota u64, inflow u64,
-//! has_overflowed u8
+//! stored_at u64, used_at u64, has_overflowed u8
 //! ```
 
 use std::collections::BTreeMap;
@@ -43,8 +43,24 @@ struct Account {
     quota: u64,
     /// The bytes of its recent new items; decays as any class gets new items.
     inflow: u64,
+    /// The clock at its last new item, and at the last use of one of its items.
+    stored_at: u64,
+    used_at: u64,
     /// Whether the class has evicted an item of its own.
     has_overflowed: bool,
+}
+
+impl Account {
+    /// Whether the class's items are still used although it gets no new ones, as sessions are
+    /// after other items of their size have stopped coming.
+    fn is_lived_in(&self, now: u64, limit: u64) -> bool {
+        self.stored_at.saturating_add(limit / 16) < self.used_at
+            && now.saturating_sub(self.used_at) < limit / 2
+    }
+
+    fn words(&self) -> [u64; 4] {
+        [self.quota, self.inflow, self.stored_at, self.used_at]
+    }
 }
 
 /// A class that can lose an item.
@@ -98,7 +114,15 @@ impl Policy {
         if before / period != self.clock / period {
             self.accounts.values_mut().for_each(|it| it.inflow -= it.inflow.div_ceil(4));
         }
-        self.accounts.entry(class).or_default().inflow += bytes;
+        let account = self.accounts.entry(class).or_default();
+        (account.inflow, account.stored_at) = (account.inflow + bytes, self.clock);
+    }
+
+    /// Notes that an item of this class is read, touched or overwritten.
+    pub(crate) fn note_use(&mut self, class: Class) {
+        if let Some(account) = self.accounts.get_mut(&class) {
+            account.used_at = self.clock;
+        }
     }
 
     #[inline]
@@ -218,16 +242,22 @@ impl Policy {
             return Some(borrower);
         }
 
-        // New items are entitled to a part of the memory, which classes share by their inflow.
+        // New items are entitled to a part of the memory, which classes share by their inflow. Only
+        // a small class counts the memory of classes that are lived in, and takes from them.
+        let is_open = |it: &&Candidate| {
+            own.is_none() || wanted <= SMALL_CLASS || !it.account.is_lived_in(self.clock, limit)
+        };
+        let closed: u64 = others().filter(|it| !is_open(it)).map(|it| it.bytes).sum();
+        let for_new = limit.saturating_sub(closed) / 100 * NEW_PERCENT;
         let inflow = self.accounts.values().fold(1_u64, |sum, it| sum.saturating_add(it.inflow));
-        let for_new = limit / 100 * NEW_PERCENT;
         let entitled = |of: Account| (for_new >> 10).saturating_mul((of.inflow << 10) / inflow);
         let Some(own) = own.filter(|_| entitled(account) < wanted) else {
             // Classes that are being written settle this among themselves if they have enough.
             let is_busy = |it: &&Candidate| it.bytes / 4 < entitled(it.account);
             let suffices = for_new < candidates.iter().filter(is_busy).map(|it| it.bytes).sum();
-            let donors = candidates.iter().filter(|it| !suffices || is_busy(it));
-            return donors.max_by_key(|it| (it.dispensable(entitled(it.account)), it.bytes));
+            let donors = candidates.iter().filter(|it| is_open(it) && (!suffices || is_busy(it)));
+            let donor = donors.max_by_key(|it| (it.dispensable(entitled(it.account)), it.bytes));
+            return donor.or(own);
         };
 
         // A class may take from one that is written faster, but never from a slower one.
@@ -273,13 +303,7 @@ impl Policy {
         });
         self.accounts.iter().fold(digest, |digest, (class, account)| {
             let class = u16::from_le_bytes([class.group, class.size]);
-            mix([
-                digest,
-                class.into(),
-                account.quota,
-                account.inflow,
-                account.has_overflowed.into(),
-            ])
+            mix([digest, class.into(), mix(account.words()), account.has_overflowed.into()])
         })
     }
 
@@ -291,8 +315,7 @@ impl Policy {
         output.put_len(self.accounts.len());
         for (class, account) in &self.accounts {
             output.extend_from_slice(&[class.group, class.size]);
-            output.put_u64(account.quota);
-            output.put_u64(account.inflow);
+            account.words().into_iter().for_each(|word| output.put_u64(word));
             output.push(account.has_overflowed.into());
         }
     }
@@ -305,8 +328,10 @@ impl Policy {
         let accounts = cursor.list(|cursor| {
             let class = Class { group: cursor.u8()?, size: cursor.u8()? };
             let (quota, inflow) = (cursor.u64()?, cursor.u64()?);
-            (inflow < clock)
-                .then_some((class, Account { quota, inflow, has_overflowed: cursor.bool()? }))
+            let (stored_at, used_at, has_overflowed) =
+                (cursor.u64()?, cursor.u64()?, cursor.bool()?);
+            let account = Account { quota, inflow, stored_at, used_at, has_overflowed };
+            (inflow < clock).then_some((class, account))
         })?;
         Some(Self { clock, second, busy_seconds, allowance, reserves, evictions, accounts })
     }

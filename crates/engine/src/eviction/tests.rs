@@ -201,6 +201,19 @@ fn a_new_size_takes_its_room_from_a_class_that_is_never_read() {
 }
 
 #[test]
+fn a_new_size_leaves_sessions_alone_that_are_still_in_use() {
+    let (mut cache, large) = (Replica::new(&[]), Kind("large:", 20_000));
+    cache.fill(PAGES, 15, 0);
+    cache.fill(SESSIONS[1], 30, 0);
+    cache.fill(FLOOD, 55, 0);
+    for number in large.filling(100) {
+        cache.set(large, number);
+        cache.get(SESSIONS[1], SESSIONS[1].filling(30).end - 1 - number / 4);
+    }
+    assert_eq!(cache.lost(SESSIONS[1], 30), 0);
+}
+
+#[test]
 fn reads_in_an_empty_cache_cost_no_entry_and_count_when_it_fills() {
     let mut cache = Replica::new(&[]);
     cache.fill(SESSIONS[1], 30, 3);

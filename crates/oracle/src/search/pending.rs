@@ -56,7 +56,10 @@ impl Pending {
         );
         let expires = matches!(op.action.ttl(), Some(Ttl::Millis(_)));
         if op.unknown && !expires && (always || !model.expires) {
-            let equal = slots.iter().flatten().filter(|open| open.effect == effect && open.op.ret <= op.ret);
+            let equal = slots
+                .iter()
+                .flatten()
+                .filter(|open| open.effect == effect && open.op.ret <= op.ret);
             for open in equal {
                 if let Slot::Unknown(index) = open.slot {
                     alike.add(index);
