@@ -75,6 +75,7 @@ search_seeds() {
     [ -z "${QUICK:-}" ] || seeds="${SIM_SEEDS:-100}"
     checked_sim --seeds "0..$seeds" --replay crates/sim/regressions --twice || status=1
     checked_sim --seeds "0..$((seeds / 2))" --moves --twice || status=1
+    checked_sim --seeds 0..2 --drill stale-map || status=1
     return "$status"
 }
 

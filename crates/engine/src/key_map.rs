@@ -12,6 +12,9 @@
 //! The high bits of a key's hash choose its range, and the low 16 bits are its lane. Replicas store
 //! their items by lane, so that the items of a few lanes can be found without a scan of all.
 //!
+//! A transfer that is cancelled half-way is reversed: its lanes go back, the last one first. The map
+//! then has a second transfer of the same range, to its holder, so that older agents can read it.
+//!
 //! Each version of the map names one cluster, its [author](KeyMap::author), whose log alone decides
 //! the next version. So of two maps, the one with the higher version is right.
 
@@ -19,6 +22,7 @@ mod codec;
 mod plan;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 use crate::part::map_hash;
 
@@ -67,6 +71,13 @@ pub struct Holder {
     pub peers: Vec<String>,
     /// Whether the cluster is taken off the map when the move has ended.
     pub leaves: bool,
+}
+
+impl Holder {
+    /// Whether the cluster has one of these peer addresses.
+    pub fn is_at(&self, addresses: &[String]) -> bool {
+        self.peers.iter().any(|peer| addresses.contains(peer))
+    }
 }
 
 /// The operator's limits for a move.
@@ -122,17 +133,32 @@ impl KeyMap {
     /// The cluster that decides the next version: the giver during a move, and otherwise the holder
     /// of the first range.
     pub fn author(&self) -> HolderId {
-        self.holder_of_range(self.transfers.front().map_or(0, |transfer| transfer.first))
+        self.parties().map_or_else(|| self.holder_of_range(0), |(giver, _)| giver)
     }
 
     /// The cluster that gets the next slice; `None` if no move is under way.
     pub fn receiver(&self) -> Option<HolderId> {
-        self.transfers.front().map(|transfer| transfer.to)
+        self.parties().map(|(_, receiver)| receiver)
     }
 
-    /// The first lane of the next slice.
-    pub fn next_lane(&self) -> u32 {
-        self.lanes_moved
+    /// Whether the keys of a cancelled transfer are on their way back.
+    pub fn is_reversed(&self) -> bool {
+        let pair = self.transfers.front().zip(self.transfers.get(1));
+        pair.is_some_and(|(there, back)| (there.first, there.last) == (back.first, back.last))
+    }
+
+    /// The end of the next slice, if it is to have at most this many lanes.
+    pub fn end_of_slice(&self, lanes: u32) -> u32 {
+        if self.is_reversed() {
+            self.lanes_moved.saturating_sub(lanes)
+        } else {
+            LANES.min(self.lanes_moved.saturating_add(lanes))
+        }
+    }
+
+    /// The lanes of the next slice: from the lanes that have moved to the boundary `end`.
+    pub(crate) fn lanes_to(&self, end: u32) -> Range<u32> {
+        if self.is_reversed() { end..self.lanes_moved } else { self.lanes_moved..end }
     }
 
     /// A copy with the next version.
@@ -142,10 +168,10 @@ impl KeyMap {
         Self { version, ..self.clone() }
     }
 
-    /// Whether `key` is in the slice from the next lane up to, but excluding, the lane `end`.
+    /// Whether `key` is in the next slice, if that ends at `end`.
     pub(crate) fn is_in_slice(&self, key: &[u8], end: u32) -> bool {
         let hash = map_hash(key);
-        (self.lanes_moved..end).contains(&lane_of(hash)) && self.transfer_of(hash).is_some()
+        self.lanes_to(end).contains(&lane_of(hash)) && self.transfer_of(hash).is_some()
     }
 
     /// Whether both maps give each key to the same cluster.
@@ -155,7 +181,7 @@ impl KeyMap {
             == (&other.ranges, other.lanes_moved, moved(other))
     }
 
-    /// The next version, in which the receiver has the slice that ends before the lane `end`.
+    /// The next version, in which the receiver has the slice that ends at `end`.
     pub(crate) fn given(&self, end: u32) -> Self {
         let mut map = self.successor();
         map.give(end);
@@ -164,6 +190,9 @@ impl KeyMap {
 
     fn give(&mut self, end: u32) {
         self.lanes_moved = end % LANES;
+        if end == 0 {
+            self.transfers.clear();
+        }
         let Some(Transfer { first, last, to }) = self.transfers.pop_front_if(|_| end == LANES)
         else {
             return;
@@ -174,6 +203,13 @@ impl KeyMap {
         self.ranges.insert(first, to);
         let mut before = None;
         self.ranges.retain(|_, holder| before.replace(*holder) != Some(*holder));
+    }
+
+    /// The giver and the receiver of the next slice.
+    fn parties(&self) -> Option<(HolderId, HolderId)> {
+        let Transfer { first, to, .. } = *self.transfers.front()?;
+        let from = self.holder_of_range(first);
+        Some(if self.is_reversed() { (to, from) } else { (from, to) })
     }
 
     fn transfer_of(&self, hash: u64) -> Option<&Transfer> {

@@ -24,7 +24,7 @@ pub enum MapCommand<'a> {
     Limit(MoveLimits),
     /// Adopts a `map` that another cluster has made, if it is newer than this cluster's map.
     Adopt { map: &'a [u8] },
-    /// The giver stops serving the next slice of this `version`, up to the lane `end`. The outcome
+    /// The giver stops serving the next slice of this `version`, which ends at `end`. The outcome
     /// is `Stored` with the attempt.
     Close { version: MapVersion, end: u32 },
     /// The receiver drops the copies of earlier attempts, and takes those of `slice`.
@@ -44,6 +44,11 @@ pub enum MapCommand<'a> {
     Promise { generation: u64 },
     /// Takes the first `map` of a generation that all clusters have promised, and lifts the fence.
     Resume { map: &'a [u8] },
+    /// The author cancels the move, and sets the limits for the way back. From state version 7 on.
+    Cancel(MoveLimits),
+    /// Replaces [`Share::former`](crate::Share::former) with a list of `holders`, as
+    /// [`Holder::encode_list`](crate::Holder::encode_list) writes it. From state version 7 on.
+    Remember { holders: &'a [u8] },
 }
 
 /// The reason why a cluster gets its first map.

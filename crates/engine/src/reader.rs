@@ -85,6 +85,13 @@ impl Reader {
         version_of(command) <= self.state_version()
     }
 
+    /// The milliseconds until a delayed `flush_all` takes effect, if one is pending.
+    pub fn flush_in_ms(&self) -> Option<u64> {
+        let times = self.shared.times();
+        let at = Some(times.flush_at).filter(|at| *at != crate::item::Deadline::NEVER)?;
+        at.0.checked_sub(times.now.0)
+    }
+
     /// Cluster time: the latest stamp applied.
     pub fn now(&self) -> UnixMillis {
         self.shared.times().now

@@ -18,7 +18,8 @@ pub const STATE_VERSION_FIRST: u8 = 3;
 /// The first state version in which keys can move between clusters.
 pub const STATE_VERSION_OF_MAPS: u8 = 6;
 
-/// The first state version with reserves, size classes, and moved items that keep their age.
+/// The first state version with reserves, size classes, moved items that keep their age, moves that
+/// can be cancelled, and a list of former clusters.
 pub const STATE_VERSION_OF_RESERVES: u8 = 7;
 
 #[cfg(test)]

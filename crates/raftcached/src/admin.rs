@@ -5,7 +5,7 @@
 //! changes. The metrics are defined in `metrics.rs`.
 
 mod hosts;
-mod members;
+pub(crate) mod members;
 mod opening;
 mod operator;
 mod role;

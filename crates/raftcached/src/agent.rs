@@ -196,6 +196,7 @@ fn check(options: &Options, takes_over: bool) -> anyhow::Result<()> {
     let of_nodes = [
         ("--join", options.join.is_some()),
         ("--bootstrap-expect", options.bootstrap_expect.is_some()),
+        ("--wait-for-map", options.wait_for_map.is_some()),
         ("--data-dir", options.data_dir.is_some()),
         ("--peer-listen", options.peer_listen.is_some()),
         ("--reserve", options.reserve.is_some()),

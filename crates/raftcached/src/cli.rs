@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Arg, Parser, Subcommand, ValueEnum};
 
 use crate::bench::BenchOptions;
-use crate::member::resize::ResizeOptions;
+use crate::member::resize::{ResizeOptions, ShardCommand};
 use crate::options::Options;
 use crate::output::Output;
 use crate::status::StatusOptions;
@@ -70,6 +70,11 @@ pub(crate) enum CliCommand {
     ///
     /// The opposite of `grow`, with the same options and exit statuses.
     Shrink(ResizeOptions),
+    /// Rebalance, cancel a move, or write off a lost cluster
+    ///
+    /// For the clusters that share the keys after `grow`. The exit statuses are those of `grow`.
+    #[command(subcommand)]
+    Shard(ShardCommand),
     /// Drain a node, then stop it
     ///
     /// Does the same as SIGTERM: health checks fail, leadership is transferred, requests are
@@ -127,7 +132,7 @@ pub(crate) struct AgentOptions {
     /// The agent learns the other nodes from them, and the clusters that `raftcached grow` has added.
     ///
     /// Given several times, or with `;` between the addresses of one cluster and the next, empty clusters
-    /// begin to share the keys. Every agent must then name them in the same order.
+    /// begin to share the keys in equal parts.
     #[arg(long = "cluster", value_name = "HOST:PORT,...", value_delimiter = ';', required = true)]
     #[arg(env = "RAFTCACHED_AGENT_CLUSTER", hide_env_values = true)]
     pub(crate) clusters: Vec<HostPorts>,

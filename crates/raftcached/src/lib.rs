@@ -49,6 +49,7 @@ use std::io::Write as _;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
+use replication::ResizeAction;
 
 use crate::cli::{Cli, CliCommand};
 use crate::drop_in::Invocation;
@@ -87,10 +88,13 @@ pub fn main() -> ExitCode {
         CliCommand::Status(options) => status::run(&options).map_err(Failure::from),
         CliCommand::Top(options) => top::run(&options).map_err(Failure::from),
         CliCommand::Member(options) => member::run(&options).map_err(Failure::from),
-        CliCommand::Grow(options) => member::resize::run("grow", &options).map_err(Failure::from),
-        CliCommand::Shrink(options) => {
-            member::resize::run("shrink", &options).map_err(Failure::from)
+        CliCommand::Grow(options) => {
+            member::resize::run(ResizeAction::Grow, &options).map_err(Failure::from)
         }
+        CliCommand::Shrink(options) => {
+            member::resize::run(ResizeAction::Shrink, &options).map_err(Failure::from)
+        }
+        CliCommand::Shard(command) => member::resize::run_shard(&command).map_err(Failure::from),
         CliCommand::Drain(options) => drain::run(&options).map_err(Failure::from),
         CliCommand::Cert(command) => cert::run(&command).map_err(Failure::from),
         CliCommand::Config(command) => convert::run(&command).map_err(Failure::from),

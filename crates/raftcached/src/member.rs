@@ -4,6 +4,7 @@ mod list;
 mod recover;
 pub(crate) mod resize;
 
+use std::io::{BufRead as _, IsTerminal as _};
 use std::time::{Duration, Instant};
 
 use replication::status::{ClusterStatus, NodeStatus};
@@ -206,6 +207,16 @@ impl Tool<'_> {
         }
         exit
     }
+}
+
+/// Whether the user types `word` at a terminal, when asked for `what`.
+fn confirmed(what: &str, word: &str) -> bool {
+    if !std::io::stdin().is_terminal() {
+        return false;
+    }
+    print_error(format_args!("To continue, type {what} ({word}):"));
+    let mut typed = String::new();
+    std::io::stdin().lock().read_line(&mut typed).is_ok() && typed.trim() == word
 }
 
 /// The exit status for a reply, and the reply's JSON body.

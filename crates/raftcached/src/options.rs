@@ -325,6 +325,15 @@ pub(crate) struct Options {
     #[arg(allow_negative_numbers = true, help_heading = "Cluster")]
     pub(crate) bootstrap_expect: Option<usize>,
 
+    /// Serve no client until this cluster shares the keys with others
+    ///
+    /// For the nodes of a cluster that `raftcached grow` adds. If such a cluster comes back empty while the
+    /// others cannot reach it, its clients get errors instead of false misses.
+    #[arg(long, value_name = "BOOL", env = "RAFTCACHED_WAIT_FOR_MAP", hide_env_values = true)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(help_heading = "Cluster")]
+    pub(crate) wait_for_map: Option<bool>,
+
     /// Number of nodes that hold the items, if more join [default: 5, or up to 9 if --join names them]
     ///
     /// Each further node makes every write slower. A node that joins beyond that number serves its clients
@@ -596,7 +605,7 @@ impl Options {
             auth_file, enable_ssl, ssl_chain_cert, ssl_key, ssl_keyformat, ssl_verify_mode,
             ssl_ca_cert, ssl_ciphers, ssl_min_version, ssl_session_cache, daemon, user, pidfile,
             enable_coredumps, lock_memory, name, peer_listen, admin_listen,
-            admin_allowed_hosts, metrics_listen, join, bootstrap_expect,
+            admin_allowed_hosts, metrics_listen, join, bootstrap_expect, wait_for_map,
             voters, advertise_client, advertise_peer, advertise_admin, data_dir, durability, peer_ca,
             peer_cert, peer_key, insecure_peers, heartbeat, election_timeout, operation_budget,
             isolation_close, quorum_reads, drain_time, drain_delay, reserve

@@ -28,9 +28,8 @@ pub(crate) async fn keep_reporting(
     loop {
         let (now, [last, .., oldest]) = (count(), &earlier);
         let took = std::mem::replace(&mut counted_at, Instant::now()).elapsed();
-        agent.report(&AgentStatus {
+        agent.report(AgentStatus {
             name: name.to_owned(),
-            address: String::new(),
             client: client.to_owned(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             connections: now.connections,
@@ -38,6 +37,7 @@ pub(crate) async fn keep_reporting(
             per_second: rates(last.total, now.total, took.max(REPORT_EVERY)),
             latency_us_p50: percentile_us(&oldest.waits, &now.waits, 50),
             latency_us_p99: percentile_us(&oldest.waits, &now.waits, 99),
+            ..AgentStatus::default()
         });
         earlier.rotate_right(1);
         earlier[0] = now;

@@ -304,6 +304,8 @@ fn start_node(
             evict: config.evict,
             item_len_max: config.item_len_max,
         },
+        waits_for_map: config.waits_for_map,
+        client_options: config.clients.visible_options(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         data_dir: config.data_dir.clone(),
         begin_from: begin_from.transpose()?,

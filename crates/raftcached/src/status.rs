@@ -92,6 +92,8 @@ impl Health {
             Self::NoQuorum
         } else if status.nodes.iter().all(serving)
             && status.keys.iter().flat_map(|keys| &keys.clusters).all(|it| it.problem.is_none())
+            && status.others().all(|(_, other)| Self::of(other) == Self::Ok)
+            && !status.verdict.starts_with("DEGRADED")
             && status.shards.iter().all(led)
             && status.shards.iter().all(|shard| shard.diverged().is_none())
         {
@@ -104,15 +106,13 @@ impl Health {
 
 fn text(status: &ClusterStatus) -> String {
     let mut out = String::new();
-    for shard in &status.shards {
-        if let Some(index) = shard.diverged() {
-            let shard = shard.shard;
-            line(
-                &mut out,
-                format_args!(
-                    "unhealthy: shard {shard}: nodes hold different items after log entry {index}"
-                ),
-            );
+    let others = status.others().map(|(peers, other)| (format!(" at {peers}"), other));
+    for (place, cluster) in [(String::new(), status)].into_iter().chain(others) {
+        for (number, index) in
+            cluster.shards.iter().filter_map(|it| Some((it.shard, it.diverged()?)))
+        {
+            let problem = format!("nodes hold different items after log entry {index}");
+            line(&mut out, format_args!("unhealthy: shard {number}{place}: {problem}"));
         }
     }
     line(&mut out, format_args!("{}", status.verdict));
@@ -122,28 +122,38 @@ fn text(status: &ClusterStatus) -> String {
         let head = ["keys", "items", "bytes", "limit", "cluster"];
         let rows = keys.clusters.iter().map(cluster_row);
         table(&mut out, &[vec![head.map(str::to_owned)], rows.collect()].concat());
+        for peers in &keys.former {
+            line(&mut out, format_args!("  has left: {}", peers.join(",")));
+        }
     }
+    cluster_tables(&mut out, status);
+    for (peers, other) in status.others() {
+        line(&mut out, format_args!("\nthe cluster at {peers}:"));
+        cluster_tables(&mut out, other);
+    }
+    out
+}
+
+/// Appends the nodes, agents, reserves and replicas of one cluster.
+fn cluster_tables(out: &mut String, status: &ClusterStatus) {
     if !status.nodes.is_empty() {
-        line(&mut out, format_args!(""));
+        line(out, format_args!(""));
         let head = ["node", "state", "serving", "client", "items", "bytes", "version", "id"];
         let rows = status.nodes.iter().map(node_row);
-        table(&mut out, &[vec![head.map(str::to_owned)], rows.collect()].concat());
+        table(out, &[vec![head.map(str::to_owned)], rows.collect()].concat());
     }
-    agents_table(&mut out, &status.agents);
+    agents_table(out, &status.agents);
     if !status.reserves.is_empty() {
-        line(&mut out, format_args!(""));
+        line(out, format_args!(""));
         let head = ["prefix", "reserved", "bytes", "items", "evictions"];
         let rows = status.reserves.iter().map(reserve_row);
-        table(&mut out, &[vec![head.map(str::to_owned)], rows.collect()].concat());
+        table(out, &[vec![head.map(str::to_owned)], rows.collect()].concat());
     }
     for shard in &status.shards {
         let ShardStatus { shard: number, term, leader, commit, .. } = shard;
         let leader = leader.as_deref().unwrap_or("none");
-        line(&mut out, format_args!(""));
-        line(
-            &mut out,
-            format_args!("shard {number}: leader {leader}, term {term}, commit {commit}"),
-        );
+        line(out, format_args!(""));
+        line(out, format_args!("shard {number}: leader {leader}, term {term}, commit {commit}"));
         let head = ["replica", "applied", "lag", "digest", "at"];
         let rows = shard.replicas.iter().map(|replica| {
             [
@@ -154,9 +164,8 @@ fn text(status: &ClusterStatus) -> String {
                 replica.digest_at.to_string(),
             ]
         });
-        table(&mut out, &[vec![head.map(str::to_owned)], rows.collect()].concat());
+        table(out, &[vec![head.map(str::to_owned)], rows.collect()].concat());
     }
-    out
 }
 
 /// Appends an empty line and a table of the agents, if there are any.

@@ -73,6 +73,9 @@ struct Total {
 #[derive(Debug, Clone, PartialEq, Serialize)]
 struct Row {
     name: String,
+    /// The peer addresses of the node's cluster, unless that is the one that was asked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cluster: Option<String>,
     state: String,
     gets_per_s: f64,
     /// The share of gets that found an item; none without gets.
@@ -155,14 +158,19 @@ impl Drop for Keys {
 
 impl Sample {
     fn new(before: &ClusterStatus, now: &ClusterStatus, took: Duration, sort: Sort) -> Self {
-        let row = |node: &NodeStatus| Row::new(before, now, node, took);
-        let mut nodes: Vec<_> = now.nodes.iter().map(row).collect();
+        let others = now.others().map(|(peers, other)| (Some(peers), other));
+        let mut nodes = Vec::new();
+        for (cluster, status) in [(None, now)].into_iter().chain(others) {
+            let row =
+                |node| Row { cluster: cluster.clone(), ..Row::new(before, status, node, took) };
+            nodes.extend(status.nodes.iter().map(row));
+        }
         let most = |figure: &dyn Fn(&Row) -> f64, nodes: &mut Vec<Row>| {
             nodes.sort_by(|a, b| figure(b).total_cmp(&figure(a)));
         };
         #[expect(clippy::cast_precision_loss, reason = "the number is only used for sorting")]
         match sort {
-            Sort::Name => nodes.sort_by(|a, b| a.name.cmp(&b.name)),
+            Sort::Name => nodes.sort_by(|a, b| (&a.cluster, &a.name).cmp(&(&b.cluster, &b.name))),
             Sort::Gets => most(&|row| row.gets_per_s, &mut nodes),
             Sort::Sets => most(&|row| row.sets_per_s, &mut nodes),
             Sort::Clients => most(&|row| row.connections as f64, &mut nodes),
@@ -214,7 +222,8 @@ impl Sample {
 
 impl Row {
     fn new(before: &ClusterStatus, now: &ClusterStatus, node: &NodeStatus, took: Duration) -> Self {
-        let old = before.nodes.iter().find(|old| old.id == node.id);
+        let others = before.others().flat_map(|(_, other)| &other.nodes);
+        let old = before.nodes.iter().chain(others).find(|old| old.id == node.id);
         let old = old.map_or(node.clients, |old| old.clients);
         // `stats reset` starts the counts again.
         #[expect(clippy::cast_precision_loss, reason = "the figures are only displayed")]
@@ -228,6 +237,7 @@ impl Row {
         });
         Self {
             name: node.name.clone(),
+            cluster: None,
             state: node.state.clone(),
             gets_per_s: gets / took.as_secs_f64(),
             hits_percent: (0.0 < gets).then(|| 100.0 * hits / gets),
@@ -243,8 +253,10 @@ impl Row {
         let is_up = self.behind.is_some();
         let figure = |text: String| if is_up { text } else { "-".to_owned() };
         let hits = self.hits_percent.map_or_else(|| "-".to_owned(), |hits| format!("{hits:.1} %"));
+        // Nodes of different clusters may have the same name.
+        let first_peer = self.cluster.as_ref().and_then(|peers| peers.split(',').next());
         [
-            self.name.clone(),
+            first_peer.map_or(self.name.clone(), |peer| format!("{} (at {peer})", self.name)),
             self.state.clone(),
             figure(format!("{:.0}", self.gets_per_s)),
             hits,

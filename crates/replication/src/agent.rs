@@ -4,8 +4,8 @@
 //! Nodes come and go, and an agent stays: an application that talks to an agent beside it keeps its
 //! connection whichever node dies.
 //!
-//! There may be several clusters, with a link to each. They share the keys by parts (`sharing`), or
-//! by a map (`route`).
+//! There may be several clusters, with a link to each, which share the keys by a map (`route`).
+//! `sharing` makes the first map of clusters that the agent's options list.
 
 pub(crate) mod report;
 mod sharing;
@@ -27,7 +27,7 @@ use crate::link::fetcher::Fetched;
 use crate::link::{Dialer, Link, NoStatus};
 use crate::peer::tls::{PeerTls, reload_on_change};
 use crate::route::directory::Directory;
-use crate::route::router::Router;
+use crate::route::router::{Reach, Router};
 use crate::route::target::Target;
 use crate::route::writes::{RoutedProposal, Writes};
 use crate::time::timing::Timing;
@@ -196,8 +196,10 @@ impl Agent {
     }
 
     /// Has the clusters list this agent with `status`, until the next call.
-    pub fn report(&self, status: &AgentStatus) {
-        let report = serde_json::to_string(status).unwrap_or_default();
+    pub fn report(&self, status: AgentStatus) {
+        let Reach { reached, unreached } = self.writes.router().reach();
+        let report = serde_json::to_string(&AgentStatus { reached, unreached, ..status });
+        let report = report.unwrap_or_default();
         self.dialer.report.send_if_modified(|last| std::mem::replace(last, report) != *last);
     }
 
@@ -214,7 +216,9 @@ impl Agent {
             return Err(NoStatus::Several);
         }
         let mut status = Err(NoStatus::Silent);
-        for link in &routes.links {
+        let mut links = routes.links.clone();
+        links.sort_by_cached_key(|link| link.outage().is_some());
+        for link in links {
             if status.is_err() {
                 status = link.status(with_agents).await.map(|reply| reply.cluster);
             }

@@ -101,7 +101,7 @@ pub use raft::StartError;
 pub use raft::storage::data_dir::{DataDir, DataDirError, Durability};
 pub use recover::image::{RecoveryImage, RecoveryImageError};
 pub use recover::survivor::{LiveNode, Survivor};
-pub use resize::plan::{Resize, ResizePlan};
+pub use resize::request::{Resize, ResizeAction, ResizePlan};
 pub use route::reads::Prefetched;
 pub use route::writes::RoutedProposal;
 pub use status::view::View;

@@ -177,8 +177,10 @@ pub enum NoStatus {
     /// The nodes that respond are too old to report the status of the cluster.
     #[error("the nodes run an older version: ask one of them with --cluster HOST:PORT")]
     Old,
-    /// The agent has several clusters, each with its own status.
-    #[error("this agent has several clusters: ask a node of each with --cluster HOST:PORT")]
+    /// The agent has several clusters, which have not stored a map yet.
+    #[error(
+        "the clusters of this agent have no map yet: ask a node of each with --cluster HOST:PORT"
+    )]
     Several,
 }
 

@@ -29,7 +29,7 @@ use crate::peer::tls::PeerTls;
 use crate::raft::storage::Storage;
 use crate::recover::survivor::{self, Survivor};
 use crate::resize::keeper::MapKeeper;
-use crate::resize::plan::{Resize, ResizePlan};
+use crate::resize::request::{Resize, ResizePlan};
 use crate::status::collect::no_status;
 use crate::status::view::View;
 use crate::status::{AgentStatus, ClientFigures, ClusterStatus, Reporter};
@@ -97,6 +97,13 @@ impl Node {
     pub async fn status(&self) -> ClusterStatus {
         let reporter = Arc::clone(self.reporter());
         let status = self.on_raft_thread(async move { reporter.gather().await }).await;
+        status.unwrap_or_else(no_status)
+    }
+
+    /// As [`Node::status`], with the nodes of all clusters that share the keys, and the agents.
+    pub async fn status_of_all(&self) -> ClusterStatus {
+        let reporter = Arc::clone(self.reporter());
+        let status = self.on_raft_thread(async move { reporter.gather_all().await }.boxed()).await;
         status.unwrap_or_else(no_status)
     }
 

@@ -638,6 +638,9 @@ pub struct StatusRequest {
     /// Whether the reply is to have `agents`.
     #[prost(bool, tag = "5")]
     pub wants_agents: bool,
+    /// Whether `cluster` is to leave out the other clusters of the map of the keys.
+    #[prost(bool, tag = "6")]
+    pub wants_own_only: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StatusReply {
@@ -744,6 +747,19 @@ pub struct StatusReply {
     /// unless the request asked for them.
     #[prost(string, tag = "34")]
     pub agents: ::prost::alloc::string::String,
+    /// The options of this node that change what its clients see, always in the same order; empty: not
+    /// reported.
+    #[prost(string, repeated, tag = "35")]
+    pub client_options: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The milliseconds until a delayed flush_all takes effect; 0: none is pending.
+    #[prost(uint64, tag = "36")]
+    pub flush_in_ms: u64,
+    /// The other clusters of the map that this node reaches, each as its peer addresses with commas.
+    #[prost(string, repeated, tag = "37")]
+    pub reached: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Those that it has not reached for an operation budget.
+    #[prost(string, repeated, tag = "38")]
+    pub unreached: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// See `EngineStats` in crate `engine`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

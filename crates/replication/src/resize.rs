@@ -1,16 +1,21 @@
-//! Moves keys between clusters, for `raftcached grow` and `raftcached shrink`.
+//! Moves keys between clusters, for `raftcached grow`, `shrink` and `shard`.
 //!
 //! ```text
-//!   operator ──▶ plan ──▶ the map in the author's log ──▶ mover, on the giver's leader
-//!                                     │
-//!                    keeper, on every leader: passes the map on; reconcile: after a loss
+//!   operator ──▶ situation ──▶ plan ──▶ begin: the map in the author's log ──▶ mover, on the giver
+//!                    └──▶ repair: write-off, new addresses       │
+//!                               keeper, on every leader: passes the map on; reconcile: after a loss
 //! ```
 //!
 //! All state is in the clusters' logs, so a new leader goes on where the old one has stopped.
 
 mod begin;
+mod former;
 pub(crate) mod keeper;
 mod mover;
-pub(crate) mod plan;
+mod plan;
 mod preconditions;
+mod reach;
 mod reconcile;
+mod repair;
+pub(crate) mod request;
+mod situation;

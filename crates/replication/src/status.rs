@@ -6,6 +6,7 @@ pub(crate) mod copies;
 pub(crate) mod heard;
 pub(crate) mod keys;
 pub(crate) mod options;
+pub(crate) mod overall;
 pub(crate) mod own;
 pub(crate) mod report;
 mod reserves;

@@ -41,6 +41,13 @@ impl AgentHost {
         Ok(Self { process, agent, server: setup.server() })
     }
 
+    /// Whether the agent follows a map with several clusters.
+    pub(crate) fn knows_others(&self) -> bool {
+        let mut knows = false;
+        self.agent.cluster_stats(&mut |name, _| knows |= name.starts_with("2:"));
+        knows
+    }
+
     /// Runs up to `now_us`.
     pub(crate) fn run(&mut self, now_us: u64) {
         self.process.run(now_us / 1000);

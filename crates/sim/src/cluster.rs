@@ -119,6 +119,11 @@ impl Cluster {
         Some(client)
     }
 
+    /// Whether the agent can find this cluster at new addresses, by asking another one.
+    pub fn agent_knows_others(&self) -> bool {
+        self.agent.as_ref().is_none_or(AgentHost::knows_others)
+    }
+
     /// The wall clock of a node or the agent, in milliseconds since 1970.
     pub fn wall_ms(&self, host: HostId) -> u64 {
         self.hosts.get(host).map_or(WALL_BEGINS_MS + self.now_ms(), Host::wall_ms)

@@ -25,6 +25,8 @@ pub struct Faults {
     drawn: Option<Drawn>,
     planned: Vec<Planned>,
     are_over: bool,
+    /// Whether all machines are off, and stay so until [`Faults::switch_on`].
+    is_off: bool,
     /// The simulated operator. All faults wait while the operator recovers the cluster.
     pub operator: Operator,
     /// The faults that were carried out until all of them ended.
@@ -42,7 +44,15 @@ impl Faults {
     /// Faults from a fixed list.
     pub fn planned(planned: Vec<Planned>) -> Self {
         let (drawn, are_over, operator) = (None, false, Operator::default());
-        Self { drawn, planned, are_over, operator, done: Vec::new(), log: Vec::new() }
+        Self {
+            drawn,
+            planned,
+            are_over,
+            is_off: false,
+            operator,
+            done: Vec::new(),
+            log: Vec::new(),
+        }
     }
 
     /// Runs the operator, and carries out the faults that are due.
@@ -51,6 +61,9 @@ impl Faults {
     ///
     /// If a process cannot have a runtime, or a fault names a node that does not exist.
     pub fn run(&mut self, cluster: &mut Cluster) -> Result<()> {
+        if self.is_off {
+            return Ok(());
+        }
         for told in self.operator.run(cluster)? {
             self.note(cluster, told);
         }
@@ -87,6 +100,9 @@ impl Faults {
     ///
     /// If a process cannot have a runtime.
     pub fn heal(&mut self, cluster: &mut Cluster) -> Result<()> {
+        if self.is_off {
+            return Ok(());
+        }
         self.run_planned(cluster)?;
         self.planned.clear();
         self.are_over = true;
@@ -98,6 +114,25 @@ impl Faults {
             }
         }
         Ok(())
+    }
+
+    /// Kills all processes, whose disks must keep everything.
+    pub fn switch_off(&mut self, cluster: &mut Cluster) {
+        self.note(cluster, "all machines are switched off".to_owned());
+        self.planned.clear();
+        repair(cluster);
+        cluster.hosts.iter_mut().for_each(|host| host.crash(false));
+        self.is_off = true;
+    }
+
+    /// Ends [`Faults::switch_off`], and all faults.
+    ///
+    /// # Errors
+    ///
+    /// If a process cannot have a runtime.
+    pub fn switch_on(&mut self, cluster: &mut Cluster) -> Result<()> {
+        self.is_off = false;
+        self.heal(cluster)
     }
 
     /// Whether the last fault is so recent that the cluster may still be reacting.

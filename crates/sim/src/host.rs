@@ -193,6 +193,8 @@ impl Host {
                     .collect(),
             )
             .unwrap_or_default(),
+            waits_for_map: false,
+            client_options: Vec::new(),
             version: "sim".to_owned(),
             data_dir,
             begin_from,

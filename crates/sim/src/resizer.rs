@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use engine::{MoveLimits, Share};
-use replication::{MemberError, Resize, ResizePlan};
+use replication::{MemberError, Resize, ResizeAction, ResizePlan};
 use tokio::task::JoinHandle;
 
 use crate::client;
+use crate::loss::Loss;
 use crate::network::Network;
 use crate::plan::{Fault, Name};
 use crate::process::poll_task;
@@ -32,6 +33,7 @@ pub(crate) struct Resizer {
     ask_at_ms: u64,
     heal_at_ms: u64,
     aim: Option<Aim>,
+    loss: Loss,
 }
 
 /// The packets that are held back from the moment at which a slice closes, once in a run. Later
@@ -66,12 +68,16 @@ impl Resizer {
             ask_at_ms: FIRST_MS,
             heal_at_ms: 0,
             aim: Aim::draw(setup),
+            loss: Loss::draw(setup),
         }
     }
 
     /// One millisecond; an error is a violation.
     pub(crate) fn step(&mut self, sites: &mut [Site], now_ms: u64) -> Result<(), String> {
         self.watch(sites)?;
+        let shares = self.shares.iter().map(|(place, (_, share))| (*place, &**share)).collect();
+        self.loss.step(sites, &shares, now_ms < self.end_ms)?;
+        self.shares.retain(|place, _| Some(*place) != self.loss.site());
         self.requests.retain_mut(|(party, task)| {
             let Some(result) = poll_task(task) else { return true };
             let result = result.map(|result| result.map(|plan| plan.steps));
@@ -114,7 +120,7 @@ impl Resizer {
                 Some(share.map.version) == newest || share.map.holder(share.id).is_none();
             share.is_settled() && (share.map.receiver().is_none() && has_left && is_current)
         };
-        self.requests.is_empty() && shares().all(rests)
+        self.requests.is_empty() && self.loss.site().is_none() && shares().all(rests)
     }
 
     /// A lifetime does not run down while the item is on its way.
@@ -152,7 +158,7 @@ impl Resizer {
     /// Asks a node to add or remove a cluster; now and then while another request or move is under
     /// way.
     fn ask(&mut self, sites: &[Site], now_ms: u64) -> Option<()> {
-        if now_ms < self.ask_at_ms || !self.rests() && !self.draw.once_in(400) {
+        if now_ms < self.ask_at_ms || !self.rests() && !self.draw.once_in(300) {
             return None;
         }
         self.ask_at_ms = now_ms + self.draw.between(1, 100);
@@ -161,14 +167,16 @@ impl Resizer {
         let asked = if asked.is_in_use { asked } else { sites.first()? };
         let share = self.shares.get(&party).map(|(_, share)| share.map.share_ppm(share.id));
         let party_hosts = &sites.get(party)?.cluster;
+        let peers = party_hosts.hosts.iter().map(|it| party_hosts.network.address(it.id)).collect();
+        let (action, clusters) = match share {
+            _ if !self.rests() && self.draw.once_in(2) => (ResizeAction::Cancel, Vec::new()),
+            Some(1..) if self.draw.once_in(8) => (ResizeAction::Rebalance, Vec::new()),
+            Some(1..) => (ResizeAction::Shrink, vec![peers]),
+            Some(0) | None => (ResizeAction::Grow, vec![peers]),
+        };
         let request = Resize {
-            grows: share.unwrap_or(0) == 0,
-            cluster: party_hosts
-                .hosts
-                .iter()
-                .map(|it| party_hosts.network.address(it.id))
-                .collect(),
-            others: Vec::new(),
+            action,
+            clusters,
             limits: MoveLimits { bytes_per_second: 1 << 20, may_evict: false },
             dry_run: false,
         };

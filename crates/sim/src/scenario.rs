@@ -182,7 +182,7 @@ pub enum Drill {
 }
 
 impl Drill {
-    /// The drills that seeds draw. `StaleMap` reproduces a known defect, and needs `--drill`.
+    /// The drills that seeds draw. `StaleMap` has two clusters, and needs `--drill`.
     const DRAWN: [Self; 15] = [
         Self::Heir,
         Self::Removal,

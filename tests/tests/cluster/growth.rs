@@ -148,7 +148,7 @@ fn slips_are_refused_and_a_full_receiver_evicts_only_if_allowed() -> Result<()> 
         let metrics = http::get(old.admin_port(1), "/metrics")?.body;
         metrics.contains("raftcached_move_waiting 1").then_some(()).context("keys move")
     })?;
-    status(&old)?.check(0, "the receiving cluster is full")?;
+    status(&old)?.check(1, "the receiving cluster is full")?;
     check_sessions(new.client_port(1), 10_000)?;
     resize(&old, "shrink --allow-eviction", &old)?.check(0, "done: ")?;
     ensure!(count_sessions(old.client_port(2), 10_000)? < 10_000);
@@ -163,7 +163,7 @@ fn clusters_that_agents_have_shared_can_grow() -> Result<()> {
     let lists = format!("{};{}", a.peers(1), b.peers(1));
     let agent = Agent::start(&lists, a.dir(), "")?;
     store_sessions(agent.port(), 3000)?;
-    resize(&b, "grow", &c)?.check(4, "name each of them")?;
+    wait_for("the map", SOON, || status(&b)?.check(0, "50.0 %"))?;
     let grow = || resize(&b, &format!("grow --cluster {lists}"), &c)?.check(0, "33.3 % afterwards");
     beside_clients(&[agent.port()], &[agent.port()], grow)?;
     for first_contact in [lists, c.peer(1), a.peer(0)] {

@@ -55,6 +55,7 @@ mod released;
 mod replacement;
 mod rolling;
 mod several_clusters;
+mod shards;
 mod signals;
 mod slow_peers;
 mod standstill;

@@ -1,9 +1,13 @@
-//! Several clusters behind one agent share the keys, and no cluster answers for another's keys.
+//! Clusters that an agent lists share the keys by a map, as after `grow`.
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, ensure};
-use cluster_tests::{Agent, Cluster, Process, TextClient, alone, binary, free_port, wait_for};
+use anyhow::{Context as _, Result, ensure};
+use cluster_tests::{
+    Agent, Cluster, ClusterOptions, Process, TextClient, alone, binary, free_port, http,
+    previous_binary, skip, wait_for,
+};
+use nix::sys::signal::Signal;
 
 /// The output of an agent that refuses these clusters.
 fn refusal(first: &Cluster, clusters: &[&Cluster]) -> Result<String> {
@@ -15,10 +19,29 @@ fn refusal(first: &Cluster, clusters: &[&Cluster]) -> Result<String> {
     Ok(std::fs::read_to_string(log)?)
 }
 
-/// Method: an agent of two clusters writes forty items. Both clusters must have some; a node must
-/// answer with an error for the other cluster's keys, and agents with another list must not start.
-/// Then one cluster dies with all its items. Only its keys may fail, and they must work again after
-/// its restart.
+fn keys() -> Vec<String> {
+    (0..40).map(|number| format!("session-{number}")).collect()
+}
+
+/// The number of keys that the first reply without an error has.
+fn found(port: u16) -> Result<usize> {
+    let keys = keys();
+    let names: Vec<_> = keys.iter().map(String::as_str).collect();
+    wait_for("a reply", SOON, || Ok(TextClient::connect(port)?.get_many(&names)?.len()))
+}
+
+fn items(cluster: &Cluster) -> Result<usize> {
+    Ok(cluster
+        .client(cluster.leader()?)?
+        .stats()?
+        .get("curr_items")
+        .context("curr_items")?
+        .parse()?)
+}
+
+/// Method: an agent of two clusters writes forty items, which every node and an agent with any list
+/// must find. Then one cluster dies with all its items. Only its keys may fail, and they must work
+/// again after its restart, although the first agent has ended.
 #[test]
 #[ignore = "run by tests/run"]
 fn two_clusters_share_the_keys() -> Result<()> {
@@ -27,111 +50,71 @@ fn two_clusters_share_the_keys() -> Result<()> {
     // Repeating `--cluster` for one cluster by mistake must not split that cluster's keys.
     let said = refusal(&first, &[&first, &first])?;
     ensure!(said.contains("is named twice"), "{said}");
-    let agent = Agent::start(&format!("{};{}", first.peers(1), second.peers(1)), first.dir(), "")?;
+    let (one, two) = (first.peers(1), second.peers(1));
+    let agent = Agent::start(&format!("{one};{two}"), first.dir(), "")?;
     let mut client = TextClient::connect(agent.port())?;
-    let keys: Vec<_> = (0..40).map(|number| format!("session-{number}")).collect();
-    let names: Vec<_> = keys.iter().map(String::as_str).collect();
-    for key in &names {
-        client.set(key, 0, 0, key.as_bytes())?;
-    }
-    ensure!(client.get_many(&names)?.len() == names.len(), "a false miss");
-
-    let mut node = TextClient::connect(first.client_port(0))?;
-    let (mut here, mut there) = (Vec::new(), Vec::new());
-    for key in &names {
-        match node.get(key) {
-            Ok(Some(_)) => here.push(*key),
-            Ok(None) => return Err(anyhow!("a node calls {key} a miss")),
-            Err(why) if why.to_string().contains("another cluster holds this key") => {
-                there.push(*key);
-            }
-            Err(why) => return Err(why.into()),
-        }
-    }
-    ensure!(10 < here.len() && 10 < there.len(), "{} and {} keys", here.len(), there.len());
-    ensure!(node.set(there[0], 0, 0, b"lost").is_err() && node.delete(there[0]).is_err());
-
-    for clusters in [&[&second, &first][..], &[&first], &[&second], &[&first, &second, &first]] {
-        let said = refusal(&first, clusters)?;
-        ensure!(said.contains("every agent needs all 2 clusters"), "{said}");
+    client.store_sessions(&keys(), 10)?;
+    let kept = items(&first)?;
+    ensure!(10 < kept && kept < 30 && found(first.client_port(0))? == 40, "{kept} keys");
+    for list in [format!("{two};{one}"), two.clone()] {
+        ensure!(found(Agent::start(&list, first.dir(), "")?.port())? == 40, "a false miss");
     }
 
     second.kill_all()?;
-    for key in &here {
-        ensure!(client.get(key)?.is_some(), "a false miss");
-        client.set(key, 0, 0, b"again")?;
-    }
-    ensure!(client.get(there[0]).is_err() && client.get_many(&names).is_err());
-    client.send(format!("get {} {}\r\n", here[0], there[0]).as_bytes())?;
+    // `here` belongs to the first cluster, `there` to the second.
+    let (here, there) = ("session:2", "session:1");
+    client.set(here, 0, 0, b"again")?;
+    client.send(format!("get {here} {there}\r\n").as_bytes())?;
     let reply = client.line()?;
     ensure!(reply.starts_with("SERVER_ERROR"), "a part of the items would look like all: {reply}");
-    ensure!(client.get(here[0])?.is_some(), "the connection goes on");
+    ensure!(client.get(here)?.is_some(), "the connection goes on");
 
+    drop(agent);
     second.restart_all()?;
-    wait_for("the second cluster, with no items", SOON, || {
-        Ok(client.set(there[0], 0, 0, b"back")?)
-    })?;
-    ensure!(client.get_many(&names)?.len() == here.len() + 1);
+    let agent = Agent::start(&format!("{one};{two}"), first.dir(), "")?;
+    ensure!(found(agent.port())? == kept && found(second.client_port(0))? == kept);
+    let mut client = TextClient::connect(agent.port())?;
     client.send(b"flush_all\r\n")?;
-    ensure!(client.line()? == "OK");
-    ensure!(client.get_many(&names)?.is_empty(), "both are flushed");
+    ensure!(client.line()? == "OK" && found(agent.port())? == 0, "both are flushed");
     first.finish()?;
     second.finish()
 }
 
-/// Method: one of two clusters restarts empty, and a new agent starts at the same moment. The agent
-/// must always serve the other cluster's keys, and soon the empty cluster's too, because an older
-/// agent knows both. Then both clusters restart empty, and the agents must agree on where the keys
-/// are. Finally there is no older agent: a new one cannot tell whether an empty cluster belongs to
-/// the other, and must serve only the other cluster's keys.
+/// Method: an agent and two clusters of 9be72d5 share the keys by parts, without a map. A new agent
+/// must find the items with the same list only, and with any list once the upgrade is finished.
 #[test]
 #[ignore = "run by tests/run"]
-fn a_new_agent_starts_while_a_cluster_comes_back_empty() -> Result<()> {
+fn clusters_that_share_the_keys_by_parts_get_a_map_after_their_upgrade() -> Result<()> {
     let _alone = alone();
-    let (first, second) = (Cluster::start(1)?, Cluster::start(1)?);
+    let Some(old) = previous_binary("9be72d5")? else {
+        skip("9be72d5 is not in this checkout");
+        return Ok(());
+    };
+    let data = Some(cluster_tests::Durability::Os);
+    let options =
+        ClusterOptions { nodes: 1, binary: Some(old.clone()), data, ..Default::default() };
+    let (first, second) = (Cluster::start_with(options.clone())?, Cluster::start_with(options)?);
     let lists = format!("{};{}", first.peers(1), second.peers(1));
-    let start = || Agent::start(&lists, first.dir(), "");
-    // `here` belongs to the first cluster, `there` to the second.
-    let (here, there) = ("session:2", "session:1");
-    let old = start()?;
-    let mut old_client = TextClient::connect(old.port())?;
-    old_client.set(here, 0, 0, b"here")?;
-    old_client.set(there, 0, 0, b"there")?;
-
-    second.kill_all()?;
-    second.restart_all()?;
-    let new = start()?;
-    let mut client = TextClient::connect(new.port())?;
-    let mut failures = 0;
-    wait_for("the lost cluster", SOON, || {
-        failures += u32::from(!matches!(client.get(here), Ok(Some(_))));
-        let mut other = TextClient::connect(new.port())?;
-        Ok(other.set(there, 0, 0, b"again")?)
-    })?;
-    ensure!(failures == 0, "{failures} errors or misses for an item of the other cluster");
-    wait_for("the older agent", SOON, || Ok(old_client.get(there)?.map(drop)))?;
+    let old_agent = Agent::start_as(&old, &lists, first.dir(), "")?;
+    TextClient::connect(old_agent.port())?.store_sessions(&keys(), 10)?;
+    let agent = Agent::start(&lists, first.dir(), "")?;
+    ensure!(found(agent.port())? == 40);
+    for clusters in [&[&second, &first][..], &[&first]] {
+        let said = refusal(&first, clusters)?;
+        ensure!(said.contains("every agent needs all 2 clusters"), "{said}");
+    }
 
     for cluster in [&first, &second] {
-        cluster.kill_all()?;
+        cluster.signal(0, Signal::SIGTERM)?;
+        cluster.wait_exit(0, SOON)?;
+        cluster.restart_as(0, &binary()?)?;
+        cluster.wait_ready(0, SOON)?;
+        let reply = http::post(cluster.admin_port(0), "/v1/members/finish-upgrade")?;
+        ensure!(reply.code == 200, "{reply:?}");
     }
-    for cluster in [&first, &second] {
-        cluster.restart_all()?;
+    for port in [first.client_port(0), second.client_port(0), agent.port(), old_agent.port()] {
+        ensure!(found(port)? == 40, "a false miss");
     }
-    for key in [here, there] {
-        wait_for("both clusters, with no items", SOON, || Ok(client.set(key, 0, 0, b"new")?))?;
-        wait_for("the older agent", SOON, || {
-            old_client.get(key)?.context("the agents ask different clusters")
-        })?;
-    }
-
-    drop((old, new));
-    second.kill_all()?;
-    second.restart_all()?;
-    second.wait_ready(0, SOON)?;
-    let alone = start()?;
-    let mut client = TextClient::connect(alone.port())?;
-    ensure!(client.get(there).is_err(), "it may be the wrong cluster");
-    ensure!(client.get(here)?.is_some(), "a false miss");
     first.finish()?;
     second.finish()
 }

@@ -13,9 +13,12 @@ pub(crate) fn version_of(command: &Command<'_>) -> u8 {
     match command {
         // The upgrade test pretends that this command is new in this release.
         Command::GetAndTouch { .. } if cfg!(newer) => STATE_VERSION,
-        Command::Reserve { .. } | Command::Map(MapCommand::Copy(ItemCopy { age: Some(_), .. })) => {
-            STATE_VERSION_OF_RESERVES
-        }
+        Command::Reserve { .. }
+        | Command::Map(
+            MapCommand::Copy(ItemCopy { age: Some(_), .. })
+            | MapCommand::Cancel(_)
+            | MapCommand::Remember { .. },
+        ) => STATE_VERSION_OF_RESERVES,
         Command::Map(_) => STATE_VERSION_OF_MAPS,
         Command::Protect { .. } => VERSION_4,
         Command::AssignKeys(_) => VERSION_3,

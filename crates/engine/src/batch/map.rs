@@ -10,8 +10,10 @@
 //!             end u32
 //!  6 Copy     attempt u64, cas u64, flags u32, marks u8, protected u8, expiry, key, value
 //! 13 Copy     from version 7 on: age u64, then as 6, where protected may be 2 for a used item
+//! 14 Cancel   from version 7 on: limits
+//! 15 Remember from version 7 on: holders
 //!
-//! map, value  len u32, bytes
+//! map, value, holders  len u32, bytes
 //! ```
 
 use super::command::{decode_expiry, decode_key, encode_expiry, encode_key};
@@ -58,6 +60,8 @@ pub(super) fn encode(command: &MapCommand<'_>, body: &mut Vec<u8>) {
         }
         MapCommand::Promise { generation } => tagged(11, body).put_u64(generation),
         MapCommand::Resume { map } => tagged(12, body).put_sized(map),
+        MapCommand::Cancel(limits) => limits.encode(tagged(14, body)),
+        MapCommand::Remember { holders } => tagged(15, body).put_sized(holders),
     }
 }
 
@@ -101,6 +105,8 @@ pub(super) fn decode<'a>(cursor: &mut Cursor<'a>) -> Option<MapCommand<'a>> {
         10 => MapCommand::Flush { version: MapVersion::decode(cursor)?, after_ms: cursor.u64()? },
         11 => MapCommand::Promise { generation: cursor.u64()? },
         12 => MapCommand::Resume { map: cursor.sized()? },
+        14 => MapCommand::Cancel(MoveLimits::decode(cursor)?),
+        15 => MapCommand::Remember { holders: cursor.sized()? },
         _ => return None,
     })
 }

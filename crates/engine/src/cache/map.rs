@@ -7,12 +7,13 @@ use canary::Canary;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Cache;
+use crate::codec::Cursor;
 use crate::hash::hash;
 use crate::item::{Data, Deadline};
 use crate::store::Version;
 use crate::{
-    CasUnique, HolderId, ItemCopy, JoinAs, KeyMap, LANES, MapCommand, MapVersion, Outcome, Share,
-    Slice, UnixMillis,
+    CasUnique, Holder, HolderId, ItemCopy, JoinAs, KeyMap, LANES, MapCommand, MapVersion, Outcome,
+    Share, Slice, UnixMillis,
 };
 
 impl Cache {
@@ -26,6 +27,17 @@ impl Cache {
                 let mut map = current.as_ref()?.map.successor();
                 map.limits = limits;
                 self.amend(share()?, map)
+            }
+            MapCommand::Cancel(limits) => {
+                let mut map = current.as_ref()?.map.successor();
+                map.limits = limits;
+                map.cancel();
+                self.amend(share()?, map)
+            }
+            MapCommand::Remember { holders } => {
+                let mut share = share()?;
+                share.remember(Holder::decode_list(&mut Cursor(holders))?);
+                Some(self.set_share(share))
             }
             MapCommand::Adopt { map } => self.adopt(share()?, KeyMap::decode(map)?),
             MapCommand::Close { version, end } => self.close(share()?, version, end),
@@ -180,14 +192,24 @@ impl Cache {
     fn set_map(&mut self, share: Share, map: KeyMap) -> Outcome {
         let is_receiver = share.map.receiver() == Some(share.id);
         let is_taken = is_receiver && share.slice.is_some_and(|it| share.map.given(it.end) == map);
-        let (lanes, promised) = (share.lanes(), map.version.generation);
-        self.set_share(Share {
-            map: Arc::new(map),
-            promised,
-            slice: None,
-            pauses: Vec::new(),
-            ..share
-        });
+        let (mut lanes, promised, old) = (share.lanes(), map.version.generation, share.map);
+        let mut share =
+            Share { map: Arc::new(map), promised, slice: None, pauses: Vec::new(), ..share };
+        // From state version 7 on.
+        if self.store.policy.clock().is_some() && old.holders != share.map.holders {
+            let known = [&share.former[..], &old.holders].concat();
+            share.remember(known);
+            if old.version.generation != promised {
+                // The cas uniques of a lost cluster are not known, and must not come again.
+                let jump = CAS_JUMP + xxh3_64(&promised.to_le_bytes()) % CAS_JUMP;
+                share.cas_offset = share.cas_offset.wrapping_add(jump);
+            }
+            // The cluster may have been written off, and still have its items.
+            if old.holder(share.id).is_some() && share.map.holder(share.id).is_none() {
+                lanes = 0..LANES;
+            }
+        }
+        self.set_share(share);
         if !is_taken && !Canary::GivenSliceServed.is_planted() {
             self.drop_foreign(lanes);
         }
@@ -207,7 +229,8 @@ impl Cache {
 }
 
 fn is_next_slice(map: &KeyMap, version: MapVersion, end: u32) -> bool {
-    map.version == version && map.receiver().is_some() && map.next_lane() < end && end <= LANES
+    let is_slice = !map.lanes_to(end).is_empty() && end <= LANES;
+    map.version == version && map.receiver().is_some() && is_slice
 }
 
 /// The slice that a giver has closed in this attempt.
@@ -221,6 +244,8 @@ fn opened(share: Share) -> Share {
     Share { slice: share.slice.filter(|_| share.map.author() != share.id), ..share }
 }
 
+/// Far more than the writes to one key, and small enough for clients that keep cas uniques as floats.
+const CAS_JUMP: u64 = 1 << 40;
 /// The maximum number of concurrent pauses. Further flushes wait until a pause has ended.
 const PAUSES_MAX: usize = 256;
 

@@ -89,7 +89,7 @@ impl Replica {
     fn grow(&mut self, receiver: &mut Self) {
         let mut plan = KeyMap::new(9, vec![holder(1)]);
         plan.holders.push(holder(2));
-        plan.plan_growth(2, |_| 1);
+        plan.plan_shares(|_| 1);
         let (map, reader) = (&plan.encode(), self.state.reader());
         self.run(Command::Map(MapCommand::Join { id: 1, role: JoinAs::Founder, map }));
         let mut send = |command: MapCommand<'_>| {
@@ -254,7 +254,7 @@ fn copies_of_any_age_are_live_and_placed_alike_on_a_restored_replica() {
         let (mut cache, mut rng) = (Replica::new(&[]), Rng(1));
         let mut plan = KeyMap::new(9, vec![holder(1)]);
         plan.holders.push(holder(2));
-        plan.plan_growth(2, |_| 1);
+        plan.plan_shares(|_| 1);
         let slice = Slice { attempt: 1, end: LANES };
         cache.run(Command::FlushAll { after_ms: 0 });
         cache.run(Command::Map(MapCommand::Join {

@@ -24,13 +24,7 @@ impl KeyMap {
         output.put_u64(self.planned_ppm);
         output.put_u64(self.planned_bytes);
         self.limits.encode(&mut output);
-        output.put_len(self.holders.len());
-        for Holder { id, peers, leaves } in &self.holders {
-            output.put_u64(*id);
-            output.push(u8::from(*leaves));
-            output.put_len(peers.len());
-            peers.iter().for_each(|peer| output.put_sized(peer.as_bytes()));
-        }
+        Holder::encode_list(&self.holders, &mut output);
         output.put_len(self.ranges.len());
         let words = self.ranges.iter().flat_map(|(first, holder)| [*first, *holder]);
         words.for_each(|word| output.put_u64(word));
@@ -43,7 +37,6 @@ impl KeyMap {
     /// `None` unless the bytes are a map that gives each key to one of its clusters.
     pub fn decode(input: &[u8]) -> Option<Self> {
         let cursor = &mut Cursor(input);
-        let address = |it: &mut Cursor<'_>| String::from_utf8(it.sized()?.to_vec()).ok();
         let map = Self {
             whole: cursor.u64()?,
             version: MapVersion::decode(cursor)?,
@@ -51,9 +44,7 @@ impl KeyMap {
             planned_ppm: cursor.u64()?,
             planned_bytes: cursor.u64()?,
             limits: MoveLimits::decode(cursor)?,
-            holders: cursor.list(|it| {
-                Some(Holder { id: it.u64()?, leaves: it.bool()?, peers: it.list(address)? })
-            })?,
+            holders: Holder::decode_list(cursor)?,
             ranges: cursor.list(|it| Some((it.u64()?, it.u64()?)))?,
             transfers: cursor
                 .list(|it| Some(Transfer { first: it.u64()?, last: it.u64()?, to: it.u64()? }))?,
@@ -73,6 +64,24 @@ impl KeyMap {
     /// The maximum number of clusters in a map. Each node and agent keeps connections to all
     /// clusters.
     pub const HOLDERS_MAX: usize = 64;
+}
+
+impl Holder {
+    /// Appends a list of holders.
+    pub fn encode_list(holders: &[Self], output: &mut Vec<u8>) {
+        output.put_len(holders.len());
+        for Self { id, peers, leaves } in holders {
+            output.put_u64(*id);
+            output.push(u8::from(*leaves));
+            output.put_len(peers.len());
+            peers.iter().for_each(|peer| output.put_sized(peer.as_bytes()));
+        }
+    }
+
+    pub(crate) fn decode_list(cursor: &mut Cursor<'_>) -> Option<Vec<Self>> {
+        let address = |it: &mut Cursor<'_>| String::from_utf8(it.sized()?.to_vec()).ok();
+        cursor.list(|it| Some(Self { id: it.u64()?, leaves: it.bool()?, peers: it.list(address)? }))
+    }
 }
 
 impl MapVersion {

@@ -3,32 +3,84 @@
 use super::{ALL_PPM, HolderId, KeyMap, LANES, Transfer};
 
 impl KeyMap {
-    /// Plans that each cluster gives the same fraction of its keys to `new`, which then holds a
-    /// share in proportion to its `weight`. No move may be under way.
-    pub fn plan_growth(&mut self, new: HolderId, weight: impl Fn(HolderId) -> u64) {
-        let sum: u128 = self.holders.iter().map(|it| u128::from(weight(it.id))).sum();
-        for giver in self.others(new) {
-            let width = self.width_of(giver) * u128::from(weight(new)) / sum.max(1);
-            self.plan(giver, [(new, width)]);
+    /// Plans that each cluster gets a share in proportion to its `weight`, with as few moves as
+    /// possible. A cluster of weight 0 leaves. No move may be under way.
+    pub fn plan_shares(&mut self, weight: impl Fn(HolderId) -> u64) {
+        let ids: Vec<_> = self.holders.iter().map(|holder| holder.id).collect();
+        let sum: u128 = ids.iter().map(|id| u128::from(weight(*id))).sum();
+        let goal = |id| (u128::from(weight(id)) << 64) / sum.max(1);
+        let lacks = |id: &HolderId| (*id, goal(*id).saturating_sub(self.width_of(*id)));
+        let mut takers: Vec<_> = ids.iter().map(lacks).filter(|it| WIDTH_MIN < it.1).collect();
+        for giver in ids.iter().copied() {
+            let mut surplus = self.width_of(giver).saturating_sub(goal(giver));
+            let mut widths = Vec::new();
+            for (to, lacking) in takers.iter_mut().filter(|it| WIDTH_MIN < it.1) {
+                if WIDTH_MIN < surplus {
+                    let width = surplus.min(*lacking);
+                    (surplus, *lacking) = (surplus - width, *lacking - width);
+                    widths.push((*to, width));
+                }
+            }
+            if weight(giver) == 0 && surplus != 0 {
+                // The rounding error, because a cluster that leaves must keep no hash.
+                let stays = ids.iter().find(|id| weight(**id) != 0).map(|id| (*id, 0));
+                widths.extend(stays.filter(|_| widths.is_empty()));
+                widths.iter_mut().take(1).for_each(|(_, width)| *width += surplus);
+            }
+            self.plan(giver, widths);
         }
+        self.note_leavers();
     }
 
-    /// Plans that `leaver` gives all its keys to the other clusters, in proportion to their
-    /// `weight`. No move may be under way.
-    pub fn plan_departure(&mut self, leaver: HolderId, weight: impl Fn(HolderId) -> u64) {
-        let (others, width) = (self.others(leaver), self.width_of(leaver));
-        let sum: u128 = others.iter().map(|id| u128::from(weight(*id))).sum();
-        // Rounded up, so that no hash is left over.
-        let share = |id| (id, (width * u128::from(weight(id))).div_ceil(sum.max(1)));
-        self.plan(leaver, others.into_iter().map(share));
-        self.holders.iter_mut().for_each(|holder| holder.leaves |= holder.id == leaver);
+    /// Drops the rest of the plan, and reverses the transfer that is under way. Ranges that have
+    /// moved whole stay where they are.
+    pub fn cancel(&mut self) {
+        if !self.is_reversed() {
+            self.transfers.truncate(usize::from(self.lanes_moved != 0));
+            let back = |it: &Transfer| Transfer { to: self.holder_of_range(it.first), ..*it };
+            self.transfers.extend(self.transfers.front().map(back));
+        }
+        self.estimate_rest();
+        self.note_leavers();
+    }
+
+    /// Takes the `lost` clusters off the map, and divides their keys among the others by `weight`,
+    /// of which one must not be 0. Of a move, only a transfer that has begun between two other
+    /// clusters goes on.
+    pub fn write_off(&mut self, lost: &[HolderId], weight: impl Fn(HolderId) -> u64) {
+        let (moved, kept) = (self.lanes_moved, 1 + usize::from(self.is_reversed()));
+        self.transfers.truncate(if moved == 0 { 0 } else { kept });
+        if let Some(Transfer { first, to, .. }) = self.transfers.front().copied() {
+            // The cluster that is left has its half of the range, and gets the other half.
+            if lost.contains(&to) {
+                self.give(0);
+            } else if lost.contains(&self.holder_of_range(first)) {
+                self.transfers.truncate(1);
+                self.give(LANES);
+            }
+        }
+        let mut divided = Self { transfers: [].into(), lanes_moved: 0, ..self.clone() };
+        self.holders.retain(|holder| !lost.contains(&holder.id));
+        let sum: u128 = self.holders.iter().map(|it| u128::from(weight(it.id))).sum();
+        for giver in lost {
+            let width = divided.width_of(*giver);
+            // Rounded up, so that no hash is left over.
+            let share = |id| (id, (width * u128::from(weight(id))).div_ceil(sum.max(1)));
+            divided.plan(*giver, self.holders.iter().map(|holder| share(holder.id)));
+            divided = divided.after_move();
+        }
+        self.ranges = divided.ranges;
+        self.estimate_rest();
+        self.note_leavers();
     }
 
     /// The map as it will be when the move has ended.
     #[must_use]
     pub fn after_move(&self) -> Self {
         let mut map = self.clone();
-        self.transfers.iter().for_each(|_| map.give(LANES));
+        while map.receiver().is_some() {
+            map.give(map.end_of_slice(LANES));
+        }
         map
     }
 
@@ -39,14 +91,22 @@ impl KeyMap {
 
     /// Whether the rest of the move brings keys to this cluster.
     pub fn moves_keys_to(&self, id: HolderId) -> bool {
-        self.transfers.iter().any(|transfer| transfer.to == id)
+        self.transfers.iter().skip(self.is_reversed().into()).any(|transfer| transfer.to == id)
     }
 
     /// The share of all keys that a cluster holds, in millionths.
     pub fn share_ppm(&self, id: HolderId) -> u64 {
-        let moved = |is_party| if is_party { self.width_moved() } else { 0 };
-        let width = self.width_of(id) + moved(self.receiver() == Some(id));
-        to_ppm(width.saturating_sub(moved(self.author() == id)))
+        let (mut width, moved) = (self.width_of(id), self.width_moved());
+        if let Some(transfer) = self.transfers.front() {
+            width += if transfer.to == id { moved } else { 0 };
+            width -= if self.holder_of_range(transfer.first) == id { moved.min(width) } else { 0 };
+        }
+        to_ppm(width)
+    }
+
+    /// The share of all keys that the whole move concerns, in millionths.
+    pub fn planned_ppm(&self) -> u64 {
+        self.planned_ppm
     }
 
     /// The part of the move that is left, in millionths.
@@ -72,9 +132,18 @@ impl KeyMap {
         self.planned_ppm = to_ppm(self.width_left());
     }
 
-    fn others(&self, id: HolderId) -> Vec<HolderId> {
-        let staying = self.holders.iter().filter(|holder| holder.id != id && !holder.leaves);
-        staying.map(|holder| holder.id).collect()
+    /// Makes the transfers that are left the whole move.
+    fn estimate_rest(&mut self) {
+        let ppm = to_ppm(self.width_left());
+        let bytes = u128::from(self.planned_bytes) * u128::from(ppm);
+        let bytes = bytes.checked_div(self.planned_ppm.into()).unwrap_or(0);
+        (self.planned_ppm, self.planned_bytes) = (ppm, bytes.try_into().unwrap_or(u64::MAX));
+    }
+
+    /// A cluster leaves if the move ends without a key there.
+    fn note_leavers(&mut self) {
+        let after = self.after_move();
+        self.holders.iter_mut().for_each(|holder| holder.leaves = after.width_of(holder.id) == 0);
     }
 
     /// The first and the last hash of each range of a cluster.
@@ -94,6 +163,9 @@ impl KeyMap {
     }
 
     fn width_left(&self) -> u128 {
+        if self.is_reversed() {
+            return self.width_moved();
+        }
         self.transfers.iter().map(|it| width(it.first, it.last)).sum::<u128>() - self.width_moved()
     }
 }
@@ -106,6 +178,9 @@ fn width(first: u64, last: u64) -> u128 {
 fn to_ppm(width: u128) -> u64 {
     u64::try_from((width * u128::from(ALL_PPM) + (1 << 63)) >> 64).unwrap_or(ALL_PPM)
 }
+
+/// A billionth of the keys, which is not worth a transfer.
+const WIDTH_MIN: u128 = 1 << 34;
 
 #[cfg(test)]
 mod tests {
@@ -132,10 +207,8 @@ mod tests {
             let party = if grows { new } else { map.holders[rng.index(map.holders.len())].id };
             if grows {
                 map.holders.push(holder(party));
-                map.plan_growth(party, weight);
-            } else {
-                map.plan_departure(party, weight);
             }
+            map.plan_shares(|id| if grows || id != party { weight(id) } else { 0 });
             assert_eq!(map.left_ppm(), ALL_PPM);
             assert_eq!(KeyMap::decode(&map.encode()).as_ref(), Some(&map));
             let after = map.after_move();
@@ -151,5 +224,77 @@ mod tests {
                 assert!(map.share_ppm(id).abs_diff(ALL_PPM * weight(id) / sum) <= 1, "{map:?}");
             }
         }
+    }
+
+    /// A map of four clusters somewhere in a move, which may have been cancelled.
+    fn moving(rng: &mut Rng) -> KeyMap {
+        let mut map = KeyMap::new(9, (0..3).map(holder).collect());
+        map.holders.push(holder(3));
+        let weights = [rng.below(3), 1 + rng.below(3), rng.below(3), 1 + rng.below(3)];
+        map.plan_shares(|id| weights[usize::try_from(id).unwrap()]);
+        for _ in 0..rng.below(6) {
+            if map.receiver().is_some() {
+                map = map.given(map.end_of_slice(LANES / 3 + 1));
+            }
+            if rng.below(6) == 0 {
+                map.cancel();
+            }
+        }
+        map
+    }
+
+    fn keys() -> impl Iterator<Item = [u8; 4]> {
+        (0..500_u32).map(u32::to_le_bytes)
+    }
+
+    #[test]
+    fn a_cancelled_transfer_goes_back_slice_by_slice() {
+        let mut reversed = 0;
+        for seed in 1..200 {
+            let before = moving(&mut Rng(seed));
+            let mut map = before.clone();
+            map.cancel();
+            assert!(map.places_keys_as(&before), "seed {seed}");
+            reversed += u32::from(map.is_reversed());
+            while let Some(receiver) = map.receiver() {
+                let end = map.end_of_slice(10_000);
+                let next = KeyMap::decode(&map.given(end).encode()).unwrap();
+                for key in keys() {
+                    let (from, to) = (map.holder_of(&key), next.holder_of(&key));
+                    let want = map.is_in_slice(&key, end).then_some((map.author(), receiver));
+                    assert_eq!((from != to).then_some((from, to)), want, "seed {seed}");
+                }
+                assert!(next.left_ppm() < map.left_ppm(), "seed {seed}");
+                map = next;
+            }
+            assert_eq!(map.ranges, before.ranges, "seed {seed}");
+            assert!(map.holders.iter().all(|it| it.leaves == (map.width_of(it.id) == 0)));
+        }
+        assert!(50 < reversed);
+    }
+
+    #[test]
+    fn a_write_off_moves_only_the_keys_of_lost_clusters() {
+        for seed in 1..300 {
+            let rng = &mut Rng(seed);
+            let (before, lost) = (moving(rng), [rng.below(4), rng.below(8)]);
+            let mut map = before.clone();
+            map.write_off(&lost, |id| 1 + id);
+            assert_eq!(KeyMap::decode(&map.encode()).as_ref(), Some(&map), "seed {seed}");
+            assert!(lost.iter().all(|id| map.holder(*id).is_none()), "seed {seed}");
+            for key in keys().filter(|key| !lost.contains(&before.holder_of(key))) {
+                assert_eq!(map.holder_of(&key), before.holder_of(&key), "seed {seed}");
+            }
+        }
+    }
+
+    #[test]
+    fn shares_follow_weights_that_have_changed() {
+        let mut map = KeyMap::new(9, (0..3).map(holder).collect());
+        map.plan_shares(|_| 7);
+        assert_eq!(map.receiver(), None);
+        map.plan_shares(|id| [1, 3, 4][usize::try_from(id).unwrap()]);
+        assert_eq!(map.planned_ppm, 208_333);
+        assert_eq!([0, 1, 2].map(|id| map.after_move().share_ppm(id)), [125_000, 375_000, 500_000]);
     }
 }

@@ -12,7 +12,8 @@
 //! ```
 //!
 //! `POST /v1/grow` and `/v1/shrink` take `{"clusters": [[peer, ...], ...], "rate_mib",
-//! "allow_eviction", "dry_run"}`, and reply `{"steps", "bytes", "seconds"}`.
+//! "allow_eviction", "dry_run"}`, and reply `{"steps", "bytes", "seconds"}`. So do `/v1/shards/`
+//! `rebalance`, `cancel`, `locate`, `forget` and `write-off`, which also needs `"lose_items": true`.
 
 #[cfg(fuzzing)]
 pub(crate) mod fuzzing;
@@ -27,7 +28,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Json, Router};
 use engine::MoveLimits;
-use replication::{MemberChange, MemberError, Resize};
+use replication::{MemberChange, MemberError, Resize, ResizeAction};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -40,15 +41,31 @@ use crate::values::HostPort;
 /// The routes of this module.
 pub(super) fn routes() -> Router<Admin> {
     use axum::routing::post;
-    Router::new()
+    let resizing = RESIZE_ROUTES.into_iter().fold(Router::new(), |routes, (path, action)| {
+        routes.route(path, post(move |admin, body| resize(admin, body, action)))
+    });
+    resizing
         .route("/v1/members/add", post(add))
         .route("/v1/members/remove", post(remove))
         .route("/v1/members/replace", post(replace))
         .route("/v1/members/recover", post(recover))
         .route("/v1/members/open", post(open))
         .route("/v1/members/finish-upgrade", post(finish_upgrade))
-        .route("/v1/grow", post(|admin, body| resize(admin, body, true)))
-        .route("/v1/shrink", post(|admin, body| resize(admin, body, false)))
+}
+
+const RESIZE_ROUTES: [(&str, ResizeAction); 7] = [
+    ("/v1/grow", ResizeAction::Grow),
+    ("/v1/shrink", ResizeAction::Shrink),
+    ("/v1/shards/rebalance", ResizeAction::Rebalance),
+    ("/v1/shards/cancel", ResizeAction::Cancel),
+    ("/v1/shards/write-off", ResizeAction::WriteOff),
+    ("/v1/shards/locate", ResizeAction::Locate),
+    ("/v1/shards/forget", ResizeAction::Forget),
+];
+
+/// The path at which `action` is requested.
+pub(crate) fn route_of(action: ResizeAction) -> &'static str {
+    RESIZE_ROUTES.iter().find(|route| route.1 == action).map_or("", |route| route.0)
 }
 
 #[derive(Debug, Deserialize)]
@@ -94,14 +111,21 @@ struct Recover {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct MoveKeys {
-    /// The peer addresses of each cluster. The last cluster joins or leaves.
+    /// The peer addresses of each cluster; see [`ResizeAction`].
+    #[serde(default)]
     clusters: Vec<Vec<HostPort>>,
-    rate_mib: NonZeroU16,
+    rate_mib: Option<NonZeroU16>,
+    /// Confirms a write-off.
+    #[serde(default)]
+    lose_items: bool,
     #[serde(default)]
     allow_eviction: bool,
     #[serde(default)]
     dry_run: bool,
 }
+
+/// The default rate of a move, in MiB per second.
+pub(crate) const RATE_MIB: u16 = 40;
 
 /// Why a request is not granted.
 struct Refusal(StatusCode, String);
@@ -140,18 +164,26 @@ async fn change_members(admin: &Admin, change: MemberChange, dry_run: bool) -> R
     }
 }
 
-async fn resize(State(admin): State<Admin>, body: Body, grows: bool) -> Result<Response, Refusal> {
-    let MoveKeys { clusters, rate_mib, allow_eviction: may_evict, dry_run } = parse(body)?;
+async fn resize(
+    State(admin): State<Admin>,
+    body: Body,
+    action: ResizeAction,
+) -> Result<Response, Refusal> {
+    let MoveKeys { clusters, rate_mib, lose_items, allow_eviction: may_evict, dry_run } =
+        parse(body)?;
     let clusters = clusters.iter().map(|peers| peers.iter().map(reachable).collect());
-    let mut others: Vec<Vec<_>> = clusters.collect::<Result<_, _>>()?;
-    let Some(cluster) = others.pop().filter(|peers| !peers.is_empty()) else {
-        return Err(Refusal(
-            StatusCode::BAD_REQUEST,
-            "clusters: expected a peer address".to_owned(),
-        ));
-    };
-    let limits = MoveLimits { bytes_per_second: u64::from(rate_mib.get()) << 20, may_evict };
-    let plan = admin.role.resize(Resize { grows, cluster, others, limits, dry_run }).await;
+    let clusters: Vec<Vec<_>> = clusters.collect::<Result<_, _>>()?;
+    let is_for_all = matches!(action, ResizeAction::Rebalance | ResizeAction::Cancel);
+    if clusters.iter().any(Vec::is_empty) || clusters.is_empty() != is_for_all {
+        let expected = if is_for_all { "none" } else { "a peer address" };
+        return Err(Refusal(StatusCode::BAD_REQUEST, format!("clusters: expected {expected}")));
+    }
+    if action == ResizeAction::WriteOff && !lose_items && !dry_run {
+        return Err(Refusal(StatusCode::CONFLICT, "a write-off needs lose_items".to_owned()));
+    }
+    let rate_mib = rate_mib.map_or(RATE_MIB, NonZeroU16::get);
+    let limits = MoveLimits { bytes_per_second: u64::from(rate_mib) << 20, may_evict };
+    let plan = admin.role.resize(Resize { action, clusters, limits, dry_run }).await;
     Ok(Json(plan.map_err(|error| refusal(&error))?).into_response())
 }
 

@@ -4,7 +4,6 @@ use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::post;
 use engine::Backend as _;
-use replication::status::ClusterStatus;
 use replication::{Agent, MemberError, NoStatus, Node};
 use tokio::time::{Duration, timeout};
 
@@ -53,15 +52,17 @@ impl Role for Node {
     }
 
     async fn status(&self) -> Result<String, (StatusCode, String)> {
-        let (status, agents) = tokio::join!(self.status(), self.agents());
-        let status = serde_json::to_string(&ClusterStatus { agents, ..status });
+        let status = serde_json::to_string(&self.status_of_all().await);
         status.map_err(|error| (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
     }
 
-    /// Only the leader lists the agents, so that a sum over all nodes counts each once.
+    /// Only the leader of the first cluster lists the agents, so that a sum over all nodes counts each once.
     async fn figures(&self, name: &str) -> Cache {
         let (mut cluster, client) = (self.status().await, self.client());
-        if cluster.shards.iter().any(|shard| shard.leader.as_deref() == Some(name)) {
+        let first = cluster.keys.as_ref().and_then(|keys| keys.clusters.first());
+        if first.is_none_or(|first| first.is_own)
+            && cluster.shards.iter().any(|shard| shard.leader.as_deref() == Some(name))
+        {
             cluster.agents = self.agents().await;
         }
         Cache {

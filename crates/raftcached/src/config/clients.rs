@@ -65,6 +65,18 @@ impl Clients {
         let may_shut_down = on(options.enable_shutdown);
         Ok(Self { frontend, auth, may_shut_down, tls: tls(options)? })
     }
+
+    /// The options in which the clusters of a map must agree, because any node serves all keys.
+    pub(crate) fn visible_options(&self) -> Vec<String> {
+        let options = [
+            ("passwords", self.auth != AuthFile::None),
+            ("TLS for clients", self.tls.is_some()),
+            ("-C", self.frontend.cas_disabled),
+            ("-F", self.frontend.flush_all_refused),
+            ("-X", self.frontend.dump_refused),
+        ];
+        options.map(|(name, is_on)| format!("{}{name}", if is_on { "" } else { "no " })).into()
+    }
 }
 
 /// Validates, as memcached does, the options that are accepted only for compatibility.

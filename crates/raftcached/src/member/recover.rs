@@ -1,14 +1,13 @@
 //! `raftcached member recover`: starts a new cluster from the state of one node.
 
-use std::io::{BufRead as _, IsTerminal as _};
 use std::time::{Duration, Instant};
 
 use replication::Survivor;
 use serde_json::{Value, json};
 
-use super::{Exit, LOOK_EVERY, Tool, read};
+use super::{Exit, LOOK_EVERY, Tool, confirmed, read};
 use crate::values::HostPort;
-use crate::{http, print_error, status};
+use crate::{http, status};
 
 /// Shows the state of the node called `from`, and after confirmation starts a new cluster from it.
 pub(super) async fn recover(
@@ -29,7 +28,7 @@ pub(super) async fn recover(
         tool.print_step("dry run: nothing was changed");
         return Ok(tool.end(Exit::Done, &answer));
     }
-    if !yes && !confirmed(from) {
+    if !yes && !confirmed("the name of the node", from) {
         let why = "not confirmed, nothing was changed: answer at a terminal, or add \
                    --yes-some-writes-may-be-lost";
         return Ok(tool.end(Exit::Unsafe, &json!({ "error": why })));
@@ -111,16 +110,6 @@ fn warn(tool: &Tool<'_>, survivor: &Survivor) {
          their memory or disk, start them instead: then nothing is lost."
     ));
     survivor.living.iter().for_each(|living| tool.print_step(&living.to_string()));
-}
-
-/// Whether the user has typed the name at a terminal.
-fn confirmed(name: &str) -> bool {
-    if !std::io::stdin().is_terminal() {
-        return false;
-    }
-    print_error(format_args!("To continue, type the name of the node ({name}):"));
-    let mut typed = String::new();
-    std::io::stdin().lock().read_line(&mut typed).is_ok() && typed.trim() == name
 }
 
 async fn wait_for_leader(address: &HostPort, name: &str) -> (Exit, String) {

@@ -1,11 +1,14 @@
-//! `raftcached grow` and `raftcached shrink`: begin a move of keys, and show it until it has ended.
+//! `raftcached grow`, `shrink` and `shard`: change the map of the keys, and show a move until it has
+//! ended.
 
 use std::time::{Duration, Instant};
 
+use replication::ResizeAction;
 use replication::status::ClusterStatus;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::{Exit, Tool, read, steps_of};
+use super::{Exit, Tool, confirmed, read, steps_of};
+use crate::admin::members::{RATE_MIB, route_of};
 use crate::output::Output;
 use crate::progress::{EXIT_INTERRUPTED, catch_interrupt, is_interrupted};
 use crate::values::{HostPort, HostPorts};
@@ -15,81 +18,215 @@ use crate::{http, status};
 #[derive(Debug, clap::Args)]
 pub(crate) struct ResizeOptions {
     /// Peer addresses of the cluster that joins or leaves
-    ///
-    /// If agents have shared the keys among several clusters by their own --cluster, name those first,
-    /// in the same way. That is needed once.
     #[arg(long = "cluster", value_name = "HOST:PORT,...", value_delimiter = ';', required = true)]
     clusters: Vec<HostPorts>,
 
-    /// Admin addresses of nodes that are in use; the first that replies is asked
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
-    #[arg(default_value = "127.0.0.1:31211", env = "RAFTCACHED_CLUSTER", hide_env_values = true)]
-    admin: Vec<HostPort>,
+    #[command(flatten)]
+    moving: MoveOptions,
+}
 
+/// The action of `shard`.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum ShardCommand {
+    /// Move keys until the share of each cluster follows its -m
+    Rebalance(MoveOptions),
+    /// Stop the move that is under way
+    ///
+    /// The keys of the range that is being moved go back. Ranges that have moved whole stay where they
+    /// are. A cluster that is left without keys leaves.
+    Cancel(MoveOptions),
+    /// Give up a cluster that is lost for good, with all its items
+    ///
+    /// The other clusters take its keys over, empty. The command shows what is lost, and asks before it
+    /// acts. Name all lost clusters at once, with one --cluster each.
+    WriteOff {
+        #[command(flatten)]
+        named: NamedOptions,
+
+        /// Do not ask at the terminal
+        #[arg(long)]
+        yes_its_items_are_lost: bool,
+    },
+    /// Tell the clusters each other's new addresses
+    ///
+    /// Needed only if no cluster reaches the others at the addresses that it knows. Give one --cluster
+    /// for each cluster that has moved.
+    Locate(NamedOptions),
+    /// Free the addresses of a cluster that has left for other uses
+    ///
+    /// Until then, an empty cluster that starts there passes its requests on to these clusters.
+    Forget(NamedOptions),
+}
+
+/// Options of the commands that move keys.
+#[derive(Debug, clap::Args)]
+pub(crate) struct MoveOptions {
     /// Move at most so many MiB of items in a second, as -m counts them
-    #[arg(long, value_name = "MIB", default_value_t = 40, value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(long, value_name = "MIB", default_value_t = RATE_MIB, value_parser = clap::value_parser!(u16).range(1..))]
     rate: u16,
 
     /// Let a full cluster evict items to make room for those that arrive
     #[arg(long)]
     allow_eviction: bool,
 
-    /// Show the plan, and change nothing
-    #[arg(long)]
-    dry_run: bool,
-
     /// End when the move has begun; `raftcached status` shows its progress
     #[arg(long)]
     no_wait: bool,
+
+    #[command(flatten)]
+    common: CommonOptions,
+}
+
+/// Options of the commands that name clusters and move no keys.
+#[derive(Debug, clap::Args)]
+pub(crate) struct NamedOptions {
+    /// Peer addresses of the cluster; may be repeated
+    #[arg(long = "cluster", value_name = "HOST:PORT,...", value_delimiter = ';', required = true)]
+    clusters: Vec<HostPorts>,
+
+    #[command(flatten)]
+    common: CommonOptions,
+}
+
+#[derive(Debug, clap::Args)]
+struct CommonOptions {
+    /// Admin addresses of nodes that are in use; the first that replies is asked
+    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
+    #[arg(default_value = "127.0.0.1:31211", env = "RAFTCACHED_CLUSTER", hide_env_values = true)]
+    admin: Vec<HostPort>,
+
+    /// Show the plan, and change nothing
+    #[arg(long)]
+    dry_run: bool,
 
     /// Output format: text for people, json for programs
     #[arg(short = 'o', long, value_name = "FORMAT", default_value = "text")]
     output: Output,
 }
 
-/// Runs `command`, which is `grow` or `shrink`, and returns the exit status.
-pub(crate) fn run(command: &str, options: &ResizeOptions) -> anyhow::Result<u8> {
-    catch_interrupt()?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let tool = Tool { cluster: &options.admin, output: options.output };
-    let exit = runtime.block_on(resize(&tool, command, options))?;
-    Ok(if is_interrupted() { EXIT_INTERRUPTED } else { exit as u8 })
+/// One of the commands, with its options.
+struct Order<'a> {
+    action: ResizeAction,
+    clusters: &'a [HostPorts],
+    moving: Option<&'a MoveOptions>,
+    common: &'a CommonOptions,
+    must_ask: bool,
 }
 
-async fn resize(tool: &Tool<'_>, command: &str, options: &ResizeOptions) -> anyhow::Result<Exit> {
-    let Some(address) = tool.first_alive().await else {
-        let why = "no node responds: run the command on the machine of a node, or add --admin";
-        return Ok(tool.end(Exit::NotDone, &json!({ "error": why })));
-    };
-    let addresses = |HostPorts(one): &HostPorts| one.iter().map(ToString::to_string).collect();
-    let request = json!({
-        "clusters": options.clusters.iter().map(addresses).collect::<Vec<Vec<_>>>(),
-        "rate_mib": options.rate,
-        "allow_eviction": options.allow_eviction,
-        "dry_run": options.dry_run,
-    });
-    let witnesses = tool.witnesses(None).await;
-    let reply =
-        http::post(address, &format!("/v1/{command}"), &request.to_string(), PLAN_LIMIT).await?;
-    let (exit, mut answer) = read(&reply);
-    if exit != Exit::Done {
-        return Ok(tool.end(exit, &answer));
-    }
-    steps_of(&answer).for_each(|step| tool.print_step(step));
-    let waits = !options.dry_run && !options.no_wait;
-    let is_done = waits && follow(tool, &witnesses).await;
-    tool.print_step(match (is_done, command) {
-        (false, _) if options.dry_run => "dry run: nothing was changed",
-        (false, _) => "the move goes on by itself: raftcached status shows its progress",
-        (true, "grow") => "done: the new cluster holds its share of the keys",
-        (true, _) => {
-            "done: the cluster holds no keys; stop it when no application and no agent names it"
+/// Runs `grow` or `shrink`, and returns the exit status.
+pub(crate) fn run(action: ResizeAction, options: &ResizeOptions) -> anyhow::Result<u8> {
+    Order { clusters: &options.clusters, ..Order::moving(action, &options.moving) }.run()
+}
+
+/// Runs `shard`, and returns the exit status.
+pub(crate) fn run_shard(command: &ShardCommand) -> anyhow::Result<u8> {
+    let order = match command {
+        ShardCommand::Rebalance(options) => Order::moving(ResizeAction::Rebalance, options),
+        ShardCommand::Cancel(options) => Order::moving(ResizeAction::Cancel, options),
+        ShardCommand::WriteOff { named, yes_its_items_are_lost: yes } => {
+            Order { must_ask: !yes, ..Order::naming(ResizeAction::WriteOff, named) }
         }
-    });
-    if let Some(fields) = answer.as_object_mut() {
-        fields.insert("done".to_owned(), is_done.into());
+        ShardCommand::Locate(options) => Order::naming(ResizeAction::Locate, options),
+        ShardCommand::Forget(options) => Order::naming(ResizeAction::Forget, options),
+    };
+    order.run()
+}
+
+impl<'a> Order<'a> {
+    fn moving(action: ResizeAction, options: &'a MoveOptions) -> Self {
+        Self {
+            action,
+            clusters: &[],
+            moving: Some(options),
+            common: &options.common,
+            must_ask: false,
+        }
     }
-    Ok(tool.end(if waits && !is_done { Exit::NotDone } else { Exit::Done }, &answer))
+
+    fn naming(action: ResizeAction, NamedOptions { clusters, common }: &'a NamedOptions) -> Self {
+        Self { action, clusters, moving: None, common, must_ask: false }
+    }
+
+    fn run(&self) -> anyhow::Result<u8> {
+        // Ctrl-C at a question must end the process at once.
+        self.moving.map_or(Ok(()), |_| catch_interrupt())?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let tool = Tool { cluster: &self.common.admin, output: self.common.output };
+        let exit = runtime.block_on(self.carry_out(&tool))?;
+        Ok(if is_interrupted() { EXIT_INTERRUPTED } else { exit as u8 })
+    }
+
+    async fn carry_out(&self, tool: &Tool<'_>) -> anyhow::Result<Exit> {
+        let Some(address) = tool.first_alive().await else {
+            let why = "no node responds: run the command on the machine of a node, or add --admin";
+            return Ok(tool.end(Exit::NotDone, &json!({ "error": why })));
+        };
+        let (witnesses, dry_run) = (tool.witnesses(None).await, self.common.dry_run);
+        let (mut exit, mut answer) = self.post(address, dry_run || self.must_ask).await?;
+        steps_of(&answer).for_each(|step| tool.print_step(step));
+        if exit == Exit::Done && self.must_ask && !dry_run {
+            if !confirmed("the word", "lost") {
+                let why = "not confirmed, nothing was changed: answer at a terminal, or add \
+                           --yes-its-items-are-lost";
+                return Ok(
+                    tool.end(Exit::Unsafe, &json!({ "error": why, "steps": answer.get("steps") }))
+                );
+            }
+            (exit, answer) = self.post(address, false).await?;
+        }
+        if exit != Exit::Done {
+            return Ok(tool.end(exit, &answer));
+        }
+        let waits = !dry_run && self.moving.is_some_and(|options| !options.no_wait);
+        let is_done =
+            if waits { follow(tool, &witnesses).await } else { !dry_run && self.moving.is_none() };
+        let missed = if waits && is_done { self.missed_goal(&witnesses).await } else { None };
+        tool.print_step(match (is_done, self.action) {
+            _ if dry_run => "dry run: nothing was changed",
+            _ if missed.is_some() => "the move was cancelled",
+            (false, _) => "the move goes on by itself: raftcached status shows its progress",
+            (true, ResizeAction::Grow) => "done: the new cluster holds its share of the keys",
+            (true, ResizeAction::Shrink) => {
+                "done: the cluster holds no keys; stop it when no application and no agent names it"
+            }
+            (true, _) => "done: raftcached status shows the clusters",
+        });
+        let is_done = is_done && missed.is_none();
+        if let Some(fields) = answer.as_object_mut() {
+            fields.insert("done".to_owned(), is_done.into());
+        }
+        Ok(tool.end(if waits && !is_done { Exit::NotDone } else { Exit::Done }, &answer))
+    }
+
+    async fn post(&self, address: &HostPort, dry_run: bool) -> anyhow::Result<(Exit, Value)> {
+        let clusters = self.addresses();
+        let request = match self.moving {
+            Some(MoveOptions { rate, allow_eviction, .. }) => json!({
+                "clusters": clusters, "rate_mib": rate, "allow_eviction": allow_eviction, "dry_run": dry_run,
+            }),
+            None => json!({ "clusters": clusters, "lose_items": true, "dry_run": dry_run }),
+        };
+        Ok(read(
+            &http::post(address, route_of(self.action), &request.to_string(), PLAN_LIMIT).await?,
+        ))
+    }
+
+    fn addresses(&self) -> Vec<Vec<String>> {
+        let addresses = |HostPorts(one): &HostPorts| one.iter().map(ToString::to_string).collect();
+        self.clusters.iter().map(addresses).collect()
+    }
+
+    /// `Some` if the move has ended, and the cluster that was to join or leave has not.
+    async fn missed_goal(&self, witnesses: &[HostPort]) -> Option<()> {
+        let (party, keys) = (self.addresses().pop()?, status::ask(witnesses).await.ok()?.keys?);
+        let is_party = |peers: &Vec<String>| peers.iter().any(|peer| party.contains(peer));
+        let has_missed = if self.action == ResizeAction::Grow {
+            keys.former.iter().any(is_party)
+        } else {
+            keys.clusters.iter().any(|cluster| is_party(&cluster.peers))
+        };
+        has_missed.then_some(())
+    }
 }
 
 /// Shows the progress until the move has ended. False after Ctrl-C, or if no node replies any more.

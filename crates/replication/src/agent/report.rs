@@ -24,6 +24,12 @@ pub struct AgentStatus {
     pub latency_us_p50: u64,
     /// The 99th percentile of the same.
     pub latency_us_p99: u64,
+    /// After `raftcached grow`: the clusters that the agent reaches, each as its peer addresses.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub reached: Vec<String>,
+    /// The clusters that it has not reached for an operation budget.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unreached: Vec<String>,
 }
 
 /// Counts of an agent's requests.

@@ -1,15 +1,14 @@
-//! The clusters of an agent's list share the keys by parts, until one of them has a map of the
-//! keys.
+//! Makes the first map of the clusters that an agent's list names.
 //!
 //! ```text
 //!  Lookout of each cluster ──what it hears──▶ Sharing ──what may be used──▶ Proposer, FetchKeeper
 //! ```
 //!
-//! A cluster may be used as soon as it holds the part that is its own in this agent's list. An
-//! agent with another list finds other parts, and is refused before it looks for a key in the wrong
-//! place.
+//! First each cluster gets the part that is its own in this agent's list, and may be used from then
+//! on. An agent with another list finds other parts, and is refused before it looks for a key in the
+//! wrong place. When all clusters have their parts and state version 7, they get the map.
 //!
-//! A cluster whose nodes have all lost their memory comes back as a new one, without a part. It
+//! Until then, a cluster that has lost its memory comes back as a new one, without a part. It
 //! gets the part again from an agent that has known the clusters since before. Another agent cannot
 //! tell whether the new cluster belongs to the others, so it waits. All agents go on with the other
 //! clusters.
@@ -18,8 +17,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::{Command, KeyMap, Outcome, Part};
-use futures_util::future::BoxFuture;
+use engine::{
+    Command, Holder, JoinAs, KeyMap, MapCommand, Outcome, Part, STATE_VERSION_OF_RESERVES,
+};
+use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::{Notify, watch};
@@ -27,6 +28,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::link::lookout::ClusterView;
 use crate::link::{Dialer, Link};
+use crate::peer::member::peers_of;
 
 /// The task that decides which clusters are used.
 pub(super) struct Sharing {
@@ -69,6 +71,9 @@ impl Sharing {
             if let Ok(whole) = whole {
                 self.whole = whole.or(self.whole);
                 self.use_fitting(&views, whole);
+            }
+            if let Some(map) = self.whole.and_then(|whole| first_map(&views, whole)) {
+                self.store_map(&views, &map).await;
             }
             // Neither a part nor a refusal can be taken back, so the views must be fresh. When
             // several clusters have been lost, all agents must know that before one of them gives
@@ -145,6 +150,20 @@ impl Sharing {
             }
             news.notified().await;
         }
+    }
+
+    /// Gives each cluster its first map. A cluster that fails now gets it from the others.
+    async fn store_map(&self, views: &[ClusterView], map: &KeyMap) {
+        let map = &map.encode();
+        let join = async |(link, view): (&Arc<Link>, &ClusterView)| {
+            let join =
+                Command::Map(MapCommand::Join { id: view.cluster, role: JoinAs::Founder, map });
+            let _ = self.dialer.propose_once(view.cluster, view.leader(), &join).await;
+            link.watch.doubt();
+        };
+        let joins: Vec<_> = self.clusters.iter().zip(views).map(join).collect();
+        join_all(joins).await;
+        sleep(LOOK_AGAIN_AFTER).await;
     }
 
     /// Assigns `part`, and no other keys, to the cluster. Fails if the cluster has items.
@@ -227,6 +246,19 @@ fn whole_of(views: &[ClusterView], known: Option<u64>) -> Result<Option<u64>, St
         )),
         None => Ok(None),
     }
+}
+
+/// The map of clusters that all hold their parts of `whole`, unless a node or an agent is too old.
+fn first_map(views: &[ClusterView], whole: u64) -> Option<KeyMap> {
+    let holder = |(number, view): (u16, &ClusterView)| {
+        let is_ready = view.part == Some(part_of(views, whole, number))
+            && STATE_VERSION_OF_RESERVES <= view.state_version
+            && !view.has_old_agents;
+        let peers = peers_of(view.members.values());
+        is_ready.then_some(Holder { id: view.cluster, peers, leaves: false })
+    };
+    let holders: Vec<_> = (0..).zip(views).map(holder).collect::<Option<_>>()?;
+    (holders.len() <= KeyMap::HOLDERS_MAX).then(|| KeyMap::new(whole, holders))
 }
 
 /// The number `whole` for clusters that begin to share the keys; `None`: one of them is not known.

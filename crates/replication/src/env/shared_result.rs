@@ -53,6 +53,11 @@ impl<T: Clone> Cell<T> {
         Poll::Pending
     }
 
+    /// The result, if there is one.
+    pub(crate) fn peek(&self) -> Option<T> {
+        self.state.lock().result.clone()
+    }
+
     pub(crate) async fn wait(&self) -> T {
         let mut place = None;
         std::future::poll_fn(|cx| self.poll(cx, &mut place)).await

@@ -62,6 +62,15 @@ fn deny_agent(command: &Command<'_>, state: &Reader) -> Option<Verdict> {
             let is_known = maps.is_some_and(|(share, map)| map.version <= share.map.version);
             return (!is_known).then_some(Verdict::Retry);
         }
+        // The first map of a repeated `--cluster`, which leaves each key in its part.
+        Command::Map(MapCommand::Join { id, role: JoinAs::Founder, map }) => {
+            let both = state.part().zip(KeyMap::decode(map));
+            both.is_some_and(|(part, map)| {
+                map.holders.len() == usize::from(part.count)
+                    && map.holders.get(usize::from(part.number)).is_some_and(|own| own.id == id)
+                    && map == KeyMap::new(part.whole, map.holders.clone())
+            })
+        }
         // When all clusters have lost their memory, only agents still have the map.
         Command::Map(MapCommand::Join { role, .. }) => {
             role == JoinAs::Replacement && state.stats().total_items == 0

@@ -51,6 +51,8 @@ pub(crate) struct ClusterView {
     pub(crate) share_at: u64,
     /// The state version that the cluster may write, or a lower one.
     pub(crate) state_version: u8,
+    /// Whether agents call that cannot follow a map of the keys.
+    pub(crate) has_old_agents: bool,
     /// When a node reported this view; `None`: no node has answered yet.
     pub(crate) heard_at: Option<Instant>,
 }
@@ -125,20 +127,23 @@ impl Lookout {
     pub(crate) async fn run(mut self, news: Arc<Notify>) {
         let mut asked = FuturesUnordered::new();
         let mut under_way = BTreeSet::new();
-        // The contact that has just been asked, and the least pause before its next call.
-        let mut last: Option<(Contact, Duration)> = None;
+        // The contact that has just been asked, the least pause before its next call, and its report.
+        let mut last: Option<(Contact, Duration, watch::Receiver<String>)> = None;
         loop {
             let contacts = self.contacts();
-            let gone = last.take_if(|(contact, _)| !contacts.contains(contact));
-            if let Some(((address, name), _)) = gone {
+            let gone = last.take_if(|(contact, ..)| !contacts.contains(contact));
+            if let Some(((address, name), ..)) = gone {
                 self.channels.forget(&address, name.as_deref());
             }
             for contact in contacts.into_iter().filter(|it| under_way.insert(it.clone())) {
-                let pause = last.as_ref().filter(|it| it.0 == contact).map(|it| it.1);
-                asked.push(self.poller().ask(contact, pause));
+                let again = last.as_ref().filter(|it| it.0 == contact);
+                let report = again.map_or_else(|| self.report.subscribe(), |it| it.2.clone());
+                asked.push(self.poller(report).ask(contact, again.map(|it| it.1)));
             }
             // There is always a contact, so `asked` is never empty.
-            let Some(Asked { contact, pause, at, reply }) = asked.next().await else { return };
+            let Some(Asked { contact, pause, at, reply, report }) = asked.next().await else {
+                return;
+            };
             under_way.remove(&contact);
             let pause = if reply.is_ok() { ASK_AGAIN } else { 2 * pause.unwrap_or(ASK_AGAIN) };
             let health = match reply {
@@ -157,18 +162,18 @@ impl Lookout {
             let contacts = self.contacts();
             let is_asked = |address: &str| contacts.iter().any(|it| it.0 == address);
             self.health.send_modify(|all| all.note(&contact.0, health, is_asked));
-            last = Some((contact, pause.min(SILENT_PAUSE_MAX)));
+            last = Some((contact, pause.min(SILENT_PAUSE_MAX), report));
         }
     }
 
-    fn poller(&self) -> Poller {
+    fn poller(&self, report: watch::Receiver<String>) -> Poller {
         Poller {
             channels: Arc::clone(&self.channels),
             sought: Arc::clone(&self.sought),
             watch: self.watch.clone(),
             view: self.view.subscribe(),
             health: self.health.subscribe(),
-            report: self.report.subscribe(),
+            report,
         }
     }
 
@@ -264,6 +269,7 @@ impl Lookout {
             share,
             share_at,
             state_version: u8::try_from(reply.state_in_use).unwrap_or(u8::MAX),
+            has_old_agents: !reply.old_agents.is_empty(),
             heard_at: Some(self.heard_at),
         });
         Some(())

@@ -30,6 +30,8 @@ pub(super) struct Asked {
     pub(super) pause: Option<Duration>,
     pub(super) at: Instant,
     pub(super) reply: Result<pb::StatusReply, Status>,
+    /// Has seen the report that the call carried.
+    pub(super) report: watch::Receiver<String>,
 }
 
 impl Poller {
@@ -55,12 +57,12 @@ impl Poller {
         let request = pb::StatusRequest {
             expected_holder: self.sought.lock().holder.as_ref().map_or(0, |holder| holder.id),
             awaits_term: if is_unled { term + 1 } else { 0 },
-            agent: self.report.borrow().clone(),
+            agent: self.report.borrow_and_update().clone(),
             ..Default::default()
         };
         let at = Instant::now();
         let reply = self.channels.status_at(address, name.as_deref(), request, limit).await;
-        Asked { contact, pause, at, reply }
+        Asked { contact, pause, at, reply, report: self.report }
     }
 
     /// The length of the current outage, unless backing off is not allowed.

@@ -2,9 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use engine::{Command, HolderId, JoinAs, KeyMap, MapCommand, Outcome, Share, Unavailable};
+use engine::{
+    Command, HolderId, JoinAs, KeyMap, MapCommand, Outcome, STATE_VERSION_OF_MAPS,
+    STATE_VERSION_OF_RESERVES, Share, Unavailable,
+};
+use futures_util::StreamExt;
 use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
 
 use super::Dialer;
 use crate::pb;
@@ -90,6 +96,20 @@ impl Survey {
         })
     }
 
+    /// Whether the cluster may write this state version.
+    pub(crate) fn has_version(&self, version: u8) -> bool {
+        u32::from(version) <= self.leader.state_in_use
+    }
+
+    /// Whether all nodes of the cluster understand `map`.
+    pub(crate) fn reads(&self, map: &KeyMap) -> bool {
+        self.has_version(if map.is_reversed() {
+            STATE_VERSION_OF_RESERVES
+        } else {
+            STATE_VERSION_OF_MAPS
+        })
+    }
+
     /// Gives the cluster its first map. False if it refuses, because it has items or a map.
     pub(crate) async fn join(
         &self,
@@ -97,11 +117,43 @@ impl Survey {
         (id, role): (HolderId, JoinAs),
         map: &KeyMap,
     ) -> Result<bool, Unavailable> {
+        self.confirms(dialer, MapCommand::Join { id, role, map: &map.encode() }).await
+    }
+
+    /// Whether the cluster executes a command, which is sent once, to the leader that has replied.
+    pub(crate) async fn confirms(
+        &self,
+        dialer: &Dialer,
+        command: MapCommand<'_>,
+    ) -> Result<bool, Unavailable> {
         let member = self.members.get(&self.leader.id).cloned().ok_or(Unavailable::Timeout)?;
         let leader = Leader::Peer(Arc::new(Peer { id: self.leader.id, member }));
-        let join = Command::Map(MapCommand::Join { id, role, map: &map.encode() });
-        Ok(dialer.propose_once(cluster_of(&self.leader), leader, &join).await? == Outcome::Done)
+        let outcome = dialer.propose_once(self.cluster(), leader, &Command::Map(command)).await?;
+        Ok(outcome == Outcome::Done)
     }
+
+    /// The id of the cluster itself, which changes when it is recovered or comes back empty.
+    pub(crate) fn cluster(&self) -> u64 {
+        cluster_of(&self.leader)
+    }
+}
+
+/// The first reply from one of `addresses`, which are all asked at once.
+pub(crate) async fn first_reply(
+    channels: &Channels,
+    addresses: &[String],
+    request: pb::StatusRequest,
+    limit: Duration,
+) -> Option<pb::StatusReply> {
+    let calls = addresses.iter().map(|it| channels.status_at(it, None, request.clone(), limit));
+    let mut replies: FuturesUnordered<_> = calls.collect();
+    while let Some(reply) = replies.next().await {
+        // A node that has just started knows no cluster.
+        if let Some(reply) = reply.ok().filter(|reply| !reply.members.is_empty()) {
+            return Some(reply);
+        }
+    }
+    None
 }
 
 fn is_up(reply: &pb::StatusReply) -> bool {

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use canary::Canary;
 use engine::{
-    Backend, Command, EngineStats, Full, Listing, Lookup, Part, Scope, Settings, Share,
-    Unavailable, UnixMillis, Wanted,
+    Backend, Command, EngineStats, Full, Listing, Lookup, Part, Scope, Share, Unavailable,
+    UnixMillis, Wanted,
 };
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, TryFutureExt, stream};
@@ -26,6 +26,7 @@ use crate::route::router::Router;
 use crate::route::target::Target;
 use crate::route::writes::{RoutedProposal, Writes};
 use crate::status::Reporter;
+use crate::status::own::Options;
 use crate::write::proposal::Proposal;
 use crate::write::queue::Source;
 use crate::write::writer::Writer;
@@ -50,12 +51,7 @@ pub(super) struct Parts {
 }
 
 impl Client {
-    pub(super) fn new(
-        members: &Arc<Members>,
-        started_with: Settings,
-        reserves: engine::Reserves,
-        named: usize,
-    ) -> Self {
+    pub(super) fn new(members: &Arc<Members>, options: Options) -> Self {
         let replica = &members.replica;
         let writer = Writer {
             batcher: Arc::default(),
@@ -66,15 +62,14 @@ impl Client {
         let parts = Arc::new(Parts {
             barrier: Arc::default(),
             lead: Lead::new(Arc::clone(replica)),
-            reporter: Arc::new(Reporter::new(Arc::clone(members), started_with, reserves, named)),
+            reporter: Arc::new(Reporter::new(Arc::clone(members), options)),
             writer: Arc::new(writer),
             evictions: Evictions::default(),
         });
         let home = Some(Arc::clone(&parts) as _);
-        Self::of(
-            parts,
-            Writes::new(Router::new(home, Vec::new(), Arc::default(), replica.timing.budget)),
-        )
+        let router = Router::new(home, Vec::new(), Arc::default(), replica.timing.budget);
+        parts.reporter.watch_routes(&router);
+        Self::of(parts, Writes::new(router))
     }
 
     fn of(parts: Arc<Parts>, writes: Writes) -> Self {
@@ -167,6 +162,10 @@ impl Target for Parts {
         self.writer.reader.share()
     }
 
+    fn state_version(&self) -> u8 {
+        self.writer.reader.state_version()
+    }
+
     fn peers(&self) -> Vec<String> {
         peers_of(self.lead.replica.view().members().map(|(_, member)| member))
     }
@@ -201,7 +200,9 @@ impl Backend for Client {
             return self.fetched.take(key);
         }
         let lookup = self.parts.lead.replica.reader.look(key, at, is_use);
-        if is_elsewhere(&lookup) && self.parts.share().is_some() {
+        // The copy of a cluster that was written off is stale until its log has the map.
+        if is_elsewhere(&lookup) && self.parts.share().is_some() || self.writes.router().has_left()
+        {
             self.fetches.store(true, Ordering::Relaxed);
             return None;
         }
@@ -237,7 +238,7 @@ impl Backend for Client {
     }
 
     fn memory_limit_max(&self) -> u64 {
-        self.parts.reporter.started_with.memory_limit
+        self.parts.reporter.options.settings.memory_limit
     }
 
     fn list(&self, scope: Scope) -> Listing {

@@ -11,6 +11,7 @@ use crate::peer::member::Member;
 use crate::peer::tls::PeerTls;
 use crate::raft::storage::data_dir::DataDir;
 use crate::recover::image::RecoveryImage;
+use crate::status::own::Options;
 use crate::time::timing::Timing;
 
 /// How others reach this node, each as `host:port`.
@@ -56,6 +57,11 @@ pub struct NodeConfig {
     pub settings: Settings,
     /// This node's `--reserve`. The cluster uses each prefix of any voter, with its largest size.
     pub reserves: engine::Reserves,
+    /// Whether this node serves no client while its cluster has neither items nor a map of the keys.
+    pub waits_for_map: bool,
+    /// The options that change what clients see, in words, on which the clusters of a map must agree.
+    /// Each node has the same options in the same order.
+    pub client_options: Vec<String>,
     /// The program's version, for `status`.
     pub version: String,
     /// Where log and snapshots are kept; none: in memory, and every start is a new replica.
@@ -97,6 +103,16 @@ impl LogLimits {
 const LOG_SHARE: u64 = 10;
 
 impl NodeConfig {
+    pub(super) fn options(&self) -> Options {
+        Options {
+            settings: self.settings,
+            reserves: self.reserves.clone(),
+            named: self.join.len(),
+            waits_for_map: self.waits_for_map,
+            of_clients: self.client_options.clone(),
+        }
+    }
+
     pub(super) fn voter_rules(&self) -> VoterRules {
         VoterRules { count_max: self.voters_max, silent_max: self.silent_max }
     }

@@ -30,6 +30,7 @@ pub(super) async fn watch_life(node: Node, formation: Formation, state: watch::S
             node.storage.note_alone();
         }
         catch_up(&node).await;
+        Box::pin(node.map_keeper().confirm_place()).await;
         // Serving begins only with a vote, because only then may the next node be stopped.
         if !Canary::ServesWithoutVote.is_planted() {
             tokio::join!(members.has_vote(), members.learn_disks());
@@ -112,6 +113,9 @@ async fn wait_for_map(reporter: &Reporter) {
                  address, and send the map when a node runs at each of that cluster's addresses"
                     .to_owned(),
             );
+        } else if reporter.options.waits_for_map {
+            let why = "for the map of the keys (--wait-for-map): raftcached grow adds this cluster";
+            members.waiting.explain(why.to_owned());
         }
         tokio::time::sleep(CATCH_UP_EVERY).await;
     }

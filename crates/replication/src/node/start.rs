@@ -134,7 +134,7 @@ async fn build(mut config: NodeConfig) -> Result<(Node, JoinSet<()>), StartError
     let (openings, openings_asked) = mpsc::channel(1);
     let node = Node {
         openings,
-        client: Client::new(&members, config.settings, config.reserves.clone(), config.join.len()),
+        client: Client::new(&members, config.options()),
         runtime: Handle::current(),
         state,
         stop: Arc::new(stop),

@@ -115,9 +115,9 @@ impl Channels {
     ) -> Result<pb::StatusReply, Status> {
         let channel = self.channel_to(member, Traffic::Forward)?;
         let request = pb::StatusRequest { wants_cluster: true, wants_agents, ..Default::default() };
-        // The node asks the other members, and waits one `call` timeout for members that are
-        // down.
-        self.within(2 * self.timing.call(), pb::STATUS.ask(channel, greeting(request))).await
+        // The node waits one `call` timeout for members that are down, two for other clusters, and
+        // one for the list of agents.
+        self.within(4 * self.timing.call(), pb::STATUS.ask(channel, greeting(request))).await
     }
 
     /// Opens a stream on which an endpoint lists the items of another cluster.

@@ -1,33 +1,67 @@
-//! Begins a move: asks all clusters how they are, and writes the plan into the map.
+//! Carries out an operator's request: writes the plan of a move into the map.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
-use engine::{JoinAs, KeyMap, MapCommand, Share};
-use tokio::time::{Instant, sleep};
+use engine::{Holder, HolderId, JoinAs, KeyMap, MapCommand, STATE_VERSION_OF_RESERVES};
+use tokio::time::Instant;
 
 use super::keeper::MapKeeper;
-use super::plan::{Resize, ResizePlan, Situation};
-use super::preconditions::{check_one_cluster, first_map, holder};
+use super::preconditions::holder;
+use super::request::{Resize, ResizeAction, ResizePlan};
+use super::situation::Situation;
 use crate::link::survey::Survey;
 use crate::members::error::MemberError::{self, Refused, Undecided};
-use crate::peer::channels::Channels;
-use crate::peer::leader::Leader;
 
 impl MapKeeper {
     pub(crate) async fn resize(&self, request: &Resize) -> Result<ResizePlan, MemberError> {
-        let channels = self.dialer().channels();
-        let situation = self.survey_clusters(&channels, request).await?;
-        let Situation { map, clusters, party, own } = &situation;
-        let mut planned = situation.plan(request).map_err(Refused)?;
+        // Clusters that have just moved change the map too, once for each of their nodes.
+        let mut tries = if request.action == ResizeAction::Locate { LOCATE_TRIES } else { 1 };
+        loop {
+            tries -= 1;
+            match self.try_resize(request).await {
+                Err(Undecided(_)) if tries != 0 => {}
+                result => return result,
+            }
+        }
+    }
+
+    async fn try_resize(&self, request: &Resize) -> Result<ResizePlan, MemberError> {
+        let situation = self.survey_clusters(&request.clusters).await?;
+        let party = match request.action {
+            ResizeAction::Grow | ResizeAction::Shrink => {
+                Some(situation.party(request).map_err(Refused)?)
+            }
+            ResizeAction::Rebalance | ResizeAction::Cancel => None,
+            ResizeAction::WriteOff => return Box::pin(self.write_off(&situation, request)).await,
+            ResizeAction::Locate => return Box::pin(self.locate(&situation, request)).await,
+            ResizeAction::Forget => return Box::pin(self.forget(&situation, request)).await,
+        };
+        let (map, mut planned) = (&situation.map, situation.plan(request, party).map_err(Refused)?);
         let shown = situation.describe(&planned);
         if request.dry_run || planned == *map {
             return Ok(shown);
         }
-        if map.receiver().is_some() {
+        if request.action == ResizeAction::Cancel {
+            self.at_author(map, MapCommand::Cancel(request.limits)).await?;
+            tracing::info!("the move of keys between clusters is cancelled");
+        } else if map.receiver().is_some() {
             self.at_author(map, MapCommand::Limit(request.limits)).await?;
-            return Ok(shown);
+        } else {
+            let listed = Box::pin(self.list_clusters(&situation, request, party)).await?;
+            planned.version = listed.successor().version;
+            self.at_author(&listed, MapCommand::Amend { map: &planned.encode() }).await?;
+            tracing::info!(bytes = shown.bytes, "a move of keys between clusters begins");
         }
+        Ok(shown)
+    }
+
+    /// Gives each cluster the map, and puts a new one on it, without keys. Returns that map once
+    /// all nodes and agents reach the new cluster.
+    async fn list_clusters(
+        &self,
+        situation: &Situation,
+        request: &Resize,
+        party: Option<HolderId>,
+    ) -> Result<KeyMap, MemberError> {
+        let Situation { map, clusters, own, .. } = situation;
         // This cluster first, because the others follow it.
         let unmapped =
             clusters.get_key_value(own).into_iter().chain(clusters.iter().filter(|it| it.0 != own));
@@ -39,81 +73,46 @@ impl MapKeeper {
                 return Err(interrupted());
             }
         }
+        let new =
+            party.filter(|_| request.action == ResizeAction::Grow).and_then(|id| clusters.get(&id));
         let mut listed = map.clone();
-        if let Some(new) = clusters.get(party).filter(|_| map.holder(*party).is_none()) {
+        if let Some(new) = new.filter(|new| map.holder(new.holder_id()).is_none()) {
             listed = map.successor();
             listed.holders.push(holder(new));
             self.at_author(map, MapCommand::Amend { map: &listed.encode() }).await?;
         }
         if situation.needs_all_nodes(request) {
-            self.wait_for_map_on_all_nodes(&channels, &listed).await?;
+            self.wait_for_map_on_all_nodes(&listed).await?;
         }
-        planned.version = listed.successor().version;
-        self.at_author(&listed, MapCommand::Amend { map: &planned.encode() }).await?;
-        tracing::info!(bytes = shown.bytes, "a move of keys between clusters begins");
-        Ok(shown)
+        let Some(new) = new else { return Ok(listed) };
+        if let Err(why) = self.check_reach(&listed, new).await {
+            let mut without = listed.successor();
+            without.holders.retain(|holder| holder.id != new.holder_id());
+            self.at_author(&listed, MapCommand::Amend { map: &without.encode() }).await?;
+            return Err(Refused(why));
+        }
+        self.pass_on(&listed, new).await.ok_or_else(interrupted)?;
+        Ok(listed)
     }
 
-    async fn survey_clusters(
-        &self,
-        channels: &Channels,
-        request: &Resize,
-    ) -> Result<Situation, MemberError> {
-        let own = Survey::of(channels, &self.home.peers()).await.map_err(|why| {
-            match self.replica().leader.current() {
-                Leader::Nobody => MemberError::NoLeader,
-                Leader::Me | Leader::Peer(_) => {
-                    Refused(format!("in the cluster of this node, {why}"))
-                }
-            }
-        })?;
-        let mut named = Vec::new();
-        for addresses in &request.others {
-            named.push(Survey::of(channels, addresses).await.map_err(Refused)?);
+    /// Gives a new cluster what the others know beside the map: a delayed `flush_all` that is
+    /// pending, and the former clusters. Later flushes reach it because it is on `map`.
+    async fn pass_on(&self, map: &KeyMap, new: &Survey) -> Option<()> {
+        let author =
+            Survey::of(self.reporter.outside(), &map.holder(map.author())?.peers).await.ok()?;
+        let (after_ms, mut holders) = (author.leader.flush_in_ms, Vec::new());
+        let former = author.share.map(|share| share.former).unwrap_or_default();
+        Holder::encode_list(&former, &mut holders);
+        let remembers = new.has_version(STATE_VERSION_OF_RESERVES)
+            && former != new.share.as_ref().map(|it| it.former.clone()).unwrap_or_default();
+        let commands = [
+            (after_ms != 0).then_some(MapCommand::Flush { version: map.version, after_ms }),
+            remembers.then_some(MapCommand::Remember { holders: &holders }),
+        ];
+        for command in commands.into_iter().flatten() {
+            new.confirms(&self.dialer(), command).await.ok()?.then_some(())?;
         }
-        let party = Survey::of(channels, &request.cluster).await.map(|cluster| {
-            let id = cluster.holder_id();
-            named.push(cluster);
-            id
-        });
-        let mut map = match &own.share {
-            Some(share) => (*share.map).clone(),
-            None => first_map(&own, &named).map_err(Refused)?,
-        };
-        // A cluster without keys can leave although it is gone.
-        let mut gone = map.holders.iter().filter(|it| !request.grows && map.share_ppm(it.id) == 0);
-        let gone = gone.find(|holder| request.cluster.iter().any(|it| holder.peers.contains(it)));
-        let party = party.or_else(|why| gone.map(|holder| holder.id).ok_or(why));
-        let hint = "--cluster takes the addresses that are in that cluster's --join";
-        let party = party.map_err(|why| Refused(format!("{why}; {hint}")))?;
-        named.iter().try_for_each(check_one_cluster).map_err(Refused)?;
-        if named.iter().map(Survey::holder_id).any(|id| id != party && map.holder(id).is_none()) {
-            return Err(Refused("clusters join one at a time: name one new cluster".to_owned()));
-        }
-        let own_id = own.holder_id();
-        let mut clusters: BTreeMap<_, _> =
-            named.into_iter().chain([own]).map(|it| (it.holder_id(), it)).collect();
-        while let Some(next) =
-            map.holders.iter().find(|it| it.id != party && !clusters.contains_key(&it.id))
-        {
-            let cluster = Survey::of(channels, &next.peers).await.map_err(Refused)?;
-            if cluster.holder_id() != next.id {
-                let peers = next.peers.join(",");
-                return Err(Refused(format!(
-                    "the cluster at {peers} has lost its keys: see raftcached status"
-                )));
-            }
-            clusters.insert(next.id, cluster);
-        }
-        for share in clusters.values().filter_map(|cluster| cluster.share.as_ref()) {
-            if share.map.whole == map.whole && map.version < share.map.version {
-                map = (*share.map).clone();
-            }
-        }
-        if map.holders.iter().any(|it| it.id != party && !clusters.contains_key(&it.id)) {
-            return Err(interrupted());
-        }
-        Ok(Situation { map, clusters, own: own_id, party })
+        Some(())
     }
 
     /// Has the author of `map` execute a command that makes a newer map, and gives that to this
@@ -132,34 +131,10 @@ impl MapKeeper {
         };
         done.await.ok_or_else(interrupted)
     }
-
-    /// Waits until every node has `map`. Any node may be the survivor that its cluster is recovered
-    /// from, and must know then which other clusters to ask.
-    async fn wait_for_map_on_all_nodes(
-        &self,
-        channels: &Channels,
-        map: &KeyMap,
-    ) -> Result<(), MemberError> {
-        let until = Instant::now() + 2 * self.replica().timing.budget;
-        let is_supported = |cluster: Survey| {
-            let mut shares = cluster.nodes().map(|node| Share::decode(&node.share));
-            cluster.check_whole().is_ok()
-                && shares.all(|share| share.is_some_and(|it| map.version <= it.map.version))
-        };
-        for holder in &map.holders {
-            while !Survey::of(channels, &holder.peers).await.is_ok_and(is_supported) {
-                if until < Instant::now() {
-                    return Err(interrupted());
-                }
-                sleep(ASK_EVERY).await;
-            }
-        }
-        Ok(())
-    }
 }
 
-fn interrupted() -> MemberError {
+pub(super) fn interrupted() -> MemberError {
     Undecided("a failure or another change has interrupted the command: repeat it".to_owned())
 }
 
-const ASK_EVERY: Duration = Duration::from_millis(20);
+const LOCATE_TRIES: u32 = 5;

@@ -71,6 +71,7 @@ impl MapKeeper {
                 () = leader.changed() => self.reporter.set_move_obstacle(None),
                 () = self.advance_map(), if leads => {}
                 () = self.spread_map(), if leads => {}
+                () = self.watch_former().boxed(), if leads => {}
             }
         }
     }
@@ -88,8 +89,8 @@ impl MapKeeper {
             }
             // The cluster that asked for the promise may have died.
             if share.is_fenced || 2 * self.replica().timing.budget < settled_at.elapsed() {
-                self.reconcile(&share).await;
-            } else if share.is_author() && self.update_holders(&share, &routes).await {
+                self.reconcile(&share, &[], &|_| ()).await;
+            } else if self.update_holders(&share, &routes).await {
                 continue;
             } else if share.is_author()
                 && let Some(receiver) = share.map.receiver().and_then(|id| routes.holder(id))
@@ -101,21 +102,27 @@ impl MapKeeper {
         }
     }
 
-    /// Writes new addresses into the map, and takes a cluster off it that has left. True if that
-    /// was done.
+    /// Has the author write this cluster's new addresses into the map. As the author, also takes a
+    /// cluster off the map that has left. True if this cluster's map was changed.
     async fn update_holders(&self, share: &Share, routes: &Routes) -> bool {
-        let mut map = share.map.successor();
-        map.holders.retain(|holder| !holder.leaves || share.map.receiver().is_some());
-        for holder in &mut map.holders {
-            let peers = routes.holder(holder.id).map(|target| target.peers()).unwrap_or_default();
-            // Nodes without a disk leave when they stop. Their addresses stay, because they come
-            // back there.
-            if peers.iter().any(|peer| !holder.peers.contains(peer)) || MEMBERS_MIN <= peers.len() {
-                holder.peers = peers;
-            }
+        let known = self.reporter.newest_map(share);
+        let (mut map, peers) = (known.successor(), self.home.peers());
+        if known.author() == share.id && known.receiver().is_none() {
+            map.holders.retain(|holder| !holder.leaves);
         }
-        map.holders != share.map.holders
-            && self.home.confirms(MapCommand::Amend { map: &map.encode() }).await
+        // Nodes without a disk leave when they stop. Their addresses stay, because they come back
+        // there.
+        if let Some(own) = map.holders.iter_mut().find(|it| it.id == share.id && it.peers != peers)
+            && (peers.iter().any(|peer| !own.peers.contains(peer)) || MEMBERS_MIN <= peers.len())
+            && self.check_no_namesake(own, &peers).await.is_ok()
+        {
+            own.peers = peers;
+        }
+        let author = routes.holder(known.author()).filter(|_| map.holders != known.holders);
+        let Some(author) = author else { return false };
+        let is_done = author.confirms(MapCommand::Amend { map: &map.encode() }).await;
+        author.refresh();
+        is_done && known.author() == share.id
     }
 
     /// Sends the newest map to each cluster that seems to lack it. All leaders do that, so that a

@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use canary::Canary;
 use engine::{
-    CasUnique, ClosedSlice, Command, LANES, MapCommand, MapVersion, Outcome, Share, Slice,
+    CasUnique, ClosedSlice, Command, LANES, MapCommand, MapVersion, MoveLimits, Outcome, Share,
+    Slice,
 };
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::keeper::MapKeeper;
 use crate::route::target::Target;
+use crate::status::keys::RECEIVER_IS_FULL;
 
 /// The size and the pace of slices. Nothing here has to survive a change of the leader.
 pub(super) struct Mover {
@@ -23,6 +25,8 @@ pub(super) struct Mover {
     confirmed: Option<MapVersion>,
     /// When the rate allows the next slice.
     due: Instant,
+    /// The receiver's count of evictions when it was last found full.
+    evictions: Option<u64>,
 }
 
 /// The reason why a slice has not moved.
@@ -37,7 +41,13 @@ enum Obstacle {
 
 impl Mover {
     pub(super) fn new() -> Self {
-        Self { lanes: LANES_FIRST, slow_count: 0, confirmed: None, due: Instant::now() }
+        Self {
+            lanes: LANES_FIRST,
+            slow_count: 0,
+            confirmed: None,
+            due: Instant::now(),
+            evictions: None,
+        }
     }
 
     /// Moves the next slice, and waits until another one is due. A slice that fails is opened
@@ -55,21 +65,42 @@ impl Mover {
         if let Some(Slice { attempt, .. }) = keeper.home.share().and_then(|share| share.slice) {
             keeper.home.confirms(MapCommand::Open { attempt }).await;
         }
+        let is_lifted =
+            moved == Err(Obstacle::Full) && self.allow_eviction(keeper, share, receiver).await;
         let obstacle = moved.err().and_then(|obstacle| match obstacle {
             Obstacle::Interrupted => None,
             Obstacle::Silent => Some("the receiving cluster does not respond"),
             Obstacle::Slow => Some("the receiving cluster is slow: trying a smaller slice"),
-            Obstacle::Full => Some(
-                "the receiving cluster is full: give it more memory, or repeat the command with \
-                 --allow-eviction",
-            ),
+            Obstacle::Full if is_lifted => None,
+            Obstacle::Full => Some(RECEIVER_IS_FULL),
         });
         keeper.reporter.set_move_obstacle(obstacle);
         match moved {
             Ok(()) => sleep_until(self.due).await,
-            Err(Obstacle::Full) => sleep(FULL_PAUSE).await,
+            Err(Obstacle::Full) if !is_lifted => sleep(FULL_PAUSE).await,
             Err(_) => sleep(FAILURE_PAUSE).await,
         }
+    }
+
+    /// Lets copies evict items if the receiver's clients do so anyway, because it then never has
+    /// room. The items of a cluster that leaves are safer where they are. True if that was done.
+    async fn allow_eviction(
+        &mut self,
+        keeper: &MapKeeper,
+        share: &Share,
+        receiver: &Arc<dyn Target>,
+    ) -> bool {
+        let (now, limits) = (receiver.evictions(), share.map.limits);
+        let evicts = self.evictions.replace(now).is_some_and(|before| before < now);
+        let stays = share.map.holder(share.id).is_some_and(|own| !own.leaves);
+        let limit = MapCommand::Limit(MoveLimits { may_evict: true, ..limits });
+        let is_done = evicts && stays && !limits.may_evict && keeper.home.confirms(limit).await;
+        if is_done {
+            tracing::info!(
+                "the receiving cluster evicts items for its clients, and now for the move too"
+            );
+        }
+        is_done
     }
 
     async fn move_slice(
@@ -85,7 +116,7 @@ impl Mover {
         {
             return Err(Obstacle::Silent);
         }
-        let end = LANES.min(map.next_lane() + self.lanes);
+        let end = map.end_of_slice(self.lanes);
         let closed = keeper.home.execute(MapCommand::Close { version, end }).await;
         let Ok(Outcome::Stored(CasUnique(attempt))) = closed else {
             return Err(Obstacle::Interrupted);
@@ -114,7 +145,7 @@ impl Mover {
         self.pace(&items, map.limits.bytes_per_second, begun);
         let given = keeper.home.share().ok_or(Obstacle::Interrupted)?;
         let is_adopted = receiver.confirms(MapCommand::Adopt { map: &given.map.encode() }).await;
-        if end == LANES {
+        if end % LANES == 0 {
             // The next transfer may have another receiver, and more items in a lane.
             self.lanes = LANES_FIRST;
             tracing::info!(to = receiver.peers().join(","), "a range of keys has moved");

@@ -1,111 +1,129 @@
 //! Plans a move as an operator has asked.
 
-use std::collections::BTreeMap;
+use engine::{HolderId, KeyMap, STATE_VERSION_OF_MAPS, STATE_VERSION_OF_RESERVES};
 
-use engine::{HolderId, KeyMap, MoveLimits};
-use serde::{Deserialize, Serialize};
-
-use super::preconditions::{check_newcomer, check_versions, holder};
-use crate::link::survey::Survey;
+use super::preconditions::{check_agents, check_newcomer, holder};
+use super::request::{Resize, ResizeAction, ResizePlan};
+use super::situation::Situation;
 use crate::status::keys::{mebibytes, part_of, percent};
 
-/// An operator's request. It can be repeated: during its move that sets the limits, and afterwards
-/// it changes nothing.
-#[derive(Debug, Clone)]
-pub struct Resize {
-    /// Whether the cluster gets its share of the keys; otherwise it gives all of them away.
-    pub grows: bool,
-    /// Peer addresses of the cluster that joins or leaves.
-    pub cluster: Vec<String>,
-    /// Peer addresses of other clusters. Needed only if they share the keys by parts, without a
-    /// map.
-    pub others: Vec<Vec<String>>,
-    /// The limits of the move.
-    pub limits: MoveLimits,
-    /// Whether to plan only.
-    pub dry_run: bool,
-}
-
-/// The plan of a move.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct ResizePlan {
-    /// Lines for the operator.
-    pub steps: Vec<String>,
-    /// The estimated bytes of the items that are still to move, as `-m` counts them.
-    pub bytes: u64,
-    /// The least time that the move takes at the allowed rate.
-    pub seconds: u64,
-}
-
-/// The clusters at the moment of a request.
-pub(super) struct Situation {
-    pub(super) map: KeyMap,
-    /// Each cluster of the map that replies, and the one that joins.
-    pub(super) clusters: BTreeMap<HolderId, Survey>,
-    pub(super) own: HolderId,
-    /// The cluster that joins or leaves.
-    pub(super) party: HolderId,
-}
-
 impl Situation {
-    /// The map with the plan in it; the same map if there is nothing to do.
-    pub(super) fn plan(&self, request: &Resize) -> Result<KeyMap, String> {
-        let (mut map, party) = (self.map.clone(), self.party);
-        let (now, then) = (map.share_ppm(party), map.after_move().share_ppm(party));
-        let leaves = |id| self.map.holder(id).is_some_and(|holder| holder.leaves);
-        let is_shrinking = map.holders.iter().any(|holder| holder.leaves);
-        if map.receiver().is_some() || is_shrinking {
-            let is_same = if request.grows { !is_shrinking && now < then } else { leaves(party) };
-            if !is_same {
-                return Err("another move is under way: raftcached status shows when it has ended"
-                    .to_owned());
-            }
-            map.limits = request.limits;
+    /// The cluster that joins or leaves: the last one that the request names.
+    pub(super) fn party(&self, request: &Resize) -> Result<HolderId, String> {
+        let Some(((party, others), peers)) = self.named.split_last().zip(request.clusters.last())
+        else {
+            return Err("--cluster must name the cluster that joins or leaves".to_owned());
+        };
+        // A cluster without keys can leave although it is gone.
+        let leaves = request.action == ResizeAction::Shrink;
+        let gone = self.map.holders.iter().find(|it| leaves && it.is_at(peers));
+        let party = party.clone().or_else(|why| gone.map(|holder| holder.id).ok_or(why));
+        let hint = "--cluster takes the addresses that are in that cluster's --join";
+        let party = party.map_err(|why| format!("{why}; {hint}"))?;
+        let others = others.iter().cloned().collect::<Result<Vec<_>, _>>()?;
+        if leaves && !others.is_empty() && !others.contains(&party) {
+            return Err("clusters leave one at a time: give --cluster once".to_owned());
+        }
+        if others.iter().any(|id| *id != party && self.map.holder(*id).is_none()) {
+            return Err("clusters join one at a time: name one new cluster".to_owned());
+        }
+        Ok(party)
+    }
+
+    /// The map with the plan of a move in it; the same map if there is nothing to do.
+    pub(super) fn plan(&self, request: &Resize, party: Option<HolderId>) -> Result<KeyMap, String> {
+        let mut map = self.map.clone();
+        let keyless = party.filter(|id| map.after_move().share_ppm(*id) + map.share_ppm(*id) == 0);
+        self.check_replies(keyless.as_slice())?;
+        if map.receiver().is_some() || map.holders.iter().any(|holder| holder.leaves) {
+            return self.plan_during_move(request, party);
+        }
+        if self.is_done(request, party)? {
             return Ok(map);
         }
-        if map.holders.len() == 1 && now != 0 {
+        self.check_version(STATE_VERSION_OF_MAPS, "move keys")?;
+        for cluster in self.clusters.values() {
+            check_agents(cluster)?;
+            if self.needs_all_nodes(request) {
+                cluster.check_whole().map_err(|why| format!("all nodes must be up, but {why}"))?;
+            }
+        }
+        let grows = request.action == ResizeAction::Grow;
+        if let Some(new) = party.filter(|_| grows).and_then(|id| self.clusters.get(&id)) {
+            let first = map.holders.iter().find(|it| map.share_ppm(it.id) != 0);
+            let first = first.and_then(|holder| self.clusters.get(&holder.id));
+            first.map_or(Ok(()), |first| check_newcomer(new, first, &map))?;
+            map.holders.extend(self.map.holder(new.holder_id()).is_none().then(|| holder(new)));
+        }
+        let stays = |id| if Some(id) == party { grows } else { self.map.share_ppm(id) != 0 };
+        map.plan_shares(|id| if stays(id) { self.memory_of(id) } else { 0 });
+        if map.receiver().is_none() && map.holders == self.map.holders {
+            return Ok(self.map.clone());
+        }
+        map.limits = request.limits;
+        map.planned_bytes = self.bytes_of(map.planned_ppm());
+        self.check_room(&map)?;
+        Ok(map)
+    }
+
+    /// Only the request that began the move is granted again, and its cancellation.
+    fn plan_during_move(
+        &self,
+        request: &Resize,
+        party: Option<HolderId>,
+    ) -> Result<KeyMap, String> {
+        let mut map = self.map.clone();
+        map.limits = request.limits;
+        let leaves = |id| map.holder(id).is_some_and(|holder| holder.leaves);
+        let is_same = match party {
+            _ if request.action == ResizeAction::Cancel => {
+                self.check_version(STATE_VERSION_OF_RESERVES, "cancel a move")?;
+                map.cancel();
+                return self.check_room(&map).map(|()| map);
+            }
+            _ if map.is_reversed() => false,
+            Some(id) if request.action == ResizeAction::Grow => {
+                map.moves_keys_to(id) && !leaves(map.author())
+            }
+            Some(id) => leaves(id),
+            None => !leaves(map.author()),
+        };
+        let why = "another move is under way: raftcached status shows when it has ended, and \
+                   raftcached shard cancel ends it";
+        if is_same { Ok(map) } else { Err(why.to_owned()) }
+    }
+
+    /// Whether the request asks for what is the case already, while no keys move.
+    fn is_done(&self, request: &Resize, party: Option<HolderId>) -> Result<bool, String> {
+        let map = &self.map;
+        let Some(party) = party else {
+            return Ok(request.action == ResizeAction::Cancel || map.holders.len() == 1);
+        };
+        if map.share_ppm(party) == engine::ALL_PPM
+            && (map.holders.len() == 1 || request.action == ResizeAction::Shrink)
+        {
             return Err(
                 "--cluster names the only cluster there is: to add one, run raftcached grow on \
                         a machine of the cluster that is in use, and name the new one"
                     .to_owned(),
             );
         }
-        let party_share = self.clusters.get(&party).and_then(|cluster| cluster.share.as_ref());
-        let has_left = party_share.is_some_and(|share| share.map.whole == map.whole);
-        if !request.grows && map.holder(party).is_none() && !has_left {
+        if request.action == ResizeAction::Grow {
+            return Ok(map.share_ppm(party) != 0);
+        }
+        let share = self.clusters.get(&party).and_then(|cluster| cluster.share.as_ref());
+        if map.holder(party).is_none() && share.is_none_or(|share| share.map.whole != map.whole) {
             return Err(format!(
                 "the cluster at {} does not share the keys with this one: see raftcached status",
-                request.cluster.join(",")
+                request.clusters.last().map(|peers| peers.join(",")).unwrap_or_default()
             ));
         }
-        let is_done = if request.grows { now != 0 } else { map.holder(party).is_none() };
-        if is_done {
-            return Ok(map);
-        }
-        for cluster in self.clusters.values() {
-            check_versions(cluster)?;
-            if self.needs_all_nodes(request) {
-                cluster.check_whole().map_err(|why| format!("all nodes must be up, but {why}"))?;
-            }
-        }
-        let memory = |id| self.clusters.get(&id).map_or(0, |cluster| cluster.leader.memory_limit);
-        match (self.clusters.get(&party), self.clusters.get(&self.own)) {
-            (Some(new), Some(own)) if request.grows => {
-                check_newcomer(new, own, &map)?;
-                map.holders.extend(self.map.holder(party).is_none().then(|| holder(new)));
-                map.plan_growth(party, memory);
-            }
-            _ => map.plan_departure(party, memory),
-        }
-        map.limits = request.limits;
-        map.planned_bytes = self.bytes_of(map.after_move().share_ppm(party).abs_diff(now));
-        self.check_room(&map)?;
-        Ok(map)
+        Ok(map.holder(party).is_none())
     }
 
     /// Whether some node may not know all clusters yet: see `wait_for_map_on_all_nodes`.
     pub(super) fn needs_all_nodes(&self, request: &Resize) -> bool {
-        request.grows || self.map.version.step == 0
+        request.action == ResizeAction::Grow || self.map.version.step == 0
     }
 
     fn check_room(&self, planned: &KeyMap) -> Result<(), String> {
@@ -131,7 +149,7 @@ impl Situation {
         let is_on_disk = |id| self.clusters.get(&id).is_some_and(|it| it.leader.on_disk);
         let has_disks = self.map.holders.iter().any(|holder| is_on_disk(holder.id));
         for holder in &planned.holders {
-            let (now, then) = (planned.share_ppm(holder.id), after.share_ppm(holder.id));
+            let (now, then) = (self.map.share_ppm(holder.id), after.share_ppm(holder.id));
             let peers = holder.peers.join(",");
             steps.push(format!(
                 "{peers}: {} of the keys now, {} afterwards",

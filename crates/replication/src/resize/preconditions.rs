@@ -1,12 +1,11 @@
 //! The conditions under which a move begins. Each error is a sentence for the operator.
 
-use std::collections::BTreeSet;
-
-use engine::{Holder, KeyMap, Reserves, STATE_VERSION_OF_MAPS};
+use engine::{Holder, KeyMap};
 
 use super::keeper::MEMBERS_MIN;
 use crate::link::lookout::part_from;
 use crate::link::survey::Survey;
+use crate::status::options::disagreement;
 
 /// Checks that the addresses of one `--cluster` leave no doubt about which cluster is meant.
 pub(super) fn check_one_cluster(named: &Survey) -> Result<(), String> {
@@ -17,15 +16,8 @@ pub(super) fn check_one_cluster(named: &Survey) -> Result<(), String> {
     Err(format!("{} and {} are in different clusters: name the nodes of one", one.peer, other.peer))
 }
 
-/// Checks that all nodes and agents of a cluster can follow a map.
-pub(super) fn check_versions(cluster: &Survey) -> Result<(), String> {
-    if cluster.leader.state_in_use < STATE_VERSION_OF_MAPS.into() {
-        return Err(format!(
-            "the cluster at {} cannot move keys yet: upgrade its nodes, and then run raftcached \
-             member finish-upgrade there",
-            cluster.peers().join(",")
-        ));
-    }
+/// Checks that all agents of a cluster can follow a map.
+pub(super) fn check_agents(cluster: &Survey) -> Result<(), String> {
     let mut old: Vec<_> = cluster.nodes().flat_map(|node| node.old_agents.clone()).collect();
     old.sort_unstable();
     old.dedup();
@@ -41,9 +33,6 @@ pub(super) fn check_versions(cluster: &Survey) -> Result<(), String> {
 
 /// Checks that `new` can take keys from the clusters of `map`, of which `own` is one.
 pub(super) fn check_newcomer(new: &Survey, own: &Survey, map: &KeyMap) -> Result<(), String> {
-    let item_len_max = |cluster: &Survey| {
-        cluster.nodes().filter_map(|node| Some(node.started_with?.item_len_max)).max()
-    };
     let whole = new.share.as_ref().map(|it| it.map.whole).or(new.leader.part.map(|it| it.whole));
     let problem = if whole.is_some_and(|whole| whole != map.whole) {
         "shares the keys with other clusters: start its nodes with empty data directories"
@@ -56,21 +45,14 @@ pub(super) fn check_newcomer(new: &Survey, own: &Survey, map: &KeyMap) -> Result
         )
     } else if new.members.len() < MEMBERS_MIN {
         format!("tolerates no failure: give it {MEMBERS_MIN} nodes")
-    } else if item_len_max(new) < item_len_max(own) {
-        "would refuse items that are stored today: give its nodes the same -I".to_owned()
-    } else if !reserved_prefixes(own).is_subset(&reserved_prefixes(new)) {
-        "would evict items that are reserved today: give its nodes the same --reserve".to_owned()
+    } else if let Some(options) = disagreement(new, own) {
+        format!("has other options, which clients would notice: {options}")
     } else if KeyMap::HOLDERS_MAX <= map.holders.len() {
         format!("cannot be added: at most {} clusters can share the keys", KeyMap::HOLDERS_MAX)
     } else {
         return Ok(());
     };
     Err(format!("the cluster at {} {problem}", new.peers().join(",")))
-}
-
-fn reserved_prefixes(cluster: &Survey) -> BTreeSet<Vec<u8>> {
-    let all: Vec<_> = cluster.nodes().filter_map(|node| Reserves::decode(&node.reserves)).collect();
-    all.iter().flat_map(Reserves::iter).map(|(prefix, _)| prefix.to_vec()).collect()
 }
 
 /// The first map of `own`. If it holds a part of the keys, the other parts must be among `named`,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::{Holder, HolderId, JoinAs, KeyMap, STATE_VERSION_OF_MAPS};
+use engine::{Holder, HolderId, JoinAs, KeyMap};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::router::{Router, Routes};
@@ -97,6 +97,7 @@ impl Directory {
         if (&known.map, known.is_calm) != (&map, is_calm) {
             self.router.set_routes(Routes {
                 map,
+                places: Arc::clone(&self.map),
                 targets,
                 links: links.flatten().collect(),
                 is_calm,
@@ -124,9 +125,8 @@ async fn restore_lost_clusters(router: Arc<Router>, dialer: Dialer) {
 
 async fn restore(link: &Link, dialer: &Dialer, holder: &Holder, map: &KeyMap) {
     let Ok(found) = Survey::of(&link.channels, &holder.peers).await else { return };
-    let takes_maps = u32::from(STATE_VERSION_OF_MAPS) <= found.leader.state_in_use;
     // Behind an address that is silent, the old cluster may still serve its keys.
-    if found.share.is_some() || !takes_maps || found.check_whole().is_err() {
+    if found.share.is_some() || !found.reads(map) || found.check_whole().is_err() {
         return;
     }
     let role = if found.holder_id() == holder.id { JoinAs::Founder } else { JoinAs::Replacement };

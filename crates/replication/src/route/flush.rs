@@ -38,7 +38,10 @@ impl Router {
         let for_ms = u64::try_from(self.budget.as_millis()).ok()?;
         let (pause, until) = (Command::Map(MapCommand::Pause { for_ms }), self.last_try(since));
         loop {
-            let (routes, map) = self.learn(until, |_, _| true).await?;
+            // Flushes that cannot end would keep the map still, although it may have to change first.
+            let are_all_up =
+                |routes: &Routes, _: &KeyMap| routes.targets.iter().all(|it| it.outage().is_none());
+            let (routes, map) = self.learn(until, are_all_up).await?;
             let author = routes.holder(map.author())?;
             let outcome = author.enqueue(&pause, Some(since)).await.await.ok()?;
             if let Outcome::Number { value: step, cas: CasUnique(generation) } = outcome {

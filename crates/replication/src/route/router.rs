@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use engine::{HolderId, KeyMap, Part, Unavailable};
+use engine::{Holder, HolderId, KeyMap, MapVersion, Unavailable};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -16,6 +16,7 @@ pub(crate) struct Router {
     /// The routes until there is a map. They never change, so that one cluster pays for no lock.
     first: Arc<Routes>,
     has_map: AtomicBool,
+    has_left: AtomicBool,
     newest: watch::Sender<Arc<Routes>>,
     /// Wakes the task that chooses the routes.
     pub(crate) news: Arc<Notify>,
@@ -24,9 +25,11 @@ pub(crate) struct Router {
 
 /// The cluster of each key, at one moment.
 pub(crate) struct Routes {
-    /// Without a map, each target holds one [`Part`].
+    /// The newest map that a cluster has stored.
     pub(crate) map: Option<Arc<KeyMap>>,
-    /// In the order of the map's holders, or of the parts.
+    /// The map by which keys are sent: `map`, or else equal shares in the order of an agent's list.
+    pub(super) places: Arc<KeyMap>,
+    /// In the order of the holders of `places`.
     pub(crate) targets: Vec<Arc<dyn Target>>,
     /// Those of the targets that are not this node's own cluster.
     pub(crate) links: Vec<Arc<Link>>,
@@ -34,14 +37,27 @@ pub(crate) struct Routes {
     pub(super) is_calm: bool,
 }
 
+/// Clusters of the map, each as its peer addresses with commas.
+#[derive(Debug, Default)]
+pub(crate) struct Reach {
+    /// Those whose leader replies.
+    pub(crate) reached: Vec<String>,
+    /// Those whose leader has not replied for an operation budget.
+    pub(crate) unreached: Vec<String>,
+}
+
 impl Routes {
     /// The place in `targets` of the cluster that holds `key`.
     pub(super) fn place_of(&self, key: &[u8]) -> Option<usize> {
-        match (&self.map, self.targets.len()) {
-            (_, 1) => Some(0),
-            (Some(map), _) => self.place_of_holder(map.holder_of(key)),
-            (None, count) => Some(Part::number_of(key, count.try_into().ok()?).into()),
+        if self.targets.len() == 1 {
+            Some(0)
+        } else {
+            self.place_of_holder(self.places.holder_of(key))
         }
+    }
+
+    pub(super) fn version(&self) -> Option<MapVersion> {
+        self.map.as_ref().map(|map| map.version)
     }
 
     pub(super) fn target_of(&self, key: &[u8]) -> Option<&Arc<dyn Target>> {
@@ -54,7 +70,7 @@ impl Routes {
     }
 
     fn place_of_holder(&self, id: HolderId) -> Option<usize> {
-        self.map.as_ref()?.holders.iter().position(|holder| holder.id == id)
+        self.places.holders.iter().position(|holder| holder.id == id)
     }
 }
 
@@ -66,11 +82,15 @@ impl Router {
         news: Arc<Notify>,
         budget: Duration,
     ) -> Arc<Self> {
-        let targets =
+        let targets: Vec<_> =
             home.into_iter().chain(links.iter().map(|link| Arc::clone(link) as _)).collect();
-        let first = Arc::new(Routes { map: None, targets, links, is_calm: true });
-        let newest = watch::Sender::new(Arc::clone(&first));
-        Arc::new(Self { first, has_map: AtomicBool::new(false), newest, news, budget })
+        let holders =
+            (0..).zip(&targets).map(|(id, _)| Holder { id, peers: Vec::new(), leaves: false });
+        let places = Arc::new(KeyMap::new(0, holders.collect()));
+        let first = Arc::new(Routes { map: None, places, targets, links, is_calm: true });
+        let (newest, has_map, has_left) =
+            (watch::Sender::new(Arc::clone(&first)), false.into(), false.into());
+        Arc::new(Self { first, has_map, has_left, newest, news, budget })
     }
 
     pub(super) fn with_routes<R>(&self, look: impl FnOnce(&Arc<Routes>) -> R) -> R {
@@ -90,7 +110,30 @@ impl Router {
         self.with_routes(|routes| routes.targets.iter().find_map(|target| target.outage()))
     }
 
+    /// Whether the newest map lacks this node's cluster, which its own log may not say yet.
+    pub(crate) fn has_left(&self) -> bool {
+        self.has_left.load(Ordering::Acquire)
+    }
+
+    /// Which of the map's other clusters this endpoint reaches.
+    pub(crate) fn reach(&self) -> Reach {
+        let mut reach = Reach::default();
+        for link in &self.routes().links {
+            let Some(peers) = link.sought.lock().holder.as_ref().map(|it| it.peers.join(","))
+            else {
+                continue;
+            };
+            match link.health.borrow().outage() {
+                None => reach.reached.push(peers),
+                Some((_, since)) if self.budget <= since.elapsed() => reach.unreached.push(peers),
+                Some(_) => {}
+            }
+        }
+        reach
+    }
+
     pub(super) fn set_routes(&self, routes: Routes) {
+        self.has_left.store(routes.links.len() == routes.targets.len(), Ordering::Release);
         self.newest.send_replace(Arc::new(routes));
         self.has_map.store(true, Ordering::Release);
     }

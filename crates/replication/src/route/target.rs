@@ -47,6 +47,11 @@ pub(crate) trait Target: Send + Sync {
         engine::STATE_VERSION_FIRST
     }
 
+    /// The number of live items that the cluster has evicted; 0 if it is not known.
+    fn evictions(&self) -> u64 {
+        0
+    }
+
     /// Asks the cluster for its map and its members, without waiting for the reply.
     fn refresh(&self) {}
 }
@@ -56,7 +61,7 @@ impl dyn Target {
     /// now.
     pub(crate) async fn enqueue(&self, command: &Command<'_>, since: Option<Instant>) -> Proposal {
         loop {
-            match self.propose(command, Source { since, backlog: None }) {
+            match self.propose(command, Source { since, ..Source::default() }) {
                 Ok(proposal) => return proposal,
                 Err(Full) => drop(self.ready(None).await),
             }
@@ -113,6 +118,10 @@ impl Target for Link {
 
     fn state_version(&self) -> u8 {
         self.heard.borrow().state_version
+    }
+
+    fn evictions(&self) -> u64 {
+        self.heard.borrow().stats.evictions
     }
 
     fn refresh(&self) {

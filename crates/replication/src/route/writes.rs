@@ -1,8 +1,9 @@
 //! The writes of one connection, which keep their order although some are sent a second time.
 //!
-//! While keys move, a connection has one write for each key under way. An endpoint that has not
-//! heard of the move yet may have several. If a later one of them was executed, an earlier one is
-//! not sent again and fails, because it would overwrite the later one.
+//! While keys move, a connection's unanswered writes of one key are in one [`Run`], so that they are
+//! all executed or all returned. An endpoint that has not heard of the move yet may have several
+//! runs. If a later write was executed, an earlier one is not sent again and fails, because it would
+//! overwrite the later one.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -18,7 +19,7 @@ use tokio::time::{Duration, Instant};
 use super::router::{Router, Routes};
 use super::target::Target;
 use crate::env::lanes::Lane;
-use crate::write::proposal::{Proposal, Returned};
+use crate::write::proposal::{Proposal, Returned, Run};
 use crate::write::queue::{Backlog, Source, len_of};
 
 /// The way into the clusters' logs for one connection. A clone is for another connection.
@@ -48,12 +49,21 @@ struct Write {
     len: usize,
     /// The hash of the key; `None` for a command about all keys.
     key: Option<u64>,
-    first_try: Option<Proposal>,
+    /// `None` for a flush that takes several steps.
+    last_try: Option<Proposal>,
+    /// The version of the map by which `last_try` was sent.
+    version: Option<MapVersion>,
 }
 
 impl Write {
     fn conflicts(&self, key: Option<u64>) -> bool {
         self.key.zip(key).is_none_or(|(own, other)| own == other)
+    }
+
+    /// The batch of the last try, and the write's position there, if it got `Elsewhere`.
+    fn returned(&self) -> Option<(Returned, usize)> {
+        let (outcome, batch) = self.last_try.as_ref()?.peek()?.ok()?;
+        batch.filter(|_| outcome == Outcome::Elsewhere)
     }
 }
 
@@ -87,20 +97,19 @@ impl Writes {
         let (since, len) = (budget_start(spent), len_of(command));
         self.0.router.with_routes(|routes| {
             let (mut pending, key) = (self.0.pending.lock(), key_of(command));
-            let version = routes.map.as_ref().map(|map| map.version);
+            let version = routes.version();
             let is_new_map = std::mem::replace(&mut pending.version, version) != version;
             pending.is_careful |=
                 is_new_map || !routes.is_calm || version.is_some() && key.is_none();
-            if pending.is_careful && pending.writes.iter().any(|write| write.conflicts(key)) {
-                return Err(Full);
-            }
-            let (first_try, stage) =
+            let run =
+                if pending.is_careful { pending.run_for(pending.writes.len(), key)? } else { None };
+            let (last_try, stage) =
                 if let (Command::FlushAll { after_ms }, Some(_)) = (command, version) {
                     let flush = Arc::clone(&self.0.router)
                         .flush(*after_ms, since.unwrap_or_else(Instant::now));
                     (None, Stage::Steps(flush.boxed()))
                 } else {
-                    let source = Source { since, backlog: Some(pending.backlog) };
+                    let source = Source { since, backlog: Some(pending.backlog), run };
                     let proposal = routes.propose(command, source, &mut pending)?;
                     pending.backlog.lane = proposal.lane.or(pending.backlog.lane);
                     (Some(proposal.clone()), Stage::FirstTry(proposal))
@@ -108,7 +117,7 @@ impl Writes {
             pending.last_number += 1;
             let number = pending.last_number;
             pending.backlog.len += len;
-            pending.writes.push_back(Write { number, len, key, first_try });
+            pending.writes.push_back(Write { number, len, key, last_try, version });
             Ok(RoutedProposal { stage, place: Some((Arc::clone(&self.0), number)) })
         })
     }
@@ -121,7 +130,8 @@ impl Writes {
         spent: Duration,
     ) -> Result<RoutedProposal, Full> {
         let mut pending = self.0.pending.lock();
-        let source = Source { since: budget_start(spent), backlog: Some(pending.backlog) };
+        let source =
+            Source { since: budget_start(spent), backlog: Some(pending.backlog), run: None };
         pending.offer(target, command, source).map(RoutedProposal::direct)
     }
 
@@ -137,6 +147,46 @@ fn budget_start(spent: Duration) -> Option<Instant> {
 }
 
 impl Pending {
+    /// The run that a write of `key` has to join, if it comes behind the first `count` writes.
+    fn run_for(&self, count: usize, key: Option<u64>) -> Result<Option<Run>, Full> {
+        let Some(before) = self.writes.range(..count).rfind(|it| it.conflicts(key)) else {
+            return Ok(None);
+        };
+        let both = key.and(before.key);
+        match both.and(before.last_try.as_ref()).map(|it| (it.run, it.peek())) {
+            Some((run, None)) => Ok(Some(run)),
+            Some((_, Some(Ok((outcome, _))))) if outcome != Outcome::Elsewhere => Ok(None),
+            Some((_, Some(_))) | None => Err(Full),
+        }
+    }
+
+    /// Sends all returned writes again that no later write of their key may have overtaken, so that
+    /// a pipeline does not take a round trip for each write.
+    fn resend(&mut self, router: &Router) {
+        let (routes, now) = (router.routes(), Instant::now());
+        let returned: Vec<_> = self.writes.iter().map(Write::returned).collect();
+        let is_open =
+            |(write, returned): (&Write, &Option<_>)| returned.is_none().then_some(write.key);
+        let open: Vec<_> = self.writes.iter().zip(&returned).map(is_open).collect();
+        for (place, returned) in returned.iter().enumerate() {
+            let Some((Returned { body, born }, position)) = returned else { continue };
+            let Some(command) = command_at(body, *position) else { continue };
+            let key = key_of(&command);
+            let is_last = open.iter().skip(place).flatten().all(|it| it.is_some() && *it != key);
+            if key.is_some()
+                && is_last
+                && now < router.last_try(*born)
+                && let Ok(run) = self.run_for(place, key)
+                && let Some(target) = routes.target_of(command.key())
+                && let source = (Source { since: Some(*born), backlog: None, run })
+                && let Ok(proposal) = target.propose(&command, source)
+                && let Some(write) = self.writes.get_mut(place)
+            {
+                (write.last_try, write.version) = (Some(proposal), routes.version());
+            }
+        }
+    }
+
     fn offer(
         &mut self,
         target: &Arc<dyn Target>,
@@ -182,37 +232,62 @@ impl Routes {
 impl Connection {
     /// Sends a command that got `Elsewhere` until a cluster executes it.
     async fn retry(
-        self: Arc<Self>,
+        &self,
         number: u64,
         (Returned { body, born }, position): (Returned, usize),
     ) -> Result<Outcome, Unavailable> {
         let command = command_at(&body, position).ok_or(Unavailable::Elsewhere)?;
-        let later = join_all(self.hold_back(number, key_of(&command))).await;
-        if later.iter().any(|outcome| *outcome != Ok(Outcome::Elsewhere)) {
-            return Err(Unavailable::Elsewhere);
-        }
-        if let Command::FlushAll { after_ms } = command {
-            return Arc::clone(&self.router).flush(after_ms, born).await;
-        }
-        // Without a pause at first, because the write before this one may have waited for the same
-        // map.
-        let mut may_try = Instant::now() < self.router.last_try(born);
-        while may_try && let Some(target) = self.router.routes().target_of(command.key()) {
-            let outcome = target.enqueue(&command, Some(born)).await.await?;
+        loop {
+            // An earlier write may have sent this one again.
+            let (version, mut tries) = self.hold_back(number, key_of(&command));
+            let outcome = tries.pop_front().ok_or(Unavailable::Elsewhere)?.await?;
             if outcome != Outcome::Elsewhere {
                 return Ok(outcome);
             }
-            may_try = self.router.await_retry(command.key(), born).await;
+            if join_all(tries).await.iter().any(|later| *later != Ok(Outcome::Elsewhere)) {
+                return Err(Unavailable::Elsewhere);
+            }
+            if let Command::FlushAll { after_ms } = command {
+                return Arc::clone(&self.router).flush(after_ms, born).await;
+            }
+            let may_try = if version == self.router.routes().version() {
+                self.router.await_retry(command.key(), born).await
+            } else {
+                Instant::now() < self.router.last_try(born)
+            };
+            if !may_try {
+                return Err(Unavailable::Elsewhere);
+            }
+            let mut pending = self.pending.lock();
+            // The next round pauses if this write cannot be sent now.
+            let own = pending.writes.iter_mut().filter(|it| it.number == number);
+            own.for_each(|write| write.version = self.router.routes().version());
+            pending.resend(&self.router);
         }
-        Err(Unavailable::Elsewhere)
     }
 
-    /// Makes new writes for `key` wait, and returns those that were sent behind the write `number`.
-    fn hold_back(&self, number: u64, key: Option<u64>) -> Vec<Proposal> {
+    /// Makes new writes for `key` wait. Returns the version by which the write `number` was sent, and
+    /// its last try, followed by those of the later writes of `key`.
+    fn hold_back(&self, number: u64, key: Option<u64>) -> (Option<MapVersion>, VecDeque<Proposal>) {
         let mut pending = self.pending.lock();
         pending.is_careful = true;
-        let later = pending.writes.iter().filter(|it| number < it.number && it.conflicts(key));
-        later.filter_map(|write| write.first_try.clone()).collect()
+        let mut writes =
+            pending.writes.iter().filter(|it| number <= it.number && it.conflicts(key));
+        let tries = writes.clone().filter_map(|write| write.last_try.clone()).collect();
+        (writes.next().and_then(|own| own.version), tries)
+    }
+
+    /// Forgets a write whose outcome is final.
+    fn finish(&self, number: u64) {
+        let mut pending = self.pending.lock();
+        if let Some(place) = pending.writes.iter().position(|write| write.number == number) {
+            pending.backlog.len -= pending.writes.remove(place).map_or(0, |write| write.len);
+        }
+        if pending.writes.is_empty() {
+            pending.is_careful = false;
+            pending.backlog.lane = None;
+            pending.writes.shrink_to(KEPT_WRITES);
+        }
     }
 }
 
@@ -248,7 +323,13 @@ impl Future for RoutedProposal {
         };
         match (ready!(proposal.poll_outcome(cx))?, place) {
             ((Outcome::Elsewhere, Some(returned)), Some((connection, number))) => {
-                *stage = Stage::Steps(Arc::clone(connection).retry(*number, returned).boxed());
+                let (connection, number) = (Arc::clone(connection), *number);
+                *stage = Stage::Steps(Box::pin(async move {
+                    let outcome = connection.retry(number, returned).await;
+                    // No other write may send this one again, now that it may have failed.
+                    connection.finish(number);
+                    outcome
+                }));
                 self.poll(cx)
             }
             ((outcome, _), _) => Poll::Ready(Ok(outcome)),
@@ -258,16 +339,7 @@ impl Future for RoutedProposal {
 
 impl Drop for RoutedProposal {
     fn drop(&mut self) {
-        let Some((connection, number)) = &self.place else { return };
-        let mut pending = connection.pending.lock();
-        if let Some(place) = pending.writes.iter().position(|write| write.number == *number) {
-            pending.backlog.len -= pending.writes.remove(place).map_or(0, |write| write.len);
-        }
-        if pending.writes.is_empty() {
-            pending.is_careful = false;
-            pending.backlog.lane = None;
-            pending.writes.shrink_to(KEPT_WRITES);
-        }
+        self.place.iter().for_each(|(connection, number)| connection.finish(*number));
     }
 }
 
@@ -275,101 +347,4 @@ impl Drop for RoutedProposal {
 const KEPT_WRITES: usize = 16;
 
 #[cfg(test)]
-mod tests {
-    use engine::{Delete, Listing, Origin, Outcomes, Part, Scope, Share, Wanted};
-
-    use super::*;
-    use crate::link::fetcher::Fetched;
-    use crate::time::timing::Timing;
-    use crate::write::batcher::Batcher;
-    use crate::write::proposal::Answer;
-    use crate::write::queue::UnderWay;
-
-    /// A cluster that answers each command at once, with the next of these tags of outcomes.
-    struct Scripted(Mutex<VecDeque<u8>>);
-
-    const DELETED: u8 = 4;
-    const ELSEWHERE: u8 = 14;
-
-    impl Target for Scripted {
-        fn propose(&self, command: &Command<'_>, _: Source) -> Result<Proposal, Full> {
-            let batcher = Arc::<Batcher>::default();
-            let proposal = batcher.propose(command, 0);
-            let batch = batcher.take(UnderWay::default()).unwrap();
-            let tag = self.0.lock().pop_front().expect("one command too many");
-            let outcomes = Outcomes::decode(&[&[0; 8][..], &[1, 0, 0, 0, tag]].concat()).unwrap();
-            let body = batch.builder.finish(Origin::default(), 1, 0).into();
-            let returned = Some(Box::new(Returned { body, born: batch.born }));
-            batch.cell.complete(Ok(Answer { outcomes: Arc::new(outcomes), returned }));
-            proposal
-        }
-
-        fn ready(&self, _: Option<Lane>) -> BoxFuture<'_, Result<(), Unavailable>> {
-            unreachable!()
-        }
-
-        fn fetch(&self, _: Vec<Wanted>) -> BoxFuture<'_, Result<Fetched, Unavailable>> {
-            unreachable!()
-        }
-
-        fn list(self: Arc<Self>, _: Scope) -> Listing {
-            unreachable!()
-        }
-
-        fn outage(&self) -> Option<Unavailable> {
-            None
-        }
-
-        fn part(&self) -> Option<Part> {
-            None
-        }
-
-        fn share(&self) -> Option<Arc<Share>> {
-            None
-        }
-
-        fn peers(&self) -> Vec<String> {
-            Vec::new()
-        }
-    }
-
-    fn connection(script: &[u8]) -> impl Fn(&[u8]) -> Result<RoutedProposal, Full> {
-        let home = Arc::new(Scripted(Mutex::new(script.iter().copied().collect())));
-        let writes = Writes::new(Router::new(
-            Some(home),
-            Vec::new(),
-            Arc::default(),
-            Timing::default().budget,
-        ));
-        move |key| {
-            writes.propose(&Command::Delete(Delete { key, ..Delete::default() }), Duration::ZERO)
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_write_that_was_overtaken_is_not_sent_again() {
-        let delete = connection(&[ELSEWHERE, DELETED]);
-        let (first, second) = (delete(b"k").unwrap(), delete(b"k").unwrap());
-        assert_eq!(
-            (first.await, second.await),
-            (Err(Unavailable::Elsewhere), Ok(Outcome::Deleted))
-        );
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn only_writes_of_the_same_key_wait_for_one_that_is_sent_again() {
-        let delete = connection(&[ELSEWHERE, ELSEWHERE, DELETED, DELETED, DELETED]);
-        let mut first = delete(b"k").unwrap();
-        assert!((&mut first).now_or_never().is_none());
-        assert!(delete(b"k").is_err() && delete(b"other").is_ok());
-        assert_eq!(first.await, Ok(Outcome::Deleted));
-        assert!(delete(b"k").is_ok());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_key_that_no_cluster_serves_fails_within_the_budget() {
-        let (delete, begun) = (connection(&[ELSEWHERE; 100]), Instant::now());
-        assert_eq!(delete(b"k").unwrap().await, Err(Unavailable::Elsewhere));
-        assert!(begun.elapsed() < Timing::default().budget);
-    }
-}
+mod tests;

@@ -249,6 +249,9 @@ impl ClusterService {
     ) -> Result<Response<impl Stream<Item = Result<pb::ForwardReply, Status>> + use<>>, Status>
     {
         self.check_member(&request)?;
+        if is_agent(&request) && self.reporter.is_stale() {
+            return Err(Status::unavailable("this cluster may have been written off"));
+        }
         let CalledBy(from) = CalledBy::of(&request)?;
         let theirs = versions(request.metadata().as_ref());
         let finds_outcomes = !is_agent(&request) && theirs.is_some_and(|theirs| 2 <= theirs.max);

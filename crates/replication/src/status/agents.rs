@@ -7,6 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::link::survey::first_reply;
 use crate::pb;
 use crate::peer::leader::Leader;
 use crate::status::{AgentStatus, Rates, Reporter};
@@ -32,6 +33,8 @@ impl Agents {
                 name: printable(&said.name),
                 client: printable(&said.client),
                 version: printable(&said.version),
+                reached: printable_all(&said.reached),
+                unreached: printable_all(&said.unreached),
                 address,
                 ..said
             },
@@ -79,6 +82,13 @@ impl Reporter {
     /// The leader's agents, because the leader gets each report; this node's, if it does not reply.
     pub(crate) async fn gather_agents(&self) -> Vec<AgentStatus> {
         let replica = &self.members.replica;
+        // Agents call only the clusters of the map.
+        if let Some(share) = replica.reader.share().filter(|it| it.map.holder(it.id).is_none()) {
+            let peers: Vec<_> = share.map.holders.iter().flat_map(|it| it.peers.clone()).collect();
+            let request = pb::StatusRequest { wants_agents: true, ..Default::default() };
+            let reply = first_reply(self.outside(), &peers, request, replica.timing.call()).await;
+            return reply.and_then(|it| serde_json::from_str(&it.agents).ok()).unwrap_or_default();
+        }
         if let Leader::Peer(leader) = replica.leader.current()
             && let request = (pb::StatusRequest { wants_agents: true, ..Default::default() })
             && let Ok(reply) = replica.channels.status_with(&leader, request).await
@@ -93,12 +103,23 @@ impl Reporter {
 /// An agent's words reach terminals and the labels of metrics, so they must not contain control
 /// characters, quotation marks or backslashes.
 fn printable(text: &str) -> String {
+    printable_up_to(text, TEXT_LEN_MAX)
+}
+
+/// As [`printable`], for the addresses of clusters.
+fn printable_all(clusters: &[String]) -> Vec<String> {
+    let clusters = clusters.iter().take(engine::KeyMap::HOLDERS_MAX);
+    clusters.map(|peers| printable_up_to(peers, PEERS_LEN_MAX)).collect()
+}
+
+fn printable_up_to(text: &str, len: usize) -> String {
     let is_plain = |it: char| it == ' ' || it.is_ascii_graphic() && !['"', '\\'].contains(&it);
-    text.chars().take(TEXT_LEN_MAX).map(|it| if is_plain(it) { it } else { '?' }).collect()
+    text.chars().take(len).map(|it| if is_plain(it) { it } else { '?' }).collect()
 }
 
 const PROTOCOL_OF_MAPS: u32 = 3;
-const PROTOCOL_OF_REPORTS: u32 = 4;
+/// Callers of this version also read the former clusters of a share.
+pub(crate) const PROTOCOL_OF_REPORTS: u32 = 4;
 /// Agents call every node every five seconds.
 const GONE_AFTER: Duration = Duration::from_secs(12);
 /// A busy agent reports to the leader every second.
@@ -106,6 +127,8 @@ const RATES_HOLD_FOR: Duration = Duration::from_secs(3);
 /// A node has connections for fewer agents.
 const AGENTS_MAX: usize = 4096;
 const TEXT_LEN_MAX: usize = 128;
+/// Nine host names of the greatest length, with their ports.
+const PEERS_LEN_MAX: usize = 9 * 260;
 /// Enough addresses for one message to the operator.
 const OLD_AGENTS_MAX: usize = 16;
 

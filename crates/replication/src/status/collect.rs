@@ -17,9 +17,25 @@ use crate::status::{
 };
 
 impl Reporter {
-    /// The cluster as this node sees it.
+    /// The cluster as this node sees it, with a summary of the other clusters of the map.
     pub(crate) async fn gather(&self) -> ClusterStatus {
-        let (mut answers, keys) = tokio::join!(self.ask_members(), Box::pin(self.gather_keys()));
+        let (mut status, keys) = tokio::join!(self.gather_own(), Box::pin(self.gather_keys(false)));
+        keys.into_iter().for_each(|keys| status.add_keys(keys));
+        status
+    }
+
+    /// As [`Reporter::gather`], with the nodes of all clusters, and the agents.
+    pub(crate) async fn gather_all(&self) -> ClusterStatus {
+        let others = Box::pin(async { tokio::join!(self.gather_keys(true), self.gather_agents()) });
+        let (mut status, (keys, agents)) = tokio::join!(self.gather_own(), others);
+        status.agents = agents;
+        keys.into_iter().for_each(|keys| status.add_keys(keys));
+        status
+    }
+
+    /// This node's cluster alone.
+    pub(crate) async fn gather_own(&self) -> ClusterStatus {
+        let mut answers = self.ask_members().await;
         answers.extend(self.absent(&answers));
         sort_by_name(&mut answers);
         let mut notes = self.unreachable(&answers);
@@ -27,18 +43,19 @@ impl Reporter {
         notes.extend(self.reserve_notes(&answers));
         notes.extend(self.upgrade_step().map(|step| step.note()));
         notes.extend(self.members.waiting.missed());
-        let mut status = ClusterStatus {
+        if self.members.is_member() && !self.members.waiting.reason().is_empty() {
+            notes.push(format!("This node is waiting {}.", self.members.waiting.reason()));
+        }
+        ClusterStatus {
             notes,
             reserves: self.reserve_statuses(),
             ..summarize(&answers, &self.members)
-        };
-        keys.into_iter().for_each(|keys| status.add_keys(keys));
-        status
+        }
     }
 
     /// The members that have left and are expected back, if fewer nodes vote than `--join` names.
     fn absent(&self, members: &[MemberStatus]) -> Vec<MemberStatus> {
-        if self.named <= members.iter().filter(|member| member.voter).count() {
+        if self.options.named <= members.iter().filter(|member| member.voter).count() {
             return Vec::new();
         }
         let absent = self.members.absent.list(&self.members.replica.view()).into_iter();

@@ -1,15 +1,19 @@
 //! The part of the status about the clusters that share the keys.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock, Weak};
 
-use engine::{ALL_PPM, Holder, KeyMap};
+use engine::{ALL_PPM, Holder, KeyMap, Share};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::link::Dialer;
-use crate::link::survey::Survey;
+use crate::link::survey::{Survey, first_reply};
+use crate::pb;
 use crate::peer::channels::Channels;
+use crate::route::router::{Reach, Router};
+use crate::status::options::disagreement;
 use crate::status::{ClusterStatus, Reporter};
 
 /// The map of the keys, and the move that is under way.
@@ -19,6 +23,9 @@ pub struct KeysStatus {
     pub clusters: Vec<HolderStatus>,
     /// The move that is under way, if any.
     pub moving: Option<MoveStatus>,
+    /// The peer addresses of clusters that have left. An empty cluster there gets the map.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former: Vec<Vec<String>>,
 }
 
 /// One of the clusters that share the keys.
@@ -38,6 +45,15 @@ pub struct HolderStatus {
     pub memory_limit: u64,
     /// The reason why the cluster does not serve its keys.
     pub problem: Option<String>,
+    /// The status of another cluster, as one of its nodes sees it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub status: Option<ClusterStatus>,
+    /// The peer addresses of nodes of other clusters that do not reach this one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unreached_by: Vec<String>,
+    /// The options in which the cluster differs from the first one, if clients can notice them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub other_options: Option<String>,
 }
 
 /// The progress of a move.
@@ -75,6 +91,7 @@ pub(super) struct MoveFacts {
     pub(super) obstacle: Mutex<Option<&'static str>>,
     /// The connections on which the clusters of the map are asked.
     channels: OnceLock<Channels>,
+    router: OnceLock<Weak<Router>>,
 }
 
 impl Reporter {
@@ -85,32 +102,74 @@ impl Reporter {
         }
     }
 
+    pub(crate) fn watch_routes(&self, router: &Arc<Router>) {
+        let _ = self.moves.router.set(Arc::downgrade(router));
+    }
+
+    fn router(&self) -> Option<Arc<Router>> {
+        self.moves.router.get()?.upgrade()
+    }
+
+    pub(super) fn reach(&self) -> Reach {
+        self.router().map(|router| router.reach()).unwrap_or_default()
+    }
+
+    /// Whether this replica may hold keys that other clusters have taken over in a write-off.
+    pub(crate) fn is_stale(&self) -> bool {
+        let share = || self.members.replica.reader.share();
+        self.may_be_written_off.load(Ordering::Acquire)
+            || self.router().is_some_and(|router| router.has_left())
+                && share().is_some_and(|share| share.map.share_ppm(share.id) != 0)
+    }
+
+    /// The connections on which this node asks clusters from outside.
+    pub(crate) fn outside(&self) -> &Channels {
+        self.moves
+            .channels
+            .get_or_init(|| Dialer::of_node(&self.members.replica.channels).channels())
+    }
+
+    /// The newest map that this node knows, which its own log may lack.
+    pub(crate) fn newest_map(&self, own: &Share) -> Arc<KeyMap> {
+        let known = self.router().and_then(|router| router.routes().map.clone());
+        known.filter(|map| own.map.version < map.version).unwrap_or_else(|| Arc::clone(&own.map))
+    }
+
     /// Asks all clusters of the map; `None` if there is no map.
-    pub(super) async fn gather_keys(&self) -> Option<KeysStatus> {
-        let replica = &self.members.replica;
-        let own = replica.reader.share()?;
-        let channels =
-            self.moves.channels.get_or_init(|| Dialer::of_node(&replica.channels).channels());
-        let found =
-            join_all(own.map.holders.iter().map(|it| Survey::of(channels, &it.peers))).await;
+    pub(super) async fn gather_keys(&self, with_nodes: bool) -> Option<KeysStatus> {
+        let own = self.members.replica.reader.share()?;
+        let (known, channels) = (self.newest_map(&own), self.outside());
+        let ask = async |holder: &Holder| {
+            let peers = if with_nodes && holder.id != own.id { &holder.peers[..] } else { &[] };
+            let request = pb::StatusRequest {
+                wants_cluster: true,
+                wants_own_only: true,
+                ..Default::default()
+            };
+            let status = first_reply(channels, peers, request, 2 * channels.timing.call());
+            let (found, status) = tokio::join!(Survey::of(channels, &holder.peers), status);
+            let status = status.and_then(|it| serde_json::from_str(&it.cluster).ok());
+            (found, status.map(|status| ClusterStatus { keys: None, ..status }))
+        };
+        let asked: Vec<_> = known.holders.iter().map(ask).collect();
+        let (found, statuses): (Vec<_>, Vec<_>) = join_all(asked).await.into_iter().unzip();
         let shares = found.iter().flatten().filter_map(|cluster| cluster.share.as_ref());
-        let maps = shares.chain([&*own]).map(|it| &it.map).filter(|map| map.whole == own.map.whole);
+        let maps = shares.map(|it| &it.map).chain([&known]).filter(|map| map.whole == known.whole);
         let map = Arc::clone(maps.max_by_key(|map| map.version)?);
         let (mut clusters, mut obstacle) = (Vec::new(), None);
-        for (holder, found) in
-            own.map.holders.iter().zip(&found).filter(|it| map.holder(it.0.id).is_some())
-        {
+        for ((holder, cluster), status) in known.holders.iter().zip(&found).zip(statuses) {
+            let is_own = holder.id == own.id;
             let status =
-                HolderStatus { is_own: holder.id == own.id, ..holder_status(&map, holder, found) };
+                HolderStatus { is_own, status, ..holder_status(&map, holder, cluster, &found) };
             if holder.id == map.author() {
-                obstacle = match found {
+                obstacle = match cluster {
                     Ok(giver) if status.problem.is_none() => {
                         Some(giver.leader.move_obstacle.clone())
                     }
                     _ => Some("the giving cluster does not serve its keys".to_owned()),
                 };
             }
-            clusters.push(status);
+            clusters.extend(map.holder(holder.id).map(|_| status));
         }
         let bytes_left = part_of(map.planned_bytes, map.left_ppm());
         let is_moving = map.receiver().is_some() || map.holders.iter().any(|holder| holder.leaves);
@@ -120,11 +179,17 @@ impl Reporter {
             seconds_left: bytes_left.div_ceil(map.limits.bytes_per_second.max(1)),
             obstacle: obstacle.filter(|obstacle| !obstacle.is_empty()),
         });
-        Some(KeysStatus { clusters, moving })
+        let former = own.former.iter().map(|holder| holder.peers.clone()).collect();
+        Some(KeysStatus { clusters, moving, former })
     }
 }
 
-fn holder_status(map: &KeyMap, holder: &Holder, found: &Result<Survey, String>) -> HolderStatus {
+fn holder_status(
+    map: &KeyMap,
+    holder: &Holder,
+    found: &Result<Survey, String>,
+    all: &[Result<Survey, String>],
+) -> HolderStatus {
     let problem = match found {
         Err(why) => Some(why.as_str()),
         Ok(other) if other.holder_id() != holder.id => Some(
@@ -137,7 +202,13 @@ fn holder_status(map: &KeyMap, holder: &Holder, found: &Result<Survey, String>) 
         Ok(_) => None,
     };
     let leader = found.as_ref().map(|cluster| cluster.leader.clone()).unwrap_or_default();
+    let (nodes, peers) = (all.iter().flatten().flat_map(Survey::nodes), holder.peers.join(","));
+    let cut_off = nodes.filter(|node| problem.is_none() && node.unreached.contains(&peers));
+    let both = found.as_ref().ok().zip(all.iter().flatten().next());
     HolderStatus {
+        status: None,
+        unreached_by: cut_off.filter_map(|node| Some(node.member.as_ref()?.peer.clone())).collect(),
+        other_options: both.and_then(|(cluster, first)| disagreement(cluster, first)),
         peers: holder.peers.clone(),
         is_own: false,
         share_ppm: map.share_ppm(holder.id),
@@ -148,25 +219,9 @@ fn holder_status(map: &KeyMap, holder: &Holder, found: &Result<Survey, String>) 
     }
 }
 
-impl ClusterStatus {
-    /// Adds the other clusters to the verdict and the notes.
-    pub(super) fn add_keys(&mut self, keys: KeysStatus) {
-        for HolderStatus { peers, problem, share_ppm, .. } in &keys.clusters {
-            let Some(problem) = problem else { continue };
-            let (peers, share) = (peers.join(","), percent(*share_ppm));
-            self.notes.push(format!("the cluster at {peers} does not serve its keys: {problem}"));
-            if self.verdict.starts_with("OK") {
-                self.verdict =
-                    format!("DEGRADED: requests for {share} of the keys fail at {peers}");
-            }
-        }
-        if !keys.clusters.iter().any(|cluster| cluster.is_own) {
-            self.notes.push("this cluster holds no keys, and passes all requests on".to_owned());
-        }
-        self.notes.extend(keys.moving.as_ref().map(ToString::to_string));
-        self.keys = Some(keys);
-    }
-}
+/// The obstacle of a move that does not end unless the operator acts.
+pub(crate) const RECEIVER_IS_FULL: &str = "the receiving cluster is full: give it more memory, or \
+                                           repeat the command with --allow-eviction";
 
 /// Returns `ppm` millionths of `all`.
 pub(crate) fn part_of(all: u64, ppm: u64) -> u64 {

@@ -3,20 +3,21 @@
 //! The same limits hold under every leader: a leader that was started without `-m` must not evict
 //! items that fit into the memory that the others were given.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use canary::Canary;
-use engine::Settings;
+use engine::{Reserves, Settings};
 
+use crate::link::survey::Survey;
 use crate::pb;
-use crate::status::Reporter;
 use crate::status::heard::MemberStatus;
+use crate::status::{Reporter, prefix_text};
 
 impl Reporter {
     /// The limits that the cluster should have now, by what `members` say.
     pub(crate) fn agreed(&self, members: &[MemberStatus]) -> Settings {
         if Canary::LimitOfLeader.is_planted() {
-            return self.started_with;
+            return self.options.settings;
         }
         agree(
             self.members.replica.reader.settings(),
@@ -84,6 +85,35 @@ pub(super) fn difference(
              that all have the same {option}."
         )
     })
+}
+
+/// The options in which `cluster` differs from `other` so that clients can notice it, if any.
+pub(crate) fn disagreement(cluster: &Survey, other: &Survey) -> Option<String> {
+    let (own, others) = (visible_options(cluster), visible_options(other));
+    let spell = |values: &BTreeSet<String>| Vec::from_iter(values.iter().cloned()).join(" and ");
+    let differences = own.iter().filter_map(|(place, own)| {
+        let others = others.get(place).filter(|others| *others != own)?;
+        Some(format!("{} instead of {}", spell(own), spell(others)))
+    });
+    Some(differences.collect::<Vec<_>>().join("; ")).filter(|all| !all.is_empty())
+}
+
+/// The values that the nodes of a cluster report for each option but `-m`, by the option's place.
+fn visible_options(cluster: &Survey) -> BTreeMap<usize, BTreeSet<String>> {
+    let mut options = BTreeMap::<_, BTreeSet<_>>::new();
+    for node in cluster.nodes() {
+        let Some(settings) = node.started_with.map(Settings::from) else { continue };
+        let limits = OPTIONS.iter().skip(1).map(|(_, spell)| spell(&settings));
+        let reserves = Reserves::decode(&node.reserves).unwrap_or_default();
+        let prefixes =
+            reserves.iter().map(|(prefix, _)| format!("--reserve {}", prefix_text(prefix)));
+        let prefixes = prefixes.reduce(|all, next| format!("{all} {next}"));
+        let values = limits.chain([prefixes.unwrap_or_else(|| "no --reserve".to_owned())]);
+        for (place, value) in values.chain(node.client_options.iter().cloned()).enumerate() {
+            options.entry(place).or_default().insert(value);
+        }
+    }
+    options
 }
 
 /// Writes an option as it is typed.

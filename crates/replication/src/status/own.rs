@@ -12,48 +12,52 @@ use crate::pb;
 use crate::peer::member::ReplicaId;
 use crate::raft::replica::Replica;
 use crate::raft::view::RaftView;
+use crate::route::router::Reach;
 use crate::status::ClientFigures;
 use crate::status::agents::Agents;
 use crate::status::keys::MoveFacts;
 use crate::status::upgrade::UpgradeStep;
 
+/// The options with which this node was started; see `NodeConfig`.
+pub(crate) struct Options {
+    pub(crate) settings: Settings,
+    pub(crate) reserves: Reserves,
+    /// How many nodes the option `--join` names.
+    pub(crate) named: usize,
+    pub(crate) waits_for_map: bool,
+    pub(crate) of_clients: Vec<String>,
+}
+
 /// Reports this node's status, and asks the other members for theirs.
 pub(crate) struct Reporter {
     pub(crate) members: Arc<Members>,
-    /// This node's options.
-    pub(crate) started_with: Settings,
-    reserves: Reserves,
-    /// How many nodes the option `--join` names.
-    pub(super) named: usize,
+    pub(crate) options: Options,
     /// The next step of an upgrade, by the last replies of the members.
     pub(super) upgrade: Mutex<Option<UpgradeStep>>,
     pub(super) moves: MoveFacts,
     pub(crate) agents: Agents,
     /// Whether this replica has caught up and answers clients.
     serving: AtomicBool,
+    /// Set while a replica with a past has not made sure that its cluster is still on the map.
+    pub(crate) may_be_written_off: AtomicBool,
     started_at: Instant,
     /// A callback that counts the clients of this node, because this crate does not know them.
     pub(crate) clients: OnceLock<Box<dyn Fn() -> ClientFigures + Send + Sync>>,
 }
 
 impl Reporter {
-    pub(crate) fn new(
-        members: Arc<Members>,
-        started_with: Settings,
-        reserves: Reserves,
-        named: usize,
-    ) -> Self {
+    pub(crate) fn new(members: Arc<Members>, options: Options) -> Self {
         let (upgrade, moves, agents, serving, clients) = Default::default();
-        let started_at = Instant::now();
+        let (started_at, may_be_written_off) =
+            (Instant::now(), members.replica.log.has_past().into());
         Self {
             members,
-            started_with,
-            reserves,
-            named,
+            options,
             upgrade,
             moves,
             agents,
             serving,
+            may_be_written_off,
             started_at,
             clients,
         }
@@ -74,7 +78,8 @@ impl Reporter {
     /// that shared the keys with others. Without the map, their keys would be false misses here.
     pub(crate) fn awaits_map(&self) -> bool {
         let Replica { reader, timing, .. } = &*self.members.replica;
-        let listens = self.named != 0 && self.started_at.elapsed() < timing.call_back();
+        let Options { named, waits_for_map, .. } = self.options;
+        let listens = waits_for_map || named != 0 && self.started_at.elapsed() < timing.call_back();
         !self.serving.load(Ordering::Acquire)
             && (listens || self.members.waiting.replaces_holder(self.members.identity().cluster()))
             && reader.share().is_none()
@@ -93,6 +98,7 @@ impl Reporter {
         let Replica { signals, applied, reader, contact, timing, .. } = &*self.members.replica;
         let (view, identity) = (self.members.replica.view(), self.members.identity());
         let (stats, digests) = (reader.stats(), applied.digests().into_iter());
+        let Reach { reached, unreached } = self.reach();
         pb::StatusReply {
             id: identity.id,
             member: Some((&identity.member()).into()),
@@ -124,8 +130,8 @@ impl Reporter {
                 let ClientFigures { connections, gets, hits, sets } = count();
                 pb::ClientFigures { connections, gets, hits, sets }
             }),
-            started_with: Some(self.started_with.into()),
-            reserves: self.reserves.encode().into(),
+            started_with: Some(self.options.settings.into()),
+            reserves: self.options.reserves.encode().into(),
             state_version: STATE_VERSION.into(),
             part: reader.part().map(|engine::Part { whole, number, count }| pb::Part {
                 whole,
@@ -143,6 +149,10 @@ impl Reporter {
             counters: Some(counters(&stats)),
             lacks_quorum: contact.lacks_quorum(timing),
             agents: String::new(),
+            client_options: self.options.of_clients.clone(),
+            flush_in_ms: reader.flush_in_ms().unwrap_or_default(),
+            reached,
+            unreached,
             move_obstacle: self.moves.obstacle.lock().unwrap_or_default().to_owned(),
         }
     }

@@ -21,7 +21,7 @@ pub(crate) async fn report_isolation(reporter: Arc<Reporter>) {
             continue;
         }
         // A node without a cluster logs its reason in `JoinState::explain` instead.
-        let status = reporter.gather().await;
+        let status = reporter.gather_own().await;
         let verdict = status.verdict;
         if !status.quorum && verdict != said && members.waiting.reason().is_empty() {
             tracing::error!("{verdict}");

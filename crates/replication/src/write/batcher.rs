@@ -18,7 +18,7 @@ use tokio::time::{Duration, Instant, timeout};
 
 use crate::env::flow::{Departure, Progress};
 use crate::env::lanes::Lane;
-use crate::write::proposal::{BatchCell, Proposal};
+use crate::write::proposal::{BatchCell, Proposal, Run};
 use crate::write::queue::{OpenBatch, Queue, Source, UnderWay, len_of};
 
 /// The queue between connections and the proposer.
@@ -76,7 +76,14 @@ impl Batcher {
             return Ok(Proposal::refused(Unavailable::Draining));
         }
         let is_awaited = |lane| self.line(lane).try_lock().is_err();
-        if let Some(lane) = queue.admit(len_of(command), cost, source.backlog, is_awaited)? {
+        let lane = queue.admit(len_of(command), cost, source.backlog, is_awaited)?;
+        let batcher = Arc::as_ptr(self).addr();
+        let joins =
+            |run: Run| run.batcher == batcher && lane.is_none() && queue.continues(run.number);
+        if !source.run.is_none_or(joins) {
+            return Err(Full);
+        }
+        if let Some(lane) = lane {
             let mut batch = OpenBatch::new();
             let position = batch.push(command, cost, source);
             let proposal = Proposal::new(Arc::clone(&batch.cell), position, Some(lane));
@@ -86,13 +93,14 @@ impl Batcher {
             return Ok(proposal);
         }
         let (open, position) = queue.push(command, cost, source);
-        let cell = self.share(open);
+        let mut proposal = Proposal::new(self.share(open), position, None);
+        proposal.run = Run { batcher, number: queue.run };
         let is_awaited = queue.pace.ask();
         drop(queue);
         if position == 0 || is_awaited {
             self.filled.notify_one();
         }
-        Ok(Proposal::new(cell, position, None))
+        Ok(proposal)
     }
 
     #[expect(clippy::indexing_slicing, reason = "there is a line for each lane")]
@@ -318,7 +326,7 @@ mod tests {
         len: usize,
     ) -> Result<Option<Lane>, Full> {
         let store = Command::Store(Store { key: b"k", value: &vec![0; len], ..Store::default() });
-        let source = Source { since: None, backlog: Some(*backlog) };
+        let source = Source { since: None, backlog: Some(*backlog), run: None };
         let lane = batcher.propose_from(&store, 0, source)?.lane;
         *backlog = Backlog { len: backlog.len + len_of(&store), lane };
         Ok(lane)

@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use engine::{Outcome, SharedOutcomes, Unavailable};
@@ -39,11 +39,21 @@ pub(crate) struct Proposal {
     place: Option<usize>,
     /// The lane, if the command waits for an upload.
     pub(crate) lane: Option<Lane>,
+    pub(crate) run: Run,
+}
+
+/// Commands of one batch without a command about the map between them. The cluster either serves a
+/// key for all of them or for none. The default is a run that no command can join.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Run {
+    /// The address of the batcher.
+    pub(super) batcher: usize,
+    pub(super) number: u64,
 }
 
 impl Proposal {
     pub(super) fn new(cell: Arc<BatchCell>, position: usize, lane: Option<Lane>) -> Self {
-        Self { cell, position, place: None, lane }
+        Self { cell, position, place: None, lane, run: Run::default() }
     }
 
     /// Returns an already failed proposal, for a command that was not queued.
@@ -78,10 +88,18 @@ impl Proposal {
 
     /// The outcome; with the batch and the command's position in it, if the batch was returned.
     pub(crate) fn poll_outcome(&mut self, cx: &Context<'_>) -> Poll<Result<Polled, Unavailable>> {
-        let Answer { outcomes, returned } = ready!(self.cell.poll(cx, &mut self.place))?;
+        self.cell.poll(cx, &mut self.place).map(|answer| self.pick(answer?))
+    }
+
+    /// As [`Proposal::poll_outcome`], without a waker.
+    pub(crate) fn peek(&self) -> Option<Result<Polled, Unavailable>> {
+        self.cell.peek().map(|answer| self.pick(answer?))
+    }
+
+    fn pick(&self, Answer { outcomes, returned }: Answer) -> Result<Polled, Unavailable> {
         // Only a bug of another version could leave an outcome out. The write may have happened.
         let outcome = outcomes.as_slice().get(self.position).ok_or(Unavailable::OutcomeUnknown)?;
-        Poll::Ready(Ok((outcome.clone(), returned.map(|batch| (*batch, self.position)))))
+        Ok((outcome.clone(), returned.map(|batch| (*batch, self.position))))
     }
 }
 

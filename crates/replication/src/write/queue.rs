@@ -21,12 +21,14 @@ use crate::env::lanes::{Lane, Lanes};
 use crate::env::pace::Pace;
 use crate::env::rounds::ThreadCells;
 use crate::env::shared_result::Cell;
-use crate::write::proposal::{Answer, BatchCell};
+use crate::write::proposal::{Answer, BatchCell, Run};
 
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     /// Oldest first. Commands join the last batch until it is full.
     pub(super) batches: VecDeque<OpenBatch>,
+    /// The number of the [`Run`] at the end of the last batch.
+    pub(super) run: u64,
     /// Bytes in `batches`.
     pub(super) queued_len: usize,
     /// Bytes that were taken from `batches` and have no answer.
@@ -48,6 +50,8 @@ pub(crate) struct Source {
     pub(crate) since: Option<Instant>,
     /// `None` if the caller limits its own rate.
     pub(crate) backlog: Option<Backlog>,
+    /// The command is admitted only into this run.
+    pub(crate) run: Option<Run>,
 }
 
 /// The unanswered commands of a connection.
@@ -141,6 +145,7 @@ impl Queue {
         if self.batches.back().is_none_or(|last| last.is_full) {
             self.push_batch(OpenBatch::new());
         }
+        self.run += u64::from(matches!(command, Command::Map(_)));
         let open = self.batches.back_mut().expect("an empty queue has just got a batch");
         let before_len = open.builder.body_len();
         let position = open.push(command, cost, source);
@@ -153,7 +158,13 @@ impl Queue {
 
     pub(super) fn push_batch(&mut self, batch: OpenBatch) {
         self.queued_len += batch.builder.body_len();
+        self.run += 1;
         self.batches.push_back(batch);
+    }
+
+    /// Whether the next command would join the run with this number.
+    pub(super) fn continues(&self, run: u64) -> bool {
+        run == self.run && self.batches.back().is_some_and(|last| !last.is_full)
     }
 
     /// Checks whether the oldest batch may leave now. The error is the time until which it is held;
@@ -186,6 +197,7 @@ impl Queue {
             cells.extend(is_late.then(|| Arc::clone(&batch.cell)));
             !is_late
         };
+        self.run += 1;
         self.batches.retain(&mut stays);
         self.large.retain(stays);
         self.queued_len = self.batches.iter().map(|batch| batch.builder.body_len()).sum();

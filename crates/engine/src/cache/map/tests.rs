@@ -52,7 +52,11 @@ impl Cluster {
 
     /// Closes the whole transfer as one slice.
     fn close(&mut self) -> Option<Sent> {
-        let (version, end) = (self.map().version, LANES);
+        self.close_to(LANES)
+    }
+
+    fn close_to(&mut self, end: u32) -> Option<Sent> {
+        let version = self.map().version;
         let closed = self.run(Command::Map(MapCommand::Close { version, end }));
         let Outcome::Stored(CasUnique(attempt)) = closed else { return None };
         let expect = MapCommand::Expect { version, slice: Slice { attempt, end } };
@@ -93,7 +97,7 @@ fn planned() -> (Cluster, Cluster) {
     giver.set(STAYS);
     let mut plan = KeyMap::new(9, vec![holder(1)]);
     plan.holders.push(holder(2));
-    plan.plan_growth(2, |_| 1);
+    plan.plan_shares(|_| 1);
     let map = &plan.encode();
     assert!(!giver.does(MapCommand::Join { id: 1, role: JoinAs::Newcomer, map }), "it has items");
     assert!(giver.does(MapCommand::Join { id: 1, role: JoinAs::Founder, map }));
@@ -238,4 +242,39 @@ fn version_6_is_what_the_fixtures_say() {
         let _ = state.apply(LogIndex(1), giver.now, &flipped);
         assert_eq!(restore(&state.freeze().encode().next().unwrap()).digest(), state.digest());
     }
+}
+
+#[test]
+fn a_cancelled_move_brings_its_items_back_and_remembers_the_receiver() {
+    let (mut giver, mut receiver) = planned();
+    let step = |from: &mut Cluster, to: &mut Cluster, end| {
+        let sent = from.close_to(end).unwrap();
+        assert!(to.receives(&sent));
+        finish(from, to, sent.attempt);
+    };
+    step(&mut giver, &mut receiver, LANES - 1);
+    let cas = receiver.item(MOVES).cas;
+    assert!(!receiver.does(MapCommand::Cancel(MoveLimits::default())), "it is not the author");
+    assert!(giver.does(MapCommand::Cancel(MoveLimits::default())));
+    assert!(giver.close_to(0).is_none() && giver.close().is_none());
+    assert!(receiver.does(MapCommand::Adopt { map: &giver.map().encode() }));
+    step(&mut receiver, &mut giver, 0);
+    assert_eq!((giver.item(MOVES).cas, receiver.look(MOVES)), (cas, ELSEWHERE));
+
+    let mut map = giver.map().successor();
+    map.holders.retain(|holder| !holder.leaves);
+    assert!(giver.does(MapCommand::Amend { map: &map.encode() }));
+    assert_eq!(giver.state.reader().share().unwrap().former, [holder(2)]);
+    assert!(giver.does(MapCommand::Remember { holders: &[0; 4] }));
+    assert_eq!(giver.state.reader().share().unwrap().former, []);
+}
+
+#[test]
+fn a_cluster_that_was_written_off_drops_its_items() {
+    let (mut giver, receiver) = planned();
+    let mut map = receiver.map().successor();
+    map.version.generation = 5;
+    map.write_off(&[1], |_| 1);
+    assert!(giver.does(MapCommand::Adopt { map: &map.encode() }));
+    assert_eq!((giver.look(STAYS), giver.state.stats().items), (ELSEWHERE, 0));
 }

@@ -55,7 +55,7 @@ fn maps() -> [KeyMap; 2] {
     let holder = |id| Holder { id, peers: Vec::new(), leaves: false };
     let calm = KeyMap::new(7, vec![holder(1), holder(2)]);
     let mut moving = calm.successor();
-    moving.plan_departure(2, |_| 1);
+    moving.plan_shares(|id| u64::from(id != 2));
     [calm, moving]
 }
 
@@ -66,7 +66,8 @@ fn page(number: u64, map: &KeyMap) -> Result<Page, Unavailable> {
 
 fn routes(map: &KeyMap, scripts: [Vec<Pages>; 2]) -> Routes {
     let targets = scripts.map(|script| Arc::new(Scripted(Mutex::new(script.into()))) as _).into();
-    Routes { map: Some(Arc::new(map.clone())), targets, links: Vec::new(), is_calm: false }
+    let places = Arc::new(map.clone());
+    Routes { map: Some(Arc::clone(&places)), places, targets, links: Vec::new(), is_calm: false }
 }
 
 fn router(routes: Routes) -> Arc<Router> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use canary::Canary;
-use engine::{Listing, Scope};
+use engine::{Listing, Scope, Share};
 use futures_util::{Stream, StreamExt, stream};
 use serde::Serialize;
 use tokio::time::timeout;
@@ -15,6 +15,7 @@ use crate::peer::call::Messages;
 use crate::peer::channels::versions;
 use crate::peer::stream::Caller;
 use crate::read::findings::find;
+use crate::status::agents::PROTOCOL_OF_REPORTS;
 
 impl ClusterService {
     pub(crate) async fn read(
@@ -31,7 +32,7 @@ impl ClusterService {
 
     /// Reads the first keys of `request`, by the rules that hold for this node's own clients.
     async fn find(&self, request: &pb::ReadRequest) -> pb::ReadReply {
-        if !self.reporter.is_serving() {
+        if !self.reporter.is_serving() || self.reporter.is_stale() {
             return pb::ReadReply::default();
         }
         let at = match self.lead.read_now() {
@@ -71,10 +72,11 @@ impl ClusterService {
         &self,
         request: Request<pb::StatusRequest>,
     ) -> Result<pb::StatusReply, Status> {
+        let protocol = versions(request.metadata().as_ref()).map(|theirs| theirs.max);
         if let Some(Caller::Agent { address: Some(address), .. }) = request.extensions().get()
-            && let Some(theirs) = versions(request.metadata().as_ref())
+            && let Some(protocol) = protocol
         {
-            self.reporter.agents.note(*address, theirs.max, &request.get_ref().agent);
+            self.reporter.agents.note(*address, protocol, &request.get_ref().agent);
         }
         let request = request.into_inner();
         if request.expected_holder != 0 {
@@ -84,11 +86,18 @@ impl ClusterService {
             self.await_leader(request.awaits_term).await;
         }
         let mut reply = self.reporter.own();
+        if protocol < Some(PROTOCOL_OF_REPORTS)
+            && let Some(mut share) = Share::decode(&reply.share)
+        {
+            share.former.clear();
+            reply.share = share.encode().into();
+        }
         if request.wants_cluster {
-            let mut status = self.reporter.gather().await;
-            if request.wants_agents {
-                status.agents = self.reporter.gather_agents().await;
-            }
+            let status = match (request.wants_own_only, request.wants_agents) {
+                (true, _) => self.reporter.gather_own().await,
+                (false, true) => self.reporter.gather_all().await,
+                (false, false) => self.reporter.gather().await,
+            };
             reply.cluster = json(&status)?;
         } else if request.wants_agents {
             reply.agents = json(&self.reporter.agents.list())?;

@@ -76,6 +76,8 @@ impl Under {
             quorum_reads: false,
             settings: engine::Settings::default(),
             reserves: engine::Reserves::default(),
+            waits_for_map: false,
+            client_options: Vec::new(),
             version: "test".to_owned(),
             begin_from: None,
             data_dir: None,

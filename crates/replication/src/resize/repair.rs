@@ -1,0 +1,149 @@
+//! The ways out when a cluster does not reply: it is written off, or found at new addresses.
+
+use engine::{ALL_PPM, HolderId, KeyMap, MapCommand};
+
+use super::begin::interrupted;
+use super::keeper::MapKeeper;
+use super::request::{Resize, ResizePlan};
+use super::situation::Situation;
+use crate::members::error::MemberError::{self, Refused};
+use crate::status::keys::{part_of, percent};
+
+impl MapKeeper {
+    pub(super) async fn write_off(
+        &self,
+        situation: &Situation,
+        request: &Resize,
+    ) -> Result<ResizePlan, MemberError> {
+        let lost = situation.lost(request).map_err(Refused)?;
+        if lost.is_empty() {
+            let steps = vec!["no cluster at these addresses is on the map any more".to_owned()];
+            return Ok(ResizePlan { steps, ..ResizePlan::default() });
+        }
+        let Situation { map, clusters, .. } = situation;
+        // A cluster that is about to leave gets keys only if no other one is left.
+        let stays = |id| map.holder(id).is_some_and(|it| !it.leaves && !lost.contains(&id));
+        let has_stayers = clusters.keys().any(|id| stays(*id));
+        let weight =
+            |id| if stays(id) || !has_stayers { situation.memory_of(id).max(1) } else { 0 };
+        let write_off = |map: &mut KeyMap| map.write_off(&lost, weight);
+        let mut planned = map.clone();
+        write_off(&mut planned);
+        let mut shown = situation.describe(&planned);
+        shown.steps.splice(..0, lost.iter().map(|id| situation.loss(*id)));
+        if request.dry_run {
+            return Ok(shown);
+        }
+        // The first round may only bring the other clusters to the same map.
+        for _ in 0..WRITE_OFF_ROUNDS {
+            let share = self.home.share().ok_or_else(interrupted)?;
+            let agreed = self.reconcile(&share, &lost, &write_off).await;
+            if agreed.is_some_and(|map| lost.iter().all(|id| map.holder(*id).is_none())) {
+                tracing::warn!("{}", shown.steps.first().map_or("", String::as_str));
+                return Ok(shown);
+            }
+        }
+        Err(interrupted())
+    }
+
+    /// Writes addresses into the map. No link is used, because all of them may lead to old addresses.
+    pub(super) async fn locate(
+        &self,
+        situation: &Situation,
+        request: &Resize,
+    ) -> Result<ResizePlan, MemberError> {
+        let Situation { map, clusters, named, .. } = situation;
+        for (found, peers) in named.iter().zip(&request.clusters) {
+            if map.holder(found.clone().map_err(Refused)?).is_none() {
+                let peers = peers.join(",");
+                return Err(Refused(format!("the cluster at {peers} holds none of these keys")));
+            }
+        }
+        let (mut next, mut steps) = (map.successor(), Vec::new());
+        for holder in &mut next.holders {
+            let found = clusters.get(&holder.id).map(|cluster| cluster.peers());
+            if let Some(peers) =
+                found.filter(|peers| peers.iter().any(|it| !holder.peers.contains(it)))
+            {
+                self.check_no_namesake(holder, &peers).await.map_err(Refused)?;
+                steps.push(format!("{}: now at {}", holder.peers.join(","), peers.join(",")));
+                holder.peers = peers;
+            }
+        }
+        if steps.is_empty() {
+            steps.push("the map has these addresses already".to_owned());
+        } else {
+            let author = clusters.get(&map.author()).ok_or_else(|| {
+                let peers = situation.peers_of(map.author());
+                Refused(format!("the cluster at {peers} must reply too: add its new addresses"))
+            })?;
+            let (old, new) = (&map.encode(), &next.encode());
+            let amend = [MapCommand::Adopt { map: old }, MapCommand::Amend { map: new }];
+            let others = clusters.values().map(|it| (it, MapCommand::Adopt { map: new }));
+            let commands: Vec<_> = amend.map(|it| (author, it)).into_iter().chain(others).collect();
+            for (cluster, command) in commands.into_iter().filter(|_| !request.dry_run) {
+                if cluster.confirms(&self.dialer(), command).await != Ok(true) {
+                    return Err(interrupted());
+                }
+            }
+        }
+        Ok(ResizePlan { steps, ..ResizePlan::default() })
+    }
+}
+
+impl Situation {
+    /// The clusters of the map that a write-off names, if no node hears from their leaders.
+    fn lost(&self, request: &Resize) -> Result<Vec<HolderId>, String> {
+        let former =
+            self.clusters.values().filter_map(|it| it.share.as_ref()).flat_map(|it| &it.former);
+        let mut lost = Vec::new();
+        for addresses in &request.clusters {
+            let named: Vec<_> = self.map.holders.iter().filter(|it| it.is_at(addresses)).collect();
+            let (holder, peers) = match named[..] {
+                [holder] => (holder, holder.peers.join(",")),
+                [] if former.clone().any(|it| it.is_at(addresses)) => continue,
+                _ => {
+                    return Err(format!(
+                        "{} are not the addresses of one cluster of the map: see raftcached status",
+                        addresses.join(",")
+                    ));
+                }
+            };
+            let mut nodes = self.clusters.values().flat_map(|cluster| cluster.nodes());
+            if !self.silent.contains_key(&holder.id) || nodes.any(|it| it.reached.contains(&peers))
+            {
+                return Err(format!(
+                    "the cluster at {peers} has a leader, so it is not lost: raftcached shrink \
+                     removes it and keeps its items"
+                ));
+            }
+            lost.push(holder.id);
+        }
+        lost.sort_unstable();
+        lost.dedup();
+        self.check_replies(&lost)?;
+        if self.map.holders.len() == lost.len() {
+            return Err(
+                "no cluster would be left: start an empty one at the same addresses".to_owned()
+            );
+        }
+        Ok(lost)
+    }
+
+    /// Says what is lost with a cluster.
+    fn loss(&self, id: HolderId) -> String {
+        let left = self.clusters.iter().map(|(id, it)| (self.map.share_ppm(*id), it.leader.items));
+        let (left_ppm, items) = left.fold((0, 0), |sum, it| (sum.0 + it.0, sum.1 + it.1));
+        let ppm = self.map.share_ppm(id);
+        let all = items.saturating_mul(ALL_PPM).checked_div(left_ppm);
+        let count =
+            all.map(|all| format!(", about {} items", part_of(all, ppm))).unwrap_or_default();
+        format!(
+            "{}: the items of {} of the keys ARE LOST{count}; their users are logged out",
+            self.peers_of(id),
+            percent(ppm)
+        )
+    }
+}
+
+const WRITE_OFF_ROUNDS: usize = 4;

@@ -1,0 +1,120 @@
+//! Asks all clusters how they are, before an operator's request is planned.
+
+use std::collections::BTreeMap;
+
+use engine::{HolderId, KeyMap};
+use futures_util::future::join_all;
+
+use super::keeper::MapKeeper;
+use super::preconditions::{check_one_cluster, first_map};
+use crate::link::survey::Survey;
+use crate::members::error::MemberError::{self, Refused};
+use crate::peer::leader::Leader;
+
+/// The clusters at the moment of a request.
+pub(super) struct Situation {
+    /// The newest map, or the first one that the clusters would get.
+    pub(super) map: KeyMap,
+    /// Each cluster that replies: this one, those of the map, and those that the request names.
+    pub(super) clusters: BTreeMap<HolderId, Survey>,
+    /// The clusters of the map that do not reply, each with the reason.
+    pub(super) silent: BTreeMap<HolderId, String>,
+    pub(super) own: HolderId,
+    /// For each cluster of the request: the one that replies there, or why none does.
+    pub(super) named: Vec<Result<HolderId, String>>,
+}
+
+impl MapKeeper {
+    pub(super) async fn survey_clusters(
+        &self,
+        named: &[Vec<String>],
+    ) -> Result<Situation, MemberError> {
+        let channels = &self.dialer().channels();
+        let own = Survey::of(channels, &self.home.peers()).await.map_err(|why| {
+            match self.replica().leader.current() {
+                Leader::Nobody => MemberError::NoLeader,
+                Leader::Me | Leader::Peer(_) => {
+                    Refused(format!("in the cluster of this node, {why}"))
+                }
+            }
+        })?;
+        let found = join_all(named.iter().map(|peers| Survey::of(channels, peers))).await;
+        let named =
+            found.iter().map(|it| it.as_ref().map(Survey::holder_id).map_err(String::clone));
+        let named = named.collect();
+        let found: Vec<_> = found.into_iter().flatten().collect();
+        found.iter().try_for_each(check_one_cluster).map_err(Refused)?;
+        let map = match &own.share {
+            Some(share) => (*share.map).clone(),
+            None => first_map(&own, &found).map_err(Refused)?,
+        };
+        let own_id = own.holder_id();
+        let clusters = found.into_iter().chain([own]).map(|it| (it.holder_id(), it)).collect();
+        let mut situation =
+            Situation { map, clusters, silent: BTreeMap::new(), own: own_id, named };
+        loop {
+            situation.learn_map();
+            let Situation { map, clusters, silent, .. } = &mut situation;
+            let is_asked = |id| clusters.contains_key(&id) || silent.contains_key(&id);
+            let next: Vec<_> = map.holders.iter().filter(|it| !is_asked(it.id)).collect();
+            if next.is_empty() {
+                silent.retain(|id, _| map.holder(*id).is_some());
+                return Ok(situation);
+            }
+            let found = join_all(next.iter().map(|it| Survey::of(channels, &it.peers))).await;
+            for (holder, found) in next.into_iter().zip(found) {
+                match found {
+                    Ok(cluster) if cluster.holder_id() == holder.id => {
+                        drop(clusters.insert(holder.id, cluster))
+                    }
+                    Ok(_) => drop(silent.insert(holder.id, "another cluster is there".to_owned())),
+                    Err(why) => drop(silent.insert(holder.id, why)),
+                }
+            }
+        }
+    }
+}
+
+impl Situation {
+    fn learn_map(&mut self) {
+        for share in self.clusters.values().filter_map(|cluster| cluster.share.as_ref()) {
+            if share.map.whole == self.map.whole && self.map.version < share.map.version {
+                self.map = (*share.map).clone();
+            }
+        }
+    }
+
+    /// Checks that all clusters of the map reply, except for those that are `excused`.
+    pub(super) fn check_replies(&self, excused: &[HolderId]) -> Result<(), String> {
+        let Some((id, why)) = self.silent.iter().find(|(id, _)| !excused.contains(id)) else {
+            return Ok(());
+        };
+        Err(format!(
+            "the cluster at {} does not serve its keys: {why}. Start its nodes; if they have new \
+             addresses, see raftcached shard locate; if it is lost for good, see raftcached shard \
+             write-off",
+            self.peers_of(*id)
+        ))
+    }
+
+    /// Checks that all clusters that reply may write this state version, which they need to `task`.
+    pub(super) fn check_version(&self, version: u8, task: &str) -> Result<(), String> {
+        self.clusters.values().find(|it| !it.has_version(version)).map_or(Ok(()), |old| {
+            Err(format!(
+                "the cluster at {} cannot {task} yet: upgrade its nodes, and then run raftcached \
+                 member finish-upgrade there",
+                old.peers().join(",")
+            ))
+        })
+    }
+
+    /// The addresses that the map has for a cluster.
+    pub(super) fn peers_of(&self, id: HolderId) -> String {
+        self.map.holder(id).map(|holder| holder.peers.join(",")).unwrap_or_default()
+    }
+
+    /// The memory limit of a cluster; 0 if it does not reply.
+    pub(super) fn memory_of(&self, id: HolderId) -> u64 {
+        self.clusters.get(&id).map_or(0, |cluster| cluster.leader.memory_limit.max(1))
+    }
+}

@@ -1,0 +1,192 @@
+//! One verdict for all clusters that share the keys: the worst one decides.
+
+use engine::ALL_PPM;
+
+use crate::status::keys::RECEIVER_IS_FULL;
+use crate::status::{ClusterStatus, HolderStatus, KeysStatus, percent};
+
+impl ClusterStatus {
+    /// The other clusters that share the keys and have reported their nodes, with their addresses.
+    pub fn others(&self) -> impl Iterator<Item = (String, &Self)> {
+        let clusters = self.keys.iter().flat_map(|keys| &keys.clusters);
+        clusters.filter_map(|it| Some((it.peers.join(","), it.status.as_ref()?)))
+    }
+
+    /// Adds the other clusters to the verdict and the notes. The agents must have been set.
+    pub(super) fn add_keys(&mut self, keys: KeysStatus) {
+        let failing = keys.clusters.iter().filter(|cluster| cluster.problem.is_some());
+        let places: Vec<_> = failing.clone().map(|cluster| cluster.peers.join(",")).collect();
+        if !places.is_empty() {
+            let share = percent(failing.map(|cluster| cluster.share_ppm).sum());
+            let verdict = format!("requests for {share} of the keys fail at {}", places.join("; "));
+            self.worsen(Rank::Failing, format!("DEGRADED: {verdict}"));
+        }
+        let mut can_lose = self.can_lose;
+        for cluster in &keys.clusters {
+            self.add_cluster(cluster, &mut can_lose);
+        }
+        if !keys.clusters.iter().any(|cluster| cluster.is_own) {
+            self.notes.push("this cluster holds no keys, and passes all requests on".to_owned());
+        }
+        if let Some(moving) = &keys.moving {
+            self.notes.push(moving.to_string());
+            if moving.obstacle.as_deref() == Some(RECEIVER_IS_FULL) {
+                self.worsen(Rank::Degraded, "DEGRADED: the move of keys waits for room".to_owned());
+            }
+        } else if places.is_empty() && !follow_limits(&keys.clusters) {
+            let note = "the shares of the keys do not follow -m: run raftcached shard rebalance";
+            self.notes.push(note.to_owned());
+        }
+        self.keys = Some(keys);
+    }
+
+    /// `can_lose` is the least of the clusters so far.
+    fn add_cluster(&mut self, cluster: &HolderStatus, can_lose: &mut usize) {
+        let peers = cluster.peers.join(",");
+        if let Some(problem) = &cluster.problem {
+            self.notes.push(format!("the cluster at {peers} does not serve its keys: {problem}"));
+            if cluster.memory_limit == 0 && !cluster.is_own {
+                self.notes.push(format!(
+                    "only if it is lost for good: raftcached shard write-off --cluster {peers}"
+                ));
+            }
+        }
+        if let Some(status) = &cluster.status {
+            self.notes.extend(status.notes.iter().map(|note| format!("at {peers}: {note}")));
+            let (rank, verdict) =
+                (Rank::of(&status.verdict), format!("{} (at {peers})", status.verdict));
+            if rank != Rank::NoQuorum {
+                self.worsen(rank, verdict.clone());
+            }
+            if rank != Rank::Ok && self.verdict != verdict {
+                self.notes.push(verdict.clone());
+            }
+            if (Rank::of(&self.verdict), rank) == (Rank::Ok, Rank::Ok)
+                && status.can_lose < *can_lose
+            {
+                (self.verdict, *can_lose) = (verdict, status.can_lose);
+            }
+        }
+        if let Some(options) = &cluster.other_options {
+            self.notes.push(format!("the cluster at {peers} has other options: {options}"));
+        }
+        let agents = self.agents.iter().filter(|it| it.unreached.contains(&peers));
+        let agents = agents.map(|agent| format!("agent {} ({})", agent.name, agent.address));
+        let cut_off: Vec<_> = agents.chain(cluster.unreached_by.iter().cloned()).collect();
+        if cluster.problem.is_none() && !cut_off.is_empty() {
+            let note = format!("{} cannot reach the cluster at {peers}", some_of(&cut_off));
+            self.worsen(Rank::Degraded, format!("DEGRADED: {note}"));
+            self.notes.extend((!self.verdict.ends_with(&note)).then_some(note));
+        }
+    }
+
+    /// Takes `verdict` if it is worse. A verdict of this cluster that it replaces becomes a note.
+    fn worsen(&mut self, rank: Rank, verdict: String) {
+        if Rank::of(&self.verdict) < rank {
+            let replaced = std::mem::replace(&mut self.verdict, verdict);
+            self.notes.extend((Rank::of(&replaced) != Rank::Ok).then_some(replaced));
+        }
+    }
+}
+
+/// Verdicts, from best to worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    Ok,
+    Degraded,
+    ReadOnly,
+    /// Another cluster does not serve its keys.
+    Failing,
+    /// This cluster has no quorum.
+    NoQuorum,
+}
+
+impl Rank {
+    fn of(verdict: &str) -> Self {
+        let starts = [
+            ("OK", Self::Ok),
+            ("DEGRADED: requests for", Self::Failing),
+            ("READ ONLY", Self::ReadOnly),
+            ("NO QUORUM", Self::NoQuorum),
+        ];
+        starts.iter().find(|it| verdict.starts_with(it.0)).map_or(Self::Degraded, |it| it.1)
+    }
+}
+
+/// Whether each share is within a tenth of what the cluster's memory limit would give it.
+fn follow_limits(clusters: &[HolderStatus]) -> bool {
+    let clusters = clusters.iter().filter(|cluster| cluster.share_ppm != 0);
+    let sum: u128 = clusters.clone().map(|cluster| u128::from(cluster.memory_limit)).sum();
+    clusters.into_iter().all(|cluster| {
+        let due = u128::from(cluster.memory_limit) * u128::from(ALL_PPM) / sum.max(1);
+        due.abs_diff(cluster.share_ppm.into()) <= due / 10
+    })
+}
+
+/// The first of `names`, and the number of the others.
+pub(crate) fn some_of(names: &[String]) -> String {
+    match names.split_at_checked(NAMES_MAX) {
+        Some((first, [_, rest @ ..])) => {
+            format!("{} and {} more", first.join(", "), 1 + rest.len())
+        }
+        Some((_, [])) | None => names.join(", "),
+    }
+}
+
+const NAMES_MAX: usize = 8;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::status::AgentStatus;
+
+    fn cluster(verdict: &str) -> ClusterStatus {
+        let can_lose = usize::from(verdict.ends_with("1 failure"));
+        ClusterStatus { verdict: verdict.to_owned(), can_lose, ..ClusterStatus::default() }
+    }
+
+    fn overall(mut own: ClusterStatus, other: &str) -> ClusterStatus {
+        let holder = |peer: &str| HolderStatus {
+            peers: vec![peer.to_owned()],
+            share_ppm: 500_000,
+            memory_limit: 64,
+            ..HolderStatus::default()
+        };
+        let problem = other.starts_with("NO").then(|| "no leader replies".to_owned());
+        let clusters = vec![
+            HolderStatus { is_own: true, ..holder("a") },
+            HolderStatus { status: Some(cluster(other)), problem, ..holder("b") },
+        ];
+        own.add_keys(KeysStatus { clusters, ..KeysStatus::default() });
+        own
+    }
+
+    #[test]
+    fn the_worst_cluster_decides() {
+        let (ok, down) = ("OK: tolerates 1 failure", "DEGRADED: n2 is down");
+        let cases = [
+            (ok, ok, ok),
+            (ok, "OK: tolerates no failure", "OK: tolerates no failure (at b)"),
+            (ok, down, "DEGRADED: n2 is down (at b)"),
+            (down, ok, down),
+            (down, "READ ONLY: full", "READ ONLY: full (at b)"),
+            (down, "NO QUORUM", "DEGRADED: requests for 50.0 % of the keys fail at b"),
+            ("NO QUORUM", "NO QUORUM", "NO QUORUM"),
+        ];
+        for (own, other, want) in cases {
+            let status = overall(cluster(own), other);
+            assert_eq!(status.verdict, want);
+            let is_said = status.verdict == own || status.notes.iter().any(|note| note == own);
+            assert!(is_said || own == ok, "{status:?}");
+        }
+    }
+
+    #[test]
+    fn an_agent_that_misses_a_cluster_is_named() {
+        let (name, address) = ("web1".to_owned(), "10.0.0.7".to_owned());
+        let agent =
+            AgentStatus { name, address, unreached: vec!["b".to_owned()], ..Default::default() };
+        let status = overall(ClusterStatus { agents: vec![agent], ..cluster("OK") }, "OK");
+        assert_eq!(status.verdict, "DEGRADED: agent web1 (10.0.0.7) cannot reach the cluster at b");
+    }
+}

@@ -1,0 +1,208 @@
+//! Several clusters are one system: they have one status, and each state has a way out.
+
+mod operator;
+mod shard;
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use anyhow::{Result, anyhow, ensure};
+use cluster_tests::{Agent, Fleet, Partitions, TextClient, alone, wait_for};
+
+use shard::{SOON, Sessions, Shard};
+
+fn finish<const N: usize>(shards: [Shard; N]) -> Result<()> {
+    shards.into_iter().try_for_each(|shard| shard.fleet.finish())
+}
+
+/// Method: the first cluster leaves, and so does the one that it gave its keys to, so that only a
+/// cluster that came later is left to call it.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_cluster_that_has_left_causes_no_false_miss_when_it_comes_back_empty() -> Result<()> {
+    let _alone = alone();
+    let (a, b, c) = (Shard::in_memory("")?, Shard::in_memory("")?, Shard::in_memory("")?);
+    let sessions = Sessions::store(a.port(), 1000)?;
+    for (asked, verb, party) in
+        [(&a, "grow", &b), (&a, "shrink", &a), (&b, "grow", &c), (&b, "shrink", &b)]
+    {
+        asked.run(verb, &[party])?.check(0, "done: ")?;
+    }
+    [&a, &b].into_iter().try_for_each(Shard::wipe)?;
+    a.launch()?;
+    let agent = Agent::start(&a.peers(), a.fleet.dir(), "")?;
+    sessions.check(agent.port(), 0)?;
+    sessions.check(a.port(), 0)?;
+    a.wait_status(0, "passes all requests on")?;
+
+    c.run("shard forget", &[&c])?.check(4, "has not left")?;
+    c.run("shard forget", &[&b])?.check(0, "free for other uses")?;
+    b.launch()?;
+    sessions.check(b.port(), 1000)?;
+    finish([a, b, c])
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn an_agent_that_misses_the_new_cluster_is_named() -> Result<()> {
+    let _alone = alone();
+    let Some(partitions) = Partitions::prepare_if_possible(4) else { return Ok(()) };
+    let (old, new) = (Shard::in_memory("")?, Shard::start(Fleet::apart(3)?, false, "")?);
+    let agent = Agent::start_apart(3, &old.peers(), old.fleet.dir())?;
+    let sessions = Sessions::store(agent.port(), 1000)?;
+    let cut = || (0..3).try_for_each(|node| partitions.cut(3, node));
+    cut()?;
+    old.run("grow", &[&new])?.check(4, "do not reach all clusters: agent ")?;
+    sessions.check(agent.port(), 0)?;
+    partitions.heal()?;
+    old.run("grow", &[&new])?.check(0, "done: ")?;
+    cut()?;
+    old.wait_status(1, "DEGRADED: agent ")?;
+    finish([old, new])
+}
+
+/// Method: the receiver of a move is lost, and then two nodes of the giver. The lost cluster returns
+/// with its disks after the sessions have changed.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_lost_cluster_is_written_off_and_serves_nothing_old() -> Result<()> {
+    const WRITE_OFF: &str = "shard write-off --yes-its-items-are-lost";
+    let _alone = alone();
+    let (a, b) = (Shard::in_memory("")?, Shard::on_disks("")?);
+    let mut sessions = Sessions::store(a.port(), 6000)?;
+    a.run("grow --rate 1 --no-wait", &[&b])?.check(0, "goes on")?;
+    a.wait_progress()?;
+    a.run(WRITE_OFF, &[&b])?.check(4, "it is not lost")?;
+    b.fleet.kill_all()?;
+    a.wait_status(1, "raftcached shard write-off --cluster")?;
+    let kept = a.items()?;
+    (1..3).try_for_each(|node| a.fleet.kill(node))?;
+    let recover = "recover --from n1 --yes-some-writes-may-be-lost";
+    wait_for("the recovery", SOON, || a.fleet.member(0, recover)?.check(0, "leads a new cluster"))?;
+    a.launch()?;
+    a.wait_formed()?;
+
+    a.run("shard write-off", &[&b])?.check(4, "ARE LOST")?;
+    a.run(WRITE_OFF, &[&b])?.check(0, "100.0 % afterwards")?;
+    a.run(WRITE_OFF, &[&b])?.check(0, "on the map any more")?;
+    sessions.check(a.port(), 6000 - kept)?;
+    sessions.renew(a.port(), "second")?;
+    a.wait_status(0, "OK: ")?;
+
+    b.launch()?;
+    let agent = Agent::start(&b.peers(), b.fleet.dir(), "")?;
+    [b.port(), agent.port()].into_iter().try_for_each(|port| sessions.check(port, 0))?;
+    ensure!(b.items()? == 0);
+    finish([a, b])
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn the_map_follows_clusters_to_new_addresses() -> Result<()> {
+    let _alone = alone();
+    let (mut a, mut b) = (Shard::on_disks("")?, Shard::on_disks("")?);
+    let sessions = Sessions::store(a.port(), 1000)?;
+    a.run("grow", &[&b])?.check(0, "done: ")?;
+    let agent = Agent::start(&a.peers(), a.fleet.dir(), "")?;
+    sessions.check(agent.port(), 0)?;
+    for shard in [&mut b, &mut a] {
+        shard.relocate()?;
+        shard.launch()?;
+        sessions.check(agent.port(), 0)?;
+    }
+    [&mut a, &mut b].into_iter().try_for_each(Shard::relocate)?;
+    [&a, &b].into_iter().try_for_each(Shard::launch)?;
+    [&a, &b].into_iter().try_for_each(Shard::wait_formed)?;
+    a.wait_status(1, "does not serve its keys")?;
+    a.run("shard locate", &[&b])?.check(0, "now at")?;
+    [&a, &b].into_iter().try_for_each(|shard| sessions.check(shard.port(), 0))?;
+    finish([a, b])
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn three_clusters_have_one_status_and_shares_that_follow_their_memory() -> Result<()> {
+    let _alone = alone();
+    let [a, b, mut c] =
+        [Shard::in_memory("")?, Shard::in_memory("")?, Shard::on_disks("-m 64 -F -I 2m")?];
+    let sessions = Sessions::store(a.port(), 6000)?;
+    a.run("grow", &[&c])?.check(4, "-I 2097152 instead of -I 1048576; -F instead of no -F")?;
+    c.wipe()?;
+    c.options = "-m 128 --wait-for-map".to_owned();
+    c.launch()?;
+    c.wait_formed()?;
+    ensure!(c.fleet.check_ready(0).is_err(), "it serves without a map");
+
+    a.run("grow --rate 1 --no-wait", &[&b])?.check(0, "goes on")?;
+    a.wait_progress()?;
+    b.run("shard cancel", &[])?.check(0, "100.0 % afterwards")?;
+    ensure!((a.items()?, b.items()?) == (6000, 0));
+    // One of two commands at once is interrupted, and repeated.
+    let grow = |new| wait_for("grow", SOON, || a.run("grow", &[new])?.check(0, "done: "));
+    thread::scope(|scope| {
+        let other = scope.spawn(|| grow(&b));
+        grow(&c).and(other.join().map_err(|_| anyhow!("panicked"))?)
+    })?;
+    ensure!(b.show("status")?.text.matches("25.0 %").count() == 2);
+    a.run("shrink", &[&b, &c])?.check(4, "one at a time")?;
+
+    c.fleet.kill_all()?;
+    c.options = "-m 64".to_owned();
+    c.launch()?;
+    a.wait_status(0, "run raftcached shard rebalance")?;
+    a.run("shard rebalance", &[])?.check(0, "50.0 % of the keys now, 33.3 % afterwards")?;
+    sessions.check(c.port(), 0)?;
+
+    b.fleet.kill(2)?;
+    a.wait_status(1, "DEGRADED: n3 is down; tolerates no failure (at ")?;
+    let top = c.show("top --once")?.text;
+    ensure!(top.lines().filter(|line| line.starts_with("  n")).count() == 1 + 9, "{top}");
+    finish([a, b, c])
+}
+
+/// Method: the sessions are stored again after the move, so that the new cluster must flush too.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_delayed_flush_covers_a_cluster_that_joins_later() -> Result<()> {
+    let _alone = alone();
+    let (a, b) = (Shard::in_memory("")?, Shard::in_memory("")?);
+    let (mut sessions, mut client) = (Sessions::store(a.port(), 1000)?, a.fleet.client(0)?);
+    client.send(b"flush_all 5\r\n")?;
+    ensure!(client.line()? == "OK");
+    a.run("grow", &[&b])?.check(0, "done: ")?;
+    sessions.renew(b.port(), "second")?;
+    wait_for("the flush", SOON, || sessions.check(a.port(), 1000))?;
+    finish([a, b])
+}
+
+/// Method: a client stores new items as fast as it can, far faster than the move's rate.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_full_cache_grows_although_its_clients_fill_the_receiver() -> Result<()> {
+    let _alone = alone();
+    let (a, b, stop) =
+        (Shard::in_memory("-m 8")?, Shard::in_memory("-m 8")?, AtomicBool::new(false));
+    Sessions::store(a.port(), 9000)?;
+    thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            let mut client = TextClient::connect(a.port())?;
+            for round in (0..).take_while(|_| !stop.load(Ordering::Relaxed)) {
+                let keys: Vec<_> = (0..20).map(|number| format!("{round}:{number}")).collect();
+                client.store_sessions(&keys, 1000)?;
+            }
+            anyhow::Ok(())
+        });
+        let grown =
+            a.run("grow --rate 2 --no-wait", &[&b]).and_then(|said| said.check(0, "goes on"));
+        let ended = grown.and_then(|()| {
+            wait_for("the end of the move", SOON, || {
+                let status = a.show("status")?.text;
+                ensure!(!status.contains("moving keys"), "{status}");
+                Ok(())
+            })
+        });
+        stop.store(true, Ordering::Relaxed);
+        ended.and(writer.join().map_err(|_| anyhow!("the client panicked"))?)
+    })?;
+    finish([a, b])
+}
