@@ -142,7 +142,11 @@ impl Share {
             pauses,
             is_fenced: flags & 1 != 0,
             slice: if cursor.bool()? { Some(Slice::decode(cursor)?) } else { None },
-            former: if flags & 2 == 0 { Vec::new() } else { Holder::decode_list(cursor)? },
+            former: if flags & 2 == 0 {
+                Vec::new()
+            } else {
+                Holder::decode_list(cursor).filter(|it| !it.is_empty())?
+            },
             map: Arc::new(KeyMap::decode(cursor.0)?),
         })
     }

@@ -76,7 +76,7 @@ impl Link {
         let (usable, view) = watch::channel(ClusterView::default());
         let (batcher, fetcher) = (Arc::<Batcher>::default(), Arc::<Fetcher>::default());
         let sought =
-            Arc::new(Mutex::new(Sought { given: given.to_vec(), holder, is_unmapped: false }));
+            Arc::new(Mutex::new(Sought { given: given.to_vec(), holder, ..Sought::default() }));
 
         let lookout =
             Lookout::new(dialer, Arc::clone(&channels), Arc::clone(&sought), watch.clone(), hear);

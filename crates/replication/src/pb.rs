@@ -641,6 +641,11 @@ pub struct StatusRequest {
     /// Whether `cluster` is to leave out the other clusters of the map of the keys.
     #[prost(bool, tag = "6")]
     pub wants_own_only: bool,
+    /// A cluster of the map of the keys that is at other peer addresses than the map says; 0: none.
+    #[prost(uint64, tag = "7")]
+    pub moved_holder: u64,
+    #[prost(string, repeated, tag = "8")]
+    pub moved_to: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StatusReply {

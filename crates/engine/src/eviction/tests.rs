@@ -325,7 +325,12 @@ fn a_new_reserve_covers_existing_items_and_may_leave_no_room_for_others() {
 #[test]
 fn version_7_is_what_the_fixtures_say() {
     let reserves = &reserves(&[("sess:", 10)]);
-    let commands = [Command::Reserve { reserves }, copy(b"a", 300)];
+    let holders = &mut Vec::new();
+    Holder::encode_list(&[holder(4)], holders);
+    let [cancel, remember] =
+        [MapCommand::Cancel(MoveLimits::default()), MapCommand::Remember { holders }]
+            .map(Command::Map);
+    let commands = [Command::Reserve { reserves }, copy(b"a", 300), cancel, remember];
     let (mut cache, mut rng) = (Replica::new(&[("sess:", 10)]), Rng(7));
     for step in 0..40_000 {
         let kind = rng.pick(&[PAGES, SESSIONS[1], Kind("large:", 6000 + step / 10_000 * 3000)]);
@@ -340,6 +345,9 @@ fn version_7_is_what_the_fixtures_say() {
         cache.set(Kind("k", 30), reads);
         assert!((0..reads).all(|_| cache.get(Kind("k", 30), reads)));
     }
+    let map = &KeyMap::new(9, vec![holder(1)]).encode();
+    cache.run(Command::Map(MapCommand::Join { id: 1, role: JoinAs::Founder, map }));
+    assert_eq!(cache.run(remember), Outcome::Done);
     let snapshot: Vec<_> = cache.state.freeze().encode().flatten().collect();
     assert_eq!(snapshot, include_bytes!("../../fixtures/snapshot-v7.bin"));
     cache.restart();

@@ -76,11 +76,14 @@ impl ClusterView {
 }
 
 /// The cluster that a lookout looks for.
+#[derive(Default)]
 pub(crate) struct Sought {
     /// Addresses that the operator gave.
     pub(crate) given: Vec<String>,
     /// The cluster's entry in the map of the keys. Other clusters at its addresses are ignored.
     pub(crate) holder: Option<Holder>,
+    /// Addresses at which the cluster is said to be, which `holder` lacks.
+    pub(crate) hinted: Vec<String>,
     /// Set when a node without a map has replied, which may belong to a cluster that came back
     /// empty.
     pub(crate) is_unmapped: bool,
@@ -188,6 +191,7 @@ impl Lookout {
             .given
             .iter()
             .chain(mapped)
+            .chain(&sought.hinted)
             .filter(is_of_member)
             .map(|address| (address.clone(), None));
         let named = |member: &Member| (member.peer.clone(), Some(member.name.clone()));
@@ -372,7 +376,7 @@ mod tests {
     fn lookout() -> Lookout {
         let dialer = Dialer::new(None, Timing::default(), World::real().net);
         let channels = dialer.channels();
-        let sought = Sought { given: vec!["n1".to_owned()], holder: None, is_unmapped: false };
+        let sought = Sought { given: vec!["n1".to_owned()], ..Sought::default() };
         let (_, watch) = LeaderWatch::new(Leader::Nobody);
         let (view, _) = watch::channel(ClusterView::default());
         let mut lookout =

@@ -12,18 +12,6 @@ use crate::members::error::MemberError::{self, Refused, Undecided};
 
 impl MapKeeper {
     pub(crate) async fn resize(&self, request: &Resize) -> Result<ResizePlan, MemberError> {
-        // Clusters that have just moved change the map too, once for each of their nodes.
-        let mut tries = if request.action == ResizeAction::Locate { LOCATE_TRIES } else { 1 };
-        loop {
-            tries -= 1;
-            match self.try_resize(request).await {
-                Err(Undecided(_)) if tries != 0 => {}
-                result => return result,
-            }
-        }
-    }
-
-    async fn try_resize(&self, request: &Resize) -> Result<ResizePlan, MemberError> {
         let situation = self.survey_clusters(&request.clusters).await?;
         let party = match request.action {
             ResizeAction::Grow | ResizeAction::Shrink => {
@@ -136,5 +124,3 @@ impl MapKeeper {
 pub(super) fn interrupted() -> MemberError {
     Undecided("a failure or another change has interrupted the command: repeat it".to_owned())
 }
-
-const LOCATE_TRIES: u32 = 5;

@@ -116,7 +116,13 @@ impl MapKeeper {
             && (peers.iter().any(|peer| !own.peers.contains(peer)) || MEMBERS_MIN <= peers.len())
             && self.check_no_namesake(own, &peers).await.is_ok()
         {
+            let has_moved = !own.is_at(&peers);
             own.peers = peers;
+            if has_moved {
+                // An author that was recovered changes no map until it has reached this cluster.
+                let others = known.holders.iter().filter(|holder| holder.id != share.id);
+                self.tell_addresses(own, others.flat_map(|it| it.peers.clone()).collect()).await;
+            }
         }
         let author = routes.holder(known.author()).filter(|_| map.holders != known.holders);
         let Some(author) = author else { return false };

@@ -1,12 +1,16 @@
 //! The ways out when a cluster does not reply: it is written off, or found at new addresses.
 
-use engine::{ALL_PPM, HolderId, KeyMap, MapCommand};
+use engine::{ALL_PPM, Holder, HolderId, KeyMap};
+use futures_util::future::join_all;
 
 use super::begin::interrupted;
 use super::keeper::MapKeeper;
+use super::preconditions::holder;
 use super::request::{Resize, ResizePlan};
 use super::situation::Situation;
+use crate::link::survey::Survey;
 use crate::members::error::MemberError::{self, Refused};
+use crate::pb;
 use crate::status::keys::{part_of, percent};
 
 impl MapKeeper {
@@ -46,7 +50,7 @@ impl MapKeeper {
         Err(interrupted())
     }
 
-    /// Writes addresses into the map. No link is used, because all of them may lead to old addresses.
+    /// Tells all nodes where the clusters are. Each leader then has its addresses written into the map.
     pub(super) async fn locate(
         &self,
         situation: &Situation,
@@ -59,35 +63,30 @@ impl MapKeeper {
                 return Err(Refused(format!("the cluster at {peers} holds none of these keys")));
             }
         }
-        let (mut next, mut steps) = (map.successor(), Vec::new());
-        for holder in &mut next.holders {
-            let found = clusters.get(&holder.id).map(|cluster| cluster.peers());
-            if let Some(peers) =
-                found.filter(|peers| peers.iter().any(|it| !holder.peers.contains(it)))
-            {
-                self.check_no_namesake(holder, &peers).await.map_err(Refused)?;
-                steps.push(format!("{}: now at {}", holder.peers.join(","), peers.join(",")));
-                holder.peers = peers;
+        let mut steps = Vec::new();
+        for known in &map.holders {
+            let Some(found) = clusters.get(&known.id).map(holder) else { continue };
+            self.check_no_namesake(known, &found.peers).await.map_err(Refused)?;
+            steps.push(format!("{}: now at {}", known.peers.join(","), found.peers.join(",")));
+            if !request.dry_run {
+                self.tell_addresses(&found, clusters.values().flat_map(Survey::peers).collect())
+                    .await;
             }
         }
-        if steps.is_empty() {
-            steps.push("the map has these addresses already".to_owned());
-        } else {
-            let author = clusters.get(&map.author()).ok_or_else(|| {
-                let peers = situation.peers_of(map.author());
-                Refused(format!("the cluster at {peers} must reply too: add its new addresses"))
-            })?;
-            let (old, new) = (&map.encode(), &next.encode());
-            let amend = [MapCommand::Adopt { map: old }, MapCommand::Amend { map: new }];
-            let others = clusters.values().map(|it| (it, MapCommand::Adopt { map: new }));
-            let commands: Vec<_> = amend.map(|it| (author, it)).into_iter().chain(others).collect();
-            for (cluster, command) in commands.into_iter().filter(|_| !request.dry_run) {
-                if cluster.confirms(&self.dialer(), command).await != Ok(true) {
-                    return Err(interrupted());
-                }
-            }
-        }
+        steps.extend(
+            situation.silent.keys().map(|id| format!("{}: not found", situation.peers_of(*id))),
+        );
         Ok(ResizePlan { steps, ..ResizePlan::default() })
+    }
+
+    /// Has the `nodes` look for a cluster at the addresses of `moved`.
+    pub(super) async fn tell_addresses(&self, moved: &Holder, nodes: Vec<String>) {
+        let channels = self.reporter.outside();
+        let (moved_holder, moved_to) = (moved.id, moved.peers.clone());
+        let request = pb::StatusRequest { moved_holder, moved_to, ..Default::default() };
+        let limit = channels.timing.call();
+        join_all(nodes.iter().map(|node| channels.status_at(node, None, request.clone(), limit)))
+            .await;
     }
 }
 

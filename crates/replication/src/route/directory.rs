@@ -73,7 +73,10 @@ impl Directory {
                     || Link::open(&self.dialer, &[], Some(holder.clone()), &self.router.news);
                 same.next().map_or_else(open, |(link, _)| link)
             });
-            link.sought.lock().holder = Some(holder.clone());
+            let mut sought = link.sought.lock();
+            sought.hinted.retain(|address| !holder.peers.contains(address));
+            sought.holder = Some(holder.clone());
+            drop(sought);
             link.watch.be_vigilant();
             link.use_if(true, &link.heard.borrow());
         }

@@ -115,6 +115,17 @@ impl Router {
         self.has_left.load(Ordering::Acquire)
     }
 
+    /// Has the link to a cluster of the map call these addresses too, until the map has them.
+    pub(crate) fn look_for(&self, id: HolderId, addresses: &[String]) {
+        for link in &self.routes().links {
+            let mut sought = link.sought.lock();
+            if sought.holder.as_ref().is_some_and(|holder| holder.id == id) {
+                sought.hinted = addresses.to_vec();
+                link.watch.doubt();
+            }
+        }
+    }
+
     /// Which of the map's other clusters this endpoint reaches.
     pub(crate) fn reach(&self) -> Reach {
         let mut reach = Reach::default();

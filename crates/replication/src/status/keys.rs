@@ -106,7 +106,7 @@ impl Reporter {
         let _ = self.moves.router.set(Arc::downgrade(router));
     }
 
-    fn router(&self) -> Option<Arc<Router>> {
+    pub(crate) fn router(&self) -> Option<Arc<Router>> {
         self.moves.router.get()?.upgrade()
     }
 

@@ -272,6 +272,7 @@ fn a_cancelled_move_brings_its_items_back_and_remembers_the_receiver() {
 #[test]
 fn a_cluster_that_was_written_off_drops_its_items() {
     let (mut giver, receiver) = planned();
+    assert!(giver.does(MapCommand::Remember { holders: &[0; 4] }), "raises the state version");
     let mut map = receiver.map().successor();
     map.version.generation = 5;
     map.write_off(&[1], |_| 1);

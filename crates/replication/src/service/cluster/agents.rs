@@ -78,7 +78,13 @@ impl ClusterService {
         {
             self.reporter.agents.note(*address, protocol, &request.get_ref().agent);
         }
+        let is_restricted = request.extensions().get::<Caller>().is_some_and(Caller::is_restricted);
         let request = request.into_inner();
+        if let Some(router) =
+            self.reporter.router().filter(|_| request.moved_holder != 0 && !is_restricted)
+        {
+            router.look_for(request.moved_holder, &request.moved_to);
+        }
         if request.expected_holder != 0 {
             self.members.waiting.expect_as(request.expected_holder);
         }
