@@ -53,6 +53,25 @@ groups:
           action: "start {{ $labels.peer }} again, or: raftcached member remove {{ $labels.peer }}"
           runbook: docs/operating/one-node-down.md
 
+      - alert: RaftcachedShardDown
+        # A cluster of which all nodes are down reports nothing itself.
+        expr: raftcached_clusters_failing > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} sees a cluster that does not serve its share of the keys"
+          action: "raftcached status names the cluster; start its nodes again"
+          runbook: docs/operating/shard-down.md
+
+      - alert: RaftcachedMoveWaits
+        expr: avg_over_time(raftcached_move_waiting[5m]) > 0.5 and raftcached_move_running == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "A move of keys between clusters makes no progress, as {{ $labels.instance }} sees it"
+          action: "raftcached status says what it waits for"
+          runbook: docs/operating/move-waits.md
+
       - alert: RaftcachedDiskFull
         expr: raftcached_disk_full == 1
         labels: {severity: critical}

@@ -47,6 +47,12 @@ def check_chart() -> None:
         found = [each for each in yaml.safe_load_all(text) if each]
         different = differences("", by_name(expected), by_name(found))
         REPORT.check(f"chart: {values} is as the manifests", not different, different or "equal")
+    command = ["helm", "template", "raftcached", str(CHART), "--set", "shards=3"]
+    text = subprocess.run(command, check=True, capture_output=True, text=True).stdout
+    found = [each for each in yaml.safe_load_all(text) if each]
+    sets = [each["metadata"]["name"] for each in found if each["kind"] == "StatefulSet"]
+    REPORT.check("chart: shards=3 has three sets of nodes", len(set(sets)) == len(sets) == 3, sets)
+    check_admission(found)
 
 
 def by_name(value: object) -> object:
@@ -103,16 +109,19 @@ def check_memory() -> None:
 
 def check_policy() -> None:
     """The network policy must let nodes and agents reach the port for peers."""
-    manifests = load("raftcached.yaml") + load("agents.yaml") + load("application.yaml")
-    policy = next(each for each in manifests if each["kind"] == "NetworkPolicy")
-    admitted = [
-        source["podSelector"]["matchLabels"].items()
-        for rule in policy["spec"]["ingress"]
-        if {"port": "peers"} in rule["ports"]
-        for source in rule["from"]
-    ]
-    for each in manifests:
-        if "template" in each["spec"]:
+    check_admission(load("raftcached.yaml") + load("agents.yaml") + load("application.yaml"))
+
+
+def check_admission(manifests: list[Manifest]) -> None:
+    """Each network policy must admit the pods of all workloads."""
+    for policy in (each for each in manifests if each["kind"] == "NetworkPolicy"):
+        admitted = [
+            source["podSelector"]["matchLabels"].items()
+            for rule in policy["spec"]["ingress"]
+            if {"port": "peers"} in rule["ports"]
+            for source in rule["from"]
+        ]
+        for each in (each for each in manifests if "template" in each["spec"]):
             labels = each["spec"]["template"]["metadata"]["labels"]
             admits = any(selector <= labels.items() for selector in admitted)
-            REPORT.check(f"policy: admits the {each['kind']}", admits, labels)
+            REPORT.check(f"policy: {name_of(policy)} admits {name_of(each)}", admits, labels)

@@ -171,6 +171,21 @@ class Reader:
         self.type("helm upgrade")
         self.expect(image=NEW, agent_image=NEW)
 
+    def add_and_remove_a_shard(self) -> None:
+        self.type("helm upgrade")
+        grow = self.take("kubectl exec raftcached-0 -- raftcached grow")
+        wait_until("grow ends", lambda: subprocess.getstatusoutput(grow)[0] == 0, WAIT_S)
+        shell("kubectl rollout status statefulset/raftcached-shard1")
+        assert shell("kubectl exec raftcached-shard1-2 -- raftcached status").count("50.0 %") == 2
+        self.expect(image=NEW, agent_image=NEW)
+        lower = self.take("helm upgrade")
+        assert "may hold keys" in subprocess.getoutput(lower)
+        self.type("kubectl exec", "kubectl exec", "kubectl scale")
+        shell(lower)
+        self.type("kubectl delete persistentvolumeclaim --selector")
+        assert len(listed("persistentvolumeclaims")) == 3
+        self.expect(image=NEW, agent_image=NEW)
+
     def lose_a_machine(self) -> None:
         machine = self.machines.pods["raftcached-1"].spec["nodeName"]
         self.machines.dead.add(machine)
@@ -205,6 +220,7 @@ def main() -> int:
         reader.change_the_number_of_nodes,
         reader.upgrade_and_go_back,
         reader.install_and_upgrade_the_chart,
+        reader.add_and_remove_a_shard,
         reader.lose_a_machine,
         reader.account_for_all_commands,
     )

@@ -159,3 +159,20 @@ tests:
           - {labels: '{alertname="RaftcachedDiverged", instance="n4", severity="critical"}', value: 1}
           - {labels: '{alertname="RaftcachedEvicting", instance="n2", severity="warning"}', value: 1}
           - {labels: '{alertname="RaftcachedManyElections", instance="n3", severity="warning"}', value: 1}
+
+  - name: another cluster is down, one move waits, and another one has waited for a moment
+    interval: 15s
+    input_series:
+      - {series: 'up{job="raftcached", instance="n1"}', values: "1x60"}
+      - {series: 'raftcached_clusters_failing{instance="n1"}', values: "0x3 1x60"}
+      - {series: 'raftcached_move_running{instance="n1"}', values: "1x60"}
+      - {series: 'raftcached_move_waiting{instance="n1"}', values: "0x3 1x60"}
+      - {series: 'raftcached_clusters_failing{instance="n2"}', values: "0x38 1 0x20"}
+      - {series: 'raftcached_move_running{instance="n2"}', values: "1x60"}
+      - {series: 'raftcached_move_waiting{instance="n2"}', values: "0x30 1x3 0x30"}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="RaftcachedShardDown", instance="n1"}', value: 1}
+          - {labels: '{alertname="RaftcachedMoveWaits", instance="n1"}', value: 1}

@@ -7,7 +7,11 @@ agentImage: ""
 # Number of nodes: three survive the loss of one, five the loss of two.
 replicas: 3
 
-# MiB for items. Each node holds all items, and its pod gets twice as much and 512 MiB.
+# Number of clusters that share the keys, each with `replicas` nodes. `raftcached grow` gives keys to a new
+# one, and `raftcached shrink` must take them away before this value is lowered: see docs/kubernetes.md.
+shards: 1
+
+# MiB for items. Each node holds all items of its shard, and its pod gets twice as much and 512 MiB.
 memory: 512
 
 # Shares of `memory` for keys with a prefix, as for --reserve, such as ["memc.sess.key.=25%"].

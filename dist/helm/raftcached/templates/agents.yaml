@@ -40,7 +40,7 @@ spec:
           imagePullPolicy: IfNotPresent
           args: [agent]
           env:
-            - {name: RAFTCACHED_AGENT_CLUSTER, value: {{ include "peers" . | quote }}}
+            - {name: RAFTCACHED_AGENT_CLUSTER, value: {{ include "peers" (list .Release.Name .Values.replicas) | quote }}}
             - {name: RAFTCACHED_LISTEN, value: "*"}
             - {name: RAFTCACHED_METRICS_LISTEN, value: "[::]:31212"}
             # The service still sends connections to a pod for a moment after it was told to end.

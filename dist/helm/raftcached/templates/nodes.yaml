@@ -1,4 +1,11 @@
 {{- $name := .Release.Name -}}
+{{- $shards := until (int .Values.shards) -}}
+{{- $next := include "shard" (list $name (int .Values.shards)) -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $next -}}
+{{- if .spec.replicas -}}
+{{- fail (printf "%s may hold keys: run raftcached shrink for it, and then scale it to 0" $next) -}}
+{{- end -}}
+{{- end -}}
 apiVersion: v1
 kind: Service
 metadata:
@@ -8,6 +15,8 @@ spec:
   selector: {app: {{ $name }}}
   ports:
     - {name: memcached, port: 11211, targetPort: memcached}
+{{- range $number := $shards }}
+{{- $name := include "shard" (list $.Release.Name $number) }}
 ---
 # Gives each node a name that stays. Nodes must find each other before they are ready.
 apiVersion: v1
@@ -39,8 +48,10 @@ spec:
     - ports:
         - {port: peers}
       from:
+        {{- range $shards }}
         - podSelector:
-            matchLabels: {app: {{ $name }}}
+            matchLabels: {app: {{ include "shard" (list $.Release.Name .) }}}
+        {{- end }}
         - podSelector:
             matchLabels: {raftcached-agent: "true"}
 ---
@@ -61,7 +72,7 @@ metadata:
   labels: {app: {{ $name }}}
 spec:
   serviceName: {{ $name }}-nodes
-  replicas: {{ .Values.replicas }}
+  replicas: {{ $.Values.replicas }}
   # A new cluster begins when the first nodes see each other.
   podManagementPolicy: Parallel
   selector:
@@ -89,29 +100,32 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: raftcached
-          image: {{ .Values.image }}
+          image: {{ $.Values.image }}
           imagePullPolicy: IfNotPresent
           env:
             - name: RAFTCACHED_NAME
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
-            - {name: RAFTCACHED_JOIN, value: {{ include "peers" . | quote }}}
+            - {name: RAFTCACHED_JOIN, value: {{ include "peers" (list $name $.Values.replicas) | quote }}}
             - {name: RAFTCACHED_ADVERTISE_PEER, value: "$(RAFTCACHED_NAME).{{ $name }}-nodes:21211"}
             - {name: RAFTCACHED_LISTEN, value: "*"}
             - {name: RAFTCACHED_PEER_LISTEN, value: "[::]:21211"}
             - {name: RAFTCACHED_METRICS_LISTEN, value: "[::]:31212"}
-            - {name: RAFTCACHED_MEMORY_LIMIT, value: {{ .Values.memory | quote }}}
-            {{- with .Values.reserve }}
+            - {name: RAFTCACHED_MEMORY_LIMIT, value: {{ $.Values.memory | quote }}}
+            {{- if $number }}
+            - {name: RAFTCACHED_WAIT_FOR_MAP, value: "true"}
+            {{- end }}
+            {{- with $.Values.reserve }}
             - {name: RAFTCACHED_RESERVE, value: {{ join "," . | quote }}}
             {{- end }}
-            {{- if .Values.certificates }}
+            {{- if $.Values.certificates }}
             - {name: RAFTCACHED_PEER_CA, value: /certificates/ca.crt}
             - {name: RAFTCACHED_PEER_CERT, value: /certificates/$(RAFTCACHED_NAME).crt}
             - {name: RAFTCACHED_PEER_KEY, value: /certificates/$(RAFTCACHED_NAME).key}
             {{- else }}
             - {name: RAFTCACHED_INSECURE_PEERS, value: "true"}
             {{- end }}
-            {{- if .Values.disk }}
+            {{- if $.Values.disk }}
             - {name: RAFTCACHED_DATA_DIR, value: /data}
             {{- end }}
           ports:
@@ -119,7 +133,7 @@ spec:
             - {name: peers, containerPort: 21211}
             - {name: metrics, containerPort: 31212}
           resources:
-            {{- $memory := printf "%dMi" (add (mul 2 .Values.memory) 512) }}
+            {{- $memory := printf "%dMi" (add (mul 2 $.Values.memory) 512) }}
             requests: {cpu: 250m, memory: {{ $memory }}}
             limits: {memory: {{ $memory }}}
           # A node that loads many items from its disk is silent meanwhile.
@@ -142,21 +156,22 @@ spec:
             {{- include "container-security" . | nindent 12 }}
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
-            {{- if .Values.certificates }}
+            {{- if $.Values.certificates }}
             - {name: certificates, mountPath: /certificates, readOnly: true}
             {{- end }}
-            {{- if .Values.disk }}
+            {{- if $.Values.disk }}
             - {name: data, mountPath: /data}
             {{- end }}
       volumes:
         - {name: tmp, emptyDir: {}}
-        {{- if .Values.certificates }}
-        - {name: certificates, secret: {secretName: {{ $name }}-certificates, defaultMode: 0440}}
+        {{- if $.Values.certificates }}
+        - {name: certificates, secret: {secretName: {{ $.Release.Name }}-certificates, defaultMode: 0440}}
         {{- end }}
-  {{- if .Values.disk }}
+  {{- if $.Values.disk }}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
         accessModes: [ReadWriteOnce]
-        resources: {requests: {storage: {{ .Values.disk }}}}
+        resources: {requests: {storage: {{ $.Values.disk }}}}
   {{- end }}
+{{- end }}
