@@ -73,8 +73,11 @@ checked_sim() { checked run --release --locked --bin sim -- "$@"; }
 search_seeds() {
     local seeds="${SIM_SEEDS:-300}" status=0
     [ -z "${QUICK:-}" ] || seeds="${SIM_SEEDS:-100}"
-    checked_sim --seeds "0..$seeds" --replay crates/sim/regressions --twice || status=1
-    checked_sim --seeds "0..$((seeds / 2))" --moves --twice || status=1
+    # A second run shows that the simulation is deterministic, for which a few seeds are enough.
+    checked_sim --seeds 0..15 --twice || status=1
+    checked_sim --seeds 0..10 --moves --twice || status=1
+    checked_sim --seeds "15..$seeds" --replay crates/sim/regressions || status=1
+    checked_sim --seeds "10..$((seeds / 2))" --moves || status=1
     checked_sim --seeds 0..2 --drill stale-map || status=1
     return "$status"
 }

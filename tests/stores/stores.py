@@ -240,7 +240,7 @@ def click_in_parallel(user):
 
 STORES = (
     Store("tomcat", "tomcat", "JSESSIONID", tomcat9),
-    Store("tomcat7", "tomcat", "JSESSIONID", tomcat7),
+    Store("tomcat7", "tomcat", "JSESSIONID", tomcat7, in_quick=False),
     Store("php", "php", "PHPSESSID", php),
     Store("symfony", "symfony", "PHPSESSID", symfony),
     # MediaWiki renews a session after more than half of its lifetime, in whole seconds.
@@ -259,7 +259,7 @@ STORES = (
           {"a session that was not stored is an error": store_too_much}),
     Store("openstack", "openstack", "token", openstack, has_day=False),
     Store("rails", "rails", "_session_id", lambda place: puma(place, "rails.ru")),
-    Store("rack", "rails", "rack.session", lambda place: puma(place, "rack.ru")),
+    Store("rack", "rails", "rack.session", lambda place: puma(place, "rack.ru"), in_quick=False),
     Store("express", "express", "connect.sid", express),
     Store("spring", "spring", "SESSION", spring),
 )

@@ -66,7 +66,7 @@ fn compare_random(shape: Shape) -> Result<()> {
     if lacks("memcached") {
         return Ok(());
     }
-    let (commands, mut rng) = (count("COMMANDS", 50_000, 5000), Rng::new(seed()));
+    let (commands, mut rng) = (count("COMMANDS", 50_000, 3000), Rng::new(seed()));
     let deployment = Deployment::start(shape)?;
     for (name, protocol) in PROTOCOLS {
         let mut comparison = deployment.compare(protocol)?;

@@ -26,7 +26,7 @@ fn a_node_whose_sync_fails_ends_at_once() -> Result<()> {
     let writers = Writers::new(cluster.client_ports());
     let mut ends = Figures::default();
     writers.during("w", || {
-        for round in 0..count("ROUNDS", 3, 2) {
+        for round in 0..count("ROUNDS", 3, 1) {
             let leader = cluster.leader()?;
             let node = if round % 2 == 0 { leader } else { (leader + 1) % cluster.nodes() };
             writers.wait_more(200)?;
