@@ -111,6 +111,8 @@ impl ClassView {
         };
         let for_protected = if is_few(protected) {
             PATIENCE_WITH_FEW
+        } else if is_within(used, UNREAD_PERCENT) && is_within(protected, FLOODED_PERCENT) {
+            PATIENCE_IN_FLOOD
         } else if !is_writer || is_within(protected, OVERFLOW_PERCENT) {
             PATIENCE_WITH_PROTECTED
         } else {
@@ -151,11 +153,16 @@ const PROTECTED_PERCENT: u64 = 28;
 const OVERFLOW_PERCENT: u64 = 33;
 /// A queue of up to this part costs new items little, and so is kept much longer.
 const FEW_PERCENT: u64 = 12;
+/// With no more used items than this, the new items of a class are a flood that is not read.
+const UNREAD_PERCENT: u64 = 3;
+/// Up to this part, protected items outlast such a flood longer.
+const FLOODED_PERCENT: u64 = 36;
 /// How long the items of a queue stay, relative to those of other queues.
 const PATIENCE: u64 = 100;
 /// Where second reads are rare, an item that has been read is worth less than one that has not.
 const PATIENCE_WITH_READ_ONCE: u64 = 85;
 const PATIENCE_WITH_PROTECTED: u64 = 250;
+const PATIENCE_IN_FLOOD: u64 = 600;
 const PATIENCE_WITH_FEW: u64 = 3200;
 
 #[cfg(test)]

@@ -223,6 +223,14 @@ fn reads_in_an_empty_cache_cost_no_entry_and_count_when_it_fills() {
 }
 
 #[test]
+fn many_sessions_that_were_read_twice_outlast_a_flood_of_their_size() {
+    let mut cache = Replica::new(&[]);
+    cache.fill(SESSIONS[1], 30, 2);
+    cache.fill(FLOOD, 300, 0);
+    assert_eq!(cache.lost(SESSIONS[1], 30), 0);
+}
+
+#[test]
 fn a_full_cache_that_is_only_read_stops_reporting() {
     let mut cache = Replica::new(&[]);
     cache.fill(PAGES, 95, 2);
