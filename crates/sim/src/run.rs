@@ -187,6 +187,10 @@ impl Run {
                 read = reader.run(cluster, &mut run.history);
                 read.as_ref().ok()?;
             }
+            // A removal that began with the last faults may end only now.
+            readers.retain(|(place, host, _)| {
+                run.sites.get(*place).is_some_and(|it| !it.cluster.is_away(*host))
+            });
             let (place, host, _) = readers.iter().find(|(.., reader)| !reader.is_done())?;
             Some(format!("n{} of cluster {} does not answer reads", host + 1, place + 1))
         })?;
