@@ -531,7 +531,6 @@ pub(crate) struct ChangeOptions {
 const ONE_SCREEN: &str = "\
 {about}
 {usage-heading} {usage}
-
 Commands:
 {subcommands}
 Without a command, it runs one node, like `server`. Options: --help, --version

@@ -113,7 +113,7 @@ fn the_map_follows_clusters_to_new_addresses() -> Result<()> {
     [&mut a, &mut b].into_iter().try_for_each(Shard::relocate)?;
     [&a, &b].into_iter().try_for_each(Shard::launch)?;
     [&a, &b].into_iter().try_for_each(Shard::wait_formed)?;
-    a.wait_status(1, "does not serve its keys")?;
+    a.wait_status(1, "requests for 50.0 % of the keys fail")?;
     a.run("shard locate", &[&b])?.check(0, "now at")?;
     [&a, &b].into_iter().try_for_each(|shard| sessions.check(shard.port(), 0))?;
     finish([a, b])
@@ -126,6 +126,7 @@ fn three_clusters_have_one_status_and_shares_that_follow_their_memory() -> Resul
     let [a, b, mut c] =
         [Shard::in_memory("")?, Shard::in_memory("")?, Shard::on_disks("-m 64 -F -I 2m")?];
     let sessions = Sessions::store(a.port(), 6000)?;
+    a.run("shard cancel", &[])?.check(0, "no keys have to move")?;
     a.run("grow", &[&c])?.check(4, "-I 2097152 instead of -I 1048576; -F instead of no -F")?;
     c.wipe()?;
     c.options = "-m 128 --wait-for-map".to_owned();

@@ -178,8 +178,11 @@ impl<'a> Order<'a> {
             return Ok(tool.end(exit, &answer));
         }
         let waits = !dry_run && self.moving.is_some_and(|options| !options.no_wait);
-        let is_done =
-            if waits { follow(tool, &witnesses).await } else { !dry_run && self.moving.is_none() };
+        let is_done = if waits {
+            follow(tool, &witnesses, !self.clusters.is_empty()).await
+        } else {
+            !dry_run && self.moving.is_none()
+        };
         let missed = if waits && is_done { self.missed_goal(&witnesses).await } else { None };
         tool.print_step(match (is_done, self.action) {
             _ if dry_run => "dry run: nothing was changed",
@@ -206,9 +209,15 @@ impl<'a> Order<'a> {
             }),
             None => json!({ "clusters": clusters, "lose_items": true, "dry_run": dry_run }),
         };
-        Ok(read(
-            &http::post(address, route_of(self.action), &request.to_string(), PLAN_LIMIT).await?,
-        ))
+        let reply =
+            http::post(address, route_of(self.action), &request.to_string(), PLAN_LIMIT).await?;
+        if reply.status == NOT_FOUND {
+            let why = format!(
+                "{address} is an agent, or a node of an older version: ask another node with --admin"
+            );
+            return Ok((Exit::Unsafe, json!({ "error": why })));
+        }
+        Ok(read(&reply))
     }
 
     fn addresses(&self) -> Vec<Vec<String>> {
@@ -230,11 +239,17 @@ impl<'a> Order<'a> {
 }
 
 /// Shows the progress until the move has ended. False after Ctrl-C, or if no node replies any more.
-async fn follow(tool: &Tool<'_>, witnesses: &[HostPort]) -> bool {
+/// Unless it is known that the cluster `has_map`, it may never have grown.
+async fn follow(tool: &Tool<'_>, witnesses: &[HostPort], has_map: bool) -> bool {
     let (mut answered, mut shown) = (Instant::now(), Instant::now());
     while !is_interrupted() && answered.elapsed() < SILENCE_MAX {
         // A node that has just restarted may not know yet which cluster holds which keys.
         let status = status::ask(witnesses).await.ok().filter(|status| status.quorum);
+        if !has_map
+            && status.as_ref().is_some_and(|it| it.keys.is_none() && it.verdict.starts_with("OK"))
+        {
+            return true;
+        }
         if let Some(ClusterStatus { keys: Some(keys), verdict, .. }) = status {
             answered = Instant::now();
             if keys.moving.is_none() && keys.clusters.iter().all(|it| it.problem.is_none()) {
@@ -250,6 +265,7 @@ async fn follow(tool: &Tool<'_>, witnesses: &[HostPort]) -> bool {
     false
 }
 
+const NOT_FOUND: u16 = 404;
 const PLAN_LIMIT: Duration = Duration::from_secs(60);
 /// Longer than a node takes to restart.
 const SILENCE_MAX: Duration = Duration::from_secs(30);

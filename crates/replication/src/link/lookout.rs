@@ -15,7 +15,6 @@ use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
-use tonic::Status;
 
 use super::Dialer;
 use super::health::{Health, NodeHealth};
@@ -151,13 +150,18 @@ impl Lookout {
             let pause = if reply.is_ok() { ASK_AGAIN } else { 2 * pause.unwrap_or(ASK_AGAIN) };
             let health = match reply {
                 Ok(reply) => {
+                    if reply.awaits_map && self.view.borrow().cluster == 0 {
+                        let why =
+                            "it waits for the map of the keys, which raftcached grow gives it";
+                        self.silent.note(contact.0.clone(), why.to_owned(), self.heard_at);
+                    }
                     let health = self.hear(contact.clone(), reply, at);
                     news.notify_one();
                     health
                 }
                 Err(status) => {
                     if self.view.borrow().cluster == 0 {
-                        self.silent.note(contact.0.clone(), &status, self.heard_at);
+                        self.silent.note(contact.0.clone(), why(&status), self.heard_at);
                     }
                     NodeHealth::Silent
                 }
@@ -343,8 +347,8 @@ struct SilentAddresses {
 impl SilentAddresses {
     /// Logs the reasons when they change, except in the first seconds, when the nodes may still be
     /// starting.
-    fn note(&mut self, address: String, status: &Status, since: Instant) {
-        self.why.insert(address, why(status));
+    fn note(&mut self, address: String, why: String, since: Instant) {
+        self.why.insert(address, why);
         let all = self.why.iter().map(|(address, why)| {
             let is_clients = address.ends_with(":11211");
             let hint =

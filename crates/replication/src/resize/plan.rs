@@ -99,9 +99,14 @@ impl Situation {
         let Some(party) = party else {
             return Ok(request.action == ResizeAction::Cancel || map.holders.len() == 1);
         };
-        if map.share_ppm(party) == engine::ALL_PPM
-            && (map.holders.len() == 1 || request.action == ResizeAction::Shrink)
-        {
+        let is_only = map.share_ppm(party) == engine::ALL_PPM;
+        if is_only && request.action == ResizeAction::Shrink {
+            return Err(
+                "--cluster names the only cluster there is, so no other one can take its keys"
+                    .to_owned(),
+            );
+        }
+        if is_only && map.holders.len() == 1 {
             return Err(
                 "--cluster names the only cluster there is: to add one, run raftcached grow on \
                         a machine of the cluster that is in use, and name the new one"

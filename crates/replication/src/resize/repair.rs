@@ -67,14 +67,21 @@ impl MapKeeper {
         for known in &map.holders {
             let Some(found) = clusters.get(&known.id).map(holder) else { continue };
             self.check_no_namesake(known, &found.peers).await.map_err(Refused)?;
-            steps.push(format!("{}: now at {}", known.peers.join(","), found.peers.join(",")));
+            let (old, new) = (known.peers.join(","), found.peers.join(","));
+            steps.push(if old == new {
+                format!("{old}: found")
+            } else {
+                format!("{old}: now at {new}")
+            });
             if !request.dry_run {
                 self.tell_addresses(&found, clusters.values().flat_map(Survey::peers).collect())
                     .await;
             }
         }
         steps.extend(
-            situation.silent.keys().map(|id| format!("{}: not found", situation.peers_of(*id))),
+            situation.silent.keys().map(|id| {
+                format!("{}: NOT FOUND, so its keys still fail", situation.peers_of(*id))
+            }),
         );
         Ok(ResizePlan { steps, ..ResizePlan::default() })
     }

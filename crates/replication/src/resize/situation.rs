@@ -61,7 +61,8 @@ impl MapKeeper {
                 silent.retain(|id, _| map.holder(*id).is_some());
                 return Ok(situation);
             }
-            let found = join_all(next.iter().map(|it| Survey::of(channels, &it.peers))).await;
+            let addresses: Vec<_> = next.iter().map(|it| self.reporter.addresses_of(it)).collect();
+            let found = join_all(addresses.iter().map(|peers| Survey::of(channels, peers))).await;
             for (holder, found) in next.into_iter().zip(found) {
                 match found {
                     Ok(cluster) if cluster.holder_id() == holder.id => {
@@ -92,7 +93,7 @@ impl Situation {
         Err(format!(
             "the cluster at {} does not serve its keys: {why}. Start its nodes; if they have new \
              addresses, see raftcached shard locate; if it is lost for good, see raftcached shard \
-             write-off",
+             write-off, which takes all lost clusters at once",
             self.peers_of(*id)
         ))
     }

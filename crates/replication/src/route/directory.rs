@@ -44,7 +44,12 @@ impl Directory {
                 self.learn_map();
                 self.keep_links();
                 self.publish();
-                let _ = timeout(self.router.budget, self.router.news.notified()).await;
+                let is_quiet =
+                    timeout(self.router.budget, self.router.news.notified()).await.is_err();
+                // A silent cluster may have been written off, or be at new addresses.
+                if is_quiet && self.router.outage().is_some() {
+                    self.links.values().for_each(|link| link.refresh());
+                }
             }
         };
         tokio::join!(following, restoring);

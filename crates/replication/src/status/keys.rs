@@ -135,19 +135,31 @@ impl Reporter {
         known.filter(|map| own.map.version < map.version).unwrap_or_else(|| Arc::clone(&own.map))
     }
 
+    /// The addresses at which this node finds a cluster, which the map may not have yet.
+    pub(crate) fn addresses_of(&self, holder: &Holder) -> Vec<String> {
+        let routes = self.router().map(|router| router.routes());
+        let target =
+            routes.as_ref().filter(|it| it.map.is_some()).and_then(|it| it.holder(holder.id));
+        let known = target.filter(|target| target.outage().is_none()).map(|target| target.peers());
+        known
+            .filter(|peers| !peers.is_empty() && !holder.is_at(peers))
+            .unwrap_or_else(|| holder.peers.clone())
+    }
+
     /// Asks all clusters of the map; `None` if there is no map.
     pub(super) async fn gather_keys(&self, with_nodes: bool) -> Option<KeysStatus> {
         let own = self.members.replica.reader.share()?;
         let (known, channels) = (self.newest_map(&own), self.outside());
         let ask = async |holder: &Holder| {
-            let peers = if with_nodes && holder.id != own.id { &holder.peers[..] } else { &[] };
+            let addresses = self.addresses_of(holder);
+            let peers = if with_nodes && holder.id != own.id { &addresses[..] } else { &[] };
             let request = pb::StatusRequest {
                 wants_cluster: true,
                 wants_own_only: true,
                 ..Default::default()
             };
             let status = first_reply(channels, peers, request, 2 * channels.timing.call());
-            let (found, status) = tokio::join!(Survey::of(channels, &holder.peers), status);
+            let (found, status) = tokio::join!(Survey::of(channels, &addresses), status);
             let status = status.and_then(|it| serde_json::from_str(&it.cluster).ok());
             (found, status.map(|status| ClusterStatus { keys: None, ..status }))
         };
@@ -209,7 +221,12 @@ fn holder_status(
         status: None,
         unreached_by: cut_off.filter_map(|node| Some(node.member.as_ref()?.peer.clone())).collect(),
         other_options: both.and_then(|(cluster, first)| disagreement(cluster, first)),
-        peers: holder.peers.clone(),
+        peers: found
+            .as_ref()
+            .ok()
+            .map(Survey::peers)
+            .filter(|it| !holder.is_at(it))
+            .unwrap_or_else(|| holder.peers.clone()),
         is_own: false,
         share_ppm: map.share_ppm(holder.id),
         items: leader.items,

@@ -47,7 +47,8 @@ impl ClusterStatus {
             self.notes.push(format!("the cluster at {peers} does not serve its keys: {problem}"));
             if cluster.memory_limit == 0 && !cluster.is_own {
                 self.notes.push(format!(
-                    "only if it is lost for good: raftcached shard write-off --cluster {peers}"
+                    "if it has new addresses: raftcached shard locate; only if it is lost for good: \
+                     raftcached shard write-off --cluster {peers}"
                 ));
             }
         }

@@ -61,8 +61,9 @@ pub(crate) struct Proposer {
     routed_to: Leader,
     /// Outcomes that are looked for in this node's own copy.
     finding: FuturesUnordered<BoxFuture<'static, (u64, Verdict)>>,
-    /// When the newest batch was numbered.
+    /// When the newest batch was numbered, and for which cluster.
     numbered_at: Instant,
+    numbered_for: u64,
     /// Whether the last tick had nothing to do. The next one then comes later.
     rests: bool,
     /// The attempts to open a stream that have failed since the leader last changed or answered.
@@ -116,6 +117,7 @@ impl Proposer {
             routed_to: Leader::Nobody,
             finding: FuturesUnordered::new(),
             numbered_at: Instant::now(),
+            numbered_for: 0,
             rests: false,
             failure_count: 0,
         }
@@ -183,7 +185,11 @@ impl Proposer {
 
     fn number(&mut self, batch: OpenBatch, is_large: bool) {
         let silence = std::mem::replace(&mut self.numbered_at, Instant::now()).elapsed();
-        if SILENCE_MAX <= silence && self.in_flight.is_empty() {
+        // A cluster that has come back empty does not know the earlier numbers either.
+        let cluster = self.forward.channels.identity.cluster();
+        let is_other =
+            std::mem::replace(&mut self.numbered_for, cluster) != cluster && self.next_seq != 1;
+        if (SILENCE_MAX <= silence || is_other) && self.in_flight.is_empty() {
             self.begin_epoch();
         }
         if self.next_seq == 1 && !Canary::OldImageTrusted.is_planted() {
