@@ -188,13 +188,13 @@ fn a_full_cache_grows_although_its_clients_fill_the_receiver() -> Result<()> {
         let writer = scope.spawn(|| {
             let mut client = TextClient::connect(a.port())?;
             for round in (0..).take_while(|_| !stop.load(Ordering::Relaxed)) {
-                let keys: Vec<_> = (0..20).map(|number| format!("{round}:{number}")).collect();
+                let keys: Vec<_> = (0..200).map(|number| format!("{round}:{number}")).collect();
                 client.store_sessions(&keys, 1000)?;
             }
             anyhow::Ok(())
         });
         let grown =
-            a.run("grow --rate 2 --no-wait", &[&b]).and_then(|said| said.check(0, "goes on"));
+            a.run("grow --rate 1 --no-wait", &[&b]).and_then(|said| said.check(0, "goes on"));
         let ended = grown.and_then(|()| {
             wait_for("the end of the move", SOON, || {
                 let status = a.show("status")?.text;
