@@ -97,12 +97,8 @@ impl System {
         } else {
             asked.run(verb, &[party])?.check(0, "done: ")?;
         }
-        if asked
-            .show("status")?
-            .text
-            .lines()
-            .any(|it| it.contains("has left") && it.contains(&party.fleet.peer(0)))
-        {
+        let (status, peer) = (asked.show("status")?.text, party.fleet.peer(0));
+        if !status.lines().any(|line| line.contains(" %  ") && line.contains(&peer)) {
             party.fleet.kill_all()?;
             self.retire_last()?;
         }
