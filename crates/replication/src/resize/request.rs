@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// it changes nothing.
 #[derive(Debug, Clone)]
 pub struct Resize {
-    /// What is to be done.
+    /// The change that the operator asks for.
     pub action: ResizeAction,
     /// The peer addresses of each cluster that the action concerns.
     pub clusters: Vec<Vec<String>>,
