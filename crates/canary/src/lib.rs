@@ -88,6 +88,8 @@ pub enum Canary {
     /// A node that begins a new cluster with its items discards the old replica before the new
     /// replica has all items.
     RenewedTooSoon,
+    /// A leader answers reads from its own state, although a follower may have applied more.
+    FollowerAheadIgnored,
     /// A giver executes commands for the keys of a closed slice.
     ClosedSliceWritten,
     /// A receiver keeps the copies of an earlier attempt, so that a deleted item comes back.
@@ -120,7 +122,7 @@ impl Canary {
     ];
 
     /// All other bugs.
-    pub const OF_ONE_CLUSTER: [Self; 37] = [
+    pub const OF_ONE_CLUSTER: [Self; 38] = [
         Self::AckBeforeQuorum,
         Self::AckBeforeFsync,
         Self::VoteNotPersisted,
@@ -158,6 +160,7 @@ impl Canary {
         Self::LeaverGivesUp,
         Self::ServesWithoutVote,
         Self::RenewedTooSoon,
+        Self::FollowerAheadIgnored,
     ];
 
     /// Whether the calling thread has this bug.

@@ -44,6 +44,7 @@ pub fn is_promising(canary: Canary, setup: &Setup) -> bool {
         Canary::FlushForgotten => {
             setup.flushes && setup.load == Load::Mixed && asks_nodes && !setup.far
         }
+        Canary::FollowerAheadIgnored => setup.uneven && asks_nodes && setup.load == Load::Mixed,
         Canary::SliceSlipsPastFlush => setup.flushes,
         Canary::RecoveredMapTrusted => setup.loses_writes(),
         Canary::EarlierCopiesKept => aims(Aim::Replies),

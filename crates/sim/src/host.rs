@@ -146,7 +146,8 @@ impl Host {
         self.rests = false;
         self.server = setup.server();
         (self.started_us, self.ahead_us, self.busy_until_us) = (now_us, 0, 0);
-        self.effort = Effort::new(setup.nanos_per_byte);
+        self.effort =
+            Effort::new(if setup.uneven && self.id % 2 == 1 { 0 } else { setup.nanos_per_byte });
         self.sync_at_us = None;
         let net = HostNet { network: self.network.clone(), host: self.id, nodes: setup.nodes };
         let wall = Arc::clone(&self.wall_ms);

@@ -109,6 +109,9 @@ pub struct Setup {
     /// How long a node takes to store a byte.
     #[serde(default, skip_serializing_if = "is_default")]
     pub nanos_per_byte: u64,
+    /// Whether every second node takes no time to store a byte, so that followers overtake leaders.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub uneven: bool,
     /// How many milliseconds each disk takes for a sync at most, if that is more than usual.
     #[serde(default, skip_serializing_if = "is_default")]
     pub disk_ms: u64,
@@ -310,6 +313,7 @@ impl Setup {
             quorum_reads: drill == Drill::Standstill,
             far: false,
             nanos_per_byte: 0,
+            uneven: false,
             fetches: false,
             agent: self.agent || drill == Drill::LatePackets,
             ..self
@@ -354,6 +358,7 @@ impl Setup {
             far: false,
             fetches: false,
             nanos_per_byte: 0,
+            uneven: false,
             ..self
         }
     }
@@ -448,6 +453,7 @@ impl Setup {
             quorum_reads,
             far,
             nanos_per_byte,
+            uneven: nanos_per_byte != 0 && !Draw::new(seed, 0x756e).once_in(3),
             drill: None,
             moves: None,
             pipelines: !Draw::new(seed, 0x7069).once_in(4),

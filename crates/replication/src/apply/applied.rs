@@ -19,6 +19,8 @@ pub(crate) type ReadCell = Cell<Result<UnixMillis, Unavailable>>;
 pub(crate) struct AppliedIndex {
     replica: ReplicaId,
     index: AtomicU64,
+    /// The last entry that the applier has begun. Readers see its commands one by one.
+    begun: AtomicU64,
     /// The outcomes of this replica's own unacknowledged batches, each with its origin.
     outcomes: Mutex<VecDeque<(Origin, SharedOutcomes)>>,
     waiters: Mutex<Vec<Waiter>>,
@@ -89,6 +91,16 @@ impl AppliedIndex {
     /// Index of the last applied entry.
     pub(crate) fn index(&self) -> u64 {
         self.index.load(Ordering::Acquire)
+    }
+
+    /// The applier calls this before it changes the state.
+    pub(crate) fn begin(&self, index: u64) {
+        self.begun.store(index, Ordering::Release);
+    }
+
+    /// Index of the last entry of which a reader of this replica may have seen a part.
+    pub(crate) fn visible(&self) -> u64 {
+        self.index().max(self.begun.load(Ordering::Acquire))
     }
 
     /// Whether a batch may be applied: either all members can read its version, or the batch is

@@ -49,7 +49,11 @@ impl Applier {
         let (engine, batch) = (Arc::clone(&self.engine), body.clone());
         let cost = engine.lock().cost(body);
         self.unbroken += cost;
-        let apply = move || engine.lock().apply(index, stamped_at, &batch);
+        let progress = Arc::clone(&self.applied);
+        let apply = move || {
+            progress.begin(index.0);
+            engine.lock().apply(index, stamped_at, &batch)
+        };
         let applied = self.offload.run_for_clients(cost, apply).await?;
         let applied = applied.map_err(|error| {
             let index = index.0;

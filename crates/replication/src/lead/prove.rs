@@ -1,6 +1,10 @@
 //! The leader's side of a read barrier: a proof that it still leads, and the index that a reader
 //! must wait for.
+//!
+//! A read must see all acknowledged writes, and also every write that an earlier read has seen. A
+//! follower may apply a committed entry sooner than the leader, before it is acknowledged.
 
+use canary::Canary;
 use engine::UnixMillis;
 use tokio::time::{Instant, sleep};
 
@@ -12,16 +16,26 @@ impl Lead {
     pub(crate) fn read_now(&self) -> Option<UnixMillis> {
         self.replica.signals.quiet.end();
         let at = self.stamps.read_time()?;
-        self.replica.signals.lease.allows_reads().then_some(at)
+        let is_current = self.announced() <= self.replica.applied.index();
+        (is_current && self.replica.signals.lease.allows_reads()).then_some(at)
+    }
+
+    /// The last entry that a reader on any replica may have seen.
+    fn read_index(&self) -> u64 {
+        self.announced().max(self.replica.applied.visible())
+    }
+
+    fn announced(&self) -> u64 {
+        if Canary::FollowerAheadIgnored.is_planted() { 0 } else { self.replica.signals.announced() }
     }
 
     /// Returns a proof without waiting if the lease is valid, which is the usual case.
     pub(crate) fn prove_by_lease(&self) -> Option<Proof> {
-        // The order matters. Batches stamped before `at` are applied or have failed. The applied
+        // The order matters. Batches stamped before `at` are applied or have failed. The read
         // index covers all writes acknowledged here. A valid lease then shows that no other leader
         // has acknowledged a write since.
         let at = self.stamps.read_time()?;
-        let proof = Proof { index: self.replica.applied.index(), at };
+        let proof = Proof { index: self.read_index(), at };
         self.replica.signals.lease.allows_reads().then_some(proof)
     }
 
@@ -54,7 +68,7 @@ impl Lead {
         // Checks that an entry of this term is applied, and so all writes that earlier leaders have
         // acknowledged.
         self.replica.confirmed_at(&self.replica.view(), Instant::now())?;
-        let proof = Proof { index: self.replica.applied.index(), at };
+        let proof = Proof { index: self.read_index(), at };
         let asked_at = Instant::now();
         self.replica.send_heartbeat().await.ok()?;
         loop {

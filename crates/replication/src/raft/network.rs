@@ -77,6 +77,19 @@ impl Network {
             ..convert::append_to(request)
         }
     }
+
+    /// The body of a stream of appends. A commit index counts as announced only when the connection
+    /// takes its message, because this node has usually applied the entries by then.
+    fn outbound(
+        &self,
+        messages: mpsc::Receiver<pb::AppendRequest>,
+    ) -> impl Stream<Item = pb::AppendRequest> + Send + use<> {
+        let signals = Arc::clone(&self.signals);
+        ReceiverStream::new(messages).inspect(move |message| {
+            // openraft counts from 0.
+            signals.announce(message.commit.map_or(0, |commit| commit.index + 1));
+        })
+    }
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -150,9 +163,9 @@ impl Link {
             self.network.channels.own_connection_to(&self.peer(), Traffic::Urgent, progress);
         let fence = self.network.signals.reversions.fence(self.target);
         let connection = connection.map_err(unreachable)?;
-        let envelope = self.envelope();
+        let (envelope, network) = (self.envelope(), &self.network);
         let call = |outbound| async move {
-            let request = envelope.wrap(ReceiverStream::new(outbound));
+            let request = envelope.wrap(network.outbound(outbound));
             Ok(pb::APPEND.open(connection, request).await.map_err(refused)?.into_inner())
         };
         let open = AppendStream::open(self.network.clone(), self.target, first, input, call);
@@ -179,7 +192,7 @@ impl Link {
 
     async fn open_heartbeats(&self) -> Result<Heartbeats, RpcError> {
         let (requests, outbound) = mpsc::channel(HEARTBEATS_MAX);
-        let request = self.envelope().wrap(ReceiverStream::new(outbound));
+        let request = self.envelope().wrap(self.network.outbound(outbound));
         let replies =
             pb::APPEND.open(self.channel(Traffic::Urgent)?, request).await.map_err(refused)?;
         Ok(Heartbeats::new(requests, replies.into_inner()))

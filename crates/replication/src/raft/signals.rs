@@ -35,6 +35,8 @@ pub(crate) struct Signals {
     pub(super) reversions: Reversions,
     /// Every member has the log up to this index, as the leader says.
     common: AtomicU64,
+    /// The highest commit index that has left this node in a message to a follower.
+    announced: AtomicU64,
     /// Milliseconds without a leader before this node led; 0 if it has never followed another
     /// leader.
     gap_ms: AtomicU64,
@@ -65,6 +67,7 @@ impl Signals {
             removals: Removals::default(),
             reversions: Reversions::default(),
             common: AtomicU64::new(0),
+            announced: AtomicU64::new(0),
             gap_ms: AtomicU64::new(0),
             is_retiring: AtomicBool::new(false),
             silent: AtomicBool::new(false),
@@ -99,6 +102,15 @@ impl Signals {
     /// Sets the index that [`Signals::common`] returns.
     pub(crate) fn set_common(&self, index: u64) {
         self.common.store(index, Ordering::Relaxed);
+    }
+
+    /// The index up to which a follower may have applied this leader's log, and shown it to readers.
+    pub(crate) fn announced(&self) -> u64 {
+        self.announced.load(Ordering::Acquire)
+    }
+
+    pub(super) fn announce(&self, commit: u64) {
+        self.announced.fetch_max(commit, Ordering::AcqRel);
     }
 
     /// Notes how much of the log each member has, as this leader sees it.
