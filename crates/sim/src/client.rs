@@ -111,10 +111,13 @@ impl Client {
                     "a healthy cluster replies {reply:?} at {at_us} us to {sent:?}"
                 ));
             }
+            if matches!(reply, Reply::Answered(_)) {
+                connection.succeeded_us = cluster.now_us;
+            }
             self.record(cluster, connection.endpoint, sent, reply, history);
         }
         if let Some(oldest) = connection.in_flight.front() {
-            check_deadline(cluster, connection.endpoint.0, oldest)?;
+            check_deadline(cluster, &connection, oldest)?;
             if connection.is_closed || oldest.call_us + PATIENCE_US <= cluster.now_us {
                 if must_succeed {
                     return Err(format!("a healthy cluster does not reply to {oldest:?}"));
@@ -211,15 +214,16 @@ impl Client {
     }
 }
 
-/// Checks that a request has not waited for much longer than the operation budget.
-fn check_deadline(cluster: &Cluster, host: HostId, sent: &Sent) -> Result<(), String> {
-    let waited_us = cluster.now_us - sent.call_us;
+/// Checks that a request has not waited for much longer than the operation budget. Time behind a
+/// request that succeeds is free, as it is in a long pipeline.
+fn check_deadline(cluster: &Cluster, connection: &Connection, sent: &Sent) -> Result<(), String> {
+    let waited_us = cluster.now_us - sent.call_us.max(connection.succeeded_us);
     if cluster.setup.drill == Some(Drill::Backlog)
         && cluster.setup.timing().budget.as_micros() < waited_us.saturating_sub(GRACE_US).into()
     {
         return Err(format!(
             "n{} has no reply after {} ms to {sent:?}",
-            host + 1,
+            connection.endpoint.0 + 1,
             waited_us / 1000
         ));
     }

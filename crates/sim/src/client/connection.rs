@@ -16,6 +16,8 @@ pub(super) struct Connection {
     pub(super) endpoint: EndpointRun,
     pub(super) in_flight: VecDeque<Sent>,
     pub(super) is_closed: bool,
+    /// When the last request succeeded.
+    pub(super) succeeded_us: u64,
     /// See [`Connection::open`].
     pub(super) fraction_ms: u64,
     wall_ms: u64,
@@ -46,6 +48,7 @@ impl Connection {
             endpoint: (host, cluster.starts(host)),
             in_flight: VecDeque::new(),
             is_closed: false,
+            succeeded_us: 0,
             fraction_ms,
             wall_ms,
             stream: cluster.connect(host, SOCKET_LEN, wall_ms)?,
