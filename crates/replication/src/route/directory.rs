@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::{Holder, HolderId, JoinAs, KeyMap};
+use engine::{Holder, HolderId, JoinAs, KeyMap, Share};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::router::{Router, Routes};
 use super::target::Target;
-use crate::link::survey::Survey;
+use crate::link::survey::{Survey, first_reply};
 use crate::link::{Dialer, Link};
 
 /// The task that sets an endpoint's routes, from its first map on.
@@ -22,6 +23,8 @@ pub(crate) struct Directory {
     links: BTreeMap<HolderId, Arc<Link>>,
     /// Links that get no new requests, each with the time at which its last request is over.
     spare: Vec<(Arc<Link>, Instant)>,
+    /// The newest map that the addresses in an agent's `--cluster` have reported during an outage.
+    fallback: watch::Sender<Arc<KeyMap>>,
 }
 
 impl Directory {
@@ -33,12 +36,20 @@ impl Directory {
     ) -> Self {
         let until = Instant::now() + SPARE_BUDGETS * router.budget;
         let spare = router.routes().links.iter().map(|link| (Arc::clone(link), until)).collect();
-        Self { router, dialer, home, map, links: BTreeMap::new(), spare }
+        let fallback = watch::Sender::new(Arc::clone(&map));
+        Self { router, dialer, home, map, links: BTreeMap::new(), spare, fallback }
     }
 
     /// Runs until the task is dropped.
     pub(crate) async fn run(mut self) {
         let restoring = restore_lost_clusters(Arc::clone(&self.router), self.dialer.clone());
+        let given = self.spare.iter().flat_map(|(link, _)| link.sought.lock().given.clone());
+        let asking = ask_given(
+            Arc::clone(&self.router),
+            self.dialer.clone(),
+            given.collect(),
+            self.fallback.clone(),
+        );
         let following = async {
             loop {
                 self.learn_map();
@@ -52,15 +63,15 @@ impl Directory {
                 }
             }
         };
-        tokio::join!(following, restoring);
+        tokio::join!(following, restoring, asking);
     }
 
     fn learn_map(&mut self) {
         let shares = self.links.values().map(|link| link.share());
-        for share in shares.chain(self.home.as_ref().map(|home| home.share())).flatten() {
-            if share.map.whole == self.map.whole && self.map.version < share.map.version {
-                self.map = Arc::clone(&share.map);
-            }
+        let shares = shares.chain(self.home.as_ref().map(|home| home.share())).flatten();
+        let fallback = Arc::clone(&self.fallback.borrow());
+        for map in shares.map(|share| Arc::clone(&share.map)).chain([fallback]) {
+            take_newer(&mut self.map, map);
         }
     }
 
@@ -110,6 +121,37 @@ impl Directory {
                 links: links.flatten().collect(),
                 is_calm,
             });
+        }
+    }
+}
+
+fn take_newer(known: &mut Arc<KeyMap>, map: Arc<KeyMap>) {
+    if map.whole == known.whole && known.version < map.version {
+        *known = map;
+    }
+}
+
+/// Asks the `given` addresses for their map during an outage. They may belong to a cluster that has
+/// left, and be the only known way to clusters that have new addresses.
+async fn ask_given(
+    router: Arc<Router>,
+    dialer: Dialer,
+    given: Vec<String>,
+    newest: watch::Sender<Arc<KeyMap>>,
+) {
+    while !given.is_empty() {
+        sleep(router.budget).await;
+        let routes = router.routes();
+        let is_mapped = |it: &&String| routes.places.holders.iter().any(|of| of.peers.contains(it));
+        let unmapped: Vec<_> = given.iter().filter(|it| !is_mapped(it)).cloned().collect();
+        if unmapped.is_empty() || router.outage().is_none() {
+            continue;
+        }
+        let (channels, limit) = (dialer.channels(), dialer.timing.call());
+        let reply = first_reply(&channels, &unmapped, Default::default(), limit).await;
+        if let Some(share) = reply.and_then(|reply| Share::decode(&reply.share)) {
+            newest.send_modify(|known| take_newer(known, share.map));
+            router.news.notify_one();
         }
     }
 }
