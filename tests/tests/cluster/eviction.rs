@@ -100,7 +100,7 @@ fn a_reserve_keeps_unread_sessions_and_is_shown() -> Result<()> {
     ensure!(evictions.is_some_and(|count| count != "0"), "{metrics}");
 
     let plain = start("")?;
-    grow(&cluster, &plain)?.check(4, "the same --reserve")?;
+    grow(&cluster, &plain)?.check(4, "no --reserve instead of")?;
     cluster.run("server --check --reserve a=60%,b=41%")?.check(64, "exceed -m")?;
     [cluster, plain].into_iter().try_for_each(Cluster::finish)
 }

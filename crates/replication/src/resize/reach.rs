@@ -11,6 +11,7 @@ use crate::link::survey::{Survey, first_reply};
 use crate::members::error::MemberError;
 use crate::pb;
 use crate::status::AgentStatus;
+use crate::status::agents::agents_in;
 use crate::status::overall::some_of;
 
 impl MapKeeper {
@@ -79,7 +80,11 @@ impl MapKeeper {
     async fn agents_cut_off(&self, map: &KeyMap, new: &Holder) -> Vec<String> {
         let old = map.holders.iter().find(|holder| holder.id != new.id);
         let Some(old) = old else { return Vec::new() };
-        let (callers, peers) = (self.agents_of(new).await, new.peers.join(","));
+        let Some(known) = self.ask_leader(old).await else {
+            return vec![format!("perhaps the agents of {}", old.peers.join(","))];
+        };
+        let callers = self.ask_leader(new).await.as_ref().and_then(agents_in);
+        let peers = new.peers.join(",");
         let reaches = |agent: &AgentStatus| match &callers {
             // An agent of an earlier release reports nothing, but its calls show.
             Some(callers) if agent.version.is_empty() => {
@@ -87,17 +92,16 @@ impl MapKeeper {
             }
             _ => agent.version.is_empty() || agent.reached.contains(&peers),
         };
-        let agents = self.agents_of(old).await.into_iter().flatten().filter(|it| !reaches(it));
+        let agents = agents_in(&known).into_iter().flatten().filter(|it| !reaches(it));
         agents.map(|agent| format!("agent {} ({})", agent.name, agent.address)).collect()
     }
 
-    /// The agents that a cluster's leader knows; `None` if it does not say.
-    async fn agents_of(&self, holder: &Holder) -> Option<Vec<AgentStatus>> {
+    /// The status of a cluster's leader, with its agents.
+    async fn ask_leader(&self, holder: &Holder) -> Option<pb::StatusReply> {
         let channels = self.reporter.outside();
         let leader = Survey::of(channels, &holder.peers).await.ok()?.leader.member?.peer;
         let request = pb::StatusRequest { wants_agents: true, ..Default::default() };
-        let reply = first_reply(channels, &[leader], request, channels.timing.call()).await?;
-        serde_json::from_str(&reply.agents).ok()
+        first_reply(channels, &[leader], request, channels.timing.call()).await
     }
 }
 

@@ -94,10 +94,9 @@ impl MapKeeper {
     /// The clusters of the map that are not `lost`, and this one. All leaders ask in the same order,
     /// so that of two which chose the same generation, one gets no promise at all.
     fn clusters(&self, routes: &Routes, lost: &[HolderId]) -> Vec<Arc<dyn Target>> {
-        let has_left = routes.links.len() == routes.targets.len();
         let holders = routes.map.iter().flat_map(|map| &map.holders).zip(&routes.targets);
         let left = holders.filter(|(holder, _)| !lost.contains(&holder.id)).map(|it| it.1);
-        left.chain(has_left.then_some(&self.home)).cloned().collect()
+        left.chain(routes.lacks_home().then_some(&self.home)).cloned().collect()
     }
 
     /// False for an empty cluster that was given an old map, while its namesake lives at other

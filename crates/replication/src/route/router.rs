@@ -56,6 +56,11 @@ impl Routes {
         }
     }
 
+    /// Whether this endpoint's own cluster is not on the map, or it is an agent.
+    pub(crate) fn lacks_home(&self) -> bool {
+        self.links.len() == self.targets.len()
+    }
+
     pub(super) fn version(&self) -> Option<MapVersion> {
         self.map.as_ref().map(|map| map.version)
     }
@@ -144,7 +149,7 @@ impl Router {
     }
 
     pub(super) fn set_routes(&self, routes: Routes) {
-        self.has_left.store(routes.links.len() == routes.targets.len(), Ordering::Release);
+        self.has_left.store(routes.lacks_home(), Ordering::Release);
         self.newest.send_replace(Arc::new(routes));
         self.has_map.store(true, Ordering::Release);
     }

@@ -87,17 +87,22 @@ impl Reporter {
             let peers: Vec<_> = share.map.holders.iter().flat_map(|it| it.peers.clone()).collect();
             let request = pb::StatusRequest { wants_agents: true, ..Default::default() };
             let reply = first_reply(self.outside(), &peers, request, replica.timing.call()).await;
-            return reply.and_then(|it| serde_json::from_str(&it.agents).ok()).unwrap_or_default();
+            return reply.as_ref().and_then(agents_in).unwrap_or_default();
         }
         if let Leader::Peer(leader) = replica.leader.current()
             && let request = (pb::StatusRequest { wants_agents: true, ..Default::default() })
             && let Ok(reply) = replica.channels.status_with(&leader, request).await
-            && let Ok(agents) = serde_json::from_str(&reply.agents)
+            && let Some(agents) = agents_in(&reply)
         {
             return agents;
         }
         self.agents.list()
     }
+}
+
+/// The agents that `reply` lists; `None` if its node is too old to list them.
+pub(crate) fn agents_in(reply: &pb::StatusReply) -> Option<Vec<AgentStatus>> {
+    serde_json::from_str(&reply.agents).ok()
 }
 
 /// An agent's words reach terminals and the labels of metrics, so they must not contain control
