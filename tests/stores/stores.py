@@ -60,6 +60,7 @@ class Store:
     settings: dict[str, str] = dataclasses.field(default_factory=dict)
     # The path that says whether a server is connected to its store.
     health: str | None = None
+    # The short run of CI leaves out stores whose client library another store covers.
     in_quick: bool = True
 
 
@@ -242,9 +243,9 @@ STORES = (
     Store("tomcat", "tomcat", "JSESSIONID", tomcat9),
     Store("tomcat7", "tomcat", "JSESSIONID", tomcat7, in_quick=False),
     Store("php", "php", "PHPSESSID", php),
-    Store("symfony", "symfony", "PHPSESSID", symfony),
+    Store("symfony", "symfony", "PHPSESSID", symfony, in_quick=False),
     # MediaWiki renews a session after more than half of its lifetime, in whole seconds.
-    Store("mediawiki", "mediawiki", "wiki_session", mediawiki, short_s=4),
+    Store("mediawiki", "mediawiki", "wiki_session", mediawiki, short_s=4, in_quick=False),
     # Laravel and SimpleSAMLphp send absolute times in whole seconds, which cost up to a second.
     Store("laravel", "laravel", "laravel_session", laravel,
           {"a session that was not stored is an error": store_too_much,
@@ -253,7 +254,7 @@ STORES = (
     Store("simplesamlphp", "simplesamlphp", "SimpleSAMLSessionID", simplesamlphp,
           {"a session that was not stored is an error": store_too_much},
           short_s=3, renews_on_read=False, has_short_outage=True,
-          login_cookie="SimpleSAMLAuthToken", in_other_debian=False),
+          login_cookie="SimpleSAMLAuthToken", in_other_debian=False, in_quick=False),
     Store("django", "django", "sessionid", django),
     Store("flask", "flask", "session", flask,
           {"a session that was not stored is an error": store_too_much}),
