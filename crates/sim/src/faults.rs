@@ -116,13 +116,18 @@ impl Faults {
         Ok(())
     }
 
-    /// Kills all processes, whose disks must keep everything.
-    pub fn switch_off(&mut self, cluster: &mut Cluster) {
+    /// Kills all processes, whose disks must keep everything. `None` while a torn power loss waits
+    /// for its completion, without which the disk would fail for ever.
+    pub fn switch_off(&mut self, cluster: &mut Cluster) -> Option<()> {
+        if self.planned.iter().any(|it| matches!(it.fault, Fault::PowerLoss { .. })) {
+            return None;
+        }
         self.note(cluster, "all machines are switched off".to_owned());
         self.planned.clear();
         repair(cluster);
         cluster.hosts.iter_mut().for_each(|host| host.crash(false));
         self.is_off = true;
+        Some(())
     }
 
     /// Ends [`Faults::switch_off`], and all faults.

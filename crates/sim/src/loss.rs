@@ -126,7 +126,7 @@ fn begin(kind: Kind, draw: &mut Draw, sites: &mut [Site], shares: &Shares<'_>) -
         }
         return Some(Loss::Over);
     }
-    site.faults.switch_off(&mut site.cluster);
+    site.faults.switch_off(&mut site.cluster)?;
     Some(Loss::WritingOff(Box::new(WriteOff {
         site: place,
         holder: own.map.holder(own.id)?.clone(),
