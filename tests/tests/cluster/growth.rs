@@ -10,6 +10,7 @@ use cluster_tests::{
 };
 use serde_json::Value;
 
+use crate::operators_day::Page;
 use clients::{beside_clients, count_sessions, store_sessions};
 
 fn start(memory_mib: u32) -> Result<Cluster> {
@@ -148,7 +149,10 @@ fn slips_are_refused_and_a_full_receiver_evicts_only_if_allowed() -> Result<()> 
         let metrics = http::get(old.admin_port(1), "/metrics")?.body;
         metrics.contains("raftcached_move_waiting 1").then_some(()).context("keys move")
     })?;
-    status(&old)?.check(1, "the receiving cluster is full")?;
+    // The figures on the page are examples.
+    for line in Page::read("move-waits")?.says {
+        status(&old)?.check(1, line.rsplit("left; ").next().context("words")?)?;
+    }
     check_sessions(new.client_port(1), 10_000)?;
     resize(&old, "shrink --allow-eviction", &old)?.check(0, "done: ")?;
     ensure!(count_sessions(old.client_port(2), 10_000)? < 10_000);

@@ -119,6 +119,8 @@ fn years_of_operation_forget_nothing() -> Result<()> {
         });
         violations.check()?;
         lived?;
+        // Unmount the disks, so that the fleet can remove its directory.
+        drop(operator);
         fleet.finish()?;
     }
     Ok(())

@@ -156,13 +156,19 @@ fn one_client_harms_the_others() -> Result<()> {
     fleet.finish()
 }
 
-/// `disk_faults.rs` plays the page that needs a disk of its own, and `watch.py` those of alerts
-/// that need a Prometheus.
+/// `disk_faults.rs` plays the page that needs a disk of its own, `growth.rs` and `shards.rs` those
+/// that need several clusters, and `watch.py` those of alerts that need a Prometheus.
 #[test]
 #[ignore = "run by tests/run"]
 fn every_page_is_played() -> Result<()> {
-    let played = ["operators_day.rs", "disk_faults.rs", "../../monitoring/watch.py"]
-        .map(|file| fs::read_to_string(root().join("tests/tests/cluster").join(file)));
+    let played = [
+        "operators_day.rs",
+        "disk_faults.rs",
+        "growth.rs",
+        "shards.rs",
+        "../../monitoring/watch.py",
+    ]
+    .map(|file| fs::read_to_string(root().join("tests/tests/cluster").join(file)));
     let played = played.into_iter().collect::<Result<String, _>>()?;
     for page in fs::read_dir(root().join("docs/operating"))? {
         let path = page?.path();

@@ -9,6 +9,7 @@ use std::thread;
 use anyhow::{Result, anyhow, ensure};
 use cluster_tests::{Agent, Fleet, Partitions, TextClient, alone, wait_for};
 
+use crate::operators_day::Page;
 use shard::{SOON, Sessions, Shard};
 
 fn finish<const N: usize>(shards: [Shard; N]) -> Result<()> {
@@ -113,7 +114,8 @@ fn the_map_follows_clusters_to_new_addresses() -> Result<()> {
     [&mut a, &mut b].into_iter().try_for_each(Shard::relocate)?;
     [&a, &b].into_iter().try_for_each(Shard::launch)?;
     [&a, &b].into_iter().try_for_each(Shard::wait_formed)?;
-    a.wait_status(1, "requests for 50.0 % of the keys fail")?;
+    let page = Page::read("shard-down")?.says.concat();
+    a.wait_status(1, page.trim_end_matches("n4.example:21211,n5.example:21211,n6.example:21211"))?;
     a.run("shard locate", &[&b])?.check(0, "now at")?;
     [&a, &b].into_iter().try_for_each(|shard| sessions.check(shard.port(), 0))?;
     finish([a, b])
