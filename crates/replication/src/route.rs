@@ -16,4 +16,6 @@ mod listing;
 pub(crate) mod reads;
 pub(crate) mod router;
 pub(crate) mod target;
+#[cfg(test)]
+mod testing;
 pub(crate) mod writes;

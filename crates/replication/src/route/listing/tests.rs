@@ -1,54 +1,10 @@
-use engine::{Command, Full, Holder, Part, Share, UnixMillis, Wanted};
+use engine::{Holder, UnixMillis};
 use futures_util::TryStreamExt;
-use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
 
 use super::*;
-use crate::env::lanes::Lane;
-use crate::link::fetcher::Fetched;
 use crate::route::router::Routes;
+use crate::route::testing::{Pages, Scripted};
 use crate::time::timing::Timing;
-use crate::write::proposal::Proposal;
-use crate::write::queue::Source;
-
-type Pages = Vec<Result<Page, Unavailable>>;
-
-/// A cluster that answers each listing with the next of these.
-struct Scripted(Mutex<VecDeque<Pages>>);
-
-impl Target for Scripted {
-    fn list(self: Arc<Self>, _: Scope) -> Listing {
-        stream::iter(self.0.lock().pop_front().expect("one listing too many")).boxed()
-    }
-
-    fn propose(&self, _: &Command<'_>, _: Source) -> Result<Proposal, Full> {
-        unreachable!()
-    }
-
-    fn ready(&self, _: Option<Lane>) -> BoxFuture<'_, Result<(), Unavailable>> {
-        unreachable!()
-    }
-
-    fn fetch(&self, _: Vec<Wanted>) -> BoxFuture<'_, Result<Fetched, Unavailable>> {
-        unreachable!()
-    }
-
-    fn outage(&self) -> Option<Unavailable> {
-        None
-    }
-
-    fn part(&self) -> Option<Part> {
-        None
-    }
-
-    fn share(&self) -> Option<Arc<Share>> {
-        None
-    }
-
-    fn peers(&self) -> Vec<String> {
-        Vec::new()
-    }
-}
 
 /// A map of the clusters 1 and 2, and its successor in which 2 gives its keys to 1.
 fn maps() -> [KeyMap; 2] {
@@ -65,7 +21,7 @@ fn page(number: u64, map: &KeyMap) -> Result<Page, Unavailable> {
 }
 
 fn routes(map: &KeyMap, scripts: [Vec<Pages>; 2]) -> Routes {
-    let targets = scripts.map(|script| Arc::new(Scripted(Mutex::new(script.into()))) as _).into();
+    let targets = scripts.map(|script| Scripted::target(&[], script)).into();
     let places = Arc::new(map.clone());
     Routes { map: Some(Arc::clone(&places)), places, targets, links: Vec::new(), is_calm: false }
 }

@@ -1,62 +1,14 @@
-use engine::{Delete, Listing, Origin, Outcomes, Part, Scope, Share, Wanted};
+use engine::Delete;
 
 use super::*;
-use crate::link::fetcher::Fetched;
+use crate::route::testing::Scripted;
 use crate::time::timing::Timing;
-use crate::write::batcher::Batcher;
-use crate::write::proposal::Answer;
-use crate::write::queue::UnderWay;
-
-/// A cluster that answers each command at once, with the next of these tags of outcomes.
-struct Scripted(Mutex<VecDeque<u8>>);
 
 const DELETED: u8 = 4;
 const ELSEWHERE: u8 = 14;
 
-impl Target for Scripted {
-    fn propose(&self, command: &Command<'_>, _: Source) -> Result<Proposal, Full> {
-        let batcher = Arc::<Batcher>::default();
-        let proposal = batcher.propose(command, 0);
-        let batch = batcher.take(UnderWay::default()).unwrap();
-        let tag = self.0.lock().pop_front().expect("one command too many");
-        let outcomes = Outcomes::decode(&[&[0; 8][..], &[1, 0, 0, 0, tag]].concat()).unwrap();
-        let body = batch.builder.finish(Origin::default(), 1, 0).into();
-        let returned = Some(Box::new(Returned { body, born: batch.born }));
-        batch.cell.complete(Ok(Answer { outcomes: Arc::new(outcomes), returned }));
-        proposal
-    }
-
-    fn ready(&self, _: Option<Lane>) -> BoxFuture<'_, Result<(), Unavailable>> {
-        unreachable!()
-    }
-
-    fn fetch(&self, _: Vec<Wanted>) -> BoxFuture<'_, Result<Fetched, Unavailable>> {
-        unreachable!()
-    }
-
-    fn list(self: Arc<Self>, _: Scope) -> Listing {
-        unreachable!()
-    }
-
-    fn outage(&self) -> Option<Unavailable> {
-        None
-    }
-
-    fn part(&self) -> Option<Part> {
-        None
-    }
-
-    fn share(&self) -> Option<Arc<Share>> {
-        None
-    }
-
-    fn peers(&self) -> Vec<String> {
-        Vec::new()
-    }
-}
-
 fn connection(script: &[u8]) -> impl Fn(&[u8]) -> Result<RoutedProposal, Full> {
-    let home = Arc::new(Scripted(Mutex::new(script.iter().copied().collect())));
+    let home = Scripted::target(script, Vec::new());
     let writes =
         Writes::new(Router::new(Some(home), Vec::new(), Arc::default(), Timing::default().budget));
     move |key| writes.propose(&Command::Delete(Delete { key, ..Delete::default() }), Duration::ZERO)
