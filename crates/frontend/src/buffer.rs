@@ -22,16 +22,19 @@ pub(crate) struct InputBuffer {
 
 impl InputBuffer {
     /// The bytes received and not yet consumed.
+    #[inline]
     pub(crate) fn filled(&self) -> &[u8] {
         self.bytes.get(self.start..self.end).unwrap_or_default()
     }
 
     /// How many bytes are filled.
+    #[inline]
     pub(crate) fn len(&self) -> usize {
         self.end - self.start
     }
 
     /// Drops up to `len` filled bytes from the front and returns how many were dropped.
+    #[inline]
     pub(crate) fn consume(&mut self, len: usize) -> usize {
         let here = len.min(self.len());
         self.start += here;

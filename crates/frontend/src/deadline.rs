@@ -82,6 +82,7 @@ impl Deadlines {
     }
 
     /// Moves on to the request that begins `input_len` bytes before the end of the input.
+    #[inline]
     pub(crate) fn advance(&mut self, input_len: usize) {
         let offset = self.read_len.saturating_sub(input_len as u64);
         while let Some(next) = self.later.pop_front_if(|next| next.offset <= offset) {

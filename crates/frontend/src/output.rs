@@ -121,6 +121,7 @@ impl Output {
     }
 
     /// Appends one item of a read.
+    #[inline]
     pub(crate) fn hit(&mut self, reply_to: ReplyTo, key: &[u8], item: Item) {
         let (flags, value_len) = (item.flags(), item.value().len());
         let cas = self.cas(item.cas_unique());
@@ -129,6 +130,7 @@ impl Output {
     }
 
     /// Appends an item's value and `trailer`; the caller has appended the header.
+    #[inline]
     pub(crate) fn value(&mut self, item: Item, trailer: &[u8]) {
         let full = self.is_full();
         let bytes = self.bytes();
@@ -149,6 +151,7 @@ impl Output {
     }
 
     /// Bytes to be sent.
+    #[inline]
     pub(crate) fn len(&self) -> usize {
         self.bytes.len() - self.bytes_sent + self.large_len - self.large_sent
     }

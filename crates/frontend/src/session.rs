@@ -276,6 +276,7 @@ impl<B: Backend> Session<B> {
         }
     }
 
+    #[inline]
     fn must_pause(&mut self) -> Option<Need> {
         if self.closing {
             return Some(Need::Close);
@@ -498,6 +499,7 @@ impl<B: Backend> Session<B> {
     }
 
     /// The time at which a read of `len` bytes at the front of the input may be answered.
+    #[inline]
     fn read_at(&mut self, len: usize) -> Result<UnixMillis, Halt> {
         self.in_order()?;
         if let Some(at) = self.backend.read_now() {

@@ -144,6 +144,7 @@ impl ReplyTo {
     }
 
     /// Appends the part of a hit before the value, so that the value can be sent without a copy.
+    #[inline]
     pub fn hit_header(
         self,
         key: &[u8],
@@ -164,6 +165,7 @@ impl ReplyTo {
     }
 
     /// Returns the bytes that follow the value of a hit.
+    #[inline]
     pub fn hit_trailer(self) -> &'static [u8] {
         match self {
             Self::Binary(_) => b"",

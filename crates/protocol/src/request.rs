@@ -317,6 +317,7 @@ impl<'a> Keys<'a> {
 impl<'a> Iterator for Keys<'a> {
     type Item = &'a [u8];
 
+    #[inline]
     fn next(&mut self) -> Option<&'a [u8]> {
         if self.spaced { self.words.next() } else { self.words.take_rest() }
     }

@@ -27,6 +27,7 @@ impl<'a> Words<'a> {
 impl<'a> Iterator for Words<'a> {
     type Item = &'a [u8];
 
+    #[inline]
     fn next(&mut self) -> Option<&'a [u8]> {
         while let [b' ', rest @ ..] = self.rest {
             self.rest = rest;
@@ -40,6 +41,7 @@ impl<'a> Iterator for Words<'a> {
 
 /// Strips a trailing CR. As in memcached, a line of CR alone is kept; such a line is refused either
 /// way.
+#[inline]
 pub(crate) fn without_cr(line: &[u8]) -> &[u8] {
     match line {
         [line @ .., b'\r'] if !line.is_empty() => line,

@@ -13,6 +13,7 @@ use crate::lead::Lead;
 
 impl Lead {
     /// The time at which expiry is judged, if this node's copy may answer reads at once.
+    #[inline]
     pub(crate) fn read_now(&self) -> Option<UnixMillis> {
         self.replica.signals.quiet.end();
         let at = self.stamps.read_time()?;
@@ -25,6 +26,7 @@ impl Lead {
         self.announced().max(self.replica.applied.visible())
     }
 
+    #[inline]
     fn announced(&self) -> u64 {
         if Canary::FollowerAheadIgnored.is_planted() { 0 } else { self.replica.signals.announced() }
     }

@@ -55,6 +55,7 @@ impl Stamps {
 
     /// The time at which a read judges expiry: now, or the oldest pending stamp. The read must see
     /// all entries applied before this call. `None` if the stamp is older than `AGE_MAX_MS`.
+    #[inline]
     pub(crate) fn read_time(&self) -> Option<UnixMillis> {
         // The clock must be read before `oldest`: see `stamp`.
         let now = self.clock.now();
