@@ -98,12 +98,18 @@ impl Request {
         }
         let mut hits = hits.into_iter().peekable();
         let mut outputs = Vec::new();
+        let mut found = Vec::new();
         for key in &self.keys {
             outputs.push(match line {
                 _ if line.starts_with("CLIENT_ERROR cannot increment") => Output::NotANumber,
                 _ if self.opaque.is_some() => self.decode_meta(line, bytes)?,
                 "END" => match hits.next_if(|(of, ..)| *of == Some(key)) {
-                    Some((_, value, cas)) => hit(value, cas)?,
+                    Some((_, value, cas)) => {
+                        found.push(key);
+                        hit(value, cas)?
+                    }
+                    // One hit for a key that is named twice does not say which lookup missed.
+                    None if found.contains(&key) => Output::Unknown,
                     None => Output::Miss,
                 },
                 "OK" if self.is_flush() => Output::Stored,
