@@ -1,6 +1,6 @@
 //! Reads of keys that may be in several clusters.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use engine::{Lookup, Unavailable, Wanted};
 use futures_util::future::join_all;
@@ -19,6 +19,7 @@ impl Router {
             wanted.iter().filter(|it| !it.is_use).map(|it| it.key.clone()).collect();
         let mut fetched = self.routes().fetch(wanted).await?;
         loop {
+            void_overtaking(&mut fetched);
             let moved = fetched.known.iter().filter(|(_, lookup)| is_elsewhere(lookup));
             let again =
                 moved.map(|(key, _)| Wanted { key: key.clone(), is_use: !looks.contains(key) });
@@ -67,6 +68,19 @@ impl Routes {
     }
 }
 
+/// Voids each lookup that follows a refused lookup of the same key. The retry of the earlier one may
+/// find a newer value, and a pipeline must not go back in time.
+fn void_overtaking(fetched: &mut Fetched) {
+    let mut refused = BTreeSet::new();
+    for (key, lookup) in &mut fetched.known {
+        if is_elsewhere(lookup) {
+            refused.insert(&*key);
+        } else if refused.contains(&*key) {
+            *lookup = Lookup::Unknown(Unavailable::Elsewhere);
+        }
+    }
+}
+
 /// Whether the cluster that was asked does not serve the key.
 pub(crate) fn is_elsewhere(lookup: &Lookup) -> bool {
     matches!(lookup, Lookup::Unknown(Unavailable::Elsewhere))
@@ -86,5 +100,24 @@ impl Prefetched {
     pub fn take(&self, key: &[u8]) -> Option<Lookup> {
         let (next, lookup) = self.0.lock().pop_front()?;
         (*next == *key).then_some(lookup)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use engine::Missing;
+
+    use super::*;
+
+    #[test]
+    fn a_lookup_behind_a_refusal_of_its_key_is_repeated() {
+        let (refused, miss) =
+            (Lookup::Unknown(Unavailable::Elsewhere), Lookup::Miss(Missing::Absent));
+        let known = [(b"a", &miss), (b"a", &refused), (b"b", &miss), (b"a", &miss)];
+        let known = known.map(|(key, lookup)| (key.as_slice().into(), lookup.clone()));
+        let mut fetched = Fetched { known: known.into(), ..Fetched::default() };
+        void_overtaking(&mut fetched);
+        let repeated: Vec<_> = fetched.known.iter().map(|(_, it)| is_elsewhere(it)).collect();
+        assert_eq!(repeated, [false, true, false, true]);
     }
 }
