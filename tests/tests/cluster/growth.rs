@@ -149,6 +149,7 @@ fn slips_are_refused_and_a_full_receiver_evicts_only_if_allowed() -> Result<()> 
         let metrics = http::get(old.admin_port(1), "/metrics")?.body;
         metrics.contains("raftcached_move_waiting 1").then_some(()).context("keys move")
     })?;
+    status(&old)?.check(1, "the receiving cluster is full")?;
     // The figures on the page are examples.
     for line in Page::read("move-waits")?.says {
         status(&old)?.check(1, line.rsplit("left; ").next().context("words")?)?;

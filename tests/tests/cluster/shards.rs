@@ -114,6 +114,7 @@ fn the_map_follows_clusters_to_new_addresses() -> Result<()> {
     [&mut a, &mut b].into_iter().try_for_each(Shard::relocate)?;
     [&a, &b].into_iter().try_for_each(Shard::launch)?;
     [&a, &b].into_iter().try_for_each(Shard::wait_formed)?;
+    a.wait_status(1, "requests for 50.0 % of the keys fail")?;
     let page = Page::read("shard-down")?.says.concat();
     a.wait_status(1, page.trim_end_matches("n4.example:21211,n5.example:21211,n6.example:21211"))?;
     a.run("shard locate", &[&b])?.check(0, "now at")?;
