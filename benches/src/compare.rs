@@ -1,12 +1,11 @@
 //! Part `compare`: the cost of a write in raftcached and in its alternatives.
 //!
 //! All systems run at the same time and are measured in turn. The option `--results` writes the
-//! table and a picture, which the README shows.
+//! table and a picture.
 
 use std::fmt::{self, Write as _};
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::Context;
 use cluster_tests::Hosts;
@@ -90,9 +89,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<CompareReport> {
     // Stop the servers, which would take CPU time from the next measurement.
     drop((rivals, sides));
     let between_machines = network::sets(options, CONNECTION_COUNT)?;
-    let date = Command::new("date").arg("+%F").output().context("asking for the date")?;
-    let date = String::from_utf8_lossy(&date.stdout).trim().to_owned();
-    let machine = cpu::machine()?;
+    let (machine, date) = (cpu::machine()?, cpu::date()?);
     let report = CompareReport { machine, date, rivals: measured, between_machines };
     options.results.as_ref().map_or(Ok(()), |directory| report.write(directory))?;
     Ok(report)

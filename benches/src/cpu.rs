@@ -115,6 +115,16 @@ pub(crate) fn machine() -> anyhow::Result<String> {
     Ok(format!("{count} x {model}, Linux {}", kernel.trim()))
 }
 
+/// Today's date, for results.
+///
+/// # Errors
+///
+/// If the program `date` cannot be run.
+pub(crate) fn date() -> anyhow::Result<String> {
+    let date = std::process::Command::new("date").arg("+%F").output().context("running date")?;
+    Ok(String::from_utf8_lossy(&date.stdout).trim().to_owned())
+}
+
 /// The CPU sets of the load generator and the servers. A child process inherits the set of the
 /// thread that started it.
 #[derive(Debug, Clone)]

@@ -17,6 +17,7 @@
 //! Source: `README.md` beside this package says what each number is for.
 
 mod agents;
+mod application;
 mod cache;
 mod cluster;
 mod compare;
@@ -33,8 +34,12 @@ mod memory;
 mod network;
 mod options;
 mod overload;
+mod pages;
 mod pause;
 mod redis;
+mod rejoin;
+mod restart;
+mod sick;
 mod summary;
 mod table;
 mod versions;
@@ -43,7 +48,7 @@ use std::fmt::Display;
 use std::process::ExitCode;
 
 use anyhow::Context;
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 
 use crate::contest::VALUE_LEN;
 use crate::options::{Options, Part};
@@ -65,68 +70,63 @@ fn main() -> ExitCode {
 fn run(options: &Options) -> anyhow::Result<bool> {
     interrupt::watch()?;
     let (mut figures, mut met) = (serde_json::Map::new(), true);
-    let mut show = |name: &str, report: &dyn Report| {
+    let mut show = |name: &str, report: &dyn Report, meets_goals: bool| {
         println!("{report}");
         figures.insert(name.to_owned(), report.json()?);
+        met &= meets_goals;
         anyhow::Ok(())
     };
     if let Some(other) = &options.beside {
-        show("versions", &versions::run(options, other)?)?;
+        show("versions", &versions::run(options, other)?, true)?;
     }
-    if options.has(Part::Cache) {
-        let table = cache::run(options)?;
-        show("cache", &table)?;
-        // The limits are those of short values.
-        if !options.control && options.value_len == VALUE_LEN {
-            let (lines, within) = cache::judge(&table);
-            println!("{lines}");
-            met = within;
-        }
-    }
-    if options.has(Part::Failover) {
-        let pauses = failover::run(options)?;
-        show("failover", &pauses)?;
-        met &= pauses.are_within_limits();
-    }
-    if options.has(Part::Durable) {
-        show("durable", &durable::run(options)?)?;
-    }
-    if options.has(Part::Snapshot) {
-        show("snapshot", &pause::run(options)?)?;
-    }
-    if options.has(Part::Agents) {
-        show("agents", &agents::run(options)?)?;
-    }
-    if options.has(Part::Redis) {
-        show("redis", &redis::run(options)?)?;
-    }
-    if options.has(Part::Hits) {
-        show("hits", &hits::run(options)?)?;
-    }
-    if options.has(Part::Memory) {
-        show("memory", &memory::run(options)?)?;
-    }
-    if options.has(Part::Growth) {
-        show("growth", &growth::run(options)?)?;
-    }
-    if options.has(Part::Network) {
-        for table in network::run(options)? {
-            show(&table.title, &table)?;
-        }
-    }
-    if options.has(Part::Overload) {
-        let overload = overload::run(options)?;
-        show("overload", &overload)?;
-        met &= overload.meets_goals();
-    }
-    if options.has(Part::Compare) {
-        show("compare", &compare::run(options)?)?;
+    for part in Part::value_variants().iter().filter(|part| options.has(**part)) {
+        measure(*part, options, &mut show)?;
     }
     if let Some(path) = &options.json {
         let json = serde_json::to_string_pretty(&figures).context("encoding the report")?;
         std::fs::write(path, json + "\n").with_context(|| format!("writing {}", path.display()))?;
     }
     Ok(!options.assert || met)
+}
+
+/// Runs one part. `show` gets each report, with its name and whether it meets its goals.
+fn measure(
+    part: Part,
+    options: &Options,
+    show: &mut dyn FnMut(&str, &dyn Report, bool) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    match part {
+        Part::Pages => show("pages", &pages::run(options)?, true),
+        Part::Cache => {
+            let table = cache::run(options)?;
+            // The limits are those of short values.
+            let has_limits = !options.control && options.value_len == VALUE_LEN;
+            let judged = has_limits.then(|| cache::judge(&table));
+            show("cache", &table, judged.as_ref().is_none_or(|(_, within)| *within))?;
+            judged.into_iter().for_each(|(lines, _)| println!("{lines}"));
+            Ok(())
+        }
+        Part::Failover => {
+            failover::run(options).and_then(|it| show("failover", &it, it.are_within_limits()))
+        }
+        Part::Durable => show("durable", &durable::run(options)?, true),
+        Part::Snapshot => show("snapshot", &pause::run(options)?, true),
+        Part::Agents => show("agents", &agents::run(options)?, true),
+        Part::Redis => show("redis", &redis::run(options)?, true),
+        Part::Network => network::run(options)?.iter().try_for_each(|it| show(&it.title, it, true)),
+        Part::Hits => show("hits", &hits::run(options)?, true),
+        Part::Memory => show("memory", &memory::run(options)?, true),
+        Part::Growth => show("growth", &growth::run(options)?, true),
+        Part::Overload => {
+            overload::run(options).and_then(|it| show("overload", &it, it.meets_goals()))
+        }
+        Part::Sick => sick::run(options).and_then(|it| show("sick", &it, it.meets_goals())),
+        Part::Rejoin => rejoin::run(options).and_then(|it| show("rejoin", &it, it.meets_goals())),
+        Part::Restart => {
+            restart::run(options).and_then(|it| show("restart", &it, it.meets_goals()))
+        }
+        Part::Compare => show("compare", &compare::run(options)?, true),
+    }
 }
 
 /// Figures for people, and for `--json`.

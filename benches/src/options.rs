@@ -1,6 +1,7 @@
 //! The command line.
 
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -12,6 +13,8 @@ use crate::contest::{Turns, VALUE_LEN};
 /// What is measured; each part starts and stops its own processes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Part {
+    /// Page views through an agent, beside memcached and Redis with `WAIT 1`
+    Pages,
     /// Get and set beside a stock memcached, without a disk
     Cache,
     /// The pause when the leader is killed, stopped or transferred
@@ -34,6 +37,12 @@ pub(crate) enum Part {
     Growth,
     /// Three times the load that a link or the CPUs carry, through an agent
     Overload,
+    /// Page views while a node is alive, but slow
+    Sick,
+    /// Page views while an empty node catches up over a limited link
+    Rejoin,
+    /// The time that a large node takes to come back, beside Redis; needs 16 GiB
+    Restart,
     /// Sets and gets of memcached, Redis, etcd and raftcached in one table
     Compare,
 }
@@ -76,7 +85,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "FILE")]
     pub(crate) json: Option<PathBuf>,
 
-    /// Write the table and the picture of the part `compare` into DIR
+    /// Write the table and the picture of the parts `pages` and `compare` into DIR
     #[arg(long, value_name = "DIR")]
     pub(crate) results: Option<PathBuf>,
 
@@ -106,9 +115,23 @@ pub(crate) struct Options {
     )]
     pub(crate) round_trips: Vec<f64>,
 
-    /// Measure only the cases of the part `overload` whose name contains TEXT; may be repeated
+    /// Measure only the cases whose name contains TEXT; may be repeated
     #[arg(long = "case", value_name = "TEXT")]
     pub(crate) cases: Vec<String>,
+
+    /// Page views per second in the part `pages`, in rising order
+    #[arg(long = "rate", value_name = "N", value_delimiter = ',',
+          default_value = "500,2000,4000,8000,16000,32000",
+          value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) rates: Vec<u32>,
+
+    /// Items in the part `restart`; --quick takes a twentieth
+    #[arg(long, value_name = "N", default_value_t = 10_000_000)]
+    pub(crate) items: usize,
+
+    /// A released build of raftcached, which the parts `pages` and `restart` measure too
+    #[arg(long, value_name = "FILE")]
+    pub(crate) released: Option<PathBuf>,
 
     /// The memcached binary
     #[arg(long, value_name = "FILE", env = "MEMCACHED_BIN", default_value = "memcached")]
@@ -142,6 +165,19 @@ impl Options {
             return part == Part::Cache;
         }
         self.parts.is_empty() || self.parts.contains(&part)
+    }
+
+    /// Whether `--case` selects the case of this name.
+    pub(crate) fn selects(&self, case: &str) -> bool {
+        self.cases.is_empty() || self.cases.iter().any(|text| case.contains(text))
+    }
+
+    /// Whether Redis is installed. Says so if it is not.
+    pub(crate) fn has_redis(&self) -> bool {
+        let found = Command::new(&self.redis).arg("--version").output();
+        found
+            .inspect_err(|_| eprintln!("Redis left out: there is no {}", self.redis.display()))
+            .is_ok()
     }
 
     /// A directory on the disk to measure, removed when it is dropped.

@@ -68,7 +68,7 @@ pub(crate) fn run(options: &Options) -> Result<Overload> {
     for (place, bottleneck) in BOTTLENECKS {
         for (load, writes, len) in LOADS {
             let case = format!("{place}-{load}");
-            if options.cases.is_empty() || options.cases.iter().any(|text| case.contains(text)) {
+            if options.selects(&case) {
                 eprintln!("{case}");
                 rows.push(
                     measure(options, &case, bottleneck, &Flood::new(writes, len)).context(case)?,

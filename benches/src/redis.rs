@@ -4,7 +4,6 @@
 //! is the closest equivalent of a set in raftcached.
 
 use std::path::Path;
-use std::process::Command;
 
 use anyhow::Context;
 use cluster_tests::Hosts;
@@ -46,8 +45,7 @@ pub(crate) fn start(
     options: &Options,
     directory: &Path,
 ) -> anyhow::Result<Option<Side>> {
-    if Command::new(&options.redis).arg("--version").output().is_err() {
-        eprintln!("Redis left out: there is no {}", options.redis.display());
+    if !options.has_redis() {
         return Ok(None);
     }
     let cluster = Cluster::start_redis(hosts, &options.redis, directory)?;

@@ -15,7 +15,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use crate::client::connect_to;
-use crate::{Agent, Certificates, Fleet, Hosts, Link, Process, TextClient, binary, skip, wait_for};
+use crate::{
+    Agent, Certificates, Fleet, Hosts, Link, Process, SlowSyncs, TextClient, binary, skip, wait_for,
+};
 
 /// The server that a bed runs, and the path of its binary.
 #[derive(Debug, Clone)]
@@ -35,6 +37,10 @@ pub struct BedOptions {
     pub clusters: usize,
     /// Whether nodes have data directories.
     pub has_disks: bool,
+    /// Whether [`Bed::delay_syncs`] works, which needs a C compiler.
+    pub has_slow_disks: bool,
+    /// Whether nodes and agents speak mutual TLS.
+    pub has_tls: bool,
     /// The initial link of each host.
     pub link: Link,
     /// Further options of each node, or of memcached.
@@ -48,6 +54,9 @@ pub struct BedOptions {
 pub struct Bed {
     agents: Vec<Agent>,
     memcached: Option<Process>,
+    /// The options of each node.
+    words: Vec<String>,
+    syncs: Vec<SlowSyncs>,
     /// The hosts and their links.
     pub hosts: Hosts,
     /// The nodes. None of them runs on a bed of memcached.
@@ -70,7 +79,16 @@ impl Server {
 impl Default for BedOptions {
     fn default() -> Self {
         let (server, agent) = (String::new(), String::new());
-        Self { applications: 1, clusters: 1, has_disks: false, link: Link::LAN, server, agent }
+        Self {
+            applications: 1,
+            clusters: 1,
+            has_disks: false,
+            has_slow_disks: false,
+            has_tls: true,
+            link: Link::LAN,
+            server,
+            agent,
+        }
     }
 }
 
@@ -102,7 +120,8 @@ impl Bed {
         let hosts = Hosts::apart(node_count + options.applications, options.link)?;
         let (Server::Raftcached(binary) | Server::Memcached(binary)) = server;
         let nodes = Fleet::on(&hosts, binary, node_count)?;
-        let mut bed = Self { agents: Vec::new(), memcached: None, hosts, nodes };
+        let (agents, words, syncs) = Default::default();
+        let mut bed = Self { agents, memcached: None, words, syncs, hosts, nodes };
         match server {
             Server::Raftcached(_) => bed.start_raftcached(binary, options)?,
             Server::Memcached(_) => bed.start_memcached(binary, &options.server)?,
@@ -112,16 +131,26 @@ impl Bed {
     }
 
     fn start_raftcached(&mut self, binary: &Path, options: &BedOptions) -> Result<()> {
-        let dir = self.nodes.dir();
+        let dir = &self.nodes.dir().to_owned();
         let certificates = Certificates::init_as(binary, &dir.join("certs"))?;
+        let security = |name: &str| match options.has_tls {
+            true => certificates.options(name),
+            false => "--insecure-peers".to_owned(),
+        };
         for node in self.nodes.all() {
             let (name, peers) = (self.nodes.name(node), self.peers(node / CLUSTER_SIZE));
             certificates.issue_for(name, &self.hosts.address(node).to_string())?;
-            let mut words = format!("--join {peers} {}", certificates.options(name));
+            let mut words = format!("--join {peers} {} {}", security(name), options.server);
             if options.has_disks {
                 words += &format!(" --data-dir {}", dir.join(name).display());
             }
-            self.nodes.start(node, &format!("{words} {}", options.server))?;
+            if options.has_slow_disks {
+                let syncs = SlowSyncs::build(dir, &format!("{name}-syncs"))?;
+                self.nodes.wrap(node, &syncs.words());
+                self.syncs.push(syncs);
+            }
+            self.words.push(words);
+            self.start_node(node)?;
         }
         for cluster in self.nodes.all().chunks(CLUSTER_SIZE) {
             self.nodes.wait_members(cluster, PATIENCE)?;
@@ -129,7 +158,7 @@ impl Bed {
         for application in 0..options.applications {
             let name = format!("app{application}");
             certificates.issue_to_agent(&name)?;
-            let words = format!("{} {}", certificates.options(&name), options.agent);
+            let words = format!("{} {}", security(&name), options.agent);
             let start = || Agent::start_as(binary, &self.peers(0), dir, &words);
             self.agents.push(self.hosts.at(self.host_of(application), start)?);
         }
@@ -142,6 +171,24 @@ impl Bed {
         let log = self.nodes.dir().join("n1.log");
         self.memcached = Some(self.hosts.at(0, || Process::start(&command, &log))?);
         Ok(())
+    }
+
+    /// Starts a node that is down, with the options of the bed.
+    ///
+    /// # Errors
+    ///
+    /// When the node is up, or cannot be started.
+    pub fn start_node(&self, node: usize) -> Result<()> {
+        self.nodes.start(node, self.words.get(node).context("no such node")?)
+    }
+
+    /// Delays each later sync of a node by `delay`.
+    ///
+    /// # Errors
+    ///
+    /// When the bed was started without [`BedOptions::has_slow_disks`].
+    pub fn delay_syncs(&self, node: usize, delay: Duration) -> Result<()> {
+        self.syncs.get(node).context("the disks of this bed cannot be slowed")?.set(delay)
     }
 
     /// The peer addresses of a cluster, as in `--cluster`.
@@ -172,11 +219,16 @@ impl Bed {
     ///
     /// When the connection is refused.
     pub fn connect(&self, application: usize) -> Result<TcpStream> {
-        let address = match self.agents.get(application) {
+        let address = self.endpoint(application);
+        self.hosts.at(self.host_of(application), || Ok(connect_to(address, PATIENCE)?))
+    }
+
+    /// The address that an application uses on its host.
+    pub fn endpoint(&self, application: usize) -> SocketAddr {
+        match self.agents.get(application) {
             Some(agent) => SocketAddr::from((Ipv4Addr::LOCALHOST, agent.port())),
             None => SocketAddr::from((self.hosts.address(0), MEMCACHED_PORT)),
-        };
-        self.hosts.at(self.host_of(application), || Ok(connect_to(address, PATIENCE)?))
+        }
     }
 
     /// A text client on a connection of [`Self::connect`].

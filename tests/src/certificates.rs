@@ -25,7 +25,12 @@ impl Certificates {
         Self::init_as(&binary()?, dir)
     }
 
-    pub(crate) fn init_as(binary: &Path, dir: &Path) -> Result<Self> {
+    /// As [`Self::init`], with another binary than the one under test.
+    ///
+    /// # Errors
+    ///
+    /// When `raftcached cert init` fails.
+    pub fn init_as(binary: &Path, dir: &Path) -> Result<Self> {
         let certificates = Self { binary: binary.to_owned(), dir: dir.to_owned() };
         certificates.run(&["init"])?;
         Ok(certificates)
@@ -40,7 +45,12 @@ impl Certificates {
         self.issue_for(node, "localhost,127.0.0.1")
     }
 
-    pub(crate) fn issue_for(&self, node: &str, hosts: &str) -> Result<()> {
+    /// Makes the certificate of a node for these hosts, separated by commas.
+    ///
+    /// # Errors
+    ///
+    /// When `raftcached cert issue` fails.
+    pub fn issue_for(&self, node: &str, hosts: &str) -> Result<()> {
         self.run(&["issue", node, "--host", hosts])
     }
 

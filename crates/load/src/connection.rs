@@ -1,21 +1,25 @@
 //! One connection, and the replies that it waits for.
 
 use std::collections::VecDeque;
-use std::io::{ErrorKind, Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::io::ErrorKind;
+use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
+use rustls::ClientConfig;
 
 use crate::dialect::Answer;
 use crate::items::Items;
 use crate::tally::Tally;
+use crate::transport::{PATIENCE, Transport};
 use crate::{Operation, Random, Work};
 
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub(crate) address: SocketAddr,
-    pub(crate) stream: TcpStream,
+    pub(crate) stream: Transport,
+    tls: Option<Arc<ClientConfig>>,
     /// The connection stores the items whose index modulo the number of connections is `number`, so
     /// that no two connections store the same item.
     number: usize,
@@ -37,13 +41,20 @@ struct Pending {
     /// The version that a set stores, or the oldest version that a get may find.
     version: u32,
     due: Instant,
+    /// The request that follows the reply.
+    then: Option<Operation>,
 }
 
 impl Connection {
-    pub(crate) fn open(address: SocketAddr, number: usize) -> anyhow::Result<Self> {
+    pub(crate) fn open(
+        address: SocketAddr,
+        tls: Option<&Arc<ClientConfig>>,
+        number: usize,
+    ) -> anyhow::Result<Self> {
         Ok(Self {
             address,
-            stream: connect(address, PATIENCE)?,
+            stream: Transport::connect(address, tls, PATIENCE)?,
+            tls: tls.cloned(),
             number,
             // A fixed seed gives every server the same keys in the same order.
             random: Random(number as u64),
@@ -60,7 +71,7 @@ impl Connection {
         self.pending.clear();
         self.input.clear();
         self.read_len = 0;
-        self.stream = connect(address, PATIENCE_AGAIN)?;
+        self.stream = Transport::connect(address, self.tls.as_ref(), PATIENCE_AGAIN)?;
         self.address = address;
         Ok(())
     }
@@ -79,11 +90,14 @@ impl Connection {
                 false => self.random.below(count),
             };
             let gets = usize::try_from(work.gets_percent).unwrap_or(100);
-            if gets == 100 || 0 < gets && self.random.below(100) < gets {
+            let own = any - any % work.connections + self.number;
+            let own = if own < count { own } else { self.number.min(count - 1) };
+            if work.then.is_some() {
+                self.push(items, Operation::Get, own, due);
+                self.pending.back_mut().into_iter().for_each(|get| get.then = work.then);
+            } else if gets == 100 || 0 < gets && self.random.below(100) < gets {
                 self.push(items, Operation::Get, any, due);
             } else {
-                let own = any - any % work.connections + self.number;
-                let own = if own < count { own } else { self.number.min(count - 1) };
                 self.push(items, Operation::Set, own, due);
             }
         }
@@ -99,16 +113,16 @@ impl Connection {
         due: Instant,
     ) {
         let version = match operation {
-            Operation::Get => items.acknowledged(index),
+            Operation::Get | Operation::Touch => items.acknowledged(index),
             Operation::Set => items.next_version(index),
         };
         items.dialect.append_request(items, operation, (index, version), &mut self.output);
-        self.pending.push_back(Pending { operation, index, version, due });
+        self.pending.push_back(Pending { operation, index, version, due, then: None });
     }
 
     pub(crate) fn flush(&mut self) -> anyhow::Result<()> {
         self.active_at = Instant::now();
-        let sent = self.stream.write_all(&self.output);
+        let sent = self.stream.send(&self.output);
         self.output.clear();
         sent.with_context(|| format!("sending to {}", self.address))
     }
@@ -120,13 +134,9 @@ impl Connection {
         seen: &mut Tally,
         is_strict: bool,
     ) -> anyhow::Result<()> {
-        let held = self.input.len();
-        self.input.resize(held + READ_LEN, 0);
-        let read = self.stream.read(self.input.get_mut(held..).unwrap_or_default());
-        self.input.truncate(held + *read.as_ref().unwrap_or(&0));
-        match read {
-            Ok(0) => bail!("{} closed the connection", self.address),
-            Ok(_) => {}
+        match self.stream.receive(&mut self.input) {
+            Ok(false) => bail!("{} closed the connection", self.address),
+            Ok(true) => {}
             Err(error) if error.kind() == ErrorKind::Interrupted => return Ok(()),
             Err(error) => {
                 return Err(error).with_context(|| format!("reading from {}", self.address));
@@ -145,6 +155,10 @@ impl Connection {
             seen.took(pending.operation, now.duration_since(pending.due));
             self.read_len += len;
             self.pending.pop_front();
+            if let Some(write) = pending.then {
+                self.push(items, write, pending.index, pending.due);
+                self.flush()?;
+            }
         }
         if self.pending.is_empty() && self.read_len < self.input.len() {
             bail!("{} sent more than it was asked for", self.address);
@@ -207,16 +221,5 @@ fn judge(
     }
 }
 
-fn connect(address: SocketAddr, patience: Duration) -> anyhow::Result<TcpStream> {
-    let stream = TcpStream::connect_timeout(&address, patience)
-        .with_context(|| format!("connecting to {address}"))?;
-    stream.set_nodelay(true).context("setting TCP_NODELAY")?;
-    stream.set_read_timeout(Some(PATIENCE)).context("setting a read timeout")?;
-    stream.set_write_timeout(Some(PATIENCE)).context("setting a write timeout")?;
-    Ok(stream)
-}
-
-const PATIENCE: Duration = Duration::from_secs(10);
 /// The timeout of a reconnect is short, because all other connections wait meanwhile.
 const PATIENCE_AGAIN: Duration = Duration::from_millis(50);
-const READ_LEN: usize = 64 * 1024;

@@ -59,17 +59,33 @@ impl Dialect {
                 write!(out, "{key}")
             }
             (Self::Redis, Operation::Get) => write!(out, "*2\r\n$3\r\nGET\r\n$14\r\n{key}\r\n"),
+            (Self::Text, Operation::Touch) => write!(out, "touch {key} {ttl}\r\n"),
+            (Self::Meta, Operation::Touch) => write!(out, "mg {key} T{ttl}\r\n"),
+            (Self::Binary, Operation::Touch) => {
+                write_binary_header(out, 0x1c, 4, 0);
+                out.extend_from_slice(&ttl.to_be_bytes());
+                write!(out, "{key}")
+            }
+            (Self::Redis, Operation::Touch) => {
+                write!(out, "*3\r\n$6\r\nEXPIRE\r\n$14\r\n{key}\r\n{}", Bulk(ttl))
+            }
+            (Self::Redis, Operation::Set) if ttl != 0 => {
+                let seconds = Bulk(ttl);
+                write!(out, "*4\r\n$5\r\nSETEX\r\n$14\r\n{key}\r\n{seconds}\r\n${len}\r\n")
+            }
             (Self::Redis, Operation::Set) => {
                 write!(out, "*3\r\n$3\r\nSET\r\n$14\r\n{key}\r\n${len}\r\n")
             }
         };
         if operation == Operation::Set {
             items.append_value(index, version, out);
-            match self {
-                Self::Text | Self::Meta => out.extend_from_slice(b"\r\n"),
-                Self::Binary => {}
-                Self::Redis => out.extend_from_slice(WAIT_FOR_ONE_REPLICA),
+        }
+        match (self, operation) {
+            (Self::Text | Self::Meta, Operation::Set) => out.extend_from_slice(b"\r\n"),
+            (Self::Redis, Operation::Set | Operation::Touch) => {
+                out.extend_from_slice(WAIT_FOR_ONE_REPLICA);
             }
+            (Self::Text | Self::Meta | Self::Binary | Self::Redis, _) => {}
         }
     }
 
@@ -83,18 +99,21 @@ impl Dialect {
         if self == Self::Binary {
             return binary_reply(operation, bytes);
         }
+        let is_touch = operation == Operation::Touch;
         let (stored, missing) = match self {
-            Self::Text => ("STORED\r\n", "END\r\n"),
+            Self::Text => (if is_touch { "TOUCHED\r\n" } else { "STORED\r\n" }, "END\r\n"),
             Self::Meta => ("HD\r\n", "EN\r\n"),
-            Self::Redis | Self::Binary => ("+OK\r\n:", "$-1\r\n"),
+            Self::Redis | Self::Binary => {
+                (if is_touch { ":1\r\n:" } else { "+OK\r\n:" }, "$-1\r\n")
+            }
         };
         match operation {
-            Operation::Set
+            Operation::Set | Operation::Touch
                 if stored.as_bytes().starts_with(bytes) && bytes.len() < stored.len() =>
             {
                 return None;
             }
-            Operation::Set if bytes.starts_with(stored.as_bytes()) => {
+            Operation::Set | Operation::Touch if bytes.starts_with(stored.as_bytes()) => {
                 if self != Self::Redis {
                     return Some((Answer::Stored, stored.len()));
                 }
@@ -107,7 +126,7 @@ impl Dialect {
             Operation::Get if bytes.starts_with(missing.as_bytes()) => {
                 return Some((Answer::Missing, missing.len()));
             }
-            Operation::Get | Operation::Set => {}
+            Operation::Get | Operation::Set | Operation::Touch => {}
         }
         let head_len = memchr::memchr(b'\n', bytes)? + 1;
         let head = bytes.get(..head_len)?;
@@ -117,7 +136,7 @@ impl Dialect {
             Self::Meta => (format!("VA {len} f{index}\r\n"), "\r\n"),
             Self::Redis | Self::Binary => (format!("${len}\r\n"), "\r\n"),
         };
-        if operation == Operation::Set || head != wanted.as_bytes() {
+        if operation != Operation::Get || head != wanted.as_bytes() {
             return Some((Answer::Refused(head), head_len));
         }
         let value = bytes.get(head_len..head_len + len)?;
@@ -138,7 +157,7 @@ fn binary_reply(operation: Operation, bytes: &[u8]) -> Option<(Answer<'_>, usize
     let value_at = usize::from(extras_len) + usize::from(u16::from_be_bytes([k0, k1]));
     let answer = match (u16::from_be_bytes([s0, s1]), operation) {
         (0, Operation::Get) => Answer::Found(body.get(value_at..).unwrap_or_default()),
-        (0, Operation::Set) => Answer::Stored,
+        (0, Operation::Set | Operation::Touch) => Answer::Stored,
         (1, Operation::Get) => Answer::Missing,
         _ => Answer::Refused(body),
     };
@@ -164,6 +183,15 @@ struct Key(usize);
 impl std::fmt::Display for Key {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "load:{:09}", self.0)
+    }
+}
+
+/// A number as a bulk string of Redis, without the final line break.
+struct Bulk(u32);
+
+impl std::fmt::Display for Bulk {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "${}\r\n{}", self.0.checked_ilog10().unwrap_or(0) + 1, self.0)
     }
 }
 

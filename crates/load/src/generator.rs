@@ -1,6 +1,8 @@
 //! Keeps all connections busy.
 
+use std::collections::VecDeque;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
@@ -8,11 +10,12 @@ use nix::errno::Errno;
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 use nix::sys::time::TimeSpec;
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
+use rustls::ClientConfig;
 
 use crate::connection::Connection;
 use crate::items::Items;
 use crate::tally::Tally;
-use crate::{Operation, Work};
+use crate::{Operation, Random, Work};
 
 /// The open connections to one server, or to several that hold the same items.
 #[derive(Debug)]
@@ -33,6 +36,8 @@ struct Schedule {
     end: Instant,
     /// Time between two writes. With `None`, a connection sends as soon as it has all replies.
     period: Option<Duration>,
+    /// Draws the gaps between random arrivals, of which `period` is the mean.
+    random: Option<Random>,
 }
 
 impl Schedule {
@@ -40,7 +45,8 @@ impl Schedule {
     fn take(&mut self, now: Instant) -> Option<Instant> {
         let due = self.next(now)?;
         (due <= now).then(|| {
-            self.due = due + self.period.unwrap_or_default();
+            let gap = self.random.as_mut().map_or(1.0, Random::gap);
+            self.due = due + self.period.unwrap_or_default().mul_f64(gap);
             due
         })
     }
@@ -62,6 +68,19 @@ impl Load {
     ///
     /// If a connection cannot be opened.
     pub fn connect(addresses: &[SocketAddr], work: Work) -> anyhow::Result<Self> {
+        Self::connect_with(addresses, None, work)
+    }
+
+    /// As [`Load::connect`], optionally with TLS.
+    ///
+    /// # Errors
+    ///
+    /// If a connection cannot be opened.
+    pub fn connect_with(
+        addresses: &[SocketAddr],
+        tls: Option<&Arc<ClientConfig>>,
+        work: Work,
+    ) -> anyhow::Result<Self> {
         let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC).context("creating an epoll set")?;
         let flags = TimerFlags::TFD_CLOEXEC | TimerFlags::TFD_NONBLOCK;
         let timer = TimerFd::new(ClockId::CLOCK_MONOTONIC, flags).context("creating a timer")?;
@@ -70,7 +89,7 @@ impl Load {
             .context("watching a timer")?;
         let mut connections = Vec::new();
         for (number, address) in (0..work.connections).zip(addresses.iter().cycle()) {
-            let connection = Connection::open(*address, number)?;
+            let connection = Connection::open(*address, tls, number)?;
             watch(&epoll, &connection, number)?;
             connections.push(connection);
         }
@@ -97,17 +116,18 @@ impl Load {
         #[expect(clippy::cast_precision_loss, reason = "a few requests")]
         let period =
             self.work.rate.map(|rate| Duration::from_secs_f64(self.work.depth as f64 / rate));
-        let mut schedule = Schedule { due: start, end: start + duration, period };
+        let random = self.work.then.map(|_| Random(0));
+        let mut schedule = Schedule { due: start, end: start + duration, period, random };
         let mut seen = Tally::new()?;
-        let mut idle: Vec<usize> = (0..self.connections.len()).rev().collect();
+        let mut idle: VecDeque<usize> = (0..self.connections.len()).collect();
         let (mut right_at, mut look_at) = (start, start + LOOK_EVERY);
         let mut events = [EpollEvent::empty(); EVENT_COUNT_MAX];
         loop {
             let now = Instant::now();
-            while let Some(number) = idle.last().copied()
+            while let Some(number) = idle.front().copied()
                 && let Some(due) = schedule.take(now)
             {
-                idle.pop();
+                idle.pop_front();
                 self.ask(number, items, due)?;
             }
             match schedule.next(now) {
@@ -133,7 +153,7 @@ impl Load {
                 if self.receive(number, items, &mut seen)? {
                     match schedule.take(Instant::now()) {
                         Some(due) => self.ask(number, items, due)?,
-                        None => idle.push(number),
+                        None => idle.push_back(number),
                     }
                 }
             }
@@ -230,7 +250,7 @@ pub fn visit(
     look: &mut dyn FnMut(usize) -> anyhow::Result<()>,
 ) -> anyhow::Result<Tally> {
     let (start, mut seen) = (Instant::now(), Tally::new()?);
-    let mut connection = Connection::open(address, 0)?;
+    let mut connection = Connection::open(address, None, 0)?;
     let depth = (VISIT_BYTES / items.shape.value_len.end()).clamp(1, VISIT_DEPTH);
     for first in (0..items.count()).step_by(depth) {
         for index in first..items.count().min(first + depth) {
@@ -248,7 +268,7 @@ pub fn visit(
 
 fn watch(epoll: &Epoll, connection: &Connection, number: usize) -> anyhow::Result<()> {
     let event = EpollEvent::new(EpollFlags::EPOLLIN, number as u64);
-    epoll.add(&connection.stream, event).context("watching a connection")
+    epoll.add(&connection.stream.socket, event).context("watching a connection")
 }
 
 /// The epoll token of the timer. The token of a connection is its number.

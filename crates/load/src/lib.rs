@@ -17,6 +17,7 @@ mod generator;
 mod items;
 mod random;
 mod tally;
+mod transport;
 
 pub use dialect::Dialect;
 pub use generator::{Load, visit};
@@ -25,7 +26,7 @@ pub use items::{Items, Shape};
 pub use random::Random;
 pub use tally::{Counts, Tally};
 
-/// The two operations.
+/// The operations of a load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Operation {
@@ -33,6 +34,8 @@ pub enum Operation {
     Get,
     /// Stores one item, and waits for the reply.
     Set,
+    /// Renews the TTL of one item.
+    Touch,
 }
 
 impl Operation {
@@ -41,6 +44,7 @@ impl Operation {
         match self {
             Self::Get => "get",
             Self::Set => "set",
+            Self::Touch => "touch",
         }
     }
 }
@@ -60,6 +64,10 @@ pub struct Work {
     pub rate: Option<f64>,
     /// Whether a miss, an error or a lost connection ends the run; otherwise they are counted.
     pub is_strict: bool,
+    /// The write that follows the reply to each get, for the same key. Such pairs are page views:
+    /// they arrive at random, and the latency of the write counts from the arrival of the pair.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub then: Option<Operation>,
 }
 
 impl Work {
@@ -67,6 +75,12 @@ impl Work {
     pub fn only(operation: Operation, connections: usize, depth: usize) -> Self {
         let gets_percent = if operation == Operation::Get { 100 } else { 0 };
         let (is_skewed, rate, is_strict) = (false, None, true);
-        Self { connections, depth, gets_percent, is_skewed, rate, is_strict }
+        Self { connections, depth, gets_percent, is_skewed, rate, is_strict, then: None }
+    }
+
+    /// A load of `rate` page views per second, each a get and then `write`. Errors are counted.
+    pub fn page_views(write: Operation, connections: usize, rate: f64) -> Self {
+        let gets = Self::only(Operation::Get, connections, 1);
+        Self { rate: Some(rate), is_strict: false, then: Some(write), ..gets }
     }
 }

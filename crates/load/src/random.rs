@@ -13,11 +13,19 @@ impl Random {
 
     /// The next number below `bound`, by Zipf's law: rank k has a frequency of roughly 1/k.
     pub(crate) fn skewed_below(&mut self, bound: usize) -> usize {
-        #[expect(clippy::cast_precision_loss, reason = "it is random")]
-        let (share, span) = ((self.next() >> 11) as f64 / (1_u64 << 53) as f64, (bound + 1) as f64);
+        let (share, span) = (self.fraction(), (bound + 1) as f64);
         #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "0..=bound")]
         let rank = span.powf(share) as usize;
         rank.saturating_sub(1).min(bound - 1)
+    }
+
+    /// The next gap between the events of a Poisson process whose mean gap is 1.
+    pub(crate) fn gap(&mut self) -> f64 {
+        -(1.0 - self.fraction()).ln()
+    }
+
+    fn fraction(&mut self) -> f64 {
+        (self.next() >> 11) as f64 / (1_u64 << 53) as f64
     }
 
     fn next(&mut self) -> u64 {

@@ -18,7 +18,7 @@ pub struct Tally {
     pub gap: Duration,
     /// Latencies of gets: nanoseconds from the time a request was due to the end of its reply.
     pub get_ns: Histogram<u64>,
-    /// Latencies of sets: nanoseconds from the time a request was due to the end of its reply.
+    /// Latencies of writes: nanoseconds from the time a request was due to the end of its reply.
     pub set_ns: Histogram<u64>,
 }
 
@@ -29,7 +29,7 @@ pub struct Counts {
     pub hits: u64,
     /// Gets that found nothing.
     pub misses: u64,
-    /// Sets that were acknowledged.
+    /// Writes that were acknowledged.
     pub stored: u64,
     /// Requests that were answered with an error, or not at all.
     pub errors: u64,
@@ -75,7 +75,7 @@ impl Tally {
         let latency = u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX);
         let histogram = match operation {
             Operation::Get => &mut self.get_ns,
-            Operation::Set => &mut self.set_ns,
+            Operation::Set | Operation::Touch => &mut self.set_ns,
         };
         histogram.saturating_record(latency);
     }

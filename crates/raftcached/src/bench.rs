@@ -236,6 +236,7 @@ impl BenchOptions {
             Workload::Set => 0,
         });
         Work {
+            then: None,
             connections: self.connections as usize,
             depth: self.depth as usize,
             gets_percent,
