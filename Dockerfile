@@ -31,7 +31,7 @@ EXPOSE 11211 21211 31211
 
 # Exec form: the image has no need of a shell, and the binary asks its own /livez. Not /readyz: without
 # a quorum no node is ready, and whoever replaces "unhealthy" containers would delete all copies.
-HEALTHCHECK --interval=2s --timeout=3s --start-period=30s --retries=3 \
+HEALTHCHECK --interval=2s --timeout=3s --start-period=1h --retries=3 \
     CMD ["raftcached", "health", "--live"]
 
 # The binary is process 1: SIGTERM reaches it and starts its orderly stop (leadership moves first).

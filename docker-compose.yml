@@ -29,7 +29,7 @@ x-node: &node
     test: ["CMD", "raftcached", "health"]
     interval: 2s
     timeout: 3s
-    start_period: 30s
+    start_period: 1h
     retries: 3
 
 # What all nodes share. A node's peer address is its service name: the others dial it by that name,

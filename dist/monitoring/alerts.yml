@@ -112,6 +112,14 @@ groups:
           action: "look for overloaded machines, or raise --election-timeout"
           runbook: docs/operating/many-elections.md
 
+      - alert: RaftcachedSlowNode
+        expr: raftcached_slow_seconds > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is much slower than the other nodes: {{ $labels.cause }}, {{ $value | humanizeDuration }}"
+          action: "repair the machine's CPU, disk or link; a healthy node leads meanwhile"
+          runbook: docs/operating/slow-node.md
+
       - alert: RaftcachedDiverged
         # The node that differs copies the items of the others within seconds.
         expr: max_over_time(raftcached_diverged[10m]) == 1

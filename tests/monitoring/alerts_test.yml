@@ -160,6 +160,19 @@ tests:
           - {labels: '{alertname="RaftcachedEvicting", instance="n2", severity="warning"}', value: 1}
           - {labels: '{alertname="RaftcachedManyElections", instance="n3", severity="warning"}', value: 1}
 
+  - name: one node is slow, and another one was
+    interval: 15s
+    input_series:
+      - {series: 'up{job="raftcached", instance="n1"}', values: "1x60"}
+      - {series: 'raftcached_slow_seconds{instance="n1", cause="disk"}', values: "0x3 0.1x60"}
+      - {series: 'raftcached_slow_seconds{instance="n1", cause="link"}', values: "0x60"}
+      - {series: 'raftcached_slow_seconds{instance="n2", cause="cpu"}', values: "0.04x3 0x60"}
+    promql_expr_test:
+      - expr: count by (alertname, instance, cause) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="RaftcachedSlowNode", instance="n1", cause="disk"}', value: 1}
+
   - name: another cluster is down, one move waits, and another one has waited for a moment
     interval: 15s
     input_series:

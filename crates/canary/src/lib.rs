@@ -90,6 +90,10 @@ pub enum Canary {
     RenewedTooSoon,
     /// A leader answers reads from its own state, although a follower may have applied more.
     FollowerAheadIgnored,
+    /// A slow leader keeps its leadership.
+    SlowLeaderStays,
+    /// A leader steps down for a node that could not carry more.
+    BusyLeaderLeaves,
     /// A giver executes commands for the keys of a closed slice.
     ClosedSliceWritten,
     /// A receiver keeps the copies of an earlier attempt, so that a deleted item comes back.
@@ -122,7 +126,7 @@ impl Canary {
     ];
 
     /// All other bugs.
-    pub const OF_ONE_CLUSTER: [Self; 38] = [
+    pub const OF_ONE_CLUSTER: [Self; 40] = [
         Self::AckBeforeQuorum,
         Self::AckBeforeFsync,
         Self::VoteNotPersisted,
@@ -161,6 +165,8 @@ impl Canary {
         Self::ServesWithoutVote,
         Self::RenewedTooSoon,
         Self::FollowerAheadIgnored,
+        Self::SlowLeaderStays,
+        Self::BusyLeaderLeaves,
     ];
 
     /// Whether the calling thread has this bug.

@@ -207,6 +207,12 @@ impl Data {
         data
     }
 
+    /// As [`Data::new`], for a caller without scratch space.
+    pub(crate) fn of(key: &[u8], value: &[u8]) -> Self {
+        let mut buffer = Vec::with_capacity(GAP.len() + 1 + key.len() + value.len());
+        Self::new(&mut buffer, key, [value, &[]])
+    }
+
     #[inline]
     pub(crate) fn key(&self) -> &[u8] {
         self.split().0

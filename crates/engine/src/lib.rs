@@ -111,7 +111,7 @@ pub use part::{Part, map_hash};
 pub use reader::Reader;
 pub use reserves::{ReserveStats, Reserves};
 pub use share::{Share, Slice};
-pub use snapshot::{CorruptSnapshot, Frozen, Restored, Restorer};
+pub use snapshot::{Chunk, CorruptSnapshot, Frozen, Restored, Restorer};
 pub use state_machine::StateMachine;
 pub use stats::{EngineStats, OnEviction};
 pub use unavailable::{Full, Unavailable};

@@ -349,7 +349,7 @@ pub(crate) fn decode_item(cursor: &mut Cursor<'_>) -> Option<Item> {
         return None;
     }
     let (key, value) = (cursor.bytes(key_len)?, cursor.bytes(value_len)?);
-    let data = Data::new(&mut Vec::new(), key, [value, &[]]);
+    let data = Data::of(key, value);
     Some(Item { data, flags, deadline, cas, marks: Marks::NONE })
 }
 

@@ -43,10 +43,12 @@
 //! with its Outcomes; one final End. A chunk ends as soon as its payload reaches 256 KiB, so the
 //! payload exceeds that length by one record at most.
 
+mod chunk;
 mod freeze;
 mod record;
 mod restore;
 
+pub use chunk::Chunk;
 pub use freeze::Frozen;
 pub use restore::{CorruptSnapshot, Restored, Restorer};
 

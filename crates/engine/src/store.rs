@@ -1,10 +1,13 @@
 //! The items and the orders over them, kept in step.
 
+mod unsorted;
+
 use std::fmt;
 use std::hint::black_box;
 use std::ops::Range;
 use std::sync::Arc;
 
+pub(crate) use self::unsorted::Unsorted;
 use crate::accounting::{MemoryRules, Totals};
 use crate::eviction::{Class, Place, Policy, Queues, Segment};
 use crate::hash::hash;

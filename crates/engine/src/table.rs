@@ -26,7 +26,41 @@ pub(crate) struct Table {
     len: usize,
 }
 
+/// The place of an item in a table that does not change: its bucket, and its index there.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Position(u32, u32);
+
 impl Table {
+    /// A table of these items, each with the hash of its key; `None` if a key occurs twice.
+    pub(crate) fn of(slots: impl ExactSizeIterator<Item = (u64, Slot)>) -> Option<Self> {
+        let (len, count) = (slots.len(), slots.len().div_ceil(BUCKET_LEN).next_power_of_two());
+        let mut buckets = vec![Bucket::default(); count.min(BUCKETS_MAX)];
+        for (hash, slot) in slots {
+            let bucket = buckets.get_mut(bucket_of(hash, count.min(BUCKETS_MAX)))?;
+            if bucket.find(hash, |other| other.data.key() == slot.data.key()).is_some() {
+                return None;
+            }
+            bucket.insert(hash, slot);
+        }
+        Some(Self::of_buckets(buckets, len))
+    }
+
+    fn of_buckets(buckets: Vec<Bucket>, len: usize) -> Self {
+        let fronts = Tournament::new(buckets.iter().map(Bucket::expiry));
+        Self { buckets: buckets.into_iter().map(Arc::new).collect(), fronts, len }
+    }
+
+    pub(crate) fn positions(&self) -> impl Iterator<Item = (Position, &Slot)> {
+        (0..).zip(&self.buckets).flat_map(|(number, bucket)| {
+            (0..).zip(bucket.iter()).map(move |(place, slot)| (Position(number, place), slot))
+        })
+    }
+
+    #[inline]
+    pub(crate) fn at(&self, Position(bucket, place): Position) -> Option<&Slot> {
+        self.buckets.get(bucket as usize)?.slot(place as usize)
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Slot> {
         self.buckets.iter().flat_map(|bucket| bucket.iter())
     }
@@ -112,6 +146,7 @@ impl Table {
         }
         let mut buckets = vec![Bucket::default(); count];
         for old in std::mem::take(&mut self.buckets) {
+            std::hint::black_box(old.iter().fold(0, |sum, slot| sum ^ slot.data.content_hash()));
             for slot in Arc::unwrap_or_clone(old) {
                 let hash = hash(slot.data.key());
                 if let Some(bucket) = buckets.get_mut(bucket_of(hash, count)) {
@@ -119,8 +154,7 @@ impl Table {
                 }
             }
         }
-        self.fronts = Tournament::new(buckets.iter().map(Bucket::expiry));
-        self.buckets = buckets.into_iter().map(Arc::new).collect();
+        *self = Self::of_buckets(buckets, self.len);
     }
 }
 

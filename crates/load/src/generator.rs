@@ -15,7 +15,7 @@ use rustls::ClientConfig;
 use crate::connection::Connection;
 use crate::items::Items;
 use crate::tally::Tally;
-use crate::{Operation, Random, Work};
+use crate::{Dialect, Operation, Random, Work};
 
 /// The open connections to one server, or to several that hold the same items.
 #[derive(Debug)]
@@ -251,7 +251,10 @@ pub fn visit(
 ) -> anyhow::Result<Tally> {
     let (start, mut seen) = (Instant::now(), Tally::new()?);
     let mut connection = Connection::open(address, None, 0)?;
-    let depth = (VISIT_BYTES / items.shape.value_len.end()).clamp(1, VISIT_DEPTH);
+    // Valkey 9 stops answering a long pipeline that has a `WAIT` in it.
+    let waits = (items.dialect, operation) == (Dialect::Redis, Operation::Set);
+    let most = if waits { 1 } else { VISIT_DEPTH };
+    let depth = (VISIT_BYTES / items.shape.value_len.end()).clamp(1, most);
     for first in (0..items.count()).step_by(depth) {
         for index in first..items.count().min(first + depth) {
             connection.push(items, operation, index, Instant::now());

@@ -1,5 +1,6 @@
 //! A blocking TCP connection, with or without TLS.
 
+use std::cell::RefCell;
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
@@ -46,11 +47,11 @@ impl Transport {
     /// Returns false at the end of the stream.
     pub(crate) fn receive(&mut self, input: &mut Vec<u8>) -> io::Result<bool> {
         let Some(tls) = &mut self.tls else {
-            let held = input.len();
-            input.resize(held + READ_LEN, 0);
-            let read = self.socket.read(input.get_mut(held..).unwrap_or_default());
-            input.truncate(held + *read.as_ref().unwrap_or(&0));
-            return Ok(read? != 0);
+            return BUFFER.with_borrow_mut(|buffer| {
+                let len = self.socket.read(buffer)?;
+                input.extend_from_slice(buffer.get(..len).unwrap_or_default());
+                Ok(len != 0)
+            });
         };
         tls.read_tls(&mut self.socket)?;
         tls.process_new_packets().map_err(io::Error::other)?;
@@ -62,4 +63,8 @@ impl Transport {
 }
 
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
-const READ_LEN: usize = 64 * 1024;
+
+thread_local! {
+    /// All connections share one buffer, which stays in the processor's cache.
+    static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; 64 * 1024]);
+}

@@ -9,8 +9,10 @@ pub(crate) mod members;
 mod opening;
 mod operator;
 mod role;
+mod starting;
 mod state;
 
+pub(crate) use starting::while_loading;
 pub(crate) use state::{Admin, Phase};
 
 #[cfg(fuzzing)]

@@ -201,6 +201,7 @@ fn check(options: &Options, takes_over: bool) -> anyhow::Result<()> {
         ("--peer-listen", options.peer_listen.is_some()),
         ("--reserve", options.reserve.is_some()),
         ("--quorum-reads", options.quorum_reads.is_some()),
+        ("--detect-slow-nodes", options.detect_slow_nodes.is_some()),
     ];
     if let Some((option, _)) = of_nodes.iter().find(|(_, given)| *given) {
         anyhow::bail!("{option} is for nodes: an agent holds no items; --cluster names the nodes");

@@ -180,6 +180,7 @@ fn hide_node_option(option: Arg) -> Arg {
             "election_timeout",
             "isolation_close",
             "quorum_reads",
+            "detect_slow_nodes",
             "reserve",
             "insecure_peers",
         ]

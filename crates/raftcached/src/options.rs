@@ -432,6 +432,14 @@ pub(crate) struct Options {
     #[arg(help_heading = "Timing")]
     pub(crate) quorum_reads: Option<bool>,
 
+    /// Report nodes that are much slower than the others, and let no such node lead [default: true]
+    ///
+    /// The leader's setting counts. Turn it off if a node is far from the others on purpose.
+    #[arg(long, value_name = "BOOL", env = "RAFTCACHED_DETECT_SLOW_NODES", hide_env_values = true)]
+    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(help_heading = "Timing")]
+    pub(crate) detect_slow_nodes: Option<bool>,
+
     /// Milliseconds over which connections are closed when the node stops [default: 1000]
     ///
     /// Up to 64 idle connections are closed immediately. Closing more than 64 is spread over this
@@ -608,7 +616,7 @@ impl Options {
             admin_allowed_hosts, metrics_listen, join, bootstrap_expect, wait_for_map,
             voters, advertise_client, advertise_peer, advertise_admin, data_dir, durability, peer_ca,
             peer_cert, peer_key, insecure_peers, heartbeat, election_timeout, operation_budget,
-            isolation_close, quorum_reads, drain_time, drain_delay, reserve
+            isolation_close, quorum_reads, detect_slow_nodes, drain_time, drain_delay, reserve
         }
     }
 }

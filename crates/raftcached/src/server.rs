@@ -21,10 +21,11 @@ use replication::status::ClientFigures;
 use replication::tls::PeerTls;
 use replication::world::{Listener, World};
 use replication::{
-    Addresses, DataDir, Fatal, LogLimits, MemberError, Node, NodeConfig, RecoveryImage,
+    Addresses, DataDir, Fatal, Loading, LogLimits, MemberError, Node, NodeConfig, RecoveryImage,
 };
 
 use crate::addresses::{self, Advertised, Listeners};
+use crate::admin;
 use crate::agent::{self, AgentSetup};
 use crate::check;
 use crate::clients::Clients;
@@ -75,7 +76,11 @@ pub(crate) fn run(options: Options) -> Result<u8, Failure> {
     let host = Host::new(&config, &clients, peer_tls.clone())?;
     let _pidfile = process::write_pidfile(&config)?;
     engine::set_hash_secret(rand::random());
-    let node = service::busy(|| start_node(&config, &advertised, listeners.peer, peer_tls))?;
+    let start = |loading| {
+        service::busy(|| start_node(&config, &advertised, listeners.peer, peer_tls, loading))
+    };
+    let ports = std::iter::once(&listeners.admin).chain(&listeners.metrics);
+    let node = admin::while_loading(&config.name, ports.collect(), start)?;
     delete_abandoned_recovery_files(&config);
     let own = [&advertised.peer, &advertised.admin].into_iter().chain(&config.join);
     let admin = AdminPort {
@@ -279,6 +284,7 @@ fn start_node(
     advertised: &Advertised,
     peer_listener: TcpListener,
     peer_tls: Option<Arc<PeerTls>>,
+    loading: Loading,
 ) -> anyhow::Result<Node> {
     let begin_from = config.begin_from.as_deref().map(|path| {
         RecoveryImage::read(path).with_context(|| format!("{BEGIN_FROM} {}", path.display()))
@@ -298,6 +304,8 @@ fn start_node(
         silent_max: config.silent_max,
         timing: config.timing,
         quorum_reads: config.quorum_reads,
+        detects_slow_nodes: config.detects_slow_nodes,
+        loading,
         reserves: config.reserves.clone(),
         settings: engine::Settings {
             memory_limit: config.memory_limit,

@@ -6,7 +6,7 @@
 //!                       └─▶ due: other voters, another leader                 one after the other
 //! ```
 //!
-//! The log's length, cluster time and failed leaders have tasks of their own, because they wait for
+//! The log's length, cluster time, and failed and slow leaders have tasks of their own, because they wait for
 //! something else than a clock.
 
 use std::collections::BTreeSet;
@@ -30,6 +30,7 @@ pub(crate) mod failure_detector;
 pub(crate) mod lease;
 pub(crate) mod report_uses;
 pub(crate) mod settings;
+pub(crate) mod slow_nodes;
 pub(crate) mod tick;
 pub(crate) mod trim_log;
 pub(crate) mod verify_clock;
@@ -64,7 +65,9 @@ impl Duties {
                 }
             }
             let now = Instant::now();
-            signals.patience.delay(now.saturating_duration_since(look_at));
+            let late = now.saturating_duration_since(look_at);
+            signals.patience.delay(late);
+            signals.vitals.note(late);
             let view = self.members.replica.view();
             looks = looks.wrapping_add(1);
             let is_due =

@@ -39,7 +39,7 @@
 //! |---|---|
 //! | `node` | one node: its start, its life, and the handles to it |
 //! | `service` | the calls that peers may make |
-//! | `duties` | standing work: the lease, the log's length, time and settings |
+//! | `duties` | standing work: the lease, the log's length, time, settings, slow nodes |
 //! | `resize` | moves of keys between clusters |
 //! | `recover` | a new cluster from one survivor |
 //! | `status` | what `status` shows, gathered from all members |
@@ -88,6 +88,7 @@ mod write;
 
 pub use agent::{Agent, AgentConfig};
 pub use env::fatal::Fatal;
+pub use env::loading::Loading;
 pub use env::random::seed_thread;
 pub use env::world;
 pub use link::NoStatus;

@@ -242,6 +242,10 @@ fn propose_to(channels: Arc<Channels>, leader: LeaderWatch, batcher: Arc<Batcher
 struct AgentNet(Arc<dyn Net>);
 
 impl Net for AgentNet {
+    fn sent(&self) -> u64 {
+        self.0.sent()
+    }
+
     fn is_simulated(&self) -> bool {
         self.0.is_simulated()
     }

@@ -151,6 +151,9 @@ pub struct AppendRequest {
     /// uses its own options.
     #[prost(uint32, tag = "11")]
     pub next_ms: u32,
+    /// A follower is catching up, so present delays say nothing about later ones.
+    #[prost(bool, tag = "12")]
+    pub catch_up: bool,
 }
 /// Why a replica is no member any more.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -236,6 +239,9 @@ pub struct TransferLeaderRequest {
     /// As in `VoteRequest`.
     #[prost(uint64, tag = "4")]
     pub clock: u64,
+    /// The leader has been slow, so the delays of its messages say nothing about the next leader.
+    #[prost(bool, tag = "5")]
+    pub slow: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeaderReply {
@@ -280,6 +286,126 @@ pub struct SnapshotHeader {
     /// Required.
     #[prost(message, optional, tag = "4")]
     pub membership: ::core::option::Option<Membership>,
+    /// The number of items that follow, for reports of progress; 0: not reported.
+    #[prost(uint64, tag = "5")]
+    pub items: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckRequest {
+    /// Absent in a ping, whose reply is empty.
+    #[prost(oneof = "check_request::What", tags = "1, 2, 3, 4, 5")]
+    pub what: ::core::option::Option<check_request::What>,
+}
+/// Nested message and enum types in `CheckRequest`.
+pub mod check_request {
+    /// Absent in a ping, whose reply is empty.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum What {
+        /// Ping the other voters for this many milliseconds, and reply with the `vitals` of that time.
+        #[prost(uint32, tag = "1")]
+        MeasureMs(u32),
+        /// Use as much CPU time as possible for this many milliseconds, and reply with `cpu_percent`.
+        #[prost(uint32, tag = "2")]
+        SpinMs(u32),
+        /// Send this many bytes to a third voter, and reply with `bytes_per_second`.
+        #[prost(uint32, tag = "3")]
+        SendLen(u32),
+        /// The bytes of `send_len`.
+        #[prost(bytes, tag = "4")]
+        Padding(::prost::bytes::Bytes),
+        /// The leader's finding about the node that is called.
+        #[prost(message, tag = "5")]
+        Slow(super::Slowness),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckReply {
+    #[prost(message, optional, tag = "1")]
+    pub vitals: ::core::option::Option<Vitals>,
+    /// The share of one CPU that the process has got.
+    #[prost(uint32, tag = "2")]
+    pub cpu_percent: u32,
+    #[prost(uint64, tag = "3")]
+    pub bytes_per_second: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Vitals {
+    /// The mean time by which timers of the raft thread were late.
+    #[prost(uint64, tag = "1")]
+    pub wait_us: u64,
+    /// The mean time until an append was durable; absent if there was none, or no disk.
+    #[prost(uint64, optional, tag = "2")]
+    pub write_us: ::core::option::Option<u64>,
+    #[prost(message, repeated, tag = "3")]
+    pub pings: ::prost::alloc::vec::Vec<Pings>,
+    /// The node has been slow lately.
+    #[prost(bool, tag = "4")]
+    pub was_slow: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Pings {
+    #[prost(uint64, tag = "1")]
+    pub to: u64,
+    /// The number of replies, and the time that all pings have waited, answered or not.
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+    #[prost(uint64, tag = "3")]
+    pub total_us: u64,
+}
+/// The figure in which a node is far behind the best other voter.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Slowness {
+    #[prost(enumeration = "slowness::Cause", tag = "1")]
+    pub cause: i32,
+    #[prost(uint64, tag = "2")]
+    pub own_us: u64,
+    #[prost(uint64, tag = "3")]
+    pub best_us: u64,
+    /// The time since the finding.
+    #[prost(uint64, tag = "4")]
+    pub age_ms: u64,
+}
+/// Nested message and enum types in `Slowness`.
+pub mod slowness {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Cause {
+        Link = 0,
+        Cpu = 1,
+        Disk = 2,
+    }
+    impl Cause {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Link => "LINK",
+                Self::Cpu => "CPU",
+                Self::Disk => "DISK",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "LINK" => Some(Self::Link),
+                "CPU" => Some(Self::Cpu),
+                "DISK" => Some(Self::Disk),
+                _ => None,
+            }
+        }
+    }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SnapshotReply {
@@ -354,6 +480,9 @@ pub struct HelloReply {
     /// knows.
     #[prost(bool, tag = "15")]
     pub removed_you: bool,
+    /// The node has been slow lately, and is the last choice for a leader.
+    #[prost(bool, tag = "16")]
+    pub was_slow: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FormRequest {
@@ -765,6 +894,12 @@ pub struct StatusReply {
     /// Those that it has not reached for an operation budget.
     #[prost(string, repeated, tag = "38")]
     pub unreached: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The last finding about this node, if it has been slow lately.
+    #[prost(message, optional, tag = "41")]
+    pub slow: ::core::option::Option<Slowness>,
+    /// How far the node has come with a snapshot, in words that follow "is"; otherwise empty.
+    #[prost(string, tag = "42")]
+    pub loading: ::prost::alloc::string::String,
 }
 /// See `EngineStats` in crate `engine`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -926,6 +1061,10 @@ pub const TRANSFER_LEADER: Call<TransferLeaderRequest, TransferLeaderReply> = Ca
 pub const INSTALL_SNAPSHOT: Call<SnapshotPart, SnapshotReply> = Call::new(
     "/raftcached.peer.v1.Raft/InstallSnapshot",
 );
+/// Measures how prompt a voter is. A node of an earlier version does not know the call.
+pub const CHECK: Call<CheckRequest, CheckReply> = Call::new(
+    "/raftcached.peer.v1.Raft/Check",
+);
 /// Asks a node for its identity. Any node answers at any time, even a blank node.
 pub const HELLO: Call<HelloRequest, HelloReply> = Call::new(
     "/raftcached.peer.v1.Cluster/Hello",
@@ -960,7 +1099,8 @@ pub const INVITE: Call<InviteRequest, InviteReply> = Call::new(
 pub const CHANGE_MEMBER: Call<ChangeMemberRequest, ChangeMemberReply> = Call::new(
     "/raftcached.peer.v1.Cluster/ChangeMember",
 );
-/// Returns this node's status, and for agents also the status of its cluster.
+/// Returns this node's status, and for agents also the status of its cluster. A node that loads
+/// its data directory refuses with the code ABORTED, and says how far it has come.
 pub const STATUS: Call<StatusRequest, StatusReply> = Call::new(
     "/raftcached.peer.v1.Cluster/Status",
 );

@@ -7,4 +7,5 @@
 //! ```
 
 pub(crate) mod cluster;
+pub(crate) mod door;
 pub(crate) mod gate;

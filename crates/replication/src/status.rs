@@ -85,6 +85,22 @@ pub struct NodeStatus {
     /// Figures of the node's clients.
     #[serde(default)]
     pub clients: ClientFigures,
+    /// The last finding, if the node has been much slower than the others within ten minutes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slow: Option<Slowness>,
+}
+
+/// The figure in which a node is far behind the others.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Slowness {
+    /// `cpu`, `disk` or `link`.
+    pub cause: String,
+    /// The node's mean wait for a CPU, write to its log, or round trip to a quorum.
+    pub measured_us: u64,
+    /// The same figure of the best other node.
+    pub best_us: u64,
+    /// Whether the finding still holds.
+    pub is_current: bool,
 }
 
 /// The clients of one node. All figures except `connections` only grow, until a restart or

@@ -33,6 +33,7 @@ pub fn is_promising(canary: Canary, setup: &Setup) -> bool {
         Canary::LateBatchAccepted => is(Drill::LatePackets),
         Canary::LeaderNeverSilent => is(Drill::PartialLinks),
         Canary::DatesByClusterTime => is(Drill::WrongDates),
+        Canary::SlowLeaderStays | Canary::BusyLeaderLeaves => is(Drill::Sick),
         Canary::LeaverGivesUp => is(Drill::Stops),
         Canary::LocalEviction => setup.load == Load::Flood,
         Canary::BadChecksumAccepted => draws(Kind::FlipBit),

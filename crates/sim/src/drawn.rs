@@ -195,9 +195,11 @@ impl Drawn {
                 Drill::Disks => vec![Kind::SetBack, Kind::CutShort, Kind::CopyDisk],
                 Drill::Stops => vec![Kind::StopTogether],
                 Drill::Recovery => vec![Kind::Disaster],
-                Drill::NarrowLink | Drill::Backlog | Drill::ClockAhead | Drill::StaleMap => {
-                    Vec::new()
-                }
+                Drill::NarrowLink
+                | Drill::Backlog
+                | Drill::ClockAhead
+                | Drill::StaleMap
+                | Drill::Sick => Vec::new(),
             };
         } else if setup.grows {
             kinds.extend([Kind::Grow, Kind::Grow]);

@@ -17,7 +17,7 @@ use crate::drawn::Drawn;
 use crate::host::{DiskPace, Host};
 use crate::network::LinkQuality;
 use crate::operator::Operator;
-use crate::plan::{Fault, Name, Planned};
+use crate::plan::{Fault, Name, Planned, Sickness};
 
 /// Carries out faults, each at its time.
 pub struct Faults {
@@ -230,6 +230,9 @@ impl Faults {
                 .network
                 .set_link_quality(LinkQuality { latency_us: (least_us, most_us), loss_per_mille }),
             Fault::Bandwidth { node, mbit } => throttle(cluster, node, mbit),
+            Fault::Sick { ref nodes, how } => {
+                nodes.iter().for_each(|node| infect(cluster, *node, how))
+            }
             Fault::MoveLeader { asked } => transfer(host(cluster, asked)?, None),
             Fault::MoveLeaderTo { node } => transfer(host(cluster, node)?, Some(node.into())),
             Fault::RemoveMember { asked, node } => self.operator.remove(cluster, asked.0, node.0),
@@ -341,6 +344,7 @@ impl Fault {
             | Self::LinkQuality { .. }
             | Self::AddMember { .. }
             | Self::Bandwidth { .. }
+            | Self::Sick { .. }
             | Self::MoveLeaderTo { .. }
             | Self::MoveLeader { .. } => return true,
         };
@@ -351,6 +355,16 @@ impl Fault {
 fn throttle(cluster: &mut Cluster, node: Name, mbit: usize) {
     cluster.network.set_bandwidth(node.0, mbit);
     cluster.under_test = Some(node.0);
+}
+
+fn infect(cluster: &mut Cluster, node: Name, how: Sickness) {
+    let Some(host) = cluster.hosts.get_mut(node.0) else { return };
+    match how {
+        Sickness::Loss => cluster.network.impair(node.0, 0, 50),
+        Sickness::Delay => cluster.network.impair(node.0, 12_000, 0),
+        Sickness::Pauses | Sickness::Quota => host.starved = Some(how),
+        Sickness::Syncs => host.disk = DiskPace { least_us: 100_000, most_us: 100_000 },
+    }
 }
 
 /// Starts a transfer of leadership. The invariants hold whether or not it succeeds.
@@ -405,11 +419,12 @@ fn repair(cluster: &mut Cluster) {
     cluster.network.set_link_quality(calm(cluster.setup.far));
     for host in 0..cluster.network.hosts() {
         cluster.network.set_bandwidth(host, cluster.setup.mbit);
+        cluster.network.impair(host, 0, 0);
     }
     let (now_us, pace) = (cluster.now_us, DiskPace::usual(&cluster.setup));
     for host in &mut cluster.hosts {
         host.resume(now_us);
-        host.disk = pace;
+        (host.disk, host.starved) = (pace, None);
         host.files.set_capacity(None);
         host.files.repair_sync();
     }

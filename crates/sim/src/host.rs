@@ -17,6 +17,7 @@ use wal::Steps;
 
 use crate::files::HostFiles;
 use crate::network::{HostId, Network};
+use crate::plan::Sickness;
 use crate::process::NodeProcess;
 use crate::scenario::{Drill, Joins, Load, Setup};
 use crate::wire::{ALL_HOSTS, HostNet};
@@ -29,6 +30,8 @@ pub struct Host {
     pub files: HostFiles,
     /// Whether the process is paused, as by SIGSTOP.
     pub paused: bool,
+    /// The reason why the process gets only a tenth of a CPU, if it does.
+    pub starved: Option<Sickness>,
     /// The current speed of the disk.
     pub disk: DiskPace,
     /// How much too fast the monotonic clock runs, in parts per million.
@@ -93,6 +96,7 @@ impl Host {
             steps: files.begin(),
             files,
             paused: false,
+            starved: None,
             disk: DiskPace::usual(setup),
             drift_ppm: 0,
             renamed: None,
@@ -177,6 +181,8 @@ impl Host {
             silent_max: Duration::from_millis(if setup.gives_up { 1000 } else { 60_000 }),
             timing: self.timing(setup),
             quorum_reads: setup.quorum_reads,
+            detects_slow_nodes: true,
+            loading: replication::Loading::default(),
             settings: engine::Settings {
                 memory_limit: match setup.load {
                     // One node's tiny limit must not cause evictions when that node leads.
@@ -315,12 +321,20 @@ impl Host {
         Some(why)
     }
 
+    /// Whether the process has used up its share of a CPU for the moment.
+    fn starves(&self, now_us: u64) -> bool {
+        self.effort.set_cpu_percent(if self.starved.is_some() { 10 } else { 100 });
+        let leads = || self.node().is_some_and(|node| node.view().leads);
+        self.starved
+            .is_some_and(|how| 5000 <= now_us % 50_000 && (how == Sickness::Pauses || leads()))
+    }
+
     /// One step of the simulation, up to `now_us`.
     pub fn run(&mut self, now_us: u64, tick_us: u64) {
         let wall = self.wall_ms.load(Ordering::Relaxed);
         // The wall clock does not drift, and advances during a pause too.
         self.wall_ms.store(wall + tick_us / 1000, Ordering::Relaxed);
-        if self.paused {
+        if self.paused || self.starves(now_us) {
             return;
         }
         self.run_disk(now_us);

@@ -43,5 +43,6 @@ mod resizer;
 pub mod rng;
 pub mod run;
 pub mod scenario;
+mod settling;
 mod site;
 mod wire;

@@ -69,6 +69,11 @@ struct Host {
     powered: bool,
     upstream: Bandwidth,
     downstream: Bandwidth,
+    /// What this host's link adds to [`LinkQuality`], in each direction.
+    delay_us: u64,
+    loss_per_mille: u32,
+    /// The bytes that have arrived from this host.
+    sent: u64,
     /// The number of the host's current address.
     place: u32,
     /// Connections to accept; `None` if no process listens.
@@ -175,6 +180,18 @@ impl Network {
         let mut state = self.state.lock();
         let host = state.host(self.global(host));
         (host.upstream, host.downstream) = (Bandwidth::new(mbit), Bandwidth::new(mbit));
+    }
+
+    /// Adds a delay and a packet loss to each direction of a host's link.
+    pub fn impair(&self, host: HostId, delay_us: u64, loss_per_mille: u32) {
+        let mut state = self.state.lock();
+        let host = state.host(self.global(host));
+        (host.delay_us, host.loss_per_mille) = (delay_us, loss_per_mille);
+    }
+
+    /// The bytes that a host has sent so far.
+    pub fn sent(&self, host: HostId) -> u64 {
+        self.state.lock().host(self.global(host)).sent
     }
 
     /// Cuts the link from one host to another, in that direction only.
@@ -291,8 +308,13 @@ impl State {
 
     /// Queues a packet for the end `to`, with random latency and retransmissions.
     fn send(&mut self, to: EndId, packet: Packet) {
-        let LinkQuality { latency_us: (least, most), loss_per_mille } = self.link_quality;
+        let LinkQuality { latency_us: (least, most), mut loss_per_mille } = self.link_quality;
         let mut at = self.now_us + self.rng.random_range(least..=most.max(least));
+        for end in [to, to.other()] {
+            let host = self.end(end).map_or(0, |end| end.host);
+            at += self.host(host).delay_us;
+            loss_per_mille += self.host(host).loss_per_mille;
+        }
         let mut lost = 0;
         while lost < LOSSES_MAX && self.rng.random_range(0..1000) < loss_per_mille {
             at += RETRY_US << lost;
@@ -347,6 +369,7 @@ impl State {
         if let Packet::Data(bytes) = &packet {
             way.len -= bytes.len();
             self.host(from).upstream.spend(bytes.len());
+            self.host(from).sent += bytes.len() as u64;
             self.host(at).downstream.spend(bytes.len());
             self.note(now ^ ((to.connection as u64) << 32) ^ ((to.side as u64) << 63));
             self.note(bytes.len() as u64);

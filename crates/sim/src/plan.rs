@@ -67,6 +67,8 @@ pub enum Fault {
     LinkQuality { least_us: u64, most_us: u64, loss_per_mille: u32 },
     /// The link of a node or the agent carries this many Mbit/s in each direction from now on.
     Bandwidth { node: Name, mbit: usize },
+    /// These nodes are alive, but slow, from now on.
+    Sick { nodes: Vec<Name>, how: Sickness },
     /// An operator transfers leadership to this node.
     MoveLeaderTo { node: Name },
     /// An operator asks this node to transfer leadership.
@@ -81,6 +83,22 @@ pub enum Fault {
     ReplaceMember { asked: Name, old: Name, new: Name },
     /// All other machines lose power, and return after the operator has recovered from `survivor`.
     Disaster { survivor: Name },
+}
+
+/// A way to be slow.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Sickness {
+    /// The link loses 5 % of the packets in each direction.
+    Loss,
+    /// The link takes 12 ms longer in each direction.
+    Delay,
+    /// The process runs for 5 ms of every 50.
+    Pauses,
+    /// As `Pauses`, but only while the node leads: a CPU quota that is enough for a follower.
+    Quota,
+    /// Each sync takes 100 ms.
+    Syncs,
 }
 
 /// A fault and its time, in milliseconds since the cluster was started.

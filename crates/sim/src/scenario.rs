@@ -182,11 +182,14 @@ pub enum Drill {
     ClockAhead,
     /// An idle agent gets a long pipeline just after `grow`. No request may fail.
     StaleMap,
+    /// The leader, a follower or all nodes are alive, but slow. Leadership leaves a single slow
+    /// node, and then stays where it is.
+    Sick,
 }
 
 impl Drill {
     /// The drills that seeds draw. `StaleMap` has two clusters, and needs `--drill`.
-    const DRAWN: [Self; 15] = [
+    const DRAWN: [Self; 16] = [
         Self::Heir,
         Self::Removal,
         Self::Power,
@@ -202,6 +205,7 @@ impl Drill {
         Self::NarrowLink,
         Self::Backlog,
         Self::ClockAhead,
+        Self::Sick,
     ];
 }
 
@@ -266,7 +270,11 @@ impl Setup {
             Drill::Power | Drill::SlowDisks | Drill::Disks | Drill::Recovery => {
                 (3, Storage::Fsync, Joins::All)
             }
-            Drill::NarrowLink | Drill::Backlog | Drill::ClockAhead | Drill::StaleMap => {
+            Drill::NarrowLink
+            | Drill::Backlog
+            | Drill::ClockAhead
+            | Drill::StaleMap
+            | Drill::Sick => {
                 return self.for_script(drill);
             }
             Drill::Stops => (self.nodes, Storage::Memory, Joins::All),
@@ -328,6 +336,9 @@ impl Setup {
         match plain.drill {
             Some(Drill::NarrowLink) => Self { clients: 9, mbit: 1000, ..plain },
             Some(Drill::Backlog) => Self { clients: 6, end_ms: 14_000, ..plain },
+            Some(Drill::Sick) => {
+                Self { end_ms: 22_000, storage: Storage::Fsync, pipelines: false, ..plain }
+            }
             Some(Drill::StaleMap) => {
                 let moves = Some(Moves { clusters: 2, loses_writes: false });
                 Self { moves, clients: 1, storage: Storage::Fsync, ..plain }

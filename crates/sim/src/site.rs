@@ -13,6 +13,7 @@ use crate::invariants::Invariants;
 use crate::network::Network;
 use crate::plan::{Fault, Name, Planned};
 use crate::scenario::{Drill, Load, Scenario, Setup};
+use crate::settling::Settling;
 
 pub(crate) struct Site {
     /// Whether clients use this cluster. They use a new one only when it has joined the first.
@@ -27,6 +28,7 @@ pub(crate) struct Site {
     pub(crate) faults: Faults,
     pub(crate) clients: Vec<Client>,
     invariants: Invariants,
+    settling: Settling,
     pub(crate) history: Vec<Operation>,
     setup: Setup,
     /// By host: how often its process had been started, so that a restart is noticed.
@@ -78,6 +80,7 @@ impl Site {
             cluster,
             clients: (0..setup.clients).map(client).collect(),
             invariants: Invariants::default(),
+            settling: Settling::default(),
             history: Vec::new(),
             setup,
             checked: 0,
@@ -133,6 +136,9 @@ impl Site {
             self.watch_time(&views);
             self.check_service()?;
             self.check_reads()?;
+            if self.cluster.now_ms() < self.setup.end_ms {
+                self.settling.check(&self.faults.done, self.cluster.now_ms(), &views)?;
+            }
             self.note_roles(&views);
         }
         Ok(())
@@ -233,7 +239,8 @@ impl Site {
                 | Drill::Recovery
                 | Drill::NarrowLink
                 | Drill::Backlog
-                | Drill::StaleMap,
+                | Drill::StaleMap
+                | Drill::Sick,
             )
             | None => return Ok(()),
         };

@@ -40,6 +40,10 @@ impl Network {
 }
 
 impl Net for HostNet {
+    fn sent(&self) -> u64 {
+        self.network.sent(self.host)
+    }
+
     fn is_simulated(&self) -> bool {
         true
     }

@@ -166,6 +166,7 @@ fn every_page_is_played() -> Result<()> {
         "disk_faults.rs",
         "growth.rs",
         "shards.rs",
+        "sick.rs",
         "../../monitoring/watch.py",
     ]
     .map(|file| fs::read_to_string(root().join("tests/tests/cluster").join(file)));

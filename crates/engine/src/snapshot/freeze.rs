@@ -1,6 +1,7 @@
 //! Freezes a state and encodes it as a snapshot.
 
 use std::fmt;
+use std::hint::black_box;
 use std::sync::Arc;
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
@@ -9,8 +10,8 @@ use super::record::{Record, Scalars};
 use super::{CHECKSUM_LEN, HEADER_LEN, MAGIC, PAYLOAD_LEN, VERSION};
 use crate::codec::Put;
 use crate::eviction::Policy;
-use crate::hash::hash;
 use crate::shared::Stripe;
+use crate::slot::Slot;
 use crate::{
     LogIndex, Origin, Outcomes, Part, STATE_VERSION_FIRST, Share, StateMachine, UnixMillis,
 };
@@ -26,6 +27,7 @@ pub struct Frozen {
     stripes: Vec<Arc<Stripe>>,
     origins: Vec<FrozenOrigin>,
     items: u64,
+    bytes: u64,
     digest: u64,
     /// The lowest version that each chunk may have.
     version: u16,
@@ -68,6 +70,7 @@ impl Frozen {
             stripes: cache.store.stripes(),
             origins: origins.collect(),
             items: cache.store.totals().items,
+            bytes: cache.store.bytes(),
             digest: state.digest(),
             version: match state.version {
                 STATE_VERSION_FIRST => VERSION,
@@ -81,16 +84,28 @@ impl Frozen {
         self.scalars.applied
     }
 
+    /// The number of items.
+    pub fn items(&self) -> u64 {
+        self.items
+    }
+
+    /// The accounted bytes of all items, and their limit.
+    pub fn memory(&self) -> (u64, u64) {
+        (self.bytes, self.scalars.settings.memory_limit)
+    }
+
     /// The snapshot in chunks of 256 KiB and at most one record more.
     ///
     /// The first call of `next` sorts the items by age, which takes 24 bytes for each item. Do not
     /// iterate on the thread that applies entries.
     pub fn encode(self) -> impl Iterator<Item = Vec<u8>> + Send {
         let least = self.version;
+        let room = usize::try_from(self.bytes).unwrap_or(usize::MAX).min(PAYLOAD_LEN * 9 / 8);
         let mut records = self.records();
         let mut number = 0;
         std::iter::from_fn(move || {
             let mut chunk = vec![0; HEADER_LEN + CHECKSUM_LEN];
+            chunk.reserve(room);
             let (start, mut version) = (chunk.len(), least);
             while chunk.len() - start < PAYLOAD_LEN {
                 let Some(record) = records.next() else { break };
@@ -117,23 +132,34 @@ impl Frozen {
             .chain(policy.map(Record::Policy));
         let end = std::iter::once(Record::End { items, digest });
         // The items are sorted lazily, when the first item is requested.
-        let items = std::iter::once(stripes).flat_map(items_by_age);
+        let items = std::iter::once(stripes).flat_map(move |it| items_by_age(it, items));
         state.chain(items).chain(origins.into_iter().flat_map(origin_records)).chain(end)
     }
 }
 
-fn items_by_age(stripes: Vec<Arc<Stripe>>) -> impl Iterator<Item = Record> + Send {
-    let slots = stripes.iter().enumerate().flat_map(|(number, stripe)| {
-        stripe.iter().map(move |slot| (slot.order, number, hash(slot.data.key())))
-    });
-    let mut ages = slots.collect::<Vec<_>>();
-    ages.sort_unstable();
-    ages.into_iter().filter_map(move |(order, number, hash)| {
-        let stripe = stripes.get(number)?;
-        let slot = stripe.find(hash, |slot| slot.order == order)?;
-        Some(Record::Item { order, segment: slot.bits.segment(), item: slot.item() })
+/// Looks the items up in groups, so that the misses of the processor's cache overlap.
+fn items_by_age(stripes: Vec<Arc<Stripe>>, count: u64) -> impl Iterator<Item = Record> + Send {
+    let mut ages = Vec::with_capacity(usize::try_from(count).unwrap_or_default());
+    for (number, stripe) in stripes.iter().enumerate() {
+        ages.extend(stripe.positions().map(|(position, slot)| (slot.order, number, position)));
+    }
+    ages.sort_unstable_by_key(|(order, number, _)| u128::from(order.0) << 64 | *number as u128);
+    (0..ages.len()).step_by(GROUP_LEN).flat_map(move |first| {
+        let group = ages.iter().skip(first).take(GROUP_LEN);
+        let slots: Vec<_> =
+            group.filter_map(|(_, number, position)| stripes.get(*number)?.at(*position)).collect();
+        black_box(slots.iter().fold(0, |sum, slot| sum ^ slot.data.content_hash()));
+        black_box(slots.iter().fold(0, |sum, slot| sum ^ slot.data.value().last().unwrap_or(&0)));
+        let record = |slot: &Slot| Record::Item {
+            order: slot.order,
+            segment: slot.bits.segment(),
+            item: slot.item(),
+        };
+        slots.into_iter().map(record).collect::<Vec<_>>()
     })
 }
+
+const GROUP_LEN: usize = 32;
 
 fn origin_records(frozen: FrozenOrigin) -> impl Iterator<Item = Record> + Send {
     let FrozenOrigin { origin, last_seq, last_active, kept } = frozen;

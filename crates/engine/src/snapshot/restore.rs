@@ -4,20 +4,17 @@ use std::sync::Arc;
 
 use canary::Canary;
 
-use super::freeze::checksum;
+use super::chunk::Chunk;
 use super::record::Record;
-use super::{CHECKSUM_LEN, HEADER_LEN, MAGIC};
-use crate::codec::Cursor;
 use crate::eviction::Segment;
 use crate::hash::hash;
 use crate::ids::LogPosition;
 use crate::item::{Data, Deadline};
 use crate::origins::OriginState;
 use crate::shared::stripe_of;
-use crate::store::{Items, Version};
+use crate::store::{Items, Unsorted, Version};
 use crate::{
-    BATCH_COMMANDS_MAX, Item, LogIndex, Origin, Outcome, Outcomes, Reader, STATE_VERSION,
-    StateMachine, UnixMillis,
+    BATCH_COMMANDS_MAX, Item, LogIndex, Origin, Outcome, Outcomes, Reader, StateMachine, UnixMillis,
 };
 
 /// Rebuilds the state from the chunks of a snapshot.
@@ -34,6 +31,8 @@ pub struct Restorer {
     /// The state that the new one will replace.
     present: Option<Reader>,
     stage: Stage,
+    /// The items, until the last of them has come.
+    items: Unsorted,
     /// The order and the stripe of the last item.
     last: (LogPosition, usize),
     chunk: u32,
@@ -72,6 +71,7 @@ impl Restorer {
             state,
             present: None,
             stage,
+            items: Unsorted::default(),
             last: (LogPosition(0), usize::MAX),
             chunk: 0,
             failed: false,
@@ -81,7 +81,7 @@ impl Restorer {
     /// Like [`Restorer::new`], but the new state shares equal values with the `present` state, so
     /// that both states together take little more memory than one.
     pub fn beside(present: Reader) -> Self {
-        Self { present: Some(present), ..Self::new() }
+        Self { present: (present.stats().items != 0).then_some(present), ..Self::new() }
     }
 
     /// Takes the next chunk, whole and in order.
@@ -90,10 +90,24 @@ impl Restorer {
     ///
     /// If the chunk is corrupt or out of order. The restorer then refuses all further chunks.
     pub fn push(&mut self, chunk: &[u8]) -> Result<(), CorruptSnapshot> {
+        self.push_decoded(Chunk::decode(chunk, self.chunk))
+    }
+
+    /// As [`Restorer::push`], for a chunk that has been decoded, perhaps on another thread.
+    ///
+    /// # Errors
+    ///
+    /// As [`Restorer::push`].
+    pub fn push_decoded(&mut self, chunk: Chunk) -> Result<(), CorruptSnapshot> {
         let result = self.push_records(chunk).map_err(|reason| self.corrupt(reason));
         self.failed |= result.is_err();
         self.chunk = self.chunk.saturating_add(1);
         result
+    }
+
+    /// The number of items so far.
+    pub fn items(&self) -> u64 {
+        self.items.count() + self.state.cache.store.totals().items
     }
 
     /// Ends the snapshot: recomputes the digest and compares it with the one in the last chunk.
@@ -118,24 +132,22 @@ impl Restorer {
         CorruptSnapshot { chunk: self.chunk, reason }
     }
 
-    fn push_records(&mut self, chunk: &[u8]) -> Result<(), &'static str> {
+    fn push_records(&mut self, Chunk { number, contents }: Chunk) -> Result<(), &'static str> {
         if self.failed {
             return Err("an earlier chunk was refused");
         }
-        let (version, payload) = open(chunk, self.chunk)?;
-        self.state.raise_version(version);
-        let mut records = Cursor(payload);
-        while !records.is_empty() {
-            let record = Record::decode(&mut records).ok_or("unknown or truncated record")?;
-            if u16::from(version) < record.version() {
-                return Err("a record of a newer version");
-            }
-            self.push_record(record)?;
+        if number != self.chunk {
+            return Err("chunks out of order");
         }
-        Ok(())
+        let (version, records) = contents?;
+        self.state.raise_version(version);
+        records.into_iter().try_for_each(|record| self.push_record(record))
     }
 
     fn push_record(&mut self, record: Record) -> Result<(), &'static str> {
+        if let (Stage::Items, Record::Origin { .. } | Record::End { .. }) = (&self.stage, &record) {
+            self.state.cache.store.fill(std::mem::take(&mut self.items)).ok_or("a key twice")?;
+        }
         match (&mut self.stage, record) {
             (Stage::Start, Record::State(scalars)) => {
                 self.state.applied = scalars.applied;
@@ -146,15 +158,13 @@ impl Restorer {
                 Ok(())
             }
             (Stage::Items, Record::Limit { memory_limit })
-                if self.state.cache.limit.is_none()
-                    && self.state.cache.store.totals().items == 0 =>
+                if self.state.cache.limit.is_none() && self.items.count() == 0 =>
             {
                 self.state.cache.limit = Some(memory_limit);
                 Ok(())
             }
             (Stage::Items, Record::Part(part))
-                if self.state.cache.part.is_none()
-                    && self.state.cache.store.totals().items == 0 =>
+                if self.state.cache.part.is_none() && self.items.count() == 0 =>
             {
                 self.state.cache.part = Some(part);
                 Ok(())
@@ -163,9 +173,7 @@ impl Restorer {
                 self.state.cache.set_share(share);
                 Ok(())
             }
-            (Stage::Items, Record::Policy(policy))
-                if self.state.cache.store.totals().items == 0 =>
-            {
+            (Stage::Items, Record::Policy(policy)) if self.items.count() == 0 => {
                 self.state.cache.store.policy = policy;
                 Ok(())
             }
@@ -209,7 +217,7 @@ impl Restorer {
         segment: Segment,
         item: Item,
     ) -> Result<(), &'static str> {
-        let store = &mut self.state.cache.store;
+        let store = &self.state.cache.store;
         let hash = hash(item.key());
         if (order, stripe_of(hash)) <= self.last
             || store.policy.clock().is_some_and(|now| now <= order)
@@ -217,9 +225,6 @@ impl Restorer {
             return Err("items out of order");
         }
         self.last = (order, stripe_of(hash));
-        if store.find(hash, item.key()).is_some() {
-            return Err("a key twice");
-        }
         let Item { mut data, flags, mut deadline, cas, marks } = item;
         if let Some(same) =
             self.present.as_ref().and_then(|present| present.shared.find_equal(hash, &data))
@@ -231,7 +236,7 @@ impl Restorer {
             deadline = Deadline::NEVER;
         }
         let version = Version { data, flags, deadline, cas, marks, order, segment, written_at };
-        store.insert(hash, version);
+        self.items.push(hash, version);
         Ok(())
     }
 
@@ -314,33 +319,6 @@ fn share(data: &mut Data, told: &[Outcome], store: &Items) {
     if let Some(same) = last.cloned().or_else(stored) {
         *data = same;
     }
-}
-
-/// Checks a chunk's header and checksum and returns its version and its payload.
-fn open(chunk: &[u8], number: u32) -> Result<(u8, &[u8]), &'static str> {
-    let mut cursor = Cursor(chunk);
-    let header = Cursor(chunk).bytes(HEADER_LEN).ok_or("header cut short")?;
-    if cursor.bytes(MAGIC.len()) != Some(MAGIC) {
-        return Err("no magic number");
-    }
-    let version = cursor.u16().and_then(|version| u8::try_from(version).ok());
-    let Some(version @ 1..=STATE_VERSION) = version else {
-        return Err("unknown version");
-    };
-    if cursor.u32() != Some(number) {
-        return Err("chunks out of order");
-    }
-    let payload_len = cursor.u32().ok_or("header cut short")?;
-    let want = cursor.u64().ok_or("header cut short")?;
-    debug_assert_eq!(chunk.len() - cursor.len(), HEADER_LEN + CHECKSUM_LEN);
-    let payload = cursor.0;
-    if payload.len() != payload_len as usize {
-        return Err("the length differs");
-    }
-    if checksum(header, payload) != want {
-        return Err("the checksum differs");
-    }
-    Ok((version, payload))
 }
 
 /// A verified state, ready to be installed.

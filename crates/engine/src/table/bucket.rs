@@ -38,7 +38,7 @@ impl Bucket {
     }
 
     #[inline]
-    fn slot(&self, place: usize) -> Option<&Slot> {
+    pub(super) fn slot(&self, place: usize) -> Option<&Slot> {
         self.blocks.get(place / BLOCK_LEN)?.get(place % BLOCK_LEN)?.as_ref()
     }
 

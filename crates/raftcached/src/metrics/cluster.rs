@@ -100,6 +100,15 @@ fn node(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Result {
         "Whether the disk of this node is full.",
         u64::from(disk_full),
     )?;
+    let own = metrics.cluster.nodes.iter().filter(|node| node.name == metrics.name);
+    let slow = own.filter_map(|node| node.slow.as_ref()).next_back();
+    let seconds =
+        |cause| slow.filter(|it| it.cause == cause).map_or(0.0, |it| it.measured_us as f64 / 1e6);
+    families.gauges(
+        "raftcached_slow_seconds",
+        "The delay by which this node was found much slower than the others within 10 minutes, or 0.",
+        ["cpu", "disk", "link"].map(|cause| ([("cause", cause)], seconds(cause))),
+    )?;
     families.gauge("raftcached_threads", "Threads that serve clients.", clients.threads)?;
     families.counter(
         "raftcached_unavailable",

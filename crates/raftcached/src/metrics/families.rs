@@ -63,7 +63,7 @@ impl Families<'_> {
         &mut self,
         name: &str,
         help: &str,
-        samples: impl IntoIterator<Item = ([(&'static str, V); LABELS], u64)>,
+        samples: impl IntoIterator<Item = ([(&'static str, V); LABELS], impl EncodeGaugeValue)>,
     ) -> fmt::Result {
         let mut encoder = self.0.encode_descriptor(name, help, None, MetricType::Gauge)?;
         for (labels, value) in samples {

@@ -83,6 +83,14 @@ impl Applier {
         self.publish();
     }
 
+    /// As [`Applier::install`], on another thread, because freeing the old items may take seconds.
+    pub(crate) async fn replace(&self, restored: engine::Restored) -> io::Result<()> {
+        let engine = Arc::clone(&self.engine);
+        self.offload.run("snapshot", move || engine.lock().install(restored)).await?;
+        self.publish();
+        Ok(())
+    }
+
     /// Takes a copy-on-write view of the state.
     pub(crate) fn freeze(&self) -> engine::Frozen {
         self.engine.lock().freeze()

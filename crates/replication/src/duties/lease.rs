@@ -11,7 +11,9 @@ use crate::raft::view::RaftView;
 /// Updates the lease, the quorum and the right to stand for election from `view`, taken at `now`.
 pub(super) fn renew(replica: &Replica, view: &RaftView, now: Instant) {
     let Replica { signals, contact, timing, .. } = replica;
-    replica.allow_elections(signals.patience.limit() <= contact.heard().elapsed());
+    // A node that has been slow lets the timers of the others run out first.
+    let handicap = if signals.vitals.was_slow() { timing.lease * 3 } else { Duration::ZERO };
+    replica.allow_elections(signals.patience.limit() + handicap <= contact.heard().elapsed());
     match replica.confirmed_at(view, now) {
         Some(confirmed) => {
             replica.clock.settle();

@@ -20,7 +20,7 @@ pub(crate) struct MemoryTrimmer {
     pub(crate) replica: Arc<Replica>,
     /// Bytes of the log that stay although all replicas have them.
     pub(crate) bytes_usual: usize,
-    /// Limit of the log, in bytes.
+    /// Limit of the log in bytes, unless a follower is catching up.
     pub(crate) bytes_max: usize,
     pub(crate) backpressure: Arc<Backpressure>,
 }
@@ -40,12 +40,12 @@ impl MemoryTrimmer {
             {
                 return;
             }
-            if common.is_some() || self.replica.log.bytes() < self.bytes_max / 4 * 3 {
+            if common.is_some() || self.replica.log.bytes() < self.limit() / 4 * 3 {
                 // Raft purges asynchronously, and scanning the log is too costly to repeat at once.
                 sleep(PURGE_PAUSE).await;
                 continue;
             }
-            let Some(point) = self.replica.log.purge_point(self.bytes_max / 2) else { continue };
+            let Some(point) = self.replica.log.purge_point(self.limit() / 2) else { continue };
             let waiting = self.wait_for_followers(point);
             if timeout(self.replica.timing.slow_follower(), waiting).await.is_err() {
                 self.report_laggards(&self.replica.view(), point);
@@ -56,6 +56,19 @@ impl MemoryTrimmer {
             self.replica.outrun_followers(point);
             sleep(PURGE_PAUSE).await;
         }
+    }
+
+    /// The limit of the log. A snapshot is of no use without the entries that follow it, so during a
+    /// catch-up, the log may have half the size of the cache.
+    fn limit(&self) -> usize {
+        let Replica { signals, reader, timing, .. } = &*self.replica;
+        if !signals.catch_ups.any(|id| self.replica.view().answered_within(id, timing.voter_gone()))
+        {
+            return self.bytes_max;
+        }
+        usize::try_from(reader.settings().memory_limit / 2)
+            .unwrap_or(usize::MAX)
+            .max(self.bytes_max)
     }
 
     /// openraft purges only entries that a snapshot covers. This snapshot is a view, which is
@@ -75,7 +88,7 @@ impl MemoryTrimmer {
             streams.may_be_alive(id, view.leader_id()) || self.is_live(view, id)
         };
         let too_long = async {
-            while self.replica.log.bytes() < self.bytes_max {
+            while self.replica.log.bytes() < self.limit() {
                 self.replica.log.grown().await;
             }
         };
@@ -121,7 +134,7 @@ impl MemoryTrimmer {
 }
 
 /// Keeps the log on disk short: writes a snapshot whenever the log has grown by `snapshot_every`
-/// bytes and by at least the size of the last snapshot, and then removes the entries before it that
+/// bytes and by at least half of the last snapshot, and then removes the entries before it that
 /// no live follower needs.
 pub(crate) async fn trim_disk_log(
     replica: Arc<Replica>,
@@ -138,7 +151,7 @@ pub(crate) async fn trim_disk_log(
         let appended = inherited + log.appended();
         let grown = appended - covered;
         let before = snapshots.latest();
-        if grown < snapshot_every.max(before.bytes) {
+        if grown < snapshot_every.max(before.bytes / 2) {
             log.grown().await;
             continue;
         }

@@ -12,14 +12,14 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 
-use crate::env::low_priority::{self, BEHIND_CLIENTS, BESIDE_CLIENTS, Worker};
+pub use crate::env::offload::{Effort, Offload};
 
 /// Everything outside of the process that a node needs. Clones share the same resources.
 #[derive(Clone)]
@@ -37,42 +37,13 @@ pub struct World {
 /// Milliseconds since 1970, as a wall clock shows them: it may jump, in both directions.
 pub type WallClock = Arc<dyn Fn() -> u64 + Send + Sync>;
 
-/// Decides where long work is done: applying a large entry, writing a snapshot, reading the log
-/// from the disk.
-#[derive(Debug, Clone)]
-pub enum Offload {
-    /// Threads beside the raft thread.
-    Threads,
-    /// The raft thread itself. For simulations: there is one thread for everything, and the time
-    /// that work takes is made up.
-    Inline(Effort),
-}
-
-/// Counts the work on a simulated raft thread, so that the simulation lets time pass for it.
-#[derive(Debug, Clone)]
-pub struct Effort {
-    nanos_per_byte: u64,
-    /// Nanoseconds of work since the last [`Effort::take`].
-    nanos: Arc<AtomicU64>,
-}
-
-impl Effort {
-    /// Models a machine that takes `nanos_per_byte` to store a byte. A real machine takes about a
-    /// nanosecond.
-    pub fn new(nanos_per_byte: u64) -> Self {
-        Self { nanos_per_byte, nanos: Arc::default() }
-    }
-
-    /// Returns how long the raft thread has worked since the last call.
-    pub fn take(&self) -> Duration {
-        Duration::from_nanos(self.nanos.swap(0, Ordering::Relaxed))
-    }
-}
-
 /// Makes connections to peers.
 pub trait Net: Send + Sync {
     /// Connects to `host:port`. The caller limits the time.
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Wire>>;
+
+    /// The bytes that this process has sent to peers and agents so far.
+    fn sent(&self) -> u64;
 
     /// Whether time is simulated, so that no timer of the kernel may be used.
     fn is_simulated(&self) -> bool {
@@ -178,86 +149,6 @@ impl fmt::Debug for Listener {
     }
 }
 
-impl Offload {
-    /// Does `work` on another thread, at a low priority.
-    ///
-    /// # Errors
-    ///
-    /// If no thread can be started, or `work` panicked.
-    pub(crate) async fn run<T: Send + 'static>(
-        &self,
-        name: &str,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> io::Result<T> {
-        match self {
-            Self::Threads => low_priority::run(name, BEHIND_CLIENTS, work).await,
-            Self::Inline(_) => Ok(work()),
-        }
-    }
-
-    /// Does `work` that clients wait for, and that copies about `bytes`.
-    ///
-    /// Heartbeats and votes share the raft thread, so it does nothing itself that takes longer than
-    /// a millisecond.
-    ///
-    /// # Errors
-    ///
-    /// If no thread can be started, or `work` panicked.
-    pub(crate) async fn run_for_clients<T: Send + 'static>(
-        &self,
-        bytes: u64,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> io::Result<T> {
-        let nanos_per_byte = match self {
-            Self::Threads => 1,
-            Self::Inline(effort) => effort.nanos_per_byte,
-        };
-        let nanos = bytes.saturating_mul(nanos_per_byte);
-        let is_long = LONG_NANOS <= nanos;
-        match self {
-            Self::Threads if is_long => low_priority::run("apply", BESIDE_CLIENTS, work).await,
-            Self::Threads => Ok(work()),
-            Self::Inline(_) if is_long => {
-                tokio::time::sleep(Duration::from_nanos(nanos)).await;
-                Ok(work())
-            }
-            Self::Inline(effort) => {
-                effort.nanos.fetch_add(nanos, Ordering::Relaxed);
-                Ok(work())
-            }
-        }
-    }
-
-    /// Does `work` that is short but may wait for a disk.
-    ///
-    /// # Errors
-    ///
-    /// If `work` panicked.
-    pub(crate) async fn run_blocking<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> io::Result<T> {
-        match self {
-            Self::Threads => tokio::task::spawn_blocking(work).await.map_err(io::Error::other),
-            Self::Inline(_) => Ok(work()),
-        }
-    }
-}
-
-impl Offload {
-    /// Starts a thread for many small tasks; `None` in a simulation.
-    ///
-    /// # Errors
-    ///
-    /// If no thread can be started.
-    pub(crate) fn worker(&self, name: &str) -> io::Result<Option<Worker>> {
-        match self {
-            Self::Threads => Worker::start(name, BESIDE_CLIENTS).map(Some),
-            Self::Inline(_) => Ok(None),
-        }
-    }
-}
-
 impl Wire {
     /// Returns whether the first byte received is `byte`. The byte is consumed only if it matches.
     pub(crate) async fn begins_with(self, byte: u8) -> io::Result<(bool, Self)> {
@@ -315,7 +206,19 @@ pub(crate) fn prepare(stream: &TcpStream) -> io::Result<()> {
 
 struct RealNet;
 
+/// The bytes that all sockets of [`Wire`] have taken.
+static SENT: AtomicU64 = AtomicU64::new(0);
+
+fn count_sent(len: usize) -> usize {
+    SENT.fetch_add(len as u64, Ordering::Relaxed);
+    len
+}
+
 impl Net for RealNet {
+    fn sent(&self) -> u64 {
+        SENT.load(Ordering::Relaxed)
+    }
+
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Wire>> {
         let address = address.to_owned();
         Box::pin(async move {
@@ -400,7 +303,7 @@ impl AsyncWrite for Wire {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         match &mut *self {
-            Self::Tcp(stream) => Pin::new(stream).poll_write(context, bytes),
+            Self::Tcp(stream) => Pin::new(stream).poll_write(context, bytes).map_ok(count_sent),
             Self::Other(stream) => Pin::new(stream).poll_write(context, bytes),
         }
     }
@@ -411,7 +314,9 @@ impl AsyncWrite for Wire {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         match &mut *self {
-            Self::Tcp(stream) => Pin::new(stream).poll_write_vectored(context, slices),
+            Self::Tcp(stream) => {
+                Pin::new(stream).poll_write_vectored(context, slices).map_ok(count_sent)
+            }
             Self::Other(stream) => Pin::new(stream).poll_write_vectored(context, slices),
         }
     }
@@ -441,8 +346,5 @@ impl AsyncWrite for Wire {
 /// `TCP_USER_TIMEOUT`: milliseconds for which sent bytes may stay unacknowledged. The system's
 /// default is a quarter of an hour.
 const UNANSWERED_MS: u32 = 10_000;
-
-/// Work that takes this long leaves the raft thread, because it would delay heartbeats.
-const LONG_NANOS: u64 = 1_000_000;
 
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";

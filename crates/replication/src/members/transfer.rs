@@ -74,19 +74,21 @@ impl Members {
     /// leader.
     async fn successor(&self, to: &str) -> Result<(ReplicaId, String), MemberError> {
         let candidates = self.candidates(to)?;
-        let mut silent = None;
+        let (mut slow, mut silent) = (None, None);
         for (id, Member { name, peer, .. }) in candidates {
             if id == self.identity().id {
                 return Ok((id, name));
             }
             match self.replica.channels.hello(&peer, Some(&name)).await {
                 Ok(reply) if reply.leaves => {}
+                Ok(reply) if reply.id == id && reply.was_slow => slow = slow.or(Some((id, name))),
                 Ok(reply) if reply.id == id => return Ok((id, name)),
                 // If this voter is dead, the other voters elect a leader.
                 Ok(_) | Err(_) => silent = silent.or(Some((id, name))),
             }
         }
-        silent.ok_or_else(|| MemberError::Refused("the other voters are stopping".to_owned()))
+        slow.or(silent)
+            .ok_or_else(|| MemberError::Refused("the other voters are stopping".to_owned()))
     }
 
     /// The voter called `to`, or all others, the best one first.

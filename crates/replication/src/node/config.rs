@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use engine::Settings;
 
+use crate::env::loading::Loading;
 use crate::env::world::{Listener, World};
 use crate::members::VoterRules;
 use crate::peer::member::Member;
@@ -52,6 +53,10 @@ pub struct NodeConfig {
     /// Whether a leader asks the others before it answers reads. Otherwise it trusts its monotonic
     /// clock, which stands still while some hypervisors suspend a machine.
     pub quorum_reads: bool,
+    /// Whether this node, while it leads, looks for slow voters, and steps down if it is one.
+    pub detects_slow_nodes: bool,
+    /// Shows the progress of the start to the caller.
+    pub loading: Loading,
     /// This node's limits. The cluster uses the largest limits of all voters, and evicts only if
     /// all voters allow eviction.
     pub settings: Settings,
@@ -80,8 +85,8 @@ pub struct LogLimits {
     /// The limit of the log in memory. While a member lags, the log may grow to a tenth of the
     /// memory limit for items, if that is more.
     pub memory_len_max: usize,
-    /// The log on disk grows by this much between two snapshots, or by the size of the last
-    /// snapshot if that is more, because each snapshot writes all items.
+    /// The log on disk grows by this much between two snapshots, or by half of the last snapshot if
+    /// that is more: each snapshot writes all items, and each restart applies the log after it.
     pub snapshot_every: u64,
 }
 

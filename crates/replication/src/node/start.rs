@@ -15,6 +15,7 @@ use crate::apply::applier::Applier;
 use crate::duties::compare::compare_copies;
 use crate::duties::failure_detector::replace_dead_leader;
 use crate::duties::report_uses::report_uses;
+use crate::duties::slow_nodes::SlowNodes;
 use crate::duties::trim_log::{MemoryTrimmer, trim_disk_log};
 use crate::duties::verify_clock::verify_clock;
 use crate::duties::{Duties, settings, tick};
@@ -29,14 +30,14 @@ use crate::node::Node;
 use crate::node::client::{Client, Parts};
 use crate::node::config::NodeConfig;
 use crate::node::life::{NodeState, watch_life};
-use crate::peer::accept::{Opening, PeerAcceptor};
+use crate::peer::accept::{ClosedListener, Opening, PeerAcceptor};
 use crate::peer::channels::{Channels, WINDOW_LEN};
 use crate::peer::identity::Identity;
 use crate::peer::leader::Leader;
-use crate::peer::member::Member;
+use crate::peer::member::{Member, ReplicaId};
 use crate::peer::own_connection;
+use crate::peer::refusals::Refusals;
 use crate::peer::stream::PeerStream;
-use crate::peer::tls::PeerTls;
 use crate::raft::StartError;
 use crate::raft::leader::publish_leader;
 use crate::raft::network::Network;
@@ -45,10 +46,12 @@ use crate::raft::serve::RaftService;
 use crate::raft::signals::Signals;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::storage::Storage;
+use crate::raft::storage::snapshot_file::LoadedSnapshot;
 use crate::raft::view::RaftView;
 use crate::read::barrier::BarrierKeeper;
 use crate::recover::image::RecoveryImage;
 use crate::service::cluster::ClusterService;
+use crate::service::door::Door;
 use crate::service::gate::Gate;
 use crate::status::report::report_isolation;
 use crate::time::clock::ClusterClock;
@@ -120,8 +123,11 @@ async fn supervise(mut tasks: JoinSet<()>, mut stopped: watch::Receiver<bool>) {
 
 /// Opens the node's storage, and starts all of its tasks.
 async fn build(mut config: NodeConfig) -> Result<(Node, JoinSet<()>), StartError> {
+    let (mut tasks, refusals) = (JoinSet::new(), Arc::default());
+    let (openings, openings_asked) = mpsc::channel(1);
+    let gate = spawn_peers(&mut tasks, &mut config, openings_asked, Arc::clone(&refusals))?;
     let begin_from = config.begin_from.take();
-    let (replica, storage, leader) = open(&config, begin_from).await?;
+    let (replica, storage, leader) = open(&config, begin_from, refusals).await?;
     let members = Arc::new(Members::new(Arc::clone(&replica), config.voter_rules()));
     if let Some(ago) = storage.alone_for() {
         members.waiting.begin_alone(ago);
@@ -131,7 +137,6 @@ async fn build(mut config: NodeConfig) -> Result<(Node, JoinSet<()>), StartError
     replica.allow_elections(may_vote);
     let (state_sender, state) = watch::channel(NodeState::Starting);
     let (stop, _) = watch::channel(false);
-    let (openings, openings_asked) = mpsc::channel(1);
     let node = Node {
         openings,
         client: Client::new(&members, config.options()),
@@ -142,11 +147,10 @@ async fn build(mut config: NodeConfig) -> Result<(Node, JoinSet<()>), StartError
         offload: config.world.offload.clone(),
         members,
     };
-    let mut tasks = JoinSet::new();
     tasks.spawn(publish_leader(replica, leader).boxed());
     if may_vote {
         spawn_duties(&mut tasks, &node, &config);
-        spawn_peers(&mut tasks, &node, config.peer_listener, openings_asked, config.peer_tls)?;
+        gate.send_replace(Some(node.gate()));
     }
     let formation = Formation { join: config.join, expect: config.bootstrap_expect };
     tasks.spawn(watch_life(node.clone(), formation, state_sender).boxed());
@@ -158,11 +162,11 @@ async fn build(mut config: NodeConfig) -> Result<(Node, JoinSet<()>), StartError
 async fn open(
     config: &NodeConfig,
     begin_from: Option<RecoveryImage>,
+    refusals: Arc<Refusals>,
 ) -> Result<(Arc<Replica>, Storage, watch::Sender<Leader>), StartError> {
     let (world, timing, fresh) = (&config.world, config.timing, random::id());
-    let (data_dir, renew) = (config.data_dir.as_ref(), begin_from.is_some());
-    let (storage, found) =
-        Storage::open(data_dir, world, &config.name, fresh, renew, timing.lease)?;
+    let _step = config.loading.begin("loading its data directory");
+    let (storage, found) = open_storage(config, fresh, begin_from.is_some()).await?;
     let id = storage.replica().unwrap_or(fresh);
     let mut identity = Identity::new(id, config.member(), config.version.clone());
     identity.boots = storage.boots();
@@ -170,7 +174,7 @@ async fn open(
     identity.only_joins = config.bootstrap_expect == Some(0);
     identity.on_disk = storage.disk.is_some();
     let (net, tls) = (Arc::clone(&world.net), config.peer_tls.clone());
-    let channels = Channels::new(Arc::new(identity), timing, net, tls, Arc::default());
+    let channels = Channels::new(Arc::new(identity), timing, net, tls, refusals);
     let clock = Arc::new(ClusterClock::new(Arc::clone(&world.wall)));
     let mut state_machine = open_state(&storage, &channels.identity, &clock, world, begin_from)?;
     if let Some(found) = found {
@@ -184,8 +188,25 @@ async fn open(
         offload: world.offload.clone(),
         log: storage.log.clone(),
     };
-    let (replica, leader) = Replica::open(&storage, network, state_machine).await?;
+    let (replica, leader) =
+        Replica::open(&storage, network, state_machine, config.loading.clone()).await?;
     Ok((Arc::new(replica), storage, leader))
+}
+
+/// Opens the storage on another thread, so that this one can answer peers.
+async fn open_storage(
+    config: &NodeConfig,
+    fresh: ReplicaId,
+    renew: bool,
+) -> Result<(Storage, Option<LoadedSnapshot>), StartError> {
+    let NodeConfig { data_dir, world, name, timing, loading, .. } = config;
+    let (dir, own_world, name, loading) =
+        (data_dir.clone(), world.clone(), name.clone(), loading.clone());
+    let lease = timing.lease;
+    let open =
+        move || Storage::open(dir.as_ref(), &own_world, &name, fresh, renew, lease, &loading);
+    // The threads of the log inherit their priority from this one.
+    world.offload.run_blocking(open).await.map_err(StartError::Thread)?
 }
 
 /// A blank state, or that of `begin_from`, with which this replica begins a cluster.
@@ -278,46 +299,57 @@ fn spawn_duties(tasks: &mut JoinSet<()>, node: &Node, config: &NodeConfig) {
     tasks.spawn(report_isolation(Arc::clone(reporter)).boxed());
     tasks.spawn(compare_copies(Arc::clone(reporter)).boxed());
     tasks.spawn(Duties { members: Arc::clone(members) }.run().boxed());
+    if config.detects_slow_nodes {
+        tasks.spawn(SlowNodes::new(Arc::clone(members)).run().boxed());
+    }
     tasks.spawn(node.map_keeper().run(node.offload.clone()).boxed());
     tasks.spawn(call_back(Arc::clone(members)).boxed());
     tasks.spawn(watch_silence(Arc::clone(members)).boxed());
     tasks.spawn(announce_addresses(Arc::clone(members), config.join.clone()).boxed());
 }
 
-/// Starts the servers for peers and agents.
+/// Starts the servers for peers and agents, which hold all calls until they are sent their gate.
 fn spawn_peers(
     tasks: &mut JoinSet<()>,
-    node: &Node,
-    listener: Listener,
+    config: &mut NodeConfig,
     openings: mpsc::Receiver<Opening>,
-    tls: Option<Arc<PeerTls>>,
-) -> Result<(), StartError> {
-    let (members, Parts { barrier, lead, reporter, .. }) = (&node.members, &*node.client.parts);
-    let refusals = Arc::clone(&members.replica.channels.refusals);
-    let accepting = PeerAcceptor::new(listener, openings, tls, refusals, &node.offload);
+    refusals: Arc<Refusals>,
+) -> Result<watch::Sender<Option<Gate>>, StartError> {
+    let listener =
+        std::mem::replace(&mut config.peer_listener, Listener::Other(Box::new(ClosedListener)));
+    let (tls, offload) = (config.peer_tls.clone(), &config.world.offload);
+    let accepting = PeerAcceptor::new(listener, openings, tls, refusals, offload);
     let (acceptor, accepted) = accepting.map_err(StartError::PeerListener)?;
     tasks.spawn(acceptor.run().boxed());
-    let cluster = ClusterService {
-        members: Arc::clone(members),
-        reporter: Arc::clone(reporter),
-        lead: lead.clone(),
-        barrier: Arc::clone(barrier),
-        home: Arc::clone(&node.client.parts) as _,
-        runtime: node.runtime.clone(),
-    };
-    let raft = RaftService { replica: Arc::clone(&members.replica) };
-    let gate = Gate { members: Arc::clone(members), raft, cluster };
-    let of_agents = serve_peers(gate.clone(), accepted.of_agents);
+    let (opener, gate) = watch::channel(None);
+    let door = Door { gate, loading: config.loading.clone(), patience: config.timing.stalled() };
+    let of_agents = serve_peers(door.clone(), accepted.of_agents);
     tasks.spawn_on(of_agents.boxed(), &accepted.agents_runtime);
-    tasks.spawn(serve_peers(gate, accepted.of_nodes).boxed());
-    Ok(())
+    tasks.spawn(serve_peers(door, accepted.of_nodes).boxed());
+    Ok(opener)
+}
+
+impl Node {
+    fn gate(&self) -> Gate {
+        let (members, Parts { barrier, lead, reporter, .. }) = (&self.members, &*self.client.parts);
+        let cluster = ClusterService {
+            members: Arc::clone(members),
+            reporter: Arc::clone(reporter),
+            lead: lead.clone(),
+            barrier: Arc::clone(barrier),
+            home: Arc::clone(&self.client.parts) as _,
+            runtime: self.runtime.clone(),
+        };
+        let raft = RaftService { replica: Arc::clone(&members.replica) };
+        Gate { members: Arc::clone(members), raft, cluster }
+    }
 }
 
 async fn serve_peers(
-    gate: Gate,
+    door: Door,
     streams: impl Stream<Item = Result<PeerStream, Infallible>> + Send,
 ) {
-    let of_calls = gate.clone();
+    let of_calls = door.clone();
     let streams = streams.filter_map(move |Ok(stream)| {
         if !own_connection::begins(&stream) {
             return std::future::ready(Some(Ok::<_, Infallible>(stream)));
@@ -332,7 +364,7 @@ async fn serve_peers(
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
         .http2_max_header_list_size(HEADERS_LEN_MAX)
-        .serve_with_incoming(gate, streams)
+        .serve_with_incoming(door, streams)
         .await;
     if let Err(error) = served {
         tracing::error!(%error, "the server for peers has stopped");

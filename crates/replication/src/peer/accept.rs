@@ -262,7 +262,7 @@ async fn in_time<T>(
 }
 
 /// A listener that accepts no connection, while the address changes.
-struct ClosedListener;
+pub(crate) struct ClosedListener;
 
 impl Listen for ClosedListener {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<(Wire, SocketAddr)>> {

@@ -77,6 +77,18 @@ impl Channels {
         self.within(self.timing.call(), pb::FORM.ask(channel, greeting(request))).await
     }
 
+    /// Asks a voter for a step of a check; `None` is a ping.
+    pub(crate) async fn check(
+        &self,
+        of: &Peer,
+        what: Option<pb::check_request::What>,
+        limit: Duration,
+    ) -> Result<pb::CheckReply, Status> {
+        let channel = self.channel_to(&of.member, Traffic::Checks)?;
+        let request = self.identity.envelope(of.id).wrap(pb::CheckRequest { what });
+        self.within(limit, pb::CHECK.ask(channel, request)).await
+    }
+
     /// Asks a member of this cluster for its status.
     pub(crate) async fn status(&self, of: &Peer) -> Result<pb::StatusReply, Status> {
         self.status_with(of, pb::StatusRequest::default()).await

@@ -13,6 +13,7 @@ use tonic::{Request, Status};
 
 use crate::env::alarm::Alarm;
 use crate::env::flow::Progress;
+use crate::env::throttle::Throttle;
 use crate::env::world::Net;
 use crate::peer::dial::Dial;
 use crate::peer::identity::Identity;
@@ -58,6 +59,8 @@ pub(crate) enum Traffic {
     Forward,
     /// Snapshots.
     Bulk,
+    /// Measurements of a voter's speed.
+    Checks,
 }
 
 /// An address that is not a valid `host:port`.
@@ -143,7 +146,7 @@ impl Channels {
 
     fn dial(&self, address: String, name: Option<String>) -> Dial {
         let (tls, refusals) = (self.tls(), Arc::clone(&self.refusals));
-        Dial { address, name, tls, refusals, net: Arc::clone(&self.net) }
+        Dial { address, name, tls, refusals, net: Arc::clone(&self.net), throttle: None }
     }
 
     /// The channel to whichever node is at `address`.
@@ -159,26 +162,39 @@ impl Channels {
         traffic: Traffic,
     ) -> Result<Channel, BadAddress> {
         let mut channels = self.channels.lock();
-        let (address, name) = (address.to_owned(), name.map(str::to_owned));
-        let target = Target { address: address.clone(), name: name.clone(), traffic };
+        let target = Target { address: address.to_owned(), name: name.map(str::to_owned), traffic };
         if let Some(channel) = channels.get(&target) {
             return Ok(channel.clone());
         }
-        let endpoint = Endpoint::from_shared(format!("http://{address}"));
-        let endpoint = endpoint.map_err(|_| BadAddress(address.clone()))?;
-        let dial = self.dial(address, name);
+        let channel =
+            self.connect(self.dial(target.address.clone(), target.name.clone()), traffic)?;
+        channels.insert(target, channel.clone());
+        Ok(channel)
+    }
+
+    /// A new channel to `member` for one snapshot, which keeps to `throttle`.
+    pub(crate) fn bulk_channel_to(
+        &self,
+        member: &Member,
+        throttle: Arc<Throttle>,
+    ) -> Result<Channel, BadAddress> {
+        let dial = self.dial(member.peer.clone(), Some(member.name.clone()));
+        self.connect(Dial { throttle: Some(throttle), ..dial }, Traffic::Bulk)
+    }
+
+    fn connect(&self, dial: Dial, traffic: Traffic) -> Result<Channel, BadAddress> {
+        let endpoint = Endpoint::from_shared(format!("http://{}", dial.address));
+        let endpoint = endpoint.map_err(|_| BadAddress(dial.address.clone()))?;
         let ping = if traffic == Traffic::Bulk { BULK_PING_TIMEOUT } else { KEEP_ALIVE_TIMEOUT };
-        let channel = endpoint
+        Ok(endpoint
             .connect_timeout(self.patience)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(self.patience.max(ping))
-            .keep_alive_while_idle(!self.is_of_agent)
+            .keep_alive_while_idle(!self.is_of_agent && traffic != Traffic::Checks)
             .http2_reset_stream_duration(LATE_REPLIES)
             .initial_stream_window_size(WINDOW_LEN)
             .initial_connection_window_size(WINDOW_LEN)
-            .connect_with_connector_lazy(dial);
-        channels.insert(target, channel.clone());
-        Ok(channel)
+            .connect_with_connector_lazy(dial))
     }
 
     /// Drops the [`Traffic::Forward`] channel to `address`, so that the next call reconnects.

@@ -11,6 +11,7 @@ use rustls::pki_types::ServerName;
 use tokio_rustls::TlsConnector;
 use tower_service::Service;
 
+use crate::env::throttle::Throttle;
 use crate::env::world::Net;
 use crate::peer::refusals::{RefusalKind, Refusals};
 use crate::peer::stream::{Caller, PeerStream};
@@ -26,6 +27,7 @@ pub(crate) struct Dial {
     pub(crate) tls: Option<Arc<PeerTls>>,
     pub(crate) refusals: Arc<Refusals>,
     pub(crate) net: Arc<dyn Net>,
+    pub(crate) throttle: Option<Arc<Throttle>>,
 }
 
 impl Dial {
@@ -35,6 +37,11 @@ impl Dial {
     ///
     /// If there is no answer, or another node answers.
     pub(crate) async fn connect(self) -> io::Result<PeerStream> {
+        let stream = self.connect_freely().await?;
+        Ok(self.throttle.into_iter().fold(stream, PeerStream::throttled))
+    }
+
+    async fn connect_freely(&self) -> io::Result<PeerStream> {
         let stream = self.net.connect(&self.address).await?;
         let Some(tls) = &self.tls else {
             return Ok(PeerStream::plain(stream));

@@ -4,6 +4,7 @@ use std::fmt;
 use std::io;
 use std::net::IpAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
@@ -11,6 +12,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio_rustls::TlsStream;
 use tonic::transport::server::Connected;
 
+use crate::env::throttle::{Throttle, Throttled};
 use crate::env::world::{Duplex, Wire};
 use crate::peer::tls::{agent_name, node_name};
 
@@ -89,6 +91,11 @@ impl PeerStream {
     pub(crate) fn of_agent(self, address: IpAddr) -> Self {
         let is_restricted = self.caller.is_agent();
         Self { caller: Caller::Agent { address: Some(address), is_restricted }, ..self }
+    }
+
+    /// Lets writes keep to `throttle`.
+    pub(crate) fn throttled(self, throttle: Arc<Throttle>) -> Self {
+        Self { io: Box::new(Throttled::new(self.io, throttle)), ..self }
     }
 
     /// Counts the connection against a limit, until the stream is dropped.

@@ -26,9 +26,11 @@ use crate::raft::network::{
 };
 use crate::raft::types::AppendRequest;
 
+mod lag;
 pub(super) mod registry;
 mod window;
 
+use lag::Lag;
 use registry::Registration;
 use window::Window;
 
@@ -38,6 +40,7 @@ pub(super) struct AppendStream<S> {
     target: ReplicaId,
     registration: Registration,
     window: Window,
+    lag: Lag,
     alarm: Alarm,
     /// openraft's requests; `None` after the last one.
     input: Option<S>,
@@ -71,7 +74,8 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
         let (requests, outbound) = mpsc::channel(REQUESTS_MAX);
         let streams = &network.signals.streams;
         let mut registration = Registration::new(streams, target, first.vote.leader_id);
-        let mut window = Window::default();
+        let (mut window, mut lag) = (Window::default(), Lag::default());
+        lag.send(&first, &network.signals.catch_ups, target);
         window.offer(first, Instant::now());
         // Whether more entries follow is not known yet, so the first append leaves at once.
         window.release();
@@ -82,7 +86,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
         };
         let (input, requests) = (Some(input), Some(requests));
         let alarm = Alarm::coarse();
-        Ok(Self { network, target, registration, window, alarm, input, requests, replies })
+        Ok(Self { network, target, registration, window, lag, alarm, input, requests, replies })
     }
 
     /// The next result, and the stream unless it is given up.
@@ -101,6 +105,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
             let reply = match stream.event().await {
                 Event::Reply(reply) => reply?,
                 Event::Request(Some(request)) => {
+                    stream.lag.send(&request, &stream.network.signals.catch_ups, stream.target);
                     stream.window.offer(request, Instant::now());
                     continue;
                 }
@@ -113,10 +118,14 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
                 Event::Outrun => return Some((Err(unreachable(Outrun).into()), None)),
             };
             let answered = stream.window.answered();
+            answered
+                .into_iter()
+                .for_each(|it| stream.network.signals.vitals.note(it.sent_at.elapsed()));
             let result = reply.map_err(refused).and_then(|reply| {
                 append_result(reply, answered, &stream.network.signals, stream.target)
             });
             if let Ok(Ok(matched)) = &result {
+                stream.lag.answered(*matched);
                 let oldest = stream.window.oldest();
                 stream.registration.answered(matched.map(|log_id| log_id.index), oldest);
             }

@@ -86,6 +86,11 @@ impl Confirmations {
         self.promises.lock().get(&follower).is_some_and(|promise| promise.awaits_next)
     }
 
+    /// Whether `follower` has accepted a message that was sent within `limit`.
+    pub(crate) fn has_heard(&self, follower: ReplicaId, limit: Duration) -> bool {
+        self.last.lock().get(&follower).is_some_and(|message| message.sent_at.elapsed() < limit)
+    }
+
     /// Resolves at the next confirmation.
     pub(crate) fn changed(&self) -> Notified<'_> {
         self.changed.notified()

@@ -189,6 +189,7 @@ pub(crate) fn transfer_to(
     clock: UnixMillis,
 ) -> pb::TransferLeaderRequest {
     pb::TransferLeaderRequest {
+        slow: false,
         clock: clock.0,
         from: Some(vote_to(from.from_leader())),
         to: *from.to_node_id(),
@@ -214,6 +215,7 @@ pub(crate) fn snapshot_header_to(vote: &Vote, meta: &SnapshotMeta) -> pb::Snapsh
         last_log_id: log_id_option_to(meta.last_log_id.as_ref()),
         membership_log_id: log_id_option_to(meta.last_membership.log_id().as_ref()),
         membership: Some(membership_to(meta.last_membership.membership())),
+        items: 0,
     }
 }
 

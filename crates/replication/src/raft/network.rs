@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use canary::Canary;
 use engine::UnixMillis;
-use futures_util::future::Either;
 use futures_util::{Stream, StreamExt, stream};
 use openraft::EntryPayload;
 use openraft::base::{BoxFuture, BoxStream};
@@ -27,12 +26,13 @@ use crate::pb;
 use crate::peer::channels::{BadAddress, Channels, Envelope, Traffic};
 use crate::peer::member::{InvalidMessage, Member, ReplicaId};
 use crate::raft::append_stream::AppendStream;
+use crate::raft::catch_up::Floor;
 use crate::raft::confirmations::{Message, Promise};
 use crate::raft::convert;
 use crate::raft::heartbeats::Heartbeats;
-use crate::raft::packed::pack;
 use crate::raft::runtime::extend_limit;
 use crate::raft::signals::Signals;
+use crate::raft::snapshots;
 use crate::raft::stall::Unanswered;
 use crate::raft::storage::log::ReplicaLog;
 use crate::raft::types::{AppendRequest, Snapshot, SnapshotData, TypeConfig, Vote};
@@ -69,6 +69,7 @@ impl Network {
         let next = self.signals.quiet.interval().unwrap_or(self.channels.timing.heartbeat);
         pb::AppendRequest {
             removed,
+            catch_up: self.signals.catch_ups.is_under_way(),
             clock: self.clock.for_peers().0,
             closed: self.signals.disk_space.is_closed(),
             common: self.signals.common(),
@@ -162,7 +163,8 @@ impl Link {
         let connection =
             self.network.channels.own_connection_to(&self.peer(), Traffic::Urgent, progress);
         let fence = self.network.signals.reversions.fence(self.target);
-        let connection = connection.map_err(unreachable)?;
+        let mut connection = connection.map_err(unreachable)?;
+        connection.dial.throttle = Some(self.network.signals.catch_ups.throttle(self.target));
         let (envelope, network) = (self.envelope(), &self.network);
         let call = |outbound| async move {
             let request = envelope.wrap(network.outbound(outbound));
@@ -274,9 +276,13 @@ impl RaftNetworkV2<TypeConfig> for Link {
         let SnapshotData::Frozen(frozen) = snapshot.snapshot else {
             return Err(unreachable(NotFrozen).into());
         };
+        let (catch_ups, (bytes, limit)) = (&self.network.signals.catch_ups, frozen.memory());
+        let channel =
+            self.network.channels.bulk_channel_to(&self.peer(), catch_ups.throttle(self.target));
+        let channel = channel.map_err(unreachable)?;
+        let _catch_up = catch_ups.begin(self.target, Floor::of_snapshot(bytes, limit));
         let offload = self.network.offload.clone();
-        let request = self.envelope().wrap(snapshot_parts(header, *frozen, offload));
-        let channel = self.channel(Traffic::Bulk)?;
+        let request = self.envelope().wrap(snapshots::parts(header, *frozen, offload));
         let fence = self.network.signals.reversions.fence(self.target);
         let send = pb::INSTALL_SNAPSHOT.ask_with(channel, request);
         let cancelled = std::pin::pin!(cancel);
@@ -297,7 +303,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
         // The successor answers when its log is durable.
         extend_limit(self.network.channels.timing.late());
         let request = convert::transfer_to(&request, self.network.clock.for_peers());
-        let request = self.envelope().wrap(request);
+        let slow = self.network.signals.vitals.was_slow();
+        let request = self.envelope().wrap(pb::TransferLeaderRequest { slow, ..request });
         let channel = self.channel(Traffic::Urgent)?;
         let reply = pb::TRANSFER_LEADER.ask(channel, request).await.map_err(refused)?;
         if !reply.refused.is_empty() {
@@ -309,41 +316,6 @@ impl RaftNetworkV2<TypeConfig> for Link {
         }
         Ok(Ok(()))
     }
-}
-
-/// Encodes on a thread of its own: the raft thread only hands chunks on.
-fn snapshot_parts(
-    header: pb::SnapshotHeader,
-    frozen: engine::Frozen,
-    offload: Offload,
-) -> impl Stream<Item = pb::SnapshotPart> + Send + 'static {
-    if matches!(offload, Offload::Inline(_)) {
-        let parts: Vec<_> = encode_parts(header, frozen).collect();
-        return Either::Left(stream::iter(parts));
-    }
-    let (parts, outbound) = mpsc::channel(SNAPSHOT_CHUNKS_MAX);
-    tokio::task::spawn_blocking(move || {
-        for part in encode_parts(header, frozen) {
-            if parts.blocking_send(part).is_err() {
-                return;
-            }
-        }
-    });
-    Either::Right(ReceiverStream::new(outbound))
-}
-
-fn encode_parts(
-    header: pb::SnapshotHeader,
-    frozen: engine::Frozen,
-) -> impl Iterator<Item = pb::SnapshotPart> {
-    use pb::snapshot_part::Part;
-    let chunks = frozen.encode().map_while(|chunk| {
-        let packed = pack(&chunk);
-        let packed = packed.inspect_err(|error| tracing::error!(%error, "snapshot")).ok()?;
-        Some(Part::Packed(pb::Packed { raw_len: packed.raw_len, bytes: packed.bytes }))
-    });
-    let parts = std::iter::once(Part::Header(header)).chain(chunks);
-    parts.map(|part| pb::SnapshotPart { part: Some(part) })
 }
 
 #[expect(clippy::result_large_err, reason = "openraft defines the error type")]
@@ -401,6 +373,3 @@ struct NotFrozen;
 
 /// Room for one current heartbeat, and for abandoned heartbeats that are still unanswered.
 const HEARTBEATS_MAX: usize = 64;
-
-/// Chunks encoded ahead of the network.
-const SNAPSHOT_CHUNKS_MAX: usize = 4;

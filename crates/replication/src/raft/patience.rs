@@ -41,13 +41,15 @@ struct Delays {
     longest: Duration,
     /// The longest delay of the period before.
     before: Duration,
+    /// The longest delay of the catch-up that is under way, if one is.
+    of_catch_up: Option<Duration>,
 }
 
 impl Patience {
     /// `timeout` is the longest configured election timeout.
     pub(crate) fn new(heartbeat: Duration, timeout: Duration) -> Self {
         let (zero, since) = (Duration::ZERO, Instant::now());
-        let delays = Delays { heard: None, since, longest: zero, before: zero };
+        let delays = Delays { heard: None, since, longest: zero, before: zero, of_catch_up: None };
         Self { heartbeat, most: MOST.max(timeout * 2), delays: Mutex::new(delays) }
     }
 
@@ -74,7 +76,22 @@ impl Patience {
             delays.before = std::mem::take(&mut delays.longest);
             delays.since = Instant::now();
         }
-        delays.longest = delays.longest.max(delay);
+        let Delays { longest, of_catch_up, .. } = &mut *delays;
+        let longest = of_catch_up.as_mut().unwrap_or(longest);
+        *longest = delay.max(*longest);
+    }
+
+    /// Notes whether the leader sends a snapshot or a long log. The delays of that time count only
+    /// until it ends.
+    pub(crate) fn note_catch_up(&self, is_under_way: bool) {
+        let of_catch_up = &mut self.delays.lock().of_catch_up;
+        *of_catch_up = is_under_way.then(|| of_catch_up.unwrap_or_default());
+    }
+
+    /// Forgets all delays, because the leader that has caused them steps down.
+    pub(crate) fn forget(&self) {
+        let mut delays = self.delays.lock();
+        (delays.heard, delays.longest, delays.before) = Default::default();
     }
 
     /// The upper bound of [`Patience::limit`].
@@ -86,7 +103,7 @@ impl Patience {
     /// holds as well.
     pub(crate) fn limit(&self) -> Duration {
         let delays = self.delays.lock();
-        let longest = delays.longest.max(delays.before);
+        let longest = delays.longest.max(delays.before).max(delays.of_catch_up.unwrap_or_default());
         if longest < self.heartbeat / 2 {
             return Duration::ZERO;
         }
@@ -148,6 +165,18 @@ mod tests {
         tokio::time::advance(Duration::from_millis(90)).await;
         patience.hear(leader(2), Duration::ZERO);
         assert_eq!(patience.limit(), Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_delays_of_a_catch_up_end_with_it() {
+        let patience = Patience::new(HEARTBEAT, HEARTBEAT * 4);
+        patience.delay(HEARTBEAT);
+        patience.note_catch_up(true);
+        patience.delay(HEARTBEAT * 3);
+        patience.note_catch_up(true);
+        assert_eq!(patience.limit(), HEARTBEAT * 3 * TIMES);
+        patience.note_catch_up(false);
+        assert_eq!(patience.limit(), HEARTBEAT * TIMES);
     }
 
     #[tokio::test(start_paused = true)]

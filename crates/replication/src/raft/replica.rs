@@ -16,6 +16,8 @@ use tokio::time::Instant;
 
 use crate::apply::applied::AppliedIndex;
 use crate::env::fatal::FatalSignal;
+use crate::env::loading::Loading;
+use crate::env::world::Offload;
 use crate::peer::channels::Channels;
 use crate::peer::contact::LeaderContact;
 use crate::peer::leader::{Leader, LeaderWatch};
@@ -56,6 +58,8 @@ pub(crate) struct Replica {
     pub(crate) leader: LeaderWatch,
     pub(crate) contact: Arc<LeaderContact>,
     pub(crate) fatal: FatalSignal,
+    pub(crate) offload: Offload,
+    pub(crate) loading: Loading,
 }
 
 /// Raft has stopped, and never goes on.
@@ -74,12 +78,18 @@ impl Replica {
         storage: &Storage,
         network: Network,
         state_machine: StateMachine,
+        loading: Loading,
     ) -> Result<(Self, watch::Sender<Leader>), StartError> {
-        let Network { channels, signals, clock, log, .. } = network.clone();
+        let Network { channels, signals, clock, log, offload } = network.clone();
         let (id, timing) = (channels.identity.id, channels.timing);
         let (applied, reader) = state_machine.read_handles();
         let options = options(&timing)?;
-        let raft = Raft::new(id, options, network, log.clone(), state_machine).await;
+        // Raft applies the committed entries after the snapshot before it returns.
+        let raft = tokio::select! {
+            biased;
+            raft = Raft::new(id, options, network, log.clone(), state_machine) => raft,
+            never = storage.report_replay(&applied, &loading) => match never {},
+        };
         let raft = raft.map_err(|error| storage.error(&error))?;
         let (sender, leader) = LeaderWatch::new(view(&raft).current_leader());
         let (contact, fatal) = (Arc::new(LeaderContact::new()), FatalSignal::new());
@@ -96,6 +106,8 @@ impl Replica {
             leader,
             contact,
             fatal,
+            offload,
+            loading,
         };
         Ok((replica, sender))
     }
@@ -249,7 +261,7 @@ impl Replica {
         let snapshot = self.raft.get_snapshot().await.map_err(|error| error.to_string())?;
         match snapshot.map(|snapshot| snapshot.snapshot) {
             Some(SnapshotData::Frozen(frozen)) => Ok(*frozen),
-            Some(SnapshotData::Restored(_) | SnapshotData::Saved) | None => {
+            Some(SnapshotData::Restored(..) | SnapshotData::Saved) | None => {
                 Err("the state machine returned no snapshot".to_owned())
             }
         }
@@ -280,7 +292,9 @@ impl Replica {
                 || signals.confirmations.awaits_next(id)
                     && view.answered_within(id, timing.alive_within())
         };
-        let all_would_wait = view.members().all(|(id, _)| would_wait(id));
+        let all_would_wait = view.members().all(|(id, _)| would_wait(id))
+            // The rate of a catch-up follows the heartbeats.
+            && !signals.catch_ups.is_under_way();
         let lease = self.granted_lease(view, timing.lease);
         let interval = all_would_wait.then(|| timing.quiet_heartbeat(lease));
         signals.quiet.look(timing.quiet_after, interval);

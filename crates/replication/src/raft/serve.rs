@@ -1,4 +1,4 @@
-//! Serves the calls of other replicas: appends, votes, transfers, snapshots.
+//! Serves the calls of other replicas: appends, votes, transfers, snapshots, checks.
 //!
 //! `service` has checked that the caller may speak for its replica.
 
@@ -26,9 +26,9 @@ use crate::peer::channels::CalledBy;
 use crate::peer::member::{InvalidMessage, ReplicaId};
 use crate::peer::refusals::RefusalKind;
 use crate::raft::convert;
-use crate::raft::packed::Packed;
 use crate::raft::replica::Replica;
-use crate::raft::types::{Snapshot, SnapshotData, TypeConfig, Vote};
+use crate::raft::snapshots;
+use crate::raft::types::{Snapshot, TypeConfig, Vote};
 
 /// The service `Raft` of `proto/peer.proto`; cheap to clone.
 #[derive(Clone)]
@@ -148,12 +148,16 @@ impl RaftService {
     ) -> Result<pb::TransferLeaderReply, Status> {
         let from = caller(&request)?;
         let is_late = self.is_late(request.get_ref().clock);
+        let is_slow = request.get_ref().slow;
         let request = convert::transfer_from(request.into_inner())?;
         self.votes_of(from).check(request.from_leader())?;
         if is_late || self.replica.signals.is_retiring() {
             let why =
                 if is_late { "the request came too late" } else { "the node is shutting down" };
             return Ok(pb::TransferLeaderReply { refused: why.to_owned() });
+        }
+        if is_slow {
+            self.replica.signals.patience.forget();
         }
         let given_up = Instant::now() + self.replica.timing.late();
         let answer = loop {
@@ -168,6 +172,14 @@ impl RaftService {
         Ok(pb::TransferLeaderReply { refused })
     }
 
+    pub(crate) async fn check(
+        &self,
+        request: Request<pb::CheckRequest>,
+    ) -> Result<pb::CheckReply, Status> {
+        let from = caller(&request)?;
+        Ok(self.replica.check(from, request.into_inner().what).await)
+    }
+
     pub(crate) async fn install_snapshot(
         &self,
         request: Request<Messages<pb::SnapshotPart>>,
@@ -175,10 +187,12 @@ impl RaftService {
     {
         let from = caller(&request)?;
         let mut parts = request.into_inner();
-        let (vote, meta) = convert::snapshot_header_from(receive_header(&mut parts).await?)?;
+        let header = snapshots::receive_header(&mut parts).await?;
+        let (items, (vote, meta)) = (header.items, convert::snapshot_header_from(header)?);
         self.votes_of(from).check(&vote)?;
-        let restored = receive_snapshot(parts, self.replica.reader.clone()).await?;
-        let snapshot = Snapshot { meta, snapshot: SnapshotData::Restored(Box::new(restored)) };
+        let receive = snapshots::receive(Arc::clone(&self.replica), meta.clone(), items, parts);
+        let received = self.replica.offload.run_async("snapshot", receive).await.map_err(fatal)?;
+        let snapshot = Snapshot { meta, snapshot: received? };
         let reply = self.replica.install(vote, snapshot).await.map_err(fatal)?;
         let vote = Some(convert::vote_to(&reply));
         Ok(Response::new(iter([Ok(pb::SnapshotReply { vote })])))
@@ -265,7 +279,7 @@ impl Incoming {
     /// The next append, and whether the leader only asks if it is followed.
     async fn next(&mut self) -> Option<(AppendEntriesRequest<TypeConfig>, bool)> {
         let mut request = self.requests.message().await.ok().flatten()?;
-        let only_lease = request.only_lease;
+        let (only_lease, catch_up) = (request.only_lease, request.catch_up);
         let (clock, closed, common) = (UnixMillis(request.clock), request.closed, request.common);
         let (durable, removed) = (request.durable, take(&mut request.removed));
         let next = Duration::from_millis(request.next_ms.into());
@@ -284,6 +298,7 @@ impl Incoming {
                 if own <= request.vote && !is_old {
                     service.replica.contact.hear();
                     service.replica.signals.patience.hear(request.vote.leader_id, next);
+                    service.replica.signals.patience.note_catch_up(catch_up);
                     service.replica.clock.follow(clock);
                     let signals = &service.replica.signals;
                     if only_lease {
@@ -332,37 +347,6 @@ impl Drop for Incoming {
     fn drop(&mut self) {
         self.service.replica.contact.stream_closed(self.from);
     }
-}
-
-async fn receive_header(
-    parts: &mut Messages<pb::SnapshotPart>,
-) -> Result<pb::SnapshotHeader, Status> {
-    match parts.message().await?.and_then(|part| part.part) {
-        Some(pb::snapshot_part::Part::Header(header)) => Ok(header),
-        Some(pb::snapshot_part::Part::Packed(_)) | None => {
-            Err(Status::invalid_argument("the snapshot does not begin with a header"))
-        }
-    }
-}
-
-async fn receive_snapshot(
-    mut parts: Messages<pb::SnapshotPart>,
-    present: engine::Reader,
-) -> Result<engine::Restored, Status> {
-    use pb::snapshot_part::Part;
-    let corrupt = |error: engine::CorruptSnapshot| Status::data_loss(error.to_string());
-    let mut restorer = engine::Restorer::beside(present);
-    while let Some(part) = parts.message().await? {
-        let Some(Part::Packed(pb::Packed { raw_len, bytes })) = part.part else {
-            return Err(Status::invalid_argument("the snapshot contains an unexpected part"));
-        };
-        let chunk = Packed { raw_len, bytes }.unpack();
-        let chunk = chunk.map_err(|error| Status::data_loss(error.to_string()))?;
-        restorer.push(&chunk).map_err(corrupt)?;
-    }
-    let restored = restorer.finish().map_err(corrupt)?;
-    tracing::info!(applied = restored.applied().0, "snapshot received");
-    Ok(restored)
 }
 
 /// More elections than can happen while a replica is away.

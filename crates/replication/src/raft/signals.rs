@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use crate::raft::addresses::AddressBook;
 use crate::raft::append_stream::registry::AppendStreams;
+use crate::raft::catch_up::CatchUps;
 use crate::raft::confirmations::Confirmations;
 use crate::raft::disk_space::DiskSpace;
 use crate::raft::lease::Lease;
@@ -18,12 +19,14 @@ use crate::raft::quiet::Quiet;
 use crate::raft::removals::Removals;
 use crate::raft::reversions::Reversions;
 use crate::raft::view::RaftView;
+use crate::raft::vitals::Vitals;
 use crate::time::timing::Timing;
 
 /// The signals as this replica knows them.
 #[derive(Debug)]
 pub(crate) struct Signals {
     pub(crate) addresses: AddressBook,
+    pub(crate) catch_ups: Arc<CatchUps>,
     pub(crate) confirmations: Confirmations,
     pub(crate) disk_space: DiskSpace,
     pub(crate) lease: Lease,
@@ -33,6 +36,7 @@ pub(crate) struct Signals {
     pub(crate) streams: Arc<AppendStreams>,
     pub(crate) removals: Removals,
     pub(super) reversions: Reversions,
+    pub(crate) vitals: Vitals,
     /// Every member has the log up to this index, as the leader says.
     common: AtomicU64,
     /// The highest commit index that has left this node in a message to a follower.
@@ -57,6 +61,7 @@ impl Signals {
     pub(crate) fn new(timing: &Timing, reads_by_lease: bool) -> Self {
         Self {
             addresses: AddressBook::default(),
+            catch_ups: Arc::new(CatchUps::new(timing.heartbeat)),
             confirmations: Confirmations::default(),
             disk_space: DiskSpace::default(),
             lease: Lease::new(reads_by_lease),
@@ -66,6 +71,7 @@ impl Signals {
             streams: Arc::default(),
             removals: Removals::default(),
             reversions: Reversions::default(),
+            vitals: Vitals::new(timing.noticeable()),
             common: AtomicU64::new(0),
             announced: AtomicU64::new(0),
             gap_ms: AtomicU64::new(0),

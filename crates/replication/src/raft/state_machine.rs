@@ -14,7 +14,7 @@ use crate::apply::applied::AppliedIndex;
 use crate::apply::applier::Applier;
 use crate::env::world::Offload;
 use crate::peer::member::{Member, ReplicaId};
-use crate::raft::storage::snapshot_file::{SnapshotStore, WriteSpeed};
+use crate::raft::storage::snapshot_file::{ReceivedFile, SnapshotStore, WriteSpeed};
 use crate::raft::types::{
     BatchEntry, Entry, EntryResult, LeaderId, LogId, Membership, Snapshot, SnapshotData,
     SnapshotMeta, StoredMembership, TypeConfig, log_index,
@@ -45,7 +45,7 @@ impl StateMachine {
         self.applier.read_handles()
     }
 
-    /// Replaces the state by a snapshot, at the start or when the leader has sent a newer state.
+    /// Replaces the blank state by a snapshot, at the start.
     pub(crate) fn install(&mut self, meta: &SnapshotMeta, restored: engine::Restored) {
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
@@ -146,8 +146,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         meta: &SnapshotMeta,
         snapshot: SnapshotData,
     ) -> Result<(), io::Error> {
-        self.install(meta, restore(snapshot)?);
+        let (restored, file) = restore(snapshot)?;
+        (self.last_applied, self.membership) = (meta.last_log_id, meta.last_membership.clone());
+        self.applier.replace(restored).await?;
         if let Some(store) = &self.snapshots {
+            // If the file cannot be kept, `save` writes it again, and handles the error.
+            let _ = self.offload.run_blocking(move || file.map(|file| file.keep())).await;
             save(Arc::clone(store), self.snapshot(), WriteSpeed::Full, &self.offload).await?;
         }
         Ok(())
@@ -214,17 +218,17 @@ async fn save(
     }
 }
 
-/// The state in `snapshot`, verified.
-fn restore(snapshot: SnapshotData) -> Result<engine::Restored, io::Error> {
+/// The state in `snapshot`, verified, and the file that has it.
+fn restore(snapshot: SnapshotData) -> io::Result<(engine::Restored, Option<Box<ReceivedFile>>)> {
     match snapshot {
-        SnapshotData::Restored(restored) => Ok(*restored),
+        SnapshotData::Restored(restored, file) => Ok((*restored, file)),
         SnapshotData::Saved => Err(io::Error::other("a saved snapshot is read at the start only")),
         SnapshotData::Frozen(frozen) => {
             let mut restorer = engine::Restorer::new();
             for chunk in frozen.encode() {
                 restorer.push(&chunk).map_err(io::Error::other)?;
             }
-            restorer.finish().map_err(io::Error::other)
+            Ok((restorer.finish().map_err(io::Error::other)?, None))
         }
     }
 }

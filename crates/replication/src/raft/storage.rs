@@ -4,6 +4,7 @@ pub(crate) mod data_dir;
 pub(crate) mod log;
 pub(crate) mod snapshot_file;
 
+use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use crate::apply::applied::AppliedIndex;
 use crate::env::fatal::Fatal;
+use crate::env::loading::Loading;
 use crate::env::world::{Offload, WallClock, World};
 use crate::peer::member::ReplicaId;
 use crate::raft::error::StartError;
@@ -53,13 +56,17 @@ impl Storage {
         fresh: ReplicaId,
         renew: bool,
         lease: Duration,
+        loading: &Loading,
     ) -> Result<(Self, Option<LoadedSnapshot>), StartError> {
         let Some(config) = config else { return Ok((Self::default(), None)) };
         let mut dir = OpenDir::open(config, &world.files, name, fresh, renew, lease)?;
         let path = dir.replica_path();
         let unusable = |why| DataDirError::Unusable { path: path.clone(), why };
         let broken = |error: std::io::Error| unusable(error.to_string());
-        let (snapshots, found) = SnapshotStore::open(Arc::clone(&dir.disk)).map_err(broken)?;
+        let log_bytes = dir.wal.disk_bytes();
+        let report = |at, len| loading.advance(at, len + log_bytes);
+        let opened = SnapshotStore::open_with(Arc::clone(&dir.disk), &report);
+        let (snapshots, found) = opened.map_err(broken)?;
         let recovered = dir.recovered.take().unwrap_or_default();
         if let Some(wal::DroppedTail { file, offset, bytes }) = &recovered.dropped {
             tracing::warn!(file, offset, bytes, "torn tail of the log dropped");
@@ -82,6 +89,21 @@ directory to start as a new replica"
         let wall = Arc::clone(&world.wall);
         let disk = DiskStorage { snapshots, dir, path, wall, failure };
         Ok((Self { log, disk: Some(disk) }, found))
+    }
+
+    /// Reports the progress of applying the log at the start, which continues that of `open`.
+    pub(super) async fn report_replay(
+        &self,
+        applied: &AppliedIndex,
+        loading: &Loading,
+    ) -> Infallible {
+        let snapshot = self.disk.as_ref().map(|disk| disk.snapshots.latest()).unwrap_or_default();
+        let (bytes, last) = (self.log.disk_bytes(), self.log.past().last_index);
+        loop {
+            tokio::time::sleep(REPORT_EVERY).await;
+            let [done, all] = [applied.index(), last].map(|it| it.saturating_sub(snapshot.index));
+            loading.advance(snapshot.bytes + bytes / all.max(1) * done, snapshot.bytes + bytes);
+        }
     }
 
     /// The replica whose files these are.
@@ -194,3 +216,4 @@ directory to start as a new replica"
 }
 
 const DISK_SPEAKS_WITHIN: Duration = Duration::from_millis(100);
+const REPORT_EVERY: Duration = Duration::from_millis(200);

@@ -7,6 +7,7 @@ use engine::{Applied, UnixMillis};
 use openraft::type_config::alias;
 
 use crate::peer::member::{Member, ReplicaId};
+use crate::raft::storage::snapshot_file::ReceivedFile;
 
 /// One batch of commands, as an entry of the log.
 #[derive(Clone, PartialEq, Eq)]
@@ -82,7 +83,7 @@ pub(crate) enum SnapshotData {
     /// A frozen view of this replica's state.
     Frozen(Box<engine::Frozen>),
     /// A verified state from a peer.
-    Restored(Box<engine::Restored>),
+    Restored(Box<engine::Restored>, Option<Box<ReceivedFile>>),
 }
 
 /// Bytes of `entry` in the log, for limits.

@@ -132,6 +132,7 @@ impl ClusterService {
             had_more,
             on_disk: identity.on_disk,
             leaves: self.members.replica.signals.is_retiring(),
+            was_slow: self.members.replica.signals.vitals.was_slow(),
             gave_you_up: removal == Some(Removal::Silent),
             removed_you: removal == Some(Removal::Wanted),
         })

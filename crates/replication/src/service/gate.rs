@@ -26,6 +26,7 @@ use crate::peer::member::ReplicaId;
 use crate::peer::refusals::RefusalKind;
 use crate::peer::stream::Caller;
 use crate::peer::version::Versions;
+use crate::raft::check::PADDING_LEN_MAX;
 use crate::raft::serve::RaftService;
 use crate::service::cluster::ClusterService;
 
@@ -70,6 +71,11 @@ impl Gate {
             }
             path if path == pb::TRANSFER_LEADER.path => {
                 pb::TRANSFER_LEADER.reply(request, small, |it| raft.transfer_leader(it)).await
+            }
+            path if path == pb::CHECK.path => {
+                pb::CHECK
+                    .reply(request, small + PADDING_LEN_MAX as usize, |it| raft.check(it))
+                    .await
             }
             path if path == pb::HELLO.path => {
                 pb::HELLO.reply(request, small, |it| cluster.hello(it)).await
@@ -222,7 +228,7 @@ impl Service<Request<Body>> for Gate {
 
 /// Sets a constant `date`, which no peer reads. hyper would add the real time, whose compressed
 /// length varies, so that a simulated link with a bandwidth would not be deterministic.
-fn undated(mut response: Response<Body>) -> Response<Body> {
+pub(super) fn undated(mut response: Response<Body>) -> Response<Body> {
     let date = HeaderValue::from_static("Thu, 01 Jan 1970 00:00:00 GMT");
     response.headers_mut().insert(http::header::DATE, date);
     response

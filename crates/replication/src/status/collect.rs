@@ -13,7 +13,7 @@ use crate::status::heard::{Heard, MemberStatus};
 use crate::status::options::differences;
 use crate::status::verdict::verdict;
 use crate::status::{
-    ClientFigures, ClusterStatus, NodeStatus, ReplicaStatus, Reporter, ShardStatus,
+    ClientFigures, ClusterStatus, NodeStatus, ReplicaStatus, Reporter, ShardStatus, Slowness,
 };
 
 impl Reporter {
@@ -39,6 +39,7 @@ impl Reporter {
         answers.extend(self.absent(&answers));
         sort_by_name(&mut answers);
         let mut notes = self.unreachable(&answers);
+        notes.extend(answers.iter().filter_map(MemberStatus::note));
         notes.extend(differences(self.members.replica.reader.settings(), &answers));
         notes.extend(self.reserve_notes(&answers));
         notes.extend(self.upgrade_step().map(|step| step.note()));
@@ -71,7 +72,9 @@ impl Reporter {
                 let Member { name, peer, .. } = &member.member;
                 Some(format!("{me} cannot reach {name} at {peer}: {why}"))
             }
-            Heard::Unreachable { .. } | Heard::Status(_) | Heard::Replaced => None,
+            Heard::Unreachable { .. } | Heard::Status(_) | Heard::Replaced | Heard::Starting(_) => {
+                None
+            }
         });
         unreachable.collect()
     }
@@ -111,6 +114,9 @@ impl Reporter {
         let channels = &self.members.replica.channels;
         match channels.status(peer).await {
             Ok(reply) if reply.id == peer.id => Heard::Status(Box::new(reply)),
+            Err(status) if status.code() == tonic::Code::Aborted => {
+                Heard::Starting(status.message().to_owned())
+            }
             // Another replica has the address. If it has the same name, the expected replica has
             // ended.
             Err(status) if status.code() == tonic::Code::NotFound => {
@@ -241,6 +247,12 @@ fn node_status(answer: &MemberStatus, leader: Option<ReplicaId>, quorum: bool) -
         disk_full: said.short_of_space || said.snapshot_blocked,
         memory_limit: said.memory_limit,
         clients: ClientFigures { connections, gets, hits, sets },
+        slow: answer.slowness().map(|(finding, is_current)| Slowness {
+            cause: finding.cause().as_str_name().to_lowercase(),
+            measured_us: finding.own_us,
+            best_us: finding.best_us,
+            is_current,
+        }),
     }
 }
 

@@ -4,6 +4,7 @@ use engine::Settings;
 
 use crate::pb;
 use crate::peer::member::{Member, ReplicaId};
+use crate::raft::vitals::CURRENT;
 
 /// A member and its reply, if any.
 pub(crate) struct MemberStatus {
@@ -19,6 +20,8 @@ pub(super) enum Heard {
     Status(Box<pb::StatusReply>),
     /// A newer replica of that name answers, so this member's memory is lost.
     Replaced,
+    /// The member is starting, and has told its progress in words that follow "is".
+    Starting(String),
     /// There was no reply.
     Unreachable {
         why: String,
@@ -39,7 +42,7 @@ impl MemberStatus {
     pub(crate) fn reply(&self) -> Option<&pb::StatusReply> {
         match &self.said {
             Heard::Status(said) => Some(said),
-            Heard::Replaced | Heard::Unreachable { .. } => None,
+            Heard::Replaced | Heard::Starting(_) | Heard::Unreachable { .. } => None,
         }
     }
 
@@ -50,6 +53,31 @@ impl MemberStatus {
 
     pub(crate) fn is_alive(&self) -> bool {
         self.reply().is_some() || self.is_alive_but_unreachable()
+    }
+
+    /// The last finding that the member is slow, and whether it still holds.
+    pub(super) fn slowness(&self) -> Option<(pb::Slowness, bool)> {
+        let finding = self.reply()?.slow?;
+        Some((finding, u128::from(finding.age_ms) < CURRENT.as_millis()))
+    }
+
+    /// For the operator: how far the member has loaded its items, or that it was slow.
+    pub(super) fn note(&self) -> Option<String> {
+        let name = &self.member.name;
+        match (&self.said, self.slowness()) {
+            (Heard::Starting(progress), _) => Some(format!("{name} is {progress}")),
+            (Heard::Status(said), _) if !said.loading.is_empty() => {
+                Some(format!("{name} is {}", said.loading))
+            }
+            (_, Some((finding, true))) => {
+                Some(format!("{name}: {finding}; it is the last choice for leader"))
+            }
+            (_, Some((finding, false))) => Some(format!(
+                "{name} was slow {} s ago: {finding}; it is the last choice for leader",
+                finding.age_ms / 1000
+            )),
+            (_, None) => None,
+        }
     }
 
     /// The options with which the member was started, if it reports them.

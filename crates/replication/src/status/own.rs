@@ -151,6 +151,8 @@ impl Reporter {
             agents: String::new(),
             client_options: self.options.of_clients.clone(),
             flush_in_ms: reader.flush_in_ms().unwrap_or_default(),
+            slow: signals.vitals.finding(),
+            loading: self.members.replica.loading.report().unwrap_or_default(),
             reached,
             unreached,
             move_obstacle: self.moves.obstacle.lock().unwrap_or_default().to_owned(),

@@ -32,6 +32,7 @@ fn with_quorum(answers: &[MemberStatus], here: &Members, can_lose: usize) -> Str
     let down = names(answers, |answer| !answer.is_alive());
     let idle = names(answers, |answer| answer.reply().is_some_and(|said| !said.serving));
     let unreachable = names(answers, MemberStatus::is_alive_but_unreachable);
+    let slow = names(answers, |answer| matches!(answer.slowness(), Some((_, true))));
     if !down.is_empty() {
         format!("DEGRADED: {down} {} down; {tolerance}", is_or_are(&down))
     } else if !full.is_empty() {
@@ -41,6 +42,8 @@ fn with_quorum(answers: &[MemberStatus], here: &Members, can_lose: usize) -> Str
         format!("DEGRADED: {idle} {does} not serve clients; {tolerance}")
     } else if !unreachable.is_empty() {
         format!("DEGRADED: {} cannot reach {unreachable}; {tolerance}", here.identity().me().name)
+    } else if !slow.is_empty() {
+        format!("DEGRADED: {slow} {} slow; {tolerance}", is_or_are(&slow))
     } else if voters == 1 {
         format!("OK: 1 voter, {tolerance}")
     } else {
@@ -68,6 +71,10 @@ fn without_quorum(answers: &[MemberStatus], here: &Members) -> String {
         return format!(
             "NO QUORUM: {down} {is} down, and the others have not elected a leader yet"
         );
+    }
+    let starting = names(answers, |answer| matches!(answer.said, Heard::Starting(_)));
+    if !starting.is_empty() {
+        return format!("NO QUORUM: {starting} {} starting", is_or_are(&starting));
     }
     let alive = names(answers, |answer| answer.voter && answer.is_alive_but_unreachable());
     if !alive.is_empty() {

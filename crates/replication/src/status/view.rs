@@ -29,6 +29,8 @@ pub struct View {
     pub settled: bool,
     /// Whether the replica answers clients.
     pub serving: bool,
+    /// Whether the replica has been found slow since its start.
+    pub was_slow: bool,
 }
 
 impl Reporter {
@@ -48,6 +50,7 @@ impl Reporter {
             voters: view.voters(),
             settled: !view.is_changing(),
             serving: self.is_serving(),
+            was_slow: replica.signals.vitals.has_finding(),
         }
     }
 }

@@ -113,6 +113,16 @@ impl Timing {
         self.at_least(500).max(self.lease)
     }
 
+    /// A delay of this length is a symptom of a slow node. No node is slow by less.
+    pub(crate) fn noticeable(&self) -> Duration {
+        self.heartbeat / 4
+    }
+
+    /// How long the voters are measured in one check.
+    pub(crate) fn check(&self) -> Duration {
+        self.at_least(1000)
+    }
+
     /// Returns `ms` milliseconds, or four heartbeat intervals if that is longer. Operators set a
     /// long interval for distant machines.
     fn at_least(&self, ms: u64) -> Duration {

@@ -1,7 +1,7 @@
 //! Drills that play one long sequence of faults, once.
 
 use crate::cluster::Cluster;
-use crate::plan::{Fault, Name, Planned};
+use crate::plan::{Fault, Name, Planned, Sickness};
 use crate::rng::Draw;
 use crate::scenario::Drill;
 
@@ -28,6 +28,16 @@ pub(super) fn draw(cluster: &Cluster, draw: &mut Draw) -> Option<Vec<Planned>> {
             faults.push((draw.between(3500, 4500), Fault::MoveLeaderTo { node: leader }));
             faults
         }
+        Some(Drill::Sick) => {
+            let all = (0..setup.nodes).map(Name).collect();
+            let (how, victims) = (draw.pick(&SICKNESSES)?, draw.between(0, 3));
+            let nodes = match victims {
+                0 => all,
+                1 => vec![follower],
+                _ => vec![leader],
+            };
+            vec![(0, Fault::Sick { nodes, how }), (16_000, Fault::MoveLeader { asked: follower })]
+        }
         _ => return None,
     };
     let planned = |(ms, fault)| Planned { ms: cluster.now_ms() + ms, fault };
@@ -42,3 +52,6 @@ fn partition(cluster: &Cluster, node: Name, ms: u64) -> Vec<(u64, Fault)> {
         (ms, Fault::HealLinks),
     ]
 }
+
+const SICKNESSES: [Sickness; 5] =
+    [Sickness::Loss, Sickness::Delay, Sickness::Pauses, Sickness::Quota, Sickness::Syncs];

@@ -19,7 +19,12 @@ async fn open(log: ReplicaLog) -> Arc<Replica> {
     let state = StateMachine::new(applier, None, offload.clone());
     let signals = Arc::new(Signals::new(&timing, true));
     let network = Network { channels, signals, clock, offload, log: log.clone() };
-    Arc::new(Replica::open(&Storage { log, disk: None }, network, state).await.unwrap().0)
+    Arc::new(
+        Replica::open(&Storage { log, disk: None }, network, state, Loading::default())
+            .await
+            .unwrap()
+            .0,
+    )
 }
 
 #[tokio::test(start_paused = true)]

@@ -12,6 +12,7 @@
 pub(crate) mod fuzzing;
 mod record;
 mod tail;
+mod writes;
 
 use std::fmt::Debug;
 use std::io;
@@ -24,6 +25,7 @@ use engine::{LogIndex, UnixMillis};
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::{EntryPayload, LogState, OptionalSend};
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Duration, Instant};
 use wal::{Recovered, Wal};
@@ -36,6 +38,7 @@ use record::{
     encode_entry, encode_leader, encode_log_id, encode_vote,
 };
 use tail::Tail;
+pub(crate) use writes::Writes;
 
 /// A cheap handle; clones see the same log.
 #[derive(Clone, Default)]
@@ -89,6 +92,7 @@ struct Log {
     /// Counts truncations, so that the callback of an append from before a truncation does not
     /// advance `readable`.
     truncations: u64,
+    writes: Writes,
 }
 
 /// An entry of the log, as far as it concerns the state.
@@ -180,6 +184,11 @@ impl ReplicaLog {
     /// Bytes appended since the node started.
     pub(crate) fn appended(&self) -> u64 {
         self.shared.log.lock().appended
+    }
+
+    /// The times that appends have taken to become durable so far.
+    pub(crate) fn writes(&self) -> Writes {
+        self.shared.log.lock().writes
     }
 
     /// Bytes that the entries in memory take.
@@ -378,10 +387,11 @@ impl RaftLogStorage<TypeConfig> for ReplicaLog {
         while QUEUE_BYTES_MAX < wal.queued_bytes() {
             self.shared.written.notified().await;
         }
-        let mut records = Vec::new();
+        let (mut records, begun) = (Vec::new(), Instant::now());
         let (truncations, last) = {
             let mut log = self.shared.log.lock();
             log.append(entries, |entry| records.push((entry.log_id.index, encode_entry(entry))));
+            log.writes.begin(begun);
             (log.truncations, log.last.map(|last| last.index))
         };
         let fill = |appender: &mut wal::Appender<'_>| {
@@ -389,10 +399,14 @@ impl RaftLogStorage<TypeConfig> for ReplicaLog {
                 appender.entry(*index, &[head, body]);
             }
         };
-        let shared = Arc::clone(&self.shared);
+        // The callback runs outside of the runtime, whose clock may be simulated.
+        let (shared, runtime) = (Arc::clone(&self.shared), Handle::current());
         wal.append(fill, move |result| {
             if result.is_ok() {
-                shared.log.lock().written(truncations, last);
+                let mut log = shared.log.lock();
+                log.written(truncations, last);
+                let _runtime = runtime.enter();
+                log.writes.end(begun);
             }
             shared.written.notify_one();
             callback.io_completed(result.map_err(io::Error::other));

@@ -20,8 +20,11 @@
 //!     16      -  bytes
 //! ```
 
+mod received;
+
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -29,9 +32,11 @@ use prost::Message;
 use tokio::sync::Notify;
 use wal::{Disk, File};
 
+pub(crate) use self::received::ReceivedFile;
 use crate::pb;
 use crate::raft::convert;
-use crate::raft::packed::{Packed, pack};
+use crate::raft::packed::{Packed, Packer};
+use crate::raft::restore::Restore;
 use crate::raft::types::{SnapshotMeta, log_index};
 
 /// The snapshots of one replica; only the newest is kept.
@@ -41,6 +46,8 @@ pub(crate) struct SnapshotStore {
     latest: Mutex<Latest>,
     /// Held while a snapshot is written.
     writing: Mutex<()>,
+    /// Whether there is a [`ReceivedFile`].
+    is_receiving: AtomicBool,
     saved: Notify,
     /// The last attempt, with the bytes that it wrote, if it found the disk full.
     unsaved: Mutex<Option<Latest>>,
@@ -69,15 +76,24 @@ pub(crate) struct LoadedSnapshot {
 }
 
 impl SnapshotStore {
-    /// Opens the store, reads the newest snapshot, and removes an unfinished snapshot.
+    #[cfg(any(test, fuzzing))]
+    pub(crate) fn open(disk: Arc<dyn Disk>) -> io::Result<(Self, Option<LoadedSnapshot>)> {
+        Self::open_with(disk, &|_, _| ())
+    }
+
+    /// Opens the store, reads the newest snapshot, and removes unfinished snapshots. `report` gets
+    /// the bytes that have been read, and the length of the file.
     ///
     /// # Errors
     ///
     /// A damaged snapshot, with file and offset. The replica's state is then lost, because the log
     /// before the snapshot is purged.
-    pub(crate) fn open(disk: Arc<dyn Disk>) -> io::Result<(Self, Option<LoadedSnapshot>)> {
+    pub(crate) fn open_with(
+        disk: Arc<dyn Disk>,
+        report: &dyn Fn(u64, u64),
+    ) -> io::Result<(Self, Option<LoadedSnapshot>)> {
         let names = disk.list()?;
-        for name in names.iter().filter(|name| *name == UNFINISHED) {
+        for name in names.iter().filter(|name| [UNFINISHED, RECEIVED].contains(&name.as_str())) {
             disk.remove(name)?;
         }
         let indices = names
@@ -92,7 +108,7 @@ impl SnapshotStore {
                 let file = disk.open(&name)?;
                 latest = Latest { index, bytes: file.len()? };
                 let mut reader = Reader { name, file: &*file, at: 0, number: 0 };
-                let found = reader.read()?;
+                let found = reader.read(|at| report(at, latest.bytes))?;
                 if log_of(&found.meta) != index || found.restored.applied().0 != index {
                     return Err(reader.damaged("the index in the file differs from the file name"));
                 }
@@ -103,6 +119,7 @@ impl SnapshotStore {
             disk,
             latest: Mutex::new(latest),
             writing: Mutex::default(),
+            is_receiving: AtomicBool::new(false),
             saved: Notify::new(),
             unsaved: Mutex::default(),
         };
@@ -156,9 +173,13 @@ impl SnapshotStore {
         *self.unsaved.lock() = written.as_ref().is_err_and(wal::is_storage_full).then_some(latest);
         // If the removal fails too, the next attempt or the next start repeats it.
         written.inspect_err(|_| drop(self.disk.remove(UNFINISHED)))?;
+        self.publish(latest)
+    }
+
+    fn publish(&self, latest: Latest) -> io::Result<Latest> {
         *self.latest.lock() = latest;
         self.saved.notify_waiters();
-        self.remove_older_than(index)?;
+        self.remove_older_than(latest.index)?;
         Ok(latest)
     }
 
@@ -180,7 +201,7 @@ impl SnapshotStore {
             self.disk.remove(UNFINISHED)?;
         }
         let file = self.disk.create(UNFINISHED, 0)?;
-        let mut writer = Writer::new(&*file, pace);
+        let mut writer = Writer::new(file, pace);
         let written = writer.snapshot(meta, frozen);
         *bytes = writer.at;
         written?;
@@ -198,26 +219,43 @@ impl SnapshotStore {
     }
 }
 
-struct Writer<'a> {
-    file: &'a dyn File,
+struct Writer {
+    file: Box<dyn File>,
     at: u64,
     number: u32,
     buffer: Vec<u8>,
+    packer: Packer,
     pace: WriteSpeed,
     /// The offset up to which the file is durable.
     synced: u64,
 }
 
-impl<'a> Writer<'a> {
-    fn new(file: &'a dyn File, pace: WriteSpeed) -> Self {
-        Self { file, at: 0, number: 0, buffer: Vec::new(), pace, synced: 0 }
+impl Writer {
+    fn new(file: Box<dyn File>, pace: WriteSpeed) -> Self {
+        Self {
+            file,
+            at: 0,
+            number: 0,
+            buffer: Vec::new(),
+            packer: Packer::default(),
+            pace,
+            synced: 0,
+        }
     }
 
     fn snapshot(&mut self, meta: &SnapshotMeta, frozen: engine::Frozen) -> io::Result<()> {
+        self.begin(meta)?;
+        frozen.encode().try_for_each(|chunk| self.raw_block(chunk))?;
+        self.end()
+    }
+
+    fn begin(&mut self, meta: &SnapshotMeta) -> io::Result<()> {
         self.put(&[MAGIC.as_slice(), &VERSION.to_le_bytes()].concat())?;
-        self.block(&convert::snapshot_header_to(&convert::no_vote(), meta).encode_to_vec())?;
-        frozen.encode().try_for_each(|chunk| self.block(&chunk))?;
-        self.block(&[])?;
+        self.raw_block(convert::snapshot_header_to(&convert::no_vote(), meta).encode_to_vec())
+    }
+
+    fn end(&mut self) -> io::Result<()> {
+        self.raw_block(Vec::new())?;
         self.file.sync_data()
     }
 
@@ -225,25 +263,31 @@ impl<'a> Writer<'a> {
         let start = self.at;
         self.at += bytes.len() as u64;
         self.file.write_all_at(bytes, start)?;
-        if self.pace == WriteSpeed::Beside && SYNC_EVERY_BYTES <= self.at - self.synced {
+        let pieces = if self.pace == WriteSpeed::Full { 4 } else { 1 };
+        if pieces * SYNC_EVERY_BYTES <= self.at - self.synced {
             self.pause_for_log()?;
         }
         Ok(())
     }
 
-    /// Syncs the last piece, then leaves the disk to the log for as long as the sync took.
-    /// Otherwise the operating system would flush the whole snapshot at once, and every sync of the
-    /// log would wait.
+    /// Syncs the last piece, or the operating system would flush the whole snapshot at once, and
+    /// every sync of the log would wait. Beside clients, then pauses for as long as the sync took.
     fn pause_for_log(&mut self) -> io::Result<()> {
         let begun = Instant::now();
         self.file.sync_data()?;
         self.synced = self.at;
-        std::thread::sleep(begun.elapsed().min(GIVE_WAY_MAX));
+        if self.pace == WriteSpeed::Beside {
+            std::thread::sleep(begun.elapsed().min(GIVE_WAY_MAX));
+        }
         Ok(())
     }
 
-    fn block(&mut self, raw: &[u8]) -> io::Result<()> {
-        let Packed { raw_len, bytes } = pack(raw).map_err(io::Error::other)?;
+    fn raw_block(&mut self, raw: Vec<u8>) -> io::Result<()> {
+        let packed = self.packer.pack(raw).map_err(io::Error::other)?;
+        self.block(&packed)
+    }
+
+    fn block(&mut self, Packed { raw_len, bytes }: &Packed) -> io::Result<()> {
         let len = u32::try_from(bytes.len()).map_err(io::Error::other)?;
         let mut buffer = std::mem::take(&mut self.buffer);
         buffer.clear();
@@ -251,7 +295,7 @@ impl<'a> Writer<'a> {
         buffer.extend(self.number.to_le_bytes());
         buffer.extend(raw_len.to_le_bytes());
         buffer.extend(len.to_le_bytes());
-        buffer.extend_from_slice(&bytes);
+        buffer.extend_from_slice(bytes);
         if let Some((checksum, rest)) = buffer.split_first_chunk_mut::<4>() {
             *checksum = crc32fast::hash(rest).to_le_bytes();
         }
@@ -270,7 +314,7 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn read(&mut self) -> io::Result<LoadedSnapshot> {
+    fn read(&mut self, report: impl Fn(u64)) -> io::Result<LoadedSnapshot> {
         let head = self.take(8)?;
         if !head.starts_with(MAGIC) {
             return Err(self.damaged("the file is not a snapshot"));
@@ -278,18 +322,19 @@ impl Reader<'_> {
         if head.get(4..) != Some(VERSION.to_le_bytes().as_slice()) {
             return Err(self.damaged("the format version is not supported, expected version 1"));
         }
-        let header = self.block()?;
-        let header = pb::SnapshotHeader::decode(header.as_slice());
+        let header = self.block()?.unpack().map_err(|error| self.damaged(&error.to_string()))?;
+        let header = pb::SnapshotHeader::decode(header);
         let header = header.map_err(|error| self.damaged(&error.to_string()))?;
         let header = convert::snapshot_header_from(header);
         let (_, meta) = header.map_err(|error| self.damaged(&error.to_string()))?;
-        let mut restorer = engine::Restorer::new();
+        let mut restorer = Restore::new(engine::Restorer::new());
         loop {
             let chunk = self.block()?;
-            if chunk.is_empty() {
+            if chunk.raw_len == 0 && chunk.bytes.is_empty() {
                 break;
             }
-            restorer.push(&chunk).map_err(|error| self.damaged(&error.to_string()))?;
+            restorer.push(chunk).map_err(|error| self.damaged(&error.to_string()))?;
+            report(self.at);
         }
         let restored = restorer.finish().map_err(|error| self.damaged(&error.to_string()))?;
         if self.at != self.file.len()? {
@@ -298,7 +343,7 @@ impl Reader<'_> {
         Ok(LoadedSnapshot { meta, restored })
     }
 
-    fn block(&mut self) -> io::Result<Vec<u8>> {
+    fn block(&mut self) -> io::Result<Packed> {
         let start = self.at;
         let head = self.take(BLOCK_HEAD_LEN)?;
         let word = |at: usize| {
@@ -320,8 +365,7 @@ impl Reader<'_> {
             return Err(self.damaged("checksum mismatch"));
         }
         self.number += 1;
-        let unpacked = Packed { raw_len, bytes: bytes.into() }.unpack();
-        unpacked.map_err(|error| self.damaged(&error.to_string()))
+        Ok(Packed { raw_len, bytes: bytes.into() })
     }
 
     fn take(&mut self, len: usize) -> io::Result<Vec<u8>> {
@@ -360,6 +404,7 @@ const SYNC_EVERY_BYTES: u64 = 1024 * 1024;
 const GIVE_WAY_MAX: Duration = Duration::from_millis(100);
 const PREFIX: &str = "snapshot-";
 const UNFINISHED: &str = "snapshot.tmp";
+const RECEIVED: &str = "received.tmp";
 
 #[cfg(test)]
 mod tests {

@@ -74,6 +74,8 @@ impl Under {
             silent_max: Duration::from_secs(60),
             timing: crate::Timing::default(),
             quorum_reads: false,
+            detects_slow_nodes: true,
+            loading: crate::Loading::default(),
             settings: engine::Settings::default(),
             reserves: engine::Reserves::default(),
             waits_for_map: false,
@@ -111,6 +113,7 @@ impl Under {
 
     fn dial(&self, tls: Option<PeerTls>, name: Option<&str>) -> Ways {
         let dial = Dial {
+            throttle: None,
             address: self.address.to_string(),
             name: name.map(str::to_owned),
             tls: tls.map(Arc::new),

@@ -1,0 +1,219 @@
+//! Finds voters that are much slower than the others, and moves leadership away from them.
+//!
+//! ```text
+//!   symptoms ──▶ check: all voters measure ──▶ decide ──▶ tell each slow node
+//!                                                 └─▶ trial of a successor ──▶ transfer
+//! ```
+//!
+//! A healthy cluster has no symptoms, and sends no message for this. The transfer is the one that
+//! operators use, so a wrong judgement costs a pause of some milliseconds, and never safety.
+
+mod decide;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use canary::Canary;
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep};
+
+use self::decide::{Decision, Strikes, decide};
+use crate::env::cpu::CpuMeter;
+use crate::members::Members;
+use crate::pb;
+use crate::pb::check_request::What;
+use crate::pb::slowness::Cause;
+use crate::peer::member::{Peer, ReplicaId};
+use crate::raft::check::{PADDING_LEN_MAX, micros};
+use crate::raft::replica::Replica;
+
+/// The task of a leader that checks the voters.
+pub(crate) struct SlowNodes {
+    members: Arc<Members>,
+    /// No trial or transfer begins before this time.
+    rests_until: Instant,
+    /// The last transfer, and the rest after it.
+    last_transfer: Option<(Instant, Duration)>,
+}
+
+/// What the leader has got done during a check.
+#[derive(Debug, Clone, Copy)]
+struct Load {
+    cpu_percent: u32,
+    bytes_per_second: u64,
+}
+
+impl SlowNodes {
+    pub(crate) fn new(members: Arc<Members>) -> Self {
+        Self { members, rests_until: Instant::now(), last_transfer: None }
+    }
+
+    /// Runs until raft stops.
+    pub(crate) async fn run(mut self) {
+        let replica = Arc::clone(&self.members.replica);
+        while replica.wait_until(|view| view.leads()).await {
+            let mut strikes = Strikes::new();
+            while replica.view().leads() {
+                if strikes.is_empty() && !has_symptoms(&replica).await {
+                    continue;
+                }
+                let Decision { strikes: next, is_settled, .. } = self.check(&strikes).await;
+                strikes = next;
+                if is_settled {
+                    sleep(PAUSE_BETWEEN_CHECKS).await;
+                }
+            }
+        }
+    }
+
+    /// Measures the voters, and acts on the decision, which is returned.
+    async fn check(&mut self, strikes: &Strikes) -> Decision {
+        let replica = Arc::clone(&self.members.replica);
+        let (view, peers) = (replica.view(), examinees(&replica));
+        let (vitals, load) = measure(&replica, &peers).await;
+        let rules = decide::Rules {
+            leader: view.id(),
+            voters: view.voters(),
+            noticeable_us: micros(replica.timing.noticeable()),
+        };
+        let decision = decide(strikes, &vitals, &rules);
+        let peer = |id| peers.iter().find(|peer| peer.id == id);
+        let tell = |(id, finding): (&ReplicaId, &pb::Slowness)| {
+            Some(replica.channels.check(
+                peer(*id)?,
+                Some(What::Slow(*finding)),
+                replica.timing.check(),
+            ))
+        };
+        join_all(decision.slow.iter().filter_map(tell)).await;
+        let has_room = |id: &&ReplicaId| replica.signals.disk_space.has_room(**id, view.id(), true);
+        if let Some(finding) = decision.slow.get(&view.id())
+            && let Some(successor) =
+                decision.successors.iter().find(has_room).and_then(|id| peer(*id))
+        {
+            self.leave(*finding, successor, load).await;
+        }
+        decision
+    }
+
+    /// Transfers leadership to `successor`, unless this node is only slow because it is busy.
+    async fn leave(&mut self, finding: pb::Slowness, successor: &Peer, load: Load) {
+        let replica = Arc::clone(&self.members.replica);
+        if Instant::now() < self.rests_until || Canary::SlowLeaderStays.is_planted() {
+            return;
+        }
+        let name = &successor.member.name;
+        if !could_do_better(&replica, successor, finding.cause(), load).await {
+            tracing::info!(target: "details", "{finding}, but {name} could not carry more");
+            self.rests_until = Instant::now() + REST_AFTER_TRIAL;
+            return;
+        }
+        let view = replica.view();
+        if !view.leads() || !view.is_settled() || view.voter_sets().len() != 1 {
+            return;
+        }
+        replica.check(view.id(), Some(What::Slow(finding))).await;
+        tracing::warn!("transferring leadership to {name}: this node is slow");
+        if let Err(error) = self.members.move_leader(name).await {
+            tracing::warn!(%error, "cannot transfer leadership");
+        }
+        let rest = rest_after_transfer(self.last_transfer.map(|(at, rest)| (at.elapsed(), rest)));
+        (self.last_transfer, self.rests_until) =
+            (Some((Instant::now(), rest)), Instant::now() + rest);
+    }
+}
+
+/// The rest doubles while transfers follow each other, so that leadership settles even if every
+/// leader is found slow. `last` has the time since the last transfer, and the rest after it.
+fn rest_after_transfer(last: Option<(Duration, Duration)>) -> Duration {
+    let repeated = last.filter(|(since, rest)| *since < 2 * (*rest + REST_MIN));
+    repeated.map_or(REST_MIN, |(_, rest)| (2 * rest).min(REST_MAX))
+}
+
+/// Watches replies, timers and the own disk for a while.
+async fn has_symptoms(replica: &Replica) -> bool {
+    let (vitals, writes) = (&replica.signals.vitals, replica.log.writes());
+    vitals.take_symptoms();
+    replica.signals.next_look(replica.timing.check()).await;
+    let is_disk_slow = replica.log.writes().mean_since(&writes) >= Some(replica.timing.heartbeat);
+    (is_disk_slow || SYMPTOMS_MIN <= vitals.take_symptoms()) && replica.view().leads()
+}
+
+/// The other voters, but for those that are silent or catching up.
+fn examinees(replica: &Replica) -> Vec<Peer> {
+    let (Replica { signals, timing, .. }, mut peers) = (replica, replica.other_voters());
+    peers.retain(|peer| {
+        signals.confirmations.has_heard(peer.id, timing.voter_gone())
+            && !signals.catch_ups.any(|id| id == peer.id)
+    });
+    peers
+}
+
+/// The vitals of this node, and of the `peers` that answer.
+async fn measure(replica: &Replica, peers: &[Peer]) -> (BTreeMap<ReplicaId, pb::Vitals>, Load) {
+    let (id, net, length) =
+        (replica.channels.identity.id, &replica.channels.net, replica.timing.check());
+    let (cpu, sent, begun) = (CpuMeter::new(&replica.offload), net.sent(), Instant::now());
+    let what = || Some(What::MeasureMs(millis(length)));
+    let ask = async |peer: &Peer| {
+        Some((peer.id, replica.channels.check(peer, what(), 2 * length).await.ok()?.vitals?))
+    };
+    let (own, theirs) = tokio::join!(replica.check(id, what()), join_all(peers.iter().map(ask)));
+    let bytes_per_second = (net.sent() - sent) * 1000 / u64::from(millis(begun.elapsed()).max(1));
+    let vitals = theirs.into_iter().flatten().chain(own.vitals.map(|own| (id, own)));
+    (vitals.collect(), Load { cpu_percent: cpu.percent(), bytes_per_second })
+}
+
+/// Whether `successor` proves that it has much more of what this leader lacks. A leader that has
+/// filled its link or its CPUs looks slow too, and so would the next one. All disks have one load.
+async fn could_do_better(replica: &Replica, successor: &Peer, cause: Cause, load: Load) -> bool {
+    let length = replica.timing.check();
+    let ask = async |what| replica.channels.check(successor, Some(what), 3 * length).await;
+    match cause {
+        _ if Canary::BusyLeaderLeaves.is_planted() => true,
+        Cause::Disk => true,
+        Cause::Cpu => {
+            // One thread cannot prove more than one CPU.
+            let wanted = 2 * load.cpu_percent;
+            wanted <= 100
+                && ask(What::SpinMs(millis(length / 2)))
+                    .await
+                    .is_ok_and(|it| wanted <= it.cpu_percent)
+        }
+        Cause::Link => {
+            let len = u32::try_from(load.bytes_per_second / 5).unwrap_or(u32::MAX);
+            let proof = ask(What::SendLen(len.clamp(PADDING_LEN_MAX / 64, PADDING_LEN_MAX))).await;
+            proof.is_ok_and(|it| load.bytes_per_second * 3 / 2 < it.bytes_per_second)
+        }
+    }
+}
+
+fn millis(time: Duration) -> u32 {
+    u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
+}
+
+/// Late replies and timers within the length of a check.
+const SYMPTOMS_MIN: u32 = 3;
+const PAUSE_BETWEEN_CHECKS: Duration = Duration::from_secs(2);
+const REST_AFTER_TRIAL: Duration = Duration::from_secs(20);
+const REST_MIN: Duration = Duration::from_secs(10);
+const REST_MAX: Duration = Duration::from_secs(3600);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_that_leaves_again_and_again_does_so_ever_more_seldom() {
+        let (mut rest, mut transfers, mut time) = (rest_after_transfer(None), 1, Duration::ZERO);
+        while time < Duration::from_secs(3600) {
+            // The two other nodes lead for some seconds each.
+            let since = rest + Duration::from_secs(12);
+            (rest, transfers, time) =
+                (rest_after_transfer(Some((since, rest))), transfers + 1, time + since);
+        }
+        assert_eq!((transfers, rest), (10, REST_MAX));
+        assert_eq!(rest_after_transfer(Some((3 * REST_MAX, rest))), REST_MIN);
+    }
+}

@@ -1,0 +1,34 @@
+//! Throttles a stream that begins far behind the log's end, until it has caught up once.
+//!
+//! A follower that falls behind later is not throttled: it lacks speed of its own, not bandwidth
+//! that clients could use.
+
+use std::sync::Arc;
+
+use crate::peer::member::ReplicaId;
+use crate::raft::catch_up::{CatchUp, CatchUps, Floor};
+use crate::raft::types::{AppendRequest, LogId};
+
+#[derive(Default)]
+pub(super) struct Lag {
+    catch_up: Option<CatchUp>,
+    /// The end of the first request that had all committed entries.
+    end: Option<LogId>,
+}
+
+impl Lag {
+    pub(super) fn send(&mut self, request: &AppendRequest, all: &Arc<CatchUps>, target: ReplicaId) {
+        let Some(last) = request.entries.last().filter(|_| self.end.is_none()) else { return };
+        if request.leader_commit <= Some(last.log_id) {
+            self.end = Some(last.log_id);
+        } else {
+            self.catch_up.get_or_insert_with(|| all.begin(target, Floor::OF_LOG));
+        }
+    }
+
+    pub(super) fn answered(&mut self, matched: Option<LogId>) {
+        if self.end.is_some() && self.end <= matched {
+            self.catch_up = None;
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! The rate at which a leader sends a snapshot, or a long stretch of its log, to a follower.
+//!
+//! Heartbeats to that follower pass the same queues as the clients' messages. The rate rises for as
+//! long as they are prompt, and falls as soon as they queue. A floor keeps the catch-up ahead of new
+//! writes, so that it ends.
+//!
+//! Source: the idea of LEDBAT, RFC 6817.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::env::throttle::Throttle;
+use crate::peer::member::ReplicaId;
+
+/// The followers of this leader, each with its throttle.
+#[derive(Debug)]
+pub(crate) struct CatchUps {
+    /// A heartbeat that takes this much longer than the fastest one has waited in a queue.
+    queued: Duration,
+    followers: Mutex<BTreeMap<ReplicaId, Follower>>,
+}
+
+#[derive(Debug, Default)]
+struct Follower {
+    throttle: Arc<Throttle>,
+    /// The rate is kept for a while, because the log follows the snapshot.
+    rate: Option<Rate>,
+    /// The number of [`CatchUp`]s.
+    under_way: usize,
+    ended: Option<Instant>,
+}
+
+/// The lowest rate of a catch-up.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Floor {
+    bytes_per_second: u64,
+    /// The floor is at least this share of the rate of new writes.
+    percent_of_writes: u64,
+}
+
+#[derive(Debug)]
+struct Rate {
+    bytes_per_second: u64,
+    floor: Floor,
+    fastest: Duration,
+    /// The number of heartbeats in a row that have queued.
+    queued: u32,
+    has_fallen: bool,
+    /// The bytes of the log at the start of the current measurement of `writes_per_second`.
+    log: Option<(Instant, u64)>,
+    writes_per_second: u64,
+}
+
+/// A catch-up that is throttled until this value is dropped.
+pub(super) struct CatchUp {
+    all: Arc<CatchUps>,
+    target: ReplicaId,
+}
+
+impl Floor {
+    /// For entries of the log: the lag must shrink.
+    pub(super) const OF_LOG: Self = Self { bytes_per_second: RATE_MIN, percent_of_writes: 150 };
+
+    /// For a snapshot of `bytes`: it ends before the writes since its start take a third of
+    /// `memory_limit`, which the log then keeps.
+    pub(super) fn of_snapshot(bytes: u64, memory_limit: u64) -> Self {
+        let bytes_per_second = (bytes / SNAPSHOT_SECONDS_MAX).max(RATE_MIN);
+        Self { bytes_per_second, percent_of_writes: (bytes * 300 / memory_limit.max(1)).min(300) }
+    }
+}
+
+impl Rate {
+    fn new(floor: Floor) -> Self {
+        Self {
+            bytes_per_second: RATE_AT_FIRST,
+            floor,
+            fastest: Duration::MAX,
+            queued: 0,
+            has_fallen: false,
+            log: None,
+            writes_per_second: 0,
+        }
+    }
+
+    /// Takes the round trip of a heartbeat. A single late one is noise, and only stops the growth.
+    fn hear(&mut self, round_trip: Duration, limit: Duration, is_used_up: bool) {
+        self.fastest = self.fastest.min(round_trip);
+        self.queued = if limit < round_trip - self.fastest { self.queued + 1 } else { 0 };
+        let percent = match self.queued {
+            0 if is_used_up && self.has_fallen => 101,
+            0 if is_used_up => 108,
+            0..QUEUED_MAX => 100,
+            _ => 75,
+        };
+        self.has_fallen |= percent < 100;
+        let Floor { bytes_per_second, percent_of_writes } = self.floor;
+        let floor = bytes_per_second.max(self.writes_per_second * percent_of_writes / 100);
+        self.bytes_per_second = (self.bytes_per_second * percent / 100).max(floor);
+    }
+
+    /// Takes the bytes that have been appended to the log so far.
+    fn count_writes(&mut self, appended: u64) {
+        let (since, before) = *self.log.get_or_insert((Instant::now(), appended));
+        let rate = u128::from(appended - before) * 1000 / since.elapsed().as_millis().max(10);
+        let rate = u64::try_from(rate).unwrap_or(u64::MAX);
+        if WRITES_COUNTED <= since.elapsed() {
+            (self.log, self.writes_per_second) = (Some((Instant::now(), appended)), rate);
+        } else if self.writes_per_second == 0 {
+            self.writes_per_second = rate;
+        }
+    }
+}
+
+impl Follower {
+    fn is_behind(&self) -> bool {
+        self.under_way != 0 || self.ended.is_some_and(|ended| ended.elapsed() < KEPT)
+    }
+}
+
+impl CatchUps {
+    pub(crate) fn new(heartbeat: Duration) -> Self {
+        Self { queued: heartbeat / 8, followers: Mutex::default() }
+    }
+
+    /// The throttle for connections to `target`, which has no limit outside of a catch-up.
+    pub(super) fn throttle(&self, target: ReplicaId) -> Arc<Throttle> {
+        let mut followers = self.followers.lock();
+        followers.retain(|_, it| it.is_behind() || 1 < Arc::strong_count(&it.throttle));
+        Arc::clone(&followers.entry(target).or_default().throttle)
+    }
+
+    pub(super) fn begin(self: &Arc<Self>, target: ReplicaId, floor: Floor) -> CatchUp {
+        let mut followers = self.followers.lock();
+        let follower = followers.entry(target).or_default();
+        let kept = follower.rate.take().filter(|_| follower.is_behind());
+        let rate = Rate { floor, ..kept.unwrap_or_else(|| Rate::new(floor)) };
+        follower.throttle.set(Some(rate.bytes_per_second));
+        (follower.rate, follower.under_way) = (Some(rate), follower.under_way + 1);
+        CatchUp { all: Arc::clone(self), target }
+    }
+
+    /// Takes the round trip of a heartbeat to `target`. `clients` tells whether there are any, and
+    /// the bytes appended to the log so far.
+    pub(super) fn hear(
+        &self,
+        target: ReplicaId,
+        round_trip: Duration,
+        clients: impl FnOnce() -> (bool, u64),
+    ) {
+        let mut followers = self.followers.lock();
+        let Some(Follower { throttle, rate: Some(rate), under_way: 1.., .. }) =
+            followers.get_mut(&target)
+        else {
+            return;
+        };
+        let (has_clients, appended) = clients();
+        rate.count_writes(appended);
+        // Without clients, only the heartbeats must stay in time.
+        let limit = if has_clients { self.queued } else { 4 * self.queued };
+        rate.hear(round_trip, limit, throttle.has_held_back());
+        throttle.set(Some(rate.bytes_per_second));
+    }
+
+    /// Whether a snapshot or a long stretch of the log is on its way now.
+    pub(super) fn is_under_way(&self) -> bool {
+        self.followers.lock().values().any(|follower| follower.under_way != 0)
+    }
+
+    /// Whether a follower for which `counts` is true is catching up, or has just done so.
+    pub(crate) fn any(&self, counts: impl Fn(ReplicaId) -> bool) -> bool {
+        self.followers.lock().iter().any(|(id, follower)| follower.is_behind() && counts(*id))
+    }
+}
+
+impl Drop for CatchUp {
+    fn drop(&mut self) {
+        if let Some(follower) = self.all.followers.lock().get_mut(&self.target) {
+            (follower.under_way, follower.ended) = (follower.under_way - 1, Some(Instant::now()));
+            if follower.under_way == 0 {
+                follower.throttle.set(None);
+            }
+        }
+    }
+}
+
+/// Bytes per second.
+const RATE_AT_FIRST: u64 = 4_000_000;
+const RATE_MIN: u64 = 1_000_000;
+/// A snapshot yields to clients for this long at most, because the cluster lacks a copy meanwhile.
+const SNAPSHOT_SECONDS_MAX: u64 = 300;
+const QUEUED_MAX: u32 = 3;
+const WRITES_COUNTED: Duration = Duration::from_millis(500);
+const KEPT: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MB: u64 = 1_000_000;
+    const BASE: Duration = Duration::from_micros(500);
+    const LIMIT: Duration = Duration::from_micros(2500);
+
+    /// Runs 1000 heartbeats beside a link that has `free` bytes per second left, and a queue of 20 ms.
+    /// Returns the mean throughput, and the p99 of the queue in microseconds.
+    fn run(mut rate: Rate, free: u64, noise: impl Fn(u64) -> Duration) -> (u64, u64) {
+        let (mut queue_us, mut queues, mut sent) = (0, Vec::new(), 0);
+        for beat in 0..1000 {
+            let busy_us = queue_us + 20_000 * rate.bytes_per_second / free;
+            sent += free * busy_us.min(20_000) / 20_000;
+            queue_us = busy_us.saturating_sub(20_000).min(20_000);
+            queues.push(queue_us);
+            rate.hear(BASE + Duration::from_micros(queue_us) + noise(beat), LIMIT, true);
+        }
+        queues.sort_unstable();
+        (sent / 1000, queues[990])
+    }
+
+    #[test]
+    fn a_catch_up_uses_most_of_the_free_bandwidth_and_keeps_the_queue_short() {
+        for free in [2 * MB, 22 * MB, 1000 * MB] {
+            let (throughput, queue_us) = run(Rate::new(Floor::OF_LOG), free, |_| Duration::ZERO);
+            assert!(free * 2 / 3 < throughput, "{throughput} of {free}");
+            assert!(queue_us < 8000, "{queue_us} us at {free}");
+        }
+    }
+
+    #[test]
+    fn single_late_heartbeats_do_not_slow_it() {
+        let noise = |beat| Duration::from_millis(if beat % 4 == 3 { 10 } else { 0 });
+        assert!(14 * MB < run(Rate::new(Floor::OF_LOG), 22 * MB, noise).0);
+    }
+
+    #[test]
+    fn on_a_link_that_is_always_full_it_stays_ahead_of_the_writes() {
+        let full = |beat| Duration::from_millis(if beat == 0 { 0 } else { 20 });
+        let floor = Floor::of_snapshot(3000 * MB, 3000 * MB);
+        for (writes_per_second, want) in [(0, 10 * MB), (20 * MB, 60 * MB)] {
+            assert_eq!(run(Rate { writes_per_second, ..Rate::new(floor) }, 100 * MB, full).0, want);
+        }
+    }
+}

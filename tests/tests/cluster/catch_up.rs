@@ -1,0 +1,78 @@
+//! A node that comes back tells its progress, and catches up although clients keep writing.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::{Bed, BedOptions, Link, Rng, alone, http, wait_for};
+
+/// Method: n3 copies 50 MB at 100 Mbit/s. Meanwhile a client writes more than the usual log keeps,
+/// and less than a third of `-m`. One snapshot must be enough.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_snapshot_ends_under_steady_writes() -> Result<()> {
+    let _alone = alone();
+    let options = BedOptions { server: "-m 120".into(), ..BedOptions::default() };
+    let Some(bed) = Bed::start_if_possible(&options)? else { return Ok(()) };
+    let (nodes, mut client, mut rng) = (&bed.nodes, bed.client(0)?, Rng::new(1));
+    nodes.move_leader(1, 0)?;
+    (0..500).try_for_each(|key| client.set(&format!("page:{key}"), 0, 0, &rng.bytes(100_000)))?;
+    nodes.kill(2)?;
+    bed.hosts.set_link(0, Link::with_mbit(100))?;
+    // The client's own link sets the rate of its writes.
+    bed.hosts.set_link(bed.host_of(0), Link::with_mbit(25))?;
+    let (writes, mut has_shown) = (AtomicBool::new(true), false);
+    thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            while writes.load(Ordering::Relaxed) {
+                client.set("session", 0, 0, &rng.bytes(30_000))?;
+            }
+            anyhow::Ok(())
+        });
+        let joined = bed.start_node(2).and_then(|()| {
+            wait_for("n3 to be ready", SOON, || {
+                has_shown = has_shown || status(&bed, 1)?.contains("n3 is receiving a snapshot: ");
+                nodes.check_ready(2)
+            })
+        });
+        writes.store(false, Ordering::Relaxed);
+        joined.and(writer.join().ok().context("the writer has panicked")?)
+    })?;
+    ensure!(has_shown, "status has not shown the progress");
+    ensure!(nodes.log(2).matches("snapshot received").count() == 1, "{}", nodes.log(2));
+    nodes.wait_equal(&nodes.all(), SOON)?;
+    bed.finish()
+}
+
+/// Method: slow syncs make the start of n3 take seconds.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_node_that_loads_its_data_is_live_and_says_so() -> Result<()> {
+    let _alone = alone();
+    let options = BedOptions { has_disks: true, has_slow_disks: true, ..BedOptions::default() };
+    let Some(bed) = Bed::start_if_possible(&options)? else { return Ok(()) };
+    bed.nodes.store(2, b"alice")?;
+    bed.nodes.kill(2)?;
+    bed.delay_syncs(2, Duration::from_secs(2))?;
+    bed.start_node(2)?;
+    let ask = |path| bed.hosts.at(2, || http::get(bed.nodes.admin_port(2), path));
+    wait_for("the progress", SOON, || {
+        for said in [ask("/readyz")?.body, status(&bed, 2)?, status(&bed, 0)?] {
+            ensure!(said.contains("n3 is loading its data directory"), "{said}");
+        }
+        ensure!((ask("/livez")?.code, ask("/readyz")?.code) == (200, 503));
+        Ok(())
+    })?;
+    bed.delay_syncs(2, Duration::ZERO)?;
+    bed.nodes.wait_members(&bed.nodes.all(), SOON)?;
+    bed.nodes.expect(&[2], b"alice")?;
+    bed.finish()
+}
+
+fn status(bed: &Bed, node: usize) -> Result<String> {
+    let words = format!("status --cluster 127.0.0.1:{}", bed.nodes.admin_port(node));
+    Ok(bed.hosts.at(node, || bed.nodes.run(&words))?.text)
+}
+
+const SOON: Duration = Duration::from_secs(60);
