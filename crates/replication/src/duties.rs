@@ -69,10 +69,11 @@ impl Duties {
             signals.patience.delay(late);
             signals.vitals.note(late);
             let view = self.members.replica.view();
-            looks = looks.wrapping_add(1);
-            let is_due =
-                signals.quiet.interval().is_some() || looks.is_multiple_of(LOOKS_PER_HEARTBEAT);
-            self.keep_leading(&view, is_due).await;
+            looks = looks.saturating_add(1);
+            let is_due = signals.quiet.interval().is_some() || LOOKS_PER_HEARTBEAT <= looks;
+            if self.keep_leading(&view, is_due).await {
+                looks = 0;
+            }
             lease::renew(&self.members.replica, &view, now);
             signals.look();
             look_at = self.next_look(&view, now);
@@ -95,18 +96,23 @@ impl Duties {
         if now < overdue { overdue } else { now + timing.heartbeat }
     }
 
-    /// Sends the heartbeats of a leader. A follower's election timer runs from when the next
-    /// heartbeat is overdue.
-    async fn keep_leading(&self, view: &RaftView, is_due: bool) {
+    /// Sends the heartbeat of a leader if it is due and needed, and returns whether it has. A
+    /// follower's election timer runs from when the next heartbeat is overdue.
+    async fn keep_leading(&self, view: &RaftView, is_due: bool) -> bool {
         let replica = &self.members.replica;
         replica.watch_timers(!view.leads() && replica.overdue() <= Instant::now());
         let is_silent = view.leads() && self.is_silent();
         replica.signals.set_silent(is_silent);
-        if view.leads() && is_due {
-            replica.set_pace(view);
-            // Sending fails only when raft has stopped, which `watch_life` notices.
-            let _ = replica.send_heartbeat().await;
+        if !view.leads() || !is_due {
+            return false;
         }
+        replica.set_pace(view);
+        if replica.are_all_in_touch(view, replica.timing.heartbeat / LOOKS_PER_HEARTBEAT) {
+            return false;
+        }
+        // Sending fails only when raft has stopped, which `watch_life` notices.
+        let _ = replica.send_heartbeat().await;
+        true
     }
 
     /// Whether this leader suspends its heartbeats after a long time without a quorum. Followers

@@ -29,7 +29,8 @@ impl MemoryTrimmer {
     /// Runs until raft stops.
     pub(crate) async fn run(self) {
         loop {
-            self.replica.log.grown().await;
+            let room = (self.bytes_usual / 4 * 3).saturating_sub(self.replica.log.bytes());
+            self.replica.log.grown(room as u64).await;
             if self.replica.log.bytes() < self.bytes_usual / 4 * 3 {
                 continue;
             }
@@ -89,7 +90,7 @@ impl MemoryTrimmer {
         };
         let too_long = async {
             while self.replica.log.bytes() < self.limit() {
-                self.replica.log.grown().await;
+                self.replica.log.grown(1).await;
             }
         };
         tokio::select! {
@@ -151,8 +152,8 @@ pub(crate) async fn trim_disk_log(
         let appended = inherited + log.appended();
         let grown = appended - covered;
         let before = snapshots.latest();
-        if grown < snapshot_every.max(before.bytes / 2) {
-            log.grown().await;
+        if let missing @ 1.. = snapshot_every.max(before.bytes / 2).saturating_sub(grown) {
+            log.grown(missing).await;
             continue;
         }
         let saved = loop {

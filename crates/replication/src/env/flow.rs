@@ -38,8 +38,8 @@ impl ByteWindow {
         Departure { at: Instant::now(), delivered: self.delivered }
     }
 
-    /// Notes the end of an exchange that carried `len` bytes, and returns its duration.
-    pub(crate) fn deliver(&mut self, departure: Departure, len: usize) -> Duration {
+    /// Notes the end of an exchange that carried `len` bytes.
+    pub(crate) fn deliver(&mut self, departure: Departure, len: usize) {
         self.delivered += len as u64;
         let (took, bytes) = (departure.at.elapsed(), self.delivered - departure.delivered);
         // Only a light load may raise the idle time, or the window would follow its own queue.
@@ -62,7 +62,6 @@ impl ByteWindow {
         };
         let fitting = usize::try_from(fitting).unwrap_or(WINDOW_MAX);
         self.limit = fitting.max(floor).clamp(WINDOW_MIN, WINDOW_MAX);
-        took
     }
 }
 
@@ -134,7 +133,8 @@ mod tests {
             }
             let (departure, due) = in_flight.pop_front().unwrap();
             sleep_until(due).await;
-            took = window.deliver(departure, LEN);
+            took = departure.at.elapsed();
+            window.deliver(departure, LEN);
         }
         ((window.delivered - before) * 100 / (per_ms * 20_000), took)
     }

@@ -12,15 +12,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use engine::{Lookup, Unavailable, UnixMillis, Wanted};
+use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Duration, Instant, MissedTickBehavior, interval};
 
 use super::lookout::ClusterView;
 use super::replicas::{Findings, Replicas};
-use crate::env::alarm::ring;
+use crate::env::alarm::{Alarm, ring};
 use crate::env::flow::{ByteWindow, Departure, Progress, SMALL_LEN_MAX};
 use crate::env::lanes::{Lane, Lanes};
 use crate::env::pace::Pace;
@@ -88,23 +88,23 @@ impl Fetcher {
         let mut queue = self.queue.lock();
         let is_first = queue.waiting.is_empty();
         queue.waiting.push_back(waiting);
-        if queue.pace.ask() || is_first {
+        if is_first {
             self.wanted.notify_one();
         }
     }
 
     /// Takes the oldest waiting reads, as many as one request has room for, if the request may
-    /// leave while `under_way` others have no answer.
+    /// leave while `unanswered` reads are in flight.
     ///
     /// # Errors
     ///
     /// When the request leaves at the latest; `None` if no read waits.
-    fn take(&self, under_way: usize) -> Result<VecDeque<PendingRead>, Option<Instant>> {
+    fn take(&self, unanswered: usize) -> Result<VecDeque<PendingRead>, Option<Instant>> {
         let mut queue = self.queue.lock();
         if queue.waiting.is_empty() {
             return Err(None);
         }
-        queue.pace.check(under_way, false).map_err(Some)?;
+        queue.pace.check(unanswered).map_err(Some)?;
         queue.pace.leave(ThreadCells::default());
         let (waiting, mut len) = (&mut queue.waiting, 0);
         let fits = waiting.iter().take_while(|waiting| {
@@ -171,6 +171,8 @@ impl FetchKeeper {
         let mut idle = VecDeque::<(_, Instant)>::new();
         let mut closing = interval(IDLE_MAX);
         closing.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // A new timer for each read would cost a system call.
+        let mut alarms = Vec::new();
         let mut rounds = FuturesUnordered::new();
         let mut alarm = replicas.channels.alarm();
         loop {
@@ -183,11 +185,16 @@ impl FetchKeeper {
                     round.reads.iter().map(|read| read.born).fold(round.departure.at, Instant::min);
                 let (born, is_large) = (traffic.progress.renew(born), round.large_len.is_some());
                 let stream = idle.pop_back().map(|(stream, _)| stream);
-                let reply = replicas.read(traffic.request(&round), stream, born, is_large);
-                rounds.push(reply.map(move |reply| (round, reply.unzip())));
+                let (request, replicas) = (traffic.request(&round), &replicas);
+                let mut alarm = alarms.pop().unwrap_or_else(Alarm::coarse);
+                rounds.push(async move {
+                    let reply = replicas.read(request, stream, born, is_large, &mut alarm).await;
+                    (round, alarm, reply.unzip())
+                });
             };
             tokio::select! {
-                Some((round, (stream, findings))) = rounds.next() => {
+                Some((round, alarm, (stream, findings))) = rounds.next() => {
+                    alarms.push(alarm);
                     idle.extend(stream.map(|stream| (stream, round.departure.at)));
                     traffic.end(round, findings, &fetcher, replicas.channels.timing.budget);
                 }
@@ -217,7 +224,7 @@ impl Traffic {
         if ROUNDS_MAX <= self.shared_count {
             return Err(None);
         }
-        let reads = fetcher.take(self.shared_count)?;
+        let reads = fetcher.take(self.read_count)?;
         self.shared_count += 1;
         self.read_count += reads.len();
         Ok(Round { reads, large_len: None, departure: self.window.depart() })
@@ -251,11 +258,10 @@ impl Traffic {
     ) {
         let Round { mut reads, large_len, departure } = round;
         let count = reads.len();
-        let took = if let Some(findings) = findings {
+        if let Some(findings) = findings {
             self.progress.note_delivery(findings.len);
-            let took = self.window.deliver(departure, findings.len);
+            self.window.deliver(departure, findings.len);
             self.answer(&mut reads, findings);
-            took
         } else {
             let is_late = |read: &PendingRead| budget <= self.progress.renew(read.born).elapsed();
             let late;
@@ -264,15 +270,13 @@ impl Traffic {
                 // The client may have gone.
                 let _ = read.answer.send(Err(Unavailable::Timeout));
             }
-            departure.at.elapsed()
-        };
+        }
         if let Some(len) = large_len {
             self.large_count -= 1;
             self.large_len -= len;
         } else {
             self.shared_count -= 1;
             self.read_count -= count;
-            fetcher.queue.lock().pace.answered(took, count - reads.len());
         }
         fetcher.put_back(reads);
     }

@@ -11,10 +11,11 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use smallvec::SmallVec;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::lookout::ClusterView;
+use crate::env::alarm::Alarm;
 use crate::env::flow::Progress;
 use crate::pb;
 use crate::peer::call::Messages;
@@ -55,6 +56,7 @@ impl Replicas {
         mut idle: Option<Box<ReadStream>>,
         born: Instant,
         is_large: bool,
+        alarm: &mut Alarm,
     ) -> Option<(Box<ReadStream>, Findings)> {
         let budget = self.channels.timing.budget;
         let mut leader = self.leader.fresh();
@@ -91,7 +93,7 @@ impl Replicas {
                     ask_at = ask_at.min(Instant::now() + RETRY_AFTER.max(waited / 8));
                 }
                 () = leader.changed() => (ask_at, patience) = (now, ASK_ANOTHER_AFTER),
-                () = sleep_until((since + budget).min(now + ASK_ANOTHER_AFTER).min(ask_at)) => {}
+                () = alarm.wait((since + budget).min(now + ASK_ANOTHER_AFTER).min(ask_at)) => {}
             }
             since = transfers.iter().map(|it| it.renew(born)).fold(since, Instant::max);
             // An attempt that has failed has dropped its reference.

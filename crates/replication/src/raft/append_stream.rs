@@ -17,7 +17,7 @@ use futures_util::{Stream, StreamExt};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::env::alarm::Alarm;
+use crate::env::alarm::{Alarm, ring};
 use crate::pb;
 use crate::peer::call::Messages;
 use crate::peer::member::ReplicaId;
@@ -76,7 +76,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
         let mut registration = Registration::new(streams, target, first.vote.leader_id);
         let (mut window, mut lag) = (Window::default(), Lag::default());
         lag.send(&first, &network.signals.catch_ups, target);
-        window.offer(first, Instant::now());
+        window.offer(first);
         // Whether more entries follow is not known yet, so the first append leaves at once.
         window.release();
         send(&mut window, &registration, &network, &requests)?;
@@ -106,7 +106,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
                 Event::Reply(reply) => reply?,
                 Event::Request(Some(request)) => {
                     stream.lag.send(&request, &stream.network.signals.catch_ups, stream.target);
-                    stream.window.offer(request, Instant::now());
+                    stream.window.offer(request);
                     continue;
                 }
                 Event::Request(None) => {
@@ -136,7 +136,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
     async fn event(&mut self) -> Event {
         let Self { window, alarm, input, replies, registration, .. } = self;
         let (now, urgent) = (Instant::now(), registration.streams.urgent());
-        let waits_until = window.waits_until(now, urgent);
+        let (waits, rests_until) = (window.waits(now, urgent), window.rests_until(now, urgent));
         let streams = std::sync::Arc::clone(&registration.streams);
         let request = async {
             match input {
@@ -145,7 +145,9 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
             }
         };
         let released = async {
-            let Some(until) = waits_until else { return std::future::pending().await };
+            if !waits {
+                return std::future::pending().await;
+            }
             let mut hurried = std::pin::pin!(streams.hurried());
             hurried.as_mut().enable();
             if window.is_urgent(streams.urgent()) {
@@ -153,7 +155,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
             }
             tokio::select! {
                 () = hurried => {}
-                () = alarm.wait(until) => {}
+                () = ring(alarm, rests_until) => {}
             }
         };
         tokio::select! {
@@ -175,7 +177,7 @@ fn send(
     requests: &mpsc::Sender<pb::AppendRequest>,
 ) -> Result<(), RpcError> {
     let now = Instant::now();
-    while let Some(request) = window.take(now, network.signals.streams.urgent()) {
+    while let Some(request) = window.take(network.signals.streams.urgent()) {
         let prev = request.prev_log_id.map(|prev| prev.index);
         if prev < network.log.purged().map(|purged| purged.index) {
             return Err(unreachable(Outrun).into());

@@ -283,6 +283,15 @@ impl Replica {
         self.contact.heard() + self.signals.patience.next() * 3 / 2
     }
 
+    /// Whether all followers have accepted a message of the last `period`, which makes a heartbeat
+    /// needless. A quiet leader looks too seldom to skip one, and a catch-up needs them all.
+    pub(crate) fn are_all_in_touch(&self, view: &RaftView, period: Duration) -> bool {
+        let Signals { confirmations, quiet, catch_ups, .. } = &*self.signals;
+        quiet.interval().is_none()
+            && !catch_ups.is_under_way()
+            && view.members().all(|(id, _)| id == view.id() || confirmations.has_heard(id, period))
+    }
+
     /// Decides how often this leader sends heartbeats. They are rare only while all members answer,
     /// because a leader that misses a member must notice soon whether it still has a quorum.
     pub(crate) fn set_pace(&self, view: &RaftView) {

@@ -59,7 +59,6 @@ impl Barrier {
     /// Adds a reader to the barrier that has not been sent yet.
     fn join(self: &Arc<Self>) -> Arc<ReadCell> {
         let mut readers = self.readers.lock();
-        let is_awaited = readers.pace.ask();
         let (cell, is_first) = match &mut readers.open {
             Some(gathering) => {
                 let barrier = Arc::clone(self);
@@ -77,7 +76,7 @@ impl Barrier {
             }
         };
         drop(readers);
-        if is_first || is_awaited {
+        if is_first {
             self.wanted.notify_one();
         }
         cell
@@ -89,15 +88,15 @@ impl Barrier {
         }
     }
 
-    /// The readers that wait, if their barrier may leave while `under_way` others have no answer.
+    /// The readers that wait, if their barrier may leave while `unanswered` reads are in flight.
     ///
     /// # Errors
     ///
     /// The time until which the barrier is held; `None` if no reader waits.
-    fn take(&self, under_way: usize) -> Result<ReadGroup, Option<Instant>> {
+    fn take(&self, unanswered: usize) -> Result<ReadGroup, Option<Instant>> {
         let mut readers = self.readers.lock();
         if readers.open.is_some() {
-            readers.pace.check(under_way, false).map_err(Some)?;
+            readers.pace.check(unanswered).map_err(Some)?;
         }
         let mut gathering = readers.open.take().ok_or(None)?;
         readers.pace.leave(std::mem::take(&mut gathering.threads));
@@ -153,10 +152,11 @@ impl BarrierKeeper {
     /// Sends new barriers. Returns the time until which the next barrier is held, if it is.
     fn ask(&mut self) -> Option<Instant> {
         while self.asked.len() < UNDER_WAY_MAX {
-            let gathering = match self.barrier.take(self.asked.len()) {
-                Ok(gathering) => gathering,
-                Err(until) => return until,
-            };
+            let gathering =
+                match self.barrier.take(self.asked.iter().map(|it| it.gathering.count).sum()) {
+                    Ok(gathering) => gathering,
+                    Err(until) => return until,
+                };
             self.number += 1;
             let asked = SentBarrier { number: self.number, sent_at: Instant::now(), gathering };
             self.asked.push_back(asked);
@@ -231,8 +231,7 @@ impl BarrierKeeper {
         let Some(asked) = position.and_then(|position| self.asked.remove(position)) else {
             return true;
         };
-        let ReadGroup { cell, born, count, .. } = asked.gathering;
-        self.barrier.readers.lock().pace.answered(asked.sent_at.elapsed(), count);
+        let ReadGroup { cell, born, .. } = asked.gathering;
         if Canary::ServeBeforeReplay.is_planted() {
             cell.complete(Ok(proof.at));
         } else {

@@ -5,8 +5,7 @@
 //! most one such batch waits. A client that has sent hundreds of expensive commands waits for its
 //! turn, and the commands of other clients go between them.
 //!
-//! A batch that is not full waits for clients that are about to ask again (`env::pace`). A single
-//! client never waits.
+//! A batch that is not full may wait for more commands (`env::pace`). A single client never waits.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -93,11 +92,11 @@ impl Batcher {
             return Ok(proposal);
         }
         let (open, position) = queue.push(command, cost, source);
+        let is_full = open.is_full;
         let mut proposal = Proposal::new(self.share(open), position, None);
         proposal.run = Run { batcher, number: queue.run };
-        let is_awaited = queue.pace.ask();
         drop(queue);
-        if position == 0 || is_awaited {
+        if position == 0 || is_full {
             self.filled.notify_one();
         }
         Ok(proposal)
@@ -184,10 +183,9 @@ impl Batcher {
         }
         let len = flight.len + usize::try_from(returned_len).unwrap_or(0);
         self.progress.note_delivery(len);
-        let took = queue.window.deliver(flight.departure, len);
+        queue.window.deliver(flight.departure, len);
         if !flight.is_large {
             queue.sent_len -= flight.len;
-            queue.pace.answered(took, flight.command_count);
         }
     }
 
@@ -410,9 +408,9 @@ mod tests {
     async fn an_expensive_batch_waits_for_others_under_way() {
         let batcher = Arc::new(Batcher::default());
         let _proposal = batcher.propose(&Command::Tick, EXPENSIVE).unwrap();
-        let under_way = |cost| UnderWay { batches: 1, cost };
+        let under_way = |cost| UnderWay { batches: 1, commands: 100, cost };
         assert!(matches!(batcher.take(under_way(BATCH_COST_MAX)), Err(None)));
-        assert!(matches!(batcher.take(under_way(0)), Err(Some(_))), "the leader is near");
+        assert!(matches!(batcher.take(under_way(0)), Err(Some(_))), "many commands are unanswered");
         assert!(batcher.take(UnderWay::default()).is_ok());
     }
 

@@ -71,6 +71,7 @@ pub(crate) fn len_of(command: &Command<'_>) -> usize {
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct UnderWay {
     pub(crate) batches: usize,
+    pub(crate) commands: usize,
     /// Bytes of items that these batches rewrite or return.
     pub(crate) cost: u64,
 }
@@ -179,7 +180,7 @@ impl Queue {
         if 0 < under_way.batches && (is_costly || is_congested) {
             return Err(None);
         }
-        self.pace.check(under_way.batches, oldest.is_full).map_err(Some)
+        if oldest.is_full { Ok(()) } else { self.pace.check(under_way.commands).map_err(Some) }
     }
 
     /// Takes the oldest batch, even if it is held.

@@ -13,7 +13,6 @@ use tokio::time::{Duration, Instant};
 
 use crate::env::flow::Progress;
 use crate::peer::member::ReplicaId;
-use crate::raft::append_stream::window::HOLD;
 use crate::raft::types::LeaderId;
 
 /// The streams to all followers.
@@ -150,7 +149,7 @@ impl Registration {
         }
         match pair.first {
             Some((first, since)) if first != self.target => {
-                let is_prompt = since.is_none_or(|since| since.elapsed() < HOLD);
+                let is_prompt = since.is_none_or(|since| since.elapsed() < PROMPT);
                 if !is_prompt {
                     pair.first = Some((self.target, oldest));
                 }
@@ -210,6 +209,8 @@ impl Drop for Registration {
     }
 }
 
+/// A follower that takes longer to answer is not enough for a quorum.
+const PROMPT: Duration = Duration::from_millis(1);
 /// Smaller messages queue for a few milliseconds even at 100 Mbit/s.
 const LOAD_LEN_MIN: usize = 64 * 1024;
 const LOAD_LASTS: Duration = Duration::from_secs(2);
@@ -261,12 +262,12 @@ mod tests {
         streams.set_followers(Some([2, 3].into()));
         assert!(!one.is_spare(sent_now()) && other.is_spare(None) && !learner.is_spare(None));
         assert!(!one.is_spare(None), "it has answered");
-        tokio::time::advance(HOLD).await;
+        tokio::time::advance(PROMPT).await;
         assert!(other.is_spare(None));
 
         // A follower that answers slowly becomes the spare.
         assert!(!one.is_spare(sent_now()));
-        tokio::time::advance(HOLD).await;
+        tokio::time::advance(PROMPT).await;
         assert!(!other.is_spare(None) && one.is_spare(None));
         drop(other);
         assert!(!one.is_spare(None), "it is alone");

@@ -4,12 +4,11 @@
 //! message. A follower whose disk takes long for a sync then has a few large appends to sync
 //! instead of thousands of small ones, and keeps up.
 //!
-//! openraft sends a message as soon as an entry is committed. Under load the next entry follows
-//! within the same millisecond, and a follower needs the commit only when a client reads from it.
-//! So a message that only says "committed up to here" waits for a moment, for entries to follow, or
-//! for a read barrier.
+//! openraft sends a message as soon as an entry is committed, but a follower needs the commit only
+//! when a client reads from it. So a message that only says "committed up to here" waits for a read
+//! barrier, or is replaced by the next entries. Otherwise the next heartbeat says the same.
 //!
-//! A follower that is not needed for a quorum gets all entries of a moment in one message, too.
+//! A follower that is not needed for a quorum gets all entries of some milliseconds in one message.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -23,8 +22,8 @@ use crate::raft::types::{AppendRequest, entry_len, log_index};
 #[derive(Debug, Default)]
 pub(super) struct Window {
     next: Option<AppendRequest>,
-    /// The time until which `next` is held, if it only advances the commit index.
-    held_until: Option<Instant>,
+    /// Whether `next` only advances the commit index, and is held.
+    is_held: bool,
     /// Raft is not polled before this time, so that new entries accumulate into one message.
     rests_until: Option<Instant>,
     /// The unanswered messages, oldest first, each with the bytes that it takes of the window.
@@ -39,28 +38,22 @@ impl Window {
     /// Whether raft may be asked for another request.
     pub(super) fn wants_more(&self, now: Instant, urgent: u64) -> bool {
         match self.next {
-            _ if self.rests(now, urgent) => false,
-            Some(_) => self.held_until.is_some(),
+            _ if self.rests_until(now, urgent).is_some() => false,
+            Some(_) => self.is_held,
             None => self.bytes + MESSAGE_BYTES_MIN <= BYTES_MAX,
         }
     }
 
-    fn rests(&self, now: Instant, urgent: u64) -> bool {
-        self.rests_until.is_some_and(|until| now < until) && !self.is_urgent(urgent)
-    }
-
-    /// Stops polling raft for `HOLD`.
+    /// Stops polling raft for `REST`.
     pub(super) fn rest(&mut self, now: Instant) {
-        self.rests_until = Some(now + HOLD);
+        self.rests_until = Some(now + REST);
     }
 
     /// Takes raft's next request, which replaces a held commit notice.
-    pub(super) fn offer(&mut self, request: AppendRequest, now: Instant) {
+    pub(super) fn offer(&mut self, request: AppendRequest) {
         // Only a commit notice may be held, because raft sends nothing after a probe until it is
         // answered.
-        let is_news = request.entries.is_empty() && self.told < commit(&request);
-        let until = self.held_until.unwrap_or(now + HOLD);
-        self.held_until = is_news.then_some(until);
+        self.is_held = request.entries.is_empty() && self.told < commit(&request);
         self.next = Some(request);
     }
 
@@ -69,9 +62,14 @@ impl Window {
         self.told < urgent
     }
 
-    /// The end of the current hold or rest, if any.
-    pub(super) fn waits_until(&self, now: Instant, urgent: u64) -> Option<Instant> {
-        self.held_until.or(self.rests_until.filter(|_| self.rests(now, urgent)))
+    /// Whether a message or a request for one waits, which a reader would make urgent.
+    pub(super) fn waits(&self, now: Instant, urgent: u64) -> bool {
+        self.is_held && !self.is_urgent(urgent) || self.rests_until(now, urgent).is_some()
+    }
+
+    /// The end of the current rest, if any.
+    pub(super) fn rests_until(&self, now: Instant, urgent: u64) -> Option<Instant> {
+        self.rests_until.filter(|until| now < *until && !self.is_urgent(urgent))
     }
 
     /// When the oldest message was sent that has no answer.
@@ -81,19 +79,19 @@ impl Window {
 
     /// Ends the hold, for when no later request is expected to replace the held request.
     pub(super) fn release(&mut self) {
-        self.held_until = None;
+        self.is_held = false;
     }
 
     /// The request that leaves now, if there is one. `urgent` is the index that a reader on some
     /// follower waits for.
-    pub(super) fn take(&mut self, now: Instant, urgent: u64) -> Option<AppendRequest> {
-        let is_held = self.held_until.is_some_and(|until| now < until) && !self.is_urgent(urgent);
+    pub(super) fn take(&mut self, urgent: u64) -> Option<AppendRequest> {
+        let is_held = self.is_held && !self.is_urgent(urgent);
         let len = self.next.as_ref().map(len)?;
         let has_room = self.unanswered.is_empty() || self.bytes + len <= BYTES_MAX;
         if is_held || !has_room {
             return None;
         }
-        self.held_until = None;
+        self.is_held = false;
         let request = self.next.take()?;
         self.told = self.told.max(commit(&request));
         self.bytes += len;
@@ -129,8 +127,8 @@ fn len(request: &AppendRequest) -> usize {
 const BYTES_MAX: usize = 2 * 1024 * 1024;
 const MESSAGE_BYTES_MIN: usize = BYTES_MAX / 32;
 
-/// One step of tokio's timer.
-pub(super) const HOLD: Duration = Duration::from_millis(1);
+/// If the first follower stalls, writes wait for the spare one for this long at most.
+const REST: Duration = Duration::from_millis(5);
 
 #[cfg(test)]
 mod tests {
@@ -163,8 +161,8 @@ mod tests {
     }
 
     /// Number of entries, and the commit index, of the request that leaves.
-    fn take(window: &mut Window, after: Duration, urgent: u64) -> Option<(usize, u64)> {
-        let request = window.take(Instant::now() + after, urgent)?;
+    fn take(window: &mut Window, urgent: u64) -> Option<(usize, u64)> {
+        let request = window.take(urgent)?;
         Some((request.entries.len(), commit(&request)))
     }
 
@@ -173,8 +171,8 @@ mod tests {
         let mut window = Window::default();
         for sent in 0..32 {
             assert!(window.wants_more(Instant::now(), 0), "{sent}");
-            window.offer(request(sent, &[1], 0), Instant::now());
-            assert!(take(&mut window, Duration::ZERO, 0).is_some());
+            window.offer(request(sent, &[1], 0));
+            assert!(take(&mut window, 0).is_some());
         }
         assert!(!window.wants_more(Instant::now(), 0));
         assert!(window.answered().is_some());
@@ -186,8 +184,8 @@ mod tests {
     async fn each_answer_belongs_to_one_message() {
         let (mut window, begun) = (Window::default(), Instant::now());
         for index in 0..2 {
-            window.offer(request(index, &[1], 0), Instant::now());
-            assert!(take(&mut window, Duration::ZERO, 0).is_some());
+            window.offer(request(index, &[1], 0));
+            assert!(take(&mut window, 0).is_some());
             tokio::time::advance(Duration::from_secs(1)).await;
         }
         let sent_at = |message: Option<Message>| message.map(|message| message.sent_at);
@@ -200,12 +198,12 @@ mod tests {
     fn a_message_larger_than_the_room_goes_alone() {
         let mut window = Window::default();
         for (lens, leaves) in [([1], true), ([2 * BYTES_MAX], false)] {
-            window.offer(request(0, &lens, 0), Instant::now());
-            assert_eq!(take(&mut window, Duration::ZERO, 0).is_some(), leaves, "{lens:?}");
+            window.offer(request(0, &lens, 0));
+            assert_eq!(take(&mut window, 0).is_some(), leaves, "{lens:?}");
         }
         assert!(!window.wants_more(Instant::now(), 0));
         window.answered();
-        assert!(take(&mut window, Duration::ZERO, 0).is_some());
+        assert!(take(&mut window, 0).is_some());
         assert!(!window.wants_more(Instant::now(), 0));
         window.answered();
         assert!(window.wants_more(Instant::now(), 0));
@@ -218,56 +216,45 @@ mod tests {
         window.rest(now);
         assert!(!window.wants_more(now, 0) && window.wants_more(now, 7));
         assert_eq!(
-            (window.waits_until(now, 0), window.waits_until(now, 7)),
-            (Some(now + HOLD), None)
+            (window.rests_until(now, 0), window.rests_until(now, 7)),
+            (Some(now + REST), None)
         );
-        assert!(window.wants_more(now + HOLD, 0));
-        assert_eq!(window.waits_until(now + HOLD, 0), None);
+        assert!(window.wants_more(now + REST, 0));
+        assert_eq!(window.rests_until(now + REST, 0), None);
     }
 
     #[test]
     fn entries_take_the_place_of_news() {
         let mut window = Window::default();
-        window.offer(request(3, &[], 3), Instant::now());
-        assert_eq!(take(&mut window, Duration::ZERO, 0), None);
+        window.offer(request(3, &[], 3));
+        assert_eq!(take(&mut window, 0), None);
         assert!(window.wants_more(Instant::now(), 0));
-        window.offer(request(3, &[1], 3), Instant::now());
-        assert_eq!(take(&mut window, Duration::ZERO, 0), Some((1, 4)));
-        window.offer(request(4, &[], 4), Instant::now());
-        assert_eq!(take(&mut window, Duration::ZERO, 0), None);
-        assert_eq!(take(&mut window, HOLD, 0), Some((0, 5)), "nothing followed");
-        window.offer(request(4, &[], 5), Instant::now());
+        window.offer(request(3, &[1], 3));
+        assert_eq!(take(&mut window, 0), Some((1, 4)));
+        window.offer(request(4, &[], 4));
+        assert_eq!(take(&mut window, 0), None);
+        window.offer(request(4, &[], 5));
         window.release();
-        assert_eq!(take(&mut window, Duration::ZERO, 0), Some((0, 6)), "nothing will follow");
+        assert_eq!(take(&mut window, 0), Some((0, 6)), "nothing will follow");
     }
 
     /// A message without news is a probe: openraft waits for its answer.
     #[test]
     fn a_probe_is_not_held() {
         let mut window = Window::default();
-        window.offer(request(3, &[1], 4), Instant::now());
-        assert_eq!(take(&mut window, Duration::ZERO, 0), Some((1, 5)));
-        window.offer(request(3, &[], 4), Instant::now());
-        assert_eq!(take(&mut window, Duration::ZERO, 0), Some((0, 5)));
+        window.offer(request(3, &[1], 4));
+        assert_eq!(take(&mut window, 0), Some((1, 5)));
+        window.offer(request(3, &[], 4));
+        assert_eq!(take(&mut window, 0), Some((0, 5)));
     }
 
     #[test]
     fn a_waiting_reader_makes_news_urgent() {
         let mut window = Window::default();
-        window.offer(request(3, &[], 3), Instant::now());
-        assert_eq!(take(&mut window, Duration::ZERO, 4), Some((0, 4)));
-        window.offer(request(3, &[], 4), Instant::now());
-        assert_eq!(take(&mut window, Duration::ZERO, 4), None, "the follower knows of that one");
-        assert_eq!(take(&mut window, Duration::ZERO, 5), Some((0, 5)));
-    }
-
-    /// Otherwise, a steady stream of commits would hold back all of them.
-    #[test]
-    fn newer_news_do_not_wait_longer() {
-        let mut window = Window::default();
-        let begun = Instant::now();
-        window.offer(request(3, &[], 3), begun);
-        window.offer(request(3, &[], 4), begun + HOLD / 2);
-        assert_eq!(window.waits_until(begun, 0), Some(begun + HOLD));
+        window.offer(request(3, &[], 3));
+        assert_eq!(take(&mut window, 4), Some((0, 4)));
+        window.offer(request(3, &[], 4));
+        assert_eq!(take(&mut window, 4), None, "the follower knows of that one");
+        assert_eq!(take(&mut window, 5), Some((0, 5)));
     }
 }

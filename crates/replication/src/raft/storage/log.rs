@@ -87,6 +87,8 @@ struct Log {
     tail: Tail,
     /// Bytes appended since the node started.
     appended: u64,
+    /// The value of `appended` for which a task waits.
+    awaited: u64,
     /// The last index that can be read from the disk; later entries must stay in `tail`.
     readable: Option<u64>,
     /// Counts truncations, so that the callback of an append from before a truncation does not
@@ -212,9 +214,20 @@ impl ReplicaLog {
         self.wal().map_or(0, Wal::disk_bytes)
     }
 
-    /// Waits until the log has grown by an append since the last call.
-    pub(crate) async fn grown(&self) {
-        self.shared.grown.notified().await;
+    /// Waits until `bytes` more have been appended, and at least one entry. For one task at a time.
+    pub(crate) async fn grown(&self, bytes: u64) {
+        let wanted = self.appended() + bytes.max(1);
+        self.shared.log.lock().awaited = wanted;
+        while self.appended() < wanted {
+            self.shared.grown.notified().await;
+        }
+    }
+
+    fn report_growth(&self) {
+        let log = self.shared.log.lock();
+        if log.awaited <= log.appended {
+            self.shared.grown.notify_one();
+        }
     }
 
     /// Makes everything durable and closes the files; nothing may be appended afterwards.
@@ -379,7 +392,7 @@ impl RaftLogStorage<TypeConfig> for ReplicaLog {
     {
         let Some(wal) = self.wal() else {
             self.shared.log.lock().append(entries, |_| ());
-            self.shared.grown.notify_one();
+            self.report_growth();
             callback.io_completed(Ok(()));
             return Ok(());
         };
@@ -411,7 +424,7 @@ impl RaftLogStorage<TypeConfig> for ReplicaLog {
             shared.written.notify_one();
             callback.io_completed(result.map_err(io::Error::other));
         });
-        self.shared.grown.notify_one();
+        self.report_growth();
         Ok(())
     }
 

@@ -92,7 +92,12 @@ impl Proposer {
 
     fn under_way(&self) -> UnderWay {
         let batches = self.in_flight.iter().filter(|batch| !batch.flight.is_large);
-        UnderWay { batches: batches.clone().count(), cost: batches.map(|batch| batch.cost).sum() }
+        let commands = batches.clone().map(|batch| batch.flight.command_count).sum();
+        UnderWay {
+            batches: batches.clone().count(),
+            commands,
+            cost: batches.map(|batch| batch.cost).sum(),
+        }
     }
 
     fn send(&self, batch: &InFlight, is_uploaded: bool) -> Option<()> {
