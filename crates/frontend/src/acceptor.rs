@@ -7,8 +7,10 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use engine::Backend;
+use protocol::RespVersion;
 use tokio::sync::mpsc;
 
+use crate::handover::ClientState;
 use crate::io_thread::Job;
 use crate::listener::{Accepted, Listener};
 use crate::registry::{Registered, SocketRecord};
@@ -33,12 +35,12 @@ pub(crate) struct Placer {
 }
 
 impl Placer {
-    /// `standstills_past` and `is_authenticated` are as in [`IoThreadState`].
+    /// `standstills_past` and `client` are as in [`IoThreadState`].
     pub(crate) async fn place(
         &self,
         stream: Accepted,
         listener: &Arc<SocketRecord>,
-        (standstills_past, is_authenticated): (u64, bool),
+        (standstills_past, client): (u64, ClientState),
         is_tls: bool,
     ) {
         let fewest = (0..self.inboxes.len()).min_by_key(|thread| {
@@ -49,7 +51,7 @@ impl Placer {
         let registered = self.shared.registry.add(fd, address, Some(Arc::clone(listener)));
         let context = IoThreadState {
             standstills_past,
-            is_authenticated,
+            client,
             is_movable: !is_tls,
             ..IoThreadState::new(&self.shared, thread)
         };
@@ -153,21 +155,23 @@ impl<B: Backend> ClientAcceptor<B> {
         if self.shared.options.maxconns_fast && self.shared.is_full() {
             self.shared.admissions.lock().rejected += 1;
             self.shared.refusals.log(&stream.endpoint().1, "too many open connections: raise -c");
-            refuse(stream);
+            refuse(stream, if self.listener.is_redis() { TOO_MANY_RESP } else { TOO_MANY });
             return;
         }
         let (listener, is_tls) = (self.registered.entry(), self.listener.is_tls());
-        self.placer.place(stream, listener, (past, false), is_tls).await;
+        let resp = self.listener.is_redis().then_some(RespVersion::Two);
+        let client = ClientState { is_authenticated: false, resp };
+        self.placer.place(stream, listener, (past, client), is_tls).await;
     }
 }
 
 /// Tells a client that there are too many connections, as far as its socket takes the bytes at
 /// once.
-fn refuse(stream: Accepted) {
+fn refuse(stream: Accepted, error: &[u8]) {
     use std::io::Write;
     let _ = match stream {
-        Accepted::Tcp(mut stream, _) => stream.write(TOO_MANY),
-        Accepted::Unix(mut stream) => stream.write(TOO_MANY),
+        Accepted::Tcp(mut stream, _) => stream.write(error),
+        Accepted::Unix(mut stream) => stream.write(error),
     };
 }
 
@@ -181,6 +185,7 @@ async fn pause_after(error: &io::Error) {
 }
 
 const TOO_MANY: &[u8] = b"ERROR Too many open connections\r\n";
+const TOO_MANY_RESP: &[u8] = b"-CLUSTERDOWN too many open connections\r\n";
 /// The pause between a failure to accept and the next attempt.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// How often the backend is asked whether it takes clients while no client connects.

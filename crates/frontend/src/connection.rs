@@ -8,13 +8,14 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use engine::{Backend, Unavailable};
-use protocol::ProtocolError;
+use protocol::{ProtocolError, ReplyTo, RespReply, TextReply};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::futures::Notified;
 use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 
 use crate::budget::Buffers;
 use crate::buffer::InputBuffer;
+use crate::handover::ClientState;
 use crate::idle::Idle;
 use crate::output::NO_ROOM;
 use crate::registry::{SocketRecord, SocketState};
@@ -34,9 +35,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> ClientStream for S {}
 pub(crate) enum End {
     Closed,
     /// The socket is open and between two requests: see `handover`.
-    HandedOver {
-        is_authenticated: bool,
-    },
+    HandedOver(ClientState),
 }
 
 /// Serves one client until it hangs up, asks to quit, or the node shuts down.
@@ -71,16 +70,18 @@ pub(crate) async fn serve<B: Backend>(
             Need::AllAnswers | Need::AnAnswer | Need::Flush => connection.wait(need).await?,
             Need::Input if connection.may_hand_over() => {
                 connection.wait(Need::Close).await?;
-                let is_authenticated = connection.session.is_authenticated();
-                return Ok(End::HandedOver { is_authenticated });
+                return Ok(End::HandedOver(connection.session.client_state()));
             }
             Need::Input | Need::Watch if connection.is_ending() => return connection.end().await,
             Need::Input => connection.wait(need).await?,
             Need::Close => {
                 if let Some(error) = connection.session.refusal() {
                     connection.entry.refuse();
-                    // The rest of the line is still arriving, and a reset could lose the error.
-                    if matches!(error, ProtocolError::GetLineTooLong | ProtocolError::LineTooLong) {
+                    // More input is still arriving, and a reset could lose the error.
+                    if let ProtocolError::GetLineTooLong
+                    | ProtocolError::LineTooLong
+                    | ProtocolError::Resp(_) = error
+                    {
                         return connection.end().await;
                     }
                 }
@@ -238,7 +239,8 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
             self.entry.asked();
         }
         // A request that waits for the cluster or for memory is still in the input.
-        let is_held_up = matches!(need, Need::Barrier | Need::Memory(_) | Need::Room);
+        let is_held_up =
+            matches!(need, Need::AllAnswers | Need::Barrier | Need::Memory(_) | Need::Room);
         if is_held_up || self.input.len() != before_len {
             self.turn.get_or_insert(began);
         }
@@ -405,9 +407,11 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
     /// Sends the reason to the client, if its protocol has a reply for it, and closes the
     /// connection.
     fn end_without_memory(&mut self, why: &str) {
-        if self.input.filled().first() != Some(&BINARY_REQUEST) {
-            let error = format!("SERVER_ERROR {why}\r\n");
-            self.session.output.bytes().extend_from_slice(error.as_bytes());
+        if self.context.client.resp.is_some() {
+            ReplyTo::Resp(RespReply::default()).server_error(why, self.session.output.bytes());
+        } else if self.input.filled().first() != Some(&BINARY_REQUEST) {
+            let reply_to = ReplyTo::Text(TextReply { noreply: false, with_cas: false });
+            reply_to.server_error(why, self.session.output.bytes());
         }
         self.session.abandon_request();
         self.session.output.account.set_waiting(false);

@@ -28,6 +28,8 @@ pub(crate) struct Deadlines {
     is_drained: bool,
     /// The start of the time that the next failure charges.
     waits_since: Instant,
+    /// When the request at the front began, if it asks the cluster several times.
+    steps_since: Option<Instant>,
     /// The error for requests whose budget is spent.
     cause: Unavailable,
 }
@@ -50,6 +52,7 @@ impl Deadlines {
             read_len: 0,
             is_drained: true,
             waits_since: Instant::now(),
+            steps_since: None,
             cause: Unavailable::Timeout,
         }
     }
@@ -95,6 +98,15 @@ impl Deadlines {
         self.waits_since = now;
     }
 
+    /// Makes all waits of the request at the front share one budget, until `end_steps`.
+    pub(crate) fn begin_steps(&mut self) {
+        self.steps_since.get_or_insert_with(Instant::now);
+    }
+
+    pub(crate) fn end_steps(&mut self) {
+        self.steps_since = None;
+    }
+
     /// Charges the last wait, which has ended with `error`, to the input behind it.
     pub(crate) fn charge(&mut self, error: Unavailable) {
         if error == Unavailable::NoSpace {
@@ -118,6 +130,7 @@ impl Deadlines {
     /// likely end with an unknown outcome, for its whole batch.
     pub(crate) fn spent(&self) -> Result<Duration, Unavailable> {
         let spent = self.front.spent;
+        let spent = self.steps_since.map_or(spent, |since| spent + since.elapsed());
         if spent.is_zero() || spent < self.budget * 7 / 8 { Ok(spent) } else { Err(self.cause) }
     }
 

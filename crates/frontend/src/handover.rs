@@ -7,6 +7,7 @@
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
+use protocol::RespVersion;
 use socket2::Socket;
 use tokio::sync::mpsc;
 
@@ -19,22 +20,37 @@ use crate::registry::SocketRecord;
 pub struct OpenConnection {
     /// The socket, whose next byte begins a request.
     pub socket: OwnedFd,
+    /// The state with which the next process goes on.
+    pub client: ClientState,
+}
+
+/// The state of a connection between two requests.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ClientState {
     /// Whether the client has given a password.
     pub is_authenticated: bool,
+    /// The version of the Redis protocol; `None` for a memcached client.
+    pub resp: Option<RespVersion>,
 }
+
+/// A listener without TLS, and whether it is for Redis clients.
+pub(crate) type PlaintextListener = (Arc<SocketRecord>, bool);
 
 /// Serves each connection of `arrivals` that one of the plaintext `listeners` could have accepted.
 /// Others are closed, because the options of this process do not allow them.
 pub(crate) async fn adopt(
     mut arrivals: mpsc::UnboundedReceiver<OpenConnection>,
-    listeners: Vec<Arc<SocketRecord>>,
+    listeners: Vec<PlaintextListener>,
     placer: Placer,
 ) {
-    while let Some(OpenConnection { socket, is_authenticated }) = arrivals.recv().await {
+    while let Some(OpenConnection { socket, client }) = arrivals.recv().await {
         let Some((local, stream)) = accepted(socket.into()) else { continue };
-        if let Some(listener) = listeners.iter().find(|it| covers(it.address(), &local)) {
+        let fits = |(listener, is_redis): &&PlaintextListener| {
+            covers(listener.address(), &local) && *is_redis == client.resp.is_some()
+        };
+        if let Some((listener, _)) = listeners.iter().find(fits) {
             let standstills_past = placer.shared.standstills.count();
-            placer.place(stream, listener, (standstills_past, is_authenticated), false).await;
+            placer.place(stream, listener, (standstills_past, client), false).await;
         }
     }
 }

@@ -120,12 +120,12 @@ impl<B: Backend> IoThread<B> {
         let (backend, context, entry) = (self.backend.clone(), slot.context(), slot.entry());
         Box::pin(async move {
             // An error, such as a reset, concerns only this connection.
-            if let Ok(End::HandedOver { is_authenticated }) =
+            if let Ok(End::HandedOver(client)) =
                 connection::serve(&mut stream, backend, context, entry).await
                 && let Some(successor) = slot.context().shared.successor.get()
                 && let Ok(socket) = detach(stream)
             {
-                let _ = successor.send(OpenConnection { socket, is_authenticated });
+                let _ = successor.send(OpenConnection { socket, client });
             }
             drop(slot);
         })

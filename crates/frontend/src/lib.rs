@@ -1,4 +1,4 @@
-//! Client connections: memcached protocols on sockets, lowered to replicated commands.
+//! Client connections: memcached and Redis protocols on sockets, lowered to replicated commands.
 //!
 //! ```text
 //!   Listener ──▶ I/O thread, one of -t ──▶ connection: socket <──bytes──> Session
@@ -82,10 +82,10 @@ mod watch;
 
 pub use auth::{Credentials, CredentialsError};
 pub use counters::Totals;
-pub use handover::OpenConnection;
+pub use handover::{ClientState, OpenConnection};
 pub use listener::{Address, ListenError, Listener};
 pub use options::{Auth, DRAIN_AT_ONCE, FrontendConfig, Shutdown};
-pub use protocol::{Compat, Protocol};
+pub use protocol::{Compat, Protocol, RespVersion};
 pub use server::{RunError, Server, Serving};
 pub use simulated::{SimulatedConnection, SimulatedServer};
 pub use state::{Admissions, Figures};

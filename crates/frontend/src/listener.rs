@@ -23,6 +23,8 @@ pub struct Listener {
     address: Address,
     /// Whether clients speak TLS.
     tls: bool,
+    /// Whether clients speak the Redis protocol.
+    redis: bool,
     /// Whether the file of a Unix socket stays when the listener is dropped.
     keeps_file: bool,
 }
@@ -69,7 +71,7 @@ pub enum ListenError {
 impl Listener {
     /// Takes a non-blocking socket that is bound to `address`, and may be open already.
     pub fn of(socket: Socket, address: Address) -> Self {
-        Self { socket, address, tls: false, keeps_file: false }
+        Self { socket, address, tls: false, redis: false, keeps_file: false }
     }
 
     /// A second handle of the socket, with which another process can go on. The caller removes the
@@ -163,6 +165,18 @@ impl Listener {
     /// Whether clients speak TLS here.
     pub fn is_tls(&self) -> bool {
         self.tls
+    }
+
+    /// Serves the Redis protocol on this address, in the place of memcached's.
+    #[must_use]
+    pub fn with_redis(mut self) -> Self {
+        self.redis = true;
+        self
+    }
+
+    /// Whether clients speak the Redis protocol here.
+    pub fn is_redis(&self) -> bool {
+        self.redis
     }
 
     /// Where clients connect, with the port that was really taken.

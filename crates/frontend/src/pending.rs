@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use engine::{Backend, Command, Direction, Item, Outcome, Unavailable};
+use engine::{Backend, Command, Direction, Item, MetaOutcome, Outcome, Unavailable};
 use protocol::{ProtocolError, ReplyTo};
 
 use crate::budget::ValueCharge;
@@ -23,11 +23,42 @@ pub(crate) struct Pending<P> {
     /// Items that a `gat` has read so far, for keys whose proposals are no longer queued.
     touched: Vec<(Item, Option<ValueCharge>)>,
     /// Why the `gat` under way cannot be answered with items.
-    touch_error: Option<&'static str>,
+    touch_error: Option<Failure>,
     /// Bytes that `touched` holds outside of the buffer budget.
     touched_len: usize,
     /// The last error of the cluster, until the session takes it.
     failure: Option<Unavailable>,
+    pub(crate) deletions: Deletions,
+}
+
+/// The reason why a request has no result.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Failure {
+    pub(crate) text: &'static str,
+    /// Whether the request may have changed an item.
+    pub(crate) is_uncertain: bool,
+}
+
+impl From<Unavailable> for Failure {
+    fn from(error: Unavailable) -> Self {
+        Self { text: error.text(), is_uncertain: error == Unavailable::OutcomeUnknown }
+    }
+}
+
+/// The outcomes of the deletes that the request at the front of the input has proposed.
+#[derive(Debug, Default)]
+pub(crate) struct Deletions {
+    pub(crate) deleted_count: u32,
+    /// Whether an item had another cas unique than its delete.
+    pub(crate) is_outdated: bool,
+    /// An uncertain failure if there was one, or else the last failure.
+    pub(crate) failure: Option<Failure>,
+}
+
+impl Deletions {
+    pub(crate) fn fail(&mut self, failure: Failure) {
+        self.failure = self.failure.filter(|known| known.is_uncertain).or(Some(failure));
+    }
 }
 
 /// Decides how an outcome is answered.
@@ -35,6 +66,8 @@ pub(crate) struct Pending<P> {
 pub(crate) enum PendingReply {
     /// Send the outcome to the client.
     Tell { reply_to: ReplyTo, kind: Kind },
+    /// Add the outcome to [`Deletions`]; the session replies when it has all of them.
+    Deletion,
     /// Show the command to clients that use `watch`, before it is answered.
     WatchedWrite(Box<WatchedWrite>, Box<Self>),
     /// Send the outcome as the reply to a meta command.
@@ -65,7 +98,9 @@ impl PendingReply {
             ReplyTo::Meta(reply) => {
                 Self::Meta(meta::PendingMetaReply::new(reply, key, meta::MetaKind::Change(kind)))
             }
-            ReplyTo::Binary(_) | ReplyTo::Text(_) => Self::Tell { reply_to, kind },
+            ReplyTo::Binary(_) | ReplyTo::Resp(_) | ReplyTo::Text(_) => {
+                Self::Tell { reply_to, kind }
+            }
         }
     }
 
@@ -87,6 +122,8 @@ pub(crate) enum Kind {
     Flush,
     Increment,
     Other,
+    /// Redis's `PERSIST`, which is carried out as an `mg` that touches.
+    Persist,
     Store,
     /// A `cas` that is carried out as a `replace` (`-C`).
     Swap,
@@ -126,6 +163,7 @@ impl<P> Default for Pending<P> {
             touch_error: None,
             touched_len: 0,
             failure: None,
+            deletions: Deletions::default(),
         }
     }
 }
@@ -148,7 +186,7 @@ where
     }
 
     /// The error with which the `gat` in progress will be answered.
-    pub(crate) fn touch_error(&self) -> Option<&'static str> {
+    pub(crate) fn touch_error(&self) -> Option<Failure> {
         self.touch_error
     }
 
@@ -187,7 +225,7 @@ where
     pub(crate) fn abandon_touch(
         &mut self,
         reply_to: ReplyTo,
-        error: &str,
+        error: Failure,
         output: &mut Output,
         counters: &Counters,
     ) {
@@ -215,14 +253,21 @@ where
                 self.answer(*answer, result, output, counters);
             }
             (PendingReply::Tell { reply_to, kind }, Ok(outcome)) => {
-                // A `cas` that became a `replace` (`-C`) has not found its item.
                 let outcome = match (kind, outcome) {
+                    // A `cas` that became a `replace` (`-C`) has not found its item.
                     (Kind::Swap, Outcome::NotStored) => Outcome::NotFound,
+                    (Kind::Persist, Outcome::Meta(found)) => persisted(&found),
                     (_, outcome) => outcome,
                 };
                 count(kind, &outcome, counters);
                 write_reply(reply_to, outcome, output);
             }
+            (PendingReply::Deletion, Ok(Outcome::Exists)) => self.deletions.is_outdated = true,
+            (PendingReply::Deletion, Ok(outcome)) => {
+                count(Kind::Delete, &outcome, counters);
+                self.deletions.deleted_count += u32::from(outcome == Outcome::Deleted);
+            }
+            (PendingReply::Deletion, Err(error)) => self.deletions.fail(error.into()),
             (PendingReply::Refuse { reply_to, error }, Ok(_)) => {
                 counters.store_too_large.add(1);
                 reply_to.error(error, output.bytes());
@@ -231,13 +276,13 @@ where
                 answer.write_reply(outcome, output, counters)
             }
             (PendingReply::Meta(answer), Err(error)) => {
-                unavailable(error.text(), ReplyTo::Meta(answer.reply), output, counters);
+                unavailable(error.into(), ReplyTo::Meta(answer.reply), output, counters);
             }
             (
                 PendingReply::Tell { reply_to, .. } | PendingReply::Refuse { reply_to, .. },
                 Err(error),
             ) => {
-                unavailable(error.text(), reply_to, output, counters);
+                unavailable(error.into(), reply_to, output, counters);
             }
             (PendingReply::Touch { reply_to, key, last }, result) => {
                 self.touched(result, reply_to, &key, output, counters);
@@ -271,7 +316,7 @@ where
                     self.touched_len += TOUCHED_OVERHEAD + item.key().len() + value_len;
                     self.touched.push((item, keep));
                 } else {
-                    self.touch_error = Some(NO_ROOM);
+                    self.touch_error = Some(Failure { text: NO_ROOM, is_uncertain: true });
                 }
             }
             Ok(_) => {
@@ -279,7 +324,7 @@ where
                 counters.touch_misses.add(1);
                 reply_to.miss(key, output.bytes());
             }
-            Err(error) => self.touch_error = Some(error.text()),
+            Err(error) => self.touch_error = Some(error.into()),
         }
     }
 
@@ -305,15 +350,25 @@ pub(crate) fn cause_of(error: Unavailable, backend: &impl Backend) -> Unavailabl
     if error == Unavailable::Timeout { backend.outage().unwrap_or(error) } else { error }
 }
 
-/// Replies `SERVER_ERROR` with the reason why a request has no result.
+/// Replies with the reason why a request has no result.
 pub(crate) fn unavailable(
-    error: &str,
+    error: Failure,
     reply_to: ReplyTo,
     output: &mut Output,
     counters: &Counters,
 ) {
     counters.unavailable.add(1);
-    reply_to.server_error(error, output.bytes());
+    if error.is_uncertain {
+        reply_to.uncertain(error.text, output.bytes());
+    } else {
+        reply_to.server_error(error.text, output.bytes());
+    }
+}
+
+/// `PERSIST` replies for an item that had no deadline as it does for a missing one.
+fn persisted(found: &MetaOutcome) -> Outcome {
+    let touched = Outcome::Touched { flags: found.item.flags(), cas: found.item.cas_unique() };
+    found.deadline_before().map_or(Outcome::NotFound, |_| touched)
 }
 
 fn write_reply(reply_to: ReplyTo, outcome: Outcome, output: &mut Output) {
@@ -334,7 +389,7 @@ fn write_reply(reply_to: ReplyTo, outcome: Outcome, output: &mut Output) {
         Outcome::OutOfMemory => reply_to.out_of_memory(output.bytes()),
         Outcome::Done => reply_to.done(output.bytes()),
         Outcome::Elsewhere | Outcome::Value(_) | Outcome::Meta(_) | Outcome::StoredLen { .. } => {
-            reply_to.server_error("unexpected outcome", output.bytes());
+            reply_to.uncertain("unexpected outcome", output.bytes());
         }
     }
 }
@@ -350,7 +405,7 @@ pub(crate) fn count(kind: Kind, outcome: &Outcome, counters: &Counters) {
         Kind::Decrement => either(&counters.decr_hits, &counters.decr_misses),
         Kind::Delete => either(&counters.delete_hits, &counters.delete_misses),
         Kind::Increment => either(&counters.incr_hits, &counters.incr_misses),
-        Kind::Touch => either(&counters.touch_hits, &counters.touch_misses),
+        Kind::Persist | Kind::Touch => either(&counters.touch_hits, &counters.touch_misses),
         Kind::Flush | Kind::Other | Kind::Store => {}
     }
     if *outcome == Outcome::TooLarge {

@@ -9,11 +9,10 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::acceptor::{ClientAcceptor, Placer};
-use crate::handover::{OpenConnection, adopt};
+use crate::handover::{OpenConnection, PlaintextListener, adopt};
 use crate::io_thread::{IoThread, Job};
 use crate::listener::{Address, ListenError, Listener};
 use crate::options::FrontendConfig;
-use crate::registry::SocketRecord;
 use crate::state::{Figures, IoThreadState, ServerState};
 use crate::stats::settings::idle_setting;
 
@@ -86,7 +85,9 @@ impl Server {
                 continue;
             }
             let registered = shared.registry.add(listener.fd(), listener.address().clone(), None);
-            plaintext.extend((!listener.is_tls()).then(|| Arc::clone(registered.entry())));
+            if !listener.is_tls() {
+                plaintext.push((Arc::clone(registered.entry()), listener.is_redis()));
+            }
             let (backend, shared, placer) = (backend.clone(), shared.clone(), placer.clone());
             let acceptor = ClientAcceptor { listener, registered, backend, shared, placer };
             acceptors.spawn(acceptor.run());
@@ -99,8 +100,7 @@ impl Server {
 #[derive(Debug)]
 pub struct Serving {
     placer: Placer,
-    /// The listeners for connections without TLS.
-    plaintext: Vec<Arc<SocketRecord>>,
+    plaintext: Vec<PlaintextListener>,
     acceptors: JoinSet<()>,
     _ticks: JoinSet<()>,
     all_done: mpsc::Receiver<()>,

@@ -9,16 +9,18 @@ use engine::{
     Missing, Outcome, Page, Unavailable, UnixMillis, Usage,
 };
 use protocol::{
-    Admin, Keys, Limits, Parser, ProtocolError, Refusal, ReplyTo, Request, StatsTopic, decode_key,
+    Admin, Keys, Limits, Parser, ProtocolError, Refusal, ReplyTo, Request, RespError, StatsTopic,
+    decode_key,
 };
 
 use crate::buffer::InputBuffer;
 use crate::clock::wall_clock;
 use crate::deadline::Deadlines;
+use crate::handover::ClientState;
 use crate::lower;
 use crate::options::{Auth, FrontendConfig};
 use crate::output::Output;
-use crate::pending::{Kind, Pending, PendingReply, cause_of, unavailable};
+use crate::pending::{Failure, Kind, Pending, PendingReply, cause_of, unavailable};
 use crate::registry::SocketRecord;
 use crate::state::IoThreadState;
 use crate::stats::prefixes::PrefixEvent;
@@ -30,6 +32,7 @@ mod auth;
 mod dump;
 mod keys;
 mod meta;
+mod resp;
 mod watching;
 
 /// One client's requests, executed strictly in order.
@@ -59,6 +62,8 @@ pub(crate) struct Session<B: Backend> {
     covers: usize,
     /// The progress of the request at the front of the input, if it is half done.
     partial: PartialRequest,
+    /// The progress of the Redis command at the front of the input, if it takes several steps.
+    progress: resp::Progress,
     /// The dump that the request at the front of the input has begun.
     dump: Option<Box<dump::Dump>>,
     /// Set when the connection closes after the replies that are pending.
@@ -163,8 +168,8 @@ impl<B: Backend> Session<B> {
         let options = &context.shared.options;
         let limits = Limits { item_len_max: options.item_len_max as u64, compat: options.compat };
         let output = Output::new(options.cas_disabled, context.open_account());
-        let mut parser = parser(options);
-        if context.is_authenticated {
+        let mut parser = parser(options, context.client);
+        if context.client.is_authenticated {
             parser.mark_authenticated();
         }
         Self {
@@ -180,6 +185,7 @@ impl<B: Backend> Session<B> {
             passed: None,
             covers: 0,
             partial: PartialRequest::None,
+            progress: resp::Progress::default(),
             dump: None,
             closing: false,
             logins_failed: 0,
@@ -200,13 +206,14 @@ impl<B: Backend> Session<B> {
 
     /// Whether the next byte of input begins a request, if the input is empty.
     pub(crate) fn is_between_requests(&self) -> bool {
-        self.skip == 0 && !self.sasl_started && !self.parser.skips_line()
+        self.skip == 0 && !self.sasl_started && !self.parser.is_inside_refusal()
     }
 
-    /// Whether the client has given a password.
-    pub(crate) fn is_authenticated(&self) -> bool {
-        !matches!(self.context.shared.options.auth, Auth::None)
-            && !self.parser.awaits_authentication()
+    /// The state that another process needs to go on with the client.
+    pub(crate) fn client_state(&self) -> ClientState {
+        let is_authenticated = !matches!(self.context.shared.options.auth, Auth::None)
+            && !self.parser.awaits_authentication();
+        ClientState { is_authenticated, resp: self.parser.resp_version() }
     }
 
     /// True while some write is not answered.
@@ -238,6 +245,7 @@ impl<B: Backend> Session<B> {
     /// Gives up the request that is half done.
     pub(crate) fn abandon_request(&mut self) {
         (self.partial, self.dump) = (PartialRequest::None, None);
+        self.end_steps();
     }
 
     /// The client's queue of events, if the client uses `watch`.
@@ -377,6 +385,7 @@ impl<B: Backend> Session<B> {
             Request::FlushAll { expiry } => self.write(lower::flush_all(expiry), reply_to),
             Request::CacheMemlimit { megabytes } => self.limit_memory(megabytes, reply_to),
             Request::RefreshCerts => self.refresh_certs(reply_to),
+            Request::Resp(request) => self.execute_resp(request, reply_to, len),
             Request::Watch { topics } => self.watch(topics, reply_to),
             Request::Dump { form, classes } => self.dump(form, classes, reply_to, len),
             Request::Admin(Admin::Stats { topic: StatsTopic::CacheDump { class, limit } }) => {
@@ -409,7 +418,7 @@ impl<B: Backend> Session<B> {
             self.propose(&command, reply_to, || PendingReply::Refuse { reply_to, error })?;
         } else {
             self.in_order()?;
-            if error == ProtocolError::TooLarge {
+            if is_too_large(error) {
                 self.context.counters.store_too_large.add(1);
             }
             reply_to.error(error, self.output.bytes());
@@ -417,6 +426,7 @@ impl<B: Backend> Session<B> {
         if let Some(why) = logged_as(error, close) {
             self.context.shared.refusals.log(self.socket.address(), why);
         }
+        self.parser.pass_refusal();
         self.closing = close;
         self.refused = close.then_some(error);
         Ok(())
@@ -443,7 +453,7 @@ impl<B: Backend> Session<B> {
             }
             Kind::Delete => self.count_prefix(key, PrefixEvent::Delete),
             Kind::Flush => counters.cmd_flush.add(1),
-            Kind::Touch => counters.cmd_touch.add(1),
+            Kind::Persist | Kind::Touch => counters.cmd_touch.add(1),
             Kind::Decrement | Kind::Increment | Kind::Other => {}
         }
         Ok(())
@@ -463,10 +473,20 @@ impl<B: Backend> Session<B> {
         reply_to: ReplyTo,
         answer: impl FnOnce() -> PendingReply,
     ) -> Result<(), Need> {
-        let spent = match self.check_age() {
-            Ok(spent) => spent,
-            Err(error) => return self.refuse_old(error, reply_to),
-        };
+        match self.check_age() {
+            Ok(spent) => self.propose_at_age(command, spent, answer),
+            Err(error) => self.refuse_old(error, reply_to),
+        }
+    }
+
+    /// Proposes a command whose request has `spent` what [`Session::check_age`] has allowed.
+    #[inline]
+    fn propose_at_age(
+        &mut self,
+        command: &Command<'_>,
+        spent: Duration,
+        answer: impl FnOnce() -> PendingReply,
+    ) -> Result<(), Need> {
         match self.backend.propose(command, spent) {
             Ok(proposal) => {
                 // This replica may learn a write's outcome before it applies the write, so a
@@ -482,14 +502,14 @@ impl<B: Backend> Session<B> {
 
     /// The part of its budget that the write at the front has spent, or the error for a write that
     /// is too old: its client may have timed out and written a newer value elsewhere.
-    fn check_age(&self) -> Result<Duration, &'static str> {
+    fn check_age(&self) -> Result<Duration, Failure> {
         if self.old_len != 0 {
             return Err(STOOD_STILL);
         }
-        self.deadlines.spent().map_err(|error| cause_of(error, &*self.backend).text())
+        self.deadlines.spent().map_err(|error| cause_of(error, &*self.backend).into())
     }
 
-    fn refuse_old(&mut self, error: &str, reply_to: ReplyTo) -> Result<(), Need> {
+    fn refuse_old(&mut self, error: Failure, reply_to: ReplyTo) -> Result<(), Need> {
         self.in_order()?;
         self.backend.forget();
         (self.partial, self.passed) = (PartialRequest::None, None);
@@ -547,20 +567,28 @@ impl<B: Backend> Session<B> {
     fn unavailable(&mut self, error: Unavailable, reply_to: ReplyTo) -> Result<(), Need> {
         let error = cause_of(error, &*self.backend);
         self.deadlines.charge(error);
-        unavailable(error.text(), reply_to, &mut self.output, &self.context.counters);
+        unavailable(error.into(), reply_to, &mut self.output, &self.context.counters);
         Ok(())
     }
 }
 
 /// The log line for a request that exceeds a limit or costs the client its connection.
 fn logged_as(error: ProtocolError, closes: bool) -> Option<&'static str> {
-    if error == ProtocolError::TooLarge {
+    if is_too_large(error) {
         Some("the item is larger than -I allows")
     } else if error == ProtocolError::NotMemcached {
         Some("the client does not speak this port's memcached protocol")
     } else {
-        (closes || error == ProtocolError::GetLineTooLong).then(|| error.text())
+        let is_limit = matches!(
+            error,
+            ProtocolError::GetLineTooLong | ProtocolError::Resp(RespError::TooManyArguments)
+        );
+        (closes || is_limit).then(|| error.text())
     }
+}
+
+fn is_too_large(error: ProtocolError) -> bool {
+    matches!(error, ProtocolError::TooLarge | ProtocolError::Resp(RespError::TooLarge))
 }
 
 /// Whether the command is answered with "not found" where there is no item.
@@ -583,7 +611,10 @@ fn needs_existing_item(command: &Command<'_>) -> bool {
 }
 
 /// The protocols that clients may speak, and whether they must log in.
-fn parser(options: &FrontendConfig) -> Parser {
+fn parser(options: &FrontendConfig, client: ClientState) -> Parser {
+    if let Some(version) = client.resp {
+        return Parser::with_resp(version, !matches!(options.auth, Auth::None));
+    }
     match (&options.auth, options.protocol) {
         (Auth::Sasl(_), _) => Parser::with_sasl(),
         (Auth::Ascii(_), _) => Parser::with_text_auth(),
@@ -593,4 +624,5 @@ fn parser(options: &FrontendConfig) -> Parser {
 }
 
 /// The error for a write that may have waited while the process stood still.
-const STOOD_STILL: &str = "endpoint was suspended, nothing was done";
+const STOOD_STILL: Failure =
+    Failure { text: "endpoint was suspended, nothing was done", is_uncertain: false };

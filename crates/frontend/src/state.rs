@@ -9,7 +9,7 @@ use tokio::sync::{Notify, mpsc};
 
 use crate::budget::{Account, Budget};
 use crate::counters::{AllCounters, Counters, Totals};
-use crate::handover::OpenConnection;
+use crate::handover::{ClientState, OpenConnection};
 use crate::options::{DRAIN_AT_ONCE, FrontendConfig};
 use crate::refusals::Refusals;
 use crate::registry::Registry;
@@ -191,8 +191,8 @@ pub(crate) struct IoThreadState {
     pub(crate) thread: usize,
     /// The number of standstills that had ended when the client's socket was last found empty.
     pub(crate) standstills_past: u64,
-    /// Whether the client has authenticated with the process before this one.
-    pub(crate) is_authenticated: bool,
+    /// The state in which the connection begins in this process.
+    pub(crate) client: ClientState,
     /// Whether the socket alone is enough for another process to go on with the client.
     pub(crate) is_movable: bool,
 }
@@ -201,8 +201,8 @@ impl IoThreadState {
     pub(crate) fn new(shared: &Arc<ServerState>, thread: usize) -> Self {
         let standstills_past = shared.standstills.count();
         let counters = shared.counters.of(thread);
-        let (shared, is_authenticated, is_movable) = (Arc::clone(shared), false, false);
-        Self { shared, counters, thread, standstills_past, is_authenticated, is_movable }
+        let (shared, client, is_movable) = (Arc::clone(shared), ClientState::default(), false);
+        Self { shared, counters, thread, standstills_past, client, is_movable }
     }
 
     /// Opens the budget account of a new connection on this thread.

@@ -9,6 +9,7 @@ mod idle;
 mod meta;
 mod order;
 mod reads;
+mod resp;
 mod standstill;
 mod writes;
 
@@ -18,6 +19,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
 use crate::connection::serve;
+use crate::handover::ClientState;
 use crate::listener::Address;
 use crate::options::FrontendConfig;
 use crate::registry::SocketRecord;
@@ -44,8 +46,12 @@ impl Fixture {
 
     /// A client on a pipe that holds `width` bytes in each direction.
     fn connect(&self, width: usize) -> DuplexStream {
+        self.connect_as(ClientState::default(), width)
+    }
+
+    fn connect_as(&self, state: ClientState, width: usize) -> DuplexStream {
         let (client, mut server) = tokio::io::duplex(width);
-        let context = IoThreadState::new(&self.shared, 0);
+        let context = IoThreadState { client: state, ..IoThreadState::new(&self.shared, 0) };
         let entry = Arc::new(SocketRecord::new(-1, Address::Unix("client".into()), None));
         let node = self.node.clone();
         tokio::spawn(async move { serve(&mut server, node, context, entry).await });
@@ -54,16 +60,7 @@ impl Fixture {
 
     /// Sends all of `input` and no more, and returns everything that comes back.
     async fn talk(&self, width: usize, input: &[u8]) -> String {
-        let (mut from_server, mut to_server) = tokio::io::split(self.connect(width));
-        let send = async {
-            // The server may close before it has read everything.
-            let _ = to_server.write_all(input).await;
-            let _ = to_server.shutdown().await;
-        };
-        let mut replies = Vec::new();
-        let both = async { tokio::join!(send, from_server.read_to_end(&mut replies)) };
-        tokio::time::timeout(DEADLINE, both).await.expect("no end of the replies").1.unwrap();
-        String::from_utf8_lossy(&replies).into_owned()
+        exchange(self.connect(width), input).await
     }
 
     /// Waits until `condition` holds.
@@ -82,6 +79,20 @@ impl Fixture {
             tokio::task::yield_now().await;
         }
     }
+}
+
+/// Sends all of `input` on `client` and no more, and returns everything that comes back.
+async fn exchange(client: DuplexStream, input: &[u8]) -> String {
+    let (mut from_server, mut to_server) = tokio::io::split(client);
+    let send = async {
+        // The server may close before it has read everything.
+        let _ = to_server.write_all(input).await;
+        let _ = to_server.shutdown().await;
+    };
+    let mut replies = Vec::new();
+    let both = async { tokio::join!(send, from_server.read_to_end(&mut replies)) };
+    tokio::time::timeout(DEADLINE, both).await.expect("no end of the replies").1.unwrap();
+    String::from_utf8_lossy(&replies).into_owned()
 }
 
 /// Reads exactly `want` from the server.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use protocol::Request;
+use protocol::{Request, RespRequest};
 
 use crate::counters::Counter;
 
@@ -53,6 +53,17 @@ impl RequestKind {
             Request::Delete(_) => Self::Delete,
             Request::Arithmetic(_) => Self::Incr,
             Request::GetAndTouch { .. } | Request::Touch { .. } => Self::Touch,
+            Request::Resp(request) => match request {
+                RespRequest::Exists(_) | RespRequest::GetAll(_) | RespRequest::Ttl { .. } => {
+                    Self::Get
+                }
+                RespRequest::DeleteAll(_) | RespRequest::DeleteIfEqual { .. } => Self::Delete,
+                RespRequest::Persist(_) => Self::Touch,
+                RespRequest::Echo(_)
+                | RespRequest::Hello { .. }
+                | RespRequest::Info
+                | RespRequest::Ping => Self::Other,
+            },
             Request::Admin(_)
             | Request::CacheMemlimit { .. }
             | Request::Dump { .. }

@@ -1,6 +1,6 @@
 //! Why a request was refused, and how to go on.
 
-use crate::ReplyTo;
+use crate::{ReplyTo, RespError};
 
 /// Why a request was refused.
 ///
@@ -84,6 +84,8 @@ pub enum ProtocolError {
     NotMemcached,
     /// A meta opaque (`O`) of more than 31 bytes.
     OpaqueTooLong,
+    /// A Redis command is refused.
+    Resp(RespError),
     /// `shutdown` without `-A`, in the words of 1.6.18.
     ShutdownNotEnabled,
     /// `shutdown` without `-A`, in the words of 1.6.45.
@@ -147,6 +149,7 @@ impl ProtocolError {
             Self::MetaDumpNotAllowed => "ERROR metadump not allowed",
             Self::NotMemcached => "",
             Self::OpaqueTooLong => "CLIENT_ERROR opaque token too long",
+            Self::Resp(error) => error.text(),
             Self::ShutdownNotEnabled => "ERROR: shutdown not enabled",
             Self::ShutdownNotEnabledServer => "SERVER_ERROR: shutdown not enabled",
             Self::TooLarge => "SERVER_ERROR object too large for cache",

@@ -1,4 +1,4 @@
-//! The memcached protocols, sans-io: bytes to requests, replies to bytes.
+//! The client protocols, sans-io: bytes to requests, replies to bytes.
 //!
 //! ```text
 //!   bytes read --> Parser::parse --> Request + ReplyTo --> (lowered and answered elsewhere)
@@ -6,15 +6,16 @@
 //!                      +--> Refusal             +--> ReplyTo::stored, hit, miss, ... --> bytes
 //! ```
 //!
-//! Three dialects are parsed into one [`Request`] type: binary, detected by the first byte of a
-//! connection, and classic text and meta, detected by the first word of each line. [`ReplyTo`]
-//! records the format of the reply, so that no other module has to know the client's dialect.
+//! Four dialects are parsed into one [`Request`] type: binary, detected by the first byte of a
+//! connection; classic text and meta, detected by the first word of each line; and the Redis
+//! protocol, which has listeners of its own. [`ReplyTo`] records the format of the reply, so that
+//! no other module has to know the client's dialect.
 //!
 //! # Layout
 //!
 //! Read in this order: `parser` (the caller's contract), `request` and crate `operation` (what is
-//! asked), `error`, `text`, `text/meta` and `binary` (the parsers), `reply` with `reply/text`,
-//! `reply/meta` and `reply/binary` (the encoders).
+//! asked), `error`, `text`, `text/meta`, `binary` and `resp` (the parsers), `reply` with a module
+//! for each dialect (the encoders).
 //!
 //! # Invariants
 //!
@@ -25,7 +26,8 @@
 //!    (One exception, memcached's own: a line that is no `get` and longer than
 //!    [`LINE_LEN_MAX`] is served if its end is already there, and ends the connection if not.)
 //! 4. *Linear.* A partial request is not scanned again when more of it arrives.
-//! 5. *In step.* After a refusal the stream goes on exactly where memcached's would.
+//! 5. *In step.* After a refusal the stream goes on exactly where memcached's would; in the
+//!    Redis protocol, at the next request.
 //! 6. *No allocation.* Neither parsing requests nor encoding replies allocates,
 //!    but for the output's growth.
 //!
@@ -46,18 +48,24 @@ mod opcode;
 mod parser;
 mod reply;
 mod request;
+mod resp;
 mod step;
 mod text;
 mod words;
 
 pub use base64::KeyBuffer;
 pub use error::{ProtocolError, Refusal};
-pub use limits::{BINARY_BODY_LEN_MAX, Compat, GET_LINE_LEN_MAX, LINE_LEN_MAX, Limits};
+pub use limits::{
+    BINARY_BODY_LEN_MAX, Compat, GET_LINE_LEN_MAX, LINE_LEN_MAX, Limits, RESP_ARGUMENTS_MAX,
+    RESP_REQUEST_EXTRA_LEN,
+};
 pub use parser::{Parser, Protocol};
 pub use reply::{
-    BinaryReply, DumpedItem, MetaItem, MetaReply, MetaStatus, ReplyTo, TextReply, uri_encode,
+    BinaryReply, DumpedItem, MetaItem, MetaReply, MetaStatus, ReplyTo, RespReply, RespVersion,
+    TextReply, uri_encode,
 };
 pub use request::{
     Admin, DumpClasses, DumpForm, Keys, Request, StatsDetail, StatsTopic, WatchTopics, decode_key,
 };
+pub use resp::{Arguments, RespError, RespName, RespRequest};
 pub use step::Parsed;

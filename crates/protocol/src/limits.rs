@@ -56,3 +56,11 @@ pub const GET_LINE_LEN_MAX: usize = 8 * 1024 * 1024;
 /// The longest body of a binary request, in bytes. A longer body closes the connection, as in
 /// memcached 1.6.45; 1.6.18 loses the framing instead.
 pub const BINARY_BODY_LEN_MAX: u32 = 1024 * 1024 * 1024;
+
+/// The most arguments of a Redis command, with its name. A longer command gets an error and is
+/// skipped.
+pub const RESP_ARGUMENTS_MAX: usize = 1024;
+
+/// Bytes by which a Redis command may exceed [`Limits::item_len_max`]: room for the most keys, each
+/// with its framing.
+pub const RESP_REQUEST_EXTRA_LEN: usize = RESP_ARGUMENTS_MAX * (operation::KEY_LEN_MAX + 8);

@@ -1,9 +1,10 @@
-//! The entry to the text and binary parsers, and their state between reads.
+//! The entry to the parsers of all dialects, and their state between reads.
 
+use crate::resp::RespParser;
 use crate::step::{AuthState, Step};
-use crate::{Limits, Parsed, ProtocolError, Refusal, binary, text};
+use crate::{Limits, Parsed, ProtocolError, Refusal, RespVersion, binary, text};
 
-/// Which dialect a connection speaks.
+/// Which of memcached's dialects a connection speaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Protocol {
     /// 24-byte headers, magic 0x80.
@@ -31,10 +32,12 @@ pub enum Protocol {
 #[derive(Debug, Clone)]
 pub struct Parser {
     protocol: Option<Protocol>,
+    /// Set if the connection speaks the Redis protocol; `protocol` is unused then.
+    resp: Option<RespParser>,
     auth: AuthState,
     /// Length below which the unconsumed input cannot hold a whole request.
     needed: usize,
-    /// Bytes at the front that hold no line end.
+    /// Bytes at the front that hold no line end; in the Redis protocol, only whole arguments.
     scanned: usize,
     /// Whether the input begins inside a line that was refused for its length.
     skips_line: bool,
@@ -43,7 +46,8 @@ pub struct Parser {
 impl Parser {
     /// A parser that detects the dialect by the first byte.
     pub fn new() -> Self {
-        Self { protocol: None, auth: AuthState::Open, needed: 1, scanned: 0, skips_line: false }
+        let auth = AuthState::Open;
+        Self { protocol: None, resp: None, auth, needed: 1, scanned: 0, skips_line: false }
     }
 
     /// A binary parser that lets nothing through but SASL and VERSION (`-S`), until
@@ -58,16 +62,35 @@ impl Parser {
         Self { auth: AuthState::TextRequired, ..Self::with_protocol(Protocol::Text) }
     }
 
+    /// A parser of the Redis protocol. With `needs_login`, it lets nothing through but `AUTH`,
+    /// `HELLO` and `QUIT` until [`Parser::mark_authenticated`].
+    pub fn with_resp(version: RespVersion, needs_login: bool) -> Self {
+        let auth = if needs_login { AuthState::RespRequired } else { AuthState::Open };
+        let mut parser = Self { resp: Some(RespParser::default()), auth, ..Self::new() };
+        parser.set_resp_version(version);
+        parser
+    }
+
+    /// The version of the Redis protocol; `None` for memcached's dialects.
+    pub fn resp_version(&self) -> Option<RespVersion> {
+        self.resp.map(|resp| resp.version)
+    }
+
+    /// Notes that a `HELLO` has succeeded.
+    pub fn set_resp_version(&mut self, version: RespVersion) {
+        self.resp.iter_mut().for_each(|resp| resp.version = version);
+    }
+
     /// Whether the client still has to authenticate.
     pub fn awaits_authentication(&self) -> bool {
-        matches!(self.auth, AuthState::SaslRequired | AuthState::TextRequired)
+        !matches!(self.auth, AuthState::Open | AuthState::SaslPassed)
     }
 
     /// Notes that the client has authenticated.
     pub fn mark_authenticated(&mut self) {
         self.auth = match self.auth {
             AuthState::SaslPassed | AuthState::SaslRequired => AuthState::SaslPassed,
-            AuthState::Open | AuthState::TextRequired => AuthState::Open,
+            AuthState::Open | AuthState::RespRequired | AuthState::TextRequired => AuthState::Open,
         };
     }
 
@@ -83,9 +106,16 @@ impl Parser {
         self.needed
     }
 
-    /// Whether the next bytes belong to a line that was refused for its length.
-    pub fn skips_line(&self) -> bool {
-        self.skips_line
+    /// Whether the next bytes belong to something that was refused: a line or a Redis command that
+    /// is too long, or a transaction.
+    pub fn is_inside_refusal(&self) -> bool {
+        self.skips_line || self.resp.is_some_and(|resp| resp.is_in_aftermath())
+    }
+
+    /// Notes that the last refusal has been answered and its bytes are dropped. Until then, the
+    /// same input gets the same refusal again.
+    pub fn pass_refusal(&mut self) {
+        self.resp.iter_mut().for_each(RespParser::pass_refusal);
     }
 
     /// Parses one request from the front of `input`, everything read and not yet consumed.
@@ -96,7 +126,8 @@ impl Parser {
     /// # Errors
     ///
     /// The request cannot be served: delete what [`Refusal::delete`] names, answer, drop
-    /// [`Refusal::consumed`] bytes (some may still have to arrive), then close or call again.
+    /// [`Refusal::consumed`] bytes (some may still have to arrive), then close, or call
+    /// [`Parser::pass_refusal`] and parse again.
     pub fn parse<'a>(
         &mut self,
         input: &'a [u8],
@@ -110,11 +141,12 @@ impl Parser {
         };
         let is_binary = *first_byte == binary::MAGIC_REQUEST;
         let detected = if is_binary { Protocol::Binary } else { Protocol::Text };
-        let step = match *self.protocol.get_or_insert(detected) {
-            Protocol::Binary => binary::parse(input, limits, self.auth),
-            Protocol::Text if self.auth == AuthState::TextRequired => text::auth::parse(input),
-            Protocol::Text if self.skips_line => text::skip_line(input),
-            Protocol::Text => text::parse(input, self.scanned, limits),
+        let step = match (&mut self.resp, *self.protocol.get_or_insert(detected)) {
+            (Some(resp), _) => resp.parse(input, self.scanned, limits, self.auth),
+            (None, Protocol::Binary) => binary::parse(input, limits, self.auth),
+            (None, _) if self.auth == AuthState::TextRequired => text::auth::parse(input),
+            (None, _) if self.skips_line => text::skip_line(input),
+            (None, Protocol::Text) => text::parse(input, self.scanned, limits),
         };
         (self.needed, self.scanned) = match step {
             Step::More { needed, scanned } => (needed, scanned),

@@ -3,6 +3,7 @@
 mod binary;
 mod dump;
 mod meta;
+mod resp;
 mod text;
 
 use bytes::BufMut;
@@ -12,10 +13,11 @@ use self::binary::Status;
 pub use self::dump::{DumpedItem, uri_encode};
 pub(crate) use self::meta::{MetaCommand, Returned, Returns};
 pub use self::meta::{MetaItem, MetaReply, MetaStatus};
+pub use self::resp::{RespReply, RespVersion};
 pub use self::text::TextReply;
 use self::text::put_number;
 use crate::opcode::is_quiet;
-use crate::{DumpForm, ProtocolError};
+use crate::{DumpForm, ProtocolError, RespError};
 
 /// How, and whether, to answer one request; small, and free of the input's lifetime, so that a
 /// reply can be encoded long after the request's bytes are gone.
@@ -34,6 +36,9 @@ pub enum ReplyTo {
     /// Answer in lines that begin with two letters. [`MetaReply`] itself encodes the reply to an
     /// executed request, because the methods here lack the item's fields.
     Meta(MetaReply),
+    /// Answer in the Redis protocol. [`RespReply`] itself encodes the replies that memcached does
+    /// not have.
+    Resp(RespReply),
     /// Answer in lines.
     Text(TextReply),
 }
@@ -45,6 +50,7 @@ impl ReplyTo {
         match self {
             Self::Binary(reply) => reply.success(cas, b"", b"", out),
             Self::Meta(reply) => reply.status(MetaStatus::Hd, b"", out),
+            Self::Resp(reply) => reply.stored(true, out),
             Self::Text(reply) => reply.line(b"STORED\r\n", out),
         }
     }
@@ -54,6 +60,7 @@ impl ReplyTo {
         match self {
             Self::Binary(reply) => reply.not_stored(out),
             Self::Meta(reply) => reply.status(MetaStatus::Ns, b"", out),
+            Self::Resp(reply) => reply.stored(false, out),
             Self::Text(reply) => reply.line(b"NOT_STORED\r\n", out),
         }
     }
@@ -63,6 +70,7 @@ impl ReplyTo {
         match self {
             Self::Binary(reply) => reply.exists(out),
             Self::Meta(reply) => reply.status(MetaStatus::Ex, b"", out),
+            Self::Resp(reply) => reply.integer(0, out),
             Self::Text(reply) => reply.line(b"EXISTS\r\n", out),
         }
     }
@@ -72,6 +80,7 @@ impl ReplyTo {
         match self {
             Self::Binary(reply) => reply.not_found(out),
             Self::Meta(reply) => reply.status(MetaStatus::Nf, b"", out),
+            Self::Resp(reply) => reply.integer(0, out),
             Self::Text(reply) => reply.line(b"NOT_FOUND\r\n", out),
         }
     }
@@ -81,6 +90,7 @@ impl ReplyTo {
         match self {
             Self::Binary(reply) => reply.success(0, b"", b"", out),
             Self::Meta(reply) => reply.status(MetaStatus::Hd, b"", out),
+            Self::Resp(reply) => reply.integer(1, out),
             Self::Text(reply) => reply.line(b"DELETED\r\n", out),
         }
     }
@@ -90,6 +100,7 @@ impl ReplyTo {
         match self {
             Self::Binary(reply) => reply.success(cas, &flags.to_be_bytes(), b"", out),
             Self::Meta(reply) => reply.status(MetaStatus::Hd, b"", out),
+            Self::Resp(reply) => reply.integer(1, out),
             Self::Text(reply) => reply.line(b"TOUCHED\r\n", out),
         }
     }
@@ -99,6 +110,7 @@ impl ReplyTo {
         match self {
             Self::Binary(reply) => reply.success(cas, b"", &value.to_be_bytes(), out),
             Self::Meta(reply) => reply.status(MetaStatus::Hd, b"", out),
+            Self::Resp(reply) => reply.bulk(itoa::Buffer::new().format(value).as_bytes(), out),
             Self::Text(reply) => {
                 reply.words(b"", itoa::Buffer::new().format(value).as_bytes(), out);
             }
@@ -111,6 +123,7 @@ impl ReplyTo {
         match self {
             Self::Binary(reply) => reply.non_numeric(out),
             Self::Meta(_) => out.put_slice(LINE),
+            Self::Resp(reply) => reply.error(ProtocolError::Resp(RespError::NotAnInteger), out),
             Self::Text(reply) => reply.line(LINE, out),
         }
     }
@@ -120,6 +133,7 @@ impl ReplyTo {
         match self {
             Self::Binary(reply) => reply.out_of_memory(out),
             Self::Meta(reply) => reply.out_of_memory(out),
+            Self::Resp(reply) => reply.failure("OOM", "out of memory storing object", out),
             Self::Text(reply) => reply.line(OUT_OF_MEMORY, out),
         }
     }
@@ -129,6 +143,7 @@ impl ReplyTo {
         match self {
             Self::Binary(reply) => reply.success(0, b"", b"", out),
             Self::Meta(reply) => reply.done(out),
+            Self::Resp(reply) => reply.ok(out),
             Self::Text(reply) => reply.line(b"OK\r\n", out),
         }
     }
@@ -160,6 +175,7 @@ impl ReplyTo {
                 put_number(value_len as u64, out);
                 out.put_slice(b"\r\n");
             }
+            Self::Resp(reply) => reply.hit_header(value_len, out),
             Self::Text(reply) => reply.hit_header(key, flags, cas, value_len, out),
         }
     }
@@ -169,7 +185,7 @@ impl ReplyTo {
     pub fn hit_trailer(self) -> &'static [u8] {
         match self {
             Self::Binary(_) => b"",
-            Self::Meta(_) | Self::Text(_) => b"\r\n",
+            Self::Meta(_) | Self::Resp(_) | Self::Text(_) => b"\r\n",
         }
     }
 
@@ -178,6 +194,7 @@ impl ReplyTo {
         match self {
             Self::Binary(reply) => reply.miss(key, out),
             Self::Meta(reply) => reply.status(MetaStatus::En, key, out),
+            Self::Resp(reply) => reply.null(out),
             Self::Text(_) => {}
         }
     }
@@ -185,7 +202,7 @@ impl ReplyTo {
     /// All keys of a read have been answered.
     pub fn end(self, out: &mut impl BufMut) {
         match self {
-            Self::Binary(_) | Self::Meta(_) => {}
+            Self::Binary(_) | Self::Meta(_) | Self::Resp(_) => {}
             Self::Text(reply) => reply.line(b"END\r\n", out),
         }
     }
@@ -194,7 +211,7 @@ impl ReplyTo {
     pub fn version(self, version: &str, out: &mut impl BufMut) {
         match self {
             Self::Binary(reply) => reply.success(0, b"", version.as_bytes(), out),
-            Self::Meta(_) => {}
+            Self::Meta(_) | Self::Resp(_) => {}
             Self::Text(reply) => reply.words(b"VERSION ", version.as_bytes(), out),
         }
     }
@@ -207,7 +224,7 @@ impl ReplyTo {
         match self {
             _ if key.is_empty() => {}
             Self::Binary(reply) => reply.stat(key, value, out),
-            Self::Meta(_) => {}
+            Self::Meta(_) | Self::Resp(_) => {}
             Self::Text(_) => text::put_stat(key, value, out),
         }
     }
@@ -216,7 +233,7 @@ impl ReplyTo {
     pub fn stats_end(self, out: &mut impl BufMut) {
         match self {
             Self::Binary(reply) => reply.success(0, b"", b"", out),
-            Self::Meta(_) => {}
+            Self::Meta(_) | Self::Resp(_) => {}
             Self::Text(reply) => reply.line(b"END\r\n", out),
         }
     }
@@ -225,7 +242,7 @@ impl ReplyTo {
     pub fn stats_reset(self, out: &mut impl BufMut) {
         match self {
             Self::Binary(reply) => reply.success(0, b"", b"", out),
-            Self::Meta(_) => {}
+            Self::Meta(_) | Self::Resp(_) => {}
             Self::Text(reply) => reply.line(b"RESET\r\n", out),
         }
     }
@@ -243,7 +260,7 @@ impl ReplyTo {
     ) {
         match self {
             // memcached has no cachedump in binary.
-            Self::Binary(_) | Self::Meta(_) => {}
+            Self::Binary(_) | Self::Meta(_) | Self::Resp(_) => {}
             Self::Text(_) => text::put_cachedump_item(key, value_len, deadline_s, out),
         }
     }
@@ -284,6 +301,7 @@ impl ReplyTo {
     pub fn error(self, error: ProtocolError, out: &mut impl BufMut) {
         match self {
             Self::Binary(reply) => reply.error(error, out),
+            Self::Resp(reply) => reply.error(error, out),
             Self::Text(reply) if reply.noreply => {}
             // A client that does not speak the protocol gets no reply.
             Self::Meta(_) | Self::Text(_) if error.text().is_empty() => {}
@@ -308,19 +326,31 @@ impl ReplyTo {
         }
     }
 
-    /// Replies that the node is unavailable, or that the outcome of a write is unknown.
+    /// Replies that the node is unavailable, and has done nothing.
     ///
-    /// Text and meta: `SERVER_ERROR <text>`; binary: status 0x84 with `text` as its body. `text`
-    /// must be one line. With `noreply` nothing is sent, as a client that waits for no answer
-    /// would take it for the answer to its next request; `q` and quiet opcodes do not hide it.
+    /// Text and meta: `SERVER_ERROR <text>`; binary: status 0x84 with `text` as its body; Redis:
+    /// `CLUSTERDOWN <text>`. `text` must be one line. With `noreply` nothing is sent, as a client
+    /// that waits for no answer would take it for the answer to its next request; `q` and quiet
+    /// opcodes do not hide it.
     pub fn server_error(self, text: &str, out: &mut impl BufMut) {
         debug_assert!(!text.bytes().any(|byte| byte < b' '), "one line: {text:?}");
         let lines = match self {
             Self::Binary(reply) => return reply.failure(Status::Internal, text.as_bytes(), out),
             Self::Meta(_) => TextReply { noreply: false, with_cas: false },
+            Self::Resp(reply) => return reply.failure("CLUSTERDOWN", text, out),
             Self::Text(reply) => reply,
         };
         lines.words(b"SERVER_ERROR ", text.as_bytes(), out);
+    }
+
+    /// Replies that a write has failed, and may have had an effect. The reply differs from
+    /// [`ReplyTo::server_error`] only in the Redis protocol, whose clients repeat a command after
+    /// `CLUSTERDOWN`.
+    pub fn uncertain(self, text: &str, out: &mut impl BufMut) {
+        match self {
+            Self::Resp(reply) => reply.failure("UNCERTAIN", text, out),
+            Self::Binary(_) | Self::Meta(_) | Self::Text(_) => self.server_error(text, out),
+        }
     }
 
     /// Whether the reply to a successful write is suppressed (`noreply`, `q`, a quiet opcode).
@@ -328,6 +358,7 @@ impl ReplyTo {
         match self {
             Self::Binary(reply) => is_quiet(reply.opcode),
             Self::Meta(reply) => reply.is_quiet(),
+            Self::Resp(_) => false,
             Self::Text(reply) => reply.noreply,
         }
     }

@@ -5,6 +5,7 @@
 
 use operation::{Arithmetic, CasUnique, Delete, Expiry, MetaGet, Store};
 
+use crate::RespRequest;
 use crate::base64::{self, KeyBuffer};
 use crate::words::{Words, without_cr};
 
@@ -64,6 +65,8 @@ pub enum Request<'a> {
     },
     /// `refresh_certs`.
     RefreshCerts,
+    /// A Redis command that is none of the other requests.
+    Resp(RespRequest<'a>),
     /// `set`, `add`, `replace`, `append`, `prepend`, `cas`, `ms`.
     Store(Store<'a>),
     /// `touch`.
@@ -84,10 +87,10 @@ pub enum Request<'a> {
 /// A request about the connection or the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Admin<'a> {
-    /// Slab and LRU commands: understood, and without effect, as there are no slabs; answered by
-    /// [`crate::ReplyTo::done`].
+    /// Understood, and without effect: slab and LRU commands, as there are no slabs, and Redis's
+    /// `SELECT 0` and `CLIENT`; answered by [`crate::ReplyTo::done`].
     NoEffect,
-    /// The `set` by which a text client authenticates (`-Y`); answered by
+    /// The `set` by which a text client authenticates (`-Y`), or Redis's `AUTH`; answered by
     /// [`crate::ReplyTo::stored`] or [`crate::ProtocolError::AuthFailed`].
     Authenticate {
         /// The name of the user.
@@ -292,7 +295,7 @@ pub struct Keys<'a> {
 }
 
 impl<'a> Keys<'a> {
-    /// The one key of a binary request.
+    /// The one key of a binary request or a Redis command.
     pub(crate) fn one(key: &'a [u8]) -> Self {
         Self { words: Words::new(key), spaced: false }
     }

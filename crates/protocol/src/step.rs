@@ -1,4 +1,4 @@
-//! The result of one call of the text or binary parser.
+//! The result of one call of a dialect's parser.
 
 use crate::{ProtocolError, Refusal, ReplyTo, Request, TextReply};
 
@@ -16,8 +16,9 @@ pub struct Parsed<'a> {
 /// Whether clients must authenticate, and whether this one has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AuthState {
-    /// No authentication is required, or a text client has authenticated.
+    /// No authentication is required, or a text or Redis client has authenticated.
     Open,
+    RespRequired,
     SaslPassed,
     /// Requests that are no part of SASL are refused.
     SaslRequired,

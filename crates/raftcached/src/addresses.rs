@@ -88,10 +88,10 @@ fn resolved(host: &str, port: u16) -> Vec<SocketAddr> {
     resolve(&HostPort::new(host, port)).unwrap_or_default()
 }
 
-/// The client address to advertise: the first TCP address that is not loopback, or else the first
-/// TCP address or Unix socket.
+/// The address for memcached clients to advertise: the first TCP address that is not loopback, or
+/// else the first TCP address or Unix socket.
 fn client_place(clients: &[Listener]) -> Option<Address> {
-    let addresses = clients.iter().map(Listener::address);
+    let addresses = clients.iter().filter(|client| !client.is_redis()).map(Listener::address);
     let addresses = addresses.filter(|address| !matches!(address, Address::Udp(_)));
     let reached = |address: &&Address| match address {
         Address::Tcp(address) => !address.ip().is_loopback(),
@@ -234,16 +234,8 @@ pub(crate) fn bind_clients(
     for address in &listen.clients {
         match address {
             ClientAddress::Tcp(host, tls) => {
-                let bind = |at: SocketAddr| match inherited.take(&at.into(), Type::STREAM) {
-                    Some(socket) => Ok(Listener::of(socket, Address::Tcp(at))),
-                    None => Listener::bind(at),
-                };
-                let listeners = bind_all("client", host, bind)?.into_iter();
-                if has_tls && *tls != ListenTls::Off {
-                    clients.extend(listeners.map(Listener::with_tls));
-                } else {
-                    clients.extend(listeners);
-                }
+                let is_tls = has_tls && *tls != ListenTls::Off;
+                clients.extend(bind_tcp("client", host, is_tls, inherited)?);
             }
             ClientAddress::Unix(path) => {
                 let known = SockAddr::unix(path).ok().filter(|_| path.exists());
@@ -261,7 +253,26 @@ pub(crate) fn bind_clients(
         };
         clients.extend(bind_all("UDP", host, bind)?);
     }
+    for host in &listen.redis {
+        let listeners = bind_tcp("Redis", host, has_tls, inherited)?;
+        clients.extend(listeners.into_iter().map(Listener::with_redis));
+    }
     Ok(clients)
+}
+
+fn bind_tcp(
+    purpose: &str,
+    host: &HostAddress,
+    is_tls: bool,
+    inherited: &mut Inherited,
+) -> anyhow::Result<Vec<Listener>> {
+    bind_all(purpose, host, |at| {
+        let listener = match inherited.take(&at.into(), Type::STREAM) {
+            Some(socket) => Listener::of(socket, Address::Tcp(at)),
+            None => Listener::bind(at)?,
+        };
+        Ok(if is_tls { listener.with_tls() } else { listener })
+    })
 }
 
 /// Binds all addresses of a host, as memcached does. Skips addresses and address families that this

@@ -79,6 +79,7 @@ pub(crate) fn run_until_stopped(
         ClientAddress::Tcp(address, _) => address.to_string(),
         ClientAddress::Unix(path) => path.display().to_string(),
     });
+    let first = first.or_else(|| config.listen.redis.first().map(ToString::to_string));
     let age_max = config.timing.budget + START_WITHIN;
     let inherited = Inherited::receive(&first.unwrap_or_default(), setup.takes_over, age_max);
     let mut inherited = inherited.map_err(Failure::system)?;

@@ -266,6 +266,10 @@ pub(crate) struct DevOptions {
     #[arg(allow_negative_numbers = true)]
     pub(crate) port: u16,
 
+    /// Address of n1 for Redis session stores; n2 and n3 use the next two ports [default: none]
+    #[arg(long, value_name = "HOST:PORT", env = "RAFTCACHED_REDIS_LISTEN", hide_env_values = true)]
+    pub(crate) redis_listen: Option<HostPort>,
+
     /// Directory for logs and process ids [default: a temporary directory, removed at the end]
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
@@ -344,9 +348,13 @@ pub(crate) struct GenerateOptions {
     #[arg(value_enum, value_name = "SOFTWARE")]
     pub(crate) what: Generated,
 
-    /// Address of the agent or the node that the application uses
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:11211")]
-    pub(crate) address: HostPort,
+    /// Print the settings for the Redis client of the session store
+    #[arg(long)]
+    pub(crate) redis: bool,
+
+    /// Address that the application uses [default: 127.0.0.1:11211; with --redis, port 6379]
+    #[arg(long, value_name = "HOST:PORT")]
+    pub(crate) address: Option<HostPort>,
 
     /// Admin addresses of nodes; the first node that replies is asked
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]

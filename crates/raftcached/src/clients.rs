@@ -55,13 +55,13 @@ impl Clients {
         Ok(clients)
     }
 
-    /// The bound TCP addresses.
+    /// The bound TCP addresses for memcached clients.
     pub(crate) fn tcp(&self) -> Vec<SocketAddr> {
         let tcp = |client: &Listener| match client.address() {
             Address::Tcp(address) => Some(*address),
             Address::Udp(_) | Address::Unix(_) => None,
         };
-        self.listeners.iter().filter_map(tcp).collect()
+        self.listeners.iter().filter(|client| !client.is_redis()).filter_map(tcp).collect()
     }
 
     /// The bound UDP addresses.
@@ -83,7 +83,8 @@ impl Clients {
 
     /// All addresses, for the log.
     pub(crate) fn shown(&self) -> String {
-        let addresses = self.listeners.iter().map(|client| client.address().to_string());
+        let scheme = |client: &Listener| if client.is_redis() { "redis://" } else { "" };
+        let addresses = self.listeners.iter().map(|it| format!("{}{}", scheme(it), it.address()));
         addresses.collect::<Vec<_>>().join(",")
     }
 
@@ -92,6 +93,7 @@ impl Clients {
         let is_open = |client: &&Listener| !client.is_tls() && self.users().is_none();
         let tcp =
             self.listeners.iter().filter(is_open).filter_map(|client| match client.address() {
+                Address::Tcp(address) if client.is_redis() => Some(("Redis", *address)),
                 Address::Tcp(address) => Some(("client", *address)),
                 Address::Udp(_) | Address::Unix(_) => None,
             });

@@ -97,6 +97,7 @@ pub(crate) fn run(options: &DevOptions) -> Result<(), Failure> {
 struct NodePlan {
     name: String,
     client: HostPort,
+    redis: Option<HostPort>,
     peer: HostPort,
     admin: HostPort,
     /// The node's command-line arguments, without the program name.
@@ -142,14 +143,27 @@ fn plan(options: &DevOptions) -> Result<Vec<NodePlan>, Failure> {
             format!("--port={}", client.port),
             format!("--join={}", peers.join(",")),
         ];
-        let passed_on = || options.passed_on.words();
+        let redis = redis_address(options, at)?;
+        let redis_option = redis.as_ref().map(|address| format!("--redis-listen={address}"));
+        let passed_on = || redis_option.clone().into_iter().chain(options.passed_on.words());
         let words = words.into_iter().chain(passed_on()).collect();
         let by_hand = by_hand.into_iter().chain(passed_on()).collect();
-        let node = NodePlan { name, client, peer, admin, words, by_hand };
+        let node = NodePlan { name, client, redis, peer, admin, words, by_hand };
         node.check()?;
         Ok(node)
     });
     nodes.collect()
+}
+
+/// The address for Redis clients of the node with the index `at`.
+fn redis_address(options: &DevOptions, at: u16) -> Result<Option<HostPort>, Failure> {
+    let Some(first) = &options.redis_listen else { return Ok(None) };
+    match first.port.checked_add(at).filter(|_| first.port != 0) {
+        Some(port) => Ok(Some(HostPort::new(&first.host, port))),
+        None => Err(Failure::bad_option(anyhow::anyhow!(
+            "--redis-listen {first}: the port must be 1 to 65533, because n2 and n3 use the next two"
+        ))),
+    }
 }
 
 impl NodePlan {
@@ -174,6 +188,7 @@ fn check_ports(nodes: &[NodePlan]) -> Result<(), Failure> {
     let wanted: Vec<_> = nodes
         .iter()
         .flat_map(|node| [("client", &node.client), ("peer", &node.peer), ("admin", &node.admin)])
+        .chain(nodes.iter().filter_map(|node| Some(("Redis", node.redis.as_ref()?))))
         .map(|(purpose, address)| (purpose, address.clone()))
         .collect();
     let refusals = addresses::in_use(&wanted);
@@ -181,8 +196,10 @@ fn check_ports(nodes: &[NodePlan]) -> Result<(), Failure> {
         return Ok(());
     }
     let refusals = refusals.join("; ");
+    let has_redis = nodes.iter().any(|node| node.redis.is_some());
+    let options = if has_redis { "--port or --redis-listen" } else { "--port" };
     Err(Failure::system(anyhow::anyhow!(
-        "no node was started: {refusals}; choose other ports with --port"
+        "no node was started: {refusals}; choose other ports with {options}"
     )))
 }
 
@@ -245,7 +262,9 @@ async fn print_welcome(
     let head = ["node", "clients", "pid", "role"].map(str::to_owned);
     let rows = nodes.iter().zip(pids).map(|(node, pid)| {
         let role = if leader == Some(node.name.as_str()) { "leader" } else { "follower" };
-        [node.name.clone(), node.client.to_string(), pid.to_string(), role.to_owned()]
+        let redis = node.redis.as_ref().map(|address| format!(", redis://{address}"));
+        let clients = format!("{}{}", node.client, redis.unwrap_or_default());
+        [node.name.clone(), clients, pid.to_string(), role.to_owned()]
     });
     let mut table = String::new();
     status::table(&mut table, &[vec![head], rows.collect()].concat());

@@ -10,6 +10,7 @@ use clap_mangen::Man;
 use replication::status::ClusterStatus;
 
 use crate::cli::{Cli, GenerateOptions, Generated};
+use crate::config::{CLIENT_PORT, LOOPBACK};
 use crate::values::HostPort;
 use crate::{print_line, status};
 
@@ -17,47 +18,18 @@ use crate::{print_line, status};
 ///
 /// # Errors
 ///
-/// If the addresses of the nodes are needed, and no node responds.
+/// If the addresses of the nodes are needed and no node responds, or if `--redis` does not apply.
 pub(crate) fn run(options: &GenerateOptions) -> anyhow::Result<u8> {
-    let text = match options.what {
-        Generated::Haproxy => haproxy(&ask(options)?)?,
-        Generated::Systemd => systemd(&ask(options)?),
-        Generated::Compose => include_str!("../../../docker-compose.yml").to_owned(),
-        Generated::Man => manual()?,
-        Generated::Bash => completions(Shell::Bash),
-        Generated::Zsh => completions(Shell::Zsh),
-        Generated::Fish => completions(Shell::Fish),
-        Generated::Tomcat => store(TOMCAT, 0..1, &options.address),
-        Generated::Tomcat7 => store(TOMCAT, 1..2, &options.address),
-        Generated::Php => {
-            store(include_str!("../../../docs/sessions/php.md"), 0..1, &options.address)
-        }
-        Generated::Symfony => {
-            store(include_str!("../../../docs/sessions/symfony.md"), 0..2, &options.address)
-        }
-        Generated::Laravel => {
-            store(include_str!("../../../docs/sessions/laravel.md"), 0..3, &options.address)
-        }
-        Generated::Mediawiki => {
-            store(include_str!("../../../docs/sessions/mediawiki.md"), 0..1, &options.address)
-        }
-        Generated::Simplesamlphp => {
-            store(include_str!("../../../docs/sessions/simplesamlphp.md"), 0..2, &options.address)
-        }
-        Generated::Django => {
-            store(include_str!("../../../docs/sessions/django.md"), 0..2, &options.address)
-        }
-        Generated::Flask => {
-            store(include_str!("../../../docs/sessions/flask.md"), 0..1, &options.address)
-        }
-        Generated::Rails => store(RAILS, 0..1, &options.address),
-        Generated::Rack => store(RAILS, 1..2, &options.address),
-        Generated::Express => {
-            store(include_str!("../../../docs/sessions/express.md"), 0..2, &options.address)
-        }
-        Generated::Spring => {
-            store(include_str!("../../../docs/sessions/spring.md"), 0..1, &options.address)
-        }
+    let text = match (options.what, options.redis) {
+        (Generated::Haproxy, false) => haproxy(&ask(options)?)?,
+        (Generated::Systemd, false) => systemd(&ask(options)?),
+        (Generated::Compose, false) => include_str!("../../../docker-compose.yml").to_owned(),
+        (Generated::Compose, true) => include_str!("../../../docker-compose.redis.yml").to_owned(),
+        (Generated::Man, false) => manual()?,
+        (Generated::Bash, false) => completions(Shell::Bash),
+        (Generated::Zsh, false) => completions(Shell::Zsh),
+        (Generated::Fish, false) => completions(Shell::Fish),
+        (what, is_redis) => store(what, is_redis, options.address.as_ref())?,
     };
     print_line(format_args!("{}", text.trim_end()));
     Ok(0)
@@ -93,25 +65,66 @@ fn ask(options: &GenerateOptions) -> anyhow::Result<ClusterStatus> {
     runtime.block_on(status::ask(&options.cluster)).context("the nodes' addresses are needed")
 }
 
-/// Extracts the code blocks `parts` from the documentation page of a session store, and fills in
-/// `address`. The sentence before each block becomes a comment.
-fn store(page: &str, parts: std::ops::Range<usize>, address: &HostPort) -> String {
-    let HostPort { host, port } = address;
-    let blocks = blocks(page).into_iter().skip(parts.start).take(parts.len());
+/// The documentation page of a session store, and the numbers of its code blocks for memcached
+/// clients and for Redis clients.
+fn page(what: Generated) -> (&'static str, &'static [usize], &'static [usize]) {
+    macro_rules! page {
+        ($name:literal) => {
+            include_str!(concat!("../../../docs/sessions/", $name, ".md"))
+        };
+    }
+    match what {
+        Generated::Django => (page!("django"), &[0, 1], &[0, 2]),
+        Generated::Express => (page!("express"), &[0, 1], &[2]),
+        Generated::Flask => (page!("flask"), &[0], &[1]),
+        Generated::Laravel => (page!("laravel"), &[0, 1, 2], &[3, 4]),
+        Generated::Mediawiki => (page!("mediawiki"), &[0], &[]),
+        Generated::Php => (page!("php"), &[0], &[1, 2, 3]),
+        Generated::Rack => (page!("rails"), &[1], &[]),
+        Generated::Rails => (page!("rails"), &[0], &[2]),
+        Generated::Simplesamlphp => (page!("simplesamlphp"), &[0, 1], &[]),
+        Generated::Spring => (page!("spring"), &[0], &[]),
+        Generated::Symfony => (page!("symfony"), &[0, 1], &[2, 1]),
+        Generated::Tomcat => (page!("tomcat"), &[0], &[2]),
+        Generated::Tomcat7 => (page!("tomcat"), &[1], &[]),
+        Generated::Bash
+        | Generated::Compose
+        | Generated::Fish
+        | Generated::Haproxy
+        | Generated::Man
+        | Generated::Systemd
+        | Generated::Zsh => ("", &[], &[]),
+    }
+}
+
+/// Extracts the code blocks of a session store from its page, and fills in `address`. The sentence
+/// before each block becomes a comment.
+fn store(what: Generated, is_redis: bool, address: Option<&HostPort>) -> anyhow::Result<String> {
+    let (page, memcached, redis) = page(what);
+    let (parts, usual_port) = if is_redis { (redis, REDIS_PORT) } else { (memcached, CLIENT_PORT) };
+    anyhow::ensure!(
+        !parts.is_empty(),
+        "--redis: there are settings for django, express, flask, laravel, php, rails, symfony, \
+         tomcat and compose"
+    );
+    let usual = HostPort::new(LOOPBACK, usual_port);
+    let address @ HostPort { host, port } = address.unwrap_or(&usual);
+    let blocks = blocks(page);
+    let blocks = parts.iter().filter_map(|part| blocks.get(*part));
     let parts = blocks.map(|Block { language, sentence, code }| {
-        let (begin, end) = match language {
+        let (begin, end) = match *language {
             "xml" => ("<!-- ", " -->"),
             "js" | "java" => ("// ", ""),
             "ini" => ("; ", ""),
             _ => ("# ", ""),
         };
         let code = code
-            .replace("127.0.0.1:11211", &address.to_string())
-            .replace("'127.0.0.1', 11211", &format!("'{host}', {port}"))
-            .replace("\"127.0.0.1\", 11211", &format!("\"{host}\", {port}"));
+            .replace(&usual.to_string(), &address.to_string())
+            .replace(&format!("'{LOOPBACK}', {usual_port}"), &format!("'{host}', {port}"))
+            .replace(&format!("\"{LOOPBACK}\", {usual_port}"), &format!("\"{host}\", {port}"));
         format!("{begin}{sentence}{end}\n{code}")
     });
-    parts.collect::<Vec<_>>().join("\n")
+    Ok(parts.collect::<Vec<_>>().join("\n"))
 }
 
 /// HAProxy's configuration for the nodes of `cluster`.
@@ -157,8 +170,8 @@ fn blocks(page: &str) -> Vec<Block<'_>> {
     blocks
 }
 
-const TOMCAT: &str = include_str!("../../../docs/sessions/tomcat.md");
-const RAILS: &str = include_str!("../../../docs/sessions/rails.md");
+/// The port of `--redis-listen` on the pages.
+const REDIS_PORT: u16 = 6379;
 
 #[cfg(test)]
 mod tests {
@@ -179,21 +192,36 @@ mod tests {
     #[test]
     fn the_application_gets_its_own_address() {
         let address = HostPort::new("10.0.0.7", 11300);
-        for (page, parts, want) in [
-            (TOMCAT, 0..1, "memcachedNodes=\"10.0.0.7:11300\""),
-            (TOMCAT, 1..2, "memcachedNodes=\"n1:10.0.0.7:11300\""),
-            (include_str!("../../../docs/sessions/symfony.md"), 0..1, "('10.0.0.7', 11300)"),
-            (include_str!("../../../docs/sessions/laravel.md"), 0..3, "('10.0.0.7', 11300)"),
-            (include_str!("../../../docs/sessions/simplesamlphp.md"), 0..2, "('10.0.0.7', 11300)"),
-            (RAILS, 1..2, "use Rack::Session::Dalli, memcache_server: \"10.0.0.7:11300\""),
-            (include_str!("../../../docs/sessions/spring.md"), 0..1, "(\"10.0.0.7\", 11300)"),
+        for (what, is_redis, want) in [
+            (Generated::Tomcat, false, "memcachedNodes=\"10.0.0.7:11300\""),
+            (Generated::Tomcat7, false, "memcachedNodes=\"n1:10.0.0.7:11300\""),
+            (Generated::Symfony, false, "('10.0.0.7', 11300)"),
+            (Generated::Laravel, false, "('10.0.0.7', 11300)"),
+            (Generated::Simplesamlphp, false, "('10.0.0.7', 11300)"),
+            (Generated::Rack, false, "Rack::Session::Dalli, memcache_server: \"10.0.0.7:11300\""),
+            (Generated::Spring, false, "(\"10.0.0.7\", 11300)"),
+            (Generated::Django, true, "redis://10.0.0.7:11300"),
+            (Generated::Express, true, "redis://10.0.0.7:11300"),
+            (Generated::Flask, true, "redis://10.0.0.7:11300"),
+            (Generated::Laravel, true, "tcp://10.0.0.7:11300"),
+            (Generated::Php, true, "tcp://10.0.0.7:11300"),
+            (Generated::Rails, true, "redis://10.0.0.7:11300"),
+            (Generated::Symfony, true, "('10.0.0.7', 11300"),
+            (Generated::Tomcat, true, "redis://10.0.0.7:11300"),
         ] {
-            let text = store(page, parts, &address);
-            assert!(text.contains(want) && !text.contains("11211"), "{want}: {text}");
+            let text = store(what, is_redis, Some(&address)).unwrap();
+            assert!(text.contains(want), "{want}: {text}");
+            assert!(!text.contains("11211") && !text.contains("6379"), "{text}");
             // A Markdown link would be noise in a configuration file.
             let comment = text.lines().next().unwrap_or_default();
             assert!(comment.len() < 100 && !comment.contains("]("), "{comment}");
         }
+    }
+
+    #[test]
+    fn a_store_without_a_redis_client_is_refused() {
+        let error = store(Generated::Spring, true, None).unwrap_err();
+        assert!(error.to_string().starts_with("--redis: there are settings for"), "{error}");
     }
 
     #[test]

@@ -117,9 +117,8 @@ impl Successor {
         let (parted, mut connections) = mpsc::unbounded_channel();
         serving.hand_over_to(parted);
         let mut count = 0;
-        let mut pass = |OpenConnection { socket, is_authenticated }| {
-            let kind = if is_authenticated { Kind::User } else { Kind::Client };
-            count += u64::from(self.channel.send(kind, &socket).is_ok());
+        let mut pass = |OpenConnection { socket, client }| {
+            count += u64::from(self.channel.send(Kind::Client(client), &socket).is_ok());
         };
         let ended =
             tokio::time::timeout(self.limit.unwrap_or(Duration::MAX), serving.end_after(async {}));

@@ -1,4 +1,4 @@
-//! One address of `-l`, as memcached writes it.
+//! One address of `-l`, as memcached writes it, or of `--redis-listen`.
 //!
 //! # Source
 //!
@@ -81,6 +81,29 @@ impl FromStr for ListenAddress {
                 return Ok(Self { place: place(rest)?, tls, dialect });
             };
             rest = after;
+        }
+    }
+}
+
+/// A TCP address for Redis clients. It has none of the prefixes of `-l`, so that it cannot be less
+/// protected than the addresses for memcached clients.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct RedisAddress {
+    /// `None`: all addresses of this machine (`*`).
+    pub(crate) host: Option<String>,
+    /// 0: any free port.
+    pub(crate) port: u16,
+}
+
+impl FromStr for RedisAddress {
+    type Err = BadValue;
+
+    fn from_str(text: &str) -> Result<Self, BadValue> {
+        match place(text.trim()) {
+            Ok(Place::Host { host, port: Some(port) }) => Ok(Self { host, port }),
+            Ok(Place::Host { port: None, .. } | Place::Unix(_)) | Err(_) => {
+                Err(BadValue("expected HOST:PORT, such as 127.0.0.1:6379, [::1]:6379 or *:6379"))
+            }
         }
     }
 }

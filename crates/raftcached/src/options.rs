@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use serde::Deserialize;
 
-use crate::listen_address::ListenAddress;
+use crate::listen_address::{ListenAddress, RedisAddress};
 use crate::values::{
     self, AllowedHost, Compat, Delimiter, Dialect, Durability, ElectionTimeout, HostPort,
     IdleTimeout, ItemSize, List, MemoryLimit, Millis, Port, Reserve, UnixMask,
@@ -39,6 +39,16 @@ pub(crate) struct Options {
     #[arg(hide_env_values = true, help_heading = "Clients")]
     #[serde(deserialize_with = "values::list")]
     pub(crate) listen: Option<Vec<List<ListenAddress>>>,
+
+    /// Addresses on which Redis session stores connect [default: none]
+    ///
+    /// HOST may be * for all addresses of this machine. These clients get the same items as
+    /// memcached clients. They need a password if -S or -Y is set, and TLS if -Z is set. Only the
+    /// commands that session stores use are served.
+    #[arg(long, value_name = "HOST:PORT,...", env = "RAFTCACHED_REDIS_LISTEN")]
+    #[arg(hide_env_values = true, help_heading = "Clients")]
+    #[serde(deserialize_with = "values::list")]
+    pub(crate) redis_listen: Option<Vec<List<RedisAddress>>>,
 
     /// Unix socket for clients; replaces all TCP and UDP ports
     #[arg(short = 's', long, value_name = "FILE", env = "RAFTCACHED_UNIX_SOCKET")]
@@ -616,7 +626,8 @@ impl Options {
             admin_allowed_hosts, metrics_listen, join, bootstrap_expect, wait_for_map,
             voters, advertise_client, advertise_peer, advertise_admin, data_dir, durability, peer_ca,
             peer_cert, peer_key, insecure_peers, heartbeat, election_timeout, operation_budget,
-            isolation_close, quorum_reads, detect_slow_nodes, drain_time, drain_delay, reserve
+            isolation_close, quorum_reads, detect_slow_nodes, drain_time, drain_delay, reserve,
+            redis_listen
         }
     }
 }

@@ -23,7 +23,7 @@ impl<B: Backend> Session<B> {
             Admin::SaslList => reply_to.sasl(super::auth::MECHANISM, self.output.bytes()),
             Admin::SaslStep { data, .. } => self.sasl_step(data, reply_to),
             Admin::Quit => {
-                if let ReplyTo::Binary(_) = reply_to {
+                if let ReplyTo::Binary(_) | ReplyTo::Resp(_) = reply_to {
                     reply_to.done(self.output.bytes());
                 }
                 self.closing = true;

@@ -1,4 +1,4 @@
-//! Authenticates a client: SASL PLAIN in binary, a first `set` in text.
+//! Authenticates a client: SASL PLAIN in binary, a first `set` in text, `AUTH` in RESP.
 //!
 //! Until the client has authenticated, [`protocol::Parser`] refuses other requests.
 //!
@@ -13,7 +13,7 @@ use super::Session;
 use crate::options::Auth;
 
 impl<B: Backend> Session<B> {
-    /// The `set` of `-Y`.
+    /// The `set` of `-Y`, or Redis's `AUTH`.
     pub(super) fn authenticate(&mut self, user: &[u8], password: &[u8], reply_to: ReplyTo) {
         if self.check_password(user, password) {
             reply_to.stored(0, self.output.bytes());
@@ -46,7 +46,7 @@ impl<B: Backend> Session<B> {
 
     /// Checks the credentials, and marks the connection as authenticated if they are right. A
     /// failure does not undo an earlier login.
-    fn check_password(&mut self, user: &[u8], password: &[u8]) -> bool {
+    pub(super) fn check_password(&mut self, user: &[u8], password: &[u8]) -> bool {
         let right = match &self.context.shared.options.auth {
             Auth::Ascii(credentials) | Auth::Sasl(credentials) => credentials.check(user, password),
             Auth::None => false,

@@ -3,7 +3,7 @@
 use engine::{Backend, Command, Expiry, KEY_LEN_MAX, Missing, UnixMillis, Wanted};
 use protocol::{Admin, Keys, ReplyTo, Request};
 
-use super::{Halt, Need, PartialRequest, Session};
+use super::{Halt, Need, PartialRequest, Session, resp};
 use crate::clock::wall_clock;
 use crate::lower;
 use crate::pending::PendingReply;
@@ -95,7 +95,7 @@ impl<B: Backend> Session<B> {
         counters.get_hits.add(hit_count);
         counters.get_misses.add(miss_count);
         if let Some(halt) = halt {
-            // A binary get has one key, so it is restarted instead of resumed.
+            // Other dialects have one key in a get, so it is restarted instead of resumed.
             if let (Halt::Need(_), ReplyTo::Text(_)) = (halt, reply_to) {
                 self.partial = PartialRequest::Get { rest_len, line_len, reply_to, at };
             }
@@ -132,18 +132,23 @@ impl<B: Backend> Session<B> {
             wanted.extend(Keys::resume(line, rest_len).take(WANTED_MAX).map(used));
             rest = behind;
         }
-        let mut parser = self.parser.clone();
+        let (mut parser, mut done_count) = (self.parser.clone(), self.progress.done_count);
         while wanted.len() < WANTED_MAX
             && let Ok(Some(parsed)) = parser.parse(rest, &self.limits)
         {
             let mut buffer = [0; KEY_LEN_MAX];
             let mut request = match parsed.reply_to {
                 ReplyTo::Meta(_) => parsed.request.with_decoded_key(&mut buffer),
-                ReplyTo::Binary(_) | ReplyTo::Text(_) => parsed.request,
+                ReplyTo::Binary(_) | ReplyTo::Resp(_) | ReplyTo::Text(_) => parsed.request,
             };
             lower::replace_dates(&mut request, wall_clock);
             if let Request::Get { keys } = request {
                 wanted.extend(keys.take(WANTED_MAX).map(used));
+            } else if let Request::Resp(request) = request {
+                let skipped_count = std::mem::take(&mut done_count);
+                if !resp::add_wanted(request, skipped_count, WANTED_MAX, &mut wanted) {
+                    break;
+                }
             } else if let Some(one) = wanted_by(&request) {
                 wanted.push(one);
             } else if !matches!(request, Request::Admin(Admin::Noop | Admin::MetaNoop)) {

@@ -117,6 +117,7 @@ impl BinaryReply {
             | ProtocolError::MemlimitTooSmall
             | ProtocolError::MetaDumpNotAllowed
             | ProtocolError::OpaqueTooLong
+            | ProtocolError::Resp(_)
             | ProtocolError::GetLineTooLong
             | ProtocolError::LineTooLong
             | ProtocolError::TooManyMetaFlags

@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use super::{OptionError, refuse};
-use crate::listen_address::{ListenAddress, ListenTls, Place};
+use crate::listen_address::{ListenAddress, ListenTls, Place, RedisAddress};
 use crate::options::Options;
 use crate::values::{HostPort, List, Port};
 
@@ -15,6 +15,7 @@ pub(crate) struct Listen {
     /// Empty only if the operator wants no clients (`-p 0`).
     pub(crate) clients: Vec<ClientAddress>,
     pub(crate) udp: Vec<HostAddress>,
+    pub(crate) redis: Vec<HostAddress>,
     /// Access bits of Unix sockets.
     pub(crate) unix_mode: u32,
     pub(crate) peer: NodeAddress,
@@ -85,6 +86,7 @@ impl Listen {
                 .map(|address| NodeAddress { address, or_any_port: false }),
             clients,
             udp,
+            redis: redis(options),
             unix_mode: options.unix_mask.map_or(UNIX_MODE_DEFAULT, |mask| mask.0),
         };
         listen.check()?;
@@ -100,6 +102,13 @@ impl Listen {
             };
             if self.clients.iter().any(|client| clashes(&client)) {
                 return refuse(option, address, "must not have the port of -p");
+            }
+        }
+        for redis in self.redis.iter().filter(|redis| redis.port != 0) {
+            let clashes = |client: &ClientAddress| matches!(client, ClientAddress::Tcp(client, _) if client.port == redis.port);
+            if self.clients.iter().any(clashes) || [peer.port, admin.port].contains(&redis.port) {
+                let why = "must not have the port of -p, --peer-listen or --admin-listen";
+                return refuse("--redis-listen", redis, why);
             }
         }
         if peer.port != 0 && peer.port == admin.port {
@@ -153,6 +162,18 @@ fn clients(options: &Options) -> Result<(Vec<ClientAddress>, Vec<HostAddress>), 
     });
     udp.dedup();
     Ok((clients, udp))
+}
+
+/// The addresses of `--redis-listen`, each once.
+fn redis(options: &Options) -> Vec<HostAddress> {
+    let mut addresses = Vec::new();
+    for RedisAddress { host, port } in List::all(options.redis_listen.as_deref()) {
+        let address = HostAddress { host: host.clone(), port: *port };
+        if !addresses.contains(&address) {
+            addresses.push(address);
+        }
+    }
+    addresses
 }
 
 /// From a node's client port to its peer port.

@@ -308,3 +308,23 @@ fn a_majority_of_the_nodes_may_form_the_cluster() {
         assert_eq!(config(words).ok().map(|config| config.bootstrap_expect), want, "{words}");
     }
 }
+
+#[test]
+fn redis_addresses_are_explicit_and_have_ports_of_their_own() {
+    let redis = |line| {
+        let addresses = config(line)?.listen.redis;
+        Ok::<_, String>(addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "))
+    };
+    assert_eq!(redis("").unwrap(), "");
+    assert_eq!(redis("--redis-listen *:6379,[::1]:6380,*:6379").unwrap(), "*:6379 [::1]:6380");
+    for (line, want) in [
+        ("--redis-listen 6379", "expected HOST:PORT"),
+        ("--redis-listen unix:/run/redis", "expected HOST:PORT"),
+        ("--redis-listen notls:127.0.0.1:6379", "expected HOST:PORT"),
+        ("--redis-listen 127.0.0.1:11211", "must not have the port of -p"),
+        ("--redis-listen 127.0.0.1:21211", "must not have the port of -p"),
+    ] {
+        let error = redis(line).unwrap_err();
+        assert!(error.contains(want), "{line}: {error}");
+    }
+}

@@ -15,6 +15,7 @@ use std::os::unix::ffi::OsStringExt as _;
 use std::sync::Weak;
 use std::time::Duration;
 
+use frontend::{ClientState, RespVersion};
 use nix::time::{ClockId, clock_gettime};
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
@@ -26,15 +27,24 @@ use socket2::{Domain, SockAddr, Socket, Type};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Listener,
-    Client,
-    /// A client that has given a password.
-    User,
+    Client(ClientState),
 }
 
 impl Kind {
     /// The names are short, because systemd passes all of them in one environment variable.
-    const NAMES: [(Self, &str); 3] =
-        [(Self::Listener, "l"), (Self::Client, "c"), (Self::User, "u")];
+    const NAMES: [(Self, &str); 7] = [
+        (Self::Listener, "l"),
+        (Self::client(false, None), "c"),
+        (Self::client(true, None), "u"),
+        (Self::client(false, Some(RespVersion::Two)), "c2"),
+        (Self::client(true, Some(RespVersion::Two)), "u2"),
+        (Self::client(false, Some(RespVersion::Three)), "c3"),
+        (Self::client(true, Some(RespVersion::Three)), "u3"),
+    ];
+
+    const fn client(is_authenticated: bool, resp: Option<RespVersion>) -> Self {
+        Self::Client(ClientState { is_authenticated, resp })
+    }
 
     /// The kind in a socket's name, and the time since its last process stopped accepting clients.
     pub(super) fn parse(name: &str) -> Option<(Self, Duration)> {

@@ -62,7 +62,7 @@ impl Inherited {
             match kind {
                 _ if age_max < age => old_count += 1,
                 Kind::Listener => stored.listeners.push(socket.into()),
-                Kind::Client | Kind::User => stored.connections.push(connection(kind, socket)),
+                Kind::Client(client) => stored.connections.push(OpenConnection { socket, client }),
             }
         }
         if let Some(manager) = Channel::to_service_manager() {
@@ -112,15 +112,14 @@ impl Inherited {
         let receive = move || {
             let predecessor = predecessor.filter(|channel| channel.send_ready().is_ok());
             let passed = std::iter::from_fn(|| predecessor.as_ref()?.receive().ok()?);
-            let passed = passed.map(|(kind, socket)| connection(kind, socket));
+            let passed = passed.filter_map(|(kind, socket)| match kind {
+                Kind::Client(client) => Some(OpenConnection { socket, client }),
+                Kind::Listener => None,
+            });
             connections.into_iter().chain(passed).for_each(|it| drop(arrived.send(it)));
         };
         (door, receive)
     }
-}
-
-fn connection(kind: Kind, socket: OwnedFd) -> OpenConnection {
-    OpenConnection { socket, is_authenticated: kind == Kind::User }
 }
 
 /// `listenfd` checks only a socket's family and type, so its listeners may be connections.

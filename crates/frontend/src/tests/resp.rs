@@ -1,0 +1,199 @@
+//! The Redis dialect: its replies, and the commands that take several steps.
+
+use engine::{Unavailable, UnixMillis};
+use tokio::time::Instant;
+
+use super::*;
+use crate::{Auth, ClientState, Credentials, RespVersion};
+
+/// Encodes commands that are separated by semicolons.
+fn encode(commands: &str) -> Vec<u8> {
+    let encode = |command: &str| {
+        let words = command.split_whitespace();
+        let bulks = words.clone().map(|word| format!("${}\r\n{word}\r\n", word.len()));
+        format!("*{}\r\n{}", words.count(), bulks.collect::<String>())
+    };
+    commands.split(';').map(encode).collect::<String>().into_bytes()
+}
+
+impl Fixture {
+    fn connect_resp(&self, width: usize) -> DuplexStream {
+        self.connect_as(
+            ClientState { is_authenticated: false, resp: Some(RespVersion::Two) },
+            width,
+        )
+    }
+
+    /// The replies to `commands`, with a space for each line end.
+    async fn ask(&self, commands: &str) -> String {
+        let replies = exchange(self.connect_resp(64), &encode(commands)).await;
+        replies.replace("\r\n", " ").trim_end().to_owned()
+    }
+
+    /// Sends `commands` on a new connection, and waits until `count` proposals are held.
+    async fn begin(&self, commands: &str, count: usize) -> DuplexStream {
+        let mut client = self.connect_resp(1024);
+        client.write_all(&encode(commands)).await.unwrap();
+        self.until("held proposals", |fixture| fixture.node.held_count() == count).await;
+        client
+    }
+}
+
+#[tokio::test]
+async fn a_pipeline_is_answered_in_order_with_and_without_a_lease() {
+    let steps = [
+        ("SET a 1 PX 2400", "+OK"),
+        ("SETNX a 2; SETNX b 2; SET a 3 NX; SET c 3 XX", ":0 :1 $-1 $-1"),
+        ("MGET a c b; EXISTS a c a", "*3 $1 1 $-1 $1 2 :2"),
+        ("TTL a; PTTL a; TTL b; TTL c", ":2 :2400 :-1 :-2"),
+        ("PERSIST a; PERSIST a; PERSIST c", ":1 :0 :0"),
+        ("GETEX a EX 9; GETEX c EX 9; TTL a", "$1 1 $-1 :9"),
+        ("DELIFEQ a 2; DELIFEQ c 1; DELIFEQ a 1; GET a", ":0 :0 :1 $-1"),
+        ("SET a 1; DEL a c b a; DEL a", "+OK :2 :0"),
+        ("SET a 1; EXPIRE a 0; EXPIRE a 5", "+OK :1 :0"),
+        ("SET a 1; FLUSHDB; GET a; PING; ECHO e; QUIT; PING", "+OK +OK $-1 +PONG $1 e +OK"),
+    ];
+    for has_lease in [true, false] {
+        let fixture = Fixture::new();
+        fixture.node.set_lease(has_lease);
+        let replies = fixture.ask(&steps.map(|step| step.0).join(";")).await;
+        assert_eq!(replies, steps.map(|step| step.1).join(" "), "lease: {has_lease}");
+    }
+}
+
+#[tokio::test]
+async fn both_protocols_share_items_and_statistics() {
+    let fixture = Fixture::new();
+    fixture.talk(64, b"set old 7 0 2\r\nhi\r\n").await;
+    let replies = fixture.ask("GET old; MGET old none; SET new v EX 2678400").await;
+    assert_eq!(replies, "$2 hi *2 $2 hi $-1 +OK");
+    fixture.node.set_now(UnixMillis(1_600_000_000_000 + 2_678_399_000));
+    assert_eq!(fixture.talk(64, b"get new\r\n").await, "VALUE new 0 1\r\nv\r\nEND\r\n");
+    let totals = fixture.shared.counters.totals();
+    assert_eq!((totals.cmd_get, totals.get_hits, totals.cmd_set), (4, 3, 2));
+}
+
+#[tokio::test]
+async fn hello_changes_the_form_of_null() {
+    let replies = Fixture::new().ask("GET k; HELLO 3; GET k; HELLO; HELLO 2; GET k").await;
+    let forms = replies.split(' ').filter(|word| ["$-1", "_", "%7", "*14"].contains(word));
+    assert_eq!(forms.collect::<Vec<_>>(), ["$-1", "%7", "_", "%7", "*14", "$-1"]);
+}
+
+#[tokio::test]
+async fn a_refused_command_changes_nothing() {
+    let fixture = Fixture::new();
+    fixture.ask("SET k old").await;
+    let [large, huge] = [(1 << 20) - 10, 2 << 20].map(|len| "v".repeat(len));
+    let commands = format!(
+        "SET k {large}; SET k {huge} EX 5; MULTI; DEL k; EXEC; DEL k {}; SELECT 1; FLUSHDB",
+        "k".repeat(251)
+    );
+    let replies = exchange(fixture.connect_resp(1 << 16), &encode(&commands)).await;
+    let prefixes: Vec<_> = replies.lines().filter_map(|line| line.split(' ').next()).collect();
+    let (limit, no) = ("-LIMIT", "-UNSUPPORTED");
+    assert_eq!(prefixes, [limit, limit, no, no, "-EXECABORT", limit, no]);
+    assert_eq!((fixture.ask("GET k").await.as_str(), fixture.node.proposed_count()), ("$3 old", 1));
+}
+
+#[tokio::test]
+async fn no_failure_looks_like_a_miss() {
+    let reads = ["GET k", "MGET k j", "EXISTS k", "TTL k", "DELIFEQ k v"];
+    let writes = ["SET k v NX", "DEL k", "DEL k j", "EXPIRE k 5", "GETEX k EX 5", "PERSIST k"];
+    let fixture = Fixture::new();
+    fixture.node.set_lease(false);
+    fixture.node.set_unavailable(Some(Unavailable::NoQuorum));
+    for command in reads.into_iter().chain(writes) {
+        assert_eq!(fixture.ask(command).await, "-CLUSTERDOWN no quorum", "{command}");
+    }
+    fixture.node.set_unavailable(Some(Unavailable::OutcomeUnknown));
+    for command in writes {
+        assert_eq!(
+            fixture.ask(command).await,
+            "-UNCERTAIN timed out, outcome unknown",
+            "{command}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_delete_that_fails_half_way_is_uncertain() {
+    let fixture = Fixture::new();
+    fixture.ask("SET a 1; SET b 2").await;
+    fixture.node.hold();
+    fixture.node.set_capacity(1);
+    let mut client = fixture.begin("DEL a b; PING", 1).await;
+    fixture.node.set_unavailable(Some(Unavailable::NoQuorum));
+    fixture.node.release_all();
+    expect(&mut client, "-UNCERTAIN only some of the keys were deleted\r\n+PONG\r\n").await;
+}
+
+/// Method: another client's write is applied between the read and the delete.
+#[tokio::test]
+async fn compare_and_delete_is_atomic() {
+    for (between, want) in [("SET k theirs", ":0\r\n:1\r\n"), ("SET k mine", ":1\r\n:0\r\n")] {
+        let fixture = Fixture::new();
+        fixture.ask("SET k mine").await;
+        fixture.node.hold();
+        let _other = fixture.begin(between, 1).await;
+        let mut client = fixture.begin("DELIFEQ k mine; EXISTS k", 2).await;
+        fixture.node.release_all();
+        expect(&mut client, want).await;
+    }
+}
+
+/// Method: the first delete is outdated after 1.5 s, and the second read never gets its barrier.
+#[tokio::test(start_paused = true)]
+async fn all_steps_of_a_compare_and_delete_share_one_budget() {
+    let fixture = Fixture::new();
+    fixture.ask("SET k mine").await;
+    fixture.node.hold();
+    let _other = fixture.begin("SET k mine", 1).await;
+    let (mut client, began) = (fixture.begin("DELIFEQ k mine", 2).await, Instant::now());
+    tokio::time::advance(Duration::from_millis(1500)).await;
+    fixture.node.set_lease(false);
+    fixture.node.time_out_barriers();
+    fixture.node.release_all();
+    expect(&mut client, "-CLUSTERDOWN no quorum\r\n").await;
+    assert_eq!(began.elapsed().as_millis() / 100, 20);
+}
+
+#[tokio::test]
+async fn an_mget_beyond_the_buffer_budget_is_one_error() {
+    let fixture =
+        Fixture::with_options(FrontendConfig { buffers_len_max: 1 << 20, ..Default::default() });
+    let value = "v".repeat(300_000);
+    let sets = ["a", "b", "c", "d"].map(|key| format!("SET {key} {value}")).join(";");
+    exchange(fixture.connect_resp(1 << 16), &encode(&sets)).await;
+    let replies = fixture.ask("MGET a b c d; EXISTS a b c d").await;
+    assert_eq!(replies, "-CLUSTERDOWN out of memory writing get response :4");
+}
+
+#[tokio::test]
+async fn the_passwords_of_either_memcached_dialect_are_required() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "shop:secret\ndefault:plain\n").unwrap();
+    let users = Credentials::ascii(file.path()).unwrap();
+    for auth in [Auth::Ascii(users.clone()), Auth::Sasl(users)] {
+        let fixture = Fixture::with_options(FrontendConfig { auth, ..Default::default() });
+        for (login, first, last) in [
+            ("PING", "-NOAUTH", "required."),
+            ("HELLO 3", "-NOAUTH", "required."),
+            ("AUTH secret", "-WRONGPASS", "required."),
+            ("HELLO 3 AUTH shop plain", "-WRONGPASS", "required."),
+            ("AUTH plain", "+OK", "$-1"),
+            ("AUTH shop secret", "+OK", "$-1"),
+            ("HELLO 3 AUTH shop secret SETNAME web", "%7", "_"),
+        ] {
+            let replies = fixture.ask(&format!("{login}; GET k")).await;
+            assert!(replies.starts_with(first) && replies.ends_with(last), "{login}: {replies}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn flushing_can_be_forbidden() {
+    let options = FrontendConfig { flush_all_refused: true, ..Default::default() };
+    let replies = Fixture::with_options(options).ask("SET k v; FLUSHALL; EXISTS k").await;
+    assert_eq!(replies, "+OK -NOPERM -F forbids flushing :1");
+}
