@@ -1,6 +1,8 @@
 //! A connection's bytes, in pieces, through the parser.
 
-use protocol::{Admin, Compat, LINE_LEN_MAX, Limits, Parser, Protocol, ProtocolError, Request};
+use protocol::{
+    Admin, Compat, LINE_LEN_MAX, Limits, Parser, Protocol, ProtocolError, Request, RespRequest,
+};
 
 use crate::allocations::{LIMIT, bounded};
 use crate::input::Input;
@@ -62,6 +64,7 @@ fn events(stream: &[u8], pieces: &[usize], mut parser: Parser) -> Vec<String> {
                     assert!(0 < refusal.consumed);
                     assert_ne!(refusal.error, ProtocolError::NotMemcached);
                     events.push(format!("{refusal:?}"));
+                    parser.pass_refusal();
                     front = front.saturating_add(refusal.consumed);
                 }
             }
@@ -82,7 +85,10 @@ fn who(request: &Request<'_>) -> Option<bool> {
         Request::Admin(Admin::SaslAuth { data, .. } | Admin::SaslStep { data, .. }) => {
             Some(data.ends_with(b"\0p"))
         }
-        Request::Admin(Admin::SaslList | Admin::Version) => Some(false),
+        Request::Resp(RespRequest::Hello { login, .. }) => {
+            Some(login.is_some_and(|(_, password)| password == b"p"))
+        }
+        Request::Admin(Admin::Quit | Admin::SaslList | Admin::Version) => Some(false),
         _ => None,
     }
 }
