@@ -53,6 +53,22 @@ def check_chart() -> None:
     sets = [each["metadata"]["name"] for each in found if each["kind"] == "StatefulSet"]
     REPORT.check("chart: shards=3 has three sets of nodes", len(set(sets)) == len(sets) == 3, sets)
     check_admission(found)
+    check_redis()
+
+
+def check_redis() -> None:
+    """The port for Redis clients must be open wherever the one for memcached clients is."""
+    command = ["helm", "template", "raftcached", str(CHART), "--set", "redis=true"]
+    text = subprocess.run(command, check=True, capture_output=True, text=True).stdout
+    for memcached, redis in (
+        ('RAFTCACHED_LISTEN, value: "*"', 'RAFTCACHED_REDIS_LISTEN, value: "*:6379"'),
+        ("memcached, containerPort: 11211", "redis, containerPort: 6379"),
+        ("port: 11211, targetPort: memcached", "port: 6379, targetPort: redis"),
+        ("{port: memcached}", "{port: redis}"),
+    ):
+        counts = text.count(memcached), text.count(redis)
+        REPORT.check(f"chart: redis=true has {redis}", 0 < counts[0] == counts[1], counts)
+    check_admission([each for each in yaml.safe_load_all(text) if each])
 
 
 def by_name(value: object) -> object:

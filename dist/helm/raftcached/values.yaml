@@ -27,3 +27,6 @@ certificates: false
 
 # Whether an agent runs on every machine, for the applications there.
 agents: true
+
+# Whether nodes and agents also serve Redis session stores, on port 6379: see docs/redis.md.
+redis: false

@@ -10,6 +10,9 @@ spec:
   selector: {app: {{ $name }}}
   ports:
     - {name: memcached, port: 11211, targetPort: memcached}
+    {{- if .Values.redis }}
+    - {name: redis, port: 6379, targetPort: redis}
+    {{- end }}
 ---
 apiVersion: apps/v1
 kind: DaemonSet
@@ -42,6 +45,9 @@ spec:
           env:
             - {name: RAFTCACHED_AGENT_CLUSTER, value: {{ include "peers" (list .Release.Name .Values.replicas) | quote }}}
             - {name: RAFTCACHED_LISTEN, value: "*"}
+            {{- if .Values.redis }}
+            - {name: RAFTCACHED_REDIS_LISTEN, value: "*:6379"}
+            {{- end }}
             - {name: RAFTCACHED_METRICS_LISTEN, value: "[::]:31212"}
             # The service still sends connections to a pod for a moment after it was told to end.
             - {name: RAFTCACHED_DRAIN_DELAY, value: "5000"}
@@ -52,6 +58,9 @@ spec:
             {{- end }}
           ports:
             - {name: memcached, containerPort: 11211}
+            {{- if .Values.redis }}
+            - {name: redis, containerPort: 6379}
+            {{- end }}
             - {name: metrics, containerPort: 31212}
           resources:
             requests: {cpu: 50m, memory: 64Mi}

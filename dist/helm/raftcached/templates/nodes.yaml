@@ -15,6 +15,9 @@ spec:
   selector: {app: {{ $name }}}
   ports:
     - {name: memcached, port: 11211, targetPort: memcached}
+    {{- if .Values.redis }}
+    - {name: redis, port: 6379, targetPort: redis}
+    {{- end }}
 {{- range $number := $shards }}
 {{- $name := include "shard" (list $.Release.Name $number) }}
 ---
@@ -44,6 +47,9 @@ spec:
   ingress:
     - ports:
         - {port: memcached}
+        {{- if $.Values.redis }}
+        - {port: redis}
+        {{- end }}
         - {port: metrics}
     - ports:
         - {port: peers}
@@ -109,6 +115,9 @@ spec:
             - {name: RAFTCACHED_JOIN, value: {{ include "peers" (list $name $.Values.replicas) | quote }}}
             - {name: RAFTCACHED_ADVERTISE_PEER, value: "$(RAFTCACHED_NAME).{{ $name }}-nodes:21211"}
             - {name: RAFTCACHED_LISTEN, value: "*"}
+            {{- if $.Values.redis }}
+            - {name: RAFTCACHED_REDIS_LISTEN, value: "*:6379"}
+            {{- end }}
             - {name: RAFTCACHED_PEER_LISTEN, value: "[::]:21211"}
             - {name: RAFTCACHED_METRICS_LISTEN, value: "[::]:31212"}
             - {name: RAFTCACHED_MEMORY_LIMIT, value: {{ $.Values.memory | quote }}}
@@ -130,6 +139,9 @@ spec:
             {{- end }}
           ports:
             - {name: memcached, containerPort: 11211}
+            {{- if $.Values.redis }}
+            - {name: redis, containerPort: 6379}
+            {{- end }}
             - {name: peers, containerPort: 21211}
             - {name: metrics, containerPort: 31212}
           resources:
