@@ -43,8 +43,8 @@ impl Agent {
     /// # Errors
     ///
     /// When the agent does not accept clients within a minute.
-    pub fn start_apart(node: usize, peers: &str, dir: &Path) -> Result<Self> {
-        Self::start_under(&Partitions::wrapper(node), &binary()?, peers, dir, "")
+    pub fn start_apart(node: usize, peers: &str, dir: &Path, options: &str) -> Result<Self> {
+        Self::start_under(&Partitions::wrapper(node), &binary()?, peers, dir, options)
     }
 
     /// As [`Self::start`], on the CPU time that other processes leave, so that hundreds of agents do

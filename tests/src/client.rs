@@ -5,9 +5,11 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::Duration;
 
 pub use binary::{BinaryClient, BinaryReply};
+pub use resp::{RespClient, RespValue};
 pub use text::TextClient;
 
 mod binary;
+mod resp;
 mod text;
 
 /// Why a request failed. The connection remains usable only after [`ClientError::Refused`], or

@@ -91,12 +91,17 @@ impl Fleet {
     ///
     /// When the binary is missing.
     pub fn apart(count: usize) -> Result<Self> {
-        let mut fleet = Self::new(count)?;
-        for (number, node) in fleet.nodes.iter_mut().enumerate() {
+        Self::new(count).map(Self::partitionable)
+    }
+
+    /// Moves the nodes, none of which may run yet, to the hosts of [`Partitions`].
+    #[must_use]
+    pub fn partitionable(mut self) -> Self {
+        for (number, node) in self.nodes.iter_mut().enumerate() {
             node.peer.set_ip(Partitions::host(number));
             node.wrapper = Partitions::wrapper(number);
         }
-        Ok(fleet)
+        self
     }
 
     /// Adds a command prefix for later starts of a node. The prefix must exec the node without a

@@ -32,7 +32,8 @@ pub use agent::Agent;
 pub use bed::{Bed, BedOptions, Server};
 pub use certificates::Certificates;
 pub use client::{
-    BinaryClient, BinaryReply, Client, ClientError, Item, Protocol, Store, TextClient,
+    BinaryClient, BinaryReply, Client, ClientError, Item, Protocol, RespClient, RespValue, Store,
+    TextClient,
 };
 pub use cluster::Cluster;
 pub use cluster_options::{ClusterOptions, Durability};

@@ -107,13 +107,13 @@ impl Partitions {
     }
 
     /// The peer address of a node.
-    pub(crate) fn host(node: usize) -> Ipv4Addr {
+    pub fn host(node: usize) -> Ipv4Addr {
         let [high, low] = u16::try_from(node + 1).unwrap_or(u16::MAX).to_be_bytes();
         Ipv4Addr::new(127, 77, high, low)
     }
 
     /// The command prefix that runs a node under its own group.
-    pub(crate) fn wrapper(node: usize) -> String {
+    pub fn wrapper(node: usize) -> String {
         let group = Self::group(node);
         // A change of group clears the parent-death signal, so the signal is set again.
         format!("setpriv --regid {group} --clear-groups --pdeathsig KILL --")

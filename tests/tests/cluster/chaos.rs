@@ -27,8 +27,8 @@ use self::judge::{Finding, Judge};
 use self::round::play;
 use oracle::Operation;
 
-/// Method: rounds run for `SECONDS`, on clusters of each shape in turn. In a round, sixteen text
-/// and binary clients use all nodes (in every second round, all agents) while some faults begin,
+/// Method: rounds run for `SECONDS`, on clusters of each shape in turn. In a round, eighteen text,
+/// binary and Redis clients use all nodes (in every second round, all agents) while some faults begin,
 /// overlap and end. Then the cluster must become healthy, every key is read through every endpoint,
 /// the digests must be equal, and the history is checked. The faults that have run least often are
 /// chosen first. A round counts only if the check reaches a verdict, and half of the rounds must
@@ -126,7 +126,7 @@ fn of_stock(
     let (recorder, stop) = (Recorder::new("stock"), AtomicBool::new(false));
     let mut rng = Rng::new(seed());
     thread::scope(|scope| {
-        let clients = scope.spawn(|| load(&ports, &mut rng, &recorder, &stop));
+        let clients = scope.spawn(|| load(&ports, &[], &mut rng, &recorder, &stop));
         let worked = work(&recorder, &stock);
         stop.store(true, Ordering::SeqCst);
         clients.join().map_err(|_| anyhow!("a client panicked"))?;

@@ -2,14 +2,14 @@
 
 use std::ffi::OsStr;
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use cluster_tests::{Process, TextClient, alone, binary, free_port, wait_for};
+use cluster_tests::{Process, RespClient, TextClient, alone, binary, free_port, wait_for};
 
 /// A running `dev`, and a directory whose name needs quoting in a shell.
 pub(crate) struct Dev {
@@ -106,6 +106,24 @@ fn the_page_goes_on_counting() -> Result<()> {
             ensure!(usize::from(node) < back, "{output}");
             Ok(())
         })?;
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn each_node_gets_a_redis_port() -> Result<()> {
+    let _alone = alone();
+    let is_free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
+    let first = wait_for("three free ports", SOON, || {
+        Some(free_port()?).filter(|port| is_free(port + 1) && is_free(port + 2)).context("taken")
+    })?;
+    let dev = Dev::start(&format!("--redis-listen 127.0.0.1:{first}"))?;
+    for node in 0..3 {
+        let port = first + node;
+        ensure!(dev.process.output()?.contains(&format!("redis://127.0.0.1:{port}")));
+        RespClient::connect(port)?.ask(&format!("SET greeting hello{node}"))?;
+        ensure!(dev.get(0, "greeting")? == format!("hello{node}"));
     }
     Ok(())
 }

@@ -52,6 +52,7 @@ mod peer_tls;
 mod power_loss;
 mod readme;
 mod recache;
+mod redis;
 mod released;
 mod replacement;
 mod rolling;

@@ -49,7 +49,7 @@ fn an_agent_that_misses_the_new_cluster_is_named() -> Result<()> {
     let _alone = alone();
     let Some(partitions) = Partitions::prepare_if_possible(4) else { return Ok(()) };
     let (old, new) = (Shard::in_memory("")?, Shard::start(Fleet::apart(3)?, false, "")?);
-    let agent = Agent::start_apart(3, &old.peers(), old.fleet.dir())?;
+    let agent = Agent::start_apart(3, &old.peers(), old.fleet.dir(), "")?;
     let sessions = Sessions::store(agent.port(), 1000)?;
     let cut = || (0..3).try_for_each(|node| partitions.cut(3, node));
     cut()?;

@@ -10,7 +10,7 @@ use cluster_tests::{Protocol, Rng, Violations, pause, wait_for};
 use oracle::{Input, Operation, Output};
 
 use super::requests::{EVERY_KEY, Requests};
-use super::wire::{Fate, Wire};
+use super::wire::{Dialect, Fate, Wire};
 
 /// The history of all clients of a round, and the invalid replies that they received.
 #[derive(Debug)]
@@ -25,13 +25,24 @@ pub(crate) struct Recorder {
 /// Runs clients of all endpoints until `stop`, each with one request at a time.
 ///
 /// A client reconnects to a random endpoint after a failure or a timeout, and sometimes by chance.
-/// Half of the clients use the text protocol, and half the binary one.
-pub(crate) fn load(ports: &[u16], rng: &mut Rng, recorder: &Recorder, stop: &AtomicBool) {
+/// Equally many clients use the text protocol, the binary one and, if there are `redis_ports`, RESP.
+pub(crate) fn load(
+    ports: &[u16],
+    redis_ports: &[u16],
+    rng: &mut Rng,
+    recorder: &Recorder,
+    stop: &AtomicBool,
+) {
     thread::scope(|scope| {
         for id in 0..CLIENTS {
-            let protocol = if id % 2 == 0 { Protocol::Text } else { Protocol::Binary };
-            let patience = PATIENCE.get(id as usize / 2).copied().unwrap_or(PATIENCE_LAST);
-            let mut requests = Requests::new(id, &recorder.prefix, Rng::new(rng.bits()), protocol);
+            let (dialect, ports) = match id % 3 {
+                0 => (Dialect::Memcached(Protocol::Text), ports),
+                1 => (Dialect::Memcached(Protocol::Binary), ports),
+                _ if redis_ports.is_empty() => continue,
+                _ => (Dialect::Redis, redis_ports),
+            };
+            let patience = PATIENCE.get(id as usize / 3).copied().unwrap_or(PATIENCE_LAST);
+            let mut requests = Requests::new(id, &recorder.prefix, Rng::new(rng.bits()), dialect);
             scope.spawn(move || {
                 let mut wire = None;
                 let mut unsettled = Vec::new();
@@ -42,7 +53,7 @@ pub(crate) fn load(ports: &[u16], rng: &mut Rng, recorder: &Recorder, stop: &Ato
                     if wire.is_none() {
                         // A new connection may reach another process, whose replies settle nothing.
                         recorder.add(unsettled.drain(..));
-                        wire = Wire::connect(protocol, port, patience).ok();
+                        wire = dialect.connect(port, patience).ok();
                     }
                     let Some(connected) = wire.as_mut() else {
                         pause();
@@ -203,9 +214,9 @@ impl Recorder {
     }
 }
 
-/// An even number, so that both protocols have equally many clients.
-const CLIENTS: u32 = 16;
-/// The timeouts of the first pairs of clients, below an endpoint's operation budget of two seconds.
+/// A multiple of three, so that all protocols have equally many clients.
+const CLIENTS: u32 = 18;
+/// The timeouts of each protocol's first clients, below an endpoint's operation budget of two seconds.
 /// The other clients wait until the endpoint reports an unknown outcome.
 const PATIENCE: [Duration; 2] = [Duration::from_millis(300), Duration::from_millis(900)];
 const PATIENCE_LAST: Duration = Duration::from_secs(3);

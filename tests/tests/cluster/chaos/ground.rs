@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Agent, FileSystem, Fleet, LoopDisk, Partitions, Rng, SlowSyncs, WallClock, wait_for,
+    Agent, FileSystem, Fleet, LoopDisk, Partitions, Rng, SlowSyncs, WallClock, free_port, wait_for,
 };
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
@@ -34,6 +34,8 @@ pub(crate) struct Ground<'a> {
     /// The sync delay of each node; empty if the disks cannot be slow.
     syncs: Vec<SlowSyncs>,
     agents: Vec<Agent>,
+    /// The ports for Redis clients, in the order of [`Self::ports`].
+    pub(crate) redis_ports: Vec<u16>,
     /// Whether clients use only the agents.
     pub(crate) through_agents: bool,
     /// This field is dropped last, so that the files outlive the processes and mounts.
@@ -108,6 +110,7 @@ impl<'a> Ground<'a> {
             disks,
             syncs,
             agents: Vec::new(),
+            redis_ports: (0..shape.nodes() + AGENTS).map(|_| free_port()).collect::<Result<_>>()?,
             through_agents: false,
             dir,
         };
@@ -120,7 +123,8 @@ impl<'a> Ground<'a> {
         ground.wait_whole()?;
         let peers = ground.fleet.peers(shape.nodes());
         let agents = shape.nodes()..shape.nodes() + AGENTS;
-        let agents = agents.map(|number| Agent::start_apart(number, &peers, ground.dir()));
+        let agents = agents
+            .map(|number| Agent::start_apart(number, &peers, ground.dir(), &ground.redis(number)));
         ground.agents = agents.collect::<Result<_>>()?;
         if shape == Shape::Memory {
             // Force a purge of the log, so that a node that restarts empty needs a snapshot.
@@ -267,8 +271,15 @@ impl<'a> Ground<'a> {
         }
     }
 
+    /// The option that opens an endpoint for Redis clients.
+    fn redis(&self, endpoint: usize) -> String {
+        let port = self.redis_ports.get(endpoint).copied().unwrap_or_default();
+        format!("--redis-listen 127.0.0.1:{port}")
+    }
+
     fn options(&self, node: usize) -> String {
-        let (join, dir) = (self.fleet.join(self.shape.nodes()), self.data_dir(node));
+        let join = format!("{} {}", self.fleet.join(self.shape.nodes()), self.redis(node));
+        let dir = self.data_dir(node);
         match self.shape {
             Shape::Memory => format!("{join} --disable-evictions"),
             Shape::Disks => format!("{join} --data-dir {} --durability fsync", dir.display()),

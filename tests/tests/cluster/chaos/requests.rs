@@ -7,6 +7,8 @@ use cluster_tests::{Protocol, Rng};
 use oracle::testing::requests;
 use oracle::{Input, Output, Ttl};
 
+use super::wire::Dialect;
+
 /// Draws the requests of one client.
 #[derive(Debug)]
 pub(crate) struct Requests {
@@ -14,8 +16,8 @@ pub(crate) struct Requests {
     /// The prefix of all keys.
     prefix: String,
     rng: Rng,
-    /// The protocol matters because the binary one has no negative exptime.
-    protocol: Protocol,
+    /// The binary protocol has no negative exptime, and RESP has only some of the commands.
+    dialect: Dialect,
     /// A counter that makes each written value unique.
     written: u64,
     /// The last cas unique that this client saw for each key.
@@ -24,12 +26,12 @@ pub(crate) struct Requests {
 
 impl Requests {
     /// All clients of a history must have the same `prefix`.
-    pub(crate) fn new(client: u32, prefix: &str, rng: Rng, protocol: Protocol) -> Self {
+    pub(crate) fn new(client: u32, prefix: &str, rng: Rng, dialect: Dialect) -> Self {
         Self {
             client,
             prefix: prefix.to_owned(),
             rng,
-            protocol,
+            dialect,
             written: 0,
             tokens: BTreeMap::new(),
         }
@@ -45,10 +47,10 @@ impl Requests {
         let late = u64::from(self.rng.below(8) == 0);
         let era = (at.as_secs() / ERA_S).saturating_sub(late);
         let prefix = format!("{}-{era}", self.prefix);
-        if self.protocol == Protocol::Text && self.rng.below(FLUSH_EVERY) == 0 {
+        if self.dialect == TEXT && self.rng.below(FLUSH_EVERY) == 0 {
             return (EVERY_KEY.to_owned(), Input::Set { value: String::new(), ttl: Ttl::Past });
         }
-        match self.rng.below(10) {
+        let (key, input) = match self.rng.below(10) {
             0..2 => (
                 format!("{prefix}-counter{}", self.rng.below(2)),
                 requests::count(&mut |bound| self.rng.below(bound)),
@@ -62,7 +64,8 @@ impl Requests {
                 let input = self.use_key(&key, value);
                 (key, input)
             }
-        }
+        };
+        (key, if self.dialect == Dialect::Redis { for_redis(input) } else { input })
     }
 
     /// All keys that clients can have used up to the time `at`.
@@ -90,7 +93,7 @@ impl Requests {
     fn use_key(&mut self, key: &str, value: String) -> Input {
         let ttl = match self.rng.below(10) {
             0..5 => Ttl::Never,
-            5 if self.protocol == Protocol::Text => Ttl::Past,
+            5 if self.dialect == TEXT => Ttl::Past,
             _ => Ttl::Millis(1000 * (1 + self.rng.below(4))),
         };
         if self.rng.below(80) == 0 {
@@ -102,6 +105,20 @@ impl Requests {
     }
 }
 
+/// Replaces a request that the Redis port does not have.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the port has all other requests")]
+fn for_redis(input: Input) -> Input {
+    match input {
+        Input::Append { .. } | Input::Prepend { .. } | Input::Incr { .. } | Input::Decr { .. } => {
+            Input::Get
+        }
+        // The reply to `PERSIST` does not tell whether there is an item.
+        Input::Touch { ttl: Ttl::Never } => Input::Gat { ttl: Ttl::Never },
+        input => input,
+    }
+}
+
+const TEXT: Dialect = Dialect::Memcached(Protocol::Text);
 /// The pseudo key that marks a request as `flush_all`.
 pub(crate) const EVERY_KEY: &str = "*";
 /// On average, one in this many requests of a text client is a `flush_all`.

@@ -78,10 +78,11 @@ fn under_load(
 ) -> Result<f64> {
     let ports = ground.ports();
     let asked = ports.get(ground.endpoints()).context("there are endpoints")?;
+    let redis = ground.redis_ports.get(ground.endpoints()).context("there are endpoints")?;
     let stop = AtomicBool::new(false);
     let (mut of_load, mut of_ballast) = (Rng::new(rng.bits()), Rng::new(rng.bits()));
     thread::scope(|scope| {
-        let clients = scope.spawn(|| load(asked, &mut of_load, recorder, &stop));
+        let clients = scope.spawn(|| load(asked, redis, &mut of_load, recorder, &stop));
         if ground.patient || ground.shape == Shape::Memory {
             scope.spawn(|| ballast(&ports, &mut of_ballast, &stop));
         }

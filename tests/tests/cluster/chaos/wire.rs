@@ -1,8 +1,10 @@
-//! Requests of a history on the wire, in either dialect, and what their replies mean.
+//! Requests of a history on the wire, in each dialect, and what their replies mean.
 
 use std::time::Duration;
 
-use cluster_tests::{BinaryClient, BinaryReply, ClientError, Protocol, TextClient};
+use cluster_tests::{
+    BinaryClient, BinaryReply, ClientError, Protocol, RespClient, RespValue, TextClient,
+};
 use oracle::{Input, Output, Ttl};
 
 use super::requests::EVERY_KEY;
@@ -12,6 +14,14 @@ use super::requests::EVERY_KEY;
 pub(crate) enum Wire {
     Text(TextClient),
     Binary(BinaryClient),
+    Redis(RespClient),
+}
+
+/// The protocol of a client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Dialect {
+    Memcached(Protocol),
+    Redis,
 }
 
 /// The fate of a request that failed.
@@ -43,6 +53,17 @@ impl Wire {
         match self {
             Self::Text(client) => text(client, key, input),
             Self::Binary(client) => binary(client, key, input),
+            Self::Redis(client) => redis(client, key, input),
+        }
+    }
+}
+
+impl Dialect {
+    /// As [`Wire::connect`].
+    pub(crate) fn connect(self, port: u16, patience: Duration) -> Result<Wire> {
+        match self {
+            Self::Memcached(protocol) => Wire::connect(protocol, port, patience),
+            Self::Redis => RespClient::connect_within(port, patience).map(Wire::Redis),
         }
     }
 }
@@ -52,6 +73,9 @@ impl Fate {
         match error {
             ClientError::Connect(_) => Self::NotDone,
             ClientError::Closed(_) | ClientError::Timeout => Self::Unanswered,
+            // Redis clients go by the prefix alone.
+            ClientError::Refused(text) if text.starts_with("CLUSTERDOWN ") => Self::NotDone,
+            ClientError::Refused(text) if text.starts_with("UNCERTAIN ") => Self::Unknown,
             ClientError::Refused(text) if NOT_DONE.iter().any(|words| text.contains(words)) => {
                 Self::NotDone
             }
@@ -128,6 +152,43 @@ fn binary(client: &mut BinaryClient, key: &str, input: &Input) -> Result<Output>
         Input::Gat { ttl } => client.ask(0x1d, 0, &seconds(*ttl), key, b""),
     }?;
     meaning(input, &reply).ok_or_else(|| reply.refused())
+}
+
+fn redis(client: &mut RespClient, key: &str, input: &Input) -> Result<Output> {
+    let expiry =
+        |ttl: &Ttl| if let Ttl::Millis(ms) = ttl { format!(" PX {ms}") } else { String::new() };
+    let (command, yes, no) = match input {
+        Input::Get => (format!("GET {key}"), None, Output::Miss),
+        Input::Gets => (format!("MGET {key}"), None, Output::Miss),
+        Input::Gat { ttl: Ttl::Never } => (format!("GETEX {key} PERSIST"), None, Output::Miss),
+        Input::Gat { ttl } => (format!("GETEX {key}{}", expiry(ttl)), None, Output::Miss),
+        Input::Set { value, ttl } | Input::Add { value, ttl } | Input::Replace { value, ttl } => {
+            let condition = if matches!(input, Input::Add { .. }) { " NX" } else { " XX" };
+            let condition = if matches!(input, Input::Set { .. }) { "" } else { condition };
+            let command = format!("SET {key} {value}{condition}{}", expiry(ttl));
+            (command, Some(Output::Stored), Output::NotStored)
+        }
+        Input::Delete => (format!("DEL {key}"), Some(Output::Deleted), Output::NotFound),
+        Input::Touch { ttl: Ttl::Millis(ms) } => {
+            (format!("PEXPIRE {key} {ms}"), Some(Output::Touched), Output::NotFound)
+        }
+        Input::Touch { .. }
+        | Input::Append { .. }
+        | Input::Prepend { .. }
+        | Input::Cas { .. }
+        | Input::Incr { .. }
+        | Input::Decr { .. } => unreachable!("a Redis client has drawn {input:?}"),
+    };
+    let reply = client.ask(&command)?;
+    let only = if let RespValue::Array(all) = &reply { all.first() } else { Some(&reply) };
+    match (only, yes) {
+        (Some(RespValue::Bulk(value)), None) => {
+            Ok(Output::Value { value: String::from_utf8_lossy(value).into_owned(), cas: None })
+        }
+        (Some(RespValue::Status(_) | RespValue::Integer(1)), Some(yes)) => Ok(yes),
+        (Some(RespValue::Nil | RespValue::Integer(0)), _) => Ok(no),
+        _ => Err(ClientError::Unexpected(format!("{reply:?}"))),
+    }
 }
 
 /// Translates a binary reply; `None` for an error status.

@@ -1,0 +1,125 @@
+//! The same random commands go to Redis and to raftcached, and the replies must be the same.
+
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::{
+    Agent, Fleet, Process, RespClient, RespValue, Rng, alone, count, free_port, lacks, seed,
+};
+
+use super::commands::{self, STEP_S, UNLOCK_DIGEST, Words};
+
+/// Method: pipelines of up to 40 commands go to a random node or to an agent, in RESP2 or RESP3.
+/// After half of the `BATCHES`, a second cluster takes half of the keys. The `redis-server` on the
+/// path may also be Valkey's.
+#[test]
+#[ignore = "run by tests/run"]
+fn replies_are_those_of_redis() -> Result<()> {
+    let _alone = alone();
+    if lacks("redis-server") {
+        return Ok(());
+    }
+    let mut rng = Rng::new(seed());
+    let (first, second) = (Fleet::new(3)?, Fleet::new(3)?);
+    let ports = [free_port()?, free_port()?, free_port()?, free_port()?];
+    let [.., agent_port] = ports;
+    for (node, port) in first.all().into_iter().zip(ports) {
+        first.start(node, &format!("{} --redis-listen 127.0.0.1:{port}", first.join(3)))?;
+    }
+    first.wait_members(&first.all(), Duration::from_secs(30))?;
+    let options = format!("--redis-listen 127.0.0.1:{agent_port}");
+    let _agent = Agent::start(&first.peers(1), first.dir(), &options)?;
+    let redis = Redis::start(&first)?;
+    let mut pairs = Vec::new();
+    for (port, hello) in ports.into_iter().flat_map(|port| [(port, "HELLO 2"), (port, "HELLO 3")]) {
+        let mut pair = [RespClient::connect(redis.port)?, RespClient::connect(port)?];
+        pair.iter_mut().try_for_each(|client| client.ask(hello).map(drop))?;
+        pairs.push(pair);
+    }
+    let now_s = SystemTime::UNIX_EPOCH.elapsed()?.as_secs();
+    let (batch_count, mut command_count) = (count("BATCHES", 3000, 400), 0);
+    for batch in 0..batch_count {
+        if batch == batch_count / 2 {
+            second.form(3)?;
+            let (peers, admin) = (second.peers(3), first.admin_port(0));
+            first
+                .run(&format!("grow --cluster {peers} --admin 127.0.0.1:{admin}"))?
+                .check(0, "done")?;
+        }
+        let commands: Vec<_> =
+            (0..=rng.below(40)).map(|_| commands::draw(&mut rng, now_s)).collect();
+        let index = rng.index(pairs.len());
+        let pair = pairs.get_mut(index).context("a pair of connections")?;
+        compare(&redis, pair, &commands).with_context(|| format!("batch {batch}, pair {index}"))?;
+        command_count += commands.len();
+    }
+    println!("{command_count} commands had the same replies; Redis has {:?}", redis.native);
+    first.finish().and(second.finish())
+}
+
+fn compare(redis: &Redis, [theirs, ours]: &mut [RespClient; 2], commands: &[Words]) -> Result<()> {
+    let translated = commands.iter().map(|words| RespClient::encode(&redis.translate(words)));
+    theirs.send(&translated.collect::<Vec<_>>().concat())?;
+    ours.send(
+        &commands.iter().map(|words| RespClient::encode(words)).collect::<Vec<_>>().concat(),
+    )?;
+    for words in commands {
+        let (want, have) = (rounded(words, theirs.reply()?), rounded(words, ours.reply()?));
+        let shown = || words.join(&b' ').escape_ascii().to_string();
+        ensure!(want == have, "{:.300}\n  Redis: {want:.9?}\n  raftcached: {have:.9?}", shown());
+    }
+    Ok(())
+}
+
+/// Rounds a remaining lifetime to whole steps, because the servers ran the commands at other times.
+fn rounded(words: &Words, reply: RespValue) -> RespValue {
+    let step = match words.first().map(|name| name.to_ascii_uppercase()).as_deref() {
+        Some(b"TTL") => STEP_S.cast_signed(),
+        Some(b"PTTL") => STEP_S.cast_signed() * 1000,
+        _ => return reply,
+    };
+    let RespValue::Integer(left @ 0..) = reply else { return reply };
+    RespValue::Integer((left + step / 2) / step)
+}
+
+/// The reference server.
+struct Redis {
+    port: u16,
+    /// The commands for compare-and-delete that this version has.
+    native: Vec<&'static str>,
+    _process: Process,
+}
+
+impl Redis {
+    fn start(fleet: &Fleet) -> Result<Self> {
+        let (port, dir) = (free_port()?, fleet.dir().display().to_string());
+        let options =
+            ["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", "", "--dir", &dir];
+        let mut process = Process::spawn("redis-server", options, &fleet.dir().join("redis.log"))?;
+        process.wait_until("listening", |_| RespClient::connect(port).is_ok())?;
+        let mut client = RespClient::connect(port)?;
+        let mut native = Vec::new();
+        for (name, probe) in [("DELIFEQ", "DELIFEQ k v"), ("DELEX", "DELEX k IFEQ v")] {
+            native.extend(client.ask(probe).ok().map(|_| name));
+        }
+        Ok(Self { port, native, _process: process })
+    }
+
+    /// Replaces a compare-and-delete that this server lacks by a script.
+    fn translate(&self, words: &Words) -> Words {
+        let is = |word: &[u8], name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+        let (key, value) = match words.as_slice() {
+            [name, ..] if self.native.iter().any(|native| is(name, native)) => {
+                return words.clone();
+            }
+            [name, key, value] if is(name, "DELIFEQ") => (key, value),
+            [name, key, _, value] if is(name, "DELEX") => (key, value),
+            [_, digest, _, key, value] if is(digest, UNLOCK_DIGEST) => (key, value),
+            _ => return words.clone(),
+        };
+        vec!["EVAL".into(), DELETE_IF_EQUAL.into(), "1".into(), key.clone(), value.clone()]
+    }
+}
+
+const DELETE_IF_EQUAL: &str =
+    "return ARGV[1] == redis.call('GET', KEYS[1]) and redis.call('UNLINK', KEYS[1]) or 0";
