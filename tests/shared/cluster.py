@@ -201,12 +201,14 @@ class RaftCluster(Backend):
             "--join", ",".join(f"{HOST}:{port}" for port in self.peer_ports),
             "--bootstrap-expect", len(NODES), *self.options], directory)
 
-    def agent(self, directory, name="agent"):
-        """An agent of this cluster, and where its clients connect."""
-        port = free_ports(1)[0]
+    def agent(self, directory, name="agent", is_redis=False):
+        """An agent of this cluster, and where its memcached or its Redis clients connect."""
+        port, redis_port = free_ports(2)
         peers = ",".join(f"{HOST}:{port}" for port in self.peer_ports)
         argv = [self.binary(), "agent", "-l", HOST, "-p", port, "--cluster", peers]
-        return Process(name, argv, directory), port
+        if is_redis:
+            argv += ["--redis-listen", f"{HOST}:{redis_port}"]
+        return Process(name, argv, directory), redis_port if is_redis else port
 
     def serves(self, i):
         return http_get(f"http://{HOST}:{self.admin_ports[i]}/readyz")[0] == 200

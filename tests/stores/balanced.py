@@ -13,7 +13,7 @@ LOCK_WAITS_MAX = 4
 def php(place: Place) -> tuple[list, dict]:
     settings = {"session.save_handler": "memcached", "memcached.sess_lock_expire": "2",
                 **place.settings}
-    ports = place.node_ports if settings.pop("all_nodes", None) else [place.memcached_port]
+    ports = place.node_ports if settings.pop("all_nodes", None) else [place.store_port]
     settings["session.save_path"] = ",".join(f"{cluster.HOST}:{port}" for port in ports)
     shutil.copy(APPS / "session.php", place.work / "index.php")
     return ["php", *(f"-d{name}={value}" for name, value in settings.items()),
@@ -22,8 +22,8 @@ def php(place: Place) -> tuple[list, dict]:
 
 def tomcat(place: Place) -> tuple[list, dict]:
     """The embedded Tomcat of tests/tomcat, whose README explains the guard."""
-    nodes = f"{cluster.HOST}:{place.memcached_port}"
-    guard = place.memcached_port in place.node_ports and place.settings["sticky"] == "false"
+    nodes = f"{cluster.HOST}:{place.store_port}"
+    guard = place.store_port in place.node_ports and place.settings["sticky"] == "false"
     if "all_nodes" in place.settings:
         guard = False
         nodes = ",".join(f"{name}:{cluster.HOST}:{port}"

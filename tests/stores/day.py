@@ -40,7 +40,8 @@ def play(make_user, nodes, store):
     found["the id from before the login opens nothing"] = 1, clicks(thief)
     found["the login holds"] = 3, clicks(user)
 
-    for lifetime, name in (("0", "no lifetime"), (str(LONG_S), "31 days")):
+    endless = [("0", "no lifetime")] if store.has_endless_sessions else []
+    for lifetime, name in (*endless, (str(LONG_S), "31 days")):
         user = make_user()
         user.cookies["lifetime"] = lifetime
         clicks(user)

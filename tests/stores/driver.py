@@ -66,7 +66,7 @@ class Scenario(scenario.Scenario):
             if front:
                 self.fronts[front] = front_port
             place = stores.Place(pathlib.Path(directory, name), port, arguments.installed,
-                                 front_port, self.backend.client_ports, settings)
+                                 front_port, self.backend.client_ports, settings, store.is_redis)
             self.applications.append(stores.application(store, place, arguments.root))
             self.servers.append(users.Server(name, port))
         self.balancer = users.Balancer(self.servers, settings.get("sticky") == "true")
@@ -88,7 +88,7 @@ class Scenario(scenario.Scenario):
             return None, self.backend.client_ports[number]
         name = f"{self.front_name}{number + 1}"
         if self.front_name == "agent":
-            return self.backend.agent(directory, name)
+            return self.backend.agent(directory, name, self.store.is_redis)
         port = cluster.free_ports(1)[0]
         path = pathlib.Path(directory) / f"{name}.cfg"
         path.write_text(haproxy_settings(port, self.backend.client_ports), encoding="utf-8")
@@ -343,6 +343,9 @@ def main():
         front = arguments.front or known[name].front
         if arguments.restarts and (arguments.kind, front) != ("raftcached", "agent"):
             report.skip(name, "there is no agent to restart")
+            continue
+        if known[name].is_redis and (arguments.kind, front) != ("raftcached", "agent"):
+            report.skip(name, "Redis clients are tested only with an agent")
             continue
         began = time.monotonic()
         scenario.play(

@@ -14,8 +14,8 @@ import users
 
 APPS = pathlib.Path(__file__).resolve().parent / "apps"
 PAGES = cluster.ROOT / "docs" / "sessions"
-# The port that every page gives to the application.
-PORT_ON_PAGES = "11211"
+# The ports that every page gives to the application, for memcached and for Redis clients.
+PORTS_ON_PAGES = re.compile("11211|6379")
 
 
 @dataclasses.dataclass
@@ -25,9 +25,10 @@ class Place:
     port: int
     store: pathlib.Path
     # The port of the session store.
-    memcached_port: int
+    store_port: int
     node_ports: list[int]
     settings: dict[str, str]
+    is_redis: bool
 
 
 @dataclasses.dataclass
@@ -48,16 +49,21 @@ class Store:
     renews_on_read: bool = True
     # Whether its day includes `day.short_outage`.
     has_short_outage: bool = False
+    # Whether a lifetime of 0 means none. Redis refuses it.
+    has_endless_sessions: bool = True
+    # Whether it speaks the Redis protocol, and so needs an agent.
+    is_redis: bool = False
     # A second cookie, which a login sets.
     login_cookie: str | None = None
     # Whether the system of `run.sh --debian` has its packages.
     in_other_debian: bool = True
+    # Additions to the settings of the page.
+    settings: dict[str, str] = dataclasses.field(default_factory=dict)
     # The fields below are for balanced.py.
     servers: int = 1
     front: str = "agent"
     users: int = 10
     has_locks: bool = False
-    settings: dict[str, str] = dataclasses.field(default_factory=dict)
     # The path that says whether a server is connected to its store.
     health: str | None = None
     # The short run of CI leaves out stores whose client library another store covers.
@@ -72,17 +78,17 @@ def blocks(page):
 
 def block(page, number, place):
     """One code block of a page, with the port of this application's session store."""
-    code = blocks(page)[number]
-    if PORT_ON_PAGES not in code:
-        return code
-    return code.replace(PORT_ON_PAGES, str(place.memcached_port))
+    return PORTS_ON_PAGES.sub(str(place.store_port), blocks(page)[number])
 
 
 def fill(template, page, place, name=None):
-    """Writes the application with the code of the page in the place of each line `PAGE n`."""
+    """Writes the application with the code of the page in the place of each line `PAGE n`, or
+    of each line `REDIS_PAGE n` for a Redis client."""
+    def code(found):
+        return block(page, int(found[2]), place) if bool(found[1]) == place.is_redis else ""
+
     text = (APPS / template).read_text(encoding="utf-8")
-    text = re.sub(r"^.*\bPAGE (\d)\b.*$", lambda found: block(page, int(found[1]), place), text,
-                  flags=re.MULTILINE)
+    text = re.sub(r"^.*\b(REDIS_)?PAGE (\d)\b.*$", code, text, flags=re.MULTILINE)
     (place.work / (name or pathlib.Path(template).name)).write_text(text, encoding="utf-8")
 
 
@@ -123,9 +129,21 @@ def php(place):
         "PHP_CLI_SERVER_WORKERS": "4", "PHP_INI_SCAN_DIR": f":{settings}"}
 
 
+def phpredis(place, numbers):
+    """`numbers` are the blocks of the page that go into php.ini."""
+    settings = place.work / "settings"
+    settings.mkdir()
+    text = "".join(block("php", number, place) for number in numbers)
+    text += "".join(f"{name} = {value}\n" for name, value in place.settings.items())
+    (settings / "sessions.ini").write_text(text, encoding="utf-8")
+    fill("phpredis.php", "php", place, "index.php")
+    return ["php", "-S", f"{cluster.HOST}:{place.port}", "-t", place.work], {
+        "PHP_CLI_SERVER_WORKERS": "10", "PHP_INI_SCAN_DIR": f":{settings}"}
+
+
 def symfony(place):
     shutil.copy(APPS / "symfony.php", place.work / "index.php")
-    text = f"<?php\n{block('symfony', 0, place)}"
+    text = f"<?php\n{block('symfony', 2 if place.is_redis else 0, place)}"
     (place.work / "Sessions.php").write_text(text, encoding="utf-8")
     return ["php", "-S", f"{cluster.HOST}:{place.port}", "-t", place.work], {
         "PHP_CLI_SERVER_WORKERS": "4"}
@@ -141,9 +159,11 @@ def mediawiki(place):
 
 def laravel(place):
     fill("laravel.php", "laravel", place, "index.php")
-    text = f"<?php\n{block('laravel', 0, place)}"
-    (place.work / "Sessions.php").write_text(text, encoding="utf-8")
-    (place.work / ".env").write_text(block("laravel", 2, place), encoding="utf-8")
+    if not place.is_redis:
+        text = f"<?php\n{block('laravel', 0, place)}"
+        (place.work / "Sessions.php").write_text(text, encoding="utf-8")
+    settings = block("laravel", 4 if place.is_redis else 2, place)
+    (place.work / ".env").write_text(settings, encoding="utf-8")
     (place.work / "bootstrap/cache").mkdir(parents=True)
     # A worker for each user, so that an outage hits all of them in the middle of a page.
     return ["php", "-S", f"{cluster.HOST}:{place.port}", "-t", place.work], {
@@ -199,7 +219,7 @@ def tomcat(place, version, number, options):
 
 
 def tomcat9(place):
-    return tomcat(place, "tomcat9", 0, ["-Dmsm.maxReconnectDelay=1"])
+    return tomcat(place, "tomcat9", 2 if place.is_redis else 0, ["-Dmsm.maxReconnectDelay=1"])
 
 
 def tomcat7(place):
@@ -239,6 +259,15 @@ def click_in_parallel(user):
     return None if pages == ["2", "3", "4", "5"] else pages
 
 
+def with_redis(name, page, cookie, argv, promises=None, in_quick=False, **fields) -> Store:
+    """A store with the Redis client of its page."""
+    fields = {"has_short_outage": True, **fields}
+    return Store(name, page, cookie, argv, promises or {}, is_redis=True, in_other_debian=False,
+                 in_quick=in_quick, **fields)
+
+
+REPORTS_LOSS = {"a session that was not stored is an error": store_too_much}
+LOCKS = {"parallel requests with a lock lose no change": click_in_parallel}
 STORES = (
     Store("tomcat", "tomcat", "JSESSIONID", tomcat9),
     Store("tomcat7", "tomcat", "JSESSIONID", tomcat7, in_quick=False),
@@ -247,22 +276,30 @@ STORES = (
     # MediaWiki renews a session after more than half of its lifetime, in whole seconds.
     Store("mediawiki", "mediawiki", "wiki_session", mediawiki, short_s=4, in_quick=False),
     # Laravel and SimpleSAMLphp send absolute times in whole seconds, which cost up to a second.
-    Store("laravel", "laravel", "laravel_session", laravel,
-          {"a session that was not stored is an error": store_too_much,
-           "parallel requests with a lock lose no change": click_in_parallel},
+    Store("laravel", "laravel", "laravel_session", laravel, REPORTS_LOSS | LOCKS,
           short_s=3, has_short_outage=True, in_other_debian=False),
-    Store("simplesamlphp", "simplesamlphp", "SimpleSAMLSessionID", simplesamlphp,
-          {"a session that was not stored is an error": store_too_much},
+    Store("simplesamlphp", "simplesamlphp", "SimpleSAMLSessionID", simplesamlphp, REPORTS_LOSS,
           short_s=3, renews_on_read=False, has_short_outage=True,
           login_cookie="SimpleSAMLAuthToken", in_other_debian=False, in_quick=False),
     Store("django", "django", "sessionid", django),
-    Store("flask", "flask", "session", flask,
-          {"a session that was not stored is an error": store_too_much}),
+    Store("flask", "flask", "session", flask, REPORTS_LOSS),
     Store("openstack", "openstack", "token", openstack, has_day=False),
     Store("rails", "rails", "_session_id", lambda place: puma(place, "rails.ru")),
     Store("rack", "rails", "rack.session", lambda place: puma(place, "rack.ru"), in_quick=False),
     Store("express", "express", "connect.sid", express),
     Store("spring", "spring", "SESSION", spring),
+    with_redis("tomcat-redis", "tomcat", "JSESSIONID", tomcat9),
+    with_redis("php-redis", "php", "PHPSESSID", lambda place: phpredis(place, [1]), REPORTS_LOSS,
+               has_endless_sessions=False, settings={"session.use_strict_mode": "1"}),
+    with_redis("php-redis-locking", "php", "PHPSESSID", lambda place: phpredis(place, [1, 2]),
+               REPORTS_LOSS | LOCKS, has_endless_sessions=False),
+    with_redis("symfony-redis", "symfony", "PHPSESSID", symfony, has_endless_sessions=False),
+    with_redis("laravel-redis", "laravel", "laravel_session", laravel, REPORTS_LOSS | LOCKS,
+               short_s=3, in_quick=True),
+    with_redis("django-redis", "django", "sessionid", django),
+    with_redis("flask-redis", "flask", "session", flask, REPORTS_LOSS, has_endless_sessions=False),
+    with_redis("rails-redis", "rails", "_session_id", lambda place: puma(place, "rails.ru")),
+    with_redis("express-redis", "express", "connect.sid", express, in_quick=True),
 )
 
 

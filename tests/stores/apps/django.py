@@ -5,7 +5,9 @@ from django.conf import settings
 from django.http import HttpResponse
 from django.urls import path
 
+SESSION_CACHE_ALIAS = "default"
 # PAGE 1
+# REDIS_PAGE 2
 
 
 def click(request):
@@ -34,6 +36,6 @@ urlpatterns = [path("", click), path("read", read), path("login", login), path("
 settings.configure(
     ALLOWED_HOSTS=["127.0.0.1"], SECRET_KEY="for tests", ROOT_URLCONF=__name__,
     MIDDLEWARE=["django.contrib.sessions.middleware.SessionMiddleware"],
-    SESSION_ENGINE=SESSION_ENGINE, CACHES=CACHES,
+    SESSION_ENGINE=SESSION_ENGINE, CACHES=CACHES, SESSION_CACHE_ALIAS=SESSION_CACHE_ALIAS,
     SESSION_SAVE_EVERY_REQUEST=SESSION_SAVE_EVERY_REQUEST)
 application = django.core.wsgi.get_wsgi_application()

@@ -3,6 +3,7 @@ const app = require('express')();
 
 // PAGE 0
 // PAGE 1
+// REDIS_PAGE 2
 
 function click(request, response) {
   const lifetime = /lifetime=(\d+)/.exec(request.headers.cookie);

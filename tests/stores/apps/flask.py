@@ -5,6 +5,7 @@ import datetime
 from flask import request, session
 
 # PAGE 0
+# REDIS_PAGE 1
 
 LIFETIME = app.permanent_session_lifetime
 

@@ -7,13 +7,16 @@ use Illuminate\Http\Request;
 use Illuminate\Support\Facades\Route;
 
 require 'Illuminate/autoload.php';
-require 'Sessions.php';
+if (is_file('Sessions.php')) {
+    require 'Sessions.php';
+}
 
 class AppServiceProvider extends Illuminate\Support\ServiceProvider
 {
     public function boot(): void
     {
         // PAGE 1
+        // REDIS_PAGE 3
 
         Route::middleware([
             Illuminate\Cookie\Middleware\EncryptCookies::class,
@@ -52,6 +55,7 @@ class Settings
                 Illuminate\Cache\CacheServiceProvider::class,
                 Illuminate\Cookie\CookieServiceProvider::class,
                 Illuminate\Encryption\EncryptionServiceProvider::class,
+                Illuminate\Redis\RedisServiceProvider::class,
                 Illuminate\Session\SessionServiceProvider::class,
                 AppServiceProvider::class,
             ]],
@@ -59,6 +63,7 @@ class Settings
             'session' => [
                 'driver' => env('SESSION_DRIVER'),
                 'store' => env('SESSION_STORE'),
+                'connection' => env('SESSION_CONNECTION'),
                 'lifetime' => $lifetime ? $lifetime / 60 : (int) env('SESSION_LIFETIME'),
                 // Laravel's nearest to a session without a lifetime.
                 'expire_on_close' => $lifetime === '0',

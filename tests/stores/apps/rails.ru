@@ -10,6 +10,7 @@ class Shop < Rails::Application
 end
 
 # PAGE 0
+# REDIS_PAGE 2
 
 class ClicksController < ActionController::Base
   before_action do
