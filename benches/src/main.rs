@@ -39,6 +39,7 @@ mod pause;
 mod redis;
 mod rejoin;
 mod restart;
+mod sentinel;
 mod sick;
 mod summary;
 mod table;
@@ -113,6 +114,7 @@ fn measure(
         Part::Snapshot => show("snapshot", &pause::run(options)?, true),
         Part::Agents => show("agents", &agents::run(options)?, true),
         Part::Redis => show("redis", &redis::run(options)?, true),
+        Part::Sentinel => show("sentinel", &sentinel::run(options)?, true),
         Part::Network => network::run(options)?.iter().try_for_each(|it| show(&it.title, it, true)),
         Part::Hits => show("hits", &hits::run(options)?, true),
         Part::Memory => show("memory", &memory::run(options)?, true),

@@ -27,6 +27,8 @@ pub(crate) enum Part {
     Agents,
     /// Sets beside those of a Redis with two replicas and `WAIT 1`
     Redis,
+    /// The pause after a kill and the writes lost in a partition, beside Redis with Sentinel
+    Sentinel,
     /// Sets and gets between machines, beside a Redis with two replicas and `WAIT 1`
     Network,
     /// Reads that a full cache answers, beside a memcached with the same memory
