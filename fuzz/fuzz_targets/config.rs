@@ -31,7 +31,7 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| bounded(LIMIT, || {
 }));
 
 /// Options with valid and invalid values of their type, so that few files fail on a type alone.
-const OPTIONS: [(&str, &[&str]); 42] = [
+const OPTIONS: [(&str, &[&str]); 43] = [
     ("admin-listen", &ADDRESSES),
     ("advertise-admin", &ADDRESSES),
     ("advertise-client", &ADDRESSES),
@@ -76,6 +76,7 @@ const OPTIONS: [(&str, &[&str]); 42] = [
     ("name", &TEXTS),
     ("operation-budget", &NUMBERS),
     ("peer-ca", &TEXTS),
+    ("secret-file", &TEXTS),
     ("peer-cert", &TEXTS),
     ("peer-key", &TEXTS),
     ("peer-listen", &ADDRESSES),

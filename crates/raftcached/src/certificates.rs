@@ -49,9 +49,11 @@ impl Certificates {
     /// If peers use no TLS, or a file cannot be used. The previous certificates stay in force.
     pub(crate) async fn reload(&self) -> anyhow::Result<Loaded> {
         let Some(tls) = self.peers() else {
-            anyhow::bail!("this node has no certificates for peers: start it with --peer-ca");
+            anyhow::bail!(
+                "this node has no certificates for peers: start it with --secret-file or --peer-ca"
+            );
         };
-        let PeerTlsFiles { ca, certificate, key } = tls.files();
+        let PeerTlsFiles { ca, certificate, key, .. } = tls.files();
         let [ca, certificate, key] = [ca, certificate, key].map(|path| path.display().to_string());
         let changed = read_again(move || Ok(tls.reload()?)).await?;
         Ok(Loaded { changed, ca, certificate, key })

@@ -13,7 +13,7 @@ use crate::top::TopOptions;
 use crate::transfer::{BackupOptions, ImportOptions, RestoreOptions};
 use crate::values::{HostPort, HostPorts, Respawn, host_name};
 
-/// memcached that does not forget when a machine dies.
+/// A replicated, highly available memcached, built on Raft.
 #[derive(Debug, Parser)]
 #[command(version, propagate_version = true, help_template = ONE_SCREEN)]
 pub(crate) struct Cli {
@@ -109,7 +109,11 @@ pub(crate) enum CliCommand {
     ///
     /// Exit status: 0 ready, 1 not ready, 2 usage.
     Health(HealthOptions),
-    /// Create certificates for TLS between nodes
+    /// Create the secret files for mutual TLS in a cluster
+    ///
+    /// Nodes get node.secret and agents get agent.secret, as --secret-file. Neither file expires.
+    Secret(SecretOptions),
+    /// Create per-node certificates, instead of secrets
     #[command(subcommand)]
     Cert(CertCommand),
     /// Convert configuration files
@@ -218,6 +222,14 @@ pub(crate) enum CertCommand {
     ///
     /// Copy DIR/NAME.crt and DIR/NAME.key to its machine only.
     Issue(CertIssueOptions),
+}
+
+/// Options of `secret`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct SecretOptions {
+    /// Directory for node.secret and agent.secret; existing files are not overwritten
+    #[arg(long, value_name = "DIR", default_value = ".")]
+    pub(crate) dir: PathBuf,
 }
 
 /// Options of `cert init`.
@@ -539,10 +551,9 @@ pub(crate) struct ChangeOptions {
 
 const ONE_SCREEN: &str = "\
 {about}
-{usage-heading} {usage}
 Commands:
 {subcommands}
-Without a command, it runs one node, like `server`. Options: --help, --version
+{usage-heading} {usage} [--help] | --version. The default is `server`.
 ";
 
 #[cfg(test)]

@@ -130,6 +130,14 @@ impl PeerSecurity {
     fn new(options: &Options) -> Result<Self, OptionError> {
         let Options { peer_ca, peer_cert, peer_key, insecure_peers, .. } = options;
         let insecure = insecure_peers.unwrap_or(false);
+        if let Some(secret) = &options.secret_file {
+            if insecure || [peer_ca, peer_cert, peer_key].iter().any(|file| file.is_some()) {
+                let why = "replaces --peer-ca, --peer-cert, --peer-key and --insecure-peers: \
+                           remove them";
+                return refuse("--secret-file", secret.display(), why);
+            }
+            return Ok(Self::Tls(PeerTlsFiles::secret(file_of("--secret-file", secret)?)));
+        }
         let tls = match (peer_ca, peer_cert, peer_key) {
             (None, None, None) if insecure => return Ok(Self::Elsewhere),
             (None, None, None) => return Ok(Self::Loopback),
@@ -137,6 +145,7 @@ impl PeerSecurity {
                 ca: file_of("--peer-ca", ca)?,
                 certificate: file_of("--peer-cert", certificate)?,
                 key: file_of("--peer-key", key)?,
+                is_secret: false,
             },
             _ => {
                 let given = [

@@ -1,4 +1,4 @@
-//! memcached that does not forget when a machine dies.
+//! A replicated, highly available memcached, built on Raft.
 //!
 //! The program as a library: command line, wiring, signals. The logic of a node is in the other
 //! crates; see `ARCHITECTURE.md`.
@@ -96,6 +96,7 @@ pub fn main() -> ExitCode {
         }
         CliCommand::Shard(command) => member::resize::run_shard(&command).map_err(Failure::from),
         CliCommand::Drain(options) => drain::run(&options).map_err(Failure::from),
+        CliCommand::Secret(options) => cert::secret(&options).map_err(Failure::from),
         CliCommand::Cert(command) => cert::run(&command).map_err(Failure::from),
         CliCommand::Config(command) => convert::run(&command).map_err(Failure::from),
         CliCommand::Gen(options) => generate::run(&options).map_err(Failure::from),

@@ -290,6 +290,8 @@ pub(crate) struct Options {
     pub(crate) name: Option<String>,
 
     /// Address for other nodes [default: 127.0.0.1, client port + 10000]
+    ///
+    /// With --secret-file, the default host is 0.0.0.0.
     #[arg(long, value_name = "HOST:PORT", env = "RAFTCACHED_PEER_LISTEN", hide_env_values = true)]
     #[arg(help_heading = "Cluster")]
     pub(crate) peer_listen: Option<HostPort>,
@@ -380,6 +382,14 @@ pub(crate) struct Options {
     #[arg(long, value_name = "MODE", env = "RAFTCACHED_DURABILITY", hide_env_values = true)]
     #[arg(help_heading = "Storage")]
     pub(crate) durability: Option<Durability>,
+
+    /// File from `raftcached secret`; enables mutual TLS between nodes and agents
+    ///
+    /// A node takes node.secret, and then listens for other nodes on all addresses. An agent takes
+    /// agent.secret. Other users must not be able to read the file.
+    #[arg(long, value_name = "FILE", env = "RAFTCACHED_SECRET_FILE", hide_env_values = true)]
+    #[arg(help_heading = "TLS between nodes")]
+    pub(crate) secret_file: Option<PathBuf>,
 
     /// Certificate of the CA that signs node certificates; enables TLS between nodes
     #[arg(long, value_name = "FILE", env = "RAFTCACHED_PEER_CA", hide_env_values = true)]
@@ -627,7 +637,7 @@ impl Options {
             voters, advertise_client, advertise_peer, advertise_admin, data_dir, durability, peer_ca,
             peer_cert, peer_key, insecure_peers, heartbeat, election_timeout, operation_budget,
             isolation_close, quorum_reads, detect_slow_nodes, drain_time, drain_delay, reserve,
-            redis_listen
+            redis_listen, secret_file
         }
     }
 }

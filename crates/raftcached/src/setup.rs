@@ -48,6 +48,7 @@ pub(crate) fn load_peer_tls(
     let loaded = PeerTls::load(files.clone(), name).map(Arc::new);
     Ok(Some(loaded.map_err(|error| {
         let option = match error.file {
+            _ if files.is_secret => "--secret-file",
             TlsFile::Ca => "--peer-ca",
             TlsFile::Certificate => "--peer-cert",
             TlsFile::Key => "--peer-key",
@@ -61,9 +62,9 @@ pub(crate) fn load_peer_tls(
 pub(crate) fn check_peer_address(config: &Config, address: SocketAddr) -> anyhow::Result<()> {
     anyhow::ensure!(
         config.peer_security != PeerSecurity::Loopback || address.ip().is_loopback(),
-        "--peer-listen {}: anybody who can reach {address} could read and change all items: create \
-         certificates (raftcached cert init, raftcached cert issue) and set --peer-ca, --peer-cert \
-         and --peer-key, or set --insecure-peers on a private network",
+        "--peer-listen {}: anybody who can reach {address} could read and change all items: set \
+         --secret-file to a file of `raftcached secret`, or --peer-ca, --peer-cert and --peer-key \
+         to certificates, or --insecure-peers on a private network",
         config.listen.peer.address,
     );
     Ok(())

@@ -56,6 +56,7 @@ mod redis;
 mod released;
 mod replacement;
 mod rolling;
+mod secret;
 mod several_clusters;
 mod shards;
 mod sick;

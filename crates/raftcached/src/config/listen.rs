@@ -66,7 +66,7 @@ impl Listen {
         // No node or client expects a node without a cluster at the usual port.
         let alone =
             options.join.is_none() && options.bootstrap_expect.is_none_or(|count| count == 1);
-        let beside = |given: &Option<HostPort>, offset: u16| match given {
+        let beside = |given: &Option<HostPort>, host: &str, offset: u16| match given {
             Some(address) => NodeAddress { address: address.clone(), or_any_port: false },
             None => {
                 // A client port so high that the offset does not fit still works.
@@ -74,12 +74,13 @@ impl Listen {
                     0 => 0,
                     port => port.checked_add(offset).unwrap_or(0),
                 };
-                NodeAddress { address: HostPort::new(LOOPBACK, port), or_any_port: alone }
+                NodeAddress { address: HostPort::new(host, port), or_any_port: alone }
             }
         };
+        let peer_host = if options.secret_file.is_some() { "0.0.0.0" } else { LOOPBACK };
         let listen = Self {
-            peer: beside(&options.peer_listen, PEER_PORT_OFFSET),
-            admin: beside(&options.admin_listen, ADMIN_PORT_OFFSET),
+            peer: beside(&options.peer_listen, peer_host, PEER_PORT_OFFSET),
+            admin: beside(&options.admin_listen, LOOPBACK, ADMIN_PORT_OFFSET),
             metrics: options
                 .metrics_listen
                 .clone()

@@ -237,6 +237,8 @@ fn refusals_name_the_option_and_the_reason() {
         ("--bootstrap-expect 2", "--bootstrap-expect 2: --join must say where the other nodes are"),
         ("--drain-time 60001", "--drain-time 60001: must be at most 60000 ms"),
         (&format!("{cluster} --bootstrap-expect 1"), "must be more than half of the 3 nodes"),
+        ("--secret-file s --peer-ca a", "--secret-file s: replaces --peer-ca"),
+        ("--secret-file s --insecure-peers", "--secret-file s: replaces"),
         ("--peer-ca a", "--peer-cert and --peer-key missing"),
         ("--peer-ca a --peer-key b", "--peer-cert missing"),
         ("--peer-cert a --peer-key b", "--peer-ca missing"),
@@ -275,7 +277,8 @@ fn peers_need_certificates_or_the_operators_word() {
     assert_eq!(security(""), PeerSecurity::Loopback);
     assert_eq!(security("--insecure-peers"), PeerSecurity::Elsewhere);
     assert_eq!(security("--insecure-peers=false"), PeerSecurity::Loopback);
-    let files = PeerTlsFiles { ca: "a".into(), certificate: "b".into(), key: "c".into() };
+    let files =
+        PeerTlsFiles { ca: "a".into(), certificate: "b".into(), key: "c".into(), is_secret: false };
     let tls = PeerSecurity::Tls(files);
     assert_eq!(security("--peer-ca a --peer-cert b --peer-key c"), tls);
     assert_eq!(security("--peer-ca a --peer-cert b --peer-key c --insecure-peers=false"), tls);

@@ -14,9 +14,11 @@
 //! Sessions are not resumed: a resumed one would be trusted by a certificate that was checked long
 //! ago, perhaps by a CA that has been replaced since.
 
+mod authority;
 mod certificate;
 mod files;
 mod reload;
+mod secret;
 mod verifier;
 
 use std::sync::Arc;
@@ -30,10 +32,13 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
+pub use authority::{Authority, IssueError, Issued, Owner};
 pub(crate) use certificate::{agent_name, node_name, reason};
-pub use certificate::{agent_uri, node_uri};
+#[cfg(test)]
+pub(crate) use certificate::{agent_uri, node_uri};
 pub use files::{BadFile, PeerTlsFiles, TlsError, TlsFile};
 pub(crate) use reload::reload_on_change;
+pub use secret::Secrets;
 
 use files::FileBytes;
 use verifier::NodeVerifier;
@@ -121,9 +126,9 @@ impl Material {
         now: UnixTime,
     ) -> Result<Self, TlsError> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let roots = Arc::new(files.roots(&bytes)?);
-        let key = files.certified_key(&bytes, &provider)?;
-        let verifier = verifier(roots, &provider).map_err(|why| files.bad(TlsFile::Ca, why))?;
+        let (roots, key) = files.credentials(&bytes, name, &provider)?;
+        let verifier =
+            verifier(Arc::new(roots), &provider).map_err(|why| files.bad(TlsFile::Ca, why))?;
         let wrong = |why| files.bad(TlsFile::Certificate, why);
         let (own, intermediates) = key.cert.split_first().ok_or(wrong(BadFile::Empty))?;
         verifier

@@ -8,12 +8,12 @@ use webpki::EndEntityCert;
 ///
 /// A host name would not do, because node names may have underscores and 64 bytes, and because an
 /// ordinary server certificate must never pass for that of a node.
-pub fn node_uri(name: &str) -> String {
+pub(crate) fn node_uri(name: &str) -> String {
     format!("{NODE_URI}{name}")
 }
 
 /// The URI that identifies the agent `name` in a certificate.
-pub fn agent_uri(name: &str) -> String {
+pub(crate) fn agent_uri(name: &str) -> String {
     format!("{AGENT_URI}{name}")
 }
 
@@ -37,16 +37,21 @@ fn name_behind(prefix: &str, certificate: &CertificateDer<'_>) -> Option<String>
 /// Why a handshake failed, for people.
 pub(crate) fn reason(error: &rustls::Error) -> String {
     use CertificateError::{BadSignature, UnknownIssuer};
+    use rustls::AlertDescription::{DecryptError, UnknownCA};
     use rustls::Error as E;
     if let E::InvalidCertificate(error) = error {
         return if let CertificateError::Other(error) = error {
             error.0.to_string()
         } else if [UnknownIssuer, BadSignature].contains(error) {
             // `BadSignature` means that another CA of the same name has signed.
-            "the certificate is not signed by the CA in use".to_owned()
+            "the certificate is not signed by the CA in use: the peer has another secret or CA"
+                .to_owned()
         } else {
             error.to_string()
         };
+    }
+    if matches!(error, E::AlertReceived(UnknownCA | DecryptError)) {
+        return "the peer refuses this certificate: it has another secret or CA".to_owned();
     }
     if matches!(error, E::InvalidMessage(_)) {
         return "the peer does not use TLS".to_owned();

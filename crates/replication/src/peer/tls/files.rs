@@ -13,6 +13,7 @@ use rustls::sign::CertifiedKey;
 use rustls::{InconsistentKeys, RootCertStore};
 
 use super::certificate::reason;
+use super::secret::{self, Opened};
 
 /// The paths of a node's TLS files, all in PEM.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +25,8 @@ pub struct PeerTlsFiles {
     /// The key of that certificate. Only its owner may read it; a group, too, if it belongs to
     /// root.
     pub key: PathBuf,
+    /// Whether all three are one file of [`Secrets`](super::Secrets).
+    pub is_secret: bool,
 }
 
 /// One of the files in [`PeerTlsFiles`].
@@ -68,6 +71,9 @@ pub enum BadFile {
     /// The key is not the certificate's.
     #[error("the key does not belong to the certificate")]
     Mismatch,
+    /// The file is not a whole secret.
+    #[error("the file is not a complete secret: copy one that `raftcached secret` has created")]
+    NoSecret,
     /// The certificate gives an agent the rights of a node.
     #[error("the certificate belongs to a node: create one with `raftcached cert issue --agent`")]
     NotOfAgent,
@@ -82,6 +88,12 @@ pub enum BadFile {
     /// The file cannot be read.
     #[error("cannot be read: {0}")]
     Read(#[source] io::Error),
+    /// A node was given the secret of agents.
+    #[error("this is the secret of the agents, which cannot vote: a node needs node.secret")]
+    SecretOfAgents,
+    /// An agent was given the secret of nodes.
+    #[error("this is the secret of the nodes: give an agent agent.secret, which has fewer rights")]
+    SecretOfNodes,
     /// Peers or this node would refuse the file's content.
     #[error("{0}")]
     Unusable(String),
@@ -108,6 +120,11 @@ impl fmt::Debug for FileBytes {
 }
 
 impl PeerTlsFiles {
+    /// The secret file at `path`.
+    pub fn secret(path: PathBuf) -> Self {
+        Self { ca: path.clone(), certificate: path.clone(), key: path, is_secret: true }
+    }
+
     pub(super) fn read(&self) -> Result<FileBytes, TlsError> {
         Ok(FileBytes {
             ca: self.read_one(TlsFile::Ca)?,
@@ -116,10 +133,29 @@ impl PeerTlsFiles {
         })
     }
 
-    /// The CA's certificates.
-    pub(super) fn roots(&self, bytes: &FileBytes) -> Result<RootCertStore, TlsError> {
+    /// The trusted CAs, and the certificate and key of the node called `name` or of an agent.
+    pub(super) fn credentials(
+        &self,
+        bytes: &FileBytes,
+        name: Option<&str>,
+        provider: &CryptoProvider,
+    ) -> Result<(RootCertStore, CertifiedKey), TlsError> {
+        if self.is_secret {
+            let Opened { roots, certificate, key } =
+                secret::open(&bytes.key, name).map_err(|why| self.bad(TlsFile::Key, why))?;
+            return Ok((
+                self.roots(roots)?,
+                self.certified_key(vec![certificate], &key, provider)?,
+            ));
+        }
+        let roots = self.roots(self.certificates(TlsFile::Ca, &bytes.ca)?)?;
+        let chain = self.certificates(TlsFile::Certificate, &bytes.certificate)?;
+        Ok((roots, self.certified_key(chain, &bytes.key, provider)?))
+    }
+
+    fn roots(&self, certificates: Vec<CertificateDer<'_>>) -> Result<RootCertStore, TlsError> {
         let mut roots = RootCertStore::empty();
-        for certificate in self.certificates(TlsFile::Ca, &bytes.ca)? {
+        for certificate in certificates {
             let added = roots.add(certificate);
             added.map_err(|error| self.bad(TlsFile::Ca, BadFile::unusable(&error)))?;
         }
@@ -127,13 +163,13 @@ impl PeerTlsFiles {
     }
 
     /// The certificate with its key, which are checked to belong together.
-    pub(super) fn certified_key(
+    fn certified_key(
         &self,
-        bytes: &FileBytes,
+        chain: Vec<CertificateDer<'static>>,
+        key: &[u8],
         provider: &CryptoProvider,
     ) -> Result<CertifiedKey, TlsError> {
-        let chain = self.certificates(TlsFile::Certificate, &bytes.certificate)?;
-        let key = PrivateKeyDer::from_pem_slice(&bytes.key);
+        let key = PrivateKeyDer::from_pem_slice(key);
         let key = key.map_err(|_| self.bad(TlsFile::Key, BadFile::Empty))?;
         CertifiedKey::from_der(chain, key, provider).map_err(|error| {
             let mismatch =

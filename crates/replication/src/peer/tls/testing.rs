@@ -53,6 +53,7 @@ impl TestCa {
             ca: self.path("ca.crt"),
             certificate: self.path(&format!("{name}.crt")),
             key: self.path(&format!("{name}.key")),
+            is_secret: false,
         };
         fs::write(&files.certificate, certificate.pem()).unwrap();
         write_key(&files.key, key.serialize_pem().as_bytes());
@@ -73,7 +74,7 @@ impl TestCa {
 /// A client configuration that presents the certificate in `files` and trusts the CA of `good`.
 pub(crate) fn client_with(good: &PeerTls, files: &PeerTlsFiles) -> Arc<ClientConfig> {
     let provider = rustls::crypto::ring::default_provider();
-    let key = files.certified_key(&files.read().unwrap(), &provider).unwrap();
+    let (_, key) = files.credentials(&files.read().unwrap(), None, &provider).unwrap();
     let mut config = (*good.client()).clone();
     config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(key));
     Arc::new(config)
