@@ -76,7 +76,7 @@ fn measure(
     let bed = Bed::start(&Server::Raftcached(options.raftcached_path()?), &shape)?;
     let endpoint = Endpoint::of(&bed);
     let mut items = endpoint.log_in(Dialect::Text, SESSIONS, SESSION_LEN)?;
-    let calm = endpoint.view(&mut items, RATE, options.measured())?;
+    let calm = endpoint.view(&mut items, RATE, options.measured().min(ONSET))?;
     let (leader, term) = (bed.nodes.leader(0)?, bed.term()?);
     let nodes = match victims {
         Victims::Leader => vec![leader],
