@@ -4,7 +4,7 @@
 # usage: tests/console/run.sh          ends with "N passed, N failed"
 #        tests/console/run.sh DIR      also saves the pictures of the README in DIR
 #
-# CONSOLE_PAGE=crates/raftcached/src/admin/console.html tries out a change without a build.
+# CONSOLE_PAGE=crates/raftcached/src/run/admin/console.html tries out a change without a build.
 set -uo pipefail
 
 cd "$(dirname "$0")/../.." || exit 1

@@ -1,9 +1,15 @@
 //! A node's configuration after validation: every value in here can be used as it is.
 
 mod clients;
+pub(crate) mod drop_in;
+pub(crate) mod environment;
+pub(crate) mod extended;
 #[cfg(fuzzing)]
 pub(crate) mod fuzzing;
 mod listen;
+pub(crate) mod listen_address;
+pub(crate) mod options;
+pub(crate) mod values;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,8 +28,8 @@ pub(crate) use listen::{
     NodeAddress, PEER_PORT_OFFSET,
 };
 
-use crate::options::Options;
-use crate::values::{AllowedHost, Durability, ElectionTimeout, HostPort, List};
+use crate::config::options::Options;
+use crate::config::values::{AllowedHost, Durability, ElectionTimeout, HostPort, List};
 
 /// The configuration of one node, checked once.
 #[derive(Debug, Clone)]

@@ -3,46 +3,10 @@
 //! The program as a library: command line, wiring, signals. The logic of a node is in the other
 //! crates; see `ARCHITECTURE.md`.
 
-mod addresses;
-mod admin;
-mod agent;
-mod bench;
-mod cert;
-mod certificates;
-mod check;
-mod cli;
-mod clients;
+mod commands;
 mod config;
-mod convert;
-mod dev;
-mod drain;
-mod drop_in;
-mod ending;
-mod environment;
-mod extended;
 mod failure;
-mod generate;
-mod handover;
-mod health;
-mod http;
-mod life;
-mod listen_address;
-mod logging;
-mod member;
-mod metrics;
-mod options;
-mod output;
-mod process;
-mod progress;
-mod report;
-mod runtime_files;
-mod server;
-mod service;
-mod setup;
-mod status;
-mod top;
-mod transfer;
-mod values;
+mod run;
 
 use std::fmt;
 use std::io::Write as _;
@@ -51,17 +15,22 @@ use std::process::ExitCode;
 use clap::error::ErrorKind;
 use replication::ResizeAction;
 
-use crate::cli::{Cli, CliCommand};
-use crate::drop_in::Invocation;
+use crate::commands::cli::{Cli, CliCommand};
+use crate::commands::{
+    bench, cert, convert, dev, drain, generate, health, member, status, top, transfer,
+};
+use crate::config::drop_in;
+use crate::config::drop_in::Invocation;
+use crate::config::options::Options;
 use crate::failure::{EX_USAGE, Failure};
-use crate::options::Options;
+use crate::run::{agent, process, server, service};
 
 /// The fuzz targets call these functions.
 #[cfg(fuzzing)]
 pub mod fuzzing {
-    pub use crate::admin::fuzzing::request as admin_request;
+    pub use crate::commands::http::fuzzing::reply as http_reply;
     pub use crate::config::fuzzing::check as config_file;
-    pub use crate::http::fuzzing::reply as http_reply;
+    pub use crate::run::admin::fuzzing::request as admin_request;
 }
 
 /// Runs the command that the command line names, and returns the exit status.

@@ -141,7 +141,7 @@ fn a_node_ends_in_order_at_sigterm() -> Result<()> {
         let is_back = || pid(dir.path(), node).is_ok_and(|pid| pid != victim);
         wait_until("the node is started again", is_back)?;
         let log = std::fs::read_to_string(dir.path().join(node).join("log"))?;
-        ensure!(log.contains("raftcached::life: stopped"), "{node} was cut off: {log}");
+        ensure!(log.contains("raftcached::run::life: stopped"), "{node} was cut off: {log}");
         let at = node.trim_start_matches('n').parse::<u16>()? - 1;
         wait_until("it takes clients again", || dev.request(at, "quit\r\n").is_ok())?;
     }

@@ -5,7 +5,7 @@ RUN apt-get update \
     && apt-get install -y --no-install-recommends haproxy php-cli php-memcached \
     && rm -rf /var/lib/apt/lists/*
 COPY docs/examples/shop/click.php docs/examples/shop/haproxy.cfg /shop/
-COPY crates/raftcached/src/dev/page.html /shop/
+COPY crates/raftcached/src/commands/dev/page.html /shop/
 USER nobody
 WORKDIR /shop
 

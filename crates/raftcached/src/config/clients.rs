@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use frontend::{FrontendConfig, TlsOptions, Verify};
 
 use super::{OptionError, count, file_of, refuse};
-use crate::listen_address::ListenTls;
-use crate::options::Options;
-use crate::values::{Dialect, IdleTimeout, List, Port};
+use crate::config::listen_address::ListenTls;
+use crate::config::options::Options;
+use crate::config::values::{Dialect, IdleTimeout, List, Port};
 
 /// The client side of a node; files are named here and not read yet.
 #[derive(Debug, Clone)]

@@ -1,7 +1,7 @@
 //! Parses and validates a configuration file in memory, for the fuzz targets.
 
 use super::{ClientAddress, Config, HostAddress, PeerSecurity, Timing, is_node_name};
-use crate::options::Options;
+use crate::config::options::Options;
 
 /// Reads a file's bytes as `--config` does.
 ///

@@ -4,9 +4,9 @@ use std::fmt;
 use std::path::PathBuf;
 
 use super::{OptionError, refuse};
-use crate::listen_address::{ListenAddress, ListenTls, Place, RedisAddress};
-use crate::options::Options;
-use crate::values::{HostPort, List, Port};
+use crate::config::listen_address::{ListenAddress, ListenTls, Place, RedisAddress};
+use crate::config::options::Options;
+use crate::config::values::{HostPort, List, Port};
 
 /// All addresses of a node. The peer and admin ports differ from each other and from the TCP ports
 /// for clients, unless they are 0.

@@ -1,0 +1,238 @@
+//! `raftcached gen`: configuration for applications of this cluster. The documentation has the same
+//! text, and tests run it.
+
+use std::io::Write as _;
+
+use anyhow::Context as _;
+use clap::CommandFactory as _;
+use clap_complete::Shell;
+use clap_mangen::Man;
+use replication::status::ClusterStatus;
+
+use crate::commands::cli::{Cli, GenerateOptions, Generated};
+use crate::commands::status;
+use crate::config::values::HostPort;
+use crate::config::{CLIENT_PORT, LOOPBACK};
+use crate::print_line;
+
+/// Prints the requested configuration, manual page or completions.
+///
+/// # Errors
+///
+/// If the addresses of the nodes are needed and no node responds, or if `--redis` does not apply.
+pub(crate) fn run(options: &GenerateOptions) -> anyhow::Result<u8> {
+    let text = match (options.what, options.redis) {
+        (Generated::Haproxy, false) => haproxy(&ask(options)?)?,
+        (Generated::Systemd, false) => systemd(&ask(options)?),
+        (Generated::Compose, false) => include_str!("../../../../docker-compose.yml").to_owned(),
+        (Generated::Compose, true) => {
+            include_str!("../../../../docker-compose.redis.yml").to_owned()
+        }
+        (Generated::Man, false) => manual()?,
+        (Generated::Bash, false) => completions(Shell::Bash),
+        (Generated::Zsh, false) => completions(Shell::Zsh),
+        (Generated::Fish, false) => completions(Shell::Fish),
+        (what, is_redis) => store(what, is_redis, options.address.as_ref())?,
+    };
+    print_line(format_args!("{}", text.trim_end()));
+    Ok(0)
+}
+
+/// Renders one manual page for all commands.
+fn manual() -> anyhow::Result<String> {
+    let mut cli = Cli::command();
+    cli.build();
+    let mut page = Vec::new();
+    let man = Man::new(cli.clone());
+    man.render_title(&mut page)?;
+    man.render_name_section(&mut page)?;
+    man.render_synopsis_section(&mut page)?;
+    for command in cli.get_subcommands().filter(|command| command.get_name() != "help") {
+        // Each command is a section of this page.
+        writeln!(page, ".SH \"RAFTCACHED {}\"", command.get_name().to_uppercase())?;
+        let man = Man::new(command.clone());
+        man.render_description_section(&mut page)?;
+        man.render_options_section(&mut page)?;
+    }
+    Ok(String::from_utf8(page)?)
+}
+
+fn completions(shell: Shell) -> String {
+    let mut text = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "raftcached", &mut text);
+    String::from_utf8_lossy(&text).into_owned()
+}
+
+fn ask(options: &GenerateOptions) -> anyhow::Result<ClusterStatus> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(status::ask(&options.cluster)).context("the nodes' addresses are needed")
+}
+
+/// The documentation page of a session store, and the numbers of its code blocks for memcached
+/// clients and for Redis clients.
+fn page(what: Generated) -> (&'static str, &'static [usize], &'static [usize]) {
+    macro_rules! page {
+        ($name:literal) => {
+            include_str!(concat!("../../../../docs/sessions/", $name, ".md"))
+        };
+    }
+    match what {
+        Generated::Django => (page!("django"), &[0, 1], &[0, 2]),
+        Generated::Express => (page!("express"), &[0, 1], &[2]),
+        Generated::Flask => (page!("flask"), &[0], &[1]),
+        Generated::Laravel => (page!("laravel"), &[0, 1, 2], &[3, 4]),
+        Generated::Mediawiki => (page!("mediawiki"), &[0], &[]),
+        Generated::Php => (page!("php"), &[0], &[1, 2, 3]),
+        Generated::Rack => (page!("rails"), &[1], &[]),
+        Generated::Rails => (page!("rails"), &[0], &[2]),
+        Generated::Simplesamlphp => (page!("simplesamlphp"), &[0, 1], &[]),
+        Generated::Spring => (page!("spring"), &[0], &[]),
+        Generated::Symfony => (page!("symfony"), &[0, 1], &[2, 1]),
+        Generated::Tomcat => (page!("tomcat"), &[0], &[2]),
+        Generated::Tomcat7 => (page!("tomcat"), &[1], &[]),
+        Generated::Bash
+        | Generated::Compose
+        | Generated::Fish
+        | Generated::Haproxy
+        | Generated::Man
+        | Generated::Systemd
+        | Generated::Zsh => ("", &[], &[]),
+    }
+}
+
+/// Extracts the code blocks of a session store from its page, and fills in `address`. The sentence
+/// before each block becomes a comment.
+fn store(what: Generated, is_redis: bool, address: Option<&HostPort>) -> anyhow::Result<String> {
+    let (page, memcached, redis) = page(what);
+    let (parts, usual_port) = if is_redis { (redis, REDIS_PORT) } else { (memcached, CLIENT_PORT) };
+    anyhow::ensure!(
+        !parts.is_empty(),
+        "--redis: there are settings for django, express, flask, laravel, php, rails, symfony, \
+         tomcat and compose"
+    );
+    let usual = HostPort::new(LOOPBACK, usual_port);
+    let address @ HostPort { host, port } = address.unwrap_or(&usual);
+    let blocks = blocks(page);
+    let blocks = parts.iter().filter_map(|part| blocks.get(*part));
+    let parts = blocks.map(|Block { language, sentence, code }| {
+        let (begin, end) = match *language {
+            "xml" => ("<!-- ", " -->"),
+            "js" | "java" => ("// ", ""),
+            "ini" => ("; ", ""),
+            _ => ("# ", ""),
+        };
+        let code = code
+            .replace(&usual.to_string(), &address.to_string())
+            .replace(&format!("'{LOOPBACK}', {usual_port}"), &format!("'{host}', {port}"))
+            .replace(&format!("\"{LOOPBACK}\", {usual_port}"), &format!("\"{host}\", {port}"));
+        format!("{begin}{sentence}{end}\n{code}")
+    });
+    Ok(parts.collect::<Vec<_>>().join("\n"))
+}
+
+/// HAProxy's configuration for the nodes of `cluster`.
+fn haproxy(cluster: &ClusterStatus) -> anyhow::Result<String> {
+    let page = include_str!("../../../../docs/sessions.md");
+    let settings = blocks(page).into_iter().find(|block| block.language == "haproxy");
+    let settings = settings.context("the documentation has no settings")?.code;
+    let general = settings.lines().filter(|line| !line.trim_start().starts_with("server "));
+    let servers =
+        cluster.nodes.iter().map(|node| format!("    server {} {}", node.name, node.client));
+    let lines: Vec<_> = general.map(str::to_owned).chain(servers).collect();
+    Ok(lines.join("\n"))
+}
+
+/// The unit of an agent of `cluster`.
+fn systemd(cluster: &ClusterStatus) -> String {
+    let peers: Vec<_> = cluster.nodes.iter().map(|node| node.peer.as_str()).collect();
+    include_str!("../../../../docs/examples/raftcached-agent.service")
+        .replace("n1.example:21211,n2.example:21211,n3.example:21211", &peers.join(","))
+}
+
+/// A block of code on a page of the documentation.
+struct Block<'a> {
+    language: &'a str,
+    /// The last line of text before the block.
+    sentence: &'a str,
+    /// The lines of the block, each with its newline.
+    code: String,
+}
+
+fn blocks(page: &str) -> Vec<Block<'_>> {
+    let (mut blocks, mut sentence) = (Vec::new(), "");
+    let mut lines = page.lines();
+    while let Some(line) = lines.next() {
+        if let Some(language) = line.strip_prefix("```") {
+            let code = lines.by_ref().take_while(|line| *line != "```");
+            let code = code.map(|line| format!("{line}\n")).collect();
+            blocks.push(Block { language, sentence, code });
+        } else if !line.is_empty() {
+            sentence = line;
+        }
+    }
+    blocks
+}
+
+/// The port of `--redis-listen` on the pages.
+const REDIS_PORT: u16 = 6379;
+
+#[cfg(test)]
+mod tests {
+    use replication::status::NodeStatus;
+
+    use super::*;
+
+    fn cluster() -> ClusterStatus {
+        let node = |name: &str| {
+            let address = |port| format!("{name}.shop:{port}");
+            let (client, peer) = (address(11211), address(21211));
+            NodeStatus { name: name.to_owned(), client, peer, ..NodeStatus::default() }
+        };
+        let nodes = ["a", "b"].map(node).to_vec();
+        ClusterStatus { quorum: true, nodes, ..ClusterStatus::default() }
+    }
+
+    #[test]
+    fn the_application_gets_its_own_address() {
+        let address = HostPort::new("10.0.0.7", 11300);
+        for (what, is_redis, want) in [
+            (Generated::Tomcat, false, "memcachedNodes=\"10.0.0.7:11300\""),
+            (Generated::Tomcat7, false, "memcachedNodes=\"n1:10.0.0.7:11300\""),
+            (Generated::Symfony, false, "('10.0.0.7', 11300)"),
+            (Generated::Laravel, false, "('10.0.0.7', 11300)"),
+            (Generated::Simplesamlphp, false, "('10.0.0.7', 11300)"),
+            (Generated::Rack, false, "Rack::Session::Dalli, memcache_server: \"10.0.0.7:11300\""),
+            (Generated::Spring, false, "(\"10.0.0.7\", 11300)"),
+            (Generated::Django, true, "redis://10.0.0.7:11300"),
+            (Generated::Express, true, "redis://10.0.0.7:11300"),
+            (Generated::Flask, true, "redis://10.0.0.7:11300"),
+            (Generated::Laravel, true, "tcp://10.0.0.7:11300"),
+            (Generated::Php, true, "tcp://10.0.0.7:11300"),
+            (Generated::Rails, true, "redis://10.0.0.7:11300"),
+            (Generated::Symfony, true, "('10.0.0.7', 11300"),
+            (Generated::Tomcat, true, "redis://10.0.0.7:11300"),
+        ] {
+            let text = store(what, is_redis, Some(&address)).unwrap();
+            assert!(text.contains(want), "{want}: {text}");
+            assert!(!text.contains("11211") && !text.contains("6379"), "{text}");
+            // A Markdown link would be noise in a configuration file.
+            let comment = text.lines().next().unwrap_or_default();
+            assert!(comment.len() < 100 && !comment.contains("]("), "{comment}");
+        }
+    }
+
+    #[test]
+    fn a_store_without_a_redis_client_is_refused() {
+        let error = store(Generated::Spring, true, None).unwrap_err();
+        assert!(error.to_string().starts_with("--redis: there are settings for"), "{error}");
+    }
+
+    #[test]
+    fn proxies_and_agents_get_the_nodes() {
+        let haproxy = haproxy(&cluster()).unwrap();
+        let servers: Vec<_> = haproxy.lines().filter(|line| line.contains("  server ")).collect();
+        assert_eq!(servers, ["    server a a.shop:11211", "    server b b.shop:11211"]);
+        let unit = systemd(&cluster());
+        assert!(unit.contains("RAFTCACHED_AGENT_CLUSTER=a.shop:21211,b.shop:21211\n"), "{unit}");
+    }
+}

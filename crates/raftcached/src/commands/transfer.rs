@@ -1,0 +1,263 @@
+//! `raftcached import`, `backup` and `restore`: copy items between servers and files.
+//!
+//! ```text
+//!   import   memcached ──▶ cluster
+//!   backup   cluster   ──▶ file
+//!   restore  file      ──▶ cluster
+//! ```
+//!
+//! All three commands are ordinary memcached clients, so that they work with clusters and
+//! memcacheds of other versions, and while other clients use the servers.
+
+pub(crate) mod access;
+mod connection;
+mod file;
+mod import;
+mod spool;
+
+use std::path::PathBuf;
+use std::sync::LazyLock;
+use std::time::{Duration, Instant};
+
+use crate::commands::progress::{EXIT_INTERRUPTED, Progress, catch_interrupt, is_interrupted};
+use crate::config::values::HostPort;
+use crate::run::process::unix_s;
+use crate::{print_error, print_line};
+
+use access::Access;
+use connection::{Condition, Connection, ListedItem, Stored};
+use file::{Reader, Writer};
+use spool::Spool;
+
+pub(crate) use import::{ImportOptions, run as import};
+
+/// Options of `backup`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct BackupOptions {
+    /// File to create; an existing one is not overwritten
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+
+    /// Replace an existing file, once all items are saved
+    #[arg(long)]
+    replace: bool,
+
+    /// Client address of a node, an agent or a memcached
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:11211")]
+    from: HostPort,
+
+    #[command(flatten)]
+    access: Access,
+}
+
+/// Options of `restore`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct RestoreOptions {
+    /// File that `raftcached backup` has created
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+
+    /// Client address of a node or an agent
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:11211")]
+    to: HostPort,
+}
+
+/// One version of an item.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Item {
+    key: Vec<u8>,
+    flags: u32,
+    /// The deadline in seconds since 1970, by the clock of [`now`]; `None` is never.
+    ends_at: Option<u64>,
+    value: Vec<u8>,
+    /// The cas unique; 0 if the source provides none.
+    cas: u64,
+}
+
+/// Writes the items of a server to a file.
+pub(crate) fn backup(options: &BackupOptions) -> anyhow::Result<u8> {
+    let began = Instant::now();
+    let mut server = Connection::open_source(&options.from, &options.access)?;
+    server.check_lists_all()?;
+    catch_interrupt()?;
+    let mut writer = Writer::create(&options.file, options.replace)?;
+    let mut spool = Spool::beside(&options.file)?;
+    let check_interrupt = || {
+        let file = options.file.display();
+        anyhow::ensure!(!is_interrupted(), "interrupted: {file} is not written");
+        Ok(())
+    };
+    let unnamed = server.list(|item| check_interrupt().and_then(|()| spool.push(&item)))?;
+    let mut progress = Progress::new(spool.count(), "saved");
+    spool.for_each_chunk(BATCH_COUNT, |listed| {
+        batches(listed).try_for_each(|batch| {
+            check_interrupt()?;
+            progress.add(batch.len());
+            server.read(batch)?.iter().flatten().try_for_each(|item| writer.push(item))
+        })
+    })?;
+    let count = writer.finish()?;
+    let seconds = began.elapsed().as_secs_f64();
+    print_line(format_args!("{count} items saved to {} in {seconds:.1} s", options.file.display()));
+    if 0 < unnamed {
+        print_error(format_args!("{unnamed} items not saved: {UNNAMED}"));
+    }
+    Ok(u8::from(0 < unnamed))
+}
+
+/// Stores the items of a file, except where there is an item already.
+pub(crate) fn restore(options: &RestoreOptions) -> anyhow::Result<u8> {
+    let began = Instant::now();
+    // Check the whole file first, so that a damaged file changes nothing.
+    let count = file::check(&options.file)?;
+    let mut progress = Progress::new(count, "restored");
+    catch_interrupt()?;
+    let mut server = Connection::open(&options.to)?;
+    let before = server.stats()?;
+    let mut tally = Tally::default();
+    let (mut batch, mut len) = (Vec::new(), 0);
+    let mut reader = Reader::open(&options.file)?;
+    while let Some(item) = reader.next()?
+        && !is_interrupted()
+    {
+        len += item.value.len();
+        batch.push(item);
+        if BATCH_COUNT <= batch.len() || BATCH_LEN <= len {
+            progress.add(batch.len());
+            restore_batch(&mut server, &mut batch, &mut tally)?;
+            len = 0;
+        }
+    }
+    restore_batch(&mut server, &mut batch, &mut tally)?;
+    tally.evicted = server.stats()?.evictions.saturating_sub(before.evictions);
+    print_line(format_args!("{}", tally.text("restored", began.elapsed())));
+    if is_interrupted() {
+        print_error(format_args!("interrupted: to restore the other items, run the command again"));
+        return Ok(EXIT_INTERRUPTED);
+    }
+    Ok(tally.status())
+}
+
+fn restore_batch(
+    server: &mut Connection,
+    batch: &mut Vec<Item>,
+    tally: &mut Tally,
+) -> anyhow::Result<()> {
+    let now = now();
+    tally.expired +=
+        batch.extract_if(.., |item| item.ends_at.is_some_and(|at| at <= now)).count() as u64;
+    let writes: Vec<_> = batch.iter().map(|item| (item, Condition::Absent)).collect();
+    let stored = server.write(&writes)?;
+    batch.iter().zip(&stored).for_each(|(item, stored)| tally.count(&item.key, stored));
+    batch.clear();
+    Ok(())
+}
+
+/// Counts of items, by what became of them.
+#[derive(Debug, Default)]
+struct Tally {
+    stored: u64,
+    /// The cluster had another item under the key.
+    kept: u64,
+    expired: u64,
+    refused: u64,
+    /// The cluster did not answer in time, or had no majority.
+    failed: u64,
+    /// The key and the error of the first refused or failed item.
+    example: Option<String>,
+    /// Items that the cluster evicted during the transfer.
+    evicted: u64,
+}
+
+impl Tally {
+    fn count(&mut self, key: &[u8], stored: &Stored) {
+        match stored {
+            Stored::Done(_) => self.stored += 1,
+            Stored::Kept => self.kept += 1,
+            Stored::Refused(why) => {
+                self.refused += 1;
+                self.explain(key, why);
+            }
+            Stored::Failed(why) => {
+                self.failed += 1;
+                self.explain(key, why);
+            }
+        }
+    }
+
+    fn explain(&mut self, key: &[u8], why: &str) {
+        self.example.get_or_insert_with(|| format!("{}: {why}", key.escape_ascii()));
+    }
+
+    /// The exit status: 1 if an item is missing.
+    fn status(&self) -> u8 {
+        u8::from(0 < self.refused + self.failed + self.evicted)
+    }
+
+    fn text(&self, done: &str, took: Duration) -> String {
+        let Self { stored, kept, expired, refused, failed, evicted, .. } = self;
+        let mut lines = vec![format!("{stored} items {done} in {:.1} s", took.as_secs_f64())];
+        if 0 < *kept {
+            lines.push(format!(
+                "{kept} items left alone: the cluster already has items under their keys"
+            ));
+        }
+        if 0 < *expired {
+            lines.push(format!("{expired} items had expired"));
+        }
+        if let Some(example) = &self.example {
+            let missing = refused + failed;
+            lines.push(format!("{missing} items not stored, such as {example}"));
+        }
+        if 0 < *evicted {
+            lines.push(format!(
+                "{evicted} items evicted meanwhile: the memory of the nodes is too small (-m)"
+            ));
+        }
+        lines.join("\n")
+    }
+}
+
+/// Seconds since 1970 by a clock that does not jump while this program runs: a session must not end
+/// because this machine's clock is corrected between the reading and the writing of its deadline.
+fn now() -> u64 {
+    static STARTED: LazyLock<(Instant, u64)> = LazyLock::new(|| (Instant::now(), unix_s()));
+    STARTED.1 + STARTED.0.elapsed().as_secs()
+}
+
+/// Splits a listing into batches that are small enough to hold their values in memory.
+fn batches(listed: &[ListedItem]) -> impl Iterator<Item = &[ListedItem]> {
+    let mut rest = listed;
+    std::iter::from_fn(move || {
+        let mut len = 0;
+        let fits = |item: &&ListedItem| {
+            len += item.len;
+            len <= BATCH_LEN
+        };
+        let count = rest.iter().take(BATCH_COUNT).take_while(fits).count().max(1);
+        let (batch, others) = rest.split_at_checked(count)?;
+        rest = others;
+        Some(batch)
+    })
+}
+
+const UNNAMED: &str = "their keys contain spaces or control bytes, and cannot be sent in base64";
+/// Requests that are sent before their replies are read.
+const BATCH_COUNT: usize = 500;
+const BATCH_LEN: usize = 4 * 1024 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batches_are_bounded_and_complete() {
+        let listed = |len| ListedItem { key: b"k".to_vec(), len, ends_at: None, cas: 1 };
+        let lens = [10, BATCH_LEN, BATCH_LEN + 1, 1, 2].map(listed);
+        let counts: Vec<usize> = batches(&lens).map(<[ListedItem]>::len).collect();
+        assert_eq!(counts, [1, 1, 1, 2]);
+        let many = vec![listed(1); BATCH_COUNT + 1];
+        assert_eq!(batches(&many).map(<[ListedItem]>::len).collect::<Vec<_>>(), [BATCH_COUNT, 1]);
+        assert_eq!(batches(&[]).count(), 0);
+    }
+}

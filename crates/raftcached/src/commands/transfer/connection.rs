@@ -1,0 +1,431 @@
+//! A connection to a memcached or a node: lists, reads and writes items by the thousand.
+//!
+//! Source: `doc/protocol.txt` of memcached, "Meta Commands" and `lru_crawler metadump`.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{TcpStream, ToSocketAddrs as _};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, bail, ensure};
+use protocol::client::{Dialect, Found, Ttl, number, put_meta};
+
+use super::access::{Access, Duplex};
+use super::{Item, now};
+use crate::config::values::HostPort;
+
+/// A connection that pipelines its requests.
+pub(super) struct Connection {
+    stream: BufReader<Box<dyn Duplex>>,
+    address: String,
+    /// Writing items requires meta commands.
+    dialect: Dialect,
+    /// By how many seconds the clock of [`now`] is ahead of the server's.
+    ahead_s: i64,
+}
+
+/// An item as a listing names it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct ListedItem {
+    pub(super) key: Vec<u8>,
+    /// Bytes that the item takes in the server.
+    pub(super) len: usize,
+    /// The deadline in seconds since 1970, by the server's clock, which can be wrong; `None` is
+    /// never.
+    pub(super) ends_at: Option<u64>,
+    /// The cas unique; 0 if the server has disabled cas.
+    pub(super) cas: u64,
+}
+
+/// The number of items that no request can name: their keys need base64, and are too long for it or
+/// on a server without meta commands.
+pub(super) type UnnamedCount = u64;
+
+/// Figures that a server reports by `stats`.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Stats {
+    /// Seconds since 1970, by the server's clock.
+    pub(super) time: u64,
+    pub(super) evictions: u64,
+    /// Grows whenever the server removes live items by itself: to make room, or to move memory.
+    pub(super) removals: u64,
+    pub(super) flushes: u64,
+}
+
+/// When an item may be written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Condition {
+    /// No item has the key.
+    Absent,
+    /// The item under the key still has this cas unique.
+    Unchanged(u64),
+}
+
+/// The outcome of a write.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Stored {
+    /// The item was stored, and has this cas unique.
+    Done(u64),
+    /// The condition did not hold.
+    Kept,
+    /// The server replied with this error, which a retry would get again.
+    Refused(String),
+    /// The outcome is unknown. A second attempt may succeed.
+    Failed(String),
+}
+
+impl Connection {
+    /// Connects to a server that items are written to.
+    pub(super) fn open(address: &HostPort) -> anyhow::Result<Self> {
+        let connection = Self::open_source(address, &Access::default())?;
+        ensure!(
+            connection.dialect == Dialect::Meta,
+            "{address} must be a node, an agent, or a memcached of version 1.6 or later"
+        );
+        Ok(connection)
+    }
+
+    /// Connects to a server that items are read from.
+    pub(super) fn open_source(address: &HostPort, access: &Access) -> anyhow::Result<Self> {
+        let name = address.to_string();
+        let resolved = (address.host.as_str(), address.port).to_socket_addrs();
+        let resolved = resolved.with_context(|| format!("cannot resolve {name}"))?;
+        let mut last = None;
+        for candidate in resolved {
+            match TcpStream::connect_timeout(&candidate, CONNECT_WITHIN) {
+                Ok(stream) => {
+                    stream.set_read_timeout(Some(REPLY_WITHIN))?;
+                    stream.set_write_timeout(Some(REPLY_WITHIN))?;
+                    stream.set_nodelay(true)?;
+                    return Self::begin(access.encrypt(stream, &address.host)?, name, access);
+                }
+                Err(error) => last = Some(error),
+            }
+        }
+        Err(last.context("no address")?).with_context(|| format!("cannot connect to {name}"))
+    }
+
+    fn begin(stream: Box<dyn Duplex>, address: String, access: &Access) -> anyhow::Result<Self> {
+        let stream = BufReader::with_capacity(BUFFER_LEN, stream);
+        let mut connection = Self { stream, address, dialect: Dialect::Classic, ahead_s: 0 };
+        if let Some(login) = access.login()? {
+            connection.send(&login)?;
+            let reply = connection.line()?;
+            let shown = reply.escape_ascii();
+            ensure!(reply == b"STORED", "{} refuses the password: {shown}", connection.address);
+        }
+        connection.send(Dialect::PROBE)?;
+        connection.dialect = Dialect::of(&connection.line()?).with_context(|| {
+            let address = &connection.address;
+            format!("{address} must be a memcached or a node; if it wants a password, use --from-password")
+        })?;
+        Ok(connection)
+    }
+
+    /// Passes each item that the server has to `take`.
+    pub(super) fn list(
+        &mut self,
+        mut take: impl FnMut(ListedItem) -> anyhow::Result<()>,
+    ) -> anyhow::Result<UnnamedCount> {
+        // Prefer a walk of the hash table, where an item does not move when a client uses it.
+        let list = if self.dialect == Dialect::Meta {
+            &b"lru_crawler metadump hash\r\n"[..]
+        } else {
+            self.ahead_s = now().cast_signed() - self.stats()?.time.cast_signed();
+            b"lru_crawler metadump all\r\n"
+        };
+        self.send(list)?;
+        let (mut unnamed, began) = (0, Instant::now());
+        loop {
+            let line = self.line()?;
+            let (address, shown) = (&self.address, line.escape_ascii());
+            match line.as_slice() {
+                b"OK" => {}
+                b"END" => return Ok(unnamed),
+                // memcached makes one list at a time.
+                line if line.starts_with(b"BUSY") && began.elapsed() < REPLY_WITHIN => {
+                    std::thread::sleep(BUSY_PAUSE);
+                    self.send(list)?;
+                }
+                line if line.starts_with(b"SERVER_ERROR") => {
+                    bail!("{address} has failed to list all items: {shown}")
+                }
+                line => match listed_from(line) {
+                    Some(item) if self.dialect.can_name(&item.key) => take(item)?,
+                    Some(_) => unnamed += 1,
+                    None => bail!(
+                        "{address} does not list its items: {shown}; if it is a memcached, \
+                         raftcached agent --move-from moves them without a list"
+                    ),
+                },
+            }
+        }
+    }
+
+    /// The items under these keys, as they are now.
+    pub(super) fn read(&mut self, listed: &[ListedItem]) -> anyhow::Result<Vec<Option<Item>>> {
+        let mut items = self.get(listed.iter().map(|listed| listed.key.as_slice()), true)?;
+        if self.dialect == Dialect::Classic {
+            // Without meta commands, only the listing has the deadline.
+            let ends = |listed: &ListedItem| {
+                listed.ends_at.map(|at| at.saturating_add_signed(self.ahead_s))
+            };
+            for (item, listed) in items.iter_mut().zip(listed) {
+                item.iter_mut().for_each(|item| item.ends_at = ends(listed));
+            }
+        }
+        Ok(items)
+    }
+
+    /// Like [`Self::read`], but asks only for deadlines and cas uniques.
+    pub(super) fn look(&mut self, keys: &[&[u8]]) -> anyhow::Result<Vec<Option<Item>>> {
+        self.get(keys.iter().copied(), false)
+    }
+
+    fn get<'a>(
+        &mut self,
+        keys: impl Iterator<Item = &'a [u8]> + Clone,
+        wants_value: bool,
+    ) -> anyhow::Result<Vec<Option<Item>>> {
+        let mut requests = Vec::new();
+        keys.clone().for_each(|key| self.dialect.put_get(key, wants_value, &mut requests));
+        self.send(&requests)?;
+        keys.map(|key| self.item(key)).collect()
+    }
+
+    fn item(&mut self, key: &[u8]) -> anyhow::Result<Option<Item>> {
+        let found = self.dialect.parse_get(key, &self.line()?);
+        let found = found.with_context(|| format!("cannot read an item from {}", self.address))?;
+        let Some(Found { flags, ttl, cas, value_len }) = found else { return Ok(None) };
+        let ends_at = match ttl {
+            Ttl::Left(left) => Some(now().saturating_add(left.as_secs())),
+            Ttl::Endless | Ttl::Unknown => None,
+        };
+        let value = value_len.map(|len| self.value(len)).transpose()?.unwrap_or_default();
+        Ok(Some(Item { key: key.to_vec(), flags, ends_at, value, cas }))
+    }
+
+    fn value(&mut self, len: u64) -> anyhow::Result<Vec<u8>> {
+        // Allocate as bytes arrive, because the announced length may be wrong.
+        let (mut value, end) = (Vec::new(), self.dialect.value_end());
+        let read = (&mut self.stream).take(len + end.len() as u64).read_to_end(&mut value);
+        let is_whole = read.with_context(|| self.lost())? as u64 == len + end.len() as u64;
+        ensure!(
+            is_whole && value.ends_with(end),
+            "{} sends a value of another length",
+            self.address
+        );
+        value.truncate(value.len() - end.len());
+        Ok(value)
+    }
+
+    /// Writes items, each where its condition holds.
+    pub(super) fn write(&mut self, writes: &[(&Item, Condition)]) -> anyhow::Result<Vec<Stored>> {
+        let now = now();
+        let left = |item: &Item| item.ends_at.map(|at| at.saturating_sub(now));
+        let is_long = writes.iter().any(|(item, _)| Some(TTL_MAX) < left(item));
+        let time = if is_long { self.stats()?.time } else { 0 };
+        let mut requests = Vec::new();
+        for (item, condition) in writes {
+            let condition = match condition {
+                Condition::Absent => "ME".to_owned(),
+                Condition::Unchanged(cas) => format!("C{cas}"),
+            };
+            let Item { flags, value, .. } = item;
+            let options =
+                format!("{} c F{flags} T{} {condition}", value.len(), ttl(left(item), time));
+            put_meta("ms", &item.key, &options, &mut requests);
+            requests.extend_from_slice(value);
+            requests.extend_from_slice(b"\r\n");
+        }
+        self.send(&requests)?;
+        writes.iter().map(|_| self.stored()).collect()
+    }
+
+    fn stored(&mut self) -> anyhow::Result<Stored> {
+        let line = self.line()?;
+        let mut words = line.split(|byte| *byte == b' ');
+        Ok(match words.next() {
+            Some(b"HD") => {
+                let cas = words.find_map(|word| word.strip_prefix(b"c")).and_then(number);
+                Stored::Done(cas.unwrap_or_default())
+            }
+            Some(b"NS" | b"EX" | b"NF") => Stored::Kept,
+            Some(b"SERVER_ERROR") if !LASTING.contains(&line.as_slice()) => {
+                Stored::Failed(line.escape_ascii().to_string())
+            }
+            _ => Stored::Refused(line.escape_ascii().to_string()),
+        })
+    }
+
+    /// Deletes each item that still has the given cas unique.
+    pub(super) fn delete(&mut self, deletes: &[(&[u8], u64)]) -> anyhow::Result<()> {
+        let mut requests = Vec::new();
+        for (key, cas) in deletes {
+            put_meta("md", key, &format!("C{cas}"), &mut requests);
+        }
+        self.send(&requests)?;
+        // All replies are read first, so that the connection can be used for a retry.
+        let replies: Vec<_> = deletes.iter().map(|_| self.stored()).collect::<Result<_, _>>()?;
+        replies.into_iter().try_for_each(|reply| match reply {
+            Stored::Done(_) | Stored::Kept => Ok(()),
+            Stored::Failed(why) | Stored::Refused(why) => {
+                bail!("{} replies to md: {why}", self.address)
+            }
+        })
+    }
+
+    /// Fails if the server's listing lacks the keys of other clusters, as in release 0.1.
+    pub(super) fn check_lists_all(&mut self) -> anyhow::Result<()> {
+        self.send(b"stats cluster\r\n")?;
+        let (mut share, mut lists_all) = (None, false);
+        // The last line is `END`, or `ERROR` from a memcached.
+        while let Some(stat) = self.line()?.strip_prefix(b"STAT ") {
+            share = share.or(stat.strip_prefix(b"key_share_ppm ").and_then(number));
+            lists_all |= stat.starts_with(b"lists_all_clusters ");
+        }
+        match share {
+            Some(share @ ..engine::ALL_PPM) if !lists_all => bail!(
+                "{} lists only the {} of the keys that its own cluster holds: upgrade the nodes",
+                self.address,
+                replication::status::percent(share)
+            ),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn stats(&mut self) -> anyhow::Result<Stats> {
+        self.send(b"stats\r\n")?;
+        let mut stats = Stats::default();
+        loop {
+            let line = self.line()?;
+            if line == b"END" {
+                return Ok(stats);
+            }
+            let text = str::from_utf8(&line).ok().and_then(|line| line.strip_prefix("STAT "));
+            let text = text.with_context(|| {
+                format!("{} replies to stats: {}", self.address, line.escape_ascii())
+            })?;
+            let (name, value) = text.split_once(' ').unwrap_or((text, ""));
+            let value = number(value.as_bytes()).unwrap_or_default();
+            match name {
+                "time" => stats.time = value,
+                "evictions" => stats.evictions = value,
+                "cmd_flush" => stats.flushes = value,
+                _ => {}
+            }
+            if name.contains("evict") || name == "slab_reassign_busy_deletes" {
+                stats.removals = stats.removals.wrapping_add(value);
+            }
+        }
+    }
+
+    fn send(&mut self, requests: &[u8]) -> anyhow::Result<()> {
+        self.stream.get_mut().write_all(requests).with_context(|| self.lost())
+    }
+
+    /// The next line, without its end.
+    fn line(&mut self) -> anyhow::Result<Vec<u8>> {
+        let mut line = Vec::new();
+        let read = (&mut self.stream).take(Dialect::LINE_LEN_MAX).read_until(b'\n', &mut line);
+        read.with_context(|| self.lost())?;
+        ensure!(line.pop() == Some(b'\n'), "{} closed the connection", self.address);
+        if line.last() == Some(&b'\r') {
+            line.pop();
+        }
+        Ok(line)
+    }
+
+    fn lost(&self) -> String {
+        format!("the connection to {} failed", self.address)
+    }
+}
+
+/// `key=<percent-encoded> exp=... la=... cas=N fetch=... cls=N size=N`.
+fn listed_from(line: &[u8]) -> Option<ListedItem> {
+    let mut words = line.split(|byte| *byte == b' ');
+    let key = decoded(words.next()?.strip_prefix(b"key=")?)?;
+    let mut listed = ListedItem { key, len: 0, ends_at: None, cas: 0 };
+    for word in words {
+        if let Some(cas) = word.strip_prefix(b"cas=") {
+            listed.cas = number(cas)?;
+        } else if let Some(len) = word.strip_prefix(b"size=") {
+            listed.len = usize::try_from(number(len)?).ok()?;
+        } else if let Some(ends_at) = word.strip_prefix(b"exp=") {
+            // -1 is never.
+            listed.ends_at = number(ends_at);
+        }
+    }
+    Some(listed)
+}
+
+/// Decodes percent encoding.
+fn decoded(text: &[u8]) -> Option<Vec<u8>> {
+    let mut out = Vec::with_capacity(text.len());
+    let mut bytes = text.iter();
+    while let Some(byte) = bytes.next() {
+        out.push(match byte {
+            b'%' => {
+                let digits = [*bytes.next()?, *bytes.next()?];
+                u8::from_str_radix(str::from_utf8(&digits).ok()?, 16).ok()?
+            }
+            byte => *byte,
+        });
+    }
+    Some(out)
+}
+
+/// The exptime for the flag `T` of an item that expires after `left` seconds. The server reads
+/// numbers above 30 days as dates, so these need its clock `time`.
+fn ttl(left: Option<u64>, time: u64) -> i64 {
+    let Some(left) = left else { return 0 };
+    let number = if left <= TTL_MAX { left } else { time.saturating_add(left) };
+    // An exptime of 0 would never expire.
+    if left == 0 { -1 } else { i64::try_from(number).unwrap_or(i64::MAX) }
+}
+
+const CONNECT_WITHIN: Duration = Duration::from_secs(5);
+const REPLY_WITHIN: Duration = Duration::from_secs(30);
+const BUSY_PAUSE: Duration = Duration::from_millis(50);
+/// Errors that the next attempt would get as well.
+const LASTING: [&[u8]; 2] =
+    [b"SERVER_ERROR object too large for cache", b"SERVER_ERROR out of memory storing object"];
+/// 30 days in seconds.
+const TTL_MAX: u64 = 30 * 86_400;
+const BUFFER_LEN: usize = 256 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deadlines() {
+        let time = 1_800_000_000;
+        assert_eq!(ttl(None, time), 0);
+        assert_eq!(ttl(Some(7), time), 7);
+        assert_eq!(ttl(Some(0), time), -1, "0 is never");
+        assert_eq!(ttl(Some(TTL_MAX), time), 2_592_000);
+        assert_eq!(ttl(Some(TTL_MAX + 1), time), 1_802_592_001, "a date");
+    }
+
+    #[test]
+    fn a_delete_that_the_server_could_not_execute_is_an_error() {
+        let (stream, mut server) = std::os::unix::net::UnixStream::pair().unwrap();
+        server.write_all(b"MN\r\nSERVER_ERROR no quorum\r\nHD\r\nHD\r\nNF\r\n").unwrap();
+        let mut node =
+            Connection::begin(Box::new(stream), "n1".into(), &Access::default()).unwrap();
+        let deletes = [(&b"a"[..], 1), (b"b", 2)];
+        assert!(node.delete(&deletes).unwrap_err().to_string().ends_with("no quorum"));
+        node.delete(&deletes).unwrap();
+    }
+
+    #[test]
+    fn a_line_of_a_listing() {
+        let line = b"key=a%20b exp=1797851850 la=1797851750 cas=4 fetch=no cls=1 size=69";
+        let want =
+            ListedItem { key: b"a b".to_vec(), len: 69, ends_at: Some(1_797_851_850), cas: 4 };
+        assert_eq!(listed_from(line), Some(want));
+        assert_eq!(listed_from(b"ERROR"), None);
+        assert_eq!(listed_from(b"key=a%2"), None);
+        assert_eq!(listed_from(b"key=a exp=-1").and_then(|item| item.ends_at), None);
+    }
+}

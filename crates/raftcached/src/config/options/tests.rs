@@ -1,0 +1,209 @@
+use std::fmt::Write as _;
+use std::io::Write;
+
+use clap::{Arg, CommandFactory as _};
+
+use super::*;
+use crate::commands::cli::Cli;
+
+fn with_file(text: &[u8], flags: Options) -> anyhow::Result<Options> {
+    let mut file = tempfile::NamedTempFile::new()?;
+    file.write_all(text)?;
+    Options { config: Some(file.path().to_owned()), ..flags }.with_file()
+}
+
+#[test]
+fn flags_win_over_the_file() {
+    let text = b"name = \"n1\"\nmemory-limit = 128\nmax-item-size = \"2m\"\nverbose = 2\n\
+        join = [\"n1:21211\", \"n2:21211\"]\nelection-timeout = \"100..150\"\n\
+        disable-evictions = true\n";
+    let flags = Options { memory_limit: Some(MemoryLimit(1 << 20)), ..Options::default() };
+    let have = with_file(text, flags).unwrap();
+    assert_eq!(have.memory_limit, Some(MemoryLimit(1 << 20)));
+    assert_eq!(have.max_item_size, Some(ItemSize(2 << 20)));
+    assert_eq!(have.name.as_deref(), Some("n1"));
+    assert_eq!(have.verbose, 2);
+    assert_eq!(have.join.unwrap().len(), 2);
+    let one =
+        with_file(b"join = \"n1:21211\"\nheartbeat = \"20ms\"\n", Options::default()).unwrap();
+    assert_eq!((one.join.unwrap().len(), one.heartbeat), (1, Some(Millis(20))));
+    assert_eq!(have.election_timeout, Some(ElectionTimeout { min_ms: 100, max_ms: 150 }));
+    assert_eq!(have.disable_evictions, Some(true));
+}
+
+#[test]
+fn a_bad_file_is_refused_by_line_and_key() {
+    let cases: &[(&str, &[u8], &[&str])] = &[
+        ("unknown key", b"port = 1\nprot = 2\n", &["line 2", "prot"]),
+        ("underscore", b"memory_limit = 1\n", &["line 1", "did you mean memory-limit?"]),
+        ("no quotes", b"\nname = n1\n", &["line 2: a text needs quotes: name = \"n1\""]),
+        (
+            "no-break space",
+            "name\u{a0}= \"n1\"\n".as_bytes(),
+            &["line 1: replace the no-break space"],
+        ),
+        ("wrong type", b"\nport = \"x\"\n", &["line 2", "port"]),
+        ("out of range", b"port = 65536\n", &["line 1", "port"]),
+        ("negative size", b"memory-limit = -1\n", &["line 1", "memory-limit"]),
+        ("twice", b"port = 1\nport = 2\n", &["line 2", "port"]),
+        ("not TOML", b"port 1\n", &["line 1"]),
+        ("hidden option", b"exit-on-stdin-eof = true\n", &["exit-on-stdin-eof"]),
+        ("unknown mode", b"durability = \"never\"\n", &["line 1", "durability", "fsync"]),
+        ("UTF-16", b"\xff\xfep\0o\0", &["not UTF-8"]),
+    ];
+    for (name, text, wants) in cases {
+        let error = with_file(text, Options::default()).expect_err(name);
+        let shown = format!("{error:#}");
+        assert!(wants.iter().all(|want| shown.contains(want)), "case: {name}: {shown}");
+    }
+    let missing = Options { config: Some("no/such.toml".into()), ..Options::default() };
+    let shown = format!("{:#}", missing.with_file().unwrap_err());
+    assert!(shown.contains("--config: cannot read no/such.toml"), "{shown}");
+}
+
+#[test]
+fn a_byte_order_mark_and_an_empty_file_are_fine() {
+    let have = with_file(b"\xef\xbb\xbfport = 7\n", Options::default()).unwrap();
+    assert_eq!(have.port, Some(Port::Number(7)));
+    assert_eq!(with_file(b"", Options::default()).unwrap().port, None);
+}
+
+#[test]
+fn memcacheds_options_are_keys_too() {
+    let text = b"port = -1\nudp-port = \"0\"\nunix-mask = 770\nprotocol = \"ascii\"\n\
+        idle-timeout = 3\ncompat = \"1.6.45\"\ndaemon = true\nprefix-delimiter = \"|\"\n\
+        enable-ssl = true\nssl-verify-mode = 2\n";
+    let have = with_file(text, Options::default()).unwrap();
+    assert_eq!((have.port, have.udp_port), (Some(Port::Any), Some(Port::Off)));
+    assert_eq!(have.unix_mask, Some(UnixMask(0o770)));
+    assert_eq!((have.protocol, have.compat), (Some(Dialect::Ascii), Some(Compat::V1_6_45)));
+    assert_eq!(have.idle_timeout, Some(IdleTimeout(3)));
+    assert_eq!(have.prefix_delimiter, Some(Delimiter(b'|')));
+    assert_eq!((have.daemon, have.enable_ssl), (Some(true), Some(true)));
+    assert_eq!(have.ssl_verify_mode, Some(2));
+}
+
+#[test]
+fn addresses_for_clients_are_one_or_many() {
+    for text in ["listen = \"a, b:1\"\n", "listen = [\"a\", \"b:1\"]\n"] {
+        let have = with_file(text.as_bytes(), Options::default()).unwrap().listen;
+        let have: Vec<_> = List::all(have.as_deref()).cloned().collect();
+        assert_eq!(have, ["a".parse().unwrap(), "b:1".parse().unwrap()], "case: {text}");
+    }
+    let error = with_file(b"listen = [\"a\", \"b:x\"]\n", Options::default()).unwrap_err();
+    assert!(format!("{error:#}").contains("line 1"), "{error:#}");
+    let list = "a".parse().map(|address| vec![address]).ok();
+    let flags = Options { listen: list.clone(), ..Options::default() };
+    assert_eq!(with_file(b"listen = \"b\"\n", flags).unwrap().listen, list, "a flag wins");
+}
+
+#[test]
+fn further_hosts_of_the_admin_port_are_names() {
+    let text = b"admin-allowed-hosts = [\"n1.example\", \".cache.example\"]\n";
+    let have = with_file(text, Options::default()).unwrap().admin_allowed_hosts.unwrap();
+    assert_eq!(have, ["n1.example".parse().unwrap(), ".cache.example".parse().unwrap()]);
+    let with_port = b"admin-allowed-hosts = [\"n1.example:31211\"]\n";
+    let error = format!("{:#}", with_file(with_port, Options::default()).unwrap_err());
+    assert!(error.contains("without a port"), "{error}");
+}
+
+/// With `UPDATE=1`, this test regenerates `docs/options.md` from the definition of the options.
+#[test]
+fn the_page_of_options_is_up_to_date() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/options.md");
+    let want = page();
+    if std::env::var_os("UPDATE").is_some() {
+        std::fs::write(path, &want).unwrap();
+    }
+    let have = std::fs::read_to_string(path).unwrap_or_default();
+    assert!(have == want, "docs/options.md is out of date: run this test with UPDATE=1");
+}
+
+#[test]
+fn the_example_has_every_option() {
+    let text = include_str!("../../../../../docs/examples/raftcached.toml");
+    let options = Options::from_text(text.as_bytes()).unwrap();
+    assert_eq!(options.listen, None, "the package's node must not be open to other machines");
+    let is_key = |line: &&str| line.contains(" = ") && !line.starts_with("# ");
+    let lines = text.lines().filter(is_key).map(|line| line.trim_start_matches('#'));
+    let all = lines.collect::<Vec<_>>().join("\n");
+    Options::from_text(all.as_bytes()).unwrap();
+    let cli = Cli::command();
+    let server = cli.find_subcommand("server").unwrap();
+    for arg in server.get_arguments().filter(|arg| arg.get_env().is_some()) {
+        let key = format!("{} = ", arg.get_long().unwrap());
+        let is_there = all.lines().any(|line| line.starts_with(&key));
+        assert!(is_there || key == "config = ", "{key} is missing");
+    }
+}
+
+fn page() -> String {
+    let cli = Cli::command();
+    let args: Vec<_> = cli.find_subcommand("server").unwrap().get_arguments().collect();
+    let mut headings: Vec<_> = args.iter().map(|arg| arg.get_help_heading()).collect();
+    let mut seen = std::collections::BTreeSet::new();
+    headings.retain(|heading| seen.insert(*heading));
+    let mut page = INTRODUCTION.to_owned();
+    for heading in headings {
+        let of_heading = |arg: &&&Arg| !arg.is_hide_set() && arg.get_help_heading() == heading;
+        let rows: Vec<_> = args.iter().filter(of_heading).map(|arg| row(arg)).collect();
+        if !rows.is_empty() {
+            let heading = heading.unwrap_or("Configuration file");
+            let head =
+                "| Option | Environment | Default | Unit | Description |\n|---|---|---|---|---|";
+            writeln!(page, "\n## {heading}\n\n{head}\n{}", rows.join("\n")).unwrap();
+        }
+    }
+    page
+}
+
+fn row(arg: &Arg) -> String {
+    let short = arg.get_short().map(|short| format!("`-{short}`, ")).unwrap_or_default();
+    let takes_value = arg.get_action().takes_values();
+    let value = arg.get_value_names().filter(|_| takes_value).map(|names| names[0].as_str());
+    let is_switch = !takes_value || value == Some("BOOL");
+    let value = if is_switch { None } else { value };
+    let option = format!("{short}`--{}", arg.get_long().unwrap());
+    let option = value.map_or_else(|| format!("{option}`"), |value| format!("{option} {value}`"));
+    let environment = arg.get_env().map(|name| format!("`{}`", name.display())).unwrap_or_default();
+    let unit = match value {
+        Some("BYTES") => "bytes",
+        Some("MIB") => "MiB",
+        Some("MS") => "ms",
+        Some("SECONDS") => "s",
+        _ => "",
+    };
+    let help = arg.get_help().unwrap().to_string();
+    let (text, default) = match help.split_once(" [default: ") {
+        Some((text, default)) => (text, default.trim_end_matches(']')),
+        None if arg.get_env().is_some() && is_switch => (help.as_str(), "false"),
+        None => (help.as_str(), ""),
+    };
+    let mut text = format!("{text}.");
+    let long = arg.get_long_help().map(ToString::to_string).unwrap_or_default();
+    if let Some((_, more)) = long.split_once("\n\n") {
+        write!(text, " {}", more.replace('\n', " ").replace("  ", " ")).unwrap();
+    }
+    for value in arg.get_possible_values().iter().filter(|_| !is_switch) {
+        if let Some(meaning) = value.get_help() {
+            write!(text, " `{}`: {meaning}.", value.get_name()).unwrap();
+        }
+    }
+    let text = text.replace('|', "\\|");
+    format!("| {option} | {environment} | {default} | {unit} | {text} |")
+}
+
+const INTRODUCTION: &str = "\
+# Options of a node
+
+These are the options of `raftcached server`. `raftcached` without a command takes them, too, as
+memcached does.
+
+An option can be set on the command line, in the environment, and in a TOML file that `--config`
+names. In the file, its key is the long name without the dashes: `memory-limit = 1024`. The command
+line takes precedence over the environment, and the environment over the file.
+[examples/raftcached.toml](examples/raftcached.toml) is such a file. Options without a variable here
+can be set on the command line only, except `verbose`, which the file can have.
+
+This page is generated from the program: `UPDATE=1 cargo test --release --lib page_of`.
+";

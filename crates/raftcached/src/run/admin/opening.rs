@@ -1,0 +1,67 @@
+//! `POST /v1/members/open`: other machines may join a node that was started alone, while its
+//! clients go on.
+//!
+//! The node reads its options again and applies those that concern peers. These options must be in
+//! the file of `--config`, so that the node also finds its cluster after a restart.
+
+use anyhow::Context as _;
+
+use super::state::Admin;
+use crate::commands::cli::{Cli, CliCommand};
+use crate::config::Config;
+use crate::config::drop_in::Invocation;
+use crate::run::addresses::{advertised_peer, socket_address};
+use crate::run::setup::{check_peer_address, configure, load_peer_tls};
+
+/// Opens the node to peers, and returns lines with the result and the operator's next step.
+///
+/// # Errors
+///
+/// If the options are invalid, or the node cannot be opened to peers. The node then stays alone.
+pub(crate) async fn open(admin: Admin) -> anyhow::Result<Vec<String>> {
+    let name = admin.name.clone();
+    let read = tokio::task::spawn_blocking(move || {
+        let config = own_config().with_context(|| format!("the options of {name}"))?;
+        anyhow::ensure!(config.name == name, "this node is called {name}: set name = \"{name}\"");
+        anyhow::ensure!(
+            !config.join.is_empty(),
+            "the options have no `join`: add join, peer-listen and the certificates to the file of \
+             --config. A node that was started without such a file stays alone; raftcached import \
+             copies its items to a cluster"
+        );
+        let tls = load_peer_tls(&config, Some(&name))?;
+        let address = socket_address(&config.listen.peer.address)?;
+        check_peer_address(&config, address)?;
+        anyhow::Ok((advertised_peer(&config, address).to_string(), address, tls))
+    });
+    let (peer, address, tls) = read.await??;
+    admin.role.open_to_peers(address, tls.clone(), peer.clone()).await?;
+    admin.certificates.set_peers(tls);
+    tracing::info!("other nodes may join this one at {peer}");
+    let next = if address.ip().is_loopback() {
+        format!(
+            "only this machine reaches {address}: for others, set peer-listen, and open the node again"
+        )
+    } else {
+        format!("next, start two more nodes with --join {peer}: each receives all items")
+    };
+    let name = &admin.name;
+    Ok(vec![
+        format!("{name} listens for other nodes on {address}, and they reach it at {peer}"),
+        next,
+    ])
+}
+
+/// The configuration from this process's command line and the current content of `--config`.
+fn own_config() -> anyhow::Result<Config> {
+    let (Invocation::Command(words) | Invocation::AsMemcached(words)) =
+        Invocation::by(std::env::args_os())
+    else {
+        anyhow::bail!("this process is not a node")
+    };
+    let CliCommand::Server(options) = Cli::read(words)?.command else {
+        anyhow::bail!("this process is not a node")
+    };
+    let (config, _) = configure(options, |options| options).map_err(|failure| failure.error)?;
+    Ok(config)
+}

@@ -1,0 +1,124 @@
+//! The few answers in which a node and an agent differ.
+
+use axum::Router;
+use axum::http::StatusCode;
+use axum::routing::post;
+use engine::Backend as _;
+use replication::{Agent, MemberError, NoStatus, Node};
+use tokio::time::{Duration, timeout};
+
+use super::{Admin, FORCE, STRICT, members, move_leader};
+use crate::run::metrics::Cache;
+
+/// A node, or an endpoint without a copy of the items.
+pub(crate) trait Role: Clone + Send + Sync + 'static {
+    /// The paths that only this role has.
+    fn routes() -> Router<Admin<Self>> {
+        Router::new()
+    }
+
+    /// Resolves once the thread that speaks to the cluster has run a task.
+    fn pulse(&self) -> impl Future<Output = ()>;
+
+    /// The reason why clients would get errors, if there is one.
+    fn outage(&self) -> impl Future<Output = Option<&'static str>> + Send;
+
+    /// The body of `/v1/status`.
+    fn status(&self) -> impl Future<Output = Result<String, (StatusCode, String)>> + Send;
+
+    /// The figures of the cluster for `/metrics`. `name` is that of [`Admin::name`].
+    fn figures(&self, name: &str) -> impl Future<Output = Cache> + Send;
+
+    /// Refuses a drain that would cost the cluster its quorum, or returns a warning.
+    fn check_drain(
+        &self,
+        _query: Option<&str>,
+    ) -> impl Future<Output = Result<Option<String>, MemberError>> + Send {
+        async { Ok(None) }
+    }
+}
+
+impl Role for Node {
+    fn routes() -> Router<Admin> {
+        members::routes().route("/v1/leader", post(move_leader))
+    }
+
+    async fn pulse(&self) {
+        self.pulse().await;
+    }
+
+    async fn outage(&self) -> Option<&'static str> {
+        (!self.is_serving()).then_some("no quorum")
+    }
+
+    async fn status(&self) -> Result<String, (StatusCode, String)> {
+        let status = serde_json::to_string(&self.status_of_all().await);
+        status.map_err(|error| (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
+    }
+
+    /// Only the leader of the first cluster lists the agents, so that a sum over all nodes counts each once.
+    async fn figures(&self, name: &str) -> Cache {
+        let (mut cluster, client) = (self.status().await, self.client());
+        let first = cluster.keys.as_ref().and_then(|keys| keys.clusters.first());
+        if first.is_none_or(|first| first.is_own)
+            && cluster.shards.iter().any(|shard| shard.leader.as_deref() == Some(name))
+        {
+            cluster.agents = self.agents().await;
+        }
+        Cache {
+            serving: cluster.nodes.iter().any(|node| node.name == name && node.serving),
+            accepting: client.accepting(),
+            lease_valid: client.read_now().is_some(),
+            engine: client.engine_stats(),
+            cluster,
+        }
+    }
+
+    /// Where the items are on disk, only warns, so that all nodes can be drained in turn.
+    async fn check_drain(&self, query: Option<&str>) -> Result<Option<String>, MemberError> {
+        if query == Some(FORCE) {
+            return Ok(None);
+        }
+        match self.check_end().await {
+            Err(error) if query != Some(STRICT) && self.survives_stop_of_all().await => {
+                Ok(Some(error.to_string()))
+            }
+            checked => checked.map(|()| None),
+        }
+    }
+}
+
+impl Role for Agent {
+    async fn pulse(&self) {
+        if let Some(runtime) = self.runtime() {
+            let _ = runtime.spawn(async {}).await;
+        }
+    }
+
+    async fn outage(&self) -> Option<&'static str> {
+        let is_reached = timeout(READY_WITHIN, self.reaches_cluster()).await == Ok(true);
+        (!is_reached).then(|| self.outage().map_or("the cluster does not answer", |it| it.text()))
+    }
+
+    async fn status(&self) -> Result<String, (StatusCode, String)> {
+        self.status(true).await.map_err(|why| match why {
+            NoStatus::Several => (StatusCode::NOT_FOUND, why.to_string()),
+            NoStatus::Old | NoStatus::Silent => (StatusCode::SERVICE_UNAVAILABLE, why.to_string()),
+        })
+    }
+
+    async fn figures(&self, _name: &str) -> Cache {
+        let (outage, status, ()) =
+            tokio::join!(Role::outage(self), self.status(false), self.refresh_stats());
+        Cache {
+            serving: outage.is_none(),
+            accepting: !self.is_isolated(),
+            lease_valid: false,
+            engine: self.engine_stats(),
+            cluster: status.ok().and_then(|it| serde_json::from_str(&it).ok()).unwrap_or_default(),
+        }
+    }
+}
+
+/// The timeout for reaching the cluster, shorter than the timeout of a health check.
+const READY_WITHIN: Duration = Duration::from_secs(1);

@@ -1,0 +1,52 @@
+//! The state that all handlers share.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
+
+use replication::Node;
+use tokio::sync::mpsc;
+
+use crate::run::certificates::Certificates;
+use crate::run::ending;
+
+/// The state that all handlers share.
+#[derive(Clone)]
+pub(crate) struct Admin<R = Node> {
+    pub(crate) role: R,
+    pub(crate) phase: Phase,
+    pub(crate) clients: frontend::Server,
+    /// The name of this node; empty for an agent.
+    pub(crate) name: String,
+    /// Host names that browsers may use for this node; `.DOMAIN` matches all names in a domain.
+    pub(crate) hosts: Arc<[String]>,
+    /// The directory for the recovery file, which is as large as all items.
+    pub(crate) scratch: PathBuf,
+    pub(crate) requests: mpsc::Sender<ending::Request>,
+    pub(crate) certificates: Certificates,
+}
+
+/// The phase of the node's life cycle.
+///
+/// ```text
+///   JOINING ──address open──▶ OPEN ──told to end──▶ DRAINING
+/// ```
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Phase(Arc<AtomicU8>);
+
+impl Phase {
+    /// Clients can connect.
+    pub(crate) const OPEN: u8 = 1;
+    /// Shutdown has begun: health checks fail before clients are turned away.
+    pub(crate) const DRAINING: u8 = 2;
+
+    /// Advances to [`Phase::OPEN`] or [`Phase::DRAINING`]. The phase never goes back.
+    pub(crate) fn enter(&self, phase: u8) {
+        self.0.fetch_max(phase, Ordering::AcqRel);
+    }
+
+    /// The phase of this moment; 0: clients cannot connect yet.
+    pub(super) fn now(&self) -> u8 {
+        self.0.load(Ordering::Acquire)
+    }
+}

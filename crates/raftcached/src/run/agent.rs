@@ -1,0 +1,221 @@
+//! `raftcached agent`: an endpoint for clients that holds no items, from start to end.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use endpoint::OldServers;
+use replication::tls::PeerTls;
+use replication::world::World;
+use replication::{Agent, AgentConfig};
+
+use crate::commands::cli::AgentOptions;
+use crate::commands::transfer::access;
+use crate::config::extended::Tuning;
+use crate::config::options::Options;
+use crate::config::values::{HostPorts, Millis};
+use crate::config::{ClientAddress, Config, is_node_name};
+use crate::failure::Failure;
+use crate::run::addresses::{bind_http, host_name};
+use crate::run::clients::Clients;
+use crate::run::handover::{Handover, Inherited};
+use crate::run::life::{AdminPort, Host, Life};
+use crate::run::report::keep_reporting;
+use crate::run::setup::{configure, prepare, warn_of_unprotected};
+use crate::run::{check, process};
+
+/// The options that only an endpoint without a copy of the items has.
+pub(crate) struct AgentSetup {
+    pub(crate) clusters: Vec<HostPorts>,
+    /// The servers of `--move-from`.
+    pub(crate) old_servers: Option<OldServers>,
+    pub(crate) takes_over: bool,
+}
+
+/// Runs an agent until it is told to end, and returns the exit status.
+///
+/// # Errors
+///
+/// If the agent cannot start or continue.
+pub(crate) fn run(options: AgentOptions) -> Result<u8, Failure> {
+    let old_servers = old_servers(&options).map_err(Failure::bad_option)?;
+    let AgentOptions { clusters, take_over: takes_over, options, .. } = options;
+    check(&options, takes_over).map_err(Failure::bad_option)?;
+    let checks_only = options.check;
+    let (config, tuning) = configure(options, with_defaults)?;
+    if checks_only {
+        return check::files(&config, None);
+    }
+    let tls = prepare(&config, None)?;
+    let old_servers =
+        old_servers.map(|old| OldServers { value_len_max: config.item_len_max, ..old });
+    run_until_stopped(&config, tuning, AgentSetup { clusters, old_servers, takes_over }, tls)
+}
+
+fn with_defaults(options: Options) -> Options {
+    let host = || Some(host_name()).filter(|name| is_node_name(name));
+    Options {
+        name: options.name.clone().or_else(host).or_else(|| Some("agent".to_owned())),
+        // Applications connect again at once, so nothing is gained by closing connections in turn.
+        drain_time: options.drain_time.or(Some(Millis(0))),
+        // One thread is enough for the clients of one application, and avoids cross-thread wakeups.
+        threads: options.threads.or(Some(1)),
+        ..options
+    }
+}
+
+/// Serves clients without a copy of the items. The caller has run [`prepare`].
+///
+/// # Errors
+///
+/// As [`run`].
+pub(crate) fn run_until_stopped(
+    config: &Config,
+    tuning: Tuning,
+    setup: AgentSetup,
+    tls: Option<Arc<PeerTls>>,
+) -> Result<u8, Failure> {
+    let first = config.listen.clients.first().map(|address| match address {
+        ClientAddress::Tcp(address, _) => address.to_string(),
+        ClientAddress::Unix(path) => path.display().to_string(),
+    });
+    let first = first.or_else(|| config.listen.redis.first().map(ToString::to_string));
+    let age_max = config.timing.budget + START_WITHIN;
+    let inherited = Inherited::receive(&first.unwrap_or_default(), setup.takes_over, age_max);
+    let mut inherited = inherited.map_err(Failure::system)?;
+    let is_lone_successor = setup.takes_over && !inherited.has_predecessor();
+    let mut clients = Clients::open(config, tuning, &mut inherited).inspect_err(|_| {
+        if is_lone_successor {
+            tracing::warn!(
+                "--take-over has found no agent: it needs one of version 0.2 or later, with the \
+                 same -l, -p and -s"
+            );
+        }
+    })?;
+    let (admin, metrics, _) = bind_http(&config.listen, &mut inherited)?;
+    let http = [&admin].into_iter().chain(&metrics).map(std::net::TcpListener::try_clone);
+    let sockets = Handover::share(&mut clients.listeners, http)?;
+    let addresses = |HostPorts(one): &HostPorts| one.iter().map(ToString::to_string).collect();
+    let clusters: Vec<Vec<_>> = setup.clusters.iter().map(addresses).collect();
+    let shown = clusters.iter().map(|one| one.join(",")).collect::<Vec<_>>().join(";");
+    tracing::info!(clients = clients.shown(), cluster = shown, "starting an agent");
+    warn_of_unprotected(clients.unprotected_addresses());
+
+    let host = Host::new(config, &clients, tls.clone())?;
+    let agent =
+        Agent::start(AgentConfig { clusters, tls, timing: config.timing, net: World::real().net });
+    let agent = agent.context("cannot start a thread")?;
+    clients.options.runtime = agent.runtime().filter(|_| clients.options.threads == 1);
+    let admin = AdminPort {
+        listeners: (admin, metrics),
+        hosts: Vec::new(),
+        // An agent is no member: with a member's name, its metrics would be those of that node.
+        name: config.without_copy.as_ref().map(|_| config.name.clone()).unwrap_or_default(),
+        certificates: host.certificates.clone(),
+    };
+    let life = async {
+        tokio::select! {
+            status = serve(config, (&agent, setup.old_servers), clients, admin, (inherited, sockets)) => status,
+            // A node without a copy ignores a mismatch: it serves the keys of its own cluster.
+            why = agent.mismatch(), if config.without_copy.is_none() => {
+                Err(anyhow::anyhow!(why).context("--cluster"))
+            }
+        }
+    };
+    Ok(host.run(&agent, life)?)
+}
+
+/// Serves clients and the admin port until the agent has drained, and returns the exit status.
+async fn serve(
+    config: &Config,
+    (agent, old_servers): (&Agent, Option<OldServers>),
+    clients: Clients,
+    admin: AdminPort,
+    (inherited, sockets): (Inherited, Vec<std::os::fd::OwnedFd>),
+) -> anyhow::Result<u8> {
+    if inherited.has_predecessor() {
+        tokio::time::timeout(TAKE_OVER_WITHIN, reach_cluster(agent)).await.ok().context(
+            "--take-over: this agent does not reach the cluster, so the running one stays",
+        )?;
+    }
+    let _pidfile = process::write_pidfile(config)?;
+    let mut life = Life::begin(config, agent.clone(), &clients, admin)?;
+    let addresses: Vec<_> = clients.listeners.iter().map(|it| it.address().clone()).collect();
+    let (server, listeners) = (life.server.clone(), clients.listeners);
+    let serving = endpoint::open_agent(server.clone(), listeners, agent.clone(), old_servers);
+    let mut serving = serving.context("clients")?;
+    let mut handover = Handover::offer(inherited, sockets, &addresses, &mut serving)?;
+    life.open()?;
+    tracing::info!("listening for clients, looking for the cluster");
+    let client = addresses.first().map(ToString::to_string).unwrap_or_default();
+    let announcing = async {
+        reach_cluster(agent).await;
+        tracing::info!("ready for clients");
+        std::future::pending().await
+    };
+    let successor = tokio::select! {
+        ending = life.next_ending() => ending.map(|_| None)?,
+        successor = handover.taken_over() => Some(successor),
+        () = keep_reporting(agent, &config.name, &client, || server.figures().into()) => None,
+        () = announcing => None,
+    };
+    if let Some(successor) = successor {
+        tracing::info!("another agent has taken over: stopping");
+        life.finish(successor.take(serving)).await;
+    } else {
+        let closing = async {
+            match handover.store(config.timing.budget) {
+                Some(systemd) => systemd.take(serving).await,
+                None => serving.end_after(async {}).await,
+            }
+        };
+        life.drain(closing).await;
+    }
+    Ok(life.end().await)
+}
+
+async fn reach_cluster(agent: &Agent) {
+    while !agent.reaches_cluster().await {
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+/// The servers of `--move-from`, with their login and TLS settings.
+fn old_servers(options: &AgentOptions) -> anyhow::Result<Option<OldServers>> {
+    let Some(HostPorts(addresses)) = &options.move_from else { return Ok(None) };
+    let (password, ca) = (options.move_from_password.as_deref(), options.move_from_ca.as_deref());
+    Ok(Some(OldServers {
+        addresses: addresses.iter().map(ToString::to_string).collect(),
+        login: password.map(|path| access::login("--move-from-password", path)).transpose()?,
+        tls: ca.map(|path| access::tls("--move-from-ca", path)).transpose()?,
+        ..OldServers::default()
+    }))
+}
+
+/// Refuses options that have no effect without a copy of the items, so that no user relies on them.
+fn check(options: &Options, takes_over: bool) -> anyhow::Result<()> {
+    let of_nodes = [
+        ("--join", options.join.is_some()),
+        ("--bootstrap-expect", options.bootstrap_expect.is_some()),
+        ("--wait-for-map", options.wait_for_map.is_some()),
+        ("--data-dir", options.data_dir.is_some()),
+        ("--peer-listen", options.peer_listen.is_some()),
+        ("--reserve", options.reserve.is_some()),
+        ("--quorum-reads", options.quorum_reads.is_some()),
+        ("--detect-slow-nodes", options.detect_slow_nodes.is_some()),
+    ];
+    if let Some((option, _)) = of_nodes.iter().find(|(_, given)| *given) {
+        anyhow::bail!("{option} is for nodes: an agent holds no items; --cluster names the nodes");
+    }
+    if takes_over && options.daemon == Some(true) {
+        anyhow::bail!(
+            "--take-over with -d could not report a failure: use & or setsid instead of -d"
+        );
+    }
+    Ok(())
+}
+
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// The time that systemd gets to start the new process, after the old one has drained.
+const START_WITHIN: Duration = Duration::from_secs(1);
+const TAKE_OVER_WITHIN: Duration = Duration::from_secs(10);

@@ -1,0 +1,351 @@
+//! `raftcached server`: one node from start to end.
+//!
+//! ```text
+//!   main thread: admin HTTP, signals, accepting clients
+//!   io-0..N:     client connections (frontend)
+//!   raft:        log, votes, apply, peers (replication)
+//! ```
+//!
+//! Start: all addresses are bound, the node joins and catches up, and then clients may connect.
+//! End: health checks fail, leadership is transferred, clients' requests are answered and their
+//! connections closed over `--drain-time`, raft stops, exit status 0.
+
+use std::ffi::OsString;
+use std::net::TcpListener;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use replication::status::ClientFigures;
+use replication::tls::PeerTls;
+use replication::world::{Listener, World};
+use replication::{
+    Addresses, DataDir, Fatal, Loading, LogLimits, MemberError, Node, NodeConfig, RecoveryImage,
+};
+
+use crate::config::drop_in;
+use crate::config::options::Options;
+use crate::config::values::HostPorts;
+use crate::config::{Config, PeerSecurity};
+use crate::failure::Failure;
+use crate::run::addresses::{self, Advertised, Listeners};
+use crate::run::admin;
+use crate::run::agent::{self, AgentSetup};
+use crate::run::check;
+use crate::run::clients::Clients;
+use crate::run::ending::{Ending, Request};
+use crate::run::handover::Inherited;
+use crate::run::life::{AdminPort, Host, Life};
+use crate::run::process;
+use crate::run::service;
+use crate::run::setup::{check_peer_address, configure, prepare, warn_of_unprotected};
+
+/// Runs one node until it is told to end, and returns the exit status.
+///
+/// # Errors
+///
+/// The error that keeps the node from starting or going on, with the exit status.
+pub(crate) fn run(options: Options) -> Result<u8, Failure> {
+    if options.memcached.license {
+        drop_in::licence();
+        return Ok(0);
+    }
+    let (checks_only, ignored) = (options.check, options.ignored.join(" "));
+    let (config, tuning) = configure(options, |options| options)?;
+    if checks_only {
+        return check::files(&config, Some(&config.name));
+    }
+    let peer_tls = prepare(&config, Some(&config.name))?;
+    if !ignored.is_empty() {
+        tracing::warn!("ignored, because these words are not options: {ignored}");
+    }
+    if let Some(member) = config.without_copy.clone() {
+        // A node that was invited has no --join.
+        let clusters = vec![HostPorts([config.join.clone(), vec![member]].concat())];
+        let setup = AgentSetup { clusters, old_servers: None, takes_over: false };
+        return agent::run_until_stopped(&config, tuning, setup, peer_tls);
+    }
+    let clients = Clients::open(&config, tuning, &mut Inherited::default())?;
+    let listeners = Listeners::bind(&config.listen)?;
+    check_peer_address(&config, listeners.peer_address).map_err(Failure::bad_option)?;
+    addresses::warn_of_unreachable(&config, listeners.peer_address);
+    let advertised = listeners.advertised(&config, &clients.listeners);
+    describe(&config, &clients, &listeners, &advertised);
+
+    let host = Host::new(&config, &clients, peer_tls.clone())?;
+    let _pidfile = process::write_pidfile(&config)?;
+    engine::set_hash_secret(rand::random());
+    let start = |loading| {
+        service::busy(|| start_node(&config, &advertised, listeners.peer, peer_tls, loading))
+    };
+    let ports = std::iter::once(&listeners.admin).chain(&listeners.metrics);
+    let node = admin::while_loading(&config.name, ports.collect(), start)?;
+    delete_abandoned_recovery_files(&config);
+    let own = [&advertised.peer, &advertised.admin].into_iter().chain(&config.join);
+    let admin = AdminPort {
+        listeners: (listeners.admin, listeners.metrics),
+        hosts: own.map(|address| address.host.clone()).collect(),
+        name: config.name.clone(),
+        certificates: host.certificates.clone(),
+    };
+    let served = host.run(&node, serve(&config, &node, clients, admin));
+    served.map_err(|error| start_again(&config, error))
+}
+
+/// Re-executes the program without a copy of the items, or as an empty replica, if `error` calls
+/// for that. Returns any other error, or the failure of the restart.
+fn start_again(config: &Config, error: anyhow::Error) -> Failure {
+    match error.downcast_ref() {
+        Some(fatal @ Fatal::Enough { by, .. }) => {
+            let name = &config.name;
+            tracing::warn!("{fatal}: {name} serves its clients without a copy of the items");
+            let words = args_without_recovery().into_iter();
+            process::execute_again(words.chain(["--without-copy".into(), by.into()])).into()
+        }
+        Some(
+            fatal @ (Fatal::Missed { .. }
+            | Fatal::Strayed(_)
+            | Fatal::Succeeded { .. }
+            | Fatal::Voted),
+        ) => {
+            match service::busy(|| config.data_dir.as_ref().map(DataDir::put_aside).transpose()) {
+                Ok(None) => tracing::warn!("{fatal}: restarting as a new replica without items"),
+                Ok(Some(aside)) => {
+                    tracing::warn!("{fatal}: old files moved to {}", aside.display());
+                }
+                Err(error) => return anyhow::Error::from(error).into(),
+            }
+            process::execute_again(args_without_recovery()).into()
+        }
+        _ => error.into(),
+    }
+}
+
+async fn serve(
+    config: &Config,
+    node: &Node,
+    clients: Clients,
+    admin: AdminPort,
+) -> anyhow::Result<u8> {
+    let mut life = Life::begin(config, node.clone(), &clients, admin)?;
+    let counted = life.server.clone();
+    node.count_clients_by(move || client_figures(&counted));
+    if let Some(Ending::Request(Request::BeginFrom(path))) =
+        serve_until_stopped(config, node, &mut life, clients).await?
+    {
+        life.close_admin_port().await;
+        return Err(restart_recovered(&path));
+    }
+    life.finish(stop(node)).await;
+    Ok(life.end().await)
+}
+
+/// Figures of this node's clients, for `raftcached top`.
+fn client_figures(server: &frontend::Server) -> ClientFigures {
+    let figures = server.figures();
+    ClientFigures {
+        connections: figures.connections_open as u64,
+        gets: figures.totals.cmd_get,
+        hits: figures.totals.get_hits,
+        sets: figures.totals.cmd_set,
+    }
+}
+
+/// Waits until the node has joined, serves clients until the node is told to end, and drains them.
+/// Returns `None` if the node was removed from its cluster.
+async fn serve_until_stopped(
+    config: &Config,
+    node: &Node,
+    life: &mut Life,
+    clients: Clients,
+) -> anyhow::Result<Option<Ending>> {
+    service::status("joining the cluster");
+    tokio::select! {
+        joined = node.serving() => match joined {
+            Err(Fatal::Removed) => {
+                removed(config);
+                return Ok(None);
+            }
+            joined => joined?,
+        },
+        ending = life.next_ending() => {
+            tracing::info!("stopping before the node was ready");
+            return ending.map(Some);
+        }
+    }
+    delete_recovery_file(config);
+
+    let serving = endpoint::open_node(life.server.clone(), clients.listeners, node.client());
+    let serving = serving.context("clients")?;
+    life.open()?;
+    tracing::info!(name = config.name, "ready for clients");
+    let ending = tokio::select! {
+        fatal = node.stopped() => {
+            if fatal != Fatal::Removed {
+                return Err(fatal.into());
+            }
+            removed(config);
+            None
+        }
+        ending = life.next_ending() => Some(ending?),
+    };
+    if !matches!(ending, Some(Ending::Request(Request::BeginFrom(_)))) {
+        // Transfer leadership first, so that the clients' last requests find a leader.
+        life.drain(serving.end_after(move_leader_away(node))).await;
+    }
+    Ok(ending)
+}
+
+fn removed(config: &Config) {
+    let name = &config.name;
+    match &config.data_dir {
+        Some(DataDir { path, .. }) => tracing::warn!(
+            "{name} was removed from its cluster: stopping; to let it join again, delete {} first",
+            path.display()
+        ),
+        None => tracing::warn!(
+            "{name} was removed from its cluster: stopping; started again, it would join again"
+        ),
+    }
+}
+
+/// Deletes the file of `member recover`, which is not needed once the node serves clients.
+fn delete_recovery_file(config: &Config) {
+    if let Some(path) = &config.begin_from
+        && let Err(error) = std::fs::remove_file(path)
+    {
+        tracing::warn!(%error, "cannot delete the recovery file {}", path.display());
+    }
+}
+
+/// Deletes the files of a `member recover` that was interrupted. The data directory, which this
+/// process has locked, still has the state that they were made from.
+fn delete_abandoned_recovery_files(config: &Config) {
+    let (Some(dir), None) = (&config.data_dir, &config.begin_from) else { return };
+    for file in std::fs::read_dir(&dir.path).into_iter().flatten().flatten() {
+        if file.file_name().to_string_lossy().ends_with(RECOVERY_SUFFIX)
+            && let Err(error) = std::fs::remove_file(file.path())
+        {
+            tracing::warn!(%error, "cannot delete the recovery file {}", file.path().display());
+        }
+    }
+}
+
+/// Re-executes the program with the same options and the state in `path`. Returns only on failure.
+fn restart_recovered(path: &Path) -> anyhow::Error {
+    tracing::warn!("restarting with the recovery file {}", path.display());
+    let words = args_without_recovery().into_iter().chain([BEGIN_FROM.into(), path.into()]);
+    let path = path.display();
+    process::execute_again(words).context(format!(
+        "cannot restart; the state is saved: start the node with {BEGIN_FROM} {path}"
+    ))
+}
+
+/// The arguments of this process without `--begin-from` and its value.
+fn args_without_recovery() -> Vec<OsString> {
+    let (mut words, mut kept) = (std::env::args_os().skip(1), Vec::new());
+    while let Some(word) = words.next() {
+        if word == BEGIN_FROM {
+            words.next();
+        } else {
+            kept.push(word);
+        }
+    }
+    kept
+}
+
+async fn move_leader_away(node: &Node) {
+    match tokio::time::timeout(MOVE_LIMIT, node.give_up_leadership()).await {
+        Ok(Ok(())) => tracing::info!("this node is not the leader any more"),
+        // A single node has no other node to transfer leadership to, and still ends in order.
+        Ok(Err(MemberError::Refused(why))) => {
+            tracing::info!(target: "details", "leadership not transferred: {why}");
+        }
+        Ok(Err(_)) if !node.status().await.quorum => {
+            tracing::info!("leadership not transferred: no majority is left");
+        }
+        Ok(Err(error)) => tracing::warn!(%error, "cannot transfer leadership"),
+        Err(_) => {
+            tracing::warn!("leadership not transferred within {} s", MOVE_LIMIT.as_secs());
+        }
+    }
+}
+
+/// Stops replication.
+async fn stop(node: &Node) {
+    if tokio::time::timeout(STOP_LIMIT, node.shutdown()).await.is_err() {
+        tracing::warn!("replication did not stop within {} s", STOP_LIMIT.as_secs());
+    }
+}
+
+fn start_node(
+    config: &Config,
+    advertised: &Advertised,
+    peer_listener: TcpListener,
+    peer_tls: Option<Arc<PeerTls>>,
+    loading: Loading,
+) -> anyhow::Result<Node> {
+    let begin_from = config.begin_from.as_deref().map(|path| {
+        RecoveryImage::read(path).with_context(|| format!("{BEGIN_FROM} {}", path.display()))
+    });
+    let node = replication::start(NodeConfig {
+        name: config.name.clone(),
+        peer_listener: Listener::Tcp(peer_listener),
+        peer_tls,
+        advertise: Addresses {
+            client: advertised.client.clone(),
+            peer: advertised.peer.to_string(),
+            admin: advertised.admin.to_string(),
+        },
+        join: config.join.iter().map(ToString::to_string).collect(),
+        bootstrap_expect: config.bootstrap_expect,
+        voters_max: config.voters_max,
+        silent_max: config.silent_max,
+        timing: config.timing,
+        quorum_reads: config.quorum_reads,
+        detects_slow_nodes: config.detects_slow_nodes,
+        loading,
+        reserves: config.reserves.clone(),
+        settings: engine::Settings {
+            memory_limit: config.memory_limit,
+            evict: config.evict,
+            item_len_max: config.item_len_max,
+        },
+        waits_for_map: config.waits_for_map,
+        client_options: config.clients.visible_options(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        data_dir: config.data_dir.clone(),
+        begin_from: begin_from.transpose()?,
+        log_limits: LogLimits::default(),
+        world: World::real(),
+    });
+    node.context("cannot start replication")
+}
+
+fn describe(config: &Config, clients: &Clients, listeners: &Listeners, advertised: &Advertised) {
+    tracing::info!(
+        name = config.name,
+        clients = clients.shown(),
+        peer = %listeners.peer_address,
+        admin = %listeners.admin_address,
+        join = config.join.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
+        memory_limit = config.memory_limit,
+        version = env!("CARGO_PKG_VERSION"),
+        "starting",
+    );
+    tracing::info!(target: "details", ?config, ?advertised, "configuration");
+    let mut open = clients.unprotected_addresses();
+    if !matches!(config.peer_security, PeerSecurity::Tls(_)) {
+        open.push(("peer", listeners.peer_address));
+    }
+    open.push(("admin", listeners.admin_address));
+    open.retain(|(_, address)| !address.ip().is_loopback());
+    warn_of_unprotected(open);
+}
+
+const MOVE_LIMIT: Duration = Duration::from_secs(1);
+/// Orchestrators wait for ten seconds or more before they kill a process.
+const STOP_LIMIT: Duration = Duration::from_secs(8);
+const BEGIN_FROM: &str = "--begin-from";
+pub(crate) const RECOVERY_SUFFIX: &str = ".recovery.tmp";

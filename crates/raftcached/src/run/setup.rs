@@ -1,0 +1,81 @@
+//! Options are read and checked here for nodes, agents and `--check`.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use replication::tls::{PeerTls, TlsFile};
+
+use crate::config::extended::{self, Tuning};
+use crate::config::options::Options;
+use crate::config::{Config, PeerSecurity};
+use crate::failure::Failure;
+
+/// Merges and validates the options of all sources. `defaults` fills in options that no source has
+/// set. Also returns the settings without effect.
+pub(crate) fn configure(
+    mut options: Options,
+    defaults: impl FnOnce(Options) -> Options,
+) -> Result<(Config, Tuning), Failure> {
+    if let Some(word) = options.ignored.first().filter(|_| !options.as_memcached) {
+        return Err(Failure::bad_option(anyhow::anyhow!("unexpected argument '{word}'")));
+    }
+    let tuning = extended::take(&mut options).map_err(anyhow::Error::from)?;
+    let options = options.with_memcacheds_environment().with_file();
+    let config = Config::try_from(defaults(options.map_err(Failure::bad_option)?));
+    let config = config.map_err(Failure::bad_option)?;
+    Ok((config, tuning))
+}
+
+/// Sets up the log and the process of the node called `name`, or of an agent, and loads its
+/// certificate as [`load_peer_tls`] does.
+pub(crate) fn prepare(
+    config: &Config,
+    name: Option<&str>,
+) -> Result<Option<Arc<PeerTls>>, Failure> {
+    crate::run::logging::init(config.verbosity);
+    crate::config::environment::warn();
+    crate::run::process::prepare(&config.process, config.clients.frontend.connections_max)?;
+    load_peer_tls(config, name).map_err(Failure::bad_option)
+}
+
+/// Loads the certificate of the node called `name`, or of an agent, and checks it as peers will.
+/// Returns `None` if peers use no TLS.
+pub(crate) fn load_peer_tls(
+    config: &Config,
+    name: Option<&str>,
+) -> anyhow::Result<Option<Arc<PeerTls>>> {
+    let PeerSecurity::Tls(files) = &config.peer_security else { return Ok(None) };
+    let loaded = PeerTls::load(files.clone(), name).map(Arc::new);
+    Ok(Some(loaded.map_err(|error| {
+        let option = match error.file {
+            _ if files.is_secret => "--secret-file",
+            TlsFile::Ca => "--peer-ca",
+            TlsFile::Certificate => "--peer-cert",
+            TlsFile::Key => "--peer-key",
+        };
+        anyhow::anyhow!("{option} {error}")
+    })?))
+}
+
+/// Requires TLS or `--insecure-peers` for a peer address that is not loopback, because any program
+/// that reaches a plaintext peer address can read and change all items.
+pub(crate) fn check_peer_address(config: &Config, address: SocketAddr) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        config.peer_security != PeerSecurity::Loopback || address.ip().is_loopback(),
+        "--peer-listen {}: anybody who can reach {address} could read and change all items: set \
+         --secret-file to a file of `raftcached secret`, or --peer-ca, --peer-cert and --peer-key \
+         to certificates, or --insecure-peers on a private network",
+        config.listen.peer.address,
+    );
+    Ok(())
+}
+
+/// Warns of addresses that other machines can reach without TLS or authentication.
+pub(crate) fn warn_of_unprotected(open: Vec<(&'static str, SocketAddr)>) {
+    for (purpose, address) in open {
+        tracing::warn!(
+            "the {purpose} address {address} has no authentication and no TLS: protect it with a \
+             firewall",
+        );
+    }
+}
