@@ -11,7 +11,7 @@ use crate::members::change::{change_from, change_to};
 use crate::pb;
 use crate::peer::member::{members_from, members_to};
 use crate::raft::convert;
-use crate::raft::packed::{self, Packed};
+use crate::raft::packed::{Packed, Packer};
 use crate::raft::storage::snapshot_file::{SnapshotStore, WriteSpeed};
 
 pub use crate::raft::storage::data_dir::fuzzing::identity;
@@ -68,9 +68,9 @@ pub fn mend_snapshot(file: &mut [u8]) {
 /// If the chunk does not survive a round trip.
 pub fn unpack(raw_len: u32, bytes: &[u8]) -> Option<Vec<u8>> {
     let raw = Packed { raw_len, bytes: Bytes::copy_from_slice(bytes) }.unpack().ok()?;
-    let again = packed::pack(&raw).and_then(Packed::unpack);
+    let again = Packer::default().pack(raw.to_vec()).and_then(Packed::unpack);
     assert_eq!(again.as_ref(), Ok(&raw));
-    Some(raw)
+    Some(raw.into())
 }
 
 /// Decodes one message of `proto/peer.proto`, chosen by `kind`. Returns whether it was valid.
