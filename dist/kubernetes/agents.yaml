@@ -5,7 +5,7 @@
 # Applications connect to `raftcached-agent:11211` and reach the agent of their own machine. It keeps their
 # connections whichever node of raftcached.yaml dies. application.yaml shows an agent for one application.
 #
-# If the nodes use certificates: sed 's/#certificates //' agents.yaml | kubectl apply -f -
+# If the nodes use the secret: sed 's/#secret //' agents.yaml | kubectl apply -f -
 ---
 apiVersion: v1
 kind: Service
@@ -55,6 +55,7 @@ spec:
             - {name: RAFTCACHED_METRICS_LISTEN, value: "[::]:31212"}
             # The service still sends connections to a pod for a moment after it was told to end.
             - {name: RAFTCACHED_DRAIN_DELAY, value: "5000"}
+            #secret - {name: RAFTCACHED_SECRET_FILE, value: /secret/agent.secret}
             #certificates - {name: RAFTCACHED_PEER_CA, value: /certificates/ca.crt}
             #certificates - {name: RAFTCACHED_PEER_CERT, value: /certificates/agent.crt}
             #certificates - {name: RAFTCACHED_PEER_KEY, value: /certificates/agent.key}
@@ -85,7 +86,15 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
+          #secret volumeMounts:
+          #secret   - {name: secret, mountPath: /secret, readOnly: true}
           #certificates volumeMounts:
           #certificates   - {name: certificates, mountPath: /certificates, readOnly: true}
+      #secret volumes:
+      #secret   - name: secret
+      #secret     secret:
+      #secret       secretName: raftcached
+      #secret       defaultMode: 0440
+      #secret       items: [{key: agent.secret, path: agent.secret}]
       #certificates volumes:
       #certificates   - {name: certificates, secret: {secretName: raftcached-agent-certificate, defaultMode: 0440}}

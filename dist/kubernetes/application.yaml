@@ -3,7 +3,7 @@
 #
 # Kubernetes 1.29 or later starts this agent before the application and stops it afterwards.
 #
-# If the nodes use certificates: sed 's/#certificates //' application.yaml | kubectl apply -f -
+# If the nodes use the secret: sed 's/#secret //' application.yaml | kubectl apply -f -
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -37,6 +37,7 @@ spec:
               value: "raftcached-0.raftcached-nodes:21211,raftcached-1.raftcached-nodes:21211,raftcached-2.raftcached-nodes:21211"
             - {name: RAFTCACHED_LISTEN, value: localhost}
             - {name: RAFTCACHED_METRICS_LISTEN, value: "[::]:31212"}
+            #secret - {name: RAFTCACHED_SECRET_FILE, value: /secret/agent.secret}
             #certificates - {name: RAFTCACHED_PEER_CA, value: /certificates/ca.crt}
             #certificates - {name: RAFTCACHED_PEER_CERT, value: /certificates/agent.crt}
             #certificates - {name: RAFTCACHED_PEER_KEY, value: /certificates/agent.key}
@@ -60,8 +61,18 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
+          #secret volumeMounts:
+          #secret   - {name: secret, mountPath: /secret, readOnly: true}
           #certificates volumeMounts:
           #certificates   - {name: certificates, mountPath: /certificates, readOnly: true}
+      #secret securityContext:
+      #secret   fsGroup: 11211
+      #secret volumes:
+      #secret   - name: secret
+      #secret     secret:
+      #secret       secretName: raftcached
+      #secret       defaultMode: 0440
+      #secret       items: [{key: agent.secret, path: agent.secret}]
       #certificates securityContext:
       #certificates   fsGroup: 11211
       #certificates volumes:

@@ -5,11 +5,11 @@
 #
 # Applications connect to an agent (agents.yaml or application.yaml), or to `raftcached:11211`.
 #
-# Lines that begin with #disks or #certificates are variants. To use both:
+# Lines that begin with #disks, #secret or #certificates are variants. For disks and mutual TLS:
 #
-#   sed 's/#disks //; s/#certificates //; /INSECURE_PEERS/d' raftcached.yaml | kubectl apply -f -
+#   sed 's/#disks //; s/#secret //; /INSECURE_PEERS/d' raftcached.yaml | kubectl apply -f -
 #
-# With disks, items survive the end of all pods. Certificates are described in docs/kubernetes.md.
+# With disks, items survive the end of all pods. docs/kubernetes.md shows how to create the secret.
 ---
 apiVersion: v1
 kind: Service
@@ -35,9 +35,9 @@ spec:
     - {name: peers, port: 21211, targetPort: peers}
     - {name: metrics, port: 31212, targetPort: metrics}
 ---
-# Without certificates, every pod that reaches the port for peers can read and change all items. The
+# Without TLS, every pod that reaches the port for peers can read and change all items. The
 # policy admits nodes and agents only. If the network plugin of the cluster ignores policies, use
-# certificates.
+# the secret.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -128,6 +128,7 @@ spec:
             # MiB for items. If you change it, change `resources` as well.
             - {name: RAFTCACHED_MEMORY_LIMIT, value: "512"}
             - {name: RAFTCACHED_INSECURE_PEERS, value: "true"}
+            #secret - {name: RAFTCACHED_SECRET_FILE, value: /secret/node.secret}
             #certificates - {name: RAFTCACHED_PEER_CA, value: /certificates/ca.crt}
             #certificates - {name: RAFTCACHED_PEER_CERT, value: /certificates/$(RAFTCACHED_NAME).crt}
             #certificates - {name: RAFTCACHED_PEER_KEY, value: /certificates/$(RAFTCACHED_NAME).key}
@@ -163,10 +164,16 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
+            #secret - {name: secret, mountPath: /secret, readOnly: true}
             #certificates - {name: certificates, mountPath: /certificates, readOnly: true}
             #disks - {name: data, mountPath: /data}
       volumes:
         - {name: tmp, emptyDir: {}}
+        #secret - name: secret
+        #secret   secret:
+        #secret     secretName: raftcached
+        #secret     defaultMode: 0440
+        #secret     items: [{key: node.secret, path: node.secret}]
         #certificates - {name: certificates, secret: {secretName: raftcached-certificates, defaultMode: 0440}}
   #disks volumeClaimTemplates:
   #disks   - metadata: {name: data}

@@ -9,13 +9,13 @@ import sys
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
+from chart import check_chart
 from clients import Client, Endpoint, Proxy, Standstill
 from cluster import http_get, wait_until
 from controllers import DaemonSet, StatefulSet
 from kubelet import Image, Manifest, Pod, Surroundings
 from manifests import (
     REPORT,
-    check_chart,
     check_memory,
     check_policy,
     check_schemas,
@@ -37,24 +37,27 @@ STANDSTILL_S = 0.1
 
 
 def make_secrets(image: Image) -> dict[str, dict[str, bytes]]:
-    """The certificates that docs/kubernetes.md creates."""
+    """The secrets and certificates that docs/kubernetes.md creates."""
     certificates = WORK / "certificates"
     program = image.layer / "usr/local/bin/raftcached"
 
-    def certify(*words: str) -> None:
-        command = [str(program), "cert", *words, "--dir", str(certificates)]
+    def create(*words: str) -> None:
+        command = [str(program), *words, "--dir", str(certificates)]
         subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
 
-    certify("init")
+    create("secret")
+    create("cert", "init")
     for number in range(NODES):
         name = f"raftcached-{number}"
-        certify("issue", name, "--host", f"{name}.raftcached-nodes")
-    certify("issue", "agent", "--agent")
+        create("cert", "issue", name, "--host", f"{name}.raftcached-nodes")
+    create("cert", "issue", "agent", "--agent")
     files = {path.name: path.read_bytes() for path in certificates.iterdir()}
     nodes = {name: text for name, text in files.items() if name.startswith("raftcached-")}
-    agent = {name: text for name, text in files.items() if name.startswith("agent")}
+    agent = {name: text for name, text in files.items() if name.startswith("agent.")}
+    del agent["agent.secret"]
     authority = {"ca.crt": files["ca.crt"]}
     return {
+        "raftcached": {name: files[name] for name in ("node.secret", "agent.secret")},
         "raftcached-certificates": authority | nodes,
         "raftcached-agent-certificate": authority | agent,
     }
@@ -250,7 +253,11 @@ def on_disks(cluster: Cluster) -> None:
 
 
 def dual_stack(cluster: Cluster) -> None:
-    """Pods with two addresses each, of which services know one."""
+    """Pods with two addresses each, of which services know one. They use the secret."""
+    for pod in cluster.pods():
+        mounted = [path.name for path in pod.volumes["secret"].glob("*.secret")]
+        own = "node.secret" if pod.host_name else "agent.secret"
+        cluster.check(f"{pod.name} mounts only {own}", mounted == [own], mounted)
     cluster.during("a pod is replaced", lambda: cluster.nodes.replace(1))
 
 
@@ -289,7 +296,12 @@ def main(chosen: list[str]) -> int:
             load("raftcached.yaml", "disks certificates") + sidecar,
             on_disks,
         ),
-        "dual": lambda: play("IPv4 and IPv6", (4, 6), load("raftcached.yaml") + agents, dual_stack),
+        "dual": lambda: play(
+            "IPv4 and IPv6, secret",
+            (4, 6),
+            load("raftcached.yaml", "secret") + load("agents.yaml", "secret"),
+            dual_stack,
+        ),
     }
     for name in chosen or checks:
         checks[name]()

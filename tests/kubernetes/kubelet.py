@@ -296,6 +296,8 @@ class Pod:
     def write_secret(self, path: pathlib.Path, secret: Manifest) -> None:
         """Each file is a symbolic link to one behind `..data`, so that all change at once."""
         files = self.around.secrets[secret["secretName"]]
+        if "items" in secret:
+            files = {item["path"]: files[item["key"]] for item in secret["items"]}
         if files == self.secrets.get(path):
             return
         self.secrets[path] = files

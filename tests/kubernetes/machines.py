@@ -12,7 +12,7 @@ from kubelet import Manifest, Pod, Surroundings
 from terminal import PORT
 
 MACHINES = 3
-DISKS = 12
+DISKS = 15
 POLL_S = 0.2
 
 

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import re
-import shutil
-import subprocess
 
 import kubernetes_validate
 import yaml
@@ -12,7 +10,6 @@ from cluster import Report
 from kubelet import ROOT, Manifest, mebibytes
 
 MANIFESTS = ROOT / "dist/kubernetes"
-CHART = ROOT / "dist/helm/raftcached"
 # The memory that docs/guarantees.md allows for clients that send or read slowly.
 CLIENTS_MIB = 256
 REPORT = Report()
@@ -23,61 +20,9 @@ def load(name: str, variants: str = "") -> list[Manifest]:
     text = (MANIFESTS / name).read_text()
     for variant in variants.split():
         text = text.replace(f"#{variant} ", "")
-        if variant == "certificates":
+        if variant in ("certificates", "secret"):
             text = re.sub(".*INSECURE_PEERS.*\n", "", text)
     return [each for each in yaml.safe_load_all(text) if each]
-
-
-def check_chart() -> None:
-    """The chart must give what the manifests contain."""
-    if not shutil.which("helm"):
-        REPORT.skip("chart", "helm is not installed")
-        return
-    command = ["helm", "lint", "--strict", str(CHART)]
-    lint = subprocess.run(command, check=False, capture_output=True, text=True)
-    REPORT.check("chart: helm lint", lint.returncode == 0, lint.stdout.splitlines()[-1:])
-    for variants, values in (
-        ("", "memory=512"),
-        ("disks", "disk=4Gi"),
-        ("disks certificates", "disk=4Gi,certificates=true"),
-    ):
-        command = ["helm", "template", "raftcached", str(CHART), "--set", values]
-        text = subprocess.run(command, check=True, capture_output=True, text=True).stdout
-        expected = load("raftcached.yaml", variants) + load("agents.yaml", variants)
-        found = [each for each in yaml.safe_load_all(text) if each]
-        different = differences("", by_name(expected), by_name(found))
-        REPORT.check(f"chart: {values} is as the manifests", not different, different or "equal")
-    command = ["helm", "template", "raftcached", str(CHART), "--set", "shards=3"]
-    text = subprocess.run(command, check=True, capture_output=True, text=True).stdout
-    found = [each for each in yaml.safe_load_all(text) if each]
-    sets = [each["metadata"]["name"] for each in found if each["kind"] == "StatefulSet"]
-    REPORT.check("chart: shards=3 has three sets of nodes", len(set(sets)) == len(sets) == 3, sets)
-    check_admission(found)
-    check_redis()
-
-
-def check_redis() -> None:
-    """The port for Redis clients must be open wherever the one for memcached clients is."""
-    command = ["helm", "template", "raftcached", str(CHART), "--set", "redis=true"]
-    text = subprocess.run(command, check=True, capture_output=True, text=True).stdout
-    for memcached, redis in (
-        ('RAFTCACHED_LISTEN, value: "*"', 'RAFTCACHED_REDIS_LISTEN, value: "*:6379"'),
-        ("memcached, containerPort: 11211", "redis, containerPort: 6379"),
-        ("port: 11211, targetPort: memcached", "port: 6379, targetPort: redis"),
-        ("{port: memcached}", "{port: redis}"),
-    ):
-        counts = text.count(memcached), text.count(redis)
-        REPORT.check(f"chart: redis=true has {redis}", 0 < counts[0] == counts[1], counts)
-    check_admission([each for each in yaml.safe_load_all(text) if each])
-
-
-def by_name(value: object) -> object:
-    """Lists whose order has no meaning become dictionaries."""
-    if isinstance(value, dict):
-        return {key: by_name(each) for key, each in value.items()}
-    if isinstance(value, list):
-        return {name_of(each): by_name(each) for each in value}
-    return value
 
 
 def name_of(value: object) -> str:
@@ -86,27 +31,22 @@ def name_of(value: object) -> str:
     return str(value.get("name", value)) if isinstance(value, dict) else str(value)
 
 
-def differences(path: str, expected: object, found: object) -> list[str]:
-    if isinstance(expected, dict) and isinstance(found, dict):
-        keys = sorted(expected.keys() | found.keys())
-        parts = (differences(f"{path}/{key}", expected.get(key), found.get(key)) for key in keys)
-        return [each for part in parts for each in part]
-    return [] if expected == found else [f"{path}: {found} instead of {expected}"]
-
-
 def check_schemas() -> None:
     """Each variant must fit the oldest Kubernetes that it supports, and the nodes the latest."""
     oldest = ("raftcached", "1.25"), ("agents", "1.25"), ("application", "1.29")
     for name, version in (*oldest, ("raftcached", kubernetes_validate.utils.latest_version())):
-        for variants in ("", "disks certificates"):
-            wrong = []
-            for each in load(f"{name}.yaml", variants):
-                try:
-                    kubernetes_validate.validate(each, version, strict=True)
-                except kubernetes_validate.ValidationError as error:
-                    wrong.append(f"{each['kind']} {list(error.path)}: {error.message}")
-            claim = f"schema of {version}: {name}.yaml {variants}".strip()
-            REPORT.check(claim, not wrong, wrong or "fits")
+        for variants in ("", "disks certificates", "secret"):
+            check_schema(f"{name}.yaml {variants}".strip(), load(f"{name}.yaml", variants), version)
+
+
+def check_schema(title: str, manifests: list[Manifest], version: str) -> None:
+    wrong = []
+    for each in manifests:
+        try:
+            kubernetes_validate.validate(each, version, strict=True)
+        except kubernetes_validate.ValidationError as error:
+            wrong.append(f"{each['kind']} {list(error.path)}: {error.message}")
+    REPORT.check(f"schema of {version}: {title}", not wrong, wrong or "fits")
 
 
 def check_memory() -> None:

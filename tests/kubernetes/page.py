@@ -60,7 +60,7 @@ class Reader:
         self.machines = machines
         page = (ROOT / "docs/kubernetes.md").read_text()
         self.left = commands_in(page) + re.findall(r"`((?:kubectl|helm|sed) [^`]+)`", page)
-        self.issue = ""
+        self.variants: list[str] = []
         self.client = Client("page", lambda: endpoints("raftcached-agent"))
 
     def take(self, prefix: str) -> str:
@@ -116,25 +116,39 @@ class Reader:
 
     def start_with_disks_and_certificates(self) -> None:
         self.clear()
-        self.type("raftcached cert init")
-        self.issue = self.take("for name") + "\n" + self.take("raftcached cert issue")
-        shell(self.issue)
-        self.type("kubectl create secret", "kubectl create secret", "sed", "sed")
+        self.type("raftcached cert init", "for name", "raftcached cert issue")
+        self.type(
+            "kubectl create secret generic raftcached-c",
+            "kubectl create secret generic raftcached-a",
+        )
+        self.variants = [self.take("sed"), self.take("sed")]
+        for line in self.variants:
+            shell(line.replace("#secret", "#certificates"))
         self.expect()
         assert not any("ca.key" in each["data"] for each in listed("secrets").values())
+
+    def start_with_disks_and_the_secret(self) -> None:
+        self.clear()
+        self.type("raftcached secret", "kubectl create secret")
+        for line in self.variants:
+            shell(line)
+        self.expect()
         shell("kubectl delete pod --selector=app=raftcached")
         self.expect()
 
-    def renew_certificates(self) -> None:
-        before = listed("secrets")
-        shell("mkdir old; mv certs/raftcached-* certs/agent.* old")
-        # The nodes of the step with five nodes get their certificates here.
-        shell(self.issue.replace("raftcached-2", "raftcached-{2,3,4}"))
-        self.type("kubectl create secret", "kubectl create secret")
-        assert all(new["data"] != before[name]["data"] for name, new in listed("secrets").items())
+    def rotate_the_secrets(self) -> None:
+        replace = self.take("kubectl create secret")
+        shell("mkdir old && mv ./*.secret old && raftcached secret --dir new")
         logs = [pod.containers[0].log for pod in self.machines.pods.values()]
         line = "new certificates loaded"
-        wait_until(line, lambda: all(line in log.read_text() for log in logs), WAIT_S)
+        for done, folders in enumerate(("{old,new}", "{new,old}", "new"), 1):
+            shell(f"for file in node.secret agent.secret; do cat {folders}/$file > $file; done")
+            shell(replace)
+            wait_until(
+                line,
+                lambda done=done: all(log.read_text().count(line) >= done for log in logs),
+                WAIT_S,
+            )
         self.expect()
 
     def replace_a_disk(self) -> None:
@@ -186,6 +200,20 @@ class Reader:
         assert len(listed("persistentvolumeclaims")) == 3
         self.expect(image=NEW, agent_image=NEW)
 
+    def upgrade_an_older_subchart(self) -> None:
+        """Older charts gave a subchart the name of the release, and knew no global values."""
+        shell("mkdir -p shop/charts && cp -r dist/helm/raftcached shop/charts")
+        shell(r"printf 'apiVersion: v2\nname: shop\nversion: 1.0.0\n' > shop/Chart.yaml")
+        idle = "shop --set raftcached.replicas=0,raftcached.agents=false,raftcached.disk=4Gi"
+        shell(f"helm install old {idle},raftcached.fullnameOverride=old")
+        shell(f"helm upgrade old {idle},global.storageClass=fast")
+        shell(f"helm install new {idle}")
+        names = shell("kubectl get statefulsets --output jsonpath={..metadata.name}").split()
+        assert {"old", "new-raftcached"} <= set(names) and "old-raftcached" not in names, names
+        assert "too small" in subprocess.getoutput(
+            f"helm upgrade old {idle},raftcached.memory=4096"
+        )
+
     def lose_a_machine(self) -> None:
         machine = self.machines.pods["raftcached-1"].spec["nodeName"]
         self.machines.dead.add(machine)
@@ -215,12 +243,14 @@ def main() -> int:
         reader.start,
         reader.recover_from_one_node,
         reader.start_with_disks_and_certificates,
-        reader.renew_certificates,
+        reader.start_with_disks_and_the_secret,
+        reader.rotate_the_secrets,
         reader.replace_a_disk,
         reader.change_the_number_of_nodes,
         reader.upgrade_and_go_back,
         reader.install_and_upgrade_the_chart,
         reader.add_and_remove_a_shard,
+        reader.upgrade_an_older_subchart,
         reader.lose_a_machine,
         reader.account_for_all_commands,
     )

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: raftcached
-description: A replicated memcached that keeps all items when a machine dies
+description: Replicated, highly available memcached built on Raft
 type: application
 version: 0.2.0
 appVersion: 0.2.0

@@ -21,8 +21,14 @@ reserve: []
 # when all pods end. Choose before the first start: Kubernetes cannot change this value later.
 disk: ""
 
-# Whether nodes and agents prove themselves with certificates, from the secrets RELEASE-certificates and
-# RELEASE-agent-certificate. Choose before the first start: nodes with and without them do not talk.
+# Storage class of the disks; "-" is the empty class. Default: global.storageClass, or the cluster's.
+storageClass: ""
+
+# Name of a Secret with node.secret and agent.secret from `raftcached secret`, which turns on mutual TLS.
+# Each pod mounts only its own file. Choose before the first start: nodes with and without TLS do not talk.
+secret: ""
+
+# Instead of `secret`: per-node certificates from the Secrets NAME-certificates and NAME-agent-certificate.
 certificates: false
 
 # Whether an agent runs on every machine, for the applications there.
@@ -30,3 +36,36 @@ agents: true
 
 # Whether nodes and agents also serve Redis session stores, on port 6379: see docs/redis.md.
 redis: false
+
+# NAME, the name of the objects, is the release's, and RELEASE-raftcached in a subchart. nameOverride makes it
+# RELEASE-OVERRIDE, and fullnameOverride replaces it. Do not change it later: a new name is a new, empty cluster.
+nameOverride: ""
+fullnameOverride: ""
+
+# For the pods of nodes and agents.
+imagePullPolicy: IfNotPresent
+imagePullSecrets: []
+podAnnotations: {}
+podLabels: {}
+priorityClassName: ""
+serviceAccountName: ""
+
+# For the pods of nodes. `resources` is merged into those that follow from `memory`, and
+# topologySpreadConstraints replaces the spread over machines and zones.
+affinity: {}
+extraEnv: []
+nodeSelector: {}
+resources: {}
+tolerations: []
+topologySpreadConstraints: []
+
+# For the pods of agents. They have their own values, because every machine with applications needs an agent.
+agentAffinity: {}
+agentExtraEnv: []
+agentNodeSelector: {}
+agentResources: {}
+agentTolerations: []
+
+# Of a parent chart's global values, these are used: imageRegistry (for images that name no registry),
+# imagePullSecrets and storageClass. The value `enabled` is accepted for the parent's `condition`.
+global: {}

@@ -1,11 +1,31 @@
-{{/* The name of a shard's objects, from the release's name and the shard's number. */}}
-{{- define "shard" -}}
+{{/* Templates must accept missing values, because `helm upgrade --reuse-values` omits new defaults. */}}
+
+{{/* The name of the objects. A subchart adds its own name to the release's, unless its nodes already run under
+the release's name: under a new name they would be a new, empty cluster. */}}
+{{- define "raftcached.name" -}}
+{{- $name := .Release.Name -}}
+{{- if .Values.fullnameOverride -}}
+{{- $name = .Values.fullnameOverride -}}
+{{- else if .Values.nameOverride -}}
+{{- $name = printf "%s-%s" $name .Values.nameOverride -}}
+{{- else if contains "/charts/" .Template.BasePath -}}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- $isOfRelease := eq $name (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $set) -}}
+{{- if not (and $isOfRelease (contains "RAFTCACHED_JOIN" (toJson $set))) -}}
+{{- $name = printf "%s-%s" $name .Chart.Name -}}
+{{- end -}}
+{{- end -}}
+{{- $name -}}
+{{- end -}}
+
+{{/* The name of a shard's objects, from the name above and the shard's number. */}}
+{{- define "raftcached.shard" -}}
 {{ first . }}{{ with last . }}-shard{{ . }}{{ end }}
 {{- end -}}
 
 {{/* Peer addresses of a shard's first nodes, from its name and `replicas`. Further nodes join these, so that
 a change of `replicas` above three restarts no node. */}}
-{{- define "peers" -}}
+{{- define "raftcached.peers" -}}
 {{- $name := first . -}}
 {{- $peers := list -}}
 {{- range until (int (max 1 (min 3 (last .)))) -}}
@@ -14,8 +34,88 @@ a change of `replicas` above three restarts no node. */}}
 {{- join "," $peers -}}
 {{- end -}}
 
-{{- define "container-security" -}}
+{{/* An image, from the values and its name. A name without a registry gets the global one. */}}
+{{- define "raftcached.image" -}}
+{{- $registry := dig "imageRegistry" "" ((first .).global | default dict) -}}
+{{- if and $registry (not (regexMatch "^([^/]*[.:][^/]*|localhost)/" (last .))) }}{{ $registry }}/{{ end }}{{ last . }}
+{{- end -}}
+
+{{/* The metadata of a pod, from the values and the labels that selectors need. */}}
+{{- define "raftcached.pod-metadata" -}}
+{{- $scrape := dict "prometheus.io/scrape" "true" "prometheus.io/port" "31212" -}}
+labels:
+  {{- merge (last .) ((first .).podLabels | default dict) | toYaml | nindent 2 }}
+annotations:
+  {{- merge (dict) ((first .).podAnnotations | default dict) $scrape | toYaml | nindent 2 }}
+{{- end -}}
+
+{{/* The optional fields of a pod, from the values and the fields that differ between nodes and agents. */}}
+{{- define "raftcached.pod-fields" -}}
+{{- $values := first . -}}
+{{- $secrets := list -}}
+{{- range concat ($values.imagePullSecrets | default list) (dig "imagePullSecrets" list ($values.global | default dict) | default list) -}}
+{{- $secrets = append $secrets (ternary (dict "name" .) . (kindIs "string" .)) -}}
+{{- end -}}
+{{- $shared := dict "imagePullSecrets" (uniq $secrets) "priorityClassName" $values.priorityClassName "serviceAccountName" $values.serviceAccountName -}}
+enableServiceLinks: false
+{{- range $field, $value := merge (last .) $shared }}
+{{- if $value }}
+{{ toYaml (dict $field $value) }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{- define "raftcached.container-security" -}}
 allowPrivilegeEscalation: false
 readOnlyRootFilesystem: true
 capabilities: {drop: [ALL]}
+{{- end -}}
+
+{{/* The storageClassName of a shard, from the chart's context and the shard's name. A StatefulSet that exists
+ignores the global class, because Kubernetes refuses to change it. */}}
+{{- define "raftcached.storage-class" -}}
+{{- $top := first . -}}
+{{- $class := dig "storageClass" "" ($top.Values.global | default dict) -}}
+{{- range dig "spec" "volumeClaimTemplates" list (lookup "apps/v1" "StatefulSet" $top.Release.Namespace (last .)) -}}
+{{- $class = ternary (.spec.storageClassName | default "-") "" (hasKey .spec "storageClassName") -}}
+{{- end -}}
+{{- with $top.Values.storageClass | default $class -}}
+{{- ternary "" . (eq . "-") | quote -}}
+{{- end -}}
+{{- end -}}
+
+{{/* A quantity of Kubernetes, such as 4Gi or 1.5G, in MiB. */}}
+{{- define "raftcached.mebibytes" -}}
+{{- $units := dict "" 1 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}
+{{- $number := regexFind "^[0-9.]+" . -}}
+{{- divf (mulf $number (get $units (trimPrefix $number .))) 1048576 | int64 -}}
+{{- end -}}
+
+{{/* Refuses values that cannot work, or that would lose items. */}}
+{{- define "raftcached.check" -}}
+{{- $name := include "raftcached.name" . -}}
+{{- $shards := int (.Values.shards | default 1) -}}
+{{- $next := include "raftcached.shard" (list $name $shards) -}}
+{{- if dig "spec" "replicas" 0 (lookup "apps/v1" "StatefulSet" .Release.Namespace $next) -}}
+{{- fail (printf "%s may hold keys: run raftcached shrink for it, and then scale it to 0" $next) -}}
+{{- end -}}
+{{- $longest := include "raftcached.shard" (list $name (sub $shards 1)) -}}
+{{- if gt (len $longest) 52 -}}
+{{- fail (printf "%s has more than the 52 characters that a StatefulSet may have: set fullnameOverride" $longest) -}}
+{{- end -}}
+{{- if and .Values.secret .Values.certificates -}}
+{{- fail "secret and certificates exclude each other: set one of them" -}}
+{{- end -}}
+{{- /* A release that already runs with this memory stays upgradable, and an expanded volume counts. */ -}}
+{{- $memory := int .Values.memory -}}
+{{- $running := toJson (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) -}}
+{{- if and .Values.disk (not (contains (printf `"RAFTCACHED_MEMORY_LIMIT","value":"%d"` $memory) $running)) -}}
+{{- $claim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-0" $name) -}}
+{{- $disk := dig "spec" "resources" "requests" "storage" .Values.disk $claim -}}
+{{- /* Two snapshots, the log between them, and two segments: see docs/design/disks.md. */ -}}
+{{- $needed := add (mul 3 $memory) 128 -}}
+{{- if lt (int64 (include "raftcached.mebibytes" $disk)) $needed -}}
+{{- fail (printf "a disk of %s is too small for memory=%d, which needs %dMi: plan four times the memory" $disk $memory $needed) -}}
+{{- end -}}
+{{- end -}}
 {{- end -}}

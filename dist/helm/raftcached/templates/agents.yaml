@@ -1,5 +1,6 @@
 {{- if .Values.agents }}
-{{- $name := printf "%s-agent" .Release.Name -}}
+{{- $base := include "raftcached.name" . }}
+{{- $name := printf "%s-agent" $base -}}
 apiVersion: v1
 kind: Service
 metadata:
@@ -27,23 +28,21 @@ spec:
     rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
   template:
     metadata:
-      labels: {app: {{ $name }}, raftcached-agent: "true"}
-      annotations:
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "31212"
+      {{- include "raftcached.pod-metadata" (list .Values (dict "app" $name "raftcached-agent" "true")) | nindent 6 }}
     spec:
-      enableServiceLinks: false
+      {{- $own := dict "nodeSelector" .Values.agentNodeSelector "tolerations" .Values.agentTolerations "affinity" .Values.agentAffinity }}
+      {{- include "raftcached.pod-fields" (list .Values $own) | nindent 6 }}
       securityContext:
         runAsNonRoot: true
         fsGroup: 11211
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: agent
-          image: {{ .Values.agentImage | default .Values.image }}
-          imagePullPolicy: IfNotPresent
+          image: {{ include "raftcached.image" (list .Values (.Values.agentImage | default .Values.image)) }}
+          imagePullPolicy: {{ .Values.imagePullPolicy | default "IfNotPresent" }}
           args: [agent]
           env:
-            - {name: RAFTCACHED_AGENT_CLUSTER, value: {{ include "peers" (list .Release.Name .Values.replicas) | quote }}}
+            - {name: RAFTCACHED_AGENT_CLUSTER, value: {{ include "raftcached.peers" (list $base .Values.replicas) | quote }}}
             - {name: RAFTCACHED_LISTEN, value: "*"}
             {{- if .Values.redis }}
             - {name: RAFTCACHED_REDIS_LISTEN, value: "*:6379"}
@@ -55,6 +54,11 @@ spec:
             - {name: RAFTCACHED_PEER_CA, value: /certificates/ca.crt}
             - {name: RAFTCACHED_PEER_CERT, value: /certificates/agent.crt}
             - {name: RAFTCACHED_PEER_KEY, value: /certificates/agent.key}
+            {{- else if .Values.secret }}
+            - {name: RAFTCACHED_SECRET_FILE, value: /secret/agent.secret}
+            {{- end }}
+            {{- with .Values.agentExtraEnv }}
+            {{- toYaml . | nindent 12 }}
             {{- end }}
           ports:
             - {name: memcached, containerPort: 11211}
@@ -63,8 +67,8 @@ spec:
             {{- end }}
             - {name: metrics, containerPort: 31212}
           resources:
-            requests: {cpu: 50m, memory: 64Mi}
-            limits: {memory: 320Mi}
+            {{- $resources := dict "requests" (dict "cpu" "50m" "memory" "64Mi") "limits" (dict "memory" "320Mi") }}
+            {{- mergeOverwrite $resources (.Values.agentResources | default dict) | toYaml | nindent 12 }}
           # An agent that never reached the cluster does not replace one that works.
           startupProbe:
             exec: {command: [raftcached, health]}
@@ -80,13 +84,24 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 3
           securityContext:
-            {{- include "container-security" . | nindent 12 }}
+            {{- include "raftcached.container-security" . | nindent 12 }}
           {{- if .Values.certificates }}
           volumeMounts:
             - {name: certificates, mountPath: /certificates, readOnly: true}
+          {{- else if .Values.secret }}
+          volumeMounts:
+            - {name: secret, mountPath: /secret, readOnly: true}
           {{- end }}
       {{- if .Values.certificates }}
       volumes:
         - {name: certificates, secret: {secretName: {{ $name }}-certificate, defaultMode: 0440}}
+      {{- else if .Values.secret }}
+      volumes:
+        # Only this key, because the holder of node.secret can be any node.
+        - name: secret
+          secret:
+            secretName: {{ .Values.secret | quote }}
+            defaultMode: 0440
+            items: [{key: agent.secret, path: agent.secret}]
       {{- end }}
 {{- end }}

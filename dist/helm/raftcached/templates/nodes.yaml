@@ -1,11 +1,7 @@
-{{- $name := .Release.Name -}}
-{{- $shards := until (int .Values.shards) -}}
-{{- $next := include "shard" (list $name (int .Values.shards)) -}}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $next -}}
-{{- if .spec.replicas -}}
-{{- fail (printf "%s may hold keys: run raftcached shrink for it, and then scale it to 0" $next) -}}
-{{- end -}}
-{{- end -}}
+{{- include "raftcached.check" . -}}
+{{- $base := include "raftcached.name" . -}}
+{{- $name := $base -}}
+{{- $shards := until (int (.Values.shards | default 1)) -}}
 apiVersion: v1
 kind: Service
 metadata:
@@ -19,7 +15,7 @@ spec:
     - {name: redis, port: 6379, targetPort: redis}
     {{- end }}
 {{- range $number := $shards }}
-{{- $name := include "shard" (list $.Release.Name $number) }}
+{{- $name := include "raftcached.shard" (list $base $number) }}
 ---
 # Gives each node a name that stays. Nodes must find each other before they are ready.
 apiVersion: v1
@@ -56,7 +52,7 @@ spec:
       from:
         {{- range $shards }}
         - podSelector:
-            matchLabels: {app: {{ include "shard" (list $.Release.Name .) }}}
+            matchLabels: {app: {{ include "raftcached.shard" (list $base .) }}}
         {{- end }}
         - podSelector:
             matchLabels: {raftcached-agent: "true"}
@@ -85,12 +81,12 @@ spec:
     matchLabels: {app: {{ $name }}}
   template:
     metadata:
-      labels: {app: {{ $name }}}
-      annotations:
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "31212"
+      {{- include "raftcached.pod-metadata" (list $.Values (dict "app" $name)) | nindent 6 }}
     spec:
       topologySpreadConstraints:
+        {{- with $.Values.topologySpreadConstraints }}
+        {{- toYaml . | nindent 8 }}
+        {{- else }}
         {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
         - topologyKey: {{ . }}
           maxSkew: 1
@@ -98,7 +94,9 @@ spec:
           labelSelector:
             matchLabels: {app: {{ $name }}}
         {{- end }}
-      enableServiceLinks: false
+        {{- end }}
+      {{- $own := dict "nodeSelector" $.Values.nodeSelector "tolerations" $.Values.tolerations "affinity" $.Values.affinity }}
+      {{- include "raftcached.pod-fields" (list $.Values $own) | nindent 6 }}
       securityContext:
         runAsNonRoot: true
         fsGroup: 11211
@@ -106,13 +104,13 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: raftcached
-          image: {{ $.Values.image }}
-          imagePullPolicy: IfNotPresent
+          image: {{ include "raftcached.image" (list $.Values $.Values.image) }}
+          imagePullPolicy: {{ $.Values.imagePullPolicy | default "IfNotPresent" }}
           env:
             - name: RAFTCACHED_NAME
               valueFrom:
                 fieldRef: {fieldPath: metadata.name}
-            - {name: RAFTCACHED_JOIN, value: {{ include "peers" (list $name $.Values.replicas) | quote }}}
+            - {name: RAFTCACHED_JOIN, value: {{ include "raftcached.peers" (list $name $.Values.replicas) | quote }}}
             - {name: RAFTCACHED_ADVERTISE_PEER, value: "$(RAFTCACHED_NAME).{{ $name }}-nodes:21211"}
             - {name: RAFTCACHED_LISTEN, value: "*"}
             {{- if $.Values.redis }}
@@ -131,11 +129,16 @@ spec:
             - {name: RAFTCACHED_PEER_CA, value: /certificates/ca.crt}
             - {name: RAFTCACHED_PEER_CERT, value: /certificates/$(RAFTCACHED_NAME).crt}
             - {name: RAFTCACHED_PEER_KEY, value: /certificates/$(RAFTCACHED_NAME).key}
+            {{- else if $.Values.secret }}
+            - {name: RAFTCACHED_SECRET_FILE, value: /secret/node.secret}
             {{- else }}
             - {name: RAFTCACHED_INSECURE_PEERS, value: "true"}
             {{- end }}
             {{- if $.Values.disk }}
             - {name: RAFTCACHED_DATA_DIR, value: /data}
+            {{- end }}
+            {{- with $.Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
             {{- end }}
           ports:
             - {name: memcached, containerPort: 11211}
@@ -146,8 +149,8 @@ spec:
             - {name: metrics, containerPort: 31212}
           resources:
             {{- $memory := printf "%dMi" (add (mul 2 $.Values.memory) 512) }}
-            requests: {cpu: 250m, memory: {{ $memory }}}
-            limits: {memory: {{ $memory }}}
+            {{- $resources := dict "requests" (dict "cpu" "250m" "memory" $memory) "limits" (dict "memory" $memory) }}
+            {{- mergeOverwrite $resources ($.Values.resources | default dict) | toYaml | nindent 12 }}
           # A node that loads many items from its disk is silent meanwhile.
           startupProbe:
             exec: {command: [raftcached, health, --live]}
@@ -165,11 +168,13 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 3
           securityContext:
-            {{- include "container-security" . | nindent 12 }}
+            {{- include "raftcached.container-security" . | nindent 12 }}
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
             {{- if $.Values.certificates }}
             - {name: certificates, mountPath: /certificates, readOnly: true}
+            {{- else if $.Values.secret }}
+            - {name: secret, mountPath: /secret, readOnly: true}
             {{- end }}
             {{- if $.Values.disk }}
             - {name: data, mountPath: /data}
@@ -177,13 +182,22 @@ spec:
       volumes:
         - {name: tmp, emptyDir: {}}
         {{- if $.Values.certificates }}
-        - {name: certificates, secret: {secretName: {{ $.Release.Name }}-certificates, defaultMode: 0440}}
+        - {name: certificates, secret: {secretName: {{ $base }}-certificates, defaultMode: 0440}}
+        {{- else if $.Values.secret }}
+        - name: secret
+          secret:
+            secretName: {{ $.Values.secret | quote }}
+            defaultMode: 0440
+            items: [{key: node.secret, path: node.secret}]
         {{- end }}
   {{- if $.Values.disk }}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
         accessModes: [ReadWriteOnce]
+        {{- with include "raftcached.storage-class" (list $ $name) }}
+        storageClassName: {{ . }}
+        {{- end }}
         resources: {requests: {storage: {{ $.Values.disk }}}}
   {{- end }}
 {{- end }}

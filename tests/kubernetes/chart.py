@@ -1,0 +1,205 @@
+"""Renders the Helm chart, and checks the objects that its values give."""
+
+from __future__ import annotations
+
+import json
+import pathlib
+import shutil
+import subprocess
+import tempfile
+
+import yaml
+from kubelet import ROOT, Manifest
+from manifests import REPORT, check_admission, check_schema, load, name_of
+
+CHART = ROOT / "dist/helm/raftcached"
+# All values of the first chart. `helm upgrade --reuse-values` adds none to them.
+FIRST_VALUES = {
+    "image": "raftcached",
+    "replicas": 3,
+    "memory": 512,
+    "disk": "",
+    "certificates": False,
+    "agents": True,
+}
+
+
+def helm(values: Manifest, chart: pathlib.Path, release: str) -> subprocess.CompletedProcess[str]:
+    command = ["helm", "template", release, str(chart), "--values", "-"]
+    return subprocess.run(
+        command, input=json.dumps(values), check=False, capture_output=True, text=True
+    )
+
+
+def render(
+    values: Manifest, chart: pathlib.Path = CHART, release: str = "raftcached"
+) -> list[Manifest]:
+    ended = helm(values, chart, release)
+    if ended.returncode:
+        raise RuntimeError(f"{values}: {ended.stderr}")
+    return [each for each in yaml.safe_load_all(ended.stdout) if each]
+
+
+def workloads(objects: list[Manifest]) -> tuple[Manifest, Manifest]:
+    """The specifications of the nodes and of the agents."""
+    by_kind = {each["kind"]: each["spec"] for each in objects}
+    return by_kind["StatefulSet"], by_kind["DaemonSet"]
+
+
+def expect(claim: str, expected: object, found: object) -> None:
+    different = differences("", by_name(expected), by_name(found))
+    REPORT.check(f"chart: {claim}", not different, different or "equal")
+
+
+def by_name(value: object) -> object:
+    """Lists whose order has no meaning become dictionaries."""
+    if isinstance(value, dict):
+        return {key: by_name(each) for key, each in value.items()}
+    if isinstance(value, list):
+        return {name_of(each): by_name(each) for each in value}
+    return value
+
+
+def differences(path: str, expected: object, found: object) -> list[str]:
+    if isinstance(expected, dict) and isinstance(found, dict):
+        keys = sorted(expected.keys() | found.keys())
+        parts = (differences(f"{path}/{key}", expected.get(key), found.get(key)) for key in keys)
+        return [each for part in parts for each in part]
+    return [] if expected == found else [f"{path}: {found} instead of {expected}"]
+
+
+def check_chart() -> None:
+    if not shutil.which("helm"):
+        REPORT.skip("chart", "helm is not installed")
+        return
+    command = ["helm", "lint", "--strict", str(CHART)]
+    lint = subprocess.run(command, check=False, capture_output=True, text=True)
+    REPORT.check("chart: helm lint", lint.returncode == 0, lint.stdout.splitlines()[-1:])
+    check_manifests()
+    check_shards()
+    check_redis()
+    check_usual_values()
+    check_refusals()
+    with tempfile.TemporaryDirectory() as directory:
+        parent = pathlib.Path(directory)
+        copy = shutil.copytree(CHART, parent / "charts/raftcached")
+        check_subchart(parent)
+        (copy / "values.yaml").write_text(json.dumps(FIRST_VALUES))
+        expect("the values of the first chart are enough", render({}), render({}, copy))
+
+
+def check_manifests() -> None:
+    """The chart must give what the manifests contain."""
+    cases: dict[str, Manifest] = {
+        "": {},
+        "disks": {"disk": "4Gi"},
+        "secret": {"secret": "raftcached"},
+        "disks certificates": {"disk": "4Gi", "certificates": True},
+    }
+    for variants, values in cases.items():
+        manifests = load("raftcached.yaml", variants) + load("agents.yaml", variants)
+        expect(f"{values} is as the manifests", manifests, render(values))
+
+
+def check_shards() -> None:
+    found = render({"shards": 3})
+    sets = [each["metadata"]["name"] for each in found if each["kind"] == "StatefulSet"]
+    REPORT.check("chart: shards=3 has three sets of nodes", len(set(sets)) == len(sets) == 3, sets)
+    check_admission(found)
+
+
+def check_redis() -> None:
+    """The port for Redis clients must be open wherever the one for memcached clients is."""
+    text = helm({"redis": True}, CHART, "raftcached").stdout
+    for memcached, redis in (
+        ('RAFTCACHED_LISTEN, value: "*"', 'RAFTCACHED_REDIS_LISTEN, value: "*:6379"'),
+        ("memcached, containerPort: 11211", "redis, containerPort: 6379"),
+        ("port: 11211, targetPort: memcached", "port: 6379, targetPort: redis"),
+        ("{port: memcached}", "{port: redis}"),
+    ):
+        counts = text.count(memcached), text.count(redis)
+        REPORT.check(f"chart: redis=true has {redis}", 0 < counts[0] == counts[1], counts)
+    check_admission([each for each in yaml.safe_load_all(text) if each])
+
+
+def check_usual_values() -> None:
+    """Each value must change its own field in the manifests' objects, and nothing else."""
+    shared: Manifest = {
+        "imagePullSecrets": [{"name": "login"}],
+        "priorityClassName": "high",
+        "serviceAccountName": "cache",
+    }
+    spread = [{"maxSkew": 1, "topologyKey": "rack", "whenUnsatisfiable": "DoNotSchedule"}]
+    values = shared | {
+        "disk": "4Gi",
+        "storageClass": "fast",
+        "imagePullPolicy": "Always",
+        # A label of the user must not replace one that a selector needs.
+        "podLabels": {"team": "shop", "app": "other"},
+        "podAnnotations": {"prometheus.io/scrape": "false"},
+        "topologySpreadConstraints": spread,
+    }
+    expected = load("raftcached.yaml", "disks") + load("agents.yaml")
+    nodes, agents = workloads(expected)
+    nodes["volumeClaimTemplates"][0]["spec"]["storageClassName"] = "fast"
+    nodes["template"]["spec"]["topologySpreadConstraints"] = spread
+    for role, pod in (("node", nodes["template"]), ("agent", agents["template"])):
+        rule = {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": role}]}
+        scheduling = {
+            "affinity": {"podAntiAffinity": rule},
+            "nodeSelector": {"pool": role},
+            "tolerations": [{"key": role, "operator": "Exists"}],
+        }
+        variable = {"name": "RAFTCACHED_CONN_LIMIT", "value": str(len(role))}
+        own = scheduling | {"extraEnv": [variable], "resources": {"requests": {"cpu": role}}}
+        for name, value in own.items():
+            values[name if role == "node" else f"agent{name[0].upper()}{name[1:]}"] = value
+        pod["metadata"]["labels"]["team"] = "shop"
+        pod["metadata"]["annotations"]["prometheus.io/scrape"] = "false"
+        pod["spec"] |= shared | scheduling
+        container = pod["spec"]["containers"][0]
+        container["imagePullPolicy"] = "Always"
+        container["env"].append(variable)
+        container["resources"]["requests"]["cpu"] = role
+    found = render(values)
+    expect("the usual values reach their fields", expected, found)
+    check_schema("the chart with the usual values", found, "1.25")
+
+
+def check_refusals() -> None:
+    cases: list[tuple[Manifest, str]] = [
+        ({"memory": 4096, "disk": "1Gi"}, "too small"),
+        ({"memory": 512, "disk": "1663Mi"}, "too small"),
+        ({"memory": 512, "disk": "1.7G"}, "too small"),
+        ({"memory": 512, "disk": "1664Mi"}, ""),
+        ({"memory": 512, "disk": "1.7Gi"}, ""),
+        ({"memory": 100_000, "disk": "1T"}, ""),
+        ({"disk": "4GB"}, "disk"),
+        ({"secret": "raftcached", "certificates": True}, "exclude each other"),
+        ({"fullnameOverride": "x" * 46, "shards": 2}, "52 characters"),
+        ({"storageclass": "fast"}, "storageclass"),
+    ]
+    for values, cause in cases:
+        ended = helm(values, CHART, "raftcached")
+        holds = bool(ended.returncode) == bool(cause) and cause in ended.stderr
+        verdict = "refused" if cause else "accepted"
+        REPORT.check(f"chart: {values} is {verdict}", holds, ended.stderr.partition("\n")[0])
+
+
+def check_subchart(parent: pathlib.Path) -> None:
+    """Names and global values. page.py checks the name of a subchart that is already installed."""
+    (parent / "Chart.yaml").write_text("apiVersion: v2\nname: shop\nversion: 1.0.0\n")
+    own: Manifest = {"certificates": True, "shards": 2, "enabled": True}
+    for name, override in (
+        ("shop-raftcached", {}),
+        ("shop-cache", {"nameOverride": "cache"}),
+        ("cache", {"fullnameOverride": "cache"}),
+    ):
+        found = render({"raftcached": own | override}, parent, "shop")
+        expect(f"a subchart with {override} is called {name}", render(own, release=name), found)
+    shared = {"imageRegistry": "a.example", "imagePullSecrets": ["login"], "storageClass": "fast"}
+    own = {"disk": "4Gi", "agentImage": "b.example/raftcached"}
+    same = {"image": "a.example/raftcached", "imagePullSecrets": [{"name": "login"}]}
+    expected = render(own | same | {"storageClass": "fast"}, release="shop-raftcached")
+    found = render({"global": shared, "raftcached": own}, parent, "shop")
+    expect("a subchart uses the global values", expected, found)
