@@ -39,7 +39,7 @@ x-environment: &environment
   RAFTCACHED_BOOTSTRAP_EXPECT: "3"
   RAFTCACHED_ADMIN_LISTEN: 127.0.0.1:31211
   # Peers are on this file's own network, where nobody else is. Across machines, give the nodes
-  # certificates instead (raftcached cert init, raftcached cert issue; RAFTCACHED_PEER_CA, ...).
+  # node.secret from `raftcached secret` instead, with RAFTCACHED_SECRET_FILE.
   RAFTCACHED_INSECURE_PEERS: "true"
 
 services:

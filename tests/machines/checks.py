@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from clients import Client, enter
 from cluster import Report, wait_until
-from machine import CLOCK, HOME, Machine, connect, show_logs
+from machine import CLOCK, COLLEAGUE, HOME, Machine, connect, show_logs
 from shown import ROOT, commands
 
 NODES = ("n1", "n2", "n3")
@@ -25,7 +25,7 @@ REPORT = Report()
 
 
 class Site:
-    """Machines for nine nodes, the machine of a shop, and the one where certificates are made."""
+    """Machines for nine nodes, the machine of a shop, and the one where secrets are made."""
 
     def __init__(self) -> None:
         addresses = connect([*NODES, "shop", "office", *NEW_CLUSTERS[0], *NEW_CLUSTERS[1]])
@@ -44,21 +44,13 @@ class Site:
         self.running[name].wait()
 
     def follow_readme(self) -> str:
-        """Does what "Three real nodes" says, and returns what `status` says then."""
+        """Deploys README's cluster, and returns what `status` says then."""
         office = self.machines["office"]
-        server = status = ""
-        for line in commands("Three real nodes"):
-            if line.startswith("raftcached cert "):
-                office.type(line)
-            elif line.startswith("raftcached server "):
-                server = line
-            else:
-                status = line
+        secret, server, status, self.lines["shop"] = commands("Deploy a cluster")
+        office.type(secret)
         for name in NODES:
-            own = [f"certs/{name}.crt", f"certs/{name}.key"]
-            self.machines[name].take(office, "certs/ca.crt", *own)
+            self.machines[name].take(office, "node.secret")
             self.lines[name] = server.replace("--name n1 ", f"--name {name} ")
-            self.lines[name] = self.lines[name].replace("certs/n1.", f"certs/{name}.")
             self.start(name)
         said = ""
 
@@ -77,14 +69,8 @@ class Site:
         return said
 
     def use_for_sessions(self) -> None:
-        """Does what "Use it for sessions" says, and lets the shop write and read."""
-        office = self.machines["office"]
-        for line in commands("Use it for sessions"):
-            if line.startswith("raftcached cert "):
-                office.type(line)
-            else:
-                self.lines["shop"] = line
-        self.machines["shop"].take(office, "certs/ca.crt", "certs/shop1.crt", "certs/shop1.key")
+        """Starts README's agent, and lets the shop write and read."""
+        self.machines["shop"].take(self.machines["office"], "agent.secret")
         self.start("shop")
         wait_until("the agent listens", lambda: "ready" in self.log("shop"), START_S)
         self.client.start()
@@ -144,27 +130,26 @@ class Site:
                 line = line.replace(f"{old}.example", f"{new}.example")
             for name in names:
                 machine = self.machines[name]
-                office.type(f"raftcached cert issue {name} --dir certs --host {name}.example")
-                machine.take(office, "certs/ca.crt", f"certs/{name}.crt", f"certs/{name}.key")
+                machine.take(office, "node.secret")
                 self.lines[name] = line.replace("n1", name)
                 ahead = f"LD_PRELOAD={CLOCK} FAKETIME=+1d"
                 self.start(name, ahead if names == NEW_CLUSTERS[0] else slow_syncs(machine))
         for name in (*NODES, *NEW_CLUSTERS[0], *NEW_CLUSTERS[1]):
             self.wait_healthy(name)
-        for line in commands("From three machines to six and nine", "docs/growing.md"):
-            self.machines["n2"].type(line)
+        for line in commands("Add shards", "docs/growing.md"):
+            self.machines["n2"].type(line, COLLEAGUE)
 
     def shrink(self) -> None:
         """Takes the last cluster away, while its packets to the receiver's leader are late."""
-        (line,) = commands("And back", "docs/growing.md")
+        (line,) = commands("Remove a shard", "docs/growing.md")
         leader = self.machines[self.leader()]
-        self.machines["n5"].type(f"{line} --no-wait")
+        self.machines["n5"].type(f"{line} --no-wait", COLLEAGUE)
         self.wait_progress()
         for drops in (True, False):
             for name in NEW_CLUSTERS[1]:
                 leader.drop_from(self.machines[name], drops)
             time.sleep(CUT_S if drops else 0)
-        self.machines["n5"].type(line)
+        self.machines["n5"].type(line, COLLEAGUE)
         for name in NEW_CLUSTERS[1]:
             self.kill(name)
 

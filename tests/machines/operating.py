@@ -1,25 +1,36 @@
-"""Types the commands of the operators' pages on bare machines, and checks their effects."""
+"""Types the commands of the operators' pages on bare machines, and checks their effects.
+
+An ordinary user types them, and another one owns the processes.
+"""
 
 from __future__ import annotations
 
 import os
 import pty
-import shlex
+import re
 import signal
 import subprocess
-import time
 
-from cluster import Report
-from machine import HOME, Machine, connect, show_logs
+from cluster import Report, wait_until
+from machine import COLLEAGUE, DEADLINE_S, HOME, OWNER, ROOT_USER, Machine, connect, show_logs
 from shown import DOCS, Pages, commands
 
 NODES = ("n1", "n2", "n3")
 OPERATING = "operating.md"
 MEMCACHED = "from-memcached.md"
+SECURITY = "security.md"
 WHOLE = "OK: 3 voters, tolerates 1 failure"
 PLAINTEXT = "nc 127.0.0.1 11211"
-DEADLINE_S = 60
-RETRY_S = 0.05
+
+
+def inline(prefix: str) -> list[str]:
+    """The pieces of code in the prose of the page on security that match this prefix."""
+    return re.findall(f"`({prefix}[^`]*)`", (DOCS / SECURITY).read_text())
+
+
+def in_readme(subcommand: str) -> str:
+    (line,) = (line for line in commands("Deploy a cluster") if line.split()[1] == subcommand)
+    return line
 
 
 class Operator:
@@ -31,22 +42,11 @@ class Operator:
         self.running: dict[str, subprocess.Popen[bytes]] = {}
         self.pages = Pages()
 
-    def type(self, name: str, line: str, stdin: int = subprocess.DEVNULL) -> str:
-        """Runs a line that must succeed before the deadline."""
-        return self.machines[name].type(f"timeout {DEADLINE_S} bash -c {shlex.quote(line)}", stdin)
+    def type(self, name: str, line: str, user: str = OWNER) -> str:
+        return self.machines[name].type_in_time(line, user)
 
     def until(self, name: str, line: str, wanted: str = "") -> None:
-        """Repeats a line until it succeeds and prints `wanted`: a busy cluster may be electing."""
-        deadline = time.monotonic() + DEADLINE_S
-        while True:
-            try:
-                if wanted in (output := self.type(name, line)):
-                    return
-            except RuntimeError as error:
-                output = str(error)
-            if time.monotonic() > deadline:
-                raise TimeoutError(f"{name}: `{line}` must succeed and print {wanted!r}:\n{output}")
-            time.sleep(RETRY_S)
+        self.machines[name].until(line, wanted, COLLEAGUE)
 
     def ask(self, name: str, request: str, wanted: str, client: str = PLAINTEXT) -> None:
         self.until(name, rf"printf '{request}\r\nquit\r\n' | {client}", wanted)
@@ -57,17 +57,16 @@ class Operator:
     def find(self, name: str, key: str) -> None:
         self.ask(name, f"get {key}", "hello")
 
-    def start(self, name: str, line: str) -> None:
-        self.running[name] = self.machines[name].start(line)
+    def start(self, name: str, line: str, user: str = OWNER) -> None:
+        self.running[name] = self.machines[name].start(line, user)
 
     def start_node(self, name: str) -> None:
         """Starts a node with README's command."""
-        (line,) = (line for line in commands("Three real nodes") if " server " in line)
-        self.start(name, line.replace("--name n1", f"--name {name}").replace("/n1.", f"/{name}."))
+        self.start(name, in_readme("server").replace("--name n1", f"--name {name}"))
 
     def start_memcached(self, name: str) -> None:
         """Starts a stock memcached with one item, whose key is the name of the machine."""
-        self.start(name, "memcached -u memcache")
+        self.start(name, "memcached")
         self.store(name, name)
 
     def kill(self, *names: str) -> None:
@@ -88,22 +87,32 @@ class Operator:
         files = ("certs/ca.crt", f"certs/{owner}.crt", f"certs/{owner}.key")
         self.machines[name].take(self.machines["office"], *files)
 
-    def make_certificates(self) -> None:
-        for line in commands("Three real nodes"):
-            if line.startswith("raftcached cert "):
-                self.type("office", line)
-        for name in NODES:
-            self.copy_certificate(name, name)
+    def make_certificates_and_convert_them_to_secrets(self) -> None:
+        for _ in range(3):
+            self.type("office", self.pages.take(SECURITY, "raftcached cert "))
+        for name, owner in (("n1", "n1"), ("shop", "shop1")):
+            self.copy_certificate(name, owner)
+        node, agent = inline(r"cat \w+\.crt")
+        secrets = f"{node} > ../node.secret && {agent} > ../agent.secret"
+        self.type("office", f"umask 077 && cd certs && {secrets}")
+        for name in (*NODES, "n4"):
+            self.machines[name].take(self.machines["office"], "node.secret")
+        self.machines["shop"].take(self.machines["office"], "agent.secret")
 
     def make_certificates_for_kubernetes(self) -> None:
-        for prefix in ("raftcached cert init", "for name", "raftcached cert issue"):
+        for prefix in (
+            "raftcached secret",
+            "raftcached cert init",
+            "for name",
+            "raftcached cert issue",
+        ):
             self.type("office", "cd /tmp && " + self.pages.take("kubernetes.md", prefix))
-        self.type("office", "ls /tmp/certs/{raftcached-{0,1,2},agent}.{crt,key}")
+        self.type("office", "ls /tmp/certs/{raftcached-{0,1,2},agent}.{crt,key} /tmp/*.secret")
 
     def replace_one_memcached(self) -> None:
-        # Debian's memcached has systemd make this directory.
-        self.type("cache", "install -d -o memcache /run/memcached")
-        self.start("cache", self.pages.take(MEMCACHED, "raftcached -m"))
+        # Debian's memcached has systemd make this directory, and start the command as root.
+        self.type("cache", "sudo install -d -o memcache /run/memcached")
+        self.start("cache", self.pages.take(MEMCACHED, "raftcached -m"), ROOT_USER)
         self.store("cache", "session")
         self.until("cache", "cat /run/memcached/memcached.pid", str(self.running["cache"].pid))
         self.kill("cache")
@@ -112,29 +121,30 @@ class Operator:
 
     def serve_clients_with_tls(self) -> None:
         self.type("n1", "cp certs/n1.crt node.crt && cp certs/n1.key node.key")
-        self.start("n1", self.pages.take("security.md", "raftcached server"))
-        client = "openssl s_client -quiet -verify_return_error -CAfile certs/ca.crt 127.0.0.1:11211"
+        self.type("n1", "cp certs/ca.crt /tmp")
+        self.start("n1", self.pages.take(SECURITY, "raftcached server"))
+        client = "openssl s_client -quiet -verify_return_error -CAfile /tmp/ca.crt 127.0.0.1:11211"
         self.store("n1", "session", client)
         self.kill("n1")
 
     def open_a_single_node(self) -> None:
         # The user and the directory that the package creates.
-        self.type("n1", "id raftcached || useradd --system raftcached")
-        self.type("n1", "mkdir -p /etc/raftcached")
-        for prefix in ("sudo install -m", "sudo install -o"):
-            self.type("n1", "cd certs && " + self.pages.take(OPERATING, prefix))
+        self.type("n1", "id raftcached || sudo useradd --system raftcached")
+        self.type("n1", "sudo mkdir -p /etc/raftcached")
+        self.type("n1", self.pages.take(OPERATING, "sudo install -o raftcached -m 600 node"))
         options = self.machines["n1"].root / HOME / "options.toml"
         options.write_text("memory-limit = 256\n")
-        self.start("n1", "raftcached server -u raftcached --config options.toml")
+        self.start("n1", "raftcached server -u raftcached --config options.toml", ROOT_USER)
         self.store("n1", "session")
-        options.write_text((DOCS / "examples/raftcached.toml").read_text())
-        self.type("n1", self.pages.take(OPERATING, "raftcached member open"))
+        example = (DOCS / "examples/raftcached.toml").read_text().replace("#secret-", "secret-")
+        options.write_text(re.sub("(?m)^peer-(ca|cert|key) .*", "", example))
+        self.type("n1", self.pages.take(OPERATING, "sudo raftcached member open"), COLLEAGUE)
         for name in NODES[1:]:
             self.start_node(name)
         self.wait_whole()
         self.kill(*NODES)
         for name in NODES[1:]:
-            self.type(name, "rm -r /var/lib/raftcached")
+            self.type(name, "rm -r raftcached-data")
 
     def start_with_one_machine(self) -> None:
         self.start("n1", self.pages.take(OPERATING, "raftcached server --name n1"))
@@ -144,20 +154,51 @@ class Operator:
         self.wait_whole()
 
     def add_and_remove_a_machine(self) -> None:
-        self.type("office", self.pages.take(OPERATING, "raftcached cert issue n4"))
-        self.copy_certificate("n4", "n4")
         self.start("n4", self.pages.take(OPERATING, "raftcached server --name n4"))
         self.until("n1", "raftcached status", "OK: 4 voters")
         self.find("n4", "session")
-        self.until("n1", self.pages.take(OPERATING, "raftcached member remove"))
+        self.until("n1", self.pages.take(OPERATING, "sudo raftcached member remove"))
         self.wait_success("n4")
         self.wait_whole()
 
-    def start_an_agent(self) -> None:
-        self.type("office", self.pages.take(OPERATING, "raftcached cert issue shop1"))
-        self.copy_certificate("shop", "shop1")
-        self.start("shop", self.pages.take(OPERATING, "raftcached agent"))
+    def use_certificates_beside_secrets(self) -> None:
+        (options,) = inline("--peer-ca ")
+        (listen,) = inline("--peer-listen ")
+        self.kill("n1")
+        line = in_readme("server").replace("--secret-file node.secret", options)
+        self.start("n1", f"{line} {listen}")
+        self.wait_whole()
+        options = options.replace("/n1.", "/shop1.")
+        self.start("shop", in_readme("agent").replace("--secret-file agent.secret", options))
         self.find("shop", "session")
+        self.kill("shop")
+
+    def rotate_the_secrets(self) -> None:
+        self.start("shop", in_readme("agent"))
+        self.find("shop", "session")
+        self.type("office", self.pages.take(SECURITY, "raftcached secret"))
+        kinds = dict.fromkeys(NODES, "node.secret") | {"shop": "agent.secret"}
+        for name, kind in kinds.items():
+            self.machines[name].take(self.machines["office"], f"new/{kind}")
+
+        def loads(name: str) -> int:
+            return self.machines[name].log.read_text().count("new certificates loaded")
+
+        before = {name: loads(name) for name in kinds}
+        for done, step in enumerate(inline("(?:cp node|cat new)"), 1):
+            for name, kind in kinds.items():
+                self.type(name, step.replace("node.secret", kind))
+            wait_until(
+                f"all processes load step {done}",
+                lambda done=done: all(loads(name) >= before[name] + done for name in kinds),
+                DEADLINE_S,
+            )
+        # The running nodes must accept new connections, which prove only the new secret.
+        self.kill("shop", "n3")
+        self.start_node("n3")
+        self.start("shop", in_readme("agent").replace("agent.secret", "new/agent.secret"))
+        self.find("shop", "session")
+        self.wait_whole()
         self.kill("shop")
 
     def import_a_memcached(self) -> None:
@@ -188,7 +229,7 @@ class Operator:
         self.find("n2", "session")
 
     def transfer_the_leadership(self) -> None:
-        self.until("n1", self.pages.take(OPERATING, "curl"), "n2 leads")
+        self.until("n1", self.pages.take(OPERATING, "sudo curl"), "n2 leads")
 
     def find_a_harmful_client(self) -> None:
         page = "operating/harmful-client.md"
@@ -198,24 +239,20 @@ class Operator:
         self.find("n1", "session")
 
     def drain_and_restart(self) -> None:
-        upgrade = "operating/upgrade.md"
-        health = self.pages.take(upgrade, "raftcached health")
-        for name, page in (("n1", OPERATING), ("n2", upgrade)):
-            self.until(name, self.pages.take(page, "raftcached status"), WHOLE)
-            self.type(name, self.pages.take(page, "raftcached drain"))
-            self.wait_success(name)
-            self.start_node(name)
-            self.until(name, health)
+        self.until("n1", self.pages.take(OPERATING, "raftcached status"), WHOLE)
+        self.type("n1", self.pages.take(OPERATING, "sudo raftcached drain"), COLLEAGUE)
+        self.wait_success("n1")
+        self.start_node("n1")
         self.wait_whole()
 
     def recover_from_one_node(self) -> None:
         self.kill(*NODES[1:])
         self.until("n1", "! raftcached status", "NO QUORUM")
-        line = self.pages.take("operating/two-nodes-down.md", "raftcached member recover")
+        line = self.pages.take("operating/two-nodes-down.md", "sudo raftcached member recover")
         # The command reads its confirmation only from a terminal.
         keyboard, terminal = pty.openpty()
         os.write(keyboard, b"n1\n")
-        self.type("n1", line, terminal)
+        self.machines["n1"].type_in_time(line, COLLEAGUE, terminal)
         for descriptor in (keyboard, terminal):
             os.close(descriptor)
         for name in NODES[1:]:
@@ -232,14 +269,14 @@ class Operator:
 def main() -> int:
     operator, report = Operator(), Report()
     steps = (
-        operator.make_certificates,
+        operator.make_certificates_and_convert_them_to_secrets,
         operator.make_certificates_for_kubernetes,
         operator.replace_one_memcached,
         operator.serve_clients_with_tls,
         operator.open_a_single_node,
         operator.start_with_one_machine,
         operator.add_and_remove_a_machine,
-        operator.start_an_agent,
+        operator.use_certificates_beside_secrets,
         operator.import_a_memcached,
         operator.move_from_a_managed_memcached,
         operator.back_up_and_restore,
@@ -247,6 +284,7 @@ def main() -> int:
         operator.find_a_harmful_client,
         operator.drain_and_restart,
         operator.recover_from_one_node,
+        operator.rotate_the_secrets,
         operator.measure,
         operator.account_for_all_other_commands,
     )

@@ -2,12 +2,17 @@
 # Types the commands of the documents on bare machines, each with its own network and file system.
 # checks.py follows README.md and docs/growing.md with late packets, slow disks and wrong clocks.
 # operating.py follows the other pages, and shown.py names the stages of all remaining commands.
+# Ordinary users type the commands, with sudo only where a page has it.
 #
-# usage: tests/machines/run.sh
+# usage: tests/machines/run.sh [checks] [operating]
+#        OLD_COMMIT=COMMIT OLD_BIN=FILE tests/machines/run.sh upgrade
+#
+# upgrade.py follows the upgrade runbook from a release, on machines with systemd. The stage
+# cluster:operators_day provides that release.
 #
 # All processes, networks and files are in namespaces that end with the test. It needs root, iproute2,
-# iptables, libfaketime, memcached, nc, curl, openssl, git, a C compiler and python3. Each part ends
-# with "N passed, N failed".
+# iptables, libfaketime, memcached, nc, curl, openssl, git, sudo, a C compiler and python3. Each part
+# ends with "N passed, N failed".
 set -uo pipefail
 
 cd "$(dirname "$0")/../.." || exit 1
@@ -19,7 +24,8 @@ if ! unshare --mount --net --pid --fork true 2> /dev/null; then
     exit 0
 fi
 status=0
-for part in checks operating; do
+[ "$#" != 0 ] || set -- checks operating
+for part in "$@"; do
     PYTHONPATH=tests/shared:tests/kubernetes no_proxy=127.0.0.1 \
         unshare --mount --net --pid --fork --kill-child --mount-proc \
         python3 "tests/machines/$part.py" || status=1

@@ -30,7 +30,7 @@ ELSEWHERE = {
     },
     "../benches/README.md": {"": "developers"},
     "../fuzz/README.md": {"": "developers"},
-    "growing.md": {"raftcached grow ": "machines", "raftcached shrink ": "machines"},
+    "growing.md": {"sudo raftcached grow ": "machines", "sudo raftcached shrink ": "machines"},
     "kubernetes.md": {
         "docker build ": "docker",
         "kubectl ": "kubectl",
@@ -40,6 +40,7 @@ ELSEWHERE = {
     "operating.md": {
         "dist/build": "packages",
         "sudo apt ": "packages",
+        "sudo install -o raftcached -m 600 agent": "packages",
         "sudo systemctl ": "packages",
     },
     "operating/all-nodes-down.md": {"": "packages"},
@@ -52,22 +53,22 @@ ELSEWHERE = {
     "operating/many-elections.md": {"": "packages"},
     "operating/not-watched.md": {"raftcached status": "monitoring"},
     "operating/one-node-down.md": {
-        "sudo ": "packages",
-        "raftcached member remove ": "cluster:operators_day",
+        "sudo systemctl ": "packages",
+        "sudo raftcached member remove ": "cluster:operators_day",
     },
     "operating/replace-a-machine.md": {
-        "sudo ": "packages",
-        "raftcached member remove ": "cluster:operators_day",
+        "sudo systemctl ": "packages",
+        "sudo raftcached member remove ": "cluster:operators_day",
     },
-    "operating/two-nodes-down.md": {"sudo ": "packages"},
-    "operating/upgrade.md": {"sudo ": "packages"},
+    "operating/two-nodes-down.md": {"sudo systemctl ": "packages"},
+    "operating/upgrade.md": {"": "cluster:operators_day"},
     "testing.md": {"": "developers"},
 }
 
 # These stages notice a new command themselves. For any other stage, a prefix stands for one
 # command, or for as many as COUNTS says.
 SELF_CHECKING = {"cluster:readme", "developers", "kubectl", "packages"}
-COUNTS = {("growing.md", "raftcached grow "): 3}
+COUNTS = {("growing.md", "sudo raftcached grow "): 3, ("operating/upgrade.md", ""): 9}
 
 
 def commands_in(text: str) -> list[str]:
@@ -98,11 +99,11 @@ class Pages:
         self.left = {page: commands_in(text) for page, text in documents().items()}
 
     def take(self, page: str, prefix: str) -> str:
-        """The page's next command with this prefix, without `sudo`, because the test is root."""
+        """The page's next command with this prefix."""
         for command in self.left[page]:
             if command.startswith(prefix):
                 self.left[page].remove(command)
-                return command.removeprefix("sudo ")
+                return command
         raise LookupError(f"docs/{page} has no further command that begins with `{prefix}`")
 
     def take_listed(self) -> dict[str, list[tuple[str, str]]]:

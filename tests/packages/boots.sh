@@ -26,13 +26,16 @@ soon() {
 
 fails() { if "$@"; then return 1; fi; }
 
-# Runs the command of a page that has this prefix, and notes that the command has run.
+# Runs a line as an ordinary user.
+as_user() { setpriv --reuid alice --regid alice --init-groups --reset-env bash -c "$1"; }
+
+# Types the command of a page that has this prefix, and notes that the command has run.
 typed() {
     local line
     line=$(grep --fixed-strings --max-count 1 "$1.md: $2" commands) ||
         { echo "$1.md has no command that begins with \`$2\`" >&2; return 1; }
     echo "$line" >> /tmp/typed-commands
-    timeout 60 bash -c "${line#*: }"
+    as_user "timeout 60 ${line#*: }"
 }
 typed_says() { grep --extended-regexp "$3" <<< "$(typed "$1" "$2")"; }
 
@@ -65,11 +68,13 @@ serves_and_remembers() {
 }
 
 installed() {
-    typed operating "apt install"
+    typed operating "sudo apt install"
     # Nothing runs before the operator has edited the options.
     [ "$(systemctl is-enabled raftcached)" = disabled ]
+    as_user "raftcached secret"
+    install -o raftcached -m 600 node.secret /etc/raftcached
     sed -i -e 's/^join = .*/join = ["n1.test:21211"]/' -e '/^peer-/d' -e 's/^#data-dir/data-dir/' \
-        -e 's/^#insecure-peers.*/insecure-peers = true\npeer-listen = "n1.test:21211"/' "$config"
+        -e 's/^#secret-file/secret-file/' -e '$a peer-listen = "n1.test:21211"' "$config"
     # A disk that is mounted only when /disk is there, and is full soon.
     printf '%s\n' '[Mount]' What=overlay Type=overlay Where=/var/lib/raftcached \
         Options=lowerdir=/disk/lower,upperdir=/disk/upper,workdir=/disk/work \
@@ -120,8 +125,8 @@ disk_is_full() {
     fails dd if=/dev/zero of=/disk/filled bs=1M
     systemctl start --no-block raftcached
     soon has kept
-    soon typed_says all-nodes-down "systemctl status" "Active: active"
-    soon typed_says all-nodes-down journalctl "ready for clients"
+    soon typed_says all-nodes-down "sudo systemctl status" "Active: active"
+    soon typed_says all-nodes-down "sudo journalctl" "ready for clients"
     rm /disk/filled
     serves_and_remembers
     soon store more 0
@@ -209,11 +214,12 @@ two_nodes_join() {
     systemctl stop raftcached raftcached-n{1,2,3}
     for node in 2 3; do
         printf '%s\n' "name = \"n$node\"" "port = 1221$node" "memory-limit = 256" \
-            'join = ["n1.test:21211"]' "peer-listen = \"n1.test:2221$node\"" "insecure-peers = true" \
+            'join = ["n1.test:21211"]' "peer-listen = \"n1.test:2221$node\"" \
+            'secret-file = "/etc/raftcached/node.secret"' \
             "data-dir = \"/var/lib/raftcached-n$node\"" > "/etc/raftcached/n$node.toml"
     done
     sed -i 's/^join = .*/join = ["n1.test:21211", "n1.test:22212", "n1.test:22213"]/' "$config"
-    typed operating "systemctl enable"
+    typed operating "sudo systemctl enable"
     [ "$(systemctl is-enabled raftcached)" = enabled ]
     serves_and_remembers
     systemctl start raftcached-n{2,3}
@@ -223,12 +229,12 @@ two_nodes_join() {
 nodes_are_down() {
     systemctl stop raftcached
     soon store missed 0 12212
-    typed one-node-down "systemctl start"
+    typed one-node-down "sudo systemctl start"
     soon has missed
     soon is_whole
 
     systemctl stop raftcached raftcached-n{2,3}
-    typed all-nodes-down "systemctl start" &
+    typed all-nodes-down "sudo systemctl start" &
     soon runs
     [ "$(systemctl is-active raftcached)" = activating ]
     systemctl start --no-block raftcached-n2
@@ -236,7 +242,7 @@ nodes_are_down() {
     serves_and_remembers
 
     systemctl stop raftcached
-    typed two-nodes-down "systemctl start"
+    typed two-nodes-down "sudo systemctl start"
     soon has kept 12212
     systemctl start raftcached-n3
     soon is_whole
@@ -245,7 +251,7 @@ nodes_are_down() {
 machine_is_replaced() {
     systemctl stop raftcached
     find /var/lib/raftcached -mindepth 1 -delete
-    typed replace-a-machine "systemctl start"
+    typed replace-a-machine "sudo systemctl start"
     serves_and_remembers
     soon is_whole
 }
@@ -254,49 +260,35 @@ leader_changes() {
     local node
     for node in n2 n1; do
         soon curl --fail --request POST "127.0.0.1:31211/v1/leader?to=$node"
-        soon typed_says many-elections journalctl "$node leads"
+        soon typed_says many-elections "sudo journalctl" "$node leads"
     done
-    soon typed_says many-elections journalctl "n1 leads .* [0-9]+ ms after the last message of n2"
+    soon typed_says many-elections "sudo journalctl" "n1 leads .* [0-9]+ ms after the last message of n2"
 }
 
 # A counter is changed in the memory of n1 alone. The nodes compare their items every five seconds.
 memory_breaks() {
-    fails typed items-differ journalctl
+    fails typed items-differ "sudo journalctl"
     ask 11211 "set counter 0 0 13" 7400000000001 "get counter" | grep VALUE
     python3 -c "from processes import change_memory
 assert change_memory($(property MainPID), b'7400000000001', b'7400000000002')"
     ask 12212 "incr counter 1"
-    soon typed_says items-differ journalctl "its items differ from those of the others"
+    soon typed_says items-differ "sudo journalctl" "its items differ from those of the others"
     soon is_whole
     ask 11211 "get counter" | grep 7400000000002
-}
-
-# The new package differs in its version alone. The later cases install it, too.
-node_is_upgraded() {
-    dpkg-deb --raw-extract target/packages/*.deb /tmp/newer
-    sed -i 's/^Version: .*/&+newer/' /tmp/newer/DEBIAN/control
-    dpkg-deb -Znone --build /tmp/newer .
-    soon is_whole
-    raftcached drain
-    typed upgrade "apt install"
-    dpkg-query --show raftcached | grep +newer
-    [ "$(systemctl is-active raftcached)" = inactive ]
-    typed upgrade "systemctl start"
-    serves_and_remembers
-    soon is_whole
 }
 
 # A client keeps one connection, and a second one connects for each request.
 agent_is_restarted() {
     local client restart reply
-    printf '%s\n' RAFTCACHED_AGENT_CLUSTER=n1.test:21211 RAFTCACHED_INSECURE_PEERS=true \
-        RAFTCACHED_PORT=11210 > /etc/raftcached/agent.env
-    typed operating "systemctl enable --now raftcached-agent"
+    sed -i -e 's/_CLUSTER=.*/_CLUSTER=n1.test:21211/' -e 's/^#RAFTCACHED_PORT/RAFTCACHED_PORT/' \
+        /etc/raftcached/agent.env
+    typed operating "sudo install -o"
+    typed operating "sudo systemctl enable --now raftcached-agent"
     soon store count 0 11210
     exec {client}<> /dev/tcp/127.0.0.1/11210
     (set +x; while [ ! -e /tmp/restarted ]; do has kept 11210 > /dev/null || exit 1; done) &
     for restart in {2..21}; do
-        typed upgrade "systemctl restart raftcached-agent"
+        systemctl restart raftcached-agent
         printf 'incr count 1\r\n' >&"$client"
         read -r -t 5 reply <&"$client"
         [ "$reply" = "$restart"$'\r' ]
@@ -315,6 +307,10 @@ all_is_typed() { diff <(sort commands) <(sort --unique /tmp/typed-commands); }
 # Packages are upgraded on all machines at once, so this must not restart a node.
 upgraded() {
     local process
+    # The new package differs in its version alone. The next case installs it, too.
+    dpkg-deb --raw-extract target/packages/*.deb /tmp/newer
+    sed -i 's/^Version: .*/&+newer/' /tmp/newer/DEBIAN/control
+    dpkg-deb -Znone --build /tmp/newer .
     process=$(property MainPID)
     dpkg --no-triggers --install raftcached_*.deb | grep "systemctl restart raftcached"
     [ "$(property MainPID)" = "$process" ]
@@ -352,6 +348,10 @@ play() {
 rm -f /usr/sbin/policy-rc.d
 # The lists of other packages, their hooks and their triggers would cost apt seconds.
 rm -rf /var/lib/apt/lists/* /etc/apt/apt.conf.d/* /var/lib/dpkg/triggers/File
+useradd --user-group --home-dir /said alice && chown alice /said && rm -f ./*.secret
+printf '%s\n' 'Defaults !fqdn, secure_path=/usr/sbin:/usr/bin:/sbin:/bin' 'alice ALL=(ALL) NOPASSWD: ALL' \
+    > /etc/sudoers
+echo "127.0.1.1 $HOSTNAME" >> /etc/hosts
 play "the package is installed, and no service starts" installed
 play "the node's name and address are there after six attempts" address_is_late
 play "the disk is there after the first attempt" disk_is_late
@@ -368,7 +368,6 @@ play "three nodes are restarted one after the other" cluster_is_restarted
 play "docs: the service is enabled, and two nodes join" two_nodes_join
 play "docs: one, all and two nodes are down" nodes_are_down
 play "docs: a machine is replaced" machine_is_replaced
-play "docs: a node is upgraded" node_is_upgraded
 play "docs: the journal names each leader" leader_changes
 play "docs: the journal says that items differ" memory_breaks
 play "docs: an agent is restarted 20 times, and no request fails" agent_is_restarted

@@ -93,7 +93,7 @@ systemd-analyze verify /lib/systemd/system/raftcached*.service
 # What an operator edits, for a cluster of one.
 config=/etc/raftcached/raftcached.toml
 sed -i -e "s/^join = .*/join = [\"127.0.0.1:21211\"]/" -e "s/^peer-listen = .*//" -e "/^peer-/d" \
-    -e "s/^listen = .*//" "$config"
+    -e "/^secret-file/d" -e "s/^listen = .*//" "$config"
 install -d -o raftcached /var/lib/raftcached
 chown root:raftcached "$config"
 setpriv --reuid raftcached --regid raftcached --clear-groups \

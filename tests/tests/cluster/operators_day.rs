@@ -3,10 +3,11 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Certificates, Fleet, TextClient, alone, wait_for};
+use cluster_tests::{Certificates, Fleet, TextClient, alone, binary, previous_binary, wait_for};
 
 #[test]
 #[ignore = "run by tests/run"]
@@ -16,7 +17,9 @@ fn one_node_is_down() -> Result<()> {
     let fleet = three(&[])?;
     fleet.kill(2)?;
     page.check_status(&fleet, 0)?;
-    ensure!(page.commands == ["sudo systemctl start raftcached", "raftcached member remove n3"]);
+    ensure!(
+        page.commands == ["sudo systemctl start raftcached", "sudo raftcached member remove n3"]
+    );
     start(&fleet, 2, &[])?;
     whole(&fleet)?;
     fleet.kill(2)?;
@@ -40,7 +43,8 @@ fn two_of_three_are_down() -> Result<()> {
     fleet.kill(2)?;
     page.check_status(&fleet, 0)?;
     ensure!(
-        page.commands == ["sudo systemctl start raftcached", "raftcached member recover --from n1"]
+        page.commands
+            == ["sudo systemctl start raftcached", "sudo raftcached member recover --from n1"]
     );
     start(&fleet, 1, &data)?;
     wait_for("a majority", SOON, || fleet.expect(&[0, 1], b"alice"))?;
@@ -53,25 +57,28 @@ fn two_of_three_are_down() -> Result<()> {
     fleet.finish()
 }
 
-/// The page's other half, an upgrade to another version, is in `rolling.rs`.
+/// Method: `tests/machines/upgrade.py` installs the package of the last release on four machines
+/// with systemd. An ordinary user types the page there, while a client uses the agent.
 #[test]
 #[ignore = "run by tests/run"]
 fn an_upgrade() -> Result<()> {
     let _alone = alone();
-    let page = Page::read("upgrade")?;
-    let fleet = three(&[])?;
-    for node in 0..3 {
-        page.check_status(&fleet, node)?;
-        ensure!(page.commands.get(1).is_some_and(|command| command == "raftcached drain"));
-        fleet.drain(node, "")?.check(0, "stopped")?;
-        fleet.wait_exit(node, SOON)?;
-        start(&fleet, node, &[])?;
-        ensure!(page.commands.get(4).is_some_and(|command| command == "raftcached health"));
-        let health = format!("health --admin 127.0.0.1:{}", fleet.admin_port(node));
-        wait_for("the node to be ready", SOON, || fleet.run(&health)?.check(0, ""))?;
-    }
-    whole(&fleet)?;
-    fleet.finish()
+    ensure!(!Page::read("upgrade")?.commands.is_empty(), "the page has no commands");
+    let mut versions = include_str!("../../versions.txt").lines();
+    let last = versions.find(|line| !line.is_empty() && !line.starts_with('#'));
+    let commit = last.and_then(|line| line.split(' ').next()).context("a release")?;
+    let Some(old) = previous_binary(commit)? else { return Ok(()) };
+    let output = Command::new(root().join("tests/machines/run.sh"))
+        .arg("upgrade")
+        .env("OLD_COMMIT", commit)
+        .env("OLD_BIN", old)
+        .env("RAFTCACHED_BIN", binary()?)
+        .stderr(Stdio::inherit())
+        .output()?;
+    // The indent keeps tests/run from counting the script's summary.
+    String::from_utf8_lossy(&output.stdout).lines().for_each(|line| println!("  {line}"));
+    ensure!(output.status.success(), "the upgrade ends with {}", output.status);
+    Ok(())
 }
 
 #[test]
@@ -217,7 +224,9 @@ impl Page {
     /// Runs one of the page's commands, which must succeed, by way of the first node.
     fn run(&self, fleet: &Fleet, command: usize) -> Result<String> {
         let command = self.commands.get(command).context("a command")?;
-        let words = command.strip_prefix("raftcached ").context("a command of raftcached")?;
+        // The package's service has its own user, so only root may change the members.
+        let prefix = if command.contains(" member ") { "sudo raftcached " } else { "raftcached " };
+        let words = command.strip_prefix(prefix).with_context(|| format!("no `{prefix}`"))?;
         let said = fleet.run(&format!("{words} --cluster 127.0.0.1:{}", fleet.admin_port(0)))?;
         said.check(0, "")?;
         Ok(said.text)

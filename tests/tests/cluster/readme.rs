@@ -119,14 +119,13 @@ impl Reader {
             let (name, data) = (format!("n{}", node + 1), self.dir.path().join(machine));
             let own = command
                 .replace("--name n1 ", &format!("--name {name} "))
-                .replace("certs/n1.", &format!("certs/{name}."))
-                .replace("/var/lib/raftcached", &data.to_string_lossy())
-                .replace("0.0.0.0", machine);
+                .replace("raftcached-data", &data.to_string_lossy());
             let (client, admin) = self.ports.get(node).context("its ports")?;
             let line = format!(
                 "cd {} && RAFTCACHED_PORT={client} RAFTCACHED_ADMIN_LISTEN=127.0.0.1:{admin} \
-                 exec bin/{}",
+                 RAFTCACHED_PEER_LISTEN={machine}:{} exec bin/{}",
                 self.dir.path().display(),
+                self.peer_port,
                 self.on_this_machine(&own),
             );
             let log = self.dir.path().join(format!("{name}.log"));

@@ -1,0 +1,250 @@
+"""Types the upgrade runbook on machines with systemd, while a client uses the agent; see run.sh.
+
+The machines begin as the documents of the old release describe them: nodes from its package with
+per-node certificates and an edited option file, and an agent with its own unit.
+"""
+
+from __future__ import annotations
+
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+from clients import Client
+from cluster import Report, wait_until
+from machine import DEADLINE_S, HOME, LINES_SHOWN, ROOT_USER, WORK, Machine, connect, run
+from shown import ROOT, commands
+
+PAGE = "docs/operating/upgrade.md"
+NODES = ("n1", "n2", "n3")
+WHOLE = "OK: 3 voters, tolerates 1 failure"
+PROGRESS = 50
+CGROUPS = pathlib.Path("/run/cgroups")
+# Each systemd needs a control group, devices and a root of its own.
+BOOT = """
+root=$1
+mount --make-rprivate /
+mount -t proc proc "$root/proc" && mount -t sysfs sysfs "$root/sys"
+mount -t cgroup2 cgroup2 "$root/sys/fs/cgroup"
+mount -t tmpfs -o mode=755 tmpfs "$root/dev" && mount -t tmpfs -o mode=755 tmpfs "$root/run"
+for device in null zero full random urandom tty; do
+    touch "$root/dev/$device" && mount --bind "/dev/$device" "$root/dev/$device"
+done
+mkdir "$root"/dev/{pts,shm,mqueue}
+mount -t devpts -o newinstance,ptmxmode=0666 devpts "$root/dev/pts"
+ln -s pts/ptmx "$root/dev/ptmx" && ln -s /proc/self/fd "$root/dev/fd"
+# These would act on the host's kernel, and udev would give all machines the same MAC address.
+for unit in udevd udev-trigger sysctl modules-load binfmt; do
+    ln -sf /dev/null "$root/etc/systemd/system/systemd-$unit.service"
+done
+echo "$2" > "$root/etc/hostname"
+cd "$root" && mkdir before && pivot_root . before && umount --lazy /before
+container=test exec chroot . /lib/systemd/systemd --system --unit=basic.target
+"""
+
+
+class Server(Machine):
+    """A machine whose first process is systemd."""
+
+    def __init__(self, name: str, addresses: dict[str, str]) -> None:
+        super().__init__(name, addresses)
+        (self.root / "usr/local/bin/raftcached").unlink()
+        # The lists of other packages, their hooks and their triggers would cost apt seconds.
+        slow = "var/lib/apt/lists/* etc/apt/apt.conf.d/* var/lib/dpkg/triggers/File"
+        run("bash", "-c", f"cd {self.root} && rm -rf {slow}")
+        self.cgroup = CGROUPS / f"raftcached-{os.urandom(4).hex()}"
+        self.cgroup.mkdir()
+        join = f'echo $$ > {self.cgroup}/cgroup.procs && exec "$@"'
+        spaces = "--mount --pid --uts --ipc --cgroup --fork --kill-child".split()
+        words = ["bash", "-c", join, "join", "nsenter", f"--net=/run/netns/{name}", "unshare"]
+        with self.log.open("ab") as log:
+            self.process = subprocess.Popen(
+                [*words, *spaces, "bash", "-euc", BOOT, "boot", str(self.root), name],
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+            )
+
+    def enter(self) -> list[str]:
+        pid = self.process.pid
+        children = pathlib.Path(f"/proc/{pid}/task/{pid}/children")
+        wait_until(f"{self.name} boots", children.read_text, DEADLINE_S)
+        return ["nsenter", "--all", "--root", f"--target={children.read_text().strip()}"]
+
+    def halt(self) -> None:
+        """Ends all processes, and removes the control groups, which would outlive them."""
+        self.process.kill()
+        events = self.cgroup / "cgroup.events"
+        wait_until(f"{self.name} halts", lambda: "populated 0" in events.read_text(), DEADLINE_S)
+        run("find", self.cgroup, "-depth", "-type", "d", "-delete")
+
+
+def package(source: pathlib.Path, program: str, name: str) -> pathlib.Path:
+    """Packages a program with the scripts of its own sources, and returns the folder."""
+    environment = {"CARGO_TARGET_DIR": str(WORK / name), "DPKG_DEB_COMPRESSOR_TYPE": "none"}
+    # Without the sources of libraries, the script skips their notices.
+    environment |= {"CARGO_HOME": "/nonexistent", "PATH": os.environ["PATH"]}
+    words = [str(source / "dist/build"), "--program", program]
+    subprocess.run(words, env=environment, check=True, capture_output=True)
+    return WORK / name / "packages"
+
+
+def version(program: str) -> str:
+    return subprocess.check_output([program, "--version"], text=True).split()[1]
+
+
+class Upgrade:
+    """Each step leaves the machines as the next step in `main` needs them."""
+
+    def __init__(self) -> None:
+        addresses = connect([*NODES, "shop"])
+        CGROUPS.mkdir()
+        run("mount", "-t", "cgroup2", "cgroup2", CGROUPS)
+        self.machines = {name: Server(name, addresses) for name in addresses}
+        self.shop = self.machines["shop"]
+        self.client = Client("shop", lambda: [("127.0.0.1", 11211)], inside="shop")
+        self.old, self.new = os.environ["OLD_BIN"], os.environ["RAFTCACHED_BIN"]
+        self.source = WORK / "source"
+        self.packages: dict[str, pathlib.Path] = {}
+
+    def copy_package(self, machine: Server, program: str) -> None:
+        for file in (machine.root / HOME).glob("raftcached_*.deb"):
+            file.unlink()
+        for file in self.packages[program].iterdir():
+            shutil.copy(file, machine.root / HOME)
+
+    def check_clients(self, errors_allowed: bool = False) -> None:
+        goal = self.client.replies + PROGRESS
+        wait_until("the client gets on", lambda: self.client.replies >= goal, DEADLINE_S)
+        assert not self.client.lost, self.client.lost
+        assert errors_allowed or not self.client.errors, self.client.errors
+        self.client.errors.clear()
+
+    def wait_version(self, name: str, status: str, program: str) -> None:
+        """Waits until `status` says that all is well, with this version in the process's row."""
+        row = re.compile(rf"^  {name} .* {re.escape(version(program))}\b", re.MULTILINE)
+        machine = self.machines[name]
+        wait_until(row.pattern, lambda: row.search(machine.until(status, WHOLE)), DEADLINE_S)
+
+    def build_both_packages(self) -> None:
+        self.source.mkdir()
+        files = "dist docs/examples Cargo.lock CHANGELOG.md LICENSE-MIT"
+        export = f"git archive {os.environ['OLD_COMMIT']} {files} | tar -x -C {self.source}"
+        run("bash", "-o", "pipefail", "-c", export)
+        self.packages[self.old] = package(self.source, self.old, "old")
+        self.packages[self.new] = package(ROOT, self.new, "new")
+
+    def start_the_old_release(self) -> None:
+        for machine in self.machines.values():
+            machine.until("systemctl is-active basic.target", user=ROOT_USER)
+            self.copy_package(machine, self.old)
+        self.shop.type("./raftcached cert init --dir certs")
+        self.shop.type("./raftcached cert issue shop1 --agent --dir certs")
+        for name in NODES:
+            self.shop.type(f"./raftcached cert issue {name} --dir certs --host {name}.example")
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(self.start_old_node, NODES))
+        unit = self.shop.root / "etc/systemd/system/raftcached-agent.service"
+        shutil.copy(self.source / "docs/examples/raftcached-agent.service", unit)
+        for line in (
+            "useradd --system raftcached && install raftcached /usr/local/bin",
+            "install -D -o raftcached -m 600 -t /etc/raftcached certs/ca.crt certs/shop1.*",
+            "systemctl enable --now raftcached-agent",
+        ):
+            self.shop.type_in_time(line, ROOT_USER)
+        self.shop.until("raftcached health")
+        self.client.start()
+        self.check_clients()
+
+    def start_old_node(self, name: str) -> None:
+        machine = self.machines[name]
+        machine.take(self.shop, "certs/ca.crt", f"certs/{name}.crt", f"certs/{name}.key")
+        edits = f"/^join/!s/n1/{name}/; s/^#data-dir/data-dir/"
+        for line in (
+            "dpkg --install raftcached_*.deb",
+            "install -o raftcached -m 600 certs/* /etc/raftcached",
+            f"sed -i '{edits}' /etc/raftcached/raftcached.toml",
+            "systemctl enable --now raftcached",
+        ):
+            machine.type_in_time(line, ROOT_USER)
+
+    def replace_node(self, name: str, program: str, options: str = "") -> None:
+        install, restart, status = commands("Nodes", PAGE)
+        machine = self.machines[name]
+        self.copy_package(machine, program)
+        machine.type_in_time(install + options)
+        machine.type_in_time(restart)
+        self.wait_version(name, status, program)
+        self.check_clients()
+
+    def upgrade_one_node_and_roll_it_back(self) -> None:
+        self.replace_node("n1", self.new)
+        # apt asks before a downgrade.
+        self.replace_node("n1", self.old, " --allow-downgrades --yes")
+
+    def refuse_while_another_node_is_down(self) -> None:
+        _, restart, status = commands("Nodes", PAGE)
+        n1, pid = self.machines["n1"], "systemctl show --property MainPID raftcached"
+        before = n1.type(pid, ROOT_USER)
+        self.machines["n3"].type("sudo systemctl stop raftcached")
+        n1.until(f"! {status}", "n3 is down")
+        n1.type_in_time(f"{restart}; [ $? = 4 ]")
+        assert n1.type(pid, ROOT_USER) == before
+        self.machines["n3"].type_in_time("sudo systemctl start raftcached")
+        self.wait_version("n3", status, self.old)
+        self.check_clients()
+
+    def upgrade_the_nodes(self) -> None:
+        for name in NODES:
+            self.replace_node(name, self.new)
+
+    def upgrade_the_agent(self) -> None:
+        *preparation, restart, status = commands("Agents", PAGE)
+        self.copy_package(self.shop, self.new)
+        for line in (*preparation, restart):
+            self.shop.type_in_time(line)
+        self.wait_version("shop", status, self.new)
+        # The old agent closes its connections, but the new one must hand them over.
+        self.check_clients(errors_allowed=True)
+        self.shop.type_in_time(restart)
+        self.check_clients()
+
+    def finish_the_upgrade(self) -> None:
+        (finish,) = commands("Finish or roll back", PAGE)
+        n2 = self.machines["n2"]
+        n2.until("raftcached status", "finish-upgrade")
+        n2.type_in_time(finish)
+        n2.until("raftcached status > said && ! grep finish-upgrade said")
+        self.check_clients()
+
+    def show_logs(self) -> None:
+        for name, machine in self.machines.items():
+            print(f"     {name}: {machine.log.read_text(errors='replace')}")
+            journal = f"journalctl --unit 'raftcached*' --lines {LINES_SHOWN}"
+            subprocess.run(machine.words(journal, ROOT_USER), check=False)
+
+
+def main() -> int:
+    upgrade, report = Upgrade(), Report()
+    steps = (
+        upgrade.build_both_packages,
+        upgrade.start_the_old_release,
+        upgrade.upgrade_one_node_and_roll_it_back,
+        upgrade.refuse_while_another_node_is_down,
+        upgrade.upgrade_the_nodes,
+        upgrade.upgrade_the_agent,
+        upgrade.finish_the_upgrade,
+    )
+    try:
+        report.check_steps("upgrade", steps, upgrade.show_logs)
+    finally:
+        for machine in upgrade.machines.values():
+            machine.halt()
+    return report.finish()
+
+
+if __name__ == "__main__":
+    raise SystemExit(main())
