@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use cluster_tests::{
-    Agent, Cluster, ClusterOptions, Durability, TextClient, alone, http, newer_binary,
-    previous_binary, wait_for,
+    Agent, Cluster, ClusterOptions, Durability, Fleet, TextClient, alone, binary, http,
+    newer_binary, previous_binary, wait_for,
 };
 use nix::sys::signal::Signal;
 
@@ -115,6 +115,45 @@ fn a_new_command_waits_until_the_upgrade_is_finished() -> Result<()> {
     cluster.wait_equal(SOON)?;
     all().try_for_each(|node| wait_reply(node, "VALUE greeting 0 5"))?;
     cluster.finish()
+}
+
+/// A node without a data directory leaves the membership when it stops, so that only new nodes are
+/// left while the last old one is down.
+#[test]
+#[ignore = "run by tests/run"]
+fn an_upgrade_waits_for_a_stopped_node_without_a_disk() -> Result<()> {
+    let _alone = alone();
+    let Some(old) = previous_binary(FIRST_RELEASE)? else {
+        return Ok(());
+    };
+    let cluster = Cluster::start_with(ClusterOptions { binary: Some(old), ..Default::default() })?;
+    (0..2).try_for_each(|node| replace(&cluster, node, &binary()?))?;
+    cluster.signal(2, Signal::SIGTERM)?;
+    cluster.wait_exit(2, SOON)?;
+    let finish = |node| http::post(cluster.admin_port(node), "/v1/members/finish-upgrade");
+    for node in 0..2 {
+        let status = http::get(cluster.admin_port(node), "/v1/status")?.body;
+        ensure!(status.contains("not finished: start n3"), "{status}");
+        let refused = finish(node)?;
+        ensure!(refused.code == 409 && refused.body.contains("first start n3"), "{refused:?}");
+    }
+    cluster.restart_as(2, &binary()?)?;
+    cluster.wait_ready(2, SOON)?;
+    let finished = finish(2)?;
+    ensure!(finished.code == 200, "{finished:?}");
+    cluster.finish()
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn a_node_that_waits_for_peers_mentions_no_upgrade() -> Result<()> {
+    let fleet = Fleet::new(3)?;
+    fleet.start(0, &fleet.join(3))?;
+    fleet.wait_log(0, "waiting for")?;
+    let status = http::get(fleet.admin_port(0), "/v1/status")?.body;
+    ensure!(status.contains("is waiting") && !status.contains("upgrade"), "{status}");
+    fleet.member(0, "finish-upgrade")?.check(4, "there is no upgrade")?;
+    fleet.finish()
 }
 
 /// A new cluster has no old version to go back to, and so needs no `finish-upgrade`.

@@ -113,6 +113,7 @@ impl NodeConfig {
             settings: self.settings,
             reserves: self.reserves.clone(),
             named: self.join.len(),
+            founders: self.bootstrap_expect.unwrap_or_default(),
             waits_for_map: self.waits_for_map,
             of_clients: self.client_options.clone(),
         }

@@ -36,13 +36,13 @@ impl Reporter {
     /// This node's cluster alone.
     pub(crate) async fn gather_own(&self) -> ClusterStatus {
         let mut answers = self.ask_members().await;
-        answers.extend(self.absent(&answers));
+        answers.extend(self.absent(&answers, self.options.named));
         sort_by_name(&mut answers);
         let mut notes = self.unreachable(&answers);
         notes.extend(answers.iter().filter_map(MemberStatus::note));
         notes.extend(differences(self.members.replica.reader.settings(), &answers));
         notes.extend(self.reserve_notes(&answers));
-        notes.extend(self.upgrade_step().map(|step| step.note()));
+        notes.extend(self.upgrade_note());
         notes.extend(self.members.waiting.missed());
         if self.members.is_member() && !self.members.waiting.reason().is_empty() {
             notes.push(format!("This node is waiting {}.", self.members.waiting.reason()));
@@ -54,9 +54,9 @@ impl Reporter {
         }
     }
 
-    /// The members that have left and are expected back, if fewer nodes vote than `--join` names.
-    fn absent(&self, members: &[MemberStatus]) -> Vec<MemberStatus> {
-        if self.options.named <= members.iter().filter(|member| member.voter).count() {
+    /// The members that have left and are expected back, if fewer than `wanted` nodes vote.
+    pub(super) fn absent(&self, members: &[MemberStatus], wanted: usize) -> Vec<MemberStatus> {
+        if wanted <= members.iter().filter(|member| member.voter).count() {
             return Vec::new();
         }
         let absent = self.members.absent.list(&self.members.replica.view()).into_iter();
@@ -105,8 +105,8 @@ impl Reporter {
                 *lives |= answered.contains(&answer.id) || self.is_called_by(answer.id);
             }
         }
-        self.note_versions(&answers);
         self.note_absent(&answers);
+        self.note_versions(&answers);
         answers
     }
 

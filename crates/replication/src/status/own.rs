@@ -24,6 +24,8 @@ pub(crate) struct Options {
     pub(crate) reserves: Reserves,
     /// How many nodes the option `--join` names.
     pub(crate) named: usize,
+    /// The option `--bootstrap-expect`, or 0.
+    pub(crate) founders: usize,
     pub(crate) waits_for_map: bool,
     pub(crate) of_clients: Vec<String>,
 }
@@ -37,7 +39,7 @@ pub(crate) struct Reporter {
     pub(super) moves: MoveFacts,
     pub(crate) agents: Agents,
     /// Whether this replica has caught up and answers clients.
-    serving: AtomicBool,
+    pub(super) serving: AtomicBool,
     /// Set while a replica with a past has not made sure that its cluster is still on the map.
     pub(crate) may_be_written_off: AtomicBool,
     started_at: Instant,

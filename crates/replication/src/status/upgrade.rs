@@ -1,6 +1,7 @@
 //! Upgrades: which state version all members can read, and what is left to do until it may be used.
 
 use std::fmt;
+use std::sync::atomic::Ordering;
 
 use engine::{Command, STATE_VERSION_FIRST, Unavailable};
 
@@ -22,7 +23,7 @@ impl fmt::Display for UpgradeStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Install(names) => write!(f, "upgrade {names}"),
-            Self::Start(names) => write!(f, "start {names}"),
+            Self::Start(names) => write!(f, "start {names}, or use raftcached member remove"),
             Self::Finish(_) => f.write_str("type raftcached member finish-upgrade"),
         }
     }
@@ -30,7 +31,7 @@ impl fmt::Display for UpgradeStep {
 
 impl UpgradeStep {
     /// The note that `status` shows for this step.
-    pub(crate) fn note(&self) -> String {
+    fn note(&self) -> String {
         format!(
             "The upgrade is not finished: {self}. Until then, commands that only the new version \
              has are refused. Afterwards, no node can go back to the old version."
@@ -39,8 +40,8 @@ impl UpgradeStep {
 
     /// The step after which `members` can use more than the state version `now`, if one of them
     /// can.
-    fn next(now: u8, members: &[MemberStatus]) -> Option<Self> {
-        let versions = || members.iter().filter_map(MemberStatus::state_version);
+    fn next(now: u8, members: &[&MemberStatus]) -> Option<Self> {
+        let versions = || members.iter().filter_map(|member| member.state_version());
         if versions().all(|version| version <= now) {
             return None;
         }
@@ -68,8 +69,20 @@ impl MemberStatus {
 impl Reporter {
     /// Updates the next upgrade step from the members' state versions.
     pub(super) fn note_versions(&self, members: &[MemberStatus]) {
-        *self.upgrade.lock() =
-            UpgradeStep::next(self.members.replica.reader.state_version(), members);
+        // A node without a data directory leaves the membership when it stops. It may come back
+        // with the old program, so the upgrade waits for it as for any other member.
+        let wanted = self.options.named.max(self.options.founders).max(VOTERS_USUAL);
+        let absent = self.absent(members, wanted);
+        let all: Vec<_> = members.iter().chain(&absent).collect();
+        let step = UpgradeStep::next(self.members.replica.reader.state_version(), &all);
+        *self.upgrade.lock() = step.filter(|_| self.members.is_member());
+    }
+
+    /// The next step, for `status`. A replica that has not caught up shows none, because its state
+    /// version may be older than that of its cluster.
+    pub(super) fn upgrade_note(&self) -> Option<String> {
+        let step = self.upgrade_step().filter(|_| self.serving.load(Ordering::Acquire));
+        step.map(|step| step.note())
     }
 
     /// The next thing to do for an upgrade, by what the members said last.
@@ -108,6 +121,9 @@ fn version_from(said: u32) -> u8 {
     u8::try_from(said).unwrap_or(u8::MAX).max(STATE_VERSION_FIRST)
 }
 
+/// The size of a cluster whose options do not tell it.
+const VOTERS_USUAL: usize = 3;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -139,6 +155,7 @@ mod tests {
         for (name, now, versions, want) in cases {
             let members: Vec<_> =
                 ["n1", "n2", "n3"].into_iter().zip(&versions).map(member).collect();
+            let members: Vec<_> = members.iter().collect();
             assert_eq!(UpgradeStep::next(now, &members), want, "case: {name}");
         }
     }
