@@ -25,8 +25,10 @@ fn file(input: &mut Input<'_>) {
         return;
     };
     let line = [user, b":", password].concat();
-    let lines =
-        || text.split(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line));
+    let lines = || {
+        let lines = text.split(|byte| b"\r\n".contains(byte));
+        lines.map(|line| line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(line))
+    };
     // A name ends at the first colon.
     let named = !user.contains(&b':');
     let whole = named && lines().any(|known| known == line && !known.is_empty());

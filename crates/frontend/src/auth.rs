@@ -5,7 +5,11 @@
 //! memcached's `authfile.c` (`-Y`) and `sasl_defs.c` (`MEMCACHED_SASL_PWDB`). Unlike there a file
 //! may have more than eight users, and a line that cannot be read is an error instead of a user
 //! that silently does not exist.
+//!
+//! Cyrus SASL appends `@HOSTNAME` to a login name before memcached looks it up, so existing files
+//! have lines `user@HOSTNAME:password`.
 
+use std::collections::BTreeSet;
 use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -78,7 +82,7 @@ impl Credentials {
     }
 
     fn load(path: &Path, format: Format) -> Result<Arc<Self>, CredentialsError> {
-        let users = Users::read(path)?;
+        let users = Users::read(path, format)?;
         let (path, current) = (path.to_owned(), Mutex::new(Arc::new(users)));
         Ok(Arc::new(Self { path, format, current, unusable: Mutex::default() }))
     }
@@ -94,7 +98,7 @@ impl Credentials {
     ///
     /// [`CredentialsError`]; the previous users stay in force.
     pub fn reload(&self) -> Result<(), CredentialsError> {
-        let users = Users::read(&self.path)?;
+        let users = Users::read(&self.path, self.format)?;
         *self.current.lock() = Arc::new(users);
         Ok(())
     }
@@ -124,11 +128,33 @@ impl Credentials {
 
 /// The contents of a password file.
 struct Users {
-    text: Vec<u8>,
+    logins: Vec<Login>,
     stamp: Option<Stamp>,
 }
 
-/// Omits the text, so that no password reaches a log.
+/// A user of the file.
+struct Login {
+    /// The line number, from 1.
+    line: usize,
+    name: Vec<u8>,
+    /// The line after the first colon.
+    rest: Vec<u8>,
+}
+
+impl Login {
+    /// Whether the name or the password begins or ends with white space, which may be unintended.
+    fn is_padded(&self) -> bool {
+        let texts = [&self.name, &self.rest].map(|bytes| String::from_utf8_lossy(bytes));
+        texts.iter().any(|text| text.trim() != text)
+    }
+
+    /// The parts of a name `user@realm`.
+    fn user_and_realm(&self) -> Option<(&str, &str)> {
+        str::from_utf8(&self.name).ok()?.split_once('@').filter(|(user, _)| !user.is_empty())
+    }
+}
+
+/// Omits the logins, so that no password reaches a log.
 impl std::fmt::Debug for Users {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Users").field("stamp", &self.stamp).finish_non_exhaustive()
@@ -152,52 +178,94 @@ impl Stamp {
 }
 
 impl Users {
-    fn read(path: &Path) -> Result<Self, CredentialsError> {
+    fn read(path: &Path, format: Format) -> Result<Self, CredentialsError> {
         let unreadable = |source| CredentialsError::Unreadable { path: path.to_owned(), source };
         // The stamp is taken before the text is read, so that a later change is noticed.
         let stamp = Stamp::of(path);
         let file = std::fs::File::open(path).map_err(unreadable)?;
         let mut text = Vec::new();
         file.take(FILE_LEN_MAX + 1).read_to_end(&mut text).map_err(unreadable)?;
-        Self::new(text, stamp, path)
+        let mut users = Self::new(&text, stamp, path)?;
+        if format == Format::Sasl {
+            users
+                .admit_without_realm(std::fs::read_to_string(HOST_NAME).unwrap_or_default().trim());
+        }
+        for warning in users.warnings(format) {
+            tracing::warn!("{}: {warning}", path.display());
+        }
+        Ok(users)
     }
 
     /// Parses `text`; `path` is used in errors only.
-    fn new(text: Vec<u8>, stamp: Option<Stamp>, path: &Path) -> Result<Self, CredentialsError> {
+    fn new(text: &[u8], stamp: Option<Stamp>, path: &Path) -> Result<Self, CredentialsError> {
         let malformed =
             |line, why| CredentialsError::Malformed { path: path.to_owned(), line, why };
-        if FILE_LEN_MAX < text.len() as u64 {
-            return Err(malformed(1, "the file is longer than 64 KiB"));
+        if let Some(why) = file_defect(text) {
+            return Err(malformed(1, why));
         }
-        let users = Self { text, stamp };
-        let mut count = 0;
-        for (index, line) in users.lines().enumerate() {
-            if line.trim_ascii().is_empty() {
+        let mut logins = Vec::new();
+        for (line, text) in (1..).zip(lines(text)) {
+            if text.trim_ascii().is_empty() {
                 continue;
             }
-            match split(line) {
-                Some(([], _)) => return Err(malformed(index + 1, "the user name is empty")),
-                Some(_) if LINE_LEN_MAX < line.len() => {
-                    return Err(malformed(index + 1, "the line is longer than 255 bytes"));
+            match split(text) {
+                Some(([], _)) => return Err(malformed(line, "the user name is empty")),
+                Some(_) if LINE_LEN_MAX < text.len() => {
+                    return Err(malformed(line, "the line is longer than 255 bytes"));
                 }
-                Some(_) if line.contains(&0) => {
-                    return Err(malformed(index + 1, "a password must not contain a NUL byte"));
+                Some(_) if text.contains(&0) => {
+                    return Err(malformed(line, "a password must not contain a NUL byte"));
                 }
-                Some(_) => count += 1,
-                None => return Err(malformed(index + 1, "expected `user:password`")),
+                Some((name, rest)) => {
+                    logins.push(Login { line, name: name.to_vec(), rest: rest.to_vec() });
+                }
+                None => return Err(malformed(line, "expected `user:password`")),
             }
         }
-        if count == 0 {
+        if logins.is_empty() {
             return Err(malformed(1, "no users defined: every login would fail"));
         }
-        Ok(users)
+        Ok(Self { logins, stamp })
+    }
+
+    /// Admits each `user@REALM` also as `user`, if the realm is the short or full name of `host`.
+    fn admit_without_realm(&mut self, host: &str) {
+        let is_short_for = |short: &str, full: &str| {
+            let first = full.split('.').next().unwrap_or(full);
+            [full, first].iter().any(|name| name.eq_ignore_ascii_case(short))
+        };
+        let plain = self.logins.iter().filter_map(|login| {
+            let (user, realm) = login.user_and_realm()?;
+            (is_short_for(host, realm) || is_short_for(realm, host)).then(|| Login {
+                line: login.line,
+                name: user.into(),
+                rest: login.rest.clone(),
+            })
+        });
+        self.logins.extend(plain.collect::<Vec<_>>());
+    }
+
+    /// Names the lines that may lock a user out against the operator's intention.
+    fn warnings(&self, format: Format) -> Vec<String> {
+        let is_known = |user: &str| self.logins.iter().any(|login| login.name == user.as_bytes());
+        let warnings = self.logins.iter().filter_map(|login| {
+            let needs_realm = login.user_and_realm().is_some_and(|(user, _)| !is_known(user));
+            let why = if login.is_padded() {
+                "the name or password begins or ends with a space, which clients must send too"
+            } else if format == Format::Sasl && needs_realm {
+                "the name after @ is not this host's, so clients must send the whole user name"
+            } else {
+                return None;
+            };
+            Some(format!("line {}: {why}", login.line))
+        });
+        warnings.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Compares with every user, so that the time does not show which one matched.
     fn has(&self, user: &[u8], password: &[u8], format: Format) -> bool {
         let mut found = Choice::from(0);
-        for line in self.lines() {
-            let Some((name, rest)) = split(line) else { continue };
+        for Login { name, rest, .. } in &self.logins {
             let secret = rest.get(..password.len()).unwrap_or_default();
             let ends = match (rest.get(password.len()), format) {
                 (None, _) | (Some(b':'), Format::Sasl) => Choice::from(1),
@@ -207,11 +275,26 @@ impl Users {
         }
         found.into()
     }
+}
 
-    fn lines(&self) -> impl Iterator<Item = &[u8]> {
-        let lines = self.text.split(|byte| *byte == b'\n');
-        lines.map(|line| line.strip_suffix(b"\r").unwrap_or(line))
+/// Why `text` as a whole is not a password file.
+fn file_defect(text: &[u8]) -> Option<&'static str> {
+    if text.starts_with(b"\xff\xfe") || text.starts_with(b"\xfe\xff") {
+        Some("the file is UTF-16: save it as UTF-8")
+    } else if text.windows(4).any(|bytes| bytes == [0; 4]) {
+        Some("a binary file, such as a sasldb, is not supported: write `user:password` lines")
+    } else if FILE_LEN_MAX < text.len() as u64 {
+        Some("the file is longer than 64 KiB")
+    } else {
+        None
     }
+}
+
+/// Splits at LF, CRLF or CR. Any line may have a byte order mark, because files get concatenated.
+fn lines(text: &[u8]) -> impl Iterator<Item = &[u8]> {
+    text.split(|byte| *byte == b'\n')
+        .flat_map(|line| line.strip_suffix(b"\r").unwrap_or(line).split(|byte| *byte == b'\r'))
+        .map(|line| line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line))
 }
 
 fn split(line: &[u8]) -> Option<(&[u8], &[u8])> {
@@ -223,11 +306,13 @@ fn split(line: &[u8]) -> Option<(&[u8], &[u8])> {
 /// Whether a file with `text` admits `user` by `-Y` and by SASL; `None` if the file is invalid.
 #[cfg(fuzzing)]
 pub fn accepts_login(text: &[u8], user: &[u8], password: &[u8]) -> Option<(bool, bool)> {
-    let users = Users::new(text.to_vec(), None, Path::new("file")).ok()?;
+    let users = Users::new(text, None, Path::new("file")).ok()?;
     let has = |format| users.has(user, password, format);
     Some((has(Format::Ascii), has(Format::Sasl)))
 }
 
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+const HOST_NAME: &str = "/proc/sys/kernel/hostname";
 const FILE_LEN_MAX: u64 = 64 * 1024;
 const LINE_LEN_MAX: usize = 255;
 
@@ -279,6 +364,9 @@ mod tests {
             (b"ann:a\0b\n", "line 1: a password must not contain a NUL"),
             (&[&b"a:"[..], &[b'x'; 254]].concat(), "line 1: the line is longer than 255"),
             (&[b'x'; 70_000], "longer than 64 KiB"),
+            (b"ann:a\rbob\r", "line 2: expected `user:password`"),
+            (b"\xff\xfea\0:\0b\0", "UTF-16"),
+            (b"\0\0\0\0\x01\0\0\0\0\0\0\0\x61\x15\x06\0", "sasldb"),
         ];
         for (text, want) in cases {
             let file = file(text);
@@ -312,5 +400,45 @@ mod tests {
         let file = file(b"ann:secret\n");
         let shown = format!("{:?}", Credentials::ascii(file.path()).unwrap());
         assert!(!shown.contains("secret"), "{shown}");
+    }
+
+    #[test]
+    fn files_work_as_editors_save_them() {
+        for text in [
+            "\u{feff}ann:a\nbob:b\n",
+            "ann:a\rbob:b\r",
+            "ann:a\r\r\nbob:b",
+            "\u{feff}ann:a\r\n\u{feff}bob:b\r\n",
+        ] {
+            let file = file(text.as_bytes());
+            for load in [Credentials::ascii, Credentials::sasl] {
+                let users = load(file.path()).unwrap();
+                assert!(users.check(b"ann", b"a") && users.check(b"bob", b"b"), "{text:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn spaces_count_and_draw_a_warning() {
+        let text = "ann:a \nbob:b c\n carl:c\ndora: d\nemil:e\u{a0}\n";
+        let users = Users::new(text.as_bytes(), None, Path::new("file")).unwrap();
+        assert!(users.has(b"ann", b"a ", Format::Ascii) && !users.has(b"ann", b"a", Format::Ascii));
+        let warnings = users.warnings(Format::Ascii);
+        let lines: Vec<_> = warnings.iter().map(|warning| &warning[..6]).collect();
+        assert_eq!(lines, ["line 1", "line 3", "line 4", "line 5"]);
+    }
+
+    #[test]
+    fn sasl_takes_this_host_as_the_default_realm() {
+        let host = std::fs::read_to_string(HOST_NAME).unwrap();
+        let host = host.trim();
+        let file = file(format!("app@{host}:a\nbob@elsewhere.invalid:b\n").as_bytes());
+        let sasl = Credentials::sasl(file.path()).unwrap();
+        assert!(sasl.check(b"app", b"a") && sasl.check(format!("app@{host}").as_bytes(), b"a"));
+        assert!(!sasl.check(b"app", b"b") && !sasl.check(b"bob", b"b"));
+        assert!(sasl.check(b"bob@elsewhere.invalid", b"b"));
+        let warnings = sasl.current.lock().warnings(Format::Sasl);
+        assert!(matches!(&warnings[..], [one] if one.starts_with("line 2")), "{warnings:?}");
+        assert!(!Credentials::ascii(file.path()).unwrap().check(b"app", b"a"));
     }
 }

@@ -118,7 +118,7 @@ fn auth(options: &Options) -> Result<AuthFile, OptionError> {
             None => {
                 return Err(OptionError(
                     "-S (--enable-sasl) needs a file of users: set --sasl-pwdb or \
-                     MEMCACHED_SASL_PWDB"
+                     MEMCACHED_SASL_PWDB to a file of user:password lines; a sasldb is not supported"
                         .to_owned(),
                 ));
             }

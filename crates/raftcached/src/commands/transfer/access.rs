@@ -10,6 +10,8 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
+use crate::print_error;
+
 /// Password and TLS options for the server at `--from`.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct Access {
@@ -19,7 +21,7 @@ pub(crate) struct Access {
 
     /// Use TLS with the server at --from, and trust the CAs in this file
     ///
-    /// For a CA that browsers know, name the system's file, such as /etc/ssl/certs/ca-certificates.crt.
+    /// For a public CA, name the system bundle, such as /etc/ssl/certs/ca-certificates.crt.
     #[arg(long, value_name = "FILE")]
     from_ca: Option<PathBuf>,
 }
@@ -52,11 +54,16 @@ pub(crate) fn tls(option: &str, ca: &Path) -> anyhow::Result<Arc<ClientConfig>> 
     Ok(Arc::new(config.with_root_certificates(roots).with_no_client_auth()))
 }
 
-/// The request that logs in with the line `user:password` of the file that `option` names.
+/// The request that logs in with the first line `user:password` of the file that `option` names.
 pub(crate) fn login(option: &str, path: &Path) -> anyhow::Result<Vec<u8>> {
     let what = || format!("{option} {}", path.display());
     let text = std::fs::read_to_string(path).with_context(what)?;
-    let (user, password) = text.trim().split_once(':').unwrap_or_default();
+    let mut lines = text.trim_start_matches('\u{feff}').split(['\r', '\n']);
+    let line = lines.find(|line| !line.trim().is_empty()).unwrap_or_default();
+    if line.trim() != line {
+        print_error(format_args!("warning: {}: spaces around the line are ignored", what()));
+    }
+    let (user, password) = line.trim().split_once(':').unwrap_or_default();
     ensure!(!user.is_empty() && !password.is_empty(), "{}: expected user:password", what());
     let said = format!("{user} {password}");
     Ok(format!("set login 0 0 {}\r\n{said}\r\n", said.len()).into_bytes())
@@ -64,9 +71,28 @@ pub(crate) fn login(option: &str, path: &Path) -> anyhow::Result<Vec<u8>> {
 
 fn roots(path: &Path) -> anyhow::Result<RootCertStore> {
     let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_file_iter(path)? {
+    let pem = String::from_utf8_lossy(&std::fs::read(path)?).replace('\u{feff}', "");
+    for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
         roots.add(certificate?)?;
     }
     ensure!(!roots.is_empty(), "the file contains no certificate");
     Ok(roots)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_password_file_works_as_editors_save_it() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for text in ["\u{feff}ann:a\r\n", "ann:a\rbob:b\r", "\nann:a \n"] {
+            std::fs::write(&file, text).unwrap();
+            assert_eq!(
+                login("-", file.path()).unwrap(),
+                b"set login 0 0 5\r\nann a\r\n",
+                "{text:?}"
+            );
+        }
+    }
 }
