@@ -140,7 +140,7 @@ impl<B: Backend> IoThread<B> {
         let (backend, context, entry) = (self.backend.clone(), slot.context(), slot.entry());
         Box::pin(async move {
             // Boxed, so that the memory of the handshake is freed when the handshake ends.
-            let stream = Box::pin(handshake(&tls, stream, &context)).await;
+            let stream = Box::pin(handshake(&tls, stream, entry.address(), &context)).await;
             if let Some(mut stream) = stream {
                 let served = connection::serve(&mut stream, backend, context.clone(), entry).await;
                 match served {

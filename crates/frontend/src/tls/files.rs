@@ -25,7 +25,7 @@ pub enum BadFile {
     Encrypted,
     /// The key is of a kind that the TLS library does not have.
     #[error(
-        "the kind of key is not supported: use RSA of 2048 bits or more, ECDSA with P-256 or P-384, or Ed25519"
+        "the kind of key is not supported: use RSA of 2048 bits or more, ECDSA with P-256 or P-384 (not P-521), or Ed25519"
     )]
     UnknownKind,
     /// The file is too long for a certificate or key.
@@ -161,7 +161,8 @@ fn read(path: &Path, is_key: bool) -> Result<Vec<u8>, TlsError> {
         if FILE_LEN_MAX < bytes.len() as u64 {
             return Err(BadFile::Long);
         }
-        Ok(bytes)
+        // The PEM parser skips a section that a byte order mark precedes.
+        Ok(String::from_utf8_lossy(&bytes).replace('\u{feff}', "").into_bytes())
     };
     read().map_err(|why| bad(path, why))
 }

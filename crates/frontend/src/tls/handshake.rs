@@ -1,8 +1,10 @@
 //! The TLS handshake with a client.
 
+use std::fmt::Display;
+use std::io;
 use std::time::Duration;
 
-use rustls::HandshakeKind;
+use rustls::{CertificateError, HandshakeKind};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -11,13 +13,15 @@ use super::ClientTls;
 use crate::connection::{ClientStream, linger};
 use crate::state::IoThreadState;
 
-/// Performs the handshake on `stream`. A failure is counted, and returns `None`.
+/// Performs the handshake on `stream`. A failure is counted, and returns `None`. A refused
+/// certificate is logged with the address `client`.
 ///
 /// The client has [`HANDSHAKE_TIMEOUT`], and rustls buffers at most 64 KiB of its input. A drain
 /// cancels the handshake.
 pub(crate) async fn handshake<S: ClientStream>(
     tls: &ClientTls,
     stream: S,
+    client: &(dyn Display + Sync),
     context: &IoThreadState,
 ) -> Option<TlsStream<S>> {
     let accept = TlsAcceptor::from(tls.config()).accept(stream).into_fallible();
@@ -35,13 +39,42 @@ pub(crate) async fn handshake<S: ClientStream>(
         }
         failed => {
             context.counters.ssl_handshake_errors.add(1);
-            if let Ok(Err((_, mut stream))) = failed {
+            if let Ok(Err((error, mut stream))) = failed {
+                if let Some(why) = certificate_refusal(&error) {
+                    context.shared.refusals.log(client, why);
+                }
                 // A client without TLS sees the end of the connection, not a reset.
                 let _ = linger(&mut stream).await;
             }
             None
         }
     }
+}
+
+/// Why the client's certificate was refused, if that has ended the handshake. OpenSSL accepts some
+/// certificates that rustls does not, and the client only sees an alert.
+pub(super) fn certificate_refusal(error: &io::Error) -> Option<&'static str> {
+    let error = error.get_ref()?.downcast_ref()?;
+    if *error == rustls::Error::NoCertificatesPresented {
+        // A client sends no certificate if the server supports no signature of its key.
+        return Some("it has no certificate, or one with an unsupported key, such as P-521");
+    }
+    let rustls::Error::InvalidCertificate(error) = error else { return None };
+    Some(if error.to_string().contains("UnsupportedCertVersion") {
+        "certificates of X.509 version 1 are not supported: issue one with an extension, such as \
+         extendedKeyUsage=clientAuth"
+    } else if *error == CertificateError::UnknownIssuer {
+        "its certificate is not signed by a CA of --ssl-ca-cert"
+    } else if matches!(
+        error,
+        CertificateError::BadSignature
+            | CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. }
+    ) {
+        "its certificate or CA has a bad signature or an unsupported algorithm, such as P-521 or SHA-1"
+    } else {
+        "its certificate has expired, is not valid yet, or is not a valid client certificate"
+    })
 }
 
 /// The timeout of a whole handshake, which may take two round trips to a distant client.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::{ClientConfig, ClientConnection, HandshakeKind, StreamOwned};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -158,7 +158,7 @@ async fn the_end_of_a_reply_is_not_kept() {
     let context = IoThreadState::new(&shared, 0);
     let (client, server) = tokio::io::duplex(100);
     let serve = tokio::spawn(async move {
-        let mut stream = handshake(&tls, server, &context).await.unwrap();
+        let mut stream = handshake(&tls, server, &"client", &context).await.unwrap();
         let entry = Arc::new(SocketRecord::new(-1, Address::Unix("client".into()), None));
         connection::serve(&mut stream, OneNode::default(), context, entry).await.unwrap();
     });
@@ -357,6 +357,33 @@ fn a_certificate_of_version_1_is_used() {
         b"-----BEGIN ENCRYPTED PRIVATE KEY-----\nAA==\n-----END ENCRYPTED PRIVATE KEY-----\n";
     let error = load(ca.file("2.key", encrypted)).unwrap_err().to_string();
     assert!(error.contains("remove its passphrase"), "{error}");
+}
+
+#[test]
+fn a_client_certificate_of_version_1_is_refused_with_the_cause() {
+    let ca = TestCa::new();
+    let options = TlsOptions { verify: Verify::Require, ..ca.options() };
+    let roots = FileBytes::read(&options).unwrap().roots(&options).unwrap();
+    let verifier = verifier(&options, roots, &Arc::new(default_provider())).unwrap();
+    let certificate = CertificateDer::from_pem_slice(include_bytes!("version-1.crt")).unwrap();
+    let refused = verifier.verify_client_cert(&certificate, &[], UnixTime::now()).unwrap_err();
+    let why = handshake::certificate_refusal(&io::Error::other(refused)).unwrap();
+    assert!(why.contains("version 1"), "{why}");
+}
+
+#[test]
+fn a_ca_of_version_1_and_byte_order_marks_are_accepted() {
+    let ca = TestCa::new();
+    let options = ca.options();
+    let marked = |name, text: &[u8]| ca.file(name, &["\u{feff}".as_bytes(), text].concat());
+    ClientTls::load(TlsOptions {
+        chain_cert: marked("marked.crt", &fs::read(&options.chain_cert).unwrap()),
+        key: marked("marked.key", &fs::read(&options.key).unwrap()),
+        ca: Some(marked("marked-ca.crt", include_bytes!("version-1.crt"))),
+        verify: Verify::Require,
+        ..options
+    })
+    .unwrap();
 }
 
 const DEADLINE: Duration = Duration::from_secs(20);
