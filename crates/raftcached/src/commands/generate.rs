@@ -7,13 +7,13 @@ use anyhow::Context as _;
 use clap::CommandFactory as _;
 use clap_complete::Shell;
 use clap_mangen::Man;
-use replication::status::ClusterStatus;
+use replication::status::{ClusterStatus, NodeStatus};
 
 use crate::commands::cli::{Cli, GenerateOptions, Generated};
 use crate::commands::status;
 use crate::config::values::HostPort;
 use crate::config::{CLIENT_PORT, LOOPBACK};
-use crate::print_line;
+use crate::{print_error, print_line};
 
 /// Prints the requested configuration, manual page or completions.
 ///
@@ -136,10 +136,37 @@ fn haproxy(cluster: &ClusterStatus) -> anyhow::Result<String> {
     let settings = blocks(page).into_iter().find(|block| block.language == "haproxy");
     let settings = settings.context("the documentation has no settings")?.code;
     let general = settings.lines().filter(|line| !line.trim_start().starts_with("server "));
-    let servers =
-        cluster.nodes.iter().map(|node| format!("    server {} {}", node.name, node.client));
+    let servers = cluster.nodes.iter().filter_map(|node| {
+        let (address, warning) = backend(node, &cluster.nodes);
+        if let Some(why) = warning {
+            print_error(format_args!("warning: {} {why}", node.name));
+        }
+        Some(format!("    server {} {}", node.name, address?))
+    });
     let lines: Vec<_> = general.map(str::to_owned).chain(servers).collect();
     Ok(lines.join("\n"))
+}
+
+/// The address of `node` for a proxy, and a warning if the proxy may be unable to connect to it.
+fn backend(node: &NodeStatus, all: &[NodeStatus]) -> (Option<String>, Option<String>) {
+    let Ok(client) = node.client.parse::<HostPort>() else {
+        let socket = node.client.strip_prefix("unix:").map(|path| format!("unix@{path}"));
+        return (socket, Some("has no TCP port for clients: start it with -p and -l".to_owned()));
+    };
+    let host =
+        |node: &NodeStatus| node.peer.parse().ok().filter(|peer: &HostPort| !peer.is_loopback());
+    let Some(peer) = host(node).filter(|_| client.is_loopback()) else {
+        return (Some(node.client.clone()), None);
+    };
+    // A loopback address of one node alone may be right, as for a port that a container publishes.
+    let is_shared = all.iter().any(|other| other.name != node.name && other.client == node.client);
+    let address = if is_shared { HostPort::new(&peer.host, client.port) } else { client };
+    let why = format!(
+        "serves clients only on its own machine, at {}: for a proxy on another machine, start it \
+         with -l 0.0.0.0",
+        node.client
+    );
+    (Some(address.to_string()), Some(why))
 }
 
 /// The unit of an agent of `cluster`.
@@ -178,8 +205,6 @@ const REDIS_PORT: u16 = 6379;
 
 #[cfg(test)]
 mod tests {
-    use replication::status::NodeStatus;
-
     use super::*;
 
     fn cluster() -> ClusterStatus {
@@ -234,5 +259,23 @@ mod tests {
         assert_eq!(servers, ["    server a a.shop:11211", "    server b b.shop:11211"]);
         let unit = systemd(&cluster());
         assert!(unit.contains("RAFTCACHED_AGENT_CLUSTER=a.shop:21211,b.shop:21211\n"), "{unit}");
+    }
+
+    #[test]
+    fn a_proxy_gets_the_hosts_of_nodes_that_listen_on_loopback() {
+        let backends = |clients: [&str; 2]| {
+            let mut nodes = cluster().nodes;
+            nodes
+                .iter_mut()
+                .zip(clients)
+                .for_each(|(node, client)| node.client = client.to_owned());
+            let backends = nodes.iter().map(|node| backend(node, &nodes));
+            let shown =
+                backends.map(|(at, why)| format!("{} {}", at.unwrap_or_default(), why.is_some()));
+            shown.collect::<Vec<_>>()
+        };
+        assert_eq!(backends(["127.0.0.1:1"; 2]), ["a.shop:1 true", "b.shop:1 true"]);
+        assert_eq!(backends(["127.0.0.1:1", "b:1"]), ["127.0.0.1:1 true", "b:1 false"]);
+        assert_eq!(backends(["none", "unix:/s"]), [" true", "unix@/s true"]);
     }
 }
