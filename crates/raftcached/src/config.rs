@@ -72,6 +72,8 @@ pub(crate) struct Config {
     pub(crate) item_len_max: u64,
     pub(crate) verbosity: u8,
     pub(crate) exit_on_stdin_eof: bool,
+    /// Words of the command line that are not options.
+    pub(crate) ignored: Vec<String>,
 }
 
 impl TryFrom<Options> for Config {
@@ -114,6 +116,7 @@ impl TryFrom<Options> for Config {
             item_len_max,
             verbosity: options.verbose,
             exit_on_stdin_eof: options.exit_on_stdin_eof,
+            ignored: options.ignored,
             advertise_client: advertise("--advertise-client", options.advertise_client)?,
             advertise_peer: advertise("--advertise-peer", options.advertise_peer)?,
             advertise_admin: advertise("--advertise-admin", options.advertise_admin)?,

@@ -8,6 +8,7 @@ mod config;
 mod failure;
 mod run;
 
+use std::ffi::OsString;
 use std::fmt;
 use std::io::Write as _;
 use std::process::ExitCode;
@@ -46,9 +47,9 @@ pub fn main() -> ExitCode {
             return ExitCode::SUCCESS;
         }
     };
-    let cli = match Cli::read(words) {
+    let cli = match Cli::read(&words) {
         Ok(cli) => cli,
-        Err(error) => return refused(&error),
+        Err(error) => return refused(&error, &words),
     };
     let ended = match cli.command {
         CliCommand::Dev(options) => dev::run(&options).map(|()| 0),
@@ -98,16 +99,17 @@ fn abort_on_panic() {
 
 /// Prints clap's message and chooses the exit status: 0 for help and version, memcached's 64 for a
 /// bad option of a node, and 2 for the operator's tools, because monitoring systems do not know 64.
-fn refused(error: &clap::Error) -> ExitCode {
+fn refused(error: &clap::Error, words: &[OsString]) -> ExitCode {
     // Fails only if standard error is closed.
     let _ = error.print();
     if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) {
         return ExitCode::SUCCESS;
     }
     const NODES: [&str; 3] = ["agent", "dev", "server"];
-    let is_tool = std::env::args()
-        .nth(1)
-        .is_some_and(|word| !word.starts_with('-') && !NODES.contains(&word.as_str()));
+    let is_tool = words
+        .get(1)
+        .map(|word| word.to_string_lossy())
+        .is_some_and(|word| !word.starts_with('-') && !NODES.contains(&&*word));
     ExitCode::from(if is_tool { 2 } else { EX_USAGE })
 }
 

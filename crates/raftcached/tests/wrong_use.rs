@@ -48,6 +48,9 @@ fn refusals_have_a_status_and_name_the_option() -> Result<()> {
         ("cert issue n1 --dir /no/such --host n1 --days 0", 2, "--days"),
         ("cert issue n/1 --dir /no/such --host n1", 1, "NAME \"n/1\""),
         ("dev --port 60000", 64, "--port 60000"),
+        ("dev --with-page 8081 --port 60000", 64, "--port 60000"),
+        ("memcached --frobnicate", 64, "--frobnicate"),
+        ("server -S", 64, "sasldb"),
         ("dev --respawn soon", 64, "--respawn"),
         ("dev -I 1g", 64, "-I (--max-item-size)"),
         ("dev --heartbeat fast", 64, "--heartbeat"),
@@ -91,6 +94,55 @@ fn the_environment_is_checked_like_flags_and_loses_to_them() -> Result<()> {
         let (status, shown) = raftcached(&words, &[(name, value)])?;
         ensure!(status == Some(64), "{line}, {name}={value}: status {status:?}: {shown}");
         ensure!(shown.contains(text), "{line}, {name}={value}: {shown}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_command_line_means_the_same_without_its_command() -> Result<()> {
+    let cases: &[(&str, &[&str], i32, &str)] = &[
+        ("agent", &["--cluster", "127.0.0.1:1", "-t 2"], 0, "can be used"),
+        ("agent", &["--cluster=127.0.0.1:1", "--data-dir", "d"], 64, "--data-dir is for nodes"),
+        ("agent", &["--cluster", "127.0.0.1:1", "2>&1"], 0, "not options: 2>&1"),
+        ("agent", &["--cluster", "127.0.0.1:1", "status"], 64, "write the command before"),
+        ("agent", &["--take-over"], 64, "--cluster"),
+        ("server", &["-t 2", "-c", " 10", "2>&1"], 0, "not options: 2>&1"),
+        ("server", &["--join", "127.0.0.1:1", "127.0.0.1:2"], 64, "with commas"),
+        ("server", &["--enable-ssl", "False", "-S", "no"], 0, "can be used"),
+        ("server", &["--enable-ssl", "1"], 64, "needs a certificate"),
+        ("server", &["-S", "0"], 64, "needs a file of users"),
+    ];
+    for (command, words, want, text) in cases {
+        for start in [&[*command, "--check"] as &[&str], &["--check"]] {
+            let line = [start, words].concat();
+            let (status, shown) = raftcached(&line, &[])?;
+            ensure!(status == Some(*want) && shown.contains(text), "{line:?}: {status:?}: {shown}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn the_environment_is_read_as_people_write_it() -> Result<()> {
+    let cases = [
+        ("RAFTCACHED_ENABLE_SSL", "True", 64, "needs a certificate"),
+        ("RAFTCACHED_ENABLE_SSL", "1\r", 64, "needs a certificate"),
+        ("RAFTCACHED_ENABLE_SSL", "OFF", 0, "can be used"),
+        ("RAFTCACHED_THREADS", "999 ", 64, "-t (--threads) 999"),
+        ("RAFTCACHED_NAME", "n1\r", 0, "can be used"),
+        ("RAFTCACHED_DATA_DIR", "data ", 0, "warning: RAFTCACHED_DATA_DIR is \"data \""),
+        ("RAFTCACHED_DATA_DIR", "\"data\" ", 64, "remove the quotation marks"),
+        ("RAFTCACHED_PIDFILE", "~/pid", 0, "only a shell expands ~"),
+        ("RAFTCACHED_SECRET_FILE", "s\r", 64, "warning: RAFTCACHED_SECRET_FILE is \"s\\r\""),
+        ("MEMCACHED_SASL_PWDB", " users", 0, "warning: MEMCACHED_SASL_PWDB"),
+        ("RAFTCACHED_AGENT_CLUSTER", "127.0.0.1:1", 0, "run raftcached agent"),
+    ];
+    for (name, value, want, text) in cases {
+        let (status, shown) = raftcached(&["server", "--check"], &[(name, value)])?;
+        ensure!(
+            status == Some(want) && shown.contains(text),
+            "{name}={value}: {status:?}: {shown}"
+        );
     }
     Ok(())
 }
@@ -155,6 +207,9 @@ fn an_address_in_use_is_named_before_anything_starts() -> Result<()> {
         ensure!(status == Some(71), "{purpose}: status {status:?}: {shown}");
         let want = format!("{purpose} address {address} is already in use");
         ensure!(shown.contains(&want), "{purpose}: {shown}");
+        let option =
+            if *purpose == "client" { "-p".to_owned() } else { format!("--{purpose}-listen") };
+        ensure!(shown.contains(&format!("with {option}")), "{purpose}: {shown}");
     }
     Ok(())
 }

@@ -194,7 +194,7 @@ impl Node {
     /// [`MemberError::Refused`] if there are other members, or the address cannot be taken.
     pub async fn open_to_peers(
         &self,
-        listen: SocketAddr,
+        listen: Vec<SocketAddr>,
         tls: Option<Arc<PeerTls>>,
         peer: String,
     ) -> Result<(), MemberError> {
@@ -202,13 +202,13 @@ impl Node {
         let opened = self.on_raft_thread(async move {
             members.check_alone()?;
             let (done, opened) = oneshot::channel();
-            let opening = Opening { address: listen, tls: tls.clone(), done };
+            let opening = Opening { addresses: listen.clone(), tls: tls.clone(), done };
             let opened = async {
                 openings.send(opening).await.map_err(io::Error::other)?;
                 opened.await.map_err(io::Error::other)?
             };
             let refuse =
-                |error| MemberError::Refused(format!("cannot listen on {listen}: {error}"));
+                |error| MemberError::Refused(format!("cannot listen on {listen:?}: {error}"));
             opened.await.map_err(refuse)?;
             members.replica.channels.set_tls(tls);
             members.move_to(peer).await

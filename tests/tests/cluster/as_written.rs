@@ -33,8 +33,8 @@ fn a_mistake_is_named_with_what_to_write() -> Result<()> {
     let shown = String::from_utf8_lossy(&output.stderr);
     ensure!(!output.status.success() && shown.contains("remove the quotation marks"), "{shown}");
     for (line, text, want) in [
-        ("word", "", "unexpected argument 'word'"),
-        ("--peer-listen 0.0.0.0:21211", "", "set --insecure-peers"),
+        ("status", "", "unexpected argument 'status'"),
+        ("--peer-listen 0.0.0.0:21211", "", "--insecure-peers"),
         ("--data-dir /dev/null/x", "", "/dev/null is not a directory"),
         ("-Y no-such-file", "", "no-such-file"),
         ("-v", "memory_limit = 64\n", "did you mean memory-limit?"),

@@ -70,6 +70,32 @@ fn a_host_name_with_two_addresses_is_one_machine() -> Result<()> {
     fleet.finish()
 }
 
+/// Method: each node's own name resolves first to an address that the other nodes do not know, as
+/// for a container in two networks. The test needs root.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_node_listens_on_all_addresses_of_its_name() -> Result<()> {
+    if lacks_root() || lacks("unshare") {
+        return Ok(());
+    }
+    let mut fleet = Fleet::new(3)?;
+    let peers: Vec<_> = (0..3)
+        .map(|node| fleet.peer(node).replace("127.0.0.1", &format!("n{node}.test")))
+        .collect();
+    for (node, peer) in peers.iter().enumerate() {
+        let (hosts, script) = (fleet.dir().join(format!("hosts{node}")), fleet.dir().join(peer));
+        fs::write(&hosts, format!("127.0.0.1 n{node}.test\n127.1.0.1 n0.test n1.test n2.test\n"))?;
+        fs::write(&script, format!("mount --bind {} /etc/hosts && exec \"$@\"", hosts.display()))?;
+        fleet.wrap(node, &format!("unshare --mount sh {}", script.display()));
+        let admin = fleet.admin_port(node);
+        let listen = format!("--peer-listen {peer} --admin-listen n{node}.test:{admin}");
+        fleet.start(node, &format!("--join {} {listen}", peers.join(",")))?;
+    }
+    fleet.wait_members(&[0, 1, 2], SOON)?;
+    TcpStream::connect(("127.1.0.1", fleet.admin_port(0)))?;
+    fleet.finish()
+}
+
 /// Method: a node joins with an unreachable advertised address.
 #[test]
 #[ignore = "run by tests/run"]

@@ -46,7 +46,7 @@ pub(crate) struct BenchOptions {
     #[arg(value_parser = clap::value_parser!(u32).range(1..=10_000))]
     connections: u32,
 
-    /// Requests that a connection sends at once
+    /// Pipeline depth: requests in flight per connection
     #[arg(short = 'd', long, value_name = "COUNT", default_value_t = 1)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1000))]
     depth: u32,
@@ -56,13 +56,13 @@ pub(crate) struct BenchOptions {
     #[arg(value_parser = clap::value_parser!(u32).range(1..=100_000_000))]
     keys: Option<u32>,
 
-    /// Ask for few keys often, by Zipf's law, and not for all alike
+    /// Choose keys by a Zipf distribution instead of uniformly
     #[arg(long)]
     skewed: bool,
 
-    /// Requests per second, however slow the server is [default: as many as it answers]
+    /// Fixed rate in requests per second [default: as fast as possible]
     ///
-    /// A request that is sent late because others take long counts from the moment at which it was due.
+    /// Latency counts from the scheduled time, which avoids coordinated omission.
     #[arg(short = 'r', long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
 
@@ -75,7 +75,7 @@ pub(crate) struct BenchOptions {
     #[arg(short = 'p', long, value_enum, value_name = "NAME", default_value = "text")]
     protocol: Protocol,
 
-    /// Read all items back at the end; the exit status is 1 if one of them is lost
+    /// Read all items back at the end; exit with 1 if any is lost
     #[arg(long)]
     verify: bool,
 
@@ -88,7 +88,7 @@ pub(crate) struct BenchOptions {
     #[arg(default_value = "127.0.0.1:31211", env = "RAFTCACHED_CLUSTER", hide_env_values = true)]
     cluster: Vec<HostPort>,
 
-    /// Output format: text for people, json for programs
+    /// Output format
     #[arg(short = 'o', long, value_name = "FORMAT", default_value = "text")]
     output: Output,
 }
@@ -98,11 +98,11 @@ pub(crate) struct BenchOptions {
 enum Workload {
     /// 90 % gets, values of 100 bytes
     Cache,
-    /// Half gets, half sets, values of 1 to 20 KB, which expire after half an hour
+    /// 50 % gets, values of 1 to 20 KB, TTL of 30 minutes
     Sessions,
-    /// Gets alone, values of 100 bytes
+    /// Only gets, values of 100 bytes
     Get,
-    /// Sets alone, values of 100 bytes
+    /// Only sets, values of 100 bytes
     Set,
 }
 

@@ -11,7 +11,7 @@ use crate::commands::status::StatusOptions;
 use crate::commands::top::TopOptions;
 use crate::commands::transfer::{BackupOptions, ImportOptions, RestoreOptions};
 use crate::config::options::Options;
-use crate::config::values::{HostPort, HostPorts, Respawn, host_name};
+use crate::config::values::{HostPort, HostPorts, Respawn, host_without_port};
 
 /// A replicated, highly available memcached, built on Raft.
 #[derive(Debug, Parser)]
@@ -24,86 +24,82 @@ pub(crate) struct Cli {
 /// The command to execute.
 #[derive(Debug, Subcommand)]
 pub(crate) enum CliCommand {
-    /// Run three nodes on this machine, to try out and to kill
+    /// Run a three-node test cluster on this machine
     ///
-    /// Clients connect to PORT, PORT+1 and PORT+2 (nodes n1, n2 and n3). The nodes talk to each
-    /// other on PORT+10000 and the next two ports, and answer health checks and `raftcached status`
-    /// on PORT+20000 and the next two. Ctrl-C or SIGTERM stops all three nodes.
+    /// Nodes n1, n2 and n3 serve clients on PORT, PORT+1 and PORT+2. Their peer ports are 10000
+    /// higher, and their admin ports 20000. Ctrl-C or SIGTERM stops all three.
     Dev(DevOptions),
     /// Run one node
     ///
-    /// Accepts the options of memcached, also without the word `server`. Without cluster options,
-    /// the node is a cluster of its own.
+    /// Accepts memcached's options; the word `server` is optional. Without cluster options, the
+    /// node runs standalone.
     ///
-    /// Every option except -v can also be set in the environment, and every option in the file of
-    /// --config, under its long name. The command line takes precedence over the environment, and
-    /// the environment over the file.
+    /// The command line overrides the environment, which overrides the file of --config. Its keys
+    /// are the long option names. A BOOL is true, false, yes, no, on, off, 1 or 0.
     #[command(args_override_self = true)]
     Server(Options),
-    /// Run an endpoint for clients that holds no items
+    /// Run a sidecar proxy that hides node failures
     ///
-    /// For the machine of an application: clients connect to the agent, which forwards their requests to
-    /// the cluster. They keep their connections whichever node dies. An agent has the options of memcached
-    /// and needs no other; it may start before the cluster does.
+    /// Clients connect to the agent, which holds no items and forwards their requests to the
+    /// cluster. Their connections survive the loss of any node. The agent may start before the
+    /// cluster. With --cluster, the word `agent` is optional.
     #[command(args_override_self = true, mut_args = hide_node_option)]
     Agent(AgentOptions),
     /// Show the status of the cluster
     ///
     /// The first line is a summary. Exit status: 0 ok, 1 unhealthy, 2 usage, 3 no quorum.
     Status(StatusOptions),
-    /// Show the load of each node and agent, every second
+    /// Show the live load of nodes and agents
     ///
     /// Exit status: 0 done, 1 no node responds, 2 usage.
     Top(TopOptions),
-    /// Show, add, remove or replace nodes of the cluster
+    /// List, add, remove or replace nodes
     ///
-    /// Any node of the cluster can be asked. Exit status: 0 done, 1 not done yet or unknown, 2
-    /// usage, 3 no quorum, 4 refused as unsafe, with the reason.
+    /// Works through any node. Exit status: 0 done, 1 pending or unknown, 2 usage, 3 no quorum, 4
+    /// refused as unsafe.
     Member(MemberOptions),
-    /// Move a share of the keys to a new, empty cluster
+    /// Add an empty cluster as a shard
     ///
-    /// Clients go on meanwhile, and no item is lost. The move continues when this command or any node
-    /// ends. Repeat the command to change --rate. Exit status: 0 done, 1 not done yet or unknown, 2 usage,
-    /// 3 no quorum, 4 refused as unsafe, with the reason.
+    /// Resharding is online and loses no item. It continues if this command or any node stops.
+    /// Repeat the command to change --rate. Exit status: 0 done, 1 pending or unknown, 2 usage, 3
+    /// no quorum, 4 refused as unsafe.
     Grow(ResizeOptions),
-    /// Move all keys of one cluster to the other clusters
+    /// Remove a shard, and move its keys to the others
     ///
     /// The opposite of `grow`, with the same options and exit statuses.
     Shrink(ResizeOptions),
-    /// Rebalance, cancel a move, or write off a lost cluster
+    /// Rebalance, cancel resharding, or write off a lost shard
     ///
-    /// For the clusters that share the keys after `grow`. The exit statuses are those of `grow`.
+    /// The exit statuses are those of `grow`.
     #[command(subcommand)]
     Shard(ShardCommand),
     /// Drain a node, then stop it
     ///
-    /// Does the same as SIGTERM: health checks fail, leadership is transferred, requests are
-    /// finished, connections are closed, and the node stops. If the cluster would lose its quorum,
-    /// the command refuses; it only warns if the items are on disk. Exit status: 0 the node has
-    /// stopped, 1 it has not, 2 usage, 4 refused as unsafe.
+    /// As with SIGTERM, the node fails health checks, transfers leadership, finishes requests in
+    /// flight and stops. If the cluster would lose its quorum, the command refuses, or only warns
+    /// if the items are on disk. Exit status: 0 stopped, 1 not stopped, 2 usage, 4 refused as
+    /// unsafe.
     Drain(DrainOptions),
     /// Copy the items of a running memcached to the cluster
     ///
-    /// Clients may go on using the memcached. To move without losing an item, run this command with
-    /// --follow, let the clients connect to the cluster, and end it with Ctrl-C. An item that clients of the
-    /// cluster have stored is never overwritten. Exit status: 0 done, 1 an item was refused, or no
-    /// server, 2 usage.
+    /// To migrate without losing an item, run with --follow, switch the clients to the cluster,
+    /// then press Ctrl-C. Items that clients have stored in the cluster are never overwritten. Exit
+    /// status: 0 done, 1 item refused or no server, 2 usage.
     Import(ImportOptions),
     /// Save all items to a file
     ///
-    /// Each item is saved as it is when it is read, with its deadline. Only its owner can read
-    /// it. Exit status: 0 done, 1 not done, 2 usage.
+    /// Items keep their expiration times. The file is not a point-in-time snapshot, and only its
+    /// owner can read it. Exit status: 0 done, 1 failed, 2 usage.
     Backup(BackupOptions),
-    /// Store the items of a file in the cluster
+    /// Load the items of a backup into the cluster
     ///
-    /// Items that the cluster has are left alone. A damaged file is refused, and nothing is stored. Exit
-    /// status: 0 done, 1 an item was refused, or not done, 2 usage.
+    /// Existing items are kept. A corrupt file is refused before anything is stored. Exit status: 0
+    /// done, 1 item refused or failed, 2 usage.
     Restore(RestoreOptions),
-    /// Measure a server, and check that it loses no item
+    /// Benchmark a server, and check that it loses no item
     ///
-    /// Works with any server that speaks memcached's protocols. Stores items whose keys begin with
-    /// `load:`, then sends requests and checks each reply. Exit status: 0 done, 1 no server or an item lost,
-    /// 2 usage.
+    /// Works with any memcached-compatible server. Writes keys that begin with `load:`, and checks
+    /// each reply. Exit status: 0 done, 1 no server or item lost, 2 usage.
     Bench(BenchOptions),
     /// Check whether a node is ready for clients
     ///
@@ -119,11 +115,10 @@ pub(crate) enum CliCommand {
     /// Convert configuration files
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Print configuration for an application
+    /// Print configuration for an application or a tool
     ///
-    /// The settings keep users logged in when a node dies; the documentation explains them. For haproxy
-    /// and systemd, a node is asked for the addresses of the cluster. Exit status: 0 done, 1 no node
-    /// responds, 2 usage.
+    /// The settings keep sessions alive during a failover. For haproxy and systemd, the addresses
+    /// come from a node. Exit status: 0 done, 1 no node responds, 2 usage.
     #[command(arg_required_else_help = true)]
     Gen(GenerateOptions),
 }
@@ -133,27 +128,26 @@ pub(crate) enum CliCommand {
 pub(crate) struct AgentOptions {
     /// Peer addresses of some nodes of the cluster
     ///
-    /// The agent learns the other nodes from them, and the clusters that `raftcached grow` has added.
+    /// The agent discovers the other nodes and shards.
     ///
-    /// Given several times, or with `;` between the addresses of one cluster and the next, empty clusters
-    /// begin to share the keys in equal parts.
+    /// To shard the keys equally over empty clusters, repeat the option, or separate the clusters
+    /// with `;`.
     #[arg(long = "cluster", value_name = "HOST:PORT,...", value_delimiter = ';', required = true)]
     #[arg(env = "RAFTCACHED_AGENT_CLUSTER", hide_env_values = true)]
     pub(crate) clusters: Vec<HostPorts>,
 
-    /// Replace the agent that runs at the same client address, without a failed request
+    /// Replace the agent at the same client address without downtime
     ///
-    /// This agent gets the other one's listening sockets and connections once it reaches the
-    /// cluster, and the other one exits. Both must run as the same user. If no agent runs there,
-    /// this one starts as usual. Under systemd, `systemctl restart` does the same.
+    /// Once this agent reaches the cluster, it inherits the other's sockets and connections. Both
+    /// must run as the same user. If no agent runs there, this one starts as usual. Under systemd,
+    /// use `systemctl restart`.
     #[arg(long)]
     pub(crate) take_over: bool,
 
-    /// Move items out of these memcacheds when clients first use them
+    /// Migrate items from these memcached servers on first use
     ///
-    /// For servers that do not list their items, so that `import` cannot copy them. An item that
-    /// the cluster lacks is looked up there, stored in the cluster, and deleted there. Clients
-    /// write to the cluster alone.
+    /// For servers that cannot list their items for `import`. On a miss, the item is moved from
+    /// there to the cluster. Writes go only to the cluster.
     #[arg(
         long,
         value_name = "HOST:PORT,...",
@@ -251,7 +245,7 @@ pub(crate) struct CertIssueOptions {
     #[arg(value_name = "NAME")]
     pub(crate) name: String,
 
-    /// For an agent: it may read and write items, and nothing else
+    /// Issue for an agent, which may only read and write items
     #[arg(long, conflicts_with = "host")]
     pub(crate) agent: bool,
 
@@ -259,12 +253,12 @@ pub(crate) struct CertIssueOptions {
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: PathBuf,
 
-    /// Host names and IP addresses at which other nodes reach the node
+    /// Host names and IP addresses of the node; ports are ignored
     #[arg(long, value_name = "HOST,...", value_delimiter = ',', required_unless_present = "agent")]
-    #[arg(value_parser = |text: &str| host_name(text.trim()))]
+    #[arg(value_parser = host_without_port)]
     pub(crate) host: Vec<String>,
 
-    /// Number of days for which the certificate is valid
+    /// Validity in days
     #[arg(long, value_name = "DAYS", default_value_t = 365)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=3650))]
     pub(crate) days: u32,
@@ -282,7 +276,7 @@ pub(crate) struct DevOptions {
     #[arg(long, value_name = "HOST:PORT", env = "RAFTCACHED_REDIS_LISTEN", hide_env_values = true)]
     pub(crate) redis_listen: Option<HostPort>,
 
-    /// Directory for logs and process ids [default: a temporary directory, removed at the end]
+    /// Directory for logs and PID files [default: temporary]
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
 
@@ -291,8 +285,8 @@ pub(crate) struct DevOptions {
     #[arg(allow_negative_numbers = true)]
     pub(crate) respawn: Respawn,
 
-    /// Also serve a page whose session is in the cluster, on this port [default: 8080]
-    #[arg(long, value_name = "PORT", num_args = 0..=1, require_equals = true)]
+    /// Also serve a demo page with a session, on this port [default: 8080]
+    #[arg(long, value_name = "PORT", num_args = 0..=1)]
     #[arg(default_missing_value = "8080")]
     pub(crate) with_page: Option<u16>,
 
@@ -303,7 +297,7 @@ pub(crate) struct DevOptions {
 /// Options of `server` that `dev` hands to all three nodes as they are.
 #[derive(Debug, clap::Args)]
 pub(crate) struct NodeFlags {
-    /// Memory of each node for items, in MiB, as for `server`
+    /// Item memory of each node in MiB, as for `server`
     #[arg(short = 'm', long, value_name = "MIB", allow_negative_numbers = true)]
     memory_limit: Option<String>,
     /// When memory is full, refuse new items instead of evicting old ones
@@ -315,19 +309,19 @@ pub(crate) struct NodeFlags {
     /// Maximum number of client connections of each node
     #[arg(short = 'c', long, value_name = "COUNT", allow_negative_numbers = true)]
     conn_limit: Option<String>,
-    /// Number of threads of each node that serve clients
+    /// Number of worker threads of each node
     #[arg(short = 't', long, value_name = "COUNT", allow_negative_numbers = true)]
     threads: Option<String>,
-    /// Maximum size of an item in bytes, as for `server`
+    /// Maximum item size in bytes, as for `server`
     #[arg(short = 'I', long, value_name = "BYTES", allow_negative_numbers = true)]
     max_item_size: Option<String>,
-    /// Milliseconds between two heartbeats of the leader
+    /// Raft heartbeat interval in milliseconds
     #[arg(long, value_name = "MS", allow_negative_numbers = true)]
     heartbeat: Option<String>,
-    /// Milliseconds without a heartbeat after which a follower starts an election
+    /// Range of the Raft election timeout in milliseconds
     #[arg(long, value_name = "MIN..MAX")]
     election_timeout: Option<String>,
-    /// Log details and warnings of libraries; -vv: all messages of libraries
+    /// Log details and library warnings; -vv: all library messages
     #[arg(short = 'v', long, action = clap::ArgAction::Count)]
     verbose: u8,
 }
@@ -356,7 +350,7 @@ impl NodeFlags {
 /// Options of `gen`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct GenerateOptions {
-    /// Software to configure, or kind of text
+    /// What to generate
     #[arg(value_enum, value_name = "SOFTWARE")]
     pub(crate) what: Generated,
 
@@ -368,7 +362,7 @@ pub(crate) struct GenerateOptions {
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) address: Option<HostPort>,
 
-    /// Admin addresses of nodes; the first node that replies is asked
+    /// Admin addresses of nodes, tried in order
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
     #[arg(default_value = "127.0.0.1:31211", env = "RAFTCACHED_CLUSTER", hide_env_values = true)]
     pub(crate) cluster: Vec<HostPort>,
@@ -403,13 +397,13 @@ pub(crate) enum Generated {
     Symfony,
     /// Spring Session with spymemcached
     Spring,
-    /// A proxy in the place of an agent
+    /// HAProxy instead of an agent
     Haproxy,
-    /// An agent as a service
+    /// A systemd unit for an agent
     Systemd,
-    /// Three nodes in containers
+    /// Three nodes with Docker Compose
     Compose,
-    /// The manual page of this program
+    /// The manual page
     Man,
     /// Completions for bash
     Bash,
@@ -427,11 +421,11 @@ pub(crate) struct HealthOptions {
     #[arg(env = "RAFTCACHED_ADMIN", hide_env_values = true)]
     pub(crate) admin: HostPort,
 
-    /// Check whether the node is ready for clients; this is the default
+    /// Check readiness; this is the default
     #[arg(long, conflicts_with = "live")]
     pub(crate) ready: bool,
 
-    /// Check only whether the process is alive
+    /// Check only liveness
     #[arg(long)]
     pub(crate) live: bool,
 }
@@ -448,9 +442,9 @@ pub(crate) struct DrainOptions {
     #[arg(long)]
     pub(crate) force: bool,
 
-    /// Refuse if the cluster would lose its quorum, also where all items are on disk
+    /// Refuse to break the quorum even if all items are on disk
     ///
-    /// For scripts that stop one node after the other and must not stop the cluster.
+    /// For rolling restarts.
     #[arg(long, conflicts_with = "force")]
     pub(crate) strict_quorum_check: bool,
 }
@@ -461,12 +455,12 @@ pub(crate) struct MemberOptions {
     #[command(subcommand)]
     pub(crate) command: MemberCommand,
 
-    /// Admin addresses of nodes; the first node that replies is asked
+    /// Admin addresses of nodes, tried in order
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', global = true)]
     #[arg(default_value = "127.0.0.1:31211", env = "RAFTCACHED_CLUSTER", hide_env_values = true)]
     pub(crate) cluster: Vec<HostPort>,
 
-    /// Output format: text for people, json for programs
+    /// Output format
     #[arg(short = 'o', long, value_name = "FORMAT", default_value = "text", global = true)]
     pub(crate) output: Output,
 }
@@ -478,8 +472,8 @@ pub(crate) enum MemberCommand {
     List,
     /// Add a node that was started with `--bootstrap-expect 0`
     ///
-    /// The node receives all items, then it becomes a voter. A node that is started with --join and
-    /// an address of the cluster joins without this command.
+    /// The node catches up as a learner, then becomes a voter. A node started with --join needs no
+    /// such command.
     Add {
         /// Name of the node, as given to its --name
         name: String,
@@ -508,20 +502,20 @@ pub(crate) enum MemberCommand {
         #[command(flatten)]
         how: ChangeOptions,
     },
-    /// Let other machines join a node that was started alone
+    /// Let other machines join a standalone node
     ///
-    /// First add `join`, `peer-listen` and the certificates to the file that the node was started with as
-    /// --config. The node then reads them without a restart, and keeps its items and clients.
+    /// First add `join` and `secret-file`, or `peer-listen` and certificates, to the node's
+    /// --config file. The node reloads it, and keeps its items and connections.
     Open,
-    /// Finish an upgrade, so that commands of the new version are allowed
+    /// Finish an upgrade, and enable the features of the new version
     ///
-    /// `raftcached status` asks for this command when it is needed: all nodes have the new version
-    /// then. Afterwards, no node can go back to the old version, not even with its data directory.
+    /// `raftcached status` asks for this once all nodes run the new version. Afterwards, no node
+    /// can be rolled back.
     FinishUpgrade,
-    /// Start a new cluster from one node after the quorum is lost for good
+    /// Start a new cluster from one node after permanent quorum loss
     ///
-    /// Acknowledged writes that this node has not received are lost. Do not use this command if the
-    /// other nodes can come back with their data.
+    /// Acknowledged writes that this node lacks are lost. Do not use it if the other nodes can
+    /// return with their data.
     Recover {
         /// Name of the node; give its admin address in --cluster
         #[arg(long, value_name = "NAME")]
@@ -529,7 +523,7 @@ pub(crate) enum MemberCommand {
         /// Do not ask for confirmation
         #[arg(long)]
         yes_some_writes_may_be_lost: bool,
-        /// Give up the items of this node, although it is alive; may be repeated
+        /// Discard the items of this live node; may be repeated
         #[arg(long, value_name = "NAME")]
         discard: Vec<String>,
         /// Show the node's item count and log, and change nothing

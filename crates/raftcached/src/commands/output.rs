@@ -7,6 +7,6 @@ use clap::ValueEnum;
 pub(crate) enum Output {
     /// A summary and tables
     Text,
-    /// One JSON object
+    /// One machine-readable JSON object
     Json,
 }

@@ -16,12 +16,12 @@ use crate::print_line;
 /// Options of `status`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct StatusOptions {
-    /// Admin addresses of nodes; the first node that replies is asked
+    /// Admin addresses of nodes, tried in order
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
     #[arg(default_value = "127.0.0.1:31211", env = "RAFTCACHED_CLUSTER", hide_env_values = true)]
     pub(crate) cluster: Vec<HostPort>,
 
-    /// Output format: text for people, json for programs
+    /// Output format
     #[arg(short = 'o', long, value_name = "FORMAT", default_value = "text")]
     pub(crate) output: Output,
 }

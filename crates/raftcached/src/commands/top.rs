@@ -18,20 +18,20 @@ use crate::print_line;
 /// Options of `top`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct TopOptions {
-    /// Admin addresses of nodes; the first node that replies is asked
+    /// Admin addresses of nodes, tried in order
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
     #[arg(default_value = "127.0.0.1:31211", env = "RAFTCACHED_CLUSTER", hide_env_values = true)]
     cluster: Vec<HostPort>,
 
-    /// Sort nodes and agents by this column; numbers descend
+    /// Sort by this column; numbers descend
     #[arg(short = 's', long, value_enum, value_name = "FIGURE", default_value = "name")]
     sort: Sort,
 
-    /// Show one second, and exit
+    /// Print one sample, and exit
     #[arg(long)]
     once: bool,
 
-    /// Output format: text for people, json for programs
+    /// Output format
     #[arg(short = 'o', long, value_name = "FORMAT", default_value = "text")]
     output: Output,
 }
@@ -39,15 +39,15 @@ pub(crate) struct TopOptions {
 /// The figure by which the nodes are ordered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Sort {
-    /// Their names, from a to z
+    /// Name
     Name,
     /// Gets per second
     Gets,
     /// Sets per second
     Sets,
-    /// Connections of clients
+    /// Client connections
     Clients,
-    /// Log entries that they are behind
+    /// Replication lag in log entries
     Behind,
 }
 

@@ -1,28 +1,31 @@
 //! Supports memcached's command line, which has options and no command.
 //!
-//! `raftcached -m 64 -p 11211 -u memcache` is `raftcached server` with the same options, and with
-//! memcached's refusal to stay root unless told to.
+//! Options without a command are those of `agent` if one of them is only an agent's, and those of
+//! `server` otherwise. They mean the same with and without that word, with one exception: a command
+//! line that memcached itself accepts keeps memcached's refusal to stay root unless told to.
 
 use std::ffi::{OsStr, OsString};
 
-use clap::CommandFactory as _;
+use clap::{Arg, Args as _, Command, CommandFactory as _};
 
-use crate::commands::cli::Cli;
+use crate::commands::cli::{AgentOptions, Cli};
+use crate::config::options::Options;
+use crate::config::values::{HostPort, List, boolean};
 use crate::print_line;
 
 /// The meaning of a command line.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Invocation {
-    /// The arguments go to clap without an added command, and may be invalid.
+    /// The arguments for clap, which may be invalid.
     Command(Vec<OsString>),
     /// For memcached's `-h`: all commands, and the options of a node.
     Help,
-    /// A command line of memcached, with `server` inserted.
+    /// A command line with only memcached's options, with `server` inserted.
     AsMemcached(Vec<OsString>),
 }
 
 impl Invocation {
-    /// Decides by the first word behind the program's name.
+    /// Decides by the first word behind the program's name, or else by the options.
     pub(crate) fn by(words: impl IntoIterator<Item = OsString>) -> Self {
         let mut words: Vec<_> = words.into_iter().collect();
         // Users of memcached's container image pass `memcached` as the first argument.
@@ -31,17 +34,48 @@ impl Invocation {
             words.remove(1);
         }
         let first = words.get(1).map(|word| word.to_string_lossy().into_owned());
-        match first.as_deref() {
-            Some("-h") => Self::Help,
-            Some("-V" | "--version" | "--help") => Self::Command(words),
-            Some(word) if !word.starts_with('-') && !is_named => Self::Command(words),
-            _ => {
-                words.iter_mut().skip(1).for_each(skip_blanks);
-                words.insert(words.len().min(1), "server".into());
-                Self::AsMemcached(words)
-            }
+        let has_command = match first.as_deref() {
+            Some("-h") => return Self::Help,
+            Some("-V" | "--version" | "--help") => return Self::Command(words),
+            Some("server" | "agent") => true,
+            Some(word) if !word.starts_with('-') && !is_named => return Self::Command(words),
+            _ => false,
+        };
+        let all = AgentOptions::augment_args(Command::new("agent"));
+        words.iter_mut().skip(1).for_each(skip_blanks);
+        let mut words = attach_booleans(&all, words);
+        if has_command {
+            return Self::Command(words);
         }
+        let of_nodes = Options::augment_args(Command::new("server"));
+        let named = || words.iter().filter_map(|word| long_option(&all, word.to_str()?));
+        let is_agent =
+            named().any(|arg| of_nodes.get_arguments().all(|it| it.get_id() != arg.get_id()));
+        // Each option of memcached has a letter, and no other option has one.
+        let is_memcached = named().all(|arg| arg.get_short().is_some());
+        words.insert(words.len().min(1), if is_agent { "agent" } else { "server" }.into());
+        if is_memcached { Self::AsMemcached(words) } else { Self::Command(words) }
     }
+}
+
+/// Checks the words that are not options. They are ignored, as in memcached, unless they were
+/// evidently meant to have an effect.
+///
+/// # Errors
+///
+/// If a word is an address or the name of another command.
+pub(crate) fn check_ignored(words: &[String]) -> anyhow::Result<()> {
+    for word in words {
+        anyhow::ensure!(
+            word.parse::<List<HostPort>>().is_err(),
+            "unexpected argument '{word}': separate addresses with commas and no spaces"
+        );
+        anyhow::ensure!(
+            word == "server" || Cli::command().find_subcommand(word).is_none(),
+            "unexpected argument '{word}': write the command before its options"
+        );
+    }
+    Ok(())
 }
 
 /// Prints the help for `-h`. Scripts search this text to detect the features of a memcached.
@@ -79,6 +113,46 @@ fn skip_blanks(word: &mut OsString) {
     }
 }
 
+/// Turns `--switch false` into `--switch=false`. Clap cannot do that, because `-dv` would give `-d`
+/// the value `v`.
+fn attach_booleans(command: &Command, words: Vec<OsString>) -> Vec<OsString> {
+    let mut joined = Vec::<OsString>::new();
+    for word in words {
+        let takes_word = |option: &OsStr| {
+            let (option, value) = (option.to_str()?, word.to_str()?);
+            // A number after a letter keeps its meaning in memcached, which ignores it: `-S 0`
+            // must not turn authentication off.
+            let is_memcacheds = !option.starts_with("--") && value.trim().parse::<u8>().is_ok();
+            let arg = long_option(command, option).or_else(|| last_letter(command, option))?;
+            let is_open = arg.is_require_equals_set() && !option.contains('=');
+            Some(is_open && !is_memcacheds && boolean(value).is_ok())
+        };
+        match joined.last_mut().filter(|option| takes_word(option) == Some(true)) {
+            Some(option) => option.extend([OsStr::new("="), &word]),
+            None => joined.push(word),
+        }
+    }
+    joined
+}
+
+/// The option of a word `--name` or `--name=value`.
+fn long_option<'a>(command: &'a Command, word: &str) -> Option<&'a Arg> {
+    let name = word.strip_prefix("--")?.split('=').next();
+    command.get_arguments().find(|arg| arg.get_long() == name)
+}
+
+/// The last option of a word such as `-vdM`, if the word consists of switches.
+fn last_letter<'a>(command: &'a Command, word: &str) -> Option<&'a Arg> {
+    let is_switch = |arg: &&Arg| arg.is_require_equals_set() || !arg.get_action().takes_values();
+    word.strip_prefix('-')?.chars().try_fold(None, |_, letter| {
+        command
+            .get_arguments()
+            .find(|arg| arg.get_short() == Some(letter))
+            .filter(is_switch)
+            .map(Some)
+    })?
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -108,5 +182,23 @@ mod tests {
             assert_eq!(called(line), Invocation::Command(want), "case: {line:?}");
         }
         assert_eq!(called(&["-h"]), Invocation::Help);
+    }
+
+    #[test]
+    fn the_command_may_be_left_out() {
+        let cases: &[(&str, &[&str], &str)] = &[
+            ("agent", &["-p 1", "--cluster", "a:1"], "-p1 --cluster a:1"),
+            ("agent", &["--cluster=a:1", "--take-over"], "--cluster=a:1 --take-over"),
+            ("server", &["-t 2", "--name", "cluster"], "-t2 --name cluster"),
+            ("server", &["--quorum-reads", "0", "-vM", "no"], "--quorum-reads=0 -vM=no"),
+            ("server", &["--quorum-reads", "-S", "0", "-d", "x"], "--quorum-reads -S 0 -d x"),
+            ("server", &["--name", "no", "-PM", "no", "-M=1", "no"], "--name no -PM no -M=1 no"),
+        ];
+        for (command, line, want) in cases {
+            let want = ["raftcached", command].into_iter().chain(want.split(' '));
+            let want = Invocation::Command(want.map(OsString::from).collect());
+            assert_eq!(called(line), want, "case: {line:?}");
+            assert_eq!(called(&[&[*command], *line].concat()), want, "case: {command} {line:?}");
+        }
     }
 }

@@ -4,19 +4,22 @@
 //! container variables such as `RAFTCACHED_PORT=tcp://10.96.12.3:11211`. Two of their names can be
 //! those of options.
 //!
-//! `docker run --env-file` hands on the quotation marks that people put around values.
+//! `docker run --env-file` hands on the quotation marks that people put around values, and
+//! spaces at the end of a line.
 
 use std::ffi::OsString;
 use std::net::SocketAddr;
 
 use clap::error::ErrorKind;
-use clap::{Arg, Command, CommandFactory as _, FromArgMatches as _};
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Command, CommandFactory as _, FromArgMatches as _};
 
 use crate::commands::cli::Cli;
+use crate::print_error;
 
 impl Cli {
     /// Reads the words of a command line, and the environment except for service links. Refuses a
-    /// value in quotation marks, which would be part of a file's name.
+    /// value in quotation marks, which would be part of a file's name, and warns of odd paths.
     ///
     /// # Errors
     ///
@@ -24,22 +27,28 @@ impl Cli {
     pub(crate) fn read(
         words: impl IntoIterator<Item = impl Into<OsString> + Clone>,
     ) -> Result<Self, clap::Error> {
-        let unlinked = |arg: Arg| if link(&arg).is_some() { arg.env(None::<&str>) } else { arg };
-        let mut command = Self::command().mut_subcommands(|command| command.mut_args(unlinked));
+        let mut command = Self::command();
         let arguments = command.get_subcommands().flat_map(Command::get_arguments);
-        let quoted = arguments.filter_map(variable).find(|(_, value)| is_quoted(value));
+        let quoted = arguments.filter_map(variable).find(|(_, value)| is_quoted(value.trim()));
         if let Some((name, value)) = quoted {
             let why =
                 format!("{name}={value}: remove the quotation marks, which are part of the value");
             return Err(command.error(ErrorKind::ValueValidation, why));
         }
+        let mut command = command.mut_subcommands(|command| command.mut_args(as_intended));
         let mut matches = command.try_get_matches_from_mut(words)?;
+        warn_of_odd_paths(&command, &matches);
         Self::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
     }
 }
 
-/// Logs which options of a node or an agent a service link would have set.
-pub(crate) fn warn() {
+/// Logs the variables that have no effect on a node, or on an agent.
+pub(crate) fn warn(is_node: bool) {
+    if is_node && std::env::var_os(AGENT_CLUSTER).is_some() {
+        tracing::warn!(
+            "{AGENT_CLUSTER} ignored: this is a node; for an agent, run raftcached agent"
+        );
+    }
     let cli = Cli::command();
     let options = cli.find_subcommand("server").into_iter().flat_map(Command::get_arguments);
     for (variable, value) in options.filter_map(link) {
@@ -48,6 +57,58 @@ pub(crate) fn warn() {
              the name of another container"
         );
     }
+}
+
+/// Ignores the variable of an option if it is a service link, and white space around its value.
+/// Paths stay as they are, because existing data may be there. Lists trim their own items.
+fn as_intended(arg: Arg) -> Arg {
+    let Some((name, value)) = variable(&arg) else { return arg };
+    let is_list = value_name(&arg).ends_with(",...");
+    if is_link(&name, &value) {
+        arg.env(None::<&str>)
+    } else if value.trim() == value || is_path(&arg) || is_list {
+        arg
+    } else {
+        // Clap takes only static defaults, and this happens once for each variable.
+        let trimmed: &str = value.trim().to_owned().leak();
+        arg.env(None::<&str>).default_value(trimmed)
+    }
+}
+
+/// Warns of paths in the command line or the environment that hardly name the intended file.
+fn warn_of_odd_paths(cli: &Command, matches: &ArgMatches) {
+    let Some((name, matches)) = matches.subcommand() else { return };
+    let arguments = cli.find_subcommand(name).into_iter().flat_map(Command::get_arguments);
+    let of_options = arguments.filter(|arg| is_path(arg)).filter_map(|arg| {
+        let id = arg.get_id().as_str();
+        let source = match (matches.value_source(id)?, arg.get_env()) {
+            (ValueSource::EnvVariable, Some(name)) => name.to_string_lossy().into_owned(),
+            _ => arg.to_string(),
+        };
+        Some((source, matches.get_raw(id)?.next_back()?.to_owned()))
+    });
+    let of_memcached = ["MEMCACHED_PORT_FILENAME", "MEMCACHED_SASL_PWDB"].into_iter();
+    let of_memcached = of_memcached.filter_map(|name| Some((name.into(), std::env::var_os(name)?)));
+    for (source, path) in of_options.chain(of_memcached) {
+        let path = path.to_string_lossy();
+        let why = if path.trim() != path {
+            "the white space around the path is part of its name"
+        } else if path.starts_with("~/") {
+            "only a shell expands ~, so this is a directory called ~"
+        } else {
+            continue;
+        };
+        print_error(format_args!("warning: {source} is {path:?}: {why}"));
+    }
+}
+
+fn is_path(arg: &Arg) -> bool {
+    ["DIR", "FILE"].contains(&value_name(arg))
+}
+
+/// The placeholder of an option's value in the help, which also tells the kind of value.
+pub(super) fn value_name(arg: &Arg) -> &str {
+    arg.get_value_names().and_then(<[_]>::first).map_or("", |name| name.as_str())
 }
 
 /// The variable of this option and its value, if that is a service link.
@@ -79,6 +140,8 @@ fn is_link(name: &str, value: &str) -> bool {
             && names.is_some_and(|(own, other)| !own.is_empty() && !other.is_empty())
     }
 }
+
+const AGENT_CLUSTER: &str = "RAFTCACHED_AGENT_CLUSTER";
 
 #[cfg(test)]
 mod tests {

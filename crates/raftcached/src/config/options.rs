@@ -5,8 +5,10 @@ mod file_mistake;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use clap::Arg;
 use serde::Deserialize;
 
+use crate::config::environment::value_name;
 use crate::config::listen_address::{ListenAddress, RedisAddress};
 use crate::config::values::{
     self, AllowedHost, Compat, Delimiter, Dialect, Durability, ElectionTimeout, HostPort,
@@ -19,6 +21,7 @@ use crate::config::values::{
 /// in a file is the long option without its dashes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, clap::Args, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
+#[command(mut_args = switch)]
 pub(crate) struct Options {
     /// TCP port for clients; 0: no TCP, -1: any free port [default: 11211]
     #[arg(short = 'p', long, value_name = "PORT", env = "RAFTCACHED_PORT", hide_env_values = true)]
@@ -26,25 +29,22 @@ pub(crate) struct Options {
     #[serde(deserialize_with = "values::scalar")]
     pub(crate) port: Option<Port>,
 
-    /// Addresses on which clients connect [default: localhost]
+    /// Client addresses [default: localhost]
     ///
-    /// Anybody who can reach an address can use the cache, unless there is authentication (-S or
-    /// -Y) or a firewall.
+    /// Without -S, -Y or a firewall, anybody who reaches them can use the cache.
     ///
-    /// ADDRESS is HOST, HOST:PORT, or * for all addresses of this machine. An IPv6 address before a
-    /// port stands in brackets. unix:PATH is a Unix socket in addition to the ports. Prefixes apply
-    /// to one address: notls: (no TLS), btls: (TLS without a client certificate), mtls: (TLS with
-    /// one), proto[ascii|binary|negotiating]: and tag_NAME_:, which has no effect.
+    /// ADDRESS is HOST, HOST:PORT, `[::1]:PORT`, * for all interfaces, or unix:PATH. Prefixes:
+    /// notls: (plaintext), btls: (TLS), mtls: (mutual TLS), proto[ascii|binary|negotiating]: and
+    /// tag_NAME_: (ignored).
     #[arg(short = 'l', long, value_name = "ADDRESS,...", env = "RAFTCACHED_LISTEN")]
     #[arg(hide_env_values = true, help_heading = "Clients")]
     #[serde(deserialize_with = "values::list")]
     pub(crate) listen: Option<Vec<List<ListenAddress>>>,
 
-    /// Addresses on which Redis session stores connect [default: none]
+    /// Addresses for Redis session stores; HOST may be * [default: none]
     ///
-    /// HOST may be * for all addresses of this machine. These clients get the same items as
-    /// memcached clients. They need a password if -S or -Y is set, and TLS if -Z is set. Only the
-    /// commands that session stores use are served.
+    /// They share items, passwords and TLS with memcached clients. Only the commands of session
+    /// stores are supported.
     #[arg(long, value_name = "HOST:PORT,...", env = "RAFTCACHED_REDIS_LISTEN")]
     #[arg(hide_env_values = true, help_heading = "Clients")]
     #[serde(deserialize_with = "values::list")]
@@ -61,7 +61,7 @@ pub(crate) struct Options {
     #[serde(deserialize_with = "values::scalar")]
     pub(crate) unix_mask: Option<UnixMask>,
 
-    /// Memory for items in MiB; k, m or g after the number sets the unit [default: 64]
+    /// Item memory in MiB, or with the suffix k, m or g [default: 64]
     #[arg(short = 'm', long, value_name = "MIB", env = "RAFTCACHED_MEMORY_LIMIT")]
     #[arg(hide_env_values = true, allow_negative_numbers = true, help_heading = "Memory")]
     #[serde(deserialize_with = "values::scalar")]
@@ -69,16 +69,15 @@ pub(crate) struct Options {
 
     /// When memory is full, refuse new items instead of evicting old ones
     #[arg(short = 'M', long, value_name = "BOOL", env = "RAFTCACHED_DISABLE_EVICTIONS")]
-    #[arg(hide_env_values = true, num_args = 0..=1, require_equals = true)]
-    #[arg(default_missing_value = "true", help_heading = "Memory")]
+    #[arg(hide_env_values = true, help_heading = "Memory")]
+    #[serde(deserialize_with = "values::switch")]
     pub(crate) disable_evictions: Option<bool>,
 
     /// Reserve memory for keys with a prefix, such as sess:=256m or sess:=25%
     ///
-    /// While these keys use no more than SIZE, no other key evicts them. Other keys borrow the
-    /// unused part. SIZE is in bytes, with k, m or g as the unit, or a percentage of -m. Repeat the
-    /// option for up to 8 prefixes; a key counts for the longest one that matches. In PREFIX, %XX
-    /// is a byte in hexadecimal: write %2C, %3B and %25 for a comma, a semicolon and a percent sign.
+    /// Other keys borrow unused space, but never evict these keys within SIZE. Up to 8 prefixes;
+    /// the longest match wins. Write a comma, semicolon or percent sign in PREFIX as %2C, %3B or
+    /// %25.
     #[arg(long, value_name = "PREFIX=SIZE,...", env = "RAFTCACHED_RESERVE")]
     #[arg(hide_env_values = true, help_heading = "Memory")]
     #[serde(deserialize_with = "values::list")]
@@ -89,12 +88,12 @@ pub(crate) struct Options {
     #[arg(hide_env_values = true, allow_negative_numbers = true, help_heading = "Clients")]
     pub(crate) conn_limit: Option<u32>,
 
-    /// Number of threads that serve clients [default: 4, and 1 for an agent]
+    /// Number of worker threads [default: 4; 1 for an agent]
     #[arg(short = 't', long, value_name = "COUNT", env = "RAFTCACHED_THREADS")]
     #[arg(hide_env_values = true, allow_negative_numbers = true, help_heading = "Clients")]
     pub(crate) threads: Option<u32>,
 
-    /// Maximum size of an item in bytes; k, m or g sets the unit [default: 1m]
+    /// Maximum item size in bytes, or with the suffix k, m or g [default: 1m]
     #[arg(short = 'I', long, value_name = "BYTES", env = "RAFTCACHED_MAX_ITEM_SIZE")]
     #[arg(hide_env_values = true, allow_negative_numbers = true, help_heading = "Memory")]
     #[serde(deserialize_with = "values::scalar")]
@@ -102,127 +101,126 @@ pub(crate) struct Options {
 
     /// UDP port for clients; 0: no UDP, -1: any free port [default: 0]
     ///
-    /// Without --port, the TCP port is the same.
+    /// Also the default of --port.
     #[arg(short = 'U', long, value_name = "PORT", env = "RAFTCACHED_UDP_PORT")]
     #[arg(hide_env_values = true, allow_negative_numbers = true, help_heading = "Clients")]
     #[serde(deserialize_with = "values::scalar")]
     pub(crate) udp_port: Option<Port>,
 
-    /// Maximum number of connections that wait to be accepted [default: 1024]
+    /// Length of the accept queue [default: 1024]
     #[arg(short = 'b', long, value_name = "COUNT", env = "RAFTCACHED_LISTEN_BACKLOG")]
     #[arg(hide_env_values = true, allow_negative_numbers = true, help_heading = "Clients")]
     pub(crate) listen_backlog: Option<u32>,
 
-    /// Serve this many requests of one client before other clients [default: 1024]
+    /// Pipelined requests served per connection before yielding [default: 1024]
     #[arg(short = 'R', long, value_name = "COUNT", env = "RAFTCACHED_MAX_REQS_PER_EVENT")]
     #[arg(hide_env_values = true, allow_negative_numbers = true, help_heading = "Clients")]
     pub(crate) max_reqs_per_event: Option<u32>,
 
-    /// Protocol of the clients [default: auto; binary with -S, ascii with -Y]
+    /// Client protocol [default: auto; binary with -S, ascii with -Y]
     #[arg(short = 'B', long, value_name = "PROTOCOL", env = "RAFTCACHED_PROTOCOL")]
     #[arg(hide_env_values = true, help_heading = "Clients")]
     pub(crate) protocol: Option<Dialect>,
 
-    /// Close connections that are idle for this many seconds; 0: never [default: 0]
+    /// Close idle connections after this many seconds; 0: never [default: 0]
     #[arg(long, value_name = "SECONDS", env = "RAFTCACHED_IDLE_TIMEOUT", hide_env_values = true)]
     #[arg(allow_negative_numbers = true, help_heading = "Clients")]
     #[serde(deserialize_with = "values::scalar")]
     pub(crate) idle_timeout: Option<IdleTimeout>,
 
-    /// Version of memcached to imitate where versions differ [default: 1.6.18]
+    /// memcached version to emulate [default: 1.6.18]
     #[arg(long, value_name = "VERSION", env = "RAFTCACHED_COMPAT", hide_env_values = true)]
     #[arg(help_heading = "Clients")]
     pub(crate) compat: Option<Compat>,
 
-    /// Show 0 to clients as the cas unique of every item
+    /// Report 0 as the CAS value of every item
     #[arg(short = 'C', long, value_name = "BOOL", env = "RAFTCACHED_DISABLE_CAS")]
-    #[arg(hide_env_values = true, num_args = 0..=1, require_equals = true)]
-    #[arg(default_missing_value = "true", help_heading = "Commands and statistics")]
+    #[arg(hide_env_values = true, help_heading = "Commands and statistics")]
+    #[serde(deserialize_with = "values::switch")]
     pub(crate) disable_cas: Option<bool>,
 
-    /// Refuse the command flush_all
+    /// Refuse flush_all
     #[arg(short = 'F', long, value_name = "BOOL", env = "RAFTCACHED_DISABLE_FLUSH_ALL")]
-    #[arg(hide_env_values = true, num_args = 0..=1, require_equals = true)]
-    #[arg(default_missing_value = "true", help_heading = "Commands and statistics")]
+    #[arg(hide_env_values = true, help_heading = "Commands and statistics")]
+    #[serde(deserialize_with = "values::switch")]
     pub(crate) disable_flush_all: Option<bool>,
 
-    /// Refuse the commands stats cachedump and lru_crawler metadump
+    /// Refuse stats cachedump and lru_crawler metadump
     #[arg(short = 'X', long, value_name = "BOOL", env = "RAFTCACHED_DISABLE_DUMPING")]
-    #[arg(hide_env_values = true, num_args = 0..=1, require_equals = true)]
-    #[arg(default_missing_value = "true", help_heading = "Commands and statistics")]
+    #[arg(hide_env_values = true, help_heading = "Commands and statistics")]
+    #[serde(deserialize_with = "values::switch")]
     pub(crate) disable_dumping: Option<bool>,
 
-    /// Refuse the command watch
+    /// Refuse the watch command
     #[arg(short = 'W', long, value_name = "BOOL", env = "RAFTCACHED_DISABLE_WATCH")]
-    #[arg(hide_env_values = true, num_args = 0..=1, require_equals = true)]
-    #[arg(default_missing_value = "true", help_heading = "Commands and statistics")]
+    #[arg(hide_env_values = true, help_heading = "Commands and statistics")]
+    #[serde(deserialize_with = "values::switch")]
     pub(crate) disable_watch: Option<bool>,
 
-    /// Let clients stop this node with the command shutdown
+    /// Allow the shutdown command
     #[arg(short = 'A', long, value_name = "BOOL", env = "RAFTCACHED_ENABLE_SHUTDOWN")]
-    #[arg(hide_env_values = true, num_args = 0..=1, require_equals = true)]
-    #[arg(default_missing_value = "true", help_heading = "Commands and statistics")]
+    #[arg(hide_env_values = true, help_heading = "Commands and statistics")]
+    #[serde(deserialize_with = "values::switch")]
     pub(crate) enable_shutdown: Option<bool>,
 
-    /// Character that ends the prefix of a key in stats detail [default: :]
-    ///
-    /// Giving this option also starts the collection of these statistics.
+    /// Key prefix delimiter for stats detail; also enables these statistics [default: :]
     #[arg(short = 'D', long, value_name = "CHAR", env = "RAFTCACHED_PREFIX_DELIMITER")]
     #[arg(hide_env_values = true, help_heading = "Commands and statistics")]
     pub(crate) prefix_delimiter: Option<Delimiter>,
 
-    /// Refuse clients above --conn-limit; false: let them wait [default: true]
+    /// Refuse connections above --conn-limit; false: queue them [default: true]
     #[arg(long, value_name = "BOOL", env = "RAFTCACHED_MAXCONNS_FAST", hide_env_values = true)]
-    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(help_heading = "Clients")]
+    #[serde(deserialize_with = "values::switch")]
     pub(crate) maxconns_fast: Option<bool>,
 
-    /// Count items by size for the command stats sizes
+    /// Enable stats sizes
     #[arg(long, value_name = "BOOL", env = "RAFTCACHED_TRACK_SIZES", hide_env_values = true)]
-    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(help_heading = "Commands and statistics")]
+    #[serde(deserialize_with = "values::switch")]
     pub(crate) track_sizes: Option<bool>,
 
-    /// Log details and warnings of libraries; -vv: all messages of libraries
+    /// Log details and library warnings; -vv: all library messages
     #[arg(short = 'v', long, action = clap::ArgAction::Count, help_heading = "Logging")]
     pub(crate) verbose: u8,
 
-    /// Require SASL authentication; clients must use the binary protocol
+    /// Require SASL authentication (binary protocol only)
     #[arg(short = 'S', long, value_name = "BOOL", env = "RAFTCACHED_ENABLE_SASL")]
-    #[arg(hide_env_values = true, num_args = 0..=1, require_equals = true)]
-    #[arg(default_missing_value = "true", help_heading = "Authentication and TLS for clients")]
+    #[arg(hide_env_values = true, help_heading = "Authentication and TLS for clients")]
+    #[serde(deserialize_with = "values::switch")]
     pub(crate) enable_sasl: Option<bool>,
 
-    /// File of SASL users, one user:password per line [default: $MEMCACHED_SASL_PWDB]
+    /// SASL users, one user:password per line [default: $MEMCACHED_SASL_PWDB]
+    ///
+    /// user@HOSTNAME also admits user on that host. A sasldb is not supported.
     #[arg(long, value_name = "FILE", env = "RAFTCACHED_SASL_PWDB", hide_env_values = true)]
     #[arg(help_heading = "Authentication and TLS for clients")]
     pub(crate) sasl_pwdb: Option<PathBuf>,
 
-    /// Require authentication in the text protocol, by the users in this file
+    /// Require authentication (text protocol only); one user:password per line
     ///
-    /// The file has one user:password per line. A client authenticates with its first set. The
-    /// binary protocol is refused.
+    /// A client logs in with its first set.
     #[arg(short = 'Y', long, value_name = "FILE", env = "RAFTCACHED_AUTH_FILE")]
     #[arg(hide_env_values = true, help_heading = "Authentication and TLS for clients")]
     pub(crate) auth_file: Option<PathBuf>,
 
     /// Require TLS from clients
     #[arg(short = 'Z', long, value_name = "BOOL", env = "RAFTCACHED_ENABLE_SSL")]
-    #[arg(hide_env_values = true, num_args = 0..=1, require_equals = true)]
-    #[arg(default_missing_value = "true", help_heading = "Authentication and TLS for clients")]
+    #[arg(hide_env_values = true, help_heading = "Authentication and TLS for clients")]
+    #[serde(deserialize_with = "values::switch")]
     pub(crate) enable_ssl: Option<bool>,
 
-    /// Certificate chain that this node presents to clients, as PEM
+    /// Server certificate chain, in PEM
     #[arg(long, value_name = "FILE", env = "RAFTCACHED_SSL_CHAIN_CERT", hide_env_values = true)]
     #[arg(help_heading = "Authentication and TLS for clients")]
     pub(crate) ssl_chain_cert: Option<PathBuf>,
 
-    /// Private key for --ssl-chain-cert, as PEM [default: in the same file]
+    /// Private key, in PEM [default: in --ssl-chain-cert]
     #[arg(long, value_name = "FILE", env = "RAFTCACHED_SSL_KEY", hide_env_values = true)]
     #[arg(help_heading = "Authentication and TLS for clients")]
     pub(crate) ssl_key: Option<PathBuf>,
 
-    /// Format of the key file; only 1 (PEM) is supported [default: 1]
+    /// Key format; only 1 (PEM) is supported [default: 1]
     #[arg(long, value_name = "FORMAT", env = "RAFTCACHED_SSL_KEYFORMAT", hide_env_values = true)]
     #[arg(allow_negative_numbers = true, help_heading = "Authentication and TLS for clients")]
     pub(crate) ssl_keyformat: Option<u8>,
@@ -232,32 +230,32 @@ pub(crate) struct Options {
     #[arg(allow_negative_numbers = true, help_heading = "Authentication and TLS for clients")]
     pub(crate) ssl_verify_mode: Option<u8>,
 
-    /// Certificates of the CAs that sign client certificates, as PEM
+    /// CAs of client certificates, in PEM
     #[arg(long, value_name = "FILE", env = "RAFTCACHED_SSL_CA_CERT", hide_env_values = true)]
     #[arg(help_heading = "Authentication and TLS for clients")]
     pub(crate) ssl_ca_cert: Option<PathBuf>,
 
-    /// Allowed cipher suites, by their OpenSSL names
+    /// Allowed cipher suites, by OpenSSL name
     #[arg(long, value_name = "NAME:...", env = "RAFTCACHED_SSL_CIPHERS", hide_env_values = true)]
     #[arg(help_heading = "Authentication and TLS for clients")]
     pub(crate) ssl_ciphers: Option<String>,
 
-    /// Oldest allowed TLS version; 0, 1 or 2: TLS 1.2, 3: TLS 1.3 [default: 2]
+    /// Minimum TLS version; 0 to 2: TLS 1.2, 3: TLS 1.3 [default: 2]
     #[arg(long, value_name = "VERSION", env = "RAFTCACHED_SSL_MIN_VERSION")]
     #[arg(hide_env_values = true, allow_negative_numbers = true)]
     #[arg(help_heading = "Authentication and TLS for clients")]
     pub(crate) ssl_min_version: Option<u8>,
 
-    /// Let clients resume TLS sessions
+    /// Allow TLS session resumption
     #[arg(long, value_name = "BOOL", env = "RAFTCACHED_SSL_SESSION_CACHE", hide_env_values = true)]
-    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(help_heading = "Authentication and TLS for clients")]
+    #[serde(deserialize_with = "values::switch")]
     pub(crate) ssl_session_cache: Option<bool>,
 
     /// Run in the background
     #[arg(short = 'd', long, value_name = "BOOL", env = "RAFTCACHED_DAEMON")]
-    #[arg(hide_env_values = true, num_args = 0..=1, require_equals = true)]
-    #[arg(default_missing_value = "true", help_heading = "Process")]
+    #[arg(hide_env_values = true, help_heading = "Process")]
+    #[serde(deserialize_with = "values::switch")]
     pub(crate) daemon: Option<bool>,
 
     /// Run as this user, if started as root
@@ -265,172 +263,161 @@ pub(crate) struct Options {
     #[arg(help_heading = "Process")]
     pub(crate) user: Option<String>,
 
-    /// Write the process id to this file, and remove the file when the node stops
+    /// PID file, removed at exit
     #[arg(short = 'P', long, value_name = "FILE", env = "RAFTCACHED_PIDFILE")]
     #[arg(hide_env_values = true, help_heading = "Process")]
     pub(crate) pidfile: Option<PathBuf>,
 
-    /// Raise the size limit of core files, so that a crash leaves one
+    /// Allow core dumps
     #[arg(short = 'r', long, value_name = "BOOL", env = "RAFTCACHED_ENABLE_COREDUMPS")]
-    #[arg(hide_env_values = true, num_args = 0..=1, require_equals = true)]
-    #[arg(default_missing_value = "true", help_heading = "Process")]
+    #[arg(hide_env_values = true, help_heading = "Process")]
+    #[serde(deserialize_with = "values::switch")]
     pub(crate) enable_coredumps: Option<bool>,
 
-    /// Lock all memory, so that it is never swapped out
+    /// Lock all memory, so that it is never swapped
     #[arg(short = 'k', long, value_name = "BOOL", env = "RAFTCACHED_LOCK_MEMORY")]
-    #[arg(hide_env_values = true, num_args = 0..=1, require_equals = true)]
-    #[arg(default_missing_value = "true", help_heading = "Process")]
+    #[arg(hide_env_values = true, help_heading = "Process")]
+    #[serde(deserialize_with = "values::switch")]
     pub(crate) lock_memory: Option<bool>,
 
-    /// Name of this node, unique in the cluster [default: n1 without --join]
-    ///
-    /// Keep the name when the node is restarted: the node then takes its old place in the cluster.
+    /// Unique name of this node; keep it across restarts [default: n1 without --join]
     #[arg(long, value_name = "NAME", env = "RAFTCACHED_NAME", hide_env_values = true)]
     #[arg(help_heading = "Cluster")]
     pub(crate) name: Option<String>,
 
-    /// Address for other nodes [default: 127.0.0.1, client port + 10000]
+    /// Address for other nodes and agents [default: 127.0.0.1, client port + 10000]
     ///
-    /// With --secret-file, the default host is 0.0.0.0.
+    /// With --secret-file, the default host is 0.0.0.0. A host name stands for all its local
+    /// addresses.
     #[arg(long, value_name = "HOST:PORT", env = "RAFTCACHED_PEER_LISTEN", hide_env_values = true)]
     #[arg(help_heading = "Cluster")]
     pub(crate) peer_listen: Option<HostPort>,
 
-    /// Address for health checks and operator commands [default: 127.0.0.1, client port + 20000]
+    /// Address for health checks and admin commands [default: 127.0.0.1, client port + 20000]
     #[arg(long, value_name = "HOST:PORT", env = "RAFTCACHED_ADMIN_LISTEN", hide_env_values = true)]
     #[arg(help_heading = "Cluster")]
     pub(crate) admin_listen: Option<HostPort>,
 
-    /// Further host names under which browsers may use --admin-listen [default: none]
+    /// More host names that browsers may use for --admin-listen [default: none]
     ///
-    /// Accepted without this option: IP addresses, names without a dot, and the names in --join,
-    /// --admin-listen, --advertise-peer and --advertise-admin. Requests for other names are refused,
-    /// so that web pages of other sites cannot read the state of the cluster. HOST is a name without
-    /// a port; .DOMAIN stands for all names in a domain.
+    /// Others are refused, against DNS rebinding. Always allowed: IP addresses, names without a
+    /// dot, and the names in --join, --admin-listen, --advertise-peer and --advertise-admin.
+    /// .DOMAIN matches all names in a domain.
     #[arg(long, value_name = "HOST,...", env = "RAFTCACHED_ADMIN_ALLOWED_HOSTS")]
     #[arg(hide_env_values = true, help_heading = "Cluster")]
     #[serde(deserialize_with = "values::list")]
     pub(crate) admin_allowed_hosts: Option<Vec<List<AllowedHost>>>,
 
-    /// Another address for metrics and health checks, and nothing else [default: none]
-    ///
-    /// For monitoring systems on other machines. --admin-listen can then stay on this machine.
+    /// Extra address for metrics and health checks only [default: none]
     #[arg(long, value_name = "HOST:PORT", env = "RAFTCACHED_METRICS_LISTEN")]
     #[arg(hide_env_values = true, help_heading = "Cluster")]
     pub(crate) metrics_listen: Option<HostPort>,
 
-    /// Peer addresses of the nodes of the cluster
+    /// Peer addresses of the cluster's nodes
     ///
-    /// A node forms a new cluster only if it is itself in the list, or if all others list it. Every
-    /// other node waits until a cluster takes it in.
+    /// A node bootstraps a new cluster only if it is in the list itself, or if all others list it.
+    /// Otherwise it waits to join.
     #[arg(long, value_name = "HOST:PORT,...", env = "RAFTCACHED_JOIN", hide_env_values = true)]
     #[arg(help_heading = "Cluster")]
     #[serde(deserialize_with = "values::list")]
     pub(crate) join: Option<Vec<List<HostPort>>>,
 
-    /// Number of new nodes that form a cluster; 0: only join one [default: all of --join]
+    /// Number of empty nodes that bootstrap a cluster; 0: only join [default: all of --join]
     ///
-    /// A new cluster is formed only when this many nodes without data see each other. The number
-    /// must be more than half of --join, so that only one cluster can form. Set it when --join
-    /// has one name for several machines.
+    /// Must be a majority of --join, to prevent split brain. Set it when one name in --join
+    /// resolves to several machines.
     #[arg(long, value_name = "COUNT", env = "RAFTCACHED_BOOTSTRAP_EXPECT", hide_env_values = true)]
     #[arg(allow_negative_numbers = true, help_heading = "Cluster")]
     pub(crate) bootstrap_expect: Option<usize>,
 
-    /// Serve no client until this cluster shares the keys with others
+    /// Serve no clients until this cluster has the shard map
     ///
-    /// For the nodes of a cluster that `raftcached grow` adds. If such a cluster comes back empty while the
-    /// others cannot reach it, its clients get errors instead of false misses.
+    /// For clusters that `raftcached grow` adds. If one restarts empty while partitioned, its
+    /// clients get errors instead of false misses.
     #[arg(long, value_name = "BOOL", env = "RAFTCACHED_WAIT_FOR_MAP", hide_env_values = true)]
-    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(help_heading = "Cluster")]
+    #[serde(deserialize_with = "values::switch")]
     pub(crate) wait_for_map: Option<bool>,
 
-    /// Number of nodes that hold the items, if more join [default: 5, or up to 9 if --join names them]
+    /// Maximum number of replicas [default: 5, or up to 9 if --join names them]
     ///
-    /// Each further node makes every write slower. A node that joins beyond that number serves its clients
-    /// without a copy of the items, as `raftcached agent` does, and says so in its log. The option of
-    /// the leader counts.
+    /// Each replica slows writes. Further nodes act as agents. The leader's value applies.
     #[arg(long, value_name = "COUNT", env = "RAFTCACHED_VOTERS", hide_env_values = true)]
     #[arg(allow_negative_numbers = true, help_heading = "Cluster")]
     pub(crate) voters: Option<usize>,
 
-    /// Client address that is shown to operators [default: the address of --listen]
+    /// Client address shown to operators [default: from --listen]
     #[arg(long, value_name = "HOST:PORT", env = "RAFTCACHED_ADVERTISE_CLIENT")]
     #[arg(hide_env_values = true, help_heading = "Cluster")]
     pub(crate) advertise_client: Option<HostPort>,
 
-    /// Peer address that other nodes use [default: own entry of --join, or --peer-listen]
+    /// Peer address that other nodes dial [default: own entry of --join, or --peer-listen]
     #[arg(long, value_name = "HOST:PORT", env = "RAFTCACHED_ADVERTISE_PEER")]
     #[arg(hide_env_values = true, help_heading = "Cluster")]
     pub(crate) advertise_peer: Option<HostPort>,
 
-    /// Admin address that is shown to operators [default: the address of --admin-listen]
+    /// Admin address shown to operators [default: from --admin-listen]
     #[arg(long, value_name = "HOST:PORT", env = "RAFTCACHED_ADVERTISE_ADMIN")]
     #[arg(hide_env_values = true, help_heading = "Cluster")]
     pub(crate) advertise_admin: Option<HostPort>,
 
-    /// Directory for the log and snapshots [default: none, items are only in memory]
+    /// Directory for the Raft log and snapshots [default: none]
     ///
-    /// With a directory, a restarted node still has all writes that it acknowledged. Without one,
-    /// it comes back empty and receives the items from the other nodes.
+    /// Without it, items are in memory only, and a restarted node copies them from its peers.
     #[arg(long, value_name = "DIR", env = "RAFTCACHED_DATA_DIR", hide_env_values = true)]
     #[arg(help_heading = "Storage")]
     pub(crate) data_dir: Option<PathBuf>,
 
-    /// When a write counts as stored on this node [default: fsync]
+    /// When a write is durable on this node [default: fsync]
     #[arg(long, value_name = "MODE", env = "RAFTCACHED_DURABILITY", hide_env_values = true)]
     #[arg(help_heading = "Storage")]
     pub(crate) durability: Option<Durability>,
 
     /// File from `raftcached secret`; enables mutual TLS between nodes and agents
     ///
-    /// A node takes node.secret, and then listens for other nodes on all addresses. An agent takes
-    /// agent.secret. Other users must not be able to read the file.
+    /// Nodes take node.secret, agents agent.secret. Keep it unreadable for other users.
     #[arg(long, value_name = "FILE", env = "RAFTCACHED_SECRET_FILE", hide_env_values = true)]
     #[arg(help_heading = "TLS between nodes")]
     pub(crate) secret_file: Option<PathBuf>,
 
-    /// Certificate of the CA that signs node certificates; enables TLS between nodes
+    /// CA certificate for mutual TLS with per-node certificates
     #[arg(long, value_name = "FILE", env = "RAFTCACHED_PEER_CA", hide_env_values = true)]
     #[arg(help_heading = "TLS between nodes")]
     pub(crate) peer_ca: Option<PathBuf>,
 
-    /// Certificate of this node, as issued by `raftcached cert issue`
+    /// Own certificate, from `raftcached cert issue`
     #[arg(long, value_name = "FILE", env = "RAFTCACHED_PEER_CERT", hide_env_values = true)]
     #[arg(help_heading = "TLS between nodes")]
     pub(crate) peer_cert: Option<PathBuf>,
 
-    /// Private key for --peer-cert; must not be readable by other users
+    /// Private key for --peer-cert; keep it unreadable for other users
     #[arg(long, value_name = "FILE", env = "RAFTCACHED_PEER_KEY", hide_env_values = true)]
     #[arg(help_heading = "TLS between nodes")]
     pub(crate) peer_key: Option<PathBuf>,
 
-    /// Listen for other nodes on any address without TLS
+    /// Allow --peer-listen beyond loopback without TLS
     ///
-    /// Anybody who can reach --peer-listen can then read and change all items. Use this only on a
-    /// private network.
+    /// Anybody who reaches that address can read and change all items.
     #[arg(long, value_name = "BOOL", env = "RAFTCACHED_INSECURE_PEERS", hide_env_values = true)]
-    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(help_heading = "TLS between nodes")]
+    #[serde(deserialize_with = "values::switch")]
     pub(crate) insecure_peers: Option<bool>,
 
-    /// Milliseconds between two heartbeats of the leader [default: 20]
+    /// Raft heartbeat interval in milliseconds [default: 20]
     #[arg(long, value_name = "MS", env = "RAFTCACHED_HEARTBEAT", hide_env_values = true)]
     #[arg(allow_negative_numbers = true, help_heading = "Timing")]
     #[serde(deserialize_with = "values::scalar")]
     pub(crate) heartbeat: Option<Millis>,
 
-    /// Milliseconds without a heartbeat after which a follower starts an election [default: 50..75]
+    /// Range of the Raft election timeout in milliseconds [default: 50..75]
     ///
-    /// Each follower draws a new value from this range each time. Between distant machines,
-    /// increase it together with --heartbeat.
+    /// For distant machines, raise it together with --heartbeat.
     #[arg(long, value_name = "MIN..MAX", env = "RAFTCACHED_ELECTION_TIMEOUT")]
     #[arg(hide_env_values = true, help_heading = "Timing")]
     #[serde(deserialize_with = "values::scalar")]
     pub(crate) election_timeout: Option<ElectionTimeout>,
 
-    /// Milliseconds after which a request without an outcome fails [default: 2000]
+    /// Request timeout in milliseconds [default: 2000]
     #[arg(long, value_name = "MS", env = "RAFTCACHED_OPERATION_BUDGET", hide_env_values = true)]
     #[arg(allow_negative_numbers = true, help_heading = "Timing")]
     #[serde(deserialize_with = "values::scalar")]
@@ -442,50 +429,47 @@ pub(crate) struct Options {
     #[serde(deserialize_with = "values::scalar")]
     pub(crate) isolation_close: Option<Millis>,
 
-    /// Ask a majority before each read, for machines that are suspended now and then
+    /// Confirm each read with a quorum (ReadIndex) instead of the leader lease
     ///
-    /// Otherwise the leader trusts its clock. On some virtual machines the clock stands still while
-    /// they are suspended, and the leader could return old values for a moment. Reads take one
-    /// round trip more.
+    /// For virtual machines whose clock stops while they are paused, which could cause stale reads.
+    /// Costs one more round trip.
     #[arg(long, value_name = "BOOL", env = "RAFTCACHED_QUORUM_READS", hide_env_values = true)]
-    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(help_heading = "Timing")]
+    #[serde(deserialize_with = "values::switch")]
     pub(crate) quorum_reads: Option<bool>,
 
-    /// Report nodes that are much slower than the others, and let no such node lead [default: true]
+    /// Report slow nodes, and move leadership away from them [default: true]
     ///
-    /// The leader's setting counts. Turn it off if a node is far from the others on purpose.
+    /// The leader's value applies. Disable it if a node is distant on purpose.
     #[arg(long, value_name = "BOOL", env = "RAFTCACHED_DETECT_SLOW_NODES", hide_env_values = true)]
-    #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(help_heading = "Timing")]
+    #[serde(deserialize_with = "values::switch")]
     pub(crate) detect_slow_nodes: Option<bool>,
 
-    /// Milliseconds over which connections are closed when the node stops [default: 1000]
+    /// Milliseconds over which connections are closed at shutdown [default: 1000]
     ///
-    /// Up to 64 idle connections are closed immediately. Closing more than 64 is spread over this
-    /// time, so that their clients do not all reconnect at once.
+    /// Prevents a reconnect storm. Up to 64 idle connections close at once.
     #[arg(long, value_name = "MS", env = "RAFTCACHED_DRAIN_TIME", hide_env_values = true)]
     #[arg(allow_negative_numbers = true, help_heading = "Timing")]
     #[serde(deserialize_with = "values::scalar")]
     pub(crate) drain_time: Option<Millis>,
 
-    /// Milliseconds for which new clients are still served after SIGTERM [default: 0]
+    /// Milliseconds to keep accepting clients after SIGTERM, up to 30000 [default: 0]
     ///
-    /// /readyz fails meanwhile, so that a load balancer or Kubernetes can turn to another endpoint
-    /// before this one refuses connections. At most 30000.
+    /// /readyz fails meanwhile, so that load balancers can react.
     #[arg(long, value_name = "MS", env = "RAFTCACHED_DRAIN_DELAY", hide_env_values = true)]
     #[arg(allow_negative_numbers = true, help_heading = "Timing")]
     #[serde(deserialize_with = "values::scalar")]
     pub(crate) drain_delay: Option<Millis>,
 
-    /// TOML file with options; the command line and the environment take precedence
+    /// TOML file with options
     #[arg(long, value_name = "FILE", env = "RAFTCACHED_CONFIG", hide_env_values = true)]
     #[serde(skip)]
     pub(crate) config: Option<PathBuf>,
 
-    /// Check the options and the files that they name, and exit
+    /// Validate the options and their files, and exit
     ///
-    /// Exit status: 0 all can be used, 64 a bad option, 1 a file that cannot be used.
+    /// Exit status: 0 valid, 64 bad option, 1 unusable file.
     #[arg(long)]
     #[serde(skip)]
     pub(crate) check: bool,
@@ -522,7 +506,7 @@ pub(crate) struct Options {
     #[serde(skip)]
     pub(crate) without_copy: Option<HostPort>,
 
-    /// Whether the program was called as memcached is, without a command.
+    /// Whether the program was called as memcached is: without a command, and with its options only.
     #[arg(skip)]
     #[serde(skip)]
     pub(crate) as_memcached: bool,
@@ -537,16 +521,16 @@ pub(crate) struct Options {
 #[derive(Debug, Clone, Default, PartialEq, Eq, clap::Args)]
 #[command(next_help_heading = "Accepted for compatibility with memcached")]
 pub(crate) struct Memcached {
-    /// Further options of memcached; most have no effect
+    /// Extended options of memcached
     ///
     /// maxconns_fast, idle_timeout, track_sizes and ssl_* set the options of the same names. The
-    /// others are checked as memcached checks them, and shown in stats settings.
+    /// others are only validated and shown in stats settings.
     #[arg(short = 'o', long, value_name = "NAME[=VALUE],...")]
     pub(crate) extended: Vec<String>,
-    /// No effect, because items are not stored in slabs
+    /// No effect
     #[arg(short = 'f', long, value_name = "FACTOR", allow_negative_numbers = true)]
     pub(crate) slab_growth_factor: Option<String>,
-    /// No effect, because items are not stored in slabs
+    /// No effect
     #[arg(short = 'n', long, value_name = "BYTES", allow_negative_numbers = true)]
     pub(crate) slab_min_size: Option<u32>,
     /// No effect
@@ -561,6 +545,17 @@ pub(crate) struct Memcached {
     /// Print the licence and exit
     #[arg(short = 'i', long)]
     pub(crate) license: bool,
+}
+
+/// Lets an option with a `BOOL` stand alone for true, and take any spelling of a boolean.
+fn switch(arg: Arg) -> Arg {
+    if value_name(&arg) != "BOOL" {
+        return arg;
+    }
+    arg.num_args(0..=1)
+        .require_equals(true)
+        .default_missing_value("true")
+        .value_parser(values::boolean)
 }
 
 /// Merges two sources of options: the first one wins, option by option.
@@ -614,9 +609,8 @@ impl Options {
     ///
     /// If the bytes are not TOML in UTF-8, or have an unknown key or an invalid value.
     pub(crate) fn from_text(text: &[u8]) -> anyhow::Result<Self> {
-        // Some editors add a byte order mark. UTF-16 is refused with an error about the encoding.
-        let text = text.strip_prefix(b"\xef\xbb\xbf").unwrap_or(text);
-        let text = str::from_utf8(text).context("the file is not UTF-8 text")?;
+        let text =
+            &file_mistake::correct(str::from_utf8(text).context("the file is not UTF-8 text")?);
         toml::from_str(text).map_err(|error| match file_mistake::explain(text, &error) {
             Some(why) => anyhow::anyhow!(why),
             None => error.into(),

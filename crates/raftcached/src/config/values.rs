@@ -104,9 +104,9 @@ impl FromStr for Millis {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Durability {
-    /// When it is on the disk; survives a power failure
+    /// After fsync; survives a power failure
     Fsync,
-    /// When the operating system has it; survives a crash of the process, not a power failure
+    /// In the page cache; survives only a process crash
     Os,
 }
 
@@ -232,6 +232,42 @@ pub(crate) fn scalar<'de, D: Deserializer<'de>, T: FromStr<Err = BadValue>>(
         Scalar::Text(text) => text,
     };
     text.parse().map(Some).map_err(serde::de::Error::custom)
+}
+
+/// Parses a boolean, in any case and in the usual spellings.
+pub(crate) fn boolean(text: &str) -> Result<bool, BadValue> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "true" | "yes" | "on" | "1" => Ok(true),
+        "false" | "no" | "off" | "0" => Ok(false),
+        _ => Err(BadValue("expected true or false")),
+    }
+}
+
+/// Deserializes a TOML boolean, or a number or string that [`boolean`] accepts.
+pub(crate) fn switch<'de, D: Deserializer<'de>>(from: D) -> Result<Option<bool>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "expected true or false")]
+    enum Switch {
+        Boolean(bool),
+        Number(i64),
+        Text(String),
+    }
+    let text = match Switch::deserialize(from)? {
+        Switch::Boolean(is_on) => return Ok(Some(is_on)),
+        Switch::Number(number) => number.to_string(),
+        Switch::Text(text) => text,
+    };
+    boolean(&text).map(Some).map_err(serde::de::Error::custom)
+}
+
+/// Parses a host with or without a port, and returns the host.
+pub(crate) fn host_without_port(text: &str) -> Result<String, BadValue> {
+    let text = text.trim();
+    let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
+    if bare.parse::<IpAddr>().is_ok() || !bare.contains(':') {
+        return host_name(bare);
+    }
+    text.parse().map(|HostPort { host, .. }| host)
 }
 
 /// Checks the syntax of a host name or address, without resolving it.
@@ -361,6 +397,22 @@ mod tests {
         assert_eq!("0.5".parse(), Ok(Respawn(Some(0.5))));
         for bad in ["", "-1", "NaN", "inf", "1e99", "soon"] {
             assert!(bad.parse::<Respawn>().is_err(), "case: {bad}");
+        }
+    }
+
+    #[test]
+    fn a_certificate_gets_the_host_of_an_address() {
+        for (text, want) in [
+            ("n1", Some("n1")),
+            ("n1:21211", Some("n1")),
+            (" 10.0.0.1:21211", Some("10.0.0.1")),
+            ("::1", Some("::1")),
+            ("[::1]", Some("::1")),
+            ("[::1]:21211", Some("::1")),
+            ("n1:port", None),
+            ("https://n1", None),
+        ] {
+            assert_eq!(host_without_port(text).ok().as_deref(), want, "case: {text}");
         }
     }
 }

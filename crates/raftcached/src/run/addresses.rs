@@ -1,5 +1,7 @@
 //! Where this node listens, and under which addresses others reach it.
 
+mod port;
+
 use std::io::{self, ErrorKind};
 use std::net::{
     IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, ToSocketAddrs as _, UdpSocket,
@@ -7,7 +9,7 @@ use std::net::{
 
 use anyhow::Context as _;
 use frontend::{Address, ListenError, Listener};
-use socket2::{Domain, Protocol, SockAddr, Socket, Type};
+use socket2::{SockAddr, Type};
 
 use crate::config::listen_address::ListenTls;
 use crate::config::values::HostPort;
@@ -16,17 +18,17 @@ use crate::config::{
 };
 use crate::failure::Failure;
 use crate::run::handover::Inherited;
+use crate::run::setup::peer_addresses;
+
+pub(crate) use port::{Port, in_use, main_address, own_addresses};
 
 /// The peer, admin and metrics listeners of a node. They are bound before anything else starts, so
 /// that an address in use is the only error that the operator sees.
 #[derive(Debug)]
 pub(crate) struct Listeners {
-    pub(crate) peer: TcpListener,
-    pub(crate) admin: TcpListener,
-    pub(crate) metrics: Option<TcpListener>,
-    /// The address that was bound, which differs from the option if the port was 0 or in use.
-    pub(crate) peer_address: SocketAddr,
-    pub(crate) admin_address: SocketAddr,
+    pub(crate) peer: Port,
+    pub(crate) admin: Port,
+    pub(crate) metrics: Vec<TcpListener>,
 }
 
 impl Listeners {
@@ -34,19 +36,20 @@ impl Listeners {
     ///
     /// # Errors
     ///
-    /// If an address cannot be bound; the error names the address.
-    pub(crate) fn bind(listen: &Listen) -> Result<Self, Failure> {
-        let none = &mut Inherited::default();
-        let (peer, peer_address) =
-            bind_node("peer", &listen.peer, none).map_err(Failure::system)?;
-        let (admin, metrics, admin_address) = bind_http(listen, none)?;
-        Ok(Self { peer, admin, metrics, peer_address, admin_address })
+    /// If an address cannot be bound, or would be open to strangers; the error names the address.
+    pub(crate) fn bind(config: &Config) -> Result<Self, Failure> {
+        let (wanted, none) = (&config.listen.peer, &mut Inherited::default());
+        let all = port::look_up("peer", &wanted.address).map_err(Failure::system)?;
+        let all = peer_addresses(config, all).map_err(Failure::bad_option)?;
+        let peer = Port::bind("peer", wanted, &all, &config.join, none).map_err(Failure::system)?;
+        let (admin, metrics) = bind_http(config, none)?;
+        Ok(Self { peer, admin, metrics })
     }
 
     /// Chooses the addresses to advertise. An `--advertise-*` option wins over the bound address. A
     /// wildcard is replaced by this machine's name in `--join`, its host name or its IP address.
     pub(crate) fn advertised(&self, config: &Config, clients: &[Listener]) -> Advertised {
-        let own = own_entry(&config.join, &config.name, self.peer_address, resolved);
+        let own = own_entry_at(config, &self.peer.addresses);
         let reached = |given, listening| reached(config, own, given, listening);
         let client = match (&config.advertise_client, client_place(clients)) {
             (Some(given), _) => given.to_string(),
@@ -56,16 +59,34 @@ impl Listeners {
         };
         Advertised {
             client,
-            peer: reached(config.advertise_peer.as_ref().or(own), self.peer_address),
-            admin: reached(config.advertise_admin.as_ref(), self.admin_address),
+            peer: advertised_peer(config, self.peer.main, &self.peer.addresses),
+            admin: reached(config.advertise_admin.as_ref(), self.admin.main),
         }
     }
 }
 
-/// The peer address to advertise for a node that will listen at `listening`.
-pub(crate) fn advertised_peer(config: &Config, listening: SocketAddr) -> HostPort {
-    let own = own_entry(&config.join, &config.name, listening, resolved);
-    reached(config, own, config.advertise_peer.as_ref().or(own), listening)
+/// The peer address to advertise for a node that listens at `all`, of which `main` is the
+/// [`main_address`].
+pub(crate) fn advertised_peer(config: &Config, main: SocketAddr, all: &[SocketAddr]) -> HostPort {
+    let own = own_entry_at(config, all);
+    // In several networks, and without a route to a peer, only the name fits every caller.
+    let is_rival =
+        |other: &&SocketAddr| !other.ip().is_loopback() && other.is_ipv4() == main.is_ipv4();
+    let is_ambiguous =
+        1 < all.iter().filter(is_rival).count() && routed(all, &config.join).is_none();
+    let name = is_ambiguous.then(|| HostPort::new(&config.listen.peer.address.host, main.port()));
+    reached(config, own, config.advertise_peer.as_ref().or(own).or(name.as_ref()), main)
+}
+
+/// This node's entry of `--join`, for a node that listens at `all`.
+fn own_entry_at<'a>(config: &'a Config, all: &[SocketAddr]) -> Option<&'a HostPort> {
+    all.iter().find_map(|listening| own_entry(&config.join, &config.name, *listening, resolved))
+}
+
+/// The address among `all` from which this machine calls one of `peers`.
+fn routed(all: &[SocketAddr], peers: &[HostPort]) -> Option<SocketAddr> {
+    let mut sources = peers.iter().filter_map(address_towards);
+    sources.find_map(|source| all.iter().copied().find(|address| address.ip() == source))
 }
 
 /// Returns `given`, or else the address at which other machines reach the listener at `listening`.
@@ -100,20 +121,23 @@ fn client_place(clients: &[Listener]) -> Option<Address> {
     addresses.clone().find(reached).or_else(|| addresses.clone().next()).cloned()
 }
 
-/// Binds the admin address and the optional metrics address. Also returns the bound admin address.
+/// Binds the admin address and the optional metrics address.
 ///
 /// # Errors
 ///
 /// If an address cannot be bound; the error names the address.
 pub(crate) fn bind_http(
-    listen: &Listen,
+    config: &Config,
     inherited: &mut Inherited,
-) -> Result<(TcpListener, Option<TcpListener>, SocketAddr), Failure> {
-    let (admin, admin_address) =
-        bind_node("admin", &listen.admin, inherited).map_err(Failure::system)?;
-    let metrics = listen.metrics.as_ref().map(|address| bind_node("metrics", address, inherited));
-    let metrics = metrics.transpose().map_err(Failure::system)?.map(|(metrics, _)| metrics);
-    Ok((admin, metrics, admin_address))
+) -> Result<(Port, Vec<TcpListener>), Failure> {
+    let mut bind = |purpose, wanted: &NodeAddress| {
+        port::look_up(purpose, &wanted.address)
+            .and_then(|all| Port::bind(purpose, wanted, &all, &config.join, inherited))
+            .map_err(Failure::system)
+    };
+    let admin = bind("admin", &config.listen.admin)?;
+    let metrics = config.listen.metrics.as_ref().map(|wanted| bind("metrics", wanted));
+    Ok((admin, metrics.transpose()?.map(|port| port.sockets).unwrap_or_default()))
 }
 
 /// The addresses at which clients, peers and operators reach this node.
@@ -144,14 +168,6 @@ pub(crate) fn warn_of_unreachable(config: &Config, listening: SocketAddr) {
              such as {port}"
         );
     }
-}
-
-/// Returns an error line for each address in `wanted` that cannot be bound at the moment.
-pub(crate) fn in_use(wanted: &[(&str, HostPort)]) -> Vec<String> {
-    let none = &mut Inherited::default();
-    let refusals =
-        wanted.iter().filter_map(|(purpose, address)| bind(purpose, address, none).err());
-    refusals.map(|error| format!("{error:#}")).collect()
 }
 
 /// Finds this node's entry of `join`, which has the port of `listening` and resolves to its IP
@@ -310,7 +326,15 @@ fn bind_all(
                 tracing::info!(target: "details", "not listening on {one}: {error}");
             }
             Err(ListenError::AddressInUse { .. }) => {
-                anyhow::bail!("{purpose} address {one} is already in use");
+                let option = match purpose {
+                    "Redis" => "--redis-listen",
+                    "UDP" => "-U",
+                    _ => "-p",
+                };
+                anyhow::bail!(
+                    "{purpose} address {one} is already in use, perhaps by a node, an agent or a \
+                     memcached: choose another port with {option}"
+                );
             }
             Err(ListenError::Refused { source, .. }) if is_missing(&source) => {
                 missing = Some(source);
@@ -333,85 +357,6 @@ fn is_missing(error: &io::Error) -> bool {
     error.kind() == ErrorKind::AddrNotAvailable || error.raw_os_error() == unknown_family
 }
 
-/// Binds a peer, admin or metrics address. With `or_any_port`, falls back to any free port.
-fn bind_node(
-    purpose: &str,
-    node: &NodeAddress,
-    inherited: &mut Inherited,
-) -> anyhow::Result<(TcpListener, SocketAddr)> {
-    let NodeAddress { address, or_any_port } = node;
-    let taken = match bind(purpose, address, inherited) {
-        Err(error) if *or_any_port && address.port != 0 => {
-            let any_port = HostPort::new(&address.host, 0);
-            let taken = bind(purpose, &any_port, inherited)?;
-            tracing::info!("{error:#}: using {purpose} address {} instead", taken.1);
-            taken
-        }
-        taken => taken?,
-    };
-    if *or_any_port && address.port == 0 {
-        tracing::info!("using {purpose} address {}", taken.1);
-    }
-    Ok(taken)
-}
-
-/// The address to listen on.
-///
-/// # Errors
-///
-/// If the host name does not resolve.
-pub(crate) fn socket_address(address: &HostPort) -> io::Result<SocketAddr> {
-    let first = resolve(address)?.first().copied();
-    first.ok_or_else(|| io::Error::other("the host name has no address"))
-}
-
-fn bind(
-    purpose: &str,
-    address: &HostPort,
-    inherited: &mut Inherited,
-) -> anyhow::Result<(TcpListener, SocketAddr)> {
-    let what = || what(purpose, address);
-    let first = socket_address(address).with_context(what)?;
-    let listener = listen_at(first, inherited).map_err(|error| {
-        if error.kind() == ErrorKind::AddrInUse {
-            anyhow::anyhow!("{purpose} address {first} is already in use")
-        } else {
-            anyhow::Error::new(error).context(what())
-        }
-    })?;
-    // Tokio requires a non-blocking socket.
-    listener.set_nonblocking(true).with_context(what)?;
-    let bound = listener.local_addr().with_context(what)?;
-    Ok((listener, bound))
-}
-
-/// Binds `address`. `[::]` includes IPv4, and falls back to `0.0.0.0` on a machine without IPv6.
-fn listen_at(address: SocketAddr, inherited: &mut Inherited) -> io::Result<TcpListener> {
-    if let Some(socket) = inherited.take(&address.into(), Type::STREAM) {
-        return Ok(socket.into());
-    }
-    if address.ip() != IpAddr::from(Ipv6Addr::UNSPECIFIED) {
-        return TcpListener::bind(address);
-    }
-    let both = || {
-        let socket = Socket::new(Domain::IPV6, Type::STREAM, Some(Protocol::TCP))?;
-        // The default differs between systems.
-        socket.set_only_v6(false)?;
-        socket.set_reuse_address(true)?;
-        socket.bind(&address.into())?;
-        socket.listen(BACKLOG)?;
-        Ok(socket.into())
-    };
-    both().or_else(|error| {
-        let all = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), address.port());
-        if is_missing(&error) { listen_at(all, inherited) } else { Err(error) }
-    })
-}
-
-fn what(purpose: &str, address: &HostPort) -> String {
-    format!("cannot listen on {purpose} address {address}")
-}
-
 /// The addresses of a host.
 ///
 /// # Errors
@@ -420,8 +365,6 @@ fn what(purpose: &str, address: &HostPort) -> String {
 pub(crate) fn resolve(address: &HostPort) -> io::Result<Vec<SocketAddr>> {
     Ok((address.host.as_str(), address.port).to_socket_addrs()?.collect())
 }
-
-const BACKLOG: i32 = 1024;
 
 #[cfg(test)]
 mod tests {
@@ -454,16 +397,5 @@ mod tests {
             let have = own_entry(&join, name, listening.parse().unwrap(), resolve);
             assert_eq!(have.map(ToString::to_string).as_deref(), *want, "case: {case}");
         }
-    }
-
-    #[test]
-    fn an_address_in_use_is_named() {
-        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = taken.local_addr().unwrap();
-        let wanted = [
-            ("peer", HostPort::new("127.0.0.1", address.port())),
-            ("admin", HostPort::new("127.0.0.1", 0)),
-        ];
-        assert_eq!(in_use(&wanted), [format!("peer address {address} is already in use")]);
     }
 }

@@ -48,17 +48,21 @@ use crate::run::metrics::{self, Metrics};
 /// Serves the admin port, and the port of `--metrics-listen`, if any, where nothing can be changed.
 /// After `end`, the admin port only finishes the requests in progress.
 pub(crate) fn serve<R: Role>(
-    (admin, metrics): (std::net::TcpListener, Option<std::net::TcpListener>),
+    (admin, metrics): (Vec<std::net::TcpListener>, Vec<std::net::TcpListener>),
     state: Admin<R>,
     end: impl Future<Output = ()> + Send + 'static,
 ) -> JoinSet<anyhow::Result<()>> {
     let (of_monitoring, router) = (guarded(monitoring().with_state(state.clone())), all(state));
     let mut tasks = JoinSet::new();
-    if let Some(metrics) = metrics {
-        let serving = serve_one(metrics, of_monitoring, std::future::pending());
+    for socket in metrics {
+        let serving = serve_one(socket, of_monitoring.clone(), std::future::pending());
         tasks.spawn(async { serving.await.context("metrics HTTP") });
     }
-    tasks.spawn(async { serve_one(admin, router, end).await.context("admin HTTP") });
+    let end = futures_util::FutureExt::shared(end);
+    for socket in admin {
+        let serving = serve_one(socket, router.clone(), end.clone());
+        tasks.spawn(async { serving.await.context("admin HTTP") });
+    }
     tasks
 }
 

@@ -14,7 +14,7 @@ use crate::commands::transfer::access;
 use crate::config::extended::Tuning;
 use crate::config::options::Options;
 use crate::config::values::{HostPorts, Millis};
-use crate::config::{ClientAddress, Config, is_node_name};
+use crate::config::{ClientAddress, Config, drop_in, is_node_name};
 use crate::failure::Failure;
 use crate::run::addresses::{bind_http, host_name};
 use crate::run::clients::Clients;
@@ -38,6 +38,10 @@ pub(crate) struct AgentSetup {
 ///
 /// If the agent cannot start or continue.
 pub(crate) fn run(options: AgentOptions) -> Result<u8, Failure> {
+    if options.options.memcached.license {
+        drop_in::licence();
+        return Ok(0);
+    }
     let old_servers = old_servers(&options).map_err(Failure::bad_option)?;
     let AgentOptions { clusters, take_over: takes_over, options, .. } = options;
     check(&options, takes_over).map_err(Failure::bad_option)?;
@@ -92,8 +96,8 @@ pub(crate) fn run_until_stopped(
             );
         }
     })?;
-    let (admin, metrics, _) = bind_http(&config.listen, &mut inherited)?;
-    let http = [&admin].into_iter().chain(&metrics).map(std::net::TcpListener::try_clone);
+    let (admin, metrics) = bind_http(config, &mut inherited)?;
+    let http = admin.sockets.iter().chain(&metrics).map(std::net::TcpListener::try_clone);
     let sockets = Handover::share(&mut clients.listeners, http)?;
     let addresses = |HostPorts(one): &HostPorts| one.iter().map(ToString::to_string).collect();
     let clusters: Vec<Vec<_>> = setup.clusters.iter().map(addresses).collect();
@@ -107,7 +111,7 @@ pub(crate) fn run_until_stopped(
     let agent = agent.context("cannot start a thread")?;
     clients.options.runtime = agent.runtime().filter(|_| clients.options.threads == 1);
     let admin = AdminPort {
-        listeners: (admin, metrics),
+        listeners: (admin.sockets, metrics),
         hosts: Vec::new(),
         // An agent is no member: with a member's name, its metrics would be those of that node.
         name: config.without_copy.as_ref().map(|_| config.name.clone()).unwrap_or_default(),

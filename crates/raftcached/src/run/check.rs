@@ -8,7 +8,7 @@ use crate::config::Config;
 use crate::failure::Failure;
 use crate::run::addresses::resolve;
 use crate::run::clients;
-use crate::run::setup::{check_peer_address, load_peer_tls};
+use crate::run::setup::{begin_log, load_peer_tls, peer_addresses};
 use crate::{print_error, print_line};
 
 /// Reads every file that a node or an agent with these options would read; `name` is that of a
@@ -18,11 +18,11 @@ use crate::{print_error, print_line};
 ///
 /// If a file cannot be used; the error names the file.
 pub(crate) fn files(config: &Config, name: Option<&str>) -> Result<u8, Failure> {
+    begin_log(config, name);
     clients::load(config)?;
     load_peer_tls(config, name).map_err(Failure::bad_option)?;
-    for address in resolve(&config.listen.peer.address).unwrap_or_default() {
-        check_peer_address(config, address).map_err(Failure::bad_option)?;
-    }
+    let peer = resolve(&config.listen.peer.address).unwrap_or_default();
+    peer_addresses(config, peer).map_err(Failure::bad_option)?;
     if let Some(data) = &config.data_dir {
         directory(&data.path).context("--data-dir")?;
     }

@@ -72,7 +72,7 @@ impl Host {
 
 /// The admin port of a process, and the names under which it is asked.
 pub(crate) struct AdminPort {
-    pub(crate) listeners: (TcpListener, Option<TcpListener>),
+    pub(crate) listeners: (Vec<TcpListener>, Vec<TcpListener>),
     /// Host names besides those of `--admin-listen` and `--admin-allowed-hosts`.
     pub(crate) hosts: Vec<String>,
     /// The name of this member; empty for an agent.

@@ -39,7 +39,7 @@ use crate::run::handover::Inherited;
 use crate::run::life::{AdminPort, Host, Life};
 use crate::run::process;
 use crate::run::service;
-use crate::run::setup::{check_peer_address, configure, prepare, warn_of_unprotected};
+use crate::run::setup::{configure, prepare, warn_of_unprotected};
 
 /// Runs one node until it is told to end, and returns the exit status.
 ///
@@ -51,15 +51,12 @@ pub(crate) fn run(options: Options) -> Result<u8, Failure> {
         drop_in::licence();
         return Ok(0);
     }
-    let (checks_only, ignored) = (options.check, options.ignored.join(" "));
+    let checks_only = options.check;
     let (config, tuning) = configure(options, |options| options)?;
     if checks_only {
         return check::files(&config, Some(&config.name));
     }
     let peer_tls = prepare(&config, Some(&config.name))?;
-    if !ignored.is_empty() {
-        tracing::warn!("ignored, because these words are not options: {ignored}");
-    }
     if let Some(member) = config.without_copy.clone() {
         // A node that was invited has no --join.
         let clusters = vec![HostPorts([config.join.clone(), vec![member]].concat())];
@@ -67,9 +64,8 @@ pub(crate) fn run(options: Options) -> Result<u8, Failure> {
         return agent::run_until_stopped(&config, tuning, setup, peer_tls);
     }
     let clients = Clients::open(&config, tuning, &mut Inherited::default())?;
-    let listeners = Listeners::bind(&config.listen)?;
-    check_peer_address(&config, listeners.peer_address).map_err(Failure::bad_option)?;
-    addresses::warn_of_unreachable(&config, listeners.peer_address);
+    let listeners = Listeners::bind(&config)?;
+    addresses::warn_of_unreachable(&config, listeners.peer.main);
     let advertised = listeners.advertised(&config, &clients.listeners);
     describe(&config, &clients, &listeners, &advertised);
 
@@ -77,14 +73,16 @@ pub(crate) fn run(options: Options) -> Result<u8, Failure> {
     let _pidfile = process::write_pidfile(&config)?;
     engine::set_hash_secret(rand::random());
     let start = |loading| {
-        service::busy(|| start_node(&config, &advertised, listeners.peer, peer_tls, loading))
+        service::busy(|| {
+            start_node(&config, &advertised, listeners.peer.sockets, peer_tls, loading)
+        })
     };
-    let ports = std::iter::once(&listeners.admin).chain(&listeners.metrics);
+    let ports = listeners.admin.sockets.iter().chain(&listeners.metrics);
     let node = admin::while_loading(&config.name, ports.collect(), start)?;
     delete_abandoned_recovery_files(&config);
     let own = [&advertised.peer, &advertised.admin].into_iter().chain(&config.join);
     let admin = AdminPort {
-        listeners: (listeners.admin, listeners.metrics),
+        listeners: (listeners.admin.sockets, listeners.metrics),
         hosts: own.map(|address| address.host.clone()).collect(),
         name: config.name.clone(),
         certificates: host.certificates.clone(),
@@ -282,7 +280,7 @@ async fn stop(node: &Node) {
 fn start_node(
     config: &Config,
     advertised: &Advertised,
-    peer_listener: TcpListener,
+    peer_listener: Vec<TcpListener>,
     peer_tls: Option<Arc<PeerTls>>,
     loading: Loading,
 ) -> anyhow::Result<Node> {
@@ -327,8 +325,8 @@ fn describe(config: &Config, clients: &Clients, listeners: &Listeners, advertise
     tracing::info!(
         name = config.name,
         clients = clients.shown(),
-        peer = %listeners.peer_address,
-        admin = %listeners.admin_address,
+        peer = %listeners.peer,
+        admin = %listeners.admin,
         join = config.join.iter().map(ToString::to_string).collect::<Vec<_>>().join(","),
         memory_limit = config.memory_limit,
         version = env!("CARGO_PKG_VERSION"),
@@ -337,9 +335,9 @@ fn describe(config: &Config, clients: &Clients, listeners: &Listeners, advertise
     tracing::info!(target: "details", ?config, ?advertised, "configuration");
     let mut open = clients.unprotected_addresses();
     if !matches!(config.peer_security, PeerSecurity::Tls(_)) {
-        open.push(("peer", listeners.peer_address));
+        open.extend(listeners.peer.addresses.iter().map(|address| ("peer", *address)));
     }
-    open.push(("admin", listeners.admin_address));
+    open.extend(listeners.admin.addresses.iter().map(|address| ("admin", *address)));
     open.retain(|(_, address)| !address.ip().is_loopback());
     warn_of_unprotected(open);
 }

@@ -7,7 +7,7 @@ use replication::tls::{PeerTls, TlsFile};
 
 use crate::config::extended::{self, Tuning};
 use crate::config::options::Options;
-use crate::config::{Config, PeerSecurity};
+use crate::config::{Config, PeerSecurity, drop_in};
 use crate::failure::Failure;
 
 /// Merges and validates the options of all sources. `defaults` fills in options that no source has
@@ -16,9 +16,7 @@ pub(crate) fn configure(
     mut options: Options,
     defaults: impl FnOnce(Options) -> Options,
 ) -> Result<(Config, Tuning), Failure> {
-    if let Some(word) = options.ignored.first().filter(|_| !options.as_memcached) {
-        return Err(Failure::bad_option(anyhow::anyhow!("unexpected argument '{word}'")));
-    }
+    drop_in::check_ignored(&options.ignored).map_err(Failure::bad_option)?;
     let tuning = extended::take(&mut options).map_err(anyhow::Error::from)?;
     let options = options.with_memcacheds_environment().with_file();
     let config = Config::try_from(defaults(options.map_err(Failure::bad_option)?));
@@ -32,10 +30,19 @@ pub(crate) fn prepare(
     config: &Config,
     name: Option<&str>,
 ) -> Result<Option<Arc<PeerTls>>, Failure> {
-    crate::run::logging::init(config.verbosity);
-    crate::config::environment::warn();
+    begin_log(config, name);
     crate::run::process::prepare(&config.process, config.clients.frontend.connections_max)?;
     load_peer_tls(config, name).map_err(Failure::bad_option)
+}
+
+/// Starts the log of the node called `name`, or of an agent, with warnings about its options.
+pub(crate) fn begin_log(config: &Config, name: Option<&str>) {
+    crate::run::logging::init(config.verbosity);
+    crate::config::environment::warn(name.is_some());
+    if !config.ignored.is_empty() {
+        let ignored = config.ignored.join(" ");
+        tracing::warn!("ignored, because these words are not options: {ignored}");
+    }
 }
 
 /// Loads the certificate of the node called `name`, or of an agent, and checks it as peers will.
@@ -59,15 +66,26 @@ pub(crate) fn load_peer_tls(
 
 /// Requires TLS or `--insecure-peers` for a peer address that is not loopback, because any program
 /// that reaches a plaintext peer address can read and change all items.
-pub(crate) fn check_peer_address(config: &Config, address: SocketAddr) -> anyhow::Result<()> {
+///
+/// Returns the peer addresses to listen on. Without TLS, a host name that resolves to loopback first
+/// stands for its loopback addresses only.
+pub(crate) fn peer_addresses(
+    config: &Config,
+    mut all: Vec<SocketAddr>,
+) -> anyhow::Result<Vec<SocketAddr>> {
+    let Some(address) = all.first().copied() else { return Ok(all) };
+    if config.peer_security != PeerSecurity::Loopback {
+        return Ok(all);
+    }
+    all.retain(|address| address.ip().is_loopback());
     anyhow::ensure!(
-        config.peer_security != PeerSecurity::Loopback || address.ip().is_loopback(),
+        address.ip().is_loopback(),
         "--peer-listen {}: anybody who can reach {address} could read and change all items: set \
          --secret-file to a file of `raftcached secret`, or --peer-ca, --peer-cert and --peer-key \
          to certificates, or --insecure-peers on a private network",
         config.listen.peer.address,
     );
-    Ok(())
+    Ok(all)
 }
 
 /// Warns of addresses that other machines can reach without TLS or authentication.

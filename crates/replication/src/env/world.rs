@@ -66,8 +66,8 @@ pub trait Listen: Send + Sync {
 
 /// The listener for connections of peers.
 pub enum Listener {
-    /// A socket, bound by the caller.
-    Tcp(std::net::TcpListener),
+    /// Sockets, bound by the caller: one for each address of the node.
+    Tcp(Vec<std::net::TcpListener>),
     /// A listener of another kind, such as a simulation's.
     Other(Box<dyn Listen>),
 }

@@ -11,6 +11,7 @@ use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -36,8 +37,8 @@ use crate::peer::tls::{PeerTls, reason, reload_on_change};
 /// The task that listens for peers and runs their handshakes.
 pub(crate) struct PeerAcceptor {
     listener: Box<dyn Listen>,
-    /// The address of `listener`, if it is a socket.
-    address: Option<SocketAddr>,
+    /// The addresses of `listener`, if it consists of sockets.
+    addresses: Vec<SocketAddr>,
     openings: mpsc::Receiver<Opening>,
     tls: Option<Arc<PeerTls>>,
     /// The task that reloads the files of `tls`.
@@ -52,9 +53,9 @@ pub(crate) struct PeerAcceptor {
     _agents: Option<Worker>,
 }
 
-/// A request to listen at another address, with the TLS configuration for that address.
+/// A request to listen at other addresses, with the TLS configuration for them.
 pub(crate) struct Opening {
-    pub(crate) address: SocketAddr,
+    pub(crate) addresses: Vec<SocketAddr>,
     pub(crate) tls: Option<Arc<PeerTls>>,
     /// Receives the result. After an error, the old address and TLS configuration stay in use.
     pub(crate) done: oneshot::Sender<io::Result<()>>,
@@ -117,12 +118,12 @@ impl PeerAcceptor {
         offload: &Offload,
     ) -> io::Result<(Self, Accepted<impl Stream<Item = Result<PeerStream, Infallible>> + use<>>)>
     {
-        let (listener, address): (Box<dyn Listen>, _) = match listener {
-            Listener::Other(listener) => (listener, None),
-            Listener::Tcp(listener) => {
-                listener.set_nonblocking(true)?;
-                let address = listener.local_addr()?;
-                (Box::new(TcpListener::from_std(listener)?), Some(address))
+        let (listener, addresses): (Box<dyn Listen>, _) = match listener {
+            Listener::Other(listener) => (listener, Vec::new()),
+            Listener::Tcp(sockets) => {
+                let sockets = Sockets::new(sockets)?;
+                let addresses = sockets.addresses()?;
+                (Box::new(sockets), addresses)
             }
         };
         let (ready, of_nodes) = mpsc::channel(READY_MAX);
@@ -136,7 +137,7 @@ impl PeerAcceptor {
         let crowd_max = (agents_max / 4).max(NODE_HANDSHAKES_MAX);
         let mut acceptor = Self {
             listener,
-            address,
+            addresses,
             openings,
             tls: None,
             fresh: JoinSet::new(),
@@ -177,34 +178,31 @@ impl PeerAcceptor {
                 Some(opened) = self.silent.next() => opened.into_iter().for_each(|it| self.begin(it)),
                 Some(()) = self.of_nodes.next() => {}
                 Some(()) = self.of_agents.next() => {}
-                Some(Opening { address, tls, done }) = self.openings.recv() => {
+                Some(Opening { addresses, tls, done }) = self.openings.recv() => {
                     // The caller may have gone.
-                    let _ = done.send(self.open(address, tls).await);
+                    let _ = done.send(self.open(&addresses, tls));
                 }
             }
         }
     }
 
-    async fn open(&mut self, address: SocketAddr, tls: Option<Arc<PeerTls>>) -> io::Result<()> {
+    fn open(&mut self, addresses: &[SocketAddr], tls: Option<Arc<PeerTls>>) -> io::Result<()> {
         self.prepare_for(tls.as_ref())?;
-        self.listen_at(address).await?;
+        self.listen_at(addresses)?;
         self.require_tls(tls);
         Ok(())
     }
 
-    /// Listens at `address` instead. The old listener is closed first, because it may hold the same
-    /// port.
-    async fn listen_at(&mut self, address: SocketAddr) -> io::Result<()> {
-        let before = self.address;
+    /// Listens at `addresses` instead. The old listener is closed first, because it may hold the
+    /// same port.
+    fn listen_at(&mut self, addresses: &[SocketAddr]) -> io::Result<()> {
         self.listener = Box::new(ClosedListener);
-        let opened = TcpListener::bind(address).await;
-        let (listener, error) = match (opened, before) {
-            (Ok(listener), _) => (listener, None),
-            (Err(error), Some(before)) => (TcpListener::bind(before).await?, Some(error)),
-            (Err(error), None) => return Err(error),
+        let (sockets, error) = match Sockets::bind(addresses) {
+            Ok(sockets) => (sockets, None),
+            Err(error) => (Sockets::bind(&self.addresses)?, Some(error)),
         };
-        self.address = Some(listener.local_addr()?);
-        self.listener = Box::new(listener);
+        self.addresses = sockets.addresses()?;
+        self.listener = Box::new(sockets);
         error.map_or(Ok(()), Err)
     }
 
@@ -270,10 +268,37 @@ impl Listen for ClosedListener {
     }
 }
 
-impl Listen for TcpListener {
+/// The listening sockets of all addresses of a node.
+struct Sockets(Vec<TcpListener>);
+
+impl Sockets {
+    fn new(sockets: Vec<std::net::TcpListener>) -> io::Result<Self> {
+        let registered = sockets.into_iter().map(|socket| {
+            socket.set_nonblocking(true)?;
+            TcpListener::from_std(socket)
+        });
+        registered.collect::<Result<_, _>>().map(Self)
+    }
+
+    fn bind(addresses: &[SocketAddr]) -> io::Result<Self> {
+        Self::new(addresses.iter().map(std::net::TcpListener::bind).collect::<Result<_, _>>()?)
+    }
+
+    fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
+        self.0.iter().map(TcpListener::local_addr).collect()
+    }
+}
+
+impl Listen for Sockets {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<(Wire, SocketAddr)>> {
         Box::pin(async {
-            let (stream, address) = Self::accept(self).await?;
+            let (stream, address) = std::future::poll_fn(|context| {
+                let mut polls = self.0.iter().map(|socket| socket.poll_accept(context));
+                polls.find(Poll::is_ready).unwrap_or(Poll::Pending)
+            })
+            .await?;
+            // The sockets take turns, so that a flood at one address does not starve the others.
+            self.0.rotate_left(1);
             prepare(&stream)?;
             Ok((Wire::Tcp(stream), address))
         })
@@ -311,7 +336,7 @@ fn check_user(caller: SocketAddr, node: SocketAddr) -> io::Result<()> {
 
 /// A process of another user has called.
 #[derive(Debug, thiserror::Error)]
-#[error("the caller is another user of this machine: use the user of this node, or --peer-ca")]
+#[error("the caller is another user of this machine: use the user of this node, or --secret-file")]
 struct OtherUser;
 
 /// Logs a refused handshake. A caller that hangs up silently only probed the port, and is not

@@ -28,22 +28,22 @@ pub(crate) struct ResizeOptions {
 /// The action of `shard`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ShardCommand {
-    /// Move keys until the share of each cluster follows its -m
+    /// Reshard so that each cluster's share is proportional to its -m
     Rebalance(MoveOptions),
-    /// Stop the move that is under way
+    /// Cancel the resharding in progress
     ///
-    /// The keys of the range that is being moved go back. Ranges that have moved whole stay where they
-    /// are. A cluster that is left without keys leaves.
+    /// The range in flight returns to its source, and completed ranges stay. A cluster without keys
+    /// leaves.
     Cancel(MoveOptions),
-    /// Give up a cluster that is lost for good, with all its items
+    /// Give up a permanently lost cluster, with all its items
     ///
-    /// The other clusters take its keys over, empty. The command shows what is lost, and asks before it
-    /// acts. Name all lost clusters at once, with one --cluster each.
+    /// The other clusters take over its key ranges, empty. The command shows the loss and asks
+    /// first. Name all lost clusters at once, with one --cluster each.
     WriteOff {
         #[command(flatten)]
         named: NamedOptions,
 
-        /// Do not ask at the terminal
+        /// Do not ask for confirmation
         #[arg(long)]
         yes_its_items_are_lost: bool,
     },
@@ -52,24 +52,25 @@ pub(crate) enum ShardCommand {
     /// Needed only if no cluster reaches the others at the addresses that it knows. Give one --cluster
     /// for each cluster that has moved.
     Locate(NamedOptions),
-    /// Free the addresses of a cluster that has left for other uses
+    /// Release the addresses of a removed cluster
     ///
-    /// Until then, an empty cluster that starts there passes its requests on to these clusters.
+    /// Until then, an empty cluster at these addresses forwards its requests to the remaining
+    /// shards.
     Forget(NamedOptions),
 }
 
 /// Options of the commands that move keys.
 #[derive(Debug, clap::Args)]
 pub(crate) struct MoveOptions {
-    /// Move at most so many MiB of items in a second, as -m counts them
+    /// Rate limit in MiB of item memory per second
     #[arg(long, value_name = "MIB", default_value_t = RATE_MIB, value_parser = clap::value_parser!(u16).range(1..))]
     rate: u16,
 
-    /// Let a full cluster evict items to make room for those that arrive
+    /// Let a full target cluster evict items to make room
     #[arg(long)]
     allow_eviction: bool,
 
-    /// End when the move has begun; `raftcached status` shows its progress
+    /// Exit once resharding has begun; `raftcached status` shows its progress
     #[arg(long)]
     no_wait: bool,
 
@@ -90,7 +91,7 @@ pub(crate) struct NamedOptions {
 
 #[derive(Debug, clap::Args)]
 struct CommonOptions {
-    /// Admin addresses of nodes that are in use; the first that replies is asked
+    /// Admin addresses of existing nodes, tried in order
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
     #[arg(default_value = "127.0.0.1:31211", env = "RAFTCACHED_CLUSTER", hide_env_values = true)]
     admin: Vec<HostPort>,
@@ -99,7 +100,7 @@ struct CommonOptions {
     #[arg(long)]
     dry_run: bool,
 
-    /// Output format: text for people, json for programs
+    /// Output format
     #[arg(short = 'o', long, value_name = "FORMAT", default_value = "text")]
     output: Output,
 }

@@ -2,6 +2,26 @@
 
 use std::fmt::Write as _;
 
+use crate::config::values::boolean;
+
+/// Corrects what TOML forbids although its meaning is clear: byte order marks, CR as a line end, and
+/// booleans such as `True` or `yes`. Line numbers stay.
+pub(super) fn correct(text: &str) -> String {
+    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let lines = text.lines().map(|line| {
+        let line = line.trim_start_matches('\u{feff}');
+        let Some((key, rest)) = line.split_once('=') else { return line.to_owned() };
+        let word = rest.split('#').next().unwrap_or_default().trim();
+        let is_toml = ["true", "false", "0", "1"].contains(&word);
+        if is_toml || boolean(word).is_err() {
+            line.to_owned()
+        } else {
+            format!("{key}= \"{word}\"")
+        }
+    });
+    lines.collect::<Vec<_>>().join("\n")
+}
+
 /// Names a frequent mistake in `text`, with what to write instead; `None` if `error` is about
 /// another one.
 pub(super) fn explain(text: &str, error: &toml::de::Error) -> Option<String> {

@@ -102,9 +102,9 @@ impl TryFrom<String> for Delimiter {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Dialect {
-    /// Detect the protocol of each connection from its first byte
+    /// Detect per connection
     Auto,
-    /// Text protocol, including meta commands
+    /// Text and meta commands
     Ascii,
     /// Binary protocol
     Binary,
@@ -124,11 +124,11 @@ impl Dialect {
 /// Which memcached is followed where two of them differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, Deserialize)]
 pub(crate) enum Compat {
-    /// memcached of Debian 12
+    /// As in Debian 12
     #[value(name = "1.6.18")]
     #[serde(rename = "1.6.18")]
     V1_6_18,
-    /// Newest supported memcached
+    /// Newest supported
     #[value(name = "1.6.45")]
     #[serde(rename = "1.6.45")]
     V1_6_45,

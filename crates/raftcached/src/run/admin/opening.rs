@@ -10,8 +10,8 @@ use super::state::Admin;
 use crate::commands::cli::{Cli, CliCommand};
 use crate::config::Config;
 use crate::config::drop_in::Invocation;
-use crate::run::addresses::{advertised_peer, socket_address};
-use crate::run::setup::{check_peer_address, configure, load_peer_tls};
+use crate::run::addresses::{advertised_peer, main_address, own_addresses};
+use crate::run::setup::{configure, load_peer_tls, peer_addresses};
 
 /// Opens the node to peers, and returns lines with the result and the operator's next step.
 ///
@@ -25,17 +25,17 @@ pub(crate) async fn open(admin: Admin) -> anyhow::Result<Vec<String>> {
         anyhow::ensure!(config.name == name, "this node is called {name}: set name = \"{name}\"");
         anyhow::ensure!(
             !config.join.is_empty(),
-            "the options have no `join`: add join, peer-listen and the certificates to the file of \
+            "the options have no `join`: add join and secret-file, or certificates and peer-listen, to the file of \
              --config. A node that was started without such a file stays alone; raftcached import \
              copies its items to a cluster"
         );
         let tls = load_peer_tls(&config, Some(&name))?;
-        let address = socket_address(&config.listen.peer.address)?;
-        check_peer_address(&config, address)?;
-        anyhow::Ok((advertised_peer(&config, address).to_string(), address, tls))
+        let all = peer_addresses(&config, own_addresses(&config.listen.peer.address)?)?;
+        let main = main_address(&all, &config.join).context("the host name has no address")?;
+        anyhow::Ok((advertised_peer(&config, main, &all).to_string(), main, all, tls))
     });
-    let (peer, address, tls) = read.await??;
-    admin.role.open_to_peers(address, tls.clone(), peer.clone()).await?;
+    let (peer, address, all, tls) = read.await??;
+    admin.role.open_to_peers(all, tls.clone(), peer.clone()).await?;
     admin.certificates.set_peers(tls);
     tracing::info!("other nodes may join this one at {peer}");
     let next = if address.ip().is_loopback() {

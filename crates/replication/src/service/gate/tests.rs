@@ -61,7 +61,7 @@ impl Under {
         let address = peer_listener.local_addr().unwrap();
         let node = start(NodeConfig {
             name: "n1".to_owned(),
-            peer_listener: Listener::Tcp(peer_listener),
+            peer_listener: Listener::Tcp(vec![peer_listener]),
             peer_tls: peer_tls.map(Arc::new),
             advertise: Addresses {
                 client: "127.0.0.1:1".to_owned(),
