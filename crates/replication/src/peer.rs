@@ -13,6 +13,7 @@ pub(crate) mod leader;
 pub(crate) mod local_user;
 pub(crate) mod member;
 pub(crate) mod own_connection;
+mod plaintext;
 pub(crate) mod refusals;
 pub(crate) mod stream;
 pub mod tls;

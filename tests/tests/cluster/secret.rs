@@ -2,12 +2,12 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Agent, Certificates, Fleet, TextClient, alone, wait_for};
+use cluster_tests::{Agent, Certificates, Fleet, TextClient, alone, lacks_root, wait_for};
 
 /// Method: the three steps of `docs/security.md` are taken one process at a time. After each file,
 /// that process is replaced, so that it makes new connections to peers of both states. One client
@@ -97,6 +97,41 @@ fn a_ca_with_its_key_is_a_secret() -> Result<()> {
     fleet.wait_members(&fleet.all(), PATIENCE)?;
     fleet.store(0, b"cart")?;
     fleet.expect(&fleet.all(), b"cart")?;
+    fleet.finish()
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn processes_without_a_secret_are_told_to_get_one() -> Result<()> {
+    let _alone = alone();
+    let fleet = Fleet::new(2)?;
+    fleet.start(0, &option(&secrets(&fleet, "ours")?.join(NODE)))?;
+    fleet.wait_ready(0, PATIENCE)?;
+    let advice = "the peer requires mutual TLS: set --secret-file";
+    fleet.start(1, &fleet.join(1))?;
+    fleet.wait_log(1, advice)?;
+    let agent = Agent::start(&fleet.peers(1), fleet.dir(), "")?;
+    wait_for("the advice", PATIENCE, || {
+        let want = format!("clients wait: {}: {advice}", fleet.peer(0));
+        ensure!(agent.log()?.contains(&want), "{}", agent.log()?);
+        Ok(())
+    })?;
+    fleet.finish()
+}
+
+/// Method: the secret belongs to root and has mode 0444, as Docker Swarm mounts it, and then 0644.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_mounted_secret_draws_a_warning() -> Result<()> {
+    if lacks_root() {
+        return Ok(());
+    }
+    let fleet = Fleet::new(1)?;
+    let secret = secrets(&fleet, "ours")?.join(NODE);
+    for (mode, status, text) in [(0o444, 0, "can read"), (0o644, 64, "defaultMode")] {
+        fs::set_permissions(&secret, fs::Permissions::from_mode(mode))?;
+        fleet.run(&format!("server --check {}", option(&secret)))?.check(status, text)?;
+    }
     fleet.finish()
 }
 

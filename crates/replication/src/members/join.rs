@@ -29,6 +29,7 @@ use crate::peer::identity::Identity;
 use crate::peer::member::{Member, ReplicaId, member_from, members_to};
 use crate::peer::refusals::RefusalKind;
 use crate::peer::tls::reason;
+use crate::peer::trouble;
 use crate::peer::version::Versions;
 
 /// The operator's options for the beginning of a cluster.
@@ -198,7 +199,7 @@ impl Members {
         let why = match (tls_cause(status), status.code()) {
             (Some(error), _) => reason(error),
             (None, Code::Unavailable | Code::DeadlineExceeded) => return,
-            (None, _) => status.message().to_owned(),
+            (None, _) => trouble::why(status),
         };
         let why = format_args!("call to peer {address} failed: {why}");
         self.replica.channels.refusals.log(RefusalKind::Unwelcome, why);

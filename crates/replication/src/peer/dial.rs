@@ -13,6 +13,7 @@ use tower_service::Service;
 
 use crate::env::throttle::Throttle;
 use crate::env::world::Net;
+use crate::peer::plaintext::Plaintext;
 use crate::peer::refusals::{RefusalKind, Refusals};
 use crate::peer::stream::{Caller, PeerStream};
 use crate::peer::tls::{PeerTls, reason};
@@ -44,7 +45,8 @@ impl Dial {
     async fn connect_freely(&self) -> io::Result<PeerStream> {
         let stream = self.net.connect(&self.address).await?;
         let Some(tls) = &self.tls else {
-            return Ok(PeerStream::plain(stream));
+            let (address, refusals) = (self.address.clone(), Arc::clone(&self.refusals));
+            return Ok(PeerStream::plain(Plaintext::new(stream, address, refusals)));
         };
         let nobody = ServerName::IpAddress(std::net::Ipv4Addr::UNSPECIFIED.into());
         let connected = TlsConnector::from(tls.client()).connect(nobody, stream).await;

@@ -70,7 +70,7 @@ impl Caller {
 }
 
 impl PeerStream {
-    pub(crate) fn plain(stream: Wire) -> Self {
+    pub(crate) fn plain(stream: impl Duplex + 'static) -> Self {
         Self { io: Box::new(stream), caller: Caller::Anybody, first: None, _permit: None }
     }
 

@@ -74,6 +74,7 @@ impl PeerTls {
     pub fn load(files: PeerTlsFiles, name: Option<&str>) -> Result<Self, TlsError> {
         let bytes = files.read()?;
         let material = Material::new(bytes, &files, name, UnixTime::now())?;
+        files.warn_if_exposed();
         let current = Mutex::new(Arc::new(material));
         Ok(Self { files, name: name.map(str::to_owned), current, reading: Mutex::default() })
     }

@@ -52,6 +52,9 @@ fn of_connection(error: &io::Error) -> String {
     if error.kind() == io::ErrorKind::TimedOut {
         return "no connection in time".to_owned();
     }
+    if error.kind() == io::ErrorKind::InvalidData {
+        return error.to_string();
+    }
     // The system's error text, without the error number.
     let text = error.to_string();
     text.split_once(" (os error").map_or(text.as_str(), |(words, _)| words).to_lowercase()

@@ -54,7 +54,7 @@ pub(crate) fn reason(error: &rustls::Error) -> String {
         return "the peer refuses this certificate: it has another secret or CA".to_owned();
     }
     if matches!(error, E::InvalidMessage(_)) {
-        return "the peer does not use TLS".to_owned();
+        return "the peer does not use TLS: all nodes and agents need --secret-file, or certificates".to_owned();
     }
     if *error == E::NoCertificatesPresented {
         return "the peer has no certificate".to_owned();

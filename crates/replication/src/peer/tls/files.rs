@@ -23,7 +23,7 @@ pub struct PeerTlsFiles {
     /// The node's own certificate, followed by any intermediate certificates.
     pub certificate: PathBuf,
     /// The key of that certificate. Only its owner may read it; a group, too, if it belongs to
-    /// root.
+    /// root; and anybody, with a warning, if it belongs to root and is read-only.
     pub key: PathBuf,
     /// Whether all three are one file of [`Secrets`](super::Secrets).
     pub is_secret: bool,
@@ -60,7 +60,10 @@ pub enum BadFile {
     #[error("the file contains no usable certificate or key: expected PEM")]
     Empty,
     /// Users other than the owner can read the key.
-    #[error("other users can read the key (mode {mode:04o}): run chmod 600")]
+    #[error(
+        "other users can read the key (mode {mode:04o}): run chmod 600; for a mounted secret, set \
+         `mode: 0400` and `uid` in Docker, or `defaultMode: 0440` and `fsGroup` in Kubernetes"
+    )]
     Exposed {
         /// Permission bits.
         mode: u32,
@@ -94,6 +97,12 @@ pub enum BadFile {
     /// An agent was given the secret of nodes.
     #[error("this is the secret of the nodes: give an agent agent.secret, which has fewer rights")]
     SecretOfNodes,
+    /// The key is of a kind that the TLS library does not have.
+    #[error(
+        "the kind of key is not supported: use RSA of 2048 bits or more, ECDSA with P-256 or P-384 \
+         (not P-521), or Ed25519"
+    )]
+    UnknownKind,
     /// Peers or this node would refuse the file's content.
     #[error("{0}")]
     Unusable(String),
@@ -131,6 +140,20 @@ impl PeerTlsFiles {
             certificate: self.read_one(TlsFile::Certificate)?,
             key: self.read_one(TlsFile::Key)?,
         })
+    }
+
+    /// Warns if the key is one that is accepted although other users can read it.
+    pub(super) fn warn_if_exposed(&self) {
+        if let Ok(metadata) = std::fs::metadata(&self.key)
+            && KeyAccess::of(metadata.uid(), metadata.mode()) == KeyAccess::Mounted
+        {
+            tracing::warn!(
+                "every user of this machine or container can read {} (mode {:04o}): in Docker, \
+                 give the secret `mode: 0400` and the `uid` of this process",
+                self.key.display(),
+                metadata.mode() & 0o7777
+            );
+        }
     }
 
     /// The trusted CAs, and the certificate and key of the node called `name` or of an agent.
@@ -174,7 +197,13 @@ impl PeerTlsFiles {
         CertifiedKey::from_der(chain, key, provider).map_err(|error| {
             let mismatch =
                 matches!(error, rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch));
-            let why = if mismatch { BadFile::Mismatch } else { BadFile::unusable(&error) };
+            let why = if mismatch {
+                BadFile::Mismatch
+            } else if let rustls::Error::General(_) = error {
+                BadFile::UnknownKind
+            } else {
+                BadFile::unusable(&error)
+            };
             self.bad(TlsFile::Key, why)
         })
     }
@@ -208,9 +237,7 @@ impl PeerTlsFiles {
             let mut open = File::open(self.path(file)).map_err(BadFile::Read)?;
             let metadata = open.metadata().map_err(BadFile::Read)?;
             let mode = metadata.mode() & 0o7777;
-            // Kubernetes and Debian's group `ssl-cert` give services keys that belong to root.
-            let may_read = if metadata.uid() == 0 { 0o740 } else { 0o700 };
-            if file == TlsFile::Key && mode & 0o777 & !may_read != 0 {
+            if file == TlsFile::Key && KeyAccess::of(metadata.uid(), mode) == KeyAccess::Exposed {
                 return Err(BadFile::Exposed { mode });
             }
             let mut bytes = Vec::new();
@@ -218,10 +245,54 @@ impl PeerTlsFiles {
             if FILE_LEN_MAX < bytes.len() as u64 {
                 return Err(BadFile::Long);
             }
-            Ok(bytes)
+            // The PEM parser skips a section that a byte order mark precedes.
+            Ok(String::from_utf8_lossy(&bytes).replace('\u{feff}', "").into_bytes())
         };
         read().map_err(|why| self.bad(file, why))
     }
 }
 
+/// Who has access to a key file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum KeyAccess {
+    Private,
+    /// Readable by anybody, writable by nobody, and root's, as Docker Swarm mounts secrets.
+    Mounted,
+    Exposed,
+}
+
+impl KeyAccess {
+    fn of(owner: u32, mode: u32) -> Self {
+        // Kubernetes and Debian's group `ssl-cert` give services keys that belong to root.
+        let may_read = if owner == 0 { 0o740 } else { 0o700 };
+        if mode & 0o777 & !may_read == 0 {
+            Self::Private
+        } else if owner == 0 && mode & 0o222 == 0 {
+            Self::Mounted
+        } else {
+            Self::Exposed
+        }
+    }
+}
+
 const FILE_LEN_MAX: u64 = 1024 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::KeyAccess::{self, Exposed, Mounted, Private};
+
+    #[test]
+    fn only_a_read_only_key_of_root_may_be_readable_by_all() {
+        for (owner, mode, want) in [
+            (1000, 0o600, Private),
+            (0, 0o440, Private),
+            (0, 0o444, Mounted),
+            (0, 0o644, Exposed),
+            (0, 0o446, Exposed),
+            (1000, 0o444, Exposed),
+            (1000, 0o640, Exposed),
+        ] {
+            assert_eq!(KeyAccess::of(owner, mode), want, "user {owner}, mode {mode:o}");
+        }
+    }
+}
