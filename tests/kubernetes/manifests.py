@@ -26,8 +26,8 @@ def load(name: str, variants: str = "") -> list[Manifest]:
 
 
 def name_of(value: object) -> str:
-    if isinstance(value, dict) and "kind" in value:
-        return f"{value['kind']} {value['metadata']['name']}"
+    if isinstance(value, dict) and "metadata" in value:
+        return f"{value.get('kind', 'claim')} {value['metadata']['name']}"
     return str(value.get("name", value)) if isinstance(value, dict) else str(value)
 
 

@@ -55,6 +55,10 @@ class Server(Machine):
         # The lists of other packages, their hooks and their triggers would cost apt seconds.
         slow = "var/lib/apt/lists/* etc/apt/apt.conf.d/* var/lib/dpkg/triggers/File"
         run("bash", "-c", f"cd {self.root} && rm -rf {slow}")
+        # So would the records of installed packages. The package depends only on these two.
+        fields = "Package|Status|Maintainer|Architecture|Multi-Arch|Version|Description"
+        records = f"dpkg-query --status libc6 passwd | grep -E '^(({fields}):|$)'"
+        run("bash", "-c", f"{records} > {self.root}/var/lib/dpkg/status")
         self.cgroup = CGROUPS / f"raftcached-{os.urandom(4).hex()}"
         self.cgroup.mkdir()
         join = f'echo $$ > {self.cgroup}/cgroup.procs && exec "$@"'
