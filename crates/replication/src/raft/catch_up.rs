@@ -76,7 +76,8 @@ impl Floor {
 impl Rate {
     fn new(floor: Floor) -> Self {
         Self {
-            bytes_per_second: RATE_AT_FIRST,
+            // A faster start could fill the queue before `fastest` has seen it empty.
+            bytes_per_second: floor.bytes_per_second,
             floor,
             fastest: Duration::MAX,
             queued: 0,
@@ -188,7 +189,6 @@ impl Drop for CatchUp {
 }
 
 /// Bytes per second.
-const RATE_AT_FIRST: u64 = 4_000_000;
 const RATE_MIN: u64 = 1_000_000;
 /// A snapshot yields to clients for this long at most, because the cluster lacks a copy meanwhile.
 const SNAPSHOT_SECONDS_MAX: u64 = 300;
@@ -239,7 +239,8 @@ mod tests {
         let full = |beat| Duration::from_millis(if beat == 0 { 0 } else { 20 });
         let floor = Floor::of_snapshot(3000 * MB, 3000 * MB);
         for (writes_per_second, want) in [(0, 10 * MB), (20 * MB, 60 * MB)] {
-            assert_eq!(run(Rate { writes_per_second, ..Rate::new(floor) }, 100 * MB, full).0, want);
+            let (have, _) = run(Rate { writes_per_second, ..Rate::new(floor) }, 100 * MB, full);
+            assert!(have.abs_diff(want) < want / 100, "{have} instead of {want}");
         }
     }
 }
