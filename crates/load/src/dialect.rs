@@ -252,7 +252,7 @@ mod tests {
                 Dialect::Redis,
                 Set,
                 in_text([
-                    b"*3\r\n$3\r\nSET\r\n$14\r\nload:000000042\r\n$12\r\n",
+                    b"*4\r\n$5\r\nSETEX\r\n$14\r\nload:000000042\r\n$2\r\n60\r\n$12\r\n",
                     b"\r\n*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$4\r\n2000\r\n",
                 ]),
                 b"+OK\r\n:2\r\n".to_vec(),

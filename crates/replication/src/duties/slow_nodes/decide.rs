@@ -138,7 +138,7 @@ mod tests {
             (&[CPU, DISK, WELL], &[(1, Cause::Cpu), (2, Cause::Disk)], &[3]),
             (&[LINK, LINK, WELL, WELL, WELL], &[(1, Cause::Link), (2, Cause::Link)], &[3, 4, 5]),
             // No quorum is faster than the slow link.
-            (&[LINK, LINK, WELL], &[], &[3, 2]),
+            (&[LINK, LINK, WELL], &[], &[2, 3]),
             (&[CPU, CPU, CPU], &[], &[2, 3]),
             (&[DISK, DISK, DISK], &[], &[2, 3]),
             (&[LINK, LINK, LINK], &[], &[2, 3]),

@@ -497,7 +497,7 @@ async fn only_streams_may_be_large() {
     let small_len_max = u32::try_from(SMALL_LEN_MAX).unwrap();
     for (path, streams) in methods() {
         let may_be_large = streams && ![pb::LIST.path, pb::READ.path].contains(&path.as_str());
-        let padding = if path == pb::CHECK.path { crate::raft::check::PADDING_LEN_MAX } else { 0 };
+        let padding = if path == pb::CHECK.path { PADDING_LEN_MAX } else { 0 };
         for len in [small_len_max + padding + 1, u32::MAX] {
             if may_be_large && len != u32::MAX {
                 continue;
