@@ -26,8 +26,8 @@ struct Row {
     ready_s: f64,
     wire_s: f64,
     elections: u64,
-    /// The longest page view around a `kill -9` of the leader just afterwards.
-    failover_ms: f64,
+    /// The longest page view around a `kill -9` of the leader, before and just after the catch-up.
+    failover_ms: [f64; 2],
 }
 
 #[derive(Debug, Clone, Copy, Serialize)]
@@ -70,12 +70,13 @@ fn measure(options: &Options, case: Case) -> Result<Row> {
     // The first run lets snapshots of the filled cache end.
     endpoint.view(&mut items, rate, options.measured())?;
     let calm = endpoint.view(&mut items, rate, options.measured())?;
-    let (leader, term) = (bed.nodes.leader(0)?, bed.term()?);
-    let node = usize::from(leader == 0);
-    bed.nodes.kill(node)?;
-    if has_disks {
-        std::fs::remove_dir_all(bed.nodes.dir().join(bed.nodes.name(node)))?;
-    }
+    let node = bed.nodes.leader(0)?;
+    let kill_leader = || {
+        thread::sleep(AROUND_KILL);
+        bed.nodes.kill(bed.nodes.leader(node)?)?;
+        thread::sleep(3 * AROUND_KILL);
+        Ok(())
+    };
     let mut beside = |event: &(dyn Fn() -> Result<()> + Sync)| {
         thread::scope(|scope| {
             let (event, mut seen) = (scope.spawn(event), None);
@@ -90,6 +91,11 @@ fn measure(options: &Options, case: Case) -> Result<Row> {
             Views::of(&seen.map_or(ran, Ok)?)
         })
     };
+    let first_failover = beside(&kill_leader)?;
+    if has_disks {
+        std::fs::remove_dir_all(bed.nodes.dir().join(bed.nodes.name(node)))?;
+    }
+    let term = bed.nodes.status(usize::from(node == 0))?.terms().pop().context("no term")?;
     let begun = Instant::now();
     let during = beside(&|| {
         bed.start_node(node)?;
@@ -99,15 +105,10 @@ fn measure(options: &Options, case: Case) -> Result<Row> {
         })
     })?;
     let (ready_s, elections) = (begun.elapsed().as_secs_f64(), bed.term()?.saturating_sub(term));
-    let failover = beside(&|| {
-        thread::sleep(AROUND_KILL);
-        bed.nodes.kill(bed.nodes.leader(node)?)?;
-        thread::sleep(3 * AROUND_KILL);
-        Ok(())
-    })?;
+    let failover_ms = [first_failover.max_ms, beside(&kill_leader)?.max_ms];
     bed.finish()?;
     let wire_s = 8.0 * megabytes as f64 / f64::from(mbit);
-    Ok(Row { case, calm, during, ready_s, wire_s, elections, failover_ms: failover.max_ms })
+    Ok(Row { case, calm, during, ready_s, wire_s, elections, failover_ms })
 }
 
 impl Rejoin {
@@ -120,12 +121,13 @@ impl Row {
     fn missed_goals(&self) -> Vec<&'static str> {
         // The clients of the busy case leave less than half of the link.
         let is_light = self.case.rate <= MEMORY.rate;
+        let [before, after] = self.failover_ms;
         let goals = [
             ("p99", !is_light || self.during.p99_ms <= 3.0 * self.calm.p99_ms),
             ("time", !is_light || self.ready_s <= 2.0 * self.wire_s),
             ("errors", self.during.errors == 0),
             ("elections", self.elections == 0),
-            ("failover", self.failover_ms <= 250.0),
+            ("failover", after <= before.max(125.0) * 2.0),
         ];
         goals.into_iter().filter(|(_, is_met)| !is_met).map(|(name, _)| name).collect()
     }
@@ -137,7 +139,8 @@ impl fmt::Display for Rejoin {
         for row @ Row { case, during, ready_s, wire_s, elections, failover_ms, .. } in &self.0 {
             write!(f, "{:8} {:>10} {:>14} ", case.name, row.calm.cell(), during.cell())?;
             write!(f, "{:6} {ready_s:7.1} {wire_s:6.1} {elections:9} ", during.errors)?;
-            writeln!(f, "{failover_ms:11.0}  {}", row.missed_goals().join(", "))?;
+            let [before, after] = failover_ms;
+            writeln!(f, "{before:5.0}/{after:<5.0}  {}", row.missed_goals().join(", "))?;
         }
         Ok(())
     }

@@ -63,7 +63,7 @@ pub(super) fn start(
     let addresses: Vec<_> =
         (0..NODE_COUNT).map(|host| first.hosts.address(host).to_string()).collect();
     certificates.issue_for("server", &addresses.join(","))?;
-    let mut stores = vec![first.memcached(&options.memcached)?];
+    let mut stores = vec![first.memcached(&options.memcached).context("starting memcached")?];
     if options.has_redis() {
         stores.push(site()?.redis(&options.redis)?);
     }
@@ -125,8 +125,9 @@ impl Site<'_> {
         let tls = self.files().map(|[_, certificate, key]| {
             format!("-Z -o ssl_chain_cert={certificate},ssl_key={key}")
         });
+        // With TLS, memcached 1.6.18 stalls on a pipeline that is longer than -R.
         let words = format!(
-            "{} -u root -p {PORT} -m {MEMORY_MIB} {}",
+            "{} -u root -R 1000 -p {PORT} -m {MEMORY_MIB} {}",
             program.display(),
             tls.unwrap_or_default()
         );
