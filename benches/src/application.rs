@@ -41,7 +41,7 @@ impl Endpoint {
 
     /// Stores `count` sessions of `len` random bytes. The endpoint must not need TLS.
     pub(crate) fn log_in(&self, dialect: Dialect, count: usize, len: usize) -> Result<Items> {
-        let mut items = Items::new(Shape { count, value_len: len..=len, ttl: TTL }, dialect);
+        let mut items = sessions(dialect, count, len);
         let mut look = |_| interrupt::check();
         let fill = || load::visit(self.address, &mut items, Operation::Set, true, &mut look);
         self.hosts.at(self.host, fill)?;
@@ -64,6 +64,11 @@ impl Endpoint {
             use_them(&mut Load::connect_with(&[self.address], self.tls.as_ref(), work)?)
         })
     }
+}
+
+/// `count` sessions of `len` random bytes, which are not stored yet.
+pub(crate) fn sessions(dialect: Dialect, count: usize, len: usize) -> Items {
+    Items::new(Shape { count, value_len: len..=len, ttl: TTL }, dialect)
 }
 
 /// Runs a load of page views.

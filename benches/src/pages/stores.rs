@@ -10,15 +10,16 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use cluster_tests::{Bed, BedOptions, Certificates, Hosts, Link, Process, Server};
-use load::{Dialect, Items};
+use load::{Dialect, Items, Operation};
 use nix::unistd::Pid;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
 
-use crate::application::Endpoint;
+use crate::application::{self, Endpoint};
 use crate::cluster::{MEMORY_MIB, NODE_COUNT, loopback};
 use crate::cpu::pid;
+use crate::interrupt;
 use crate::options::Options;
 
 /// A store that holds all sessions.
@@ -125,9 +126,8 @@ impl Site<'_> {
         let tls = self.files().map(|[_, certificate, key]| {
             format!("-Z -o ssl_chain_cert={certificate},ssl_key={key}")
         });
-        // With TLS, memcached 1.6.18 stalls on a pipeline that is longer than -R.
         let words = format!(
-            "{} -u root -R 1000 -p {PORT} -m {MEMORY_MIB} {}",
+            "{} -u root -p {PORT} -m {MEMORY_MIB} {}",
             program.display(),
             tls.unwrap_or_default()
         );
@@ -187,7 +187,12 @@ impl Site<'_> {
             address: loopback(PORT),
             tls: None,
         };
-        let items = local.log_in(dialect, SESSIONS, self.session_len)?;
+        // With TLS, memcached 1.6.18 may stall on a pipeline.
+        let mut items = application::sessions(dialect, SESSIONS, self.session_len);
+        self.hosts.at(NODE_COUNT, || {
+            let mut look = |_| interrupt::check();
+            load::visit_by(1, local.address, &mut items, Operation::Set, true, &mut look)
+        })?;
         let remote =
             Endpoint { address: server, tls: self.tls.map(trust).transpose()?, ..local.clone() };
         let direct = Way { name: direct, endpoint: remote, pids: pids.clone() };

@@ -249,11 +249,26 @@ pub fn visit(
     is_strict: bool,
     look: &mut dyn FnMut(usize) -> anyhow::Result<()>,
 ) -> anyhow::Result<Tally> {
-    let (start, mut seen) = (Instant::now(), Tally::new()?);
-    let mut connection = Connection::open(address, None, 0)?;
     // Valkey 9 stops answering a long pipeline that has a `WAIT` in it.
     let waits = (items.dialect, operation) == (Dialect::Redis, Operation::Set);
-    let most = if waits { 1 } else { VISIT_DEPTH };
+    visit_by(if waits { 1 } else { VISIT_DEPTH }, address, items, operation, is_strict, look)
+}
+
+/// Like [`visit`], with at most `most` requests in flight.
+///
+/// # Errors
+///
+/// As [`visit`].
+pub fn visit_by(
+    most: usize,
+    address: SocketAddr,
+    items: &mut Items,
+    operation: Operation,
+    is_strict: bool,
+    look: &mut dyn FnMut(usize) -> anyhow::Result<()>,
+) -> anyhow::Result<Tally> {
+    let (start, mut seen) = (Instant::now(), Tally::new()?);
+    let mut connection = Connection::open(address, None, 0)?;
     let depth = (VISIT_BYTES / items.shape.value_len.end()).clamp(1, most);
     for first in (0..items.count()).step_by(depth) {
         for index in first..items.count().min(first + depth) {
