@@ -41,14 +41,19 @@ impl MemoryTrimmer {
             {
                 return;
             }
-            if common.is_some() || self.replica.log.bytes() < self.limit() / 4 * 3 {
+            let limit = self.limit();
+            if common.is_some() || self.replica.log.bytes() < limit - self.bytes_max / 4 {
                 // Raft purges asynchronously, and scanning the log is too costly to repeat at once.
                 sleep(PURGE_PAUSE).await;
                 continue;
             }
-            let Some(point) = self.replica.log.purge_point(self.limit() / 2) else { continue };
+            let Some(mut point) = self.replica.log.purge_point(limit - self.bytes_max / 2) else {
+                continue;
+            };
             let waiting = self.wait_for_followers(point);
             if timeout(self.replica.timing.slow_follower(), waiting).await.is_err() {
+                // The follower starts over, and writers must not wait for it again at once.
+                point = self.replica.log.purge_point(limit / 2).unwrap_or(point);
                 self.report_laggards(&self.replica.view(), point);
             }
             if self.purge(point).await.is_err() {
