@@ -17,6 +17,7 @@ pub(crate) mod network;
 pub(crate) mod packed;
 pub(crate) mod pasts;
 pub(crate) mod patience;
+mod probe;
 pub(crate) mod quiet;
 pub(crate) mod quorum;
 pub(crate) mod removals;

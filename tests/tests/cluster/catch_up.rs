@@ -45,6 +45,52 @@ fn a_snapshot_ends_under_steady_writes() -> Result<()> {
     bed.finish()
 }
 
+/// Method: n3's link holds the snapshot up while a client writes 42 % of `-m`.
+#[test]
+#[ignore = "run by tests/run"]
+fn the_log_waits_for_a_snapshot_up_to_its_limit() -> Result<()> {
+    let _alone = alone();
+    let options = BedOptions { server: "-m 120".into(), ..BedOptions::default() };
+    let Some(bed) = Bed::start_if_possible(&options)? else { return Ok(()) };
+    let (nodes, mut client, mut rng) = (&bed.nodes, bed.client(0)?, Rng::new(1));
+    let mut write = |count| {
+        (0..count).try_for_each(|key| client.set(&format!("p:{key}"), 0, 0, &rng.bytes(100_000)))
+    };
+    nodes.move_leader(1, 0)?;
+    write(500)?;
+    nodes.kill(2)?;
+    bed.hosts.set_link(2, Link::with_mbit(10))?;
+    bed.start_node(2)?;
+    wait_for("a snapshot", SOON, || {
+        ensure!(status(&bed, 1)?.contains("n3 is receiving a snapshot"));
+        Ok(())
+    })?;
+    write(530)?;
+    bed.hosts.set_link(2, Link::LAN)?;
+    wait_for("n3 to be ready", SOON, || nodes.check_ready(2))?;
+    ensure!(nodes.log(2).matches("snapshot received").count() == 1, "{}", nodes.log(2));
+    bed.finish()
+}
+
+/// Method: all nodes have 6 MB of log, and n2's link counts what it sends as the new leader.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_new_leader_resends_no_entries_that_followers_have() -> Result<()> {
+    let _alone = alone();
+    let Some(bed) = Bed::start_if_possible(&BedOptions::default())? else { return Ok(()) };
+    let (nodes, mut client, mut rng) = (&bed.nodes, bed.client(0)?, Rng::new(1));
+    nodes.move_leader(1, 0)?;
+    (0..1500).try_for_each(|key| client.set(&format!("s:{key}"), 0, 0, &rng.bytes(4000)))?;
+    nodes.wait_equal(&nodes.all(), SOON)?;
+    let before = bed.hosts.traffic(1)?.sent;
+    nodes.move_leader(0, 1)?;
+    client.set("session", 0, 0, b"alice")?;
+    nodes.wait_equal(&nodes.all(), SOON)?;
+    let sent = bed.hosts.traffic(1)?.sent - before;
+    ensure!(sent < 200_000, "the new leader has sent {sent} bytes");
+    bed.finish()
+}
+
 /// Method: slow syncs make the start of n3 take seconds.
 #[test]
 #[ignore = "run by tests/run"]

@@ -74,12 +74,13 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
         let (requests, outbound) = mpsc::channel(REQUESTS_MAX);
         let streams = &network.signals.streams;
         let mut registration = Registration::new(streams, target, first.vote.leader_id);
-        let (mut window, mut lag) = (Window::default(), Lag::default());
-        lag.send(&first, &network.signals.catch_ups, target);
+        let (mut window, lag) = (Window::default(), Lag::new(&first));
         window.offer(first);
         // Whether more entries follow is not known yet, so the first append leaves at once.
         window.release();
         send(&mut window, &registration, &network, &requests)?;
+        // A probe has no second request, and raft sends the next probe only when its stream ends.
+        window.end_rest();
         let replies = tokio::select! {
             replies = call(outbound) => replies?,
             () = registration.outrun() => return Err(unreachable(Outrun).into()),

@@ -30,6 +30,7 @@ use crate::raft::catch_up::Floor;
 use crate::raft::confirmations::{Message, Promise};
 use crate::raft::convert;
 use crate::raft::heartbeats::Heartbeats;
+use crate::raft::probe::skip_known_entries;
 use crate::raft::runtime::extend_limit;
 use crate::raft::signals::Signals;
 use crate::raft::snapshots;
@@ -156,13 +157,20 @@ impl Link {
         let unanswered = Unanswered::default();
         let sent = unanswered.clone();
         let mut input = input.inspect(move |request| sent.note(request));
-        let Some(first) = input.next().await else {
+        let Some(mut first) = input.next().await else {
             return Ok(Box::pin(stream::empty()));
         };
+        let fence = self.network.signals.reversions.fence(self.target);
+        let shared = self.channel(Traffic::Urgent)?;
+        if skip_known_entries(&mut first, &self.network, shared, self.envelope()).await
+            && first.entries.is_empty()
+        {
+            fence().map_err(unreachable)?;
+            return Ok(Box::pin(stream::iter([Ok(Ok(first.prev_log_id))])));
+        }
         let progress = &self.network.signals.streams.progress;
         let connection =
             self.network.channels.own_connection_to(&self.peer(), Traffic::Urgent, progress);
-        let fence = self.network.signals.reversions.fence(self.target);
         let mut connection = connection.map_err(unreachable)?;
         connection.dial.throttle = Some(self.network.signals.catch_ups.throttle(self.target));
         let (envelope, network) = (self.envelope(), &self.network);

@@ -9,7 +9,6 @@ use crate::peer::member::ReplicaId;
 use crate::raft::catch_up::{CatchUp, CatchUps, Floor};
 use crate::raft::types::{AppendRequest, LogId};
 
-#[derive(Default)]
 pub(super) struct Lag {
     catch_up: Option<CatchUp>,
     /// The end of the first request that had all committed entries.
@@ -17,11 +16,18 @@ pub(super) struct Lag {
 }
 
 impl Lag {
+    /// The first request is never throttled, because it may be a probe of a follower that has all.
+    pub(super) fn new(first: &AppendRequest) -> Self {
+        let last = first.entries.last().map(|entry| entry.log_id);
+        Self { catch_up: None, end: last.filter(|last| first.leader_commit <= Some(*last)) }
+    }
+
     pub(super) fn send(&mut self, request: &AppendRequest, all: &Arc<CatchUps>, target: ReplicaId) {
         let Some(last) = request.entries.last().filter(|_| self.end.is_none()) else { return };
         if request.leader_commit <= Some(last.log_id) {
             self.end = Some(last.log_id);
-        } else {
+        } else if request.leader_commit.is_some_and(|it| it.leader_id == request.vote.leader_id) {
+            // Before its first commit, a leader may need this follower for a quorum.
             self.catch_up.get_or_insert_with(|| all.begin(target, Floor::OF_LOG));
         }
     }

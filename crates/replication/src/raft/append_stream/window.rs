@@ -49,6 +49,10 @@ impl Window {
         self.rests_until = Some(now + REST);
     }
 
+    pub(super) fn end_rest(&mut self) {
+        self.rests_until = None;
+    }
+
     /// Takes raft's next request, which replaces a held commit notice.
     pub(super) fn offer(&mut self, request: AppendRequest) {
         // Only a commit notice may be held, because raft sends nothing after a probe until it is
