@@ -145,15 +145,18 @@ fn ask_again_and_again(port: u16, stop: &AtomicBool, written: &AtomicU64, violat
 }
 
 impl Operator<'_> {
-    /// Starts either one node, or three in random order.
+    /// Starts either one node, or three in random order. Only a cluster that the earlier version
+    /// has formed can roll back to it, and a single node without a disk cannot be upgraded.
     fn begin(&mut self) -> Result<()> {
         let first = if self.rng.below(2) == 0 { vec![0] } else { self.shuffled(&[0, 1, 2]) };
         self.members = first.iter().copied().collect();
-        for node in first {
-            self.start(node)?;
+        self.earlier = self.earlier.take().filter(|_| 1 < first.len());
+        for node in &first {
+            self.start_version(*node, self.earlier.as_deref())?;
             self.hesitate();
         }
-        self.settle()
+        self.settle()?;
+        if self.earlier.is_some() { self.roll(&first, None) } else { Ok(()) }
     }
 
     fn draw(&mut self) -> Step {
@@ -292,18 +295,23 @@ impl Operator<'_> {
     }
 
     fn upgrade(&mut self, members: &[usize]) -> Result<()> {
-        for earlier in [self.earlier.clone(), None] {
-            for node in self.shuffled(members) {
-                self.fleet.signal(node, Signal::SIGTERM)?;
-                self.fleet.wait_exit(node, SOON)?;
-                self.start_version(node, earlier.as_deref())?;
-                self.settle()?;
-            }
+        self.roll(members, self.earlier.clone().as_deref())?;
+        self.roll(members, None)
+    }
+
+    fn roll(&mut self, members: &[usize], earlier: Option<&Path>) -> Result<()> {
+        for node in self.shuffled(members) {
+            self.fleet.signal(node, Signal::SIGTERM)?;
+            self.fleet.wait_exit(node, SOON)?;
+            self.start_version(node, earlier)?;
+            self.settle()?;
         }
         Ok(())
     }
 
     fn recover(&mut self, node: usize, members: &[usize]) -> Result<()> {
+        // The new cluster has the newest state version.
+        self.earlier = None;
         let lost: Vec<_> = members.iter().copied().filter(|other| *other != node).collect();
         // A write that this node has not received is lost, as the command says.
         let newest = self.written.load(Ordering::SeqCst).to_string();
