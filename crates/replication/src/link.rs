@@ -172,7 +172,7 @@ impl Link {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NoStatus {
     /// No node replies.
-    #[error("no node of the cluster responds")]
+    #[error("no node of the cluster responds; the log of this agent has the cause")]
     Silent,
     /// The nodes that respond are too old to report the status of the cluster.
     #[error("the nodes run an older version: ask one of them with --cluster HOST:PORT")]

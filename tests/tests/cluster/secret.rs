@@ -79,6 +79,32 @@ fn wrong_secrets_are_refused_with_the_cause() -> Result<()> {
     fleet.finish()
 }
 
+/// Method: a member with a data directory restarts with another secret.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_member_with_a_wrong_secret_advises_no_recovery() -> Result<()> {
+    let _alone = alone();
+    let fleet = Fleet::new(3)?;
+    let (ours, theirs) = (secrets(&fleet, "ours")?, secrets(&fleet, "theirs")?);
+    let start = |node, dir: &Path| {
+        let (data, secret) = (fleet.dir().join(fleet.name(node)), option(&dir.join(NODE)));
+        fleet.start(node, &format!("{} {secret} --data-dir {}", fleet.join(3), data.display()))
+    };
+    fleet.all().into_iter().try_for_each(|node| start(node, &ours))?;
+    fleet.wait_members(&fleet.all(), PATIENCE)?;
+    fleet.kill(0)?;
+    start(0, &theirs)?;
+    wait_for("the cause in the verdict", PATIENCE, || {
+        let verdict = fleet.status(0)?.verdict;
+        ensure!(
+            verdict.contains("TLS with n2, n3 fails") && !verdict.contains("recover"),
+            "{verdict}"
+        );
+        Ok(())
+    })?;
+    fleet.finish()
+}
+
 /// Method: one node uses the CA as its secret, beside two with certificates of that CA.
 #[test]
 #[ignore = "run by tests/run"]

@@ -29,7 +29,7 @@ fn leadership_leaves_a_slow_node_and_stays_away() -> Result<()> {
         Ok(())
     })?;
     drop(sick);
-    nodes.wait_log(0, "n1 is slow: waits for a CPU take")?;
+    nodes.wait_log(0, "n1 is slow: its threads wait for a CPU for")?;
     let metrics = bed.hosts.at(0, || http::get(nodes.admin_port(0), "/metrics"))?.body;
     let waits =
         metrics.lines().find_map(|it| it.strip_prefix("raftcached_slow_seconds{cause=\"cpu\"} "));

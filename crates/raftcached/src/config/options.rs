@@ -469,7 +469,7 @@ pub(crate) struct Options {
 
     /// Validate the options and their files, and exit
     ///
-    /// Exit status: 0 valid, 64 bad option, 1 unusable file.
+    /// Exit status: 0 valid, 64 bad option or peer TLS file, 1 other unusable file.
     #[arg(long)]
     #[serde(skip)]
     pub(crate) check: bool,

@@ -105,7 +105,7 @@ impl std::fmt::Display for pb::Slowness {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let what = match self.cause() {
             pb::slowness::Cause::Link => "round trips over its link take",
-            pb::slowness::Cause::Cpu => "waits for a CPU take",
+            pb::slowness::Cause::Cpu => "its threads wait for a CPU for",
             pb::slowness::Cause::Disk => "writes to its disk take",
         };
         let [own, best] = [self.own_us, self.best_us].map(|us| us as f64 / 1000.0);

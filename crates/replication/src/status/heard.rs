@@ -4,6 +4,7 @@ use engine::Settings;
 
 use crate::pb;
 use crate::peer::member::{Member, ReplicaId};
+use crate::peer::trouble::TLS_FAILS;
 use crate::raft::vitals::CURRENT;
 
 /// A member and its reply, if any.
@@ -49,6 +50,11 @@ impl MemberStatus {
     /// Whether the member is alive but unreachable from this node.
     pub(super) fn is_alive_but_unreachable(&self) -> bool {
         matches!(self.said, Heard::Unreachable { lives: true, .. })
+    }
+
+    /// Whether a process answers at the member's address, but the TLS handshake with it fails.
+    pub(super) fn fails_tls(&self) -> bool {
+        matches!(&self.said, Heard::Unreachable { why, .. } if why.starts_with(TLS_FAILS))
     }
 
     pub(crate) fn is_alive(&self) -> bool {

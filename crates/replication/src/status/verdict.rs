@@ -84,6 +84,13 @@ fn without_quorum(answers: &[MemberStatus], here: &Members) -> String {
              {me}"
         );
     }
+    let foreign = names(answers, |answer| answer.voter && answer.fails_tls());
+    if !foreign.is_empty() {
+        return format!(
+            "NO QUORUM: {me} cannot reach {down}; TLS with {foreign} fails: first check the \
+             secrets or certificates"
+        );
+    }
     let Some(survivor) = left.max_by_key(|answer| answer.id == here.identity().id) else {
         return format!("NO QUORUM: {me} cannot reach {down}; reads and writes fail");
     };
