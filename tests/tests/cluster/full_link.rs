@@ -117,12 +117,14 @@ fn uploads_run_once_and_in_order_through_a_failover() -> Result<()> {
 }
 
 /// Method: while large writes fill the leader's link, that link gets a standing queue of two
-/// heartbeat intervals.
+/// heartbeat intervals. A fixed delay stands for the queue, so the leader must not count as slow.
 #[test]
 #[ignore = "run by tests/run"]
 fn a_leader_behind_a_full_queue_keeps_leading_and_takes_each_value_once() -> Result<()> {
     let _alone = alone();
-    let Some(bed) = Bed::start_if_possible(&for_large_items())? else { return Ok(()) };
+    let mut options = for_large_items();
+    options.server += " --detect-slow-nodes=false";
+    let Some(bed) = Bed::start_if_possible(&options)? else { return Ok(()) };
     let (value, leader) = (Rng::new(1).bytes(2_000_000), bed.nodes.leader(0)?);
     let (begun, term) = (Undisturbed::now(), bed.term()?);
     let store = |writer| Ok(bed.client(0)?.set(&format!("large:{writer}"), 0, 0, &value)?);
