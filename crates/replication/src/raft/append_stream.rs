@@ -74,7 +74,10 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
         let (requests, outbound) = mpsc::channel(REQUESTS_MAX);
         let streams = &network.signals.streams;
         let mut registration = Registration::new(streams, target, first.vote.leader_id);
-        let (mut window, lag) = (Window::default(), Lag::new(&first));
+        // A log in memory is only long behind a snapshot; a throttle would make it grow.
+        let may_be_long =
+            network.channels.identity.on_disk || network.signals.catch_ups.any(|id| id == target);
+        let (mut window, lag) = (Window::default(), Lag::new(&first, may_be_long));
         window.offer(first);
         // Whether more entries follow is not known yet, so the first append leaves at once.
         window.release();
