@@ -121,13 +121,13 @@ impl Row {
     fn missed_goals(&self) -> Vec<&'static str> {
         // The clients of the busy case leave less than half of the link.
         let is_light = self.case.rate <= MEMORY.rate;
-        let [before, after] = self.failover_ms;
+        let [_, after] = self.failover_ms;
         let goals = [
             ("p99", !is_light || self.during.p99_ms <= 3.0 * self.calm.p99_ms),
             ("time", !is_light || self.ready_s <= 2.0 * self.wire_s),
             ("errors", self.during.errors == 0),
             ("elections", self.elections == 0),
-            ("failover", after <= before.max(125.0) * 2.0),
+            ("failover", after <= 250.0),
         ];
         goals.into_iter().filter(|(_, is_met)| !is_met).map(|(name, _)| name).collect()
     }
