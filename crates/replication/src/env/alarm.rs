@@ -101,8 +101,7 @@ mod tests {
 
     use super::*;
 
-    /// The length of a step of tokio's timers.
-    const STEP: Duration = Duration::from_millis(1);
+    const HOUR: Duration = Duration::from_secs(3600);
 
     #[tokio::test(start_paused = true)]
     async fn it_rings_at_the_last_time_that_was_asked_for() {
@@ -119,19 +118,24 @@ mod tests {
         alarm.wait(begun + Duration::from_millis(12)).await;
         assert_eq!(begun.elapsed(), Duration::from_millis(12), "an earlier one than it was set to");
     }
-    /// Runs in real time, and retries because the alarm is often late on a busy machine.
-    #[tokio::test]
-    async fn a_precise_alarm_rings_between_the_steps_of_a_coarse_one() {
-        let (mut alarm, wait) = (Alarm::precise(), STEP / 5);
-        loop {
-            let begun = Instant::now();
-            let earlier = alarm.wait(begun + wait / 2).now_or_never();
-            assert!(earlier.is_none(), "and is not waited for");
-            alarm.wait(begun + wait).await;
-            assert!(wait <= begun.elapsed());
-            if begun.elapsed() < STEP {
-                return;
-            }
-        }
+
+    /// tokio's timers panic in this runtime, so their steps play no part. A busy machine only makes
+    /// the alarm late, which nothing here depends on.
+    #[test]
+    fn a_precise_alarm_needs_no_timer_of_tokio_and_is_never_early() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
+        runtime.block_on(async {
+            let mut alarm = Alarm::precise();
+            assert!(alarm.wait(Instant::now() + HOUR).now_or_never().is_none());
+
+            let until = Instant::now() + EARLY_MAX;
+            let Alarm::Precise(precise) = &mut alarm else { panic!("no timerfd") };
+            precise.wait(until - EARLY_MAX / 2).now_or_never();
+            let left = rustix::time::timerfd_gettime(&precise.timer).unwrap().it_value;
+            assert!(Duration::try_from(left).unwrap() <= EARLY_MAX / 2, "set to the earlier time");
+
+            alarm.wait(until).await;
+            assert!(until <= Instant::now(), "the abandoned wait does not end the next one");
+        });
     }
 }
