@@ -13,13 +13,10 @@ use crate::peer::dial::tls_cause;
 use crate::peer::member::Member;
 use crate::peer::tls::reason;
 
-/// The beginning of [`why`] after a failed handshake.
-pub(crate) const TLS_FAILS: &str = "TLS: ";
-
 /// The reason why a call has failed.
 pub(crate) fn why(status: &Status) -> String {
     if let Some(error) = tls_cause(status) {
-        format!("{TLS_FAILS}{}", reason(error))
+        format!("TLS: {}", reason(error))
     } else if let Some(error) = io_cause(status) {
         of_connection(error)
     } else if status.code() == Code::DeadlineExceeded {

@@ -7,7 +7,6 @@ use futures_util::future::join_all;
 use crate::members::Members;
 use crate::pb;
 use crate::peer::member::{Member, Peer, ReplicaId, member_from};
-use crate::peer::trouble::{is_gone, why};
 use crate::raft::quorum::majority;
 use crate::status::heard::{Heard, MemberStatus};
 use crate::status::options::differences;
@@ -128,14 +127,14 @@ impl Reporter {
                         let why = format!("another node, {}, has this address", reply.name);
                         Heard::unreachable(why, false)
                     }
-                    Err(status) => Heard::unreachable(why(&status), is_gone(&status)),
+                    Err(status) => Heard::of_failed_call(&status),
                 }
             }
             Ok(reply) => {
                 let why = format!("replica {} replies, expected {}", reply.id, peer.id);
                 Heard::unreachable(why, false)
             }
-            Err(status) => Heard::unreachable(why(&status), is_gone(&status)),
+            Err(status) => Heard::of_failed_call(&status),
         }
     }
 

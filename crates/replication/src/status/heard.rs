@@ -3,8 +3,9 @@
 use engine::Settings;
 
 use crate::pb;
+use crate::peer::dial::tls_cause;
 use crate::peer::member::{Member, ReplicaId};
-use crate::peer::trouble::TLS_FAILS;
+use crate::peer::trouble::{is_gone, why};
 use crate::raft::vitals::CURRENT;
 
 /// A member and its reply, if any.
@@ -28,6 +29,8 @@ pub(super) enum Heard {
         why: String,
         /// The other machine says that no node runs there.
         is_gone: bool,
+        /// A process answers, but the TLS handshake with it fails.
+        fails_tls: bool,
         /// The member lives all the same: it calls this node, or the leader hears from it.
         lives: bool,
     },
@@ -35,7 +38,12 @@ pub(super) enum Heard {
 
 impl Heard {
     pub(super) fn unreachable(why: String, is_gone: bool) -> Self {
-        Self::Unreachable { why, is_gone, lives: false }
+        Self::Unreachable { why, is_gone, fails_tls: false, lives: false }
+    }
+
+    pub(super) fn of_failed_call(status: &tonic::Status) -> Self {
+        let fails_tls = tls_cause(status).is_some();
+        Self::Unreachable { why: why(status), is_gone: is_gone(status), fails_tls, lives: false }
     }
 }
 
@@ -52,9 +60,8 @@ impl MemberStatus {
         matches!(self.said, Heard::Unreachable { lives: true, .. })
     }
 
-    /// Whether a process answers at the member's address, but the TLS handshake with it fails.
     pub(super) fn fails_tls(&self) -> bool {
-        matches!(&self.said, Heard::Unreachable { why, .. } if why.starts_with(TLS_FAILS))
+        matches!(self.said, Heard::Unreachable { fails_tls: true, .. })
     }
 
     pub(crate) fn is_alive(&self) -> bool {

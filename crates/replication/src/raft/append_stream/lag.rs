@@ -19,23 +19,18 @@ pub(super) struct Lag {
 impl Lag {
     /// The first request is never throttled, because it may be a probe of a follower that has all.
     pub(super) fn new(first: &AppendRequest, may_be_long: bool) -> Self {
-        let last = first.entries.last().map(|entry| entry.log_id);
-        Self {
-            may_be_long,
-            catch_up: None,
-            end: last.filter(|last| first.leader_commit <= Some(*last)),
-        }
+        Self { may_be_long, catch_up: None, end: end_if_complete(first) }
     }
 
     pub(super) fn send(&mut self, request: &AppendRequest, all: &Arc<CatchUps>, target: ReplicaId) {
-        let Some(last) = request.entries.last().filter(|_| self.may_be_long && self.end.is_none())
-        else {
+        if !self.may_be_long || self.end.is_some() || request.entries.is_empty() {
             return;
-        };
-        if request.leader_commit <= Some(last.log_id) {
-            self.end = Some(last.log_id);
-        } else if request.leader_commit.is_some_and(|it| it.leader_id == request.vote.leader_id) {
-            // Before its first commit, a leader may need this follower for a quorum.
+        }
+        self.end = end_if_complete(request);
+        // Before its first commit, a leader may need this follower for a quorum.
+        let has_committed =
+            request.leader_commit.is_some_and(|it| it.leader_id == request.vote.leader_id);
+        if self.end.is_none() && has_committed {
             self.catch_up.get_or_insert_with(|| all.begin(target, Floor::OF_LOG));
         }
     }
@@ -45,4 +40,10 @@ impl Lag {
             self.catch_up = None;
         }
     }
+}
+
+/// The last entry of `request`, unless committed entries follow it.
+fn end_if_complete(request: &AppendRequest) -> Option<LogId> {
+    let last = request.entries.last()?.log_id;
+    (request.leader_commit <= Some(last)).then_some(last)
 }
