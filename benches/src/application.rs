@@ -39,11 +39,16 @@ impl Endpoint {
         Self { hosts: bed.hosts.clone(), host: bed.host_of(0), address: bed.endpoint(0), tls: None }
     }
 
-    /// Stores `count` sessions of `len` random bytes. The endpoint must not need TLS.
-    pub(crate) fn log_in(&self, dialect: Dialect, count: usize, len: usize) -> Result<Items> {
-        let mut items = sessions(dialect, count, len);
+    /// Stores `count` sessions of `len` random bytes in the text protocol.
+    pub(crate) fn log_in(&self, count: usize, len: usize) -> Result<Items> {
+        self.store(sessions(Dialect::Text, count, len), load::VISIT_DEPTH)
+    }
+
+    /// Stores `items`, with at most `depth` in flight. The endpoint must not need TLS.
+    pub(crate) fn store(&self, mut items: Items, depth: usize) -> Result<Items> {
         let mut look = |_| interrupt::check();
-        let fill = || load::visit(self.address, &mut items, Operation::Set, true, &mut look);
+        let fill =
+            || load::visit_by(depth, self.address, &mut items, Operation::Set, true, &mut look);
         self.hosts.at(self.host, fill)?;
         Ok(items)
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use cluster_tests::{Bed, BedOptions, Link, Server, wait_for};
-use load::{Dialect, Operation, Work};
+use load::{Operation, Work};
 use serde::Serialize;
 
 use crate::application::{CONNECTIONS, Endpoint, SESSION_LEN, Views};
@@ -63,8 +63,7 @@ fn measure(options: &Options, case: Case) -> Result<Row> {
     let shape = BedOptions { has_disks, server, ..BedOptions::default() };
     let bed = Bed::start(&Server::Raftcached(options.raftcached_path()?), &shape)?;
     let endpoint = Endpoint::of(&bed);
-    let mut items =
-        endpoint.log_in(Dialect::Text, megabytes * 1_000_000 / SESSION_LEN, SESSION_LEN)?;
+    let mut items = endpoint.log_in(megabytes * 1_000_000 / SESSION_LEN, SESSION_LEN)?;
     bed.nodes.wait_equal(&bed.nodes.all(), PATIENCE)?;
     (0..bed.host_of(1)).try_for_each(|host| bed.hosts.set_link(host, Link::with_mbit(mbit)))?;
     // The first run lets snapshots of the filled cache end.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{Bed, BedOptions, Server, Sickness};
-use load::{Dialect, Items, Operation, Work};
+use load::{Items, Operation, Work};
 use serde::Serialize;
 
 use crate::application::{self, CONNECTIONS, Endpoint, SESSION_LEN, Views};
@@ -75,7 +75,7 @@ fn measure(
     let shape = BedOptions { has_disks, has_slow_disks: has_disks, ..BedOptions::default() };
     let bed = Bed::start(&Server::Raftcached(options.raftcached_path()?), &shape)?;
     let endpoint = Endpoint::of(&bed);
-    let mut items = endpoint.log_in(Dialect::Text, SESSIONS, SESSION_LEN)?;
+    let mut items = endpoint.log_in(SESSIONS, SESSION_LEN)?;
     let calm = endpoint.view(&mut items, RATE, options.measured().min(ONSET))?;
     let (leader, term) = (bed.nodes.leader(0)?, bed.term()?);
     let nodes = match victims {

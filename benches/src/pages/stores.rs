@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use cluster_tests::{Bed, BedOptions, Certificates, Hosts, Link, Process, Server};
-use load::{Dialect, Items, Operation};
+use load::{Dialect, Items};
 use nix::unistd::Pid;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
@@ -19,7 +19,6 @@ use rustls::{ClientConfig, RootCertStore};
 use crate::application::{self, Endpoint};
 use crate::cluster::{MEMORY_MIB, NODE_COUNT, loopback};
 use crate::cpu::pid;
-use crate::interrupt;
 use crate::options::Options;
 
 /// A store that holds all sessions.
@@ -101,7 +100,7 @@ fn raftcached(
         BedOptions { has_tls, server: format!("-m {MEMORY_MIB}"), ..BedOptions::default() };
     let bed = Bed::start(&Server::Raftcached(program.to_owned()), &options)?;
     let endpoint = Endpoint::of(&bed);
-    let items = endpoint.log_in(Dialect::Text, SESSIONS, session_len)?;
+    let items = endpoint.log_in(SESSIONS, session_len)?;
     let agents = bed.agents().iter().map(|agent| agent.pid());
     let pids = agents.chain(bed.server_pids()).map(pid).collect();
     Ok(Store {
@@ -188,11 +187,7 @@ impl Site<'_> {
             tls: None,
         };
         // With TLS, memcached 1.6.18 may stall on a pipeline.
-        let mut items = application::sessions(dialect, SESSIONS, self.session_len);
-        self.hosts.at(NODE_COUNT, || {
-            let mut look = |_| interrupt::check();
-            load::visit_by(1, local.address, &mut items, Operation::Set, true, &mut look)
-        })?;
+        let items = local.store(application::sessions(dialect, SESSIONS, self.session_len), 1)?;
         let remote =
             Endpoint { address: server, tls: self.tls.map(trust).transpose()?, ..local.clone() };
         let direct = Way { name: direct, endpoint: remote, pids: pids.clone() };

@@ -300,7 +300,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 const WAIT_MS: u16 = 100;
 const EVENT_COUNT_MAX: usize = 64;
 /// Requests per write when every item is visited.
-const VISIT_DEPTH: usize = 100;
+pub const VISIT_DEPTH: usize = 100;
 const VISIT_BYTES: usize = 1024 * 1024;
 
 #[cfg(test)]
