@@ -112,18 +112,19 @@ impl Load {
         duration: Duration,
         look: &mut dyn FnMut(&Tally) -> anyhow::Result<()>,
     ) -> anyhow::Result<Tally> {
+        let mut seen = Tally::new()?;
         let start = Instant::now();
         #[expect(clippy::cast_precision_loss, reason = "a few requests")]
         let period =
             self.work.rate.map(|rate| Duration::from_secs_f64(self.work.depth as f64 / rate));
         let random = self.work.then.map(|_| Random(0));
         let mut schedule = Schedule { due: start, end: start + duration, period, random };
-        let mut seen = Tally::new()?;
         let mut idle: VecDeque<usize> = (0..self.connections.len()).collect();
         let (mut right_at, mut look_at) = (start, start + LOOK_EVERY);
         let mut events = [EpollEvent::empty(); EVENT_COUNT_MAX];
+        // The first requests leave even if this thread is preempted for the whole duration.
+        let mut now = start;
         loop {
-            let now = Instant::now();
             while let Some(number) = idle.front().copied()
                 && let Some(due) = schedule.take(now)
             {
@@ -157,7 +158,7 @@ impl Load {
                     }
                 }
             }
-            let now = Instant::now();
+            now = Instant::now();
             if replies < seen.replies() {
                 seen.gap = seen.gap.max(now - right_at);
                 right_at = now;
@@ -167,6 +168,7 @@ impl Load {
                 seen.elapsed = start.elapsed();
                 look(&seen)?;
                 idle.extend(self.drop_silent(now, &mut seen)?);
+                now = Instant::now();
             }
         }
     }
