@@ -30,6 +30,13 @@ impl SimulatedServer {
         Self(Arc::new(ServerState::new(options)))
     }
 
+    /// Notes that the process runs `now_ms` after the start of the simulation, so that it notices
+    /// when it has stood still.
+    pub fn tick(&self, now_ms: u64) {
+        // The offset keeps the ticks ahead of the real clock, at which connections also look.
+        self.0.standstills.tick(u64::MAX / 2 + now_ms);
+    }
+
     /// Accepts a connection whose absolute exptimes are all measured from `wall_clock`.
     pub fn accept(&self, stream: DuplexStream, wall_clock: UnixMillis) -> SimulatedConnection {
         SimulatedConnection { stream, context: IoThreadState::new(&self.0, 0), wall_clock }

@@ -77,7 +77,7 @@ impl Node {
     }
 
     /// Whether this node answers clients and is not cut off from a quorum.
-    pub fn is_serving(&self) -> bool {
+    pub async fn is_ready(&self) -> bool {
         self.reporter().is_serving() && self.client.accepting()
     }
 
@@ -122,6 +122,11 @@ impl Node {
     /// This replica's view of the cluster.
     pub fn view(&self) -> View {
         self.reporter().view()
+    }
+
+    /// Whether this node holds back its candidacy, because its last election may still go on.
+    pub fn awaits_election(&self) -> bool {
+        self.members.replica.log.is_electing()
     }
 
     /// Moves leadership to the node called `to`, or to the best other voter. Works on any node.

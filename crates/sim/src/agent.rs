@@ -6,15 +6,18 @@ use engine::UnixMillis;
 use frontend::SimulatedServer;
 use replication::{Agent, AgentConfig};
 use tokio::io::DuplexStream;
+use tokio::task::JoinHandle;
 
 use crate::network::Network;
 use crate::process::Process;
 use crate::scenario::Setup;
-use crate::wire::HostNet;
+use crate::wire::{ALL_HOSTS, HostNet};
 
-/// A machine that runs an agent and never fails. Its host number follows those of the nodes.
+/// A machine whose agent may freeze, but never ends. Its host number follows those of the nodes.
 pub(crate) struct AgentHost {
-    process: Process,
+    pub(crate) process: Process,
+    /// Since when the process is frozen, in microseconds.
+    pub(crate) frozen_us: Option<u64>,
     agent: Agent,
     server: SimulatedServer,
 }
@@ -28,17 +31,18 @@ impl AgentHost {
     pub(crate) fn start(seed: u64, setup: &Setup, network: &Network) -> std::io::Result<Self> {
         let host = setup.nodes;
         network.power_on(host);
-        let process = Process::start(seed)?;
+        let process = Process::start(seed, setup.freezes)?;
+        // The agent learns the other nodes from the first one that it reaches.
+        let first = if setup.renews() { ALL_HOSTS.to_owned() } else { network.address(0) };
         let config = AgentConfig {
-            // The agent learns the other nodes from the first node.
-            clusters: vec![vec![network.address(0)]],
+            clusters: vec![vec![first]],
             tls: None,
             timing: setup.timing(),
-            net: Arc::new(HostNet { network: network.clone(), host, nodes: setup.nodes }),
+            net: Arc::new(HostNet::new(network, host, setup)),
         };
         let (agent, life) = process.within(|| Agent::start_here(config));
         process.spawn(life);
-        Ok(Self { process, agent, server: setup.server() })
+        Ok(Self { process, frozen_us: None, agent, server: setup.server() })
     }
 
     /// Whether the agent follows a map with several clusters.
@@ -48,9 +52,37 @@ impl AgentHost {
         knows
     }
 
+    /// Whether the agent knows the node of this name.
+    pub(crate) fn knows(&self, name: &str) -> bool {
+        let mut knows = false;
+        self.agent.cluster_stats(&mut |it, _| knows |= it.strip_prefix("node:") == Some(name));
+        knows
+    }
+
     /// Runs up to `now_us`.
     pub(crate) fn run(&mut self, now_us: u64) {
-        self.process.run(now_us / 1000);
+        if self.frozen_us.is_none() {
+            self.server.tick(now_us / 1000);
+            self.process.run(now_us / 1000);
+            self.frozen_us = self.process.is_frozen().then_some(now_us);
+        }
+    }
+
+    /// Ends or cancels a freeze.
+    pub(crate) fn resume(&mut self, now_us: u64) {
+        self.process.thaw();
+        if self.frozen_us.take().is_some() {
+            self.server.tick(now_us / 1000);
+            self.process.skip(now_us / 1000);
+        }
+    }
+
+    /// Spawns `work` in the agent's process.
+    pub(crate) fn ask<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+        &self,
+        work: impl FnOnce(Agent) -> F,
+    ) -> Option<JoinHandle<T>> {
+        self.process.spawn(work(self.agent.clone()))
     }
 
     /// Serves a client on `stream`.

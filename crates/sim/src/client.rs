@@ -2,6 +2,7 @@
 
 mod codec;
 mod connection;
+mod probe;
 mod workload;
 
 use std::sync::LazyLock;
@@ -10,6 +11,7 @@ use oracle::{Input, Operation, Output};
 
 use self::codec::{EVERY_KEY, Reply, Request};
 use self::connection::{Connection, EndpointRun, Sent, send_and_close};
+pub(crate) use self::probe::Probe;
 use self::workload::Workload;
 pub use self::workload::keys;
 use crate::cluster::{Cluster, TICK_US};
@@ -118,12 +120,17 @@ impl Client {
         }
         if let Some(oldest) = connection.in_flight.front() {
             check_deadline(cluster, &connection, oldest)?;
-            if connection.is_closed || oldest.call_us + PATIENCE_US <= cluster.now_us {
+            let frozen_us = cluster.paused_us(connection.endpoint.0);
+            let is_void = frozen_us.is_some_and(|us| us + void_after_us(cluster) <= cluster.now_us);
+            if is_void || connection.is_closed || oldest.call_us + PATIENCE_US <= cluster.now_us {
                 if must_succeed {
                     return Err(format!("a healthy cluster does not reply to {oldest:?}"));
                 }
                 let lost = connection.in_flight.into_iter().flat_map(|it| it.operations(self.id));
-                lost.for_each(|operation| note(operation, history));
+                // The endpoint must not run these requests when it resumes.
+                let return_us = is_void.then_some(cluster.now_us);
+                lost.for_each(|operation| note(Operation { return_us, ..operation }, history));
+                self.idle_until_us = cluster.now_us + if is_void { GRACE_US } else { 0 };
                 return Ok(());
             }
         }
@@ -189,7 +196,7 @@ impl Client {
         let is_usable = |&Connection { endpoint: (host, starts), .. }: &Connection| {
             !self.reconnects
                 && cluster.starts(host) == starts
-                && cluster.hosts.get(host).is_none_or(|host| !host.paused)
+                && cluster.hosts.get(host).is_none_or(|host| host.paused_us.is_none())
         };
         if !self.is_waiting() && !self.connection.as_ref().is_some_and(is_usable) {
             let host = if cluster.setup.is_healthy() {
@@ -197,7 +204,8 @@ impl Client {
             } else if self.has_agent {
                 Some(cluster.setup.nodes)
             } else {
-                let nodes = cluster.hosts.iter().filter(|host| !host.paused && host.is_serving());
+                let nodes =
+                    cluster.hosts.iter().filter(|it| it.paused_us.is_none() && it.is_serving());
                 self.draw.pick(&nodes.map(|host| host.id).collect::<Vec<_>>())
             };
             self.connection =
@@ -212,6 +220,12 @@ impl Client {
             self.idle_until_us += self.draw.between(TICK_US, BACKLOG_PAUSE_MAX_US);
         }
     }
+}
+
+/// How long an endpoint must be frozen until all of its requests are void: the operation budget,
+/// and the second that a process may take to notice a standstill.
+fn void_after_us(cluster: &Cluster) -> u64 {
+    u64::try_from(cluster.setup.timing().budget.as_micros()).unwrap_or(u64::MAX) + 1_100_000
 }
 
 /// Checks that a request has not waited for much longer than the operation budget. Time behind a
@@ -286,6 +300,20 @@ pub fn fill(cluster: &Cluster, host: HostId) {
     send_and_close(cluster, host, &REQUESTS);
 }
 
+/// Stores [`IMPORTED_LEN`] bytes that cannot be compressed.
+pub fn import(cluster: &Cluster, host: HostId) {
+    static REQUESTS: LazyLock<String> = LazyLock::new(|| {
+        let (mut draw, mut requests) = (Draw::new(0, 0), String::new());
+        for number in 0..IMPORTED_LEN / PAGE_LEN {
+            let value: String =
+                (0..PAGE_LEN / 16).map(|_| format!("{:016x}", draw.bits())).collect();
+            requests += &format!("set page{number} 0 0 {PAGE_LEN} noreply\r\n{value}\r\n");
+        }
+        requests
+    });
+    send_and_close(cluster, host, &REQUESTS);
+}
+
 /// Adds an operation to the history; a `flush_all` once for each key.
 fn note(operation: Operation, history: &mut Vec<Operation>) {
     if operation.key != EVERY_KEY {
@@ -294,6 +322,9 @@ fn note(operation: Operation, history: &mut Vec<Operation>) {
     history.extend(keys().map(|key| Operation { key, ..operation.clone() }));
 }
 
+/// More than the log in memory keeps.
+pub const IMPORTED_LEN: u64 = 8_000_000;
+const PAGE_LEN: u64 = 100_000;
 const FILLED: u32 = 3000;
 const FETCHED: usize = 250;
 const FETCHED_LEN: usize = 100_000;

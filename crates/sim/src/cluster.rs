@@ -8,7 +8,7 @@ use tokio::io::DuplexStream;
 
 use crate::agent::AgentHost;
 use crate::host::{Host, WALL_BEGINS_MS};
-use crate::network::{HostId, LinkQuality, Network};
+use crate::network::{HostId, Network};
 use crate::rng::Draw;
 use crate::scenario::{Drill, Setup, Storage};
 
@@ -17,7 +17,7 @@ pub struct Cluster {
     /// The hosts of the nodes, indexed by [`HostId`].
     pub hosts: Vec<Host>,
     /// The machine of an application, if it has an agent.
-    agent: Option<AgentHost>,
+    pub(crate) agent: Option<AgentHost>,
     /// The network between the hosts.
     pub network: Network,
     /// The setup with which the cluster started.
@@ -36,10 +36,12 @@ pub struct Cluster {
     removed: BTreeMap<HostId, u32>,
     /// Machines that are off, and no part of the cluster for now.
     away: BTreeSet<HostId>,
+    /// Machines that run without a copy, because the cluster had no vote for them; all are `away`.
+    pub(crate) turned_away: BTreeSet<HostId>,
     /// Hosts whose machine goes away when their node has been removed.
     retiring: BTreeSet<HostId>,
-    /// On which host each replica lives.
-    replicas: BTreeMap<u64, HostId>,
+    /// The last view of the replica on each host, which may be down, while that has its state.
+    last_views: BTreeMap<HostId, View>,
     /// Hosts whose node may end by itself, and until when.
     excused: Vec<Option<u64>>,
     draw: Draw,
@@ -52,13 +54,17 @@ impl Cluster {
     ///
     /// If a process cannot have a runtime.
     pub fn start(setup: Setup, network: Network) -> std::io::Result<Self> {
-        network.set_link_quality(calm(setup.far));
+        network.set_link_quality(setup.calm());
         (0..network.hosts()).for_each(|host| network.set_bandwidth(host, setup.mbit));
         let mut draw = Draw::new(setup.seed, 0x636c);
         let mut hosts: Vec<_> =
             (0..setup.nodes).map(|id| Host::new(id, draw.bits(), &setup, &network)).collect();
         let agent = setup.agent.then(|| AgentHost::start(setup.seed ^ 0x6167, &setup, &network));
-        let begin = if setup.grows { 1 } else { hosts.len() };
+        let begin = match setup.voters {
+            _ if setup.grows => 1,
+            0 => hosts.len(),
+            voters => voters,
+        };
         if setup.drill == Some(Drill::WrongDates) {
             hosts.iter().for_each(|host| host.jump_wall(CLOCKS_OFF_MS));
         }
@@ -79,7 +85,8 @@ impl Cluster {
             lost: Vec::new(),
             removed: BTreeMap::new(),
             retiring: BTreeSet::new(),
-            replicas: BTreeMap::new(),
+            turned_away: BTreeSet::new(),
+            last_views: BTreeMap::new(),
             draw,
         })
     }
@@ -124,6 +131,19 @@ impl Cluster {
         self.agent.as_ref().is_none_or(AgentHost::knows_others)
     }
 
+    /// Since when the process of a node or the agent is paused.
+    pub fn paused_us(&self, host: HostId) -> Option<u64> {
+        self.hosts.get(host).map_or_else(|| self.agent.as_ref()?.frozen_us, |it| it.paused_us)
+    }
+
+    /// Resumes a node or the agent.
+    pub fn resume(&mut self, host: HostId) {
+        match self.hosts.get_mut(host) {
+            Some(host) => host.resume(self.now_us),
+            None => self.agent.iter_mut().for_each(|agent| agent.resume(self.now_us)),
+        }
+    }
+
     /// The wall clock of a node or the agent, in milliseconds since 1970.
     pub fn wall_ms(&self, host: HostId) -> u64 {
         self.hosts.get(host).map_or(WALL_BEGINS_MS + self.now_ms(), Host::wall_ms)
@@ -146,7 +166,8 @@ impl Cluster {
 
     /// Notes which replicas have been replaced or have come back whole.
     pub fn remember(&mut self, views: &[(HostId, View)]) {
-        self.replicas.extend(views.iter().map(|(host, view)| (view.replica, *host)));
+        let last = |view: &View| View { digests: Vec::new(), ..view.clone() };
+        self.last_views.extend(views.iter().map(|(host, view)| (*host, last(view))));
         let (hosts, doomed) = (&self.hosts, &self.doomed);
         self.forgotten.retain(|host| {
             if doomed.contains(host) {
@@ -159,11 +180,34 @@ impl Cluster {
         });
     }
 
+    /// The host of a replica that has its state, whether or not its process runs.
+    pub fn host_of(&self, replica: u64) -> Option<HostId> {
+        let (host, _) = self.last_views.iter().find(|(_, view)| view.replica == replica)?;
+        Some(*host).filter(|host| !self.forgotten.contains(host))
+    }
+
+    /// Whether the replicas on `hosts` are a quorum: of the newest membership, which may not be
+    /// committed, and of the memberships that they know themselves.
+    pub fn is_quorum(&self, hosts: &[HostId]) -> bool {
+        let newest = self.last_views.values().max_by_key(|view| (view.term, view.last_index));
+        let own = hosts.iter().filter_map(|host| self.last_views.get(host));
+        let is_among = |id: &&u64| self.host_of(**id).is_some_and(|host| hosts.contains(&host));
+        let mut sets = own.chain(newest).flat_map(|view| &view.voter_sets);
+        newest.is_some_and(|view| !view.voters.is_empty())
+            && sets.all(|set| set.len() < 2 * set.iter().filter(is_among).count())
+    }
+
+    /// The hosts of the voters that have their state, by the newest membership.
+    pub fn intact_voters(&self) -> Vec<HostId> {
+        let newest = self.last_views.values().max_by_key(|view| (view.term, view.last_index));
+        newest.iter().flat_map(|view| &view.voters).filter_map(|id| self.host_of(*id)).collect()
+    }
+
     /// Whether at most a minority will have lost its state if `hosts` lose theirs.
     pub fn may_forget(&self, hosts: &[HostId]) -> bool {
         let by_voters = self.may_voters_forget(hosts);
         // Nodes that are far apart may still be joining, so only the voters count.
-        if self.setup.grows || self.setup.far {
+        if self.setup.grows || self.setup.far || self.setup.renews() {
             return by_voters == Some(true);
         }
         let lost: BTreeSet<_> = self.forgotten.iter().chain(hosts).collect();
@@ -176,10 +220,7 @@ impl Cluster {
         let views = self.views();
         let leaders = views.iter().filter(|(_, view)| view.leads);
         let (_, view) = leaders.max_by_key(|(_, view)| view.term)?;
-        let is_lost = |voter: &&u64| {
-            let host = self.replicas.get(voter);
-            host.is_none_or(|host| self.forgotten.contains(host) || hosts.contains(host))
-        };
+        let is_lost = |voter: &&u64| self.host_of(**voter).is_none_or(|it| hosts.contains(&it));
         let lost = view.voters.iter().filter(is_lost).count();
         // During a membership change there are two sets of voters.
         if view.settled { Some(lost * 2 < view.voters.len()) } else { (lost == 0).then_some(true) }
@@ -214,6 +255,7 @@ impl Cluster {
     /// Notes that a host has lost its state, so that its replica id must not be used again.
     pub fn lose(&mut self, host: HostId) {
         self.doomed.remove(&host);
+        self.last_views.remove(&host);
         self.lost.push(host);
     }
 
@@ -241,6 +283,41 @@ impl Cluster {
     /// Takes `host` out of the cluster if it was marked by [`Cluster::retire`], and says so.
     pub fn leave(&mut self, host: HostId) -> bool {
         self.retiring.remove(&host) && self.away.insert(host)
+    }
+
+    /// Takes the machine on `host` out of the cluster for good. Its process may still be ending.
+    pub fn terminate(&mut self, host: HostId) {
+        self.turned_away.remove(&host);
+        self.away.insert(host);
+    }
+
+    /// Notes that the node on `host` was refused a vote. The real program then serves as an agent,
+    /// and does not ask again.
+    pub fn turn_away(&mut self, host: HostId) {
+        if self.away.insert(host) {
+            self.turned_away.insert(host);
+        }
+    }
+
+    /// The hosts without a machine.
+    pub fn free_hosts(&self) -> Vec<HostId> {
+        let is_free = |host: &&Host| !host.is_up() && !self.turned_away.contains(&host.id);
+        let free = self.hosts.iter().filter(|host| self.is_away(host.id)).filter(is_free);
+        free.map(|host| host.id).collect()
+    }
+
+    /// Starts a new machine on a free host.
+    ///
+    /// # Errors
+    ///
+    /// If the process cannot have a runtime.
+    pub fn launch(&mut self, id: HostId) -> std::io::Result<()> {
+        let name = format!("m{}-{}", id + 1, self.now_ms());
+        if let Some(host) = self.hosts.get_mut(id) {
+            host.renamed = Some(name);
+            self.network.move_host(id, u32::try_from(host.starts).unwrap_or(0) + 1);
+        }
+        self.start_host(id)
     }
 
     /// Whether all nodes are there and vote.
@@ -305,6 +382,12 @@ impl Cluster {
         }
     }
 
+    /// Extends the excuses that hold now, because their faults are going to last.
+    pub fn prolong_excuses(&mut self, us: u64) {
+        let current = self.excused.iter_mut().flatten().filter(|until| self.now_us <= **until);
+        current.for_each(|until| *until += us);
+    }
+
     /// Whether the node of `host` is allowed to exit by itself at this time.
     pub fn is_excused(&self, host: HostId) -> bool {
         self.excused.get(host).copied().flatten().is_some_and(|until| self.now_us <= until)
@@ -325,17 +408,12 @@ impl Cluster {
         match self.hosts.get_mut(host) {
             Some(host) if !host.is_up() => {
                 self.away.remove(&host.id);
+                self.turned_away.remove(&host.id);
                 host.start(&self.setup, self.now_us, None)
             }
             Some(_) | None => Ok(()),
         }
     }
-}
-
-/// The quality of healthy links: within one switch, or with `far` between distant machines.
-pub fn calm(far: bool) -> LinkQuality {
-    let latency_us = if far { (100_000, 150_000) } else { (200, 1500) };
-    LinkQuality { latency_us, loss_per_mille: 0 }
 }
 
 /// The step of the simulation.

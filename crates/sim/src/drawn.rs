@@ -1,5 +1,7 @@
 //! Draws faults from a seed. No other module knows the kinds of faults.
 
+mod lasting;
+mod renewal;
 mod scripts;
 
 use std::iter;
@@ -7,7 +9,7 @@ use std::iter;
 use clap::ValueEnum;
 use replication::View;
 
-use crate::cluster::{Cluster, calm};
+use crate::cluster::Cluster;
 use crate::faults::{DOWN_MS, TORN_WITHIN_MS};
 use crate::host::{DiskPace, Host};
 use crate::network::LinkQuality;
@@ -28,6 +30,8 @@ pub struct Drawn {
     is_drill: bool,
     /// The machine that is about to get the vote of another one.
     heir: Option<Name>,
+    /// The new machine that is to die while it copies.
+    doomed: Option<Name>,
     /// Whether a node has ever answered clients.
     has_served: bool,
 }
@@ -103,6 +107,18 @@ pub enum Kind {
     Replace,
     /// A member is removed, and its machine goes away.
     Shrink,
+    /// The round trip between all machines grows to 60 ms at most, and stays.
+    Distance,
+    /// The syncs of one disk, or of all disks during an election, do not return for seconds.
+    StallDisk,
+    /// A firewall drops the packets between the agent and one node.
+    Firewall,
+    /// A node or the agent is stopped in the middle of its work.
+    Freeze,
+    /// A node misses megabytes of writes.
+    Lag,
+    /// Machines are launched and terminated in any order, and some die while they copy.
+    Renew,
 }
 
 impl Kind {
@@ -118,6 +134,7 @@ impl Kind {
                 | Self::Suspend
                 | Self::SuspendMost
                 | Self::LinkQuality
+                | Self::Distance
                 | Self::RemoveMember
                 | Self::Disaster
         )
@@ -126,6 +143,25 @@ impl Kind {
     /// Whether this kind adds machines to the cluster or takes them away.
     fn resizes(self) -> bool {
         matches!(self, Self::Grow | Self::Replace | Self::Shrink)
+    }
+
+    /// Whether this kind takes every host for a member, under its first name and address.
+    fn needs_fixed_members(self) -> bool {
+        matches!(
+            self,
+            Self::KillAll
+                | Self::PowerLossAll
+                | Self::SuspendMost
+                | Self::Rename
+                | Self::Move
+                | Self::RemoveMember
+                | Self::Disaster
+        )
+    }
+
+    /// Whether the setup decides about this kind, instead of a draw among all kinds.
+    fn needs_own_setup(self) -> bool {
+        matches!(self, Self::Freeze | Self::Lag | Self::Renew)
     }
 
     /// Whether a cluster tolerates this kind only in the absence of other faults.
@@ -140,6 +176,7 @@ impl Kind {
                 | Self::Wipe
                 | Self::FlipBit
                 | Self::SlowDisk
+                | Self::StallDisk
                 | Self::FullDisk
                 | Self::SyncFailure
         )
@@ -151,30 +188,37 @@ fn needs_quorum_reads(kind: Kind) -> bool {
     matches!(kind, Kind::Suspend | Kind::SuspendMost | Kind::JumpAhead)
 }
 
-impl Drawn {
-    /// Picks a few kinds for the seed, because subsets find other bugs than all kinds together.
-    pub fn new(setup: &Setup) -> Self {
-        let has_disk = setup.storage.durability().is_some();
-        let mut draw = Draw::new(setup.seed, 0x6661);
-        // A first node that lists only itself, loses its state and is contacted by no peer after
-        // the restart must found a new cluster. Such setups therefore get no disk faults, because
-        // the peers may be down.
-        let lists_all = !matches!(setup.joins, Joins::First | Joins::OneMissing);
-        let fits = |kind: &Kind| {
-            (has_disk && lists_all || !kind.needs_disk())
+/// Whether a run with `setup` tolerates `kind`.
+fn fits(setup: &Setup, kind: Kind) -> bool {
+    let has_disk = setup.storage.durability().is_some();
+    // A first node that lists only itself, loses its state and is contacted by no peer after
+    // the restart must found a new cluster. Such setups therefore get no disk faults, because
+    // the peers may be down.
+    let lists_all = setup.lists_all();
+    (has_disk && lists_all || !kind.needs_disk())
                 && (lists_all || !kind.leaves_alone())
-                && (setup.quorum_reads || !needs_quorum_reads(*kind))
+                && (setup.quorum_reads || !needs_quorum_reads(kind))
                 // With a disk, a node keeps its id, and is known by that.
-                && (!has_disk || *kind != Kind::Rename)
+                && (!has_disk || kind != Kind::Rename)
                 // No peer would find a first node that has lost its state and lists only itself.
-                && (lists_all || setup.storage == Storage::Fsync || *kind != Kind::Move)
+                && (lists_all || setup.storage == Storage::Fsync || kind != Kind::Move)
                 // Distant nodes take longer to replace a replica than these faults are apart.
                 && (!setup.far
                     || !kind.needs_disk() && !matches!(kind, Kind::RemoveMember | Kind::Disaster))
                 && (setup.grows || !kind.resizes())
+                && !(setup.renews() && kind.needs_fixed_members())
+                && (setup.agent || kind != Kind::Firewall)
+                && (!setup.far && setup.moves.is_none() || kind != Kind::Distance)
                 && !kind.is_for_drills()
-        };
-        let mut kinds: Vec<_> = Kind::value_variants().iter().copied().filter(fits).collect();
+                && !kind.needs_own_setup()
+}
+
+impl Drawn {
+    /// Picks a few kinds for the seed, because subsets find other bugs than all kinds together.
+    pub fn new(setup: &Setup) -> Self {
+        let mut draw = Draw::new(setup.seed, 0x6661);
+        let mut kinds = Kind::value_variants().to_vec();
+        kinds.retain(|kind| fits(setup, *kind));
         draw.shuffle(&mut kinds);
         let count = usize::try_from(draw.between(2, 6)).unwrap_or(2);
         kinds.truncate(count);
@@ -204,9 +248,12 @@ impl Drawn {
         } else if setup.grows {
             kinds.extend([Kind::Grow, Kind::Grow]);
         }
+        kinds.extend(iter::repeat_n(Kind::Freeze, 2 * usize::from(setup.freezes)));
+        kinds.extend(iter::repeat_n(Kind::Lag, 2 * usize::from(setup.imports)));
+        kinds.extend(iter::repeat_n(Kind::Renew, 4 * usize::from(setup.renews())));
         // Faults may hit the bootstrap if all nodes found the cluster together, because no client
         // gets a reply before the cluster exists.
-        let is_early = lists_all
+        let is_early = setup.lists_all()
             && setup.drill.is_none()
             && setup.moves.is_none()
             && Draw::new(setup.seed, 0x6561).once_in(4);
@@ -224,6 +271,7 @@ impl Drawn {
             hour_off: None,
             is_drill: setup.drill.is_some(),
             heir: None,
+            doomed: None,
             has_served: false,
         }
     }
@@ -248,6 +296,9 @@ impl Drawn {
         if let Some((left, right)) = self.sides_of_change(cluster) {
             let cuts = self.cut_between(&left, &right).into_iter();
             return cuts.map(|(ms, fault)| Planned { ms: cluster.now_ms() + ms, fault }).collect();
+        }
+        if let Some(death) = self.death_in_copy(cluster) {
+            return vec![death];
         }
         if cluster.now_us < self.next_at_us {
             return Vec::new();
@@ -343,8 +394,7 @@ impl Drawn {
             // A first node that was stopped, forgets, and gets another name begins another cluster.
             Kind::Rename if node == Name(0) && cluster.setup.joins == Joins::First => Vec::new(),
             Kind::Rename => {
-                let to = format!("pod-{}", cluster.now_ms());
-                vec![(0, Fault::Rename { node, to })]
+                vec![(0, Fault::Rename { node, to: format!("pod-{}", cluster.now_ms()) })]
             }
             Kind::Move if can_be_found(cluster, node) => {
                 // There are few addresses, so that nodes also return to earlier ones.
@@ -360,7 +410,13 @@ impl Drawn {
                 vec![(0, Fault::FullDisk { node }), (self.ms(100, 3000), Fault::FreeDisk { node })]
             }
             Kind::SyncFailure => vec![(0, Fault::SyncFailure { node })],
-            Kind::LinkQuality => self.worsen(cluster.setup.far),
+            Kind::LinkQuality => self.worsen(&cluster.setup),
+            Kind::Distance => self.distance(),
+            Kind::StallDisk => self.stall(cluster, node),
+            Kind::Firewall => self.cut_between(&[Name(cluster.setup.nodes)], &[node]),
+            Kind::Freeze => self.freeze(cluster, node),
+            Kind::Lag => self.lag(cluster),
+            Kind::Renew => self.renew(cluster),
             Kind::MoveLeader => self.move_leader(cluster, node, all),
             Kind::RemoveMember if self.is_drill => self.remove_amid_growth(cluster, node),
             Kind::RemoveMember => self.remove_member(&all, &others, node),
@@ -622,12 +678,12 @@ impl Drawn {
         vec![(0, cut(left, right)), (0, cut(right, left)), self.heal_links()]
     }
 
-    fn worsen(&mut self, far: bool) -> Vec<(u64, Fault)> {
+    fn worsen(&mut self, setup: &Setup) -> Vec<(u64, Fault)> {
         let least = self.draw.between(100, 5000);
         let most = least + self.draw.between(0, 30_000);
         let loss_per_mille = self.draw.pick(&[0, 10, 50, 200]).unwrap_or(0);
         let bad = LinkQuality { latency_us: (least, most), loss_per_mille };
-        vec![(0, link_quality(bad)), (self.ms(500, 4000), link_quality(calm(far)))]
+        vec![(0, link_quality(bad)), (self.ms(500, 4000), link_quality(setup.calm()))]
     }
 
     fn heal_links(&mut self) -> (u64, Fault) {

@@ -9,13 +9,18 @@
 //! A [`Fault`] has all of its parameters, and carrying it out draws nothing. So a file of faults
 //! gives the same history as the seed that it was saved from, also after the seed draws others.
 
+mod bearable;
+
+use std::collections::BTreeSet;
+
 use anyhow::{Context, Result};
 use replication::Node;
 
-use crate::cluster::{Cluster, calm};
+use crate::client;
+use crate::cluster::Cluster;
 use crate::drawn::Drawn;
 use crate::host::{DiskPace, Host};
-use crate::network::LinkQuality;
+use crate::network::{HostId, LinkQuality};
 use crate::operator::Operator;
 use crate::plan::{Fault, Name, Planned, Sickness};
 
@@ -25,6 +30,10 @@ pub struct Faults {
     drawn: Option<Drawn>,
     planned: Vec<Planned>,
     are_over: bool,
+    /// The hosts whose node is not started again when it ends.
+    stay_down: BTreeSet<HostId>,
+    /// When the last fault began or a process ended, in milliseconds.
+    pub troubled_ms: u64,
     /// Whether all machines are off, and stay so until [`Faults::switch_on`].
     is_off: bool,
     /// The simulated operator. All faults wait while the operator recovers the cluster.
@@ -48,6 +57,8 @@ impl Faults {
             drawn,
             planned,
             are_over,
+            stay_down: BTreeSet::new(),
+            troubled_ms: 0,
             is_off: false,
             operator,
             done: Vec::new(),
@@ -94,6 +105,61 @@ impl Faults {
         Ok(())
     }
 
+    /// Draws no further faults, and lets some of the present ones last.
+    pub fn wane(&mut self, cluster: &Cluster) {
+        if let Some(drawn) = &mut self.drawn {
+            drawn.wane(cluster, &mut self.planned);
+        }
+    }
+
+    /// Keeps all faults as they are: nothing more is carried out by plan, and no node is restarted.
+    /// Only a suspended machine resumes, because its clock must not fall far behind.
+    ///
+    /// # Errors
+    ///
+    /// If a process cannot have a runtime.
+    pub fn hold(&mut self, cluster: &mut Cluster) -> Result<()> {
+        self.run_planned(cluster)?;
+        self.planned.clear();
+        (self.are_over, self.stay_down) = (true, (0..cluster.hosts.len()).collect());
+        let suspended = cluster.hosts.iter_mut().filter(|host| host.is_suspended());
+        suspended.for_each(|host| host.resume(cluster.now_us));
+        Ok(())
+    }
+
+    /// Carries out a fault now, unless the cluster cannot tolerate it. Returns whether it has.
+    ///
+    /// # Errors
+    ///
+    /// If a process cannot have a runtime.
+    pub fn inflict(&mut self, cluster: &mut Cluster, fault: &Fault) -> Result<bool> {
+        let is_bearable = fault.is_bearable(cluster, true);
+        if is_bearable {
+            self.carry_out(cluster, fault)?;
+        }
+        Ok(is_bearable)
+    }
+
+    /// Ends the faults of `hosts` and of the links among them. Long round trips are no fault.
+    ///
+    /// # Errors
+    ///
+    /// If a process cannot have a runtime.
+    pub fn heal_among(&mut self, cluster: &mut Cluster, hosts: &[HostId]) -> Result<()> {
+        let names: Vec<_> = hosts.iter().copied().map(Name).collect();
+        self.note(cluster, format!("the faults among {names:?} end, and all others stay"));
+        cluster.network.heal_among(hosts);
+        if !has_usable_links(cluster) {
+            cluster.network.set_link_quality(cluster.setup.calm());
+        }
+        for host in hosts {
+            self.stay_down.remove(host);
+            repair_host(cluster, *host);
+            cluster.start_host(*host)?;
+        }
+        Ok(())
+    }
+
     /// Ends all faults. From now on nodes are started when they end, and nothing else is done.
     ///
     /// # Errors
@@ -106,6 +172,7 @@ impl Faults {
         self.run_planned(cluster)?;
         self.planned.clear();
         self.are_over = true;
+        self.stay_down.clear();
         self.note(cluster, "all faults end".to_owned());
         repair(cluster);
         for id in 0..cluster.hosts.len() {
@@ -158,7 +225,8 @@ impl Faults {
 
     /// Plans the start of a node that is down, whatever ended it.
     pub fn restart_soon(&mut self, cluster: &Cluster, node: Name) {
-        if cluster.is_away(node.0) {
+        self.troubled_ms = cluster.now_ms();
+        if cluster.is_away(node.0) || self.stay_down.contains(&node.0) {
             return;
         }
         let down_ms = match &mut self.drawn {
@@ -184,6 +252,13 @@ impl Faults {
         if !self.are_over {
             self.done.push(Planned { ms: cluster.now_ms(), fault: fault.clone() });
         }
+        if !fault.is_repair() {
+            self.troubled_ms = cluster.now_ms();
+        }
+        self.apply(cluster, fault)
+    }
+
+    fn apply(&mut self, cluster: &mut Cluster, fault: &Fault) -> Result<()> {
         let now_us = cluster.now_us;
         match *fault {
             Fault::Kill { node } => self.crash(cluster, node, false)?,
@@ -204,8 +279,9 @@ impl Faults {
                 }
             }
             Fault::HealLinks => cluster.network.heal(),
-            Fault::Pause { node } => host(cluster, node)?.paused = true,
-            Fault::Resume { node } => host(cluster, node)?.resume(now_us),
+            Fault::Pause { node } => pause(host(cluster, node)?, now_us),
+            Fault::Freeze { node, polls } => freeze(cluster, node, polls),
+            Fault::Resume { node } => cluster.resume(node.0),
             Fault::Suspend { node } => host(cluster, node)?.suspend(now_us),
             Fault::WallJump { node, by_ms } => host(cluster, node)?.jump_wall(by_ms),
             Fault::JumpAhead { node, by_ms } => host(cluster, node)?.jump_ahead(now_us, by_ms),
@@ -220,6 +296,8 @@ impl Faults {
             Fault::DiskPace { node, least_us, most_us } => {
                 host(cluster, node)?.disk = DiskPace { least_us, most_us };
             }
+            Fault::StallSyncs { node } => stall(host(cluster, node)?),
+            Fault::ResumeSyncs { node } => host(cluster, node)?.is_stalled = false,
             Fault::FullDisk { node } => fill(cluster, node)?,
             Fault::FreeDisk { node } => host(cluster, node)?.files.set_capacity(None),
             Fault::SyncFailure { node } => {
@@ -241,9 +319,22 @@ impl Faults {
             Fault::ReplaceMember { asked, old, new } => {
                 self.operator.replace(cluster, asked.0, old.0, new.0)?;
             }
+            Fault::Import { node } => client::import(cluster, node.0),
+            Fault::Launch { node } => cluster.launch(node.0)?,
+            Fault::Terminate { node, gracefully } => self.terminate(cluster, node, gracefully)?,
             Fault::Disaster { survivor } => self.strike(cluster, survivor)?,
         }
         Ok(())
+    }
+
+    fn terminate(&mut self, cluster: &mut Cluster, node: Name, gracefully: bool) -> Result<()> {
+        cluster.terminate(node.0);
+        self.planned.retain(|next| next.fault != Fault::Start { node });
+        if gracefully && host(cluster, node)?.node().is_some() {
+            stop(cluster, node);
+            return Ok(());
+        }
+        self.crash(cluster, node, true)
     }
 
     fn set_back(&mut self, cluster: &mut Cluster, node: Name) -> Result<()> {
@@ -300,55 +391,27 @@ impl Faults {
     }
 }
 
-impl Fault {
-    /// Whether at most a minority will have lost its state after this fault. A newly drawn fault
-    /// (`is_new`) must also spare a learner that is just becoming the second voter.
-    fn is_bearable(&self, cluster: &Cluster, is_new: bool) -> bool {
-        let (node, forgets) = match self {
-            Self::Kill { node } | Self::Rename { node, .. } | Self::Move { node, .. } => {
-                (node, cluster.forgets(false))
-            }
-            Self::PowerLoss { node } | Self::TornPowerLoss { node, .. } => {
-                (node, cluster.forgets(true))
-            }
-            Self::Stop { node } => (node, cluster.forgets(false)),
-            Self::Wipe { node }
-            | Self::SetBack { node }
-            | Self::CutShort { node, .. }
-            | Self::CopyDisk { node, .. }
-            | Self::FlipBit { node, .. }
-            | Self::RemoveMember { node, .. }
-            | Self::RetireMember { node, .. }
-            | Self::ReplaceMember { old: node, .. } => (node, true),
-            // Nodes that stop cleanly give up their votes first.
-            Self::StopTogether { .. } => return cluster.is_whole(),
-            // At least the survivor's disk must be intact.
-            Self::Disaster { survivor } => {
-                let may_lag = cluster.setup.loses_writes() && cluster.is_whole();
-                return (may_lag || cluster.is_whole_under(survivor.0))
-                    && !cluster.is_excused(survivor.0);
-            }
-            Self::Start { .. }
-            | Self::TakeImage { .. }
-            | Self::Cut { .. }
-            | Self::HealLinks
-            | Self::Pause { .. }
-            | Self::Resume { .. }
-            | Self::Suspend { .. }
-            | Self::WallJump { .. }
-            | Self::JumpAhead { .. }
-            | Self::DiskPace { .. }
-            | Self::FullDisk { .. }
-            | Self::FreeDisk { .. }
-            | Self::SyncFailure { .. }
-            | Self::LinkQuality { .. }
-            | Self::AddMember { .. }
-            | Self::Bandwidth { .. }
-            | Self::Sick { .. }
-            | Self::MoveLeaderTo { .. }
-            | Self::MoveLeader { .. } => return true,
-        };
-        !forgets || cluster.may_forget(&[node.0]) && !(is_new && cluster.is_second_voter(node.0))
+/// Whether the links are as good as the product needs them: no loss, and a round trip of 60 ms at
+/// most, unless the timeouts are set for more.
+pub(crate) fn has_usable_links(cluster: &Cluster) -> bool {
+    let links = cluster.network.link_quality();
+    links == cluster.setup.calm() || links.loss_per_mille == 0 && links.latency_us.1 <= 30_000
+}
+
+fn pause(host: &mut Host, now_us: u64) {
+    host.paused_us.get_or_insert(now_us);
+}
+
+fn freeze(cluster: &Cluster, node: Name, polls: u32) {
+    match cluster.hosts.get(node.0) {
+        Some(host) => host.freeze_after(polls),
+        None => cluster.agent.iter().for_each(|agent| agent.process.freeze_after(polls)),
+    }
+}
+
+fn stall(host: &mut Host) {
+    if !std::mem::replace(&mut host.is_stalled, true) {
+        host.stalled_for_us = 0;
     }
 }
 
@@ -416,15 +479,17 @@ fn tear(cluster: &mut Cluster, node: Name, change: u64) -> Result<()> {
 /// Ends all faults of links and disks, and resumes paused hosts. Starts no process.
 fn repair(cluster: &mut Cluster) {
     cluster.network.heal();
-    cluster.network.set_link_quality(calm(cluster.setup.far));
-    for host in 0..cluster.network.hosts() {
-        cluster.network.set_bandwidth(host, cluster.setup.mbit);
-        cluster.network.impair(host, 0, 0);
-    }
-    let (now_us, pace) = (cluster.now_us, DiskPace::usual(&cluster.setup));
-    for host in &mut cluster.hosts {
-        host.resume(now_us);
-        (host.disk, host.starved) = (pace, None);
+    cluster.network.set_link_quality(cluster.setup.calm());
+    (0..cluster.network.hosts()).for_each(|host| repair_host(cluster, host));
+}
+
+/// Ends the faults of the machine of a node or the agent, and of its own link.
+fn repair_host(cluster: &mut Cluster, id: HostId) {
+    cluster.network.set_bandwidth(id, cluster.setup.mbit);
+    cluster.network.impair(id, 0, 0);
+    cluster.resume(id);
+    if let Some(host) = cluster.hosts.get_mut(id) {
+        (host.disk, host.starved, host.is_stalled) = (DiskPace::usual(&cluster.setup), None, false);
         host.files.set_capacity(None);
         host.files.repair_sync();
     }

@@ -28,8 +28,12 @@ pub struct Host {
     pub id: HostId,
     /// The host's directories.
     pub files: HostFiles,
-    /// Whether the process is paused, as by SIGSTOP.
-    pub paused: bool,
+    /// Since when the process is paused, as by SIGSTOP.
+    pub paused_us: Option<u64>,
+    /// Whether syncs do not return.
+    pub is_stalled: bool,
+    /// For how long the last stall has lasted, or lasts.
+    pub stalled_for_us: u64,
     /// The reason why the process gets only a tenth of a CPU, if it does.
     pub starved: Option<Sickness>,
     /// The current speed of the disk.
@@ -95,7 +99,9 @@ impl Host {
             id,
             steps: files.begin(),
             files,
-            paused: false,
+            paused_us: None,
+            is_stalled: false,
+            stalled_for_us: 0,
             starved: None,
             disk: DiskPace::usual(setup),
             drift_ppm: 0,
@@ -153,14 +159,14 @@ impl Host {
         self.effort =
             Effort::new(if setup.uneven && self.id % 2 == 1 { 0 } else { setup.nanos_per_byte });
         self.sync_at_us = None;
-        let net = HostNet { network: self.network.clone(), host: self.id, nodes: setup.nodes };
+        let net = HostNet::new(&self.network, self.id, setup);
         let wall = Arc::clone(&self.wall_ms);
         let peer_listener = net.listen();
         let node_address = self.network.address(self.id);
         let data_dir = setup.storage.durability().map(|durability| DataDir {
             path: PathBuf::from("data"),
             durability,
-            segment_len: SEGMENT_LEN,
+            segment_len: if setup.imports { 64 * SEGMENT_LEN } else { SEGMENT_LEN },
         });
         let config = NodeConfig {
             name: self.name(),
@@ -172,12 +178,8 @@ impl Host {
                 admin: format!("{}:31211", self.name()),
             },
             join: self.join(setup),
-            bootstrap_expect: match setup.joins {
-                _ if self.waits => Some(0),
-                Joins::OneName => Some(setup.nodes),
-                Joins::All | Joins::First | Joins::Others | Joins::OneMissing => None,
-            },
-            voters_max: VOTERS_MAX,
+            bootstrap_expect: self.founders(setup),
+            voters_max: if setup.renews() { setup.voters } else { VOTERS_MAX },
             silent_max: Duration::from_millis(if setup.gives_up { 1000 } else { 60_000 }),
             timing: self.timing(setup),
             quorum_reads: setup.quorum_reads,
@@ -213,8 +215,19 @@ impl Host {
                 offload: Offload::Inline(self.effort.clone()),
             },
         };
-        self.process = Some(NodeProcess::start(self.rng.random(), config)?);
+        self.process = Some(NodeProcess::start(self.rng.random(), setup.freezes, config)?);
         Ok(())
+    }
+
+    /// The node's `--bootstrap-expect`.
+    fn founders(&self, setup: &Setup) -> Option<usize> {
+        match setup.joins {
+            _ if self.waits => Some(0),
+            // New machines that reach only each other would found another cluster.
+            _ if setup.renews() => Some(if self.renamed.is_some() { 0 } else { setup.voters }),
+            Joins::OneName => Some(setup.nodes),
+            Joins::All | Joins::First | Joins::Others | Joins::OneMissing => None,
+        }
     }
 
     /// The node's timing. Each start takes the next of the setup's election timeouts.
@@ -249,7 +262,7 @@ impl Host {
         self.network.crash(self.id, power);
         self.steps.abandon();
         self.process = None;
-        (self.paused, self.suspended_us) = (false, None);
+        (self.paused_us, self.suspended_us) = (None, None);
         if power {
             self.files.lose_power();
         }
@@ -264,6 +277,11 @@ impl Host {
     pub fn jump_wall(&self, by_ms: i64) {
         let now = self.wall_ms.load(Ordering::Relaxed);
         self.wall_ms.store(now.saturating_add_signed(by_ms), Ordering::Relaxed);
+    }
+
+    /// Whether the disk takes writes.
+    pub fn stores(&self) -> bool {
+        !self.is_stalled && !self.files.is_full()
     }
 
     /// Whether a process runs.
@@ -307,6 +325,12 @@ impl Host {
         process.within(|| self.node().is_some_and(|node| !node.client().accepting()))
     }
 
+    /// See [`Node::awaits_election`].
+    pub fn awaits_election(&self) -> bool {
+        let Some(NodeProcess { process, .. }) = &self.process else { return false };
+        process.within(|| self.node().is_some_and(|node| node.awaits_election()))
+    }
+
     /// Whether the node is a voter in its own view.
     pub fn is_voter(&self) -> bool {
         let view = self.node().map(|node| node.view());
@@ -334,9 +358,11 @@ impl Host {
         let wall = self.wall_ms.load(Ordering::Relaxed);
         // The wall clock does not drift, and advances during a pause too.
         self.wall_ms.store(wall + tick_us / 1000, Ordering::Relaxed);
-        if self.paused || self.starves(now_us) {
+        self.stalled_for_us += if self.is_stalled { tick_us } else { 0 };
+        if self.paused_us.is_some() || self.starves(now_us) {
             return;
         }
+        self.server.tick(now_us / 1000);
         self.run_disk(now_us);
         if now_us < self.busy_until_us {
             return;
@@ -349,6 +375,7 @@ impl Host {
             }
             let memory = allocation_counter::measure(|| process.run(until_ms));
             self.most_taken = self.most_taken.max(memory.bytes_max);
+            self.paused_us = process.is_frozen().then_some(now_us);
         }
         let worked_us = u64::try_from(self.effort.take().as_micros()).unwrap_or(u64::MAX);
         self.busy_until_us = if worked_us < tick_us { 0 } else { now_us + worked_us };
@@ -356,15 +383,25 @@ impl Host {
 
     /// Suspends the machine, including its monotonic clock.
     pub fn suspend(&mut self, now_us: u64) {
-        if !self.paused && self.process.is_some() {
-            (self.paused, self.suspended_us) = (true, Some(now_us));
+        if self.paused_us.is_none() && self.process.is_some() {
+            (self.paused_us, self.suspended_us) = (Some(now_us), Some(now_us));
         }
+    }
+
+    /// Whether the machine is suspended.
+    pub fn is_suspended(&self) -> bool {
+        self.suspended_us.is_some()
+    }
+
+    /// Pauses the process after so many more polls of its tasks.
+    pub fn freeze_after(&self, polls: u32) {
+        self.process.iter().for_each(|node| node.process.freeze_after(polls));
     }
 
     /// Moves the monotonic clock ahead. A paused process sees the jump when it resumes.
     pub fn jump_ahead(&mut self, now_us: u64, by_ms: u32) {
         self.ahead_us += i64::from(by_ms) * 1000;
-        if self.paused {
+        if self.paused_us.is_some() {
             return;
         }
         let until_ms = self.local_ms(now_us);
@@ -375,9 +412,11 @@ impl Host {
 
     /// Resumes a paused or suspended process.
     pub fn resume(&mut self, now_us: u64) {
-        if !std::mem::take(&mut self.paused) {
+        self.process.iter().for_each(|node| node.process.thaw());
+        if self.paused_us.take().is_none() {
             return;
         }
+        self.server.tick(now_us / 1000);
         if let Some(since_us) = self.suspended_us.take() {
             self.ahead_us -= i64::try_from(now_us - since_us).unwrap_or(i64::MAX);
         }
@@ -396,6 +435,9 @@ impl Host {
 
     fn run_disk(&mut self, now_us: u64) {
         self.steps.set_time(Duration::from_micros(now_us));
+        if self.is_stalled {
+            return;
+        }
         if self.sync_at_us.is_some_and(|at| at <= now_us) {
             self.steps.sync();
             self.sync_at_us = None;

@@ -23,7 +23,7 @@ pub struct Invariants {
 }
 
 impl Invariants {
-    /// Checks all invariants. The term of a node whose disk `is_full` may not be persisted yet.
+    /// Checks all invariants. The term of a node whose disk `is_stuck` may not be persisted yet.
     ///
     /// # Errors
     ///
@@ -31,14 +31,14 @@ impl Invariants {
     pub fn check(
         &mut self,
         views: &[(HostId, View)],
-        is_full: impl Fn(HostId) -> bool,
+        is_stuck: impl Fn(HostId) -> bool,
     ) -> Result<(), String> {
         self.leaders.look_again();
         for (host, view) in views {
             self.leaders.check(*host, view)?;
             self.completeness.check(*host, view)?;
             self.digests.check(*host, view)?;
-            self.progress.check(*host, view, is_full(*host))?;
+            self.progress.check(*host, view, is_stuck(*host))?;
             self.identity.check(*host, view)?;
             self.readiness.check(view)?;
         }

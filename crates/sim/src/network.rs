@@ -175,6 +175,11 @@ impl Network {
         self.state.lock().link_quality = link_quality;
     }
 
+    /// The quality of all links.
+    pub fn link_quality(&self) -> LinkQuality {
+        self.state.lock().link_quality
+    }
+
     /// Limits each direction of a host's link to `mbit` Mbit/s; 0 for no limit.
     pub fn set_bandwidth(&self, host: HostId, mbit: usize) {
         let mut state = self.state.lock();
@@ -197,6 +202,23 @@ impl Network {
     /// Cuts the link from one host to another, in that direction only.
     pub fn cut(&self, from: HostId, to: HostId) {
         self.state.lock().cuts.insert((self.global(from), self.global(to)));
+    }
+
+    /// Whether the link between two hosts is cut, in one direction or both.
+    pub fn is_cut(&self, one: HostId, other: HostId) -> bool {
+        let (cuts, one, other) = (&self.state.lock().cuts, self.global(one), self.global(other));
+        cuts.contains(&(one, other)) || cuts.contains(&(other, one))
+    }
+
+    /// Ends the cuts among `hosts`, and no others.
+    pub fn heal_among(&self, hosts: &[HostId]) {
+        let is_among = |host: &HostId| hosts.iter().any(|it| self.global(*it) == *host);
+        self.state.lock().cuts.retain(|(from, to)| !is_among(from) || !is_among(to));
+    }
+
+    /// Whether a process listens on `host`.
+    pub fn listens(&self, host: HostId) -> bool {
+        self.state.lock().host(self.global(host)).backlog.is_some()
     }
 
     /// Ends all cuts between the hosts of this handle.
@@ -597,4 +619,4 @@ const RETRY_US: u64 = 200_000;
 const TRIES_COUNTED: u32 = 4;
 const LOSSES_MAX: u32 = 4;
 /// The most bytes in one direction that are written and not yet read.
-const WINDOW_LEN: usize = 256 * 1024;
+pub(crate) const WINDOW_LEN: usize = 256 * 1024;

@@ -42,7 +42,9 @@ pub enum Fault {
     HealLinks,
     /// The process is paused, as by SIGSTOP.
     Pause { node: Name },
-    /// A paused or suspended process resumes.
+    /// The node or the agent is paused in the middle of its work, after so many polls of its tasks.
+    Freeze { node: Name, polls: u32 },
+    /// A paused, frozen or suspended process resumes.
     Resume { node: Name },
     /// The machine is suspended, and its monotonic clock stands still; `Resume` ends it.
     Suspend { node: Name },
@@ -56,6 +58,10 @@ pub enum Fault {
     Move { node: Name, place: u32 },
     /// Syncs take this long from now on.
     DiskPace { node: Name, least_us: u64, most_us: u64 },
+    /// No sync returns, until `ResumeSyncs`.
+    StallSyncs { node: Name },
+    /// Stalled syncs return.
+    ResumeSyncs { node: Name },
     /// The disk has no room for more than it holds.
     FullDisk { node: Name },
     /// The disk has room again.
@@ -81,8 +87,28 @@ pub enum Fault {
     AddMember { asked: Name, node: Name },
     /// A machine that was away is started, and takes the place of another one.
     ReplaceMember { asked: Name, old: Name, new: Name },
+    /// A batch job stores megabytes through this node, which a node that is away then lacks.
+    Import { node: Name },
+    /// A new machine with a new name and address takes a free host, and joins by itself.
+    Launch { node: Name },
+    /// The machine goes away for good; its process is first told to end, or else loses power.
+    Terminate { node: Name, gracefully: bool },
     /// All other machines lose power, and return after the operator has recovered from `survivor`.
     Disaster { survivor: Name },
+}
+
+impl Fault {
+    /// Whether this step ends a fault instead of beginning one.
+    pub fn is_repair(&self) -> bool {
+        matches!(
+            self,
+            Self::Start { .. }
+                | Self::HealLinks
+                | Self::Resume { .. }
+                | Self::ResumeSyncs { .. }
+                | Self::FreeDisk { .. }
+        )
+    }
 }
 
 /// A way to be slow.

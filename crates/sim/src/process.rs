@@ -2,12 +2,14 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 use replication::{Fatal, Node, NodeConfig};
 use tokio::runtime::{Builder, Runtime};
+use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, advance, sleep_until};
 
@@ -18,6 +20,28 @@ pub struct Process {
     begun: Instant,
     /// Milliseconds on the process's clock since its start.
     elapsed_ms: u64,
+    countdown: Arc<Countdown>,
+}
+
+/// Counts the polls of tasks until the process freezes.
+#[derive(Default)]
+struct Countdown {
+    /// One more than the polls that are left; 0 if the process is not to freeze.
+    polls: AtomicU32,
+    ended: Notify,
+}
+
+impl Countdown {
+    fn has_ended(&self) -> bool {
+        self.polls.load(Ordering::Relaxed) == 1
+    }
+
+    fn count(&self) {
+        if 1 < self.polls.load(Ordering::Relaxed) && self.polls.fetch_sub(1, Ordering::Relaxed) == 2
+        {
+            self.ended.notify_waiters();
+        }
+    }
 }
 
 /// A process that runs a node.
@@ -38,8 +62,8 @@ impl NodeProcess {
     /// # Errors
     ///
     /// If the runtime cannot be built.
-    pub fn start(seed: u64, config: NodeConfig) -> std::io::Result<Self> {
-        let process = Process::start(seed)?;
+    pub fn start(seed: u64, may_freeze: bool, config: NodeConfig) -> std::io::Result<Self> {
+        let process = Process::start(seed, may_freeze)?;
         let outcome = Arc::new(Mutex::new(Outcome::default()));
         process.spawn(live(config, Arc::clone(&outcome)));
         Ok(Self { process, outcome })
@@ -57,29 +81,54 @@ impl NodeProcess {
 }
 
 impl Process {
-    /// Starts a process that does nothing yet.
+    /// Starts a process that does nothing yet. With `may_freeze`, its runtime can stop after any
+    /// poll, which costs time.
     ///
     /// # Errors
     ///
     /// If the runtime cannot be built.
-    pub fn start(seed: u64) -> std::io::Result<Self> {
+    pub fn start(seed: u64, may_freeze: bool) -> std::io::Result<Self> {
         let mut builder = Builder::new_current_thread();
         builder.enable_time().start_paused(true);
-        seeded(&mut builder, seed);
+        let countdown = Arc::default();
+        instrument(&mut builder, seed, may_freeze.then(|| Arc::clone(&countdown)));
         let runtime = builder.build()?;
         let begun = runtime.block_on(async { Instant::now() });
-        Ok(Self { runtime: Some(runtime), begun, elapsed_ms: 0 })
+        Ok(Self { runtime: Some(runtime), begun, elapsed_ms: 0, countdown })
     }
 
-    /// Runs until the process's clock shows `until_ms` since its start.
+    /// Runs until the process's clock shows `until_ms` since its start, or the process freezes.
     pub fn run(&mut self, until_ms: u64) {
         if let Some(runtime) = &self.runtime
             && self.elapsed_ms < until_ms
+            && !self.is_frozen()
         {
             let until = self.begun + Duration::from_millis(until_ms);
-            runtime.block_on(async move { sleep_until(until).await });
-            self.elapsed_ms = until_ms;
+            let elapsed = runtime.block_on(async {
+                tokio::select! {
+                    biased;
+                    () = self.countdown.ended.notified() => {}
+                    () = sleep_until(until) => {}
+                }
+                self.begun.elapsed()
+            });
+            self.elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX).min(until_ms);
         }
+    }
+
+    /// Freezes the process after so many more polls, with whatever tasks are runnable then.
+    pub fn freeze_after(&self, polls: u32) {
+        self.countdown.polls.store(polls.saturating_add(1), Ordering::Relaxed);
+    }
+
+    /// Whether the polls of [`Process::freeze_after`] are used up.
+    pub fn is_frozen(&self) -> bool {
+        self.countdown.has_ended()
+    }
+
+    /// Ends or cancels a freeze.
+    pub fn thaw(&self) {
+        self.countdown.polls.store(0, Ordering::Relaxed);
     }
 
     /// Moves the clock to `until_ms` in one jump, as a process sees it after a pause.
@@ -170,10 +219,14 @@ async fn live(config: NodeConfig, outcome: Arc<Mutex<Outcome>>) {
 }
 
 #[cfg(tokio_unstable)]
-fn seeded(builder: &mut Builder, seed: u64) {
+fn instrument(builder: &mut Builder, seed: u64, countdown: Option<Arc<Countdown>>) {
     builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
+    if let Some(countdown) = countdown {
+        // `block_on` then looks at its own future after each task.
+        builder.event_interval(1).on_after_task_poll(move |_| countdown.count());
+    }
 }
 
-/// Without `--cfg tokio_unstable` tokio cannot be seeded, and runs are not repeatable.
+/// Without `--cfg tokio_unstable` runs are not repeatable, and processes freeze only when idle.
 #[cfg(not(tokio_unstable))]
-fn seeded(_builder: &mut Builder, _seed: u64) {}
+fn instrument(_builder: &mut Builder, _seed: u64, _countdown: Option<Arc<Countdown>>) {}

@@ -1,6 +1,14 @@
-//! One run: clusters under faults, then healed, and what must be true of them.
+//! One run: clusters under faults, and the promises that they must keep.
+//!
+//! ```text
+//!   faults ──▶ audit of the verdict ──▶ a quorum is healed ──▶ all is healed ──▶ the history
+//! ```
 
-use std::collections::BTreeMap;
+mod audit;
+mod liveness;
+mod service;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::panic::AssertUnwindSafe;
 
@@ -10,10 +18,12 @@ use oracle::{Input, Limits, Operation, Verdict};
 
 use crate::client::{Client, Reader};
 use crate::cluster::TICK_US;
+use crate::known::{Breach, Known, Promise};
 use crate::network::Network;
 use crate::panics;
 use crate::plan::Planned;
 use crate::resizer::Resizer;
+use crate::rng::Draw;
 use crate::scenario::{Load, Scenario, Setup};
 use crate::site::Site;
 
@@ -35,6 +45,11 @@ pub struct Report {
     pub clock_slack_us: Option<u64>,
     /// The invariant that does not hold, if there is one.
     pub violation: Option<String>,
+    /// The known issues that have broken a promise, each with its description. A run with any has
+    /// not passed.
+    pub expected: Vec<(Known, String)>,
+    /// The promises that the run could put to the test.
+    pub tested: BTreeSet<Promise>,
 }
 
 struct Run {
@@ -45,6 +60,10 @@ struct Run {
     /// The last reads, and in the end all operations.
     history: Vec<Operation>,
     now_us: u64,
+    /// Makes the choices that follow the last drawn fault.
+    draw: Draw,
+    expected: Vec<(Known, String)>,
+    tested: BTreeSet<Promise>,
 }
 
 /// Runs a scenario, with the bug `canary` planted if given. Every failure becomes a violation in
@@ -74,7 +93,9 @@ fn run_whole(scenario: &Scenario) -> Result<Report> {
     let sites = (0..).zip(networks).map(|(number, hosts)| Site::start(scenario, number, hosts));
     let sites = sites.collect::<Result<_, _>>()?;
     let resizer = setup.moves.map(|_| Resizer::new(&setup, network.clone()));
-    let mut run = Run { setup, network, sites, resizer, history: Vec::new(), now_us: 0 };
+    let (draw, (history, expected, tested)) = (Draw::new(setup.seed, 0x656e), Default::default());
+    let mut run =
+        Run { setup, network, sites, resizer, history, now_us: 0, draw, expected, tested };
     let lived = run.live();
     let (mut faults, mut log) = (Vec::new(), Vec::new());
     for (name, site) in ('A'..).zip(&mut run.sites) {
@@ -96,19 +117,31 @@ fn run_whole(scenario: &Scenario) -> Result<Report> {
         clock_slack_us: run.clock_slack_us(),
         violation: lived.err().or_else(|| run.judge()),
         history: run.history,
+        expected: run.expected,
+        tested: run.tested,
     })
 }
 
 impl Run {
-    /// Runs the fault phase and then the healing phase. An error is a violation.
+    /// Runs all phases. An error is a violation.
     fn live(&mut self) -> Result<(), String> {
         let is_recovering = |site: &Site| site.faults.operator.is_recovering();
         while self.now_us < self.setup.end_ms * 1000 || self.sites.iter().any(is_recovering) {
             self.step(true)?;
         }
+        if self.resizer.is_none() {
+            self.site().cluster.prolong_excuses(HEAL_US);
+            if self.setup.audits {
+                self.audit()?;
+            }
+            self.check_liveness()?;
+        }
         self.network.heal();
         for site in &mut self.sites {
-            site.faults.heal(&mut site.cluster).map_err(|why| format!("{why:#}"))?;
+            site.faults.heal(&mut site.cluster).map_err(text)?;
+        }
+        if self.setup.renews() {
+            self.check_renewal()?;
         }
         self.step_until(true, |run| {
             // The views of all nodes are too expensive for every tick.
@@ -120,6 +153,7 @@ impl Run {
             let moving = || run.resizer.as_ref()?.unmet_condition();
             run.sites.iter().find_map(missing).or_else(moving)
         })?;
+        self.check_all_clear()?;
         self.step_until(false, |run| {
             let mut clients = run.sites.iter().flat_map(|site| &site.clients);
             clients.any(Client::is_waiting).then(|| "a request is never answered".to_owned())
@@ -128,10 +162,33 @@ impl Run {
         self.step_until(false, |run| run.sites.iter().find_map(difference))
     }
 
+    /// The first cluster, which is the only one unless keys move.
+    fn site(&mut self) -> &mut Site {
+        self.sites.first_mut().expect("`run_whole` starts at least one cluster")
+    }
+
+    /// Records a broken promise. It is a violation unless a known issue explains it.
+    fn report(&mut self, breach: &Breach) -> Result<(), String> {
+        let site = self.site();
+        let text = format!("{breach}");
+        let Some(known) = Known::explaining(breach, &site.cluster) else {
+            return Err(format!("{text}\n{}", site.describe()));
+        };
+        site.faults.note(&site.cluster, format!("expected failure, {known}: {text}"));
+        self.expected.push((known, text));
+        Ok(())
+    }
+
+    /// Adds an event to the log of the first cluster.
+    fn note(&mut self, what: String) {
+        let site = self.site();
+        site.faults.note(&site.cluster, what);
+    }
+
     fn step(&mut self, asking: bool) -> Result<(), String> {
         self.now_us += TICK_US;
         for site in &mut self.sites {
-            site.faults.run(&mut site.cluster).map_err(|why| format!("{why:#}"))?;
+            site.faults.run(&mut site.cluster).map_err(text)?;
             site.step(asking)?;
         }
         self.resizer.as_mut().map_or(Ok(()), |it| it.step(&mut self.sites, self.now_us / 1000))
@@ -223,6 +280,10 @@ impl Run {
         (self.network.digest(), &self.history).hash(&mut hasher);
         hasher.finish()
     }
+}
+
+fn text(error: anyhow::Error) -> String {
+    format!("{error:#}")
 }
 
 /// The states of a cluster's replicas, unless all are equal.

@@ -29,6 +29,7 @@ use frontend::{FrontendConfig, SimulatedServer};
 use replication::{Durability, Timing};
 use serde::{Deserialize, Serialize};
 
+use crate::network::LinkQuality;
 use crate::plan::Planned;
 use crate::resizer::Aim;
 use crate::rng::Draw;
@@ -70,7 +71,7 @@ pub struct Setup {
     pub clients: u32,
     /// How much too fast each node's clock is, in parts of a million.
     pub drift_ppm: Vec<i64>,
-    /// When all faults end, in milliseconds.
+    /// When the last fault may be drawn, in milliseconds.
     pub end_ms: u64,
     /// The addresses that the nodes know at their start.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -124,6 +125,22 @@ pub struct Setup {
     /// The bandwidth of each host in Mbit/s, in each direction; 0 for no limit.
     #[serde(default, skip_serializing_if = "is_default")]
     pub mbit: usize,
+    /// The longest latency of a healthy link in microseconds, if that is more than usual.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub jitter_us: u64,
+    /// Whether processes freeze between two polls, while clients store large values.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub freezes: bool,
+    /// Whether a batch job stores megabytes while a node is away.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub imports: bool,
+    /// The option `--voters` of a group whose machines are replaced, on `nodes` hosts; 0 if every
+    /// node may vote.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub voters: usize,
+    /// Whether an operator acts on the verdict after the last fault.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub audits: bool,
     /// The drill, if the run consists of one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub drill: Option<Drill>,
@@ -260,8 +277,30 @@ impl Setup {
             Draw::new(seed, 0x6472_6c6c).between(0, DRILL_EVERY * Drill::DRAWN.len() as u64 - 1);
         match usize::try_from(drawn).ok().and_then(|drawn| Drill::DRAWN.get(drawn)) {
             Some(drill) => setup.for_drill(*drill),
-            None => setup,
+            None => setup.with_lasting_faults(),
         }
+    }
+
+    /// Adds the faults that need a setup of their own, each to a share of the seeds.
+    fn with_lasting_faults(self) -> Self {
+        let mut draw = Draw::new(self.seed, 0x6c61);
+        // With a cost for each byte or a full cache, large values would dominate the run.
+        let takes_bulk =
+            self.lists_all() && !self.far && self.nanos_per_byte == 0 && self.load == Load::Mixed;
+        let setup = Self {
+            audits: !draw.once_in(3),
+            jitter_us: if draw.once_in(3) { draw.between(3000, 6000) } else { 0 },
+            freezes: draw.once_in(4) && takes_bulk,
+            imports: draw.once_in(5) && takes_bulk,
+            ..self
+        };
+        if !draw.once_in(8) || setup.far || setup.grows {
+            return setup;
+        }
+        let (voters, mut drift_ppm) = (setup.nodes, setup.drift_ppm);
+        drift_ppm.resize(2 * voters, 0);
+        let (storage, joins, end_ms) = (Storage::Memory, Joins::OneName, setup.end_ms + 3000);
+        Self { voters, nodes: 2 * voters, drift_ppm, storage, joins, end_ms, ..setup }
     }
 
     fn for_drill(self, drill: Drill) -> Self {
@@ -379,6 +418,26 @@ impl Setup {
         self.moves.is_some_and(|moves| moves.loses_writes)
     }
 
+    /// Whether machines are replaced as in an autoscaling group.
+    pub fn renews(&self) -> bool {
+        self.voters != 0
+    }
+
+    /// Whether every node is given the addresses of all. Otherwise the first node founds another
+    /// cluster if it restarts empty while no peer reaches it.
+    pub fn lists_all(&self) -> bool {
+        !matches!(self.joins, Joins::First | Joins::OneMissing)
+    }
+
+    /// The quality of healthy links: within one switch, or between distant machines.
+    pub fn calm(&self) -> LinkQuality {
+        let near = (200, self.jitter_us.max(1500));
+        LinkQuality {
+            latency_us: if self.far { (100_000, 150_000) } else { near },
+            loss_per_mille: 0,
+        }
+    }
+
     /// Whether nothing fails in the run, so that every request must succeed.
     pub fn is_healthy(&self) -> bool {
         matches!(self.drill, Some(Drill::NarrowLink | Drill::StaleMap))
@@ -465,6 +524,11 @@ impl Setup {
             far,
             nanos_per_byte,
             uneven: nanos_per_byte != 0 && !Draw::new(seed, 0x756e).once_in(3),
+            jitter_us: 0,
+            freezes: false,
+            imports: false,
+            voters: 0,
+            audits: false,
             drill: None,
             moves: None,
             pipelines: !Draw::new(seed, 0x7069).once_in(4),

@@ -131,8 +131,8 @@ impl Site {
             views.retain(|(_, view)| !self.given_up.contains(&view.replica));
             self.replicas.extend(views.iter().map(|(_, view)| view.replica));
             let hosts = &self.cluster.hosts;
-            let is_full = |host: usize| hosts.get(host).is_some_and(|host| host.files.is_full());
-            self.invariants.check(&views, is_full)?;
+            let is_stuck = |id: usize| hosts.get(id).is_some_and(|it| !it.stores());
+            self.invariants.check(&views, is_stuck)?;
             self.watch_time(&views);
             self.check_service()?;
             self.check_reads()?;
@@ -155,7 +155,8 @@ impl Site {
                     (why == "removed" || was_given_up) && self.cluster.take_removed(id);
                 // The real program restarts itself with an empty state in this case.
                 let has_voted = why.contains("was never formed");
-                let is_known = was_removed || has_voted || was_given_up;
+                let is_turned_away = why.contains("as many as --voters allows");
+                let is_known = was_removed || has_voted || was_given_up || is_turned_away;
                 if !is_known && !self.cluster.is_excused(id) {
                     return Err(format!("n{} ended by itself: {why}", id + 1));
                 }
@@ -171,6 +172,9 @@ impl Site {
                     }
                     self.cluster.lose(id);
                 }
+                if is_turned_away {
+                    self.cluster.turn_away(id);
+                }
                 if was_removed && self.cluster.leave(id) {
                     continue;
                 }
@@ -178,7 +182,8 @@ impl Site {
             }
             let host = self.cluster.hosts.get(id);
             let taken = host.map_or(0, |host| host.most_taken);
-            if MEMORY_MAX < taken && self.setup.drill != Some(Drill::NarrowLink) {
+            let imported = if self.setup.imports { 4 * client::IMPORTED_LEN } else { 0 };
+            if MEMORY_MAX + imported < taken && self.setup.drill != Some(Drill::NarrowLink) {
                 return Err(format!("n{} took {taken} bytes of memory at once", id + 1));
             }
             let starts = host.map_or(0, |host| host.starts);
@@ -289,6 +294,9 @@ impl Site {
         let views = self.cluster.views();
         if views.len() < self.cluster.size() {
             return Some(format!("{} nodes are up", views.len()));
+        }
+        if views.len() < self.setup.voters {
+            return Some(format!("{} of {} machines have a copy", views.len(), self.setup.voters));
         }
         let replicas = views.iter().map(|(_, view)| view.replica).collect();
         for (host, view) in &views {

@@ -10,13 +10,16 @@ use replication::world::{Listen, Listener, Net, Wire};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::network::{EndId, HostId, Network};
+use crate::scenario::Setup;
 
 /// The network as one host sees it.
 pub(crate) struct HostNet {
-    pub(crate) network: Network,
-    pub(crate) host: HostId,
+    network: Network,
+    host: HostId,
     /// The number of nodes, which run on the hosts `0..nodes`.
-    pub(crate) nodes: usize,
+    nodes: usize,
+    /// Whether [`ALL_HOSTS`] stands only for the nodes that run, as in an autoscaling group.
+    lists_running: bool,
 }
 
 /// The port that all nodes have for peers.
@@ -50,7 +53,7 @@ impl Net for HostNet {
 
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Wire>> {
         let (network, from) = (self.network.clone(), self.network.global(self.host));
-        let to = network.host_at(address);
+        let to = if address == ALL_HOSTS { self.listed().next() } else { network.host_at(address) };
         Box::pin(async move {
             let to = to.ok_or(io::ErrorKind::ConnectionRefused)?;
             let id = network.state.lock().connect(from, to);
@@ -63,7 +66,7 @@ impl Net for HostNet {
 
     fn resolve(&self, name: &str) -> BoxFuture<'static, Vec<String>> {
         let addresses = match name {
-            ALL_HOSTS => (0..self.nodes).map(|host| self.network.address(host)).collect(),
+            ALL_HOSTS => self.listed().map(|host| self.network.address(host)).collect(),
             _ => vec![name.to_owned()],
         };
         Box::pin(async move { addresses })
@@ -74,6 +77,15 @@ impl Net for HostNet {
 pub(crate) const ALL_HOSTS: &str = "nodes:21211";
 
 impl HostNet {
+    pub(crate) fn new(network: &Network, host: HostId, setup: &Setup) -> Self {
+        Self { network: network.clone(), host, nodes: setup.nodes, lists_running: setup.renews() }
+    }
+
+    /// The hosts for which [`ALL_HOSTS`] stands.
+    fn listed(&self) -> impl Iterator<Item = HostId> {
+        (0..self.nodes).filter(|host| !self.lists_running || self.network.listens(*host))
+    }
+
     /// Listens for peers from now on.
     pub(crate) fn listen(&self) -> Listener {
         let (network, host) = (self.network.clone(), self.network.global(self.host));

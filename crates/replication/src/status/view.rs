@@ -25,6 +25,10 @@ pub struct View {
     pub digests: Vec<(u64, u64)>,
     /// The voters of the last membership in the replica's log.
     pub voters: BTreeSet<u64>,
+    /// The sets of which each needs a majority: one, or two while the voters change.
+    pub voter_sets: Vec<BTreeSet<u64>>,
+    /// The members of that membership that do not vote.
+    pub learners: BTreeSet<u64>,
     /// Whether the last membership is committed, has one set of voters, and no learners.
     pub settled: bool,
     /// Whether the replica answers clients.
@@ -48,6 +52,8 @@ impl Reporter {
             applied: replica.applied.index(),
             digests: replica.applied.digests(),
             voters: view.voters(),
+            voter_sets: view.voter_sets().to_vec(),
+            learners: view.learners().collect(),
             settled: !view.is_changing(),
             serving: self.is_serving(),
             was_slow: replica.signals.vitals.has_finding(),

@@ -17,16 +17,21 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    pub(crate) fn check(&mut self, host: HostId, view: &View, is_full: bool) -> Result<(), String> {
+    pub(crate) fn check(
+        &mut self,
+        host: HostId,
+        view: &View,
+        is_stuck: bool,
+    ) -> Result<(), String> {
         let name = host + 1;
         let term = self.terms.entry(view.replica).or_default();
         if view.term < *term {
             let (replica, now) = (view.replica, view.term);
             return Err(format!("n{name}, replica {replica}, went back from term {term} to {now}"));
         }
-        // On a full disk the term may not be persisted. Losing such a term is safe, because a
-        // replica sends no term before persisting it.
-        if !is_full {
+        // On a full or stalled disk the term may not be persisted. Losing such a term is safe,
+        // because a replica sends no term before persisting it.
+        if !is_stuck {
             *term = view.term;
         }
         let applied = self.applied.entry(host).or_default();

@@ -48,7 +48,7 @@ impl Role for Node {
     }
 
     async fn outage(&self) -> Option<&'static str> {
-        (!self.is_serving()).then_some("no quorum")
+        (!self.is_ready().await).then_some("no quorum")
     }
 
     async fn status(&self) -> Result<String, (StatusCode, String)> {

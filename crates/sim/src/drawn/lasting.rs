@@ -1,0 +1,66 @@
+//! Faults that leave the cluster serving, so that only a second fault shows them.
+
+use super::{Drawn, Kind};
+use crate::cluster::Cluster;
+use crate::host::Host;
+use crate::plan::{Fault, Name, Planned};
+
+impl Drawn {
+    /// Draws nothing more, and removes the repairs of some kinds from `planned`.
+    pub fn wane(&mut self, cluster: &Cluster, planned: &mut Vec<Planned>) {
+        (self.next_at_us, self.heir, self.doomed) = (u64::MAX, None, None);
+        let [links, pauses, disks, starts] = [(); 4].map(|()| self.draw.once_in(2));
+        let is_suspended = |node: &Name| cluster.hosts.get(node.0).is_some_and(Host::is_suspended);
+        planned.retain(|Planned { fault, .. }| {
+            let lasts = links && *fault == Fault::HealLinks
+                || pauses && matches!(fault, Fault::Resume { node } if !is_suspended(node))
+                || disks && matches!(fault, Fault::ResumeSyncs { .. } | Fault::FreeDisk { .. })
+                || starts && matches!(fault, Fault::Start { .. });
+            !lasts
+        });
+    }
+
+    pub(super) fn distance(&mut self) -> Vec<(u64, Fault)> {
+        let most_us = self.draw.between(3000, 30_000);
+        vec![(0, Fault::LinkQuality { least_us: most_us * 4 / 5, most_us, loss_per_mille: 0 })]
+    }
+
+    /// Stalls one disk, or all disks just before the leader dies.
+    pub(super) fn stall(&mut self, cluster: &Cluster, node: Name) -> Vec<(u64, Fault)> {
+        let until = self.ms(500, 6000);
+        let stall = |node| [(0, Fault::StallSyncs { node }), (until, Fault::ResumeSyncs { node })];
+        let Some(leader) = cluster.leader().filter(|_| self.draw.once_in(2)) else {
+            return stall(node).into();
+        };
+        let all = (0..cluster.hosts.len()).map(Name).flat_map(stall);
+        all.chain([(self.ms(1, 100), Fault::Kill { node: Name(leader) })]).collect()
+    }
+
+    pub(super) fn freeze(&mut self, cluster: &Cluster, node: Name) -> Vec<(u64, Fault)> {
+        let is_agent = cluster.setup.agent && self.draw.once_in(2);
+        let node = if is_agent { Name(cluster.setup.nodes) } else { node };
+        let polls = u32::try_from(self.draw.between(0, 300)).unwrap_or(0);
+        vec![(0, Fault::Freeze { node, polls }), (self.ms(20, 6000), Fault::Resume { node })]
+    }
+
+    /// Cuts a follower off or kills it, and imports items meanwhile; once in a run.
+    pub(super) fn lag(&mut self, cluster: &Cluster) -> Vec<(u64, Fault)> {
+        let Some(leader) = cluster.leader() else { return Vec::new() };
+        let followers = cluster.hosts.iter().filter(|host| host.id != leader && host.is_serving());
+        let Some(node) = self.draw.pick(&followers.map(|it| Name(it.id)).collect::<Vec<_>>())
+        else {
+            return Vec::new();
+        };
+        self.kinds.retain(|kind| *kind != Kind::Lag);
+        let others: Vec<_> =
+            (0..cluster.network.hosts()).map(Name).filter(|it| *it != node).collect();
+        let mut faults = vec![(0, Fault::Kill { node })];
+        if !self.draw.once_in(3) {
+            faults = self.cut_between(&[node], &others);
+            faults.pop();
+            faults.push((self.ms(1000, 5000), Fault::HealLinks));
+        }
+        faults.push((self.ms(1, 100), Fault::Import { node: Name(leader) }));
+        faults
+    }
+}

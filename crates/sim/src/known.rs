@@ -1,0 +1,126 @@
+//! The promises about service and the verdict, and the known issues that break them.
+//!
+//! A known issue explains a broken promise only while its cause is present. The run then goes on,
+//! and ends as an expected failure. `crates/sim/known` has a run for each issue, which must fail.
+
+use std::fmt;
+
+use clap::ValueEnum;
+
+use crate::cluster::{Cluster, TICK_US};
+use crate::host::Host;
+use crate::network::HostId;
+
+/// A promise that a run puts to the test after its faults.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Promise {
+    /// An endpoint that is ready serves reads and writes.
+    Readiness,
+    /// As many voters as `status` tolerates may stop.
+    Tolerance,
+    /// A drain that is allowed keeps the quorum.
+    Drain,
+    /// Service resumes soon after a quorum can talk, and the term then stays.
+    Recovery,
+    /// A group that has enough machines gets all its voters without an operator.
+    AllVoters,
+    /// A healthy cluster says OK.
+    AllClear,
+}
+
+/// A broken promise.
+pub(crate) struct Breach {
+    pub(crate) promise: Promise,
+    /// The endpoints that do not serve.
+    pub(crate) endpoints: Vec<HostId>,
+    pub(crate) text: String,
+}
+
+/// An issue that `docs/guarantees.md` lists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub enum Known {
+    /// The verdict and readiness count a voter whose disk hangs or is full.
+    StuckDisk,
+    /// The verdict counts voters that cannot reach each other.
+    VotersApart,
+    /// A round trip exceeds the heartbeat interval.
+    LongRoundTrip,
+    /// After disks have stalled during an election, voters wait three times as long again.
+    ElectionWaits,
+    /// An endpoint that cannot reach the leader does not write through a follower.
+    LeaderOutOfReach,
+    /// A machine that was turned away never asks for a vote again.
+    TurnedAway,
+    /// A learner that has died stays a member, and takes the room of a voter.
+    DeadLearner,
+}
+
+impl Known {
+    /// The issue whose cause is present, and can lead to `breach`.
+    pub(crate) fn explaining(breach: &Breach, cluster: &Cluster) -> Option<Self> {
+        Self::value_variants().iter().copied().find(|known| known.explains(breach, cluster))
+    }
+
+    fn explains(self, breach: &Breach, cluster: &Cluster) -> bool {
+        let Breach { promise, endpoints, .. } = breach;
+        let is_of_stop = matches!(promise, Promise::Tolerance | Promise::Drain);
+        let is_of_service = is_of_stop || matches!(promise, Promise::Readiness | Promise::Recovery);
+        let voters = cluster.intact_voters().into_iter().filter_map(|id| cluster.hosts.get(id));
+        let running: Vec<&Host> = voters.filter(|host| host.is_up()).collect();
+        let is_cut = |one, other| cluster.network.is_cut(one, other);
+        match self {
+            Self::StuckDisk => {
+                (is_of_stop || *promise == Promise::Readiness)
+                    && running.iter().any(|host| !host.stores())
+            }
+            Self::VotersApart => {
+                let is_apart = |one: &&Host| running.iter().any(|other| is_cut(one.id, other.id));
+                is_of_stop && running.iter().any(is_apart)
+            }
+            Self::LongRoundTrip => {
+                let round_trip_us = 2 * cluster.network.link_quality().latency_us.1 + 2 * TICK_US;
+                is_of_service
+                    && cluster.setup.timing().heartbeat.as_micros() <= round_trip_us.into()
+            }
+            Self::ElectionWaits => {
+                let waits = |host: &&Host| {
+                    STALL_US <= host.stalled_for_us
+                        && host.stores()
+                        && host.awaits_election()
+                };
+                is_of_service && running.iter().any(waits)
+            }
+            Self::LeaderOutOfReach => {
+                let misses = |leader| endpoints.iter().all(|it| is_cut(*it, leader));
+                is_of_service && cluster.leader().is_some_and(misses)
+            }
+            Self::TurnedAway => {
+                *promise == Promise::AllVoters
+                    && !cluster.turned_away.is_empty()
+                    && !has_dead_learner(cluster)
+            }
+            Self::DeadLearner => *promise == Promise::AllVoters && has_dead_learner(cluster),
+        }
+    }
+}
+
+fn has_dead_learner(cluster: &Cluster) -> bool {
+    let views = cluster.views();
+    let is_dead = |learner: &u64| views.iter().all(|(_, view)| view.replica != *learner);
+    views.iter().any(|(_, view)| view.leads && view.learners.iter().any(is_dead))
+}
+
+impl fmt::Display for Known {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.to_possible_value().map_or(Ok(()), |name| f.write_str(name.get_name()))
+    }
+}
+
+impl fmt::Display for Breach {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}: {}", self.promise, self.text)
+    }
+}
+
+/// A shorter stall cannot explain a late recovery.
+const STALL_US: u64 = 400_000;

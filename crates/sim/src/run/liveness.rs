@@ -1,0 +1,120 @@
+//! Service comes back: as soon as a quorum can talk, whatever the other nodes do, and with all
+//! voters once every fault has ended.
+//!
+//! Source: the liveness mode of TigerBeetle's simulator.
+
+use super::service::{Outage, allow, names};
+use super::{HEAL_US, Run, text};
+use crate::cluster::{Cluster, TICK_US};
+use crate::known::{Breach, Promise};
+use crate::network::HostId;
+use crate::plan::{Fault, Name};
+use crate::rng::Draw;
+use crate::site::Site;
+
+impl Run {
+    /// Heals a quorum and perhaps the agent, and makes all other faults permanent.
+    pub(super) fn check_liveness(&mut self) -> Result<(), String> {
+        let Self { sites, draw, setup, .. } = self;
+        let Some(Site { cluster, faults, .. }) = sites.first_mut() else { return Ok(()) };
+        faults.hold(cluster).map_err(text)?;
+        let Some(quorum) = draw_quorum(cluster, draw) else {
+            self.note("recovery is not tested: no quorum is certain".to_owned());
+            return Ok(());
+        };
+        // A drill has checks of its own, which count on its faults being the only ones.
+        if setup.drill.is_none() && setup.lists_all() {
+            for other in (0..cluster.hosts.len()).filter(|it| !quorum.contains(it)) {
+                for fault in draw_faults(cluster, draw, Name(other)) {
+                    faults.inflict(cluster, &fault).map_err(text)?;
+                }
+            }
+        }
+        let mut endpoints = quorum.clone();
+        let is_known = |host: &HostId| {
+            cluster.agent.iter().zip(cluster.hosts.get(*host)).any(|(it, of)| it.knows(&of.name()))
+        };
+        endpoints.extend((quorum.iter().any(is_known) && !draw.once_in(4)).then_some(setup.nodes));
+        faults.heal_among(cluster, &endpoints).map_err(text)?;
+        let starts = |it: &Cluster| quorum.iter().map(|host| it.starts(*host)).collect::<Vec<_>>();
+        let (before, within_us) = (starts(cluster), allow(cluster, setup.timing().budget));
+        let outage = self.await_service(&endpoints, within_us, HOLD_US)?;
+        let cluster = &self.site().cluster;
+        let is_up = |host: &HostId| cluster.hosts.get(*host).is_some_and(|host| host.is_up());
+        if starts(cluster) != before || !quorum.iter().all(is_up) || !cluster.is_quorum(&quorum) {
+            self.note("recovery is not tested: the quorum has not lasted".to_owned());
+            return Ok(());
+        }
+        let healed = names(cluster, &endpoints);
+        self.tested.insert(Promise::Recovery);
+        let Some(Outage { endpoints, text }) = outage else { return Ok(()) };
+        let text = format!("{healed} can talk, but {text}");
+        self.report(&Breach { promise: Promise::Recovery, endpoints, text })
+    }
+
+    /// Checks that a group with enough machines gets all its voters. If it does not, an operator
+    /// repairs it, so that the run can go on.
+    pub(super) fn check_renewal(&mut self) -> Result<(), String> {
+        self.tested.insert(Promise::AllVoters);
+        let Some(missing) = self.await_all_voters(false)? else { return Ok(()) };
+        let text = format!("all faults have ended, but {missing}");
+        self.report(&Breach { promise: Promise::AllVoters, endpoints: Vec::new(), text })?;
+        self.await_all_voters(true).map(drop)
+    }
+
+    /// Returns what the cluster still lacks after [`RENEWAL_US`].
+    fn await_all_voters(&mut self, has_operator: bool) -> Result<Option<String>, String> {
+        let due_us = self.now_us + if has_operator { HEAL_US } else { RENEWAL_US };
+        loop {
+            let (voters, now_us, site) = (self.setup.voters, self.now_us, self.site());
+            let Site { cluster, faults, .. } = &mut *site;
+            let machines = cluster.size() + cluster.turned_away.len();
+            if let Some(node) = cluster.free_hosts().first().filter(|_| machines < voters) {
+                faults.inflict(cluster, &Fault::Launch { node: Name(*node) }).map_err(text)?;
+            }
+            if has_operator {
+                faults.operator.complete_group(cluster).map_err(text)?;
+            }
+            let missing = site.unmet_condition();
+            if missing.is_none() || due_us <= now_us {
+                return Ok(missing);
+            }
+            (0..LOOK_EVERY_US / TICK_US).try_for_each(|_| self.step(false))?;
+        }
+    }
+}
+
+/// Draws a quorum of the voters that have their state, now and then with one voter more.
+fn draw_quorum(cluster: &Cluster, draw: &mut Draw) -> Option<Vec<HostId>> {
+    let mut voters = cluster.intact_voters();
+    draw.shuffle(&mut voters);
+    let least =
+        (1..=voters.len()).find(|n| voters.get(..*n).is_some_and(|it| cluster.is_quorum(it)));
+    voters.truncate(least? + usize::from(draw.once_in(5)));
+    voters.sort_unstable();
+    cluster.is_quorum(&voters).then_some(voters)
+}
+
+/// Draws what becomes of a node outside of the quorum, beside the faults that it has.
+fn draw_faults(cluster: &Cluster, draw: &mut Draw, node: Name) -> Vec<Fault> {
+    let others: Vec<_> = (0..cluster.network.hosts()).map(Name).filter(|it| *it != node).collect();
+    let cut_in = Fault::Cut { from: others.clone(), to: vec![node] };
+    let cut_out = Fault::Cut { from: vec![node], to: others };
+    match draw.between(0, 9) {
+        _ if !cluster.hosts.get(node.0).is_some_and(|host| host.is_up()) => Vec::new(),
+        0 => vec![Fault::Kill { node }],
+        1 => vec![Fault::PowerLoss { node }],
+        2 => vec![Fault::Pause { node }],
+        3 => vec![cut_in],
+        4 => vec![cut_out],
+        5 => vec![cut_in, cut_out],
+        6 => vec![Fault::StallSyncs { node }],
+        _ => Vec::new(),
+    }
+}
+
+/// Service and term must stay for longer than followers wait for a silent leader.
+const HOLD_US: u64 = 1_200_000;
+/// A new machine waits two seconds for the vote of a dead one, and several may follow each other.
+const RENEWAL_US: u64 = 10_000_000;
+const LOOK_EVERY_US: u64 = 100_000;
