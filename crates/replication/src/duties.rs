@@ -75,6 +75,7 @@ impl Duties {
                 looks = 0;
             }
             lease::renew(&self.members.replica, &view, now);
+            signals.catch_ups.watch_commits(&view);
             signals.look();
             look_at = self.next_look(&view, now);
             let due = self.check_disks(&view);

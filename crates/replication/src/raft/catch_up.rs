@@ -4,7 +4,10 @@
 //! long as they are prompt, and falls as soon as they queue. A floor keeps the catch-up ahead of new
 //! writes, so that it ends.
 //!
-//! Source: the idea of LEDBAT, RFC 6817.
+//! The throttle spares clients only while their writes commit without that follower. Otherwise there
+//! is none, so that it can delay a recovery by [`Timing::alive_within`] at most.
+//!
+//! Source: the idea of LEDBAT, RFC 6817, and the jitter of RFC 3550.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,12 +18,16 @@ use tokio::time::Instant;
 
 use crate::env::throttle::Throttle;
 use crate::peer::member::ReplicaId;
+use crate::raft::view::RaftView;
+use crate::time::timing::Timing;
 
 /// The followers of this leader, each with its throttle.
 #[derive(Debug)]
 pub(crate) struct CatchUps {
-    /// A heartbeat that takes this much longer than the fastest one has waited in a queue.
-    queued: Duration,
+    timing: Timing,
+    /// The commit index, and when it last advanced or had no entry to wait for; `None` until this
+    /// leader has committed an entry.
+    commit: Mutex<Option<(u64, Instant)>>,
     followers: Mutex<BTreeMap<ReplicaId, Follower>>,
 }
 
@@ -46,9 +53,12 @@ pub(super) struct Floor {
 struct Rate {
     bytes_per_second: u64,
     floor: Floor,
+    /// The shortest round trip since the rate was at its floor.
     fastest: Duration,
-    /// The number of heartbeats in a row that have queued.
-    queued: u32,
+    /// The last round trip.
+    last: Option<Duration>,
+    /// The mean difference between two round trips in a row, which a standing queue does not raise.
+    jitter: Duration,
     has_fallen: bool,
     /// The bytes of the log at the start of the current measurement of `writes_per_second`.
     log: Option<(Instant, u64)>,
@@ -80,26 +90,34 @@ impl Rate {
             bytes_per_second: floor.bytes_per_second,
             floor,
             fastest: Duration::MAX,
-            queued: 0,
+            last: None,
+            jitter: Duration::ZERO,
             has_fallen: false,
             log: None,
             writes_per_second: 0,
         }
     }
 
-    /// Takes the round trip of a heartbeat. A single late one is noise, and only stops the growth.
-    fn hear(&mut self, round_trip: Duration, limit: Duration, is_used_up: bool) {
-        self.fastest = self.fastest.min(round_trip);
-        self.queued = if limit < round_trip - self.fastest { self.queued + 1 } else { 0 };
-        let percent = match self.queued {
-            0 if is_used_up && self.has_fallen => 101,
-            0 if is_used_up => 108,
-            0..QUEUED_MAX => 100,
-            _ => 75,
-        };
-        self.has_fallen |= percent < 100;
+    /// Takes the round trip of a heartbeat. A queue makes two in a row longer than the fastest, by
+    /// more than `queue_max` and the jitter explain.
+    fn hear(&mut self, round_trip: Duration, queue_max: Duration, is_used_up: bool) {
+        let last = self.last.replace(round_trip).unwrap_or(round_trip);
+        self.jitter = (self.jitter * 7 + round_trip.abs_diff(last)) / 8;
         let Floor { bytes_per_second, percent_of_writes } = self.floor;
         let floor = bytes_per_second.max(self.writes_per_second * percent_of_writes / 100);
+        if self.bytes_per_second <= floor {
+            // A delay that remains at the floor is not this transfer's, so the search begins anew.
+            (self.fastest, self.has_fallen) = (round_trip, false);
+        }
+        self.fastest = self.fastest.min(round_trip);
+        let is_queued = self.fastest + queue_max + 3 * self.jitter < round_trip.min(last);
+        self.has_fallen |= is_queued;
+        let percent = match (is_queued, is_used_up, self.has_fallen) {
+            (true, ..) => 75,
+            (false, false, _) => 100,
+            (false, true, true) => 101,
+            (false, true, false) => 108,
+        };
         self.bytes_per_second = (self.bytes_per_second * percent / 100).max(floor);
     }
 
@@ -123,8 +141,24 @@ impl Follower {
 }
 
 impl CatchUps {
-    pub(crate) fn new(heartbeat: Duration) -> Self {
-        Self { queued: heartbeat / 8, followers: Mutex::default() }
+    pub(crate) fn new(timing: Timing) -> Self {
+        Self { timing, commit: Mutex::default(), followers: Mutex::default() }
+    }
+
+    /// Notes whether entries commit, and lifts all throttles if they do not.
+    pub(crate) fn watch_commits(&self, view: &RaftView) {
+        let (mut commit, index) = (self.commit.lock(), view.commit_index());
+        let waits = commit.filter(|(known, _)| *known == index && index < view.last_index());
+        let has_committed = view.leads() && view.applied_term() == view.term();
+        *commit = has_committed.then(|| waits.unwrap_or((index, Instant::now())));
+        drop(commit);
+        if !self.commits() {
+            self.followers.lock().values().for_each(|follower| follower.throttle.set(None));
+        }
+    }
+
+    fn commits(&self) -> bool {
+        self.commit.lock().is_some_and(|(_, at)| at.elapsed() < self.timing.alive_within())
     }
 
     /// The throttle for connections to `target`, which has no limit outside of a catch-up.
@@ -139,18 +173,18 @@ impl CatchUps {
         let follower = followers.entry(target).or_default();
         let kept = follower.rate.take().filter(|_| follower.is_behind());
         let rate = Rate { floor, ..kept.unwrap_or_else(|| Rate::new(floor)) };
-        follower.throttle.set(Some(rate.bytes_per_second));
+        follower.throttle.set(self.commits().then_some(rate.bytes_per_second));
         (follower.rate, follower.under_way) = (Some(rate), follower.under_way + 1);
         CatchUp { all: Arc::clone(self), target }
     }
 
-    /// Takes the round trip of a heartbeat to `target`. `clients` tells whether there are any, and
-    /// the bytes appended to the log so far.
+    /// Takes the round trip of a heartbeat to `target`. `appended` tells the bytes appended to the
+    /// log so far.
     pub(super) fn hear(
         &self,
         target: ReplicaId,
         round_trip: Duration,
-        clients: impl FnOnce() -> (bool, u64),
+        appended: impl FnOnce() -> u64,
     ) {
         let mut followers = self.followers.lock();
         let Some(Follower { throttle, rate: Some(rate), under_way: 1.., .. }) =
@@ -158,12 +192,9 @@ impl CatchUps {
         else {
             return;
         };
-        let (has_clients, appended) = clients();
-        rate.count_writes(appended);
-        // Without clients, only the heartbeats must stay in time.
-        let limit = if has_clients { self.queued } else { 4 * self.queued };
-        rate.hear(round_trip, limit, throttle.has_held_back());
-        throttle.set(Some(rate.bytes_per_second));
+        rate.count_writes(appended());
+        rate.hear(round_trip, self.timing.heartbeat / 16, throttle.has_held_back());
+        throttle.set(self.commits().then_some(rate.bytes_per_second));
     }
 
     /// Whether a snapshot or a long stretch of the log is on its way now.
@@ -192,21 +223,28 @@ impl Drop for CatchUp {
 const RATE_MIN: u64 = 1_000_000;
 /// A snapshot yields to clients for this long at most, because the cluster lacks a copy meanwhile.
 const SNAPSHOT_SECONDS_MAX: u64 = 300;
-const QUEUED_MAX: u32 = 3;
 const WRITES_COUNTED: Duration = Duration::from_millis(500);
 const KEPT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+    use rand::rngs::StdRng;
+    use rand::{RngExt, SeedableRng};
+    use tokio::io::{AsyncWriteExt, sink};
+
     use super::*;
+    use crate::env::throttle::Throttled;
+    use crate::peer::member::Member;
+    use crate::raft::view::testing::{LAST, leading};
 
     const MB: u64 = 1_000_000;
     const BASE: Duration = Duration::from_micros(500);
-    const LIMIT: Duration = Duration::from_micros(2500);
+    const LIMIT: Duration = Duration::from_micros(1250);
 
     /// Runs 1000 heartbeats beside a link that has `free` bytes per second left, and a queue of 20 ms.
     /// Returns the mean throughput, and the p99 of the queue in microseconds.
-    fn run(mut rate: Rate, free: u64, noise: impl Fn(u64) -> Duration) -> (u64, u64) {
+    fn run(mut rate: Rate, free: u64, mut noise: impl FnMut(u64) -> Duration) -> (u64, u64) {
         let (mut queue_us, mut queues, mut sent) = (0, Vec::new(), 0);
         for beat in 0..1000 {
             let busy_us = queue_us + 20_000 * rate.bytes_per_second / free;
@@ -229,18 +267,52 @@ mod tests {
     }
 
     #[test]
-    fn single_late_heartbeats_do_not_slow_it() {
-        let noise = |beat| Duration::from_millis(if beat % 4 == 3 { 10 } else { 0 });
-        assert!(14 * MB < run(Rate::new(Floor::OF_LOG), 22 * MB, noise).0);
+    fn delays_that_it_does_not_cause_do_not_slow_it() {
+        let cases: [(&str, fn(u64, &mut StdRng) -> u64); 5] = [
+            ("single late heartbeats", |beat, _| if beat % 4 == 3 { 10_000 } else { 0 }),
+            ("jitter", |_, rng| rng.random_range(0..6000)),
+            ("much jitter", |_, rng| rng.random_range(0..16_000)),
+            ("jitter from now on", |beat, rng| rng.random_range(0..6000) * (beat / 200).min(1)),
+            ("a longer route", |beat, _| if beat < 200 { 0 } else { 15_000 }),
+        ];
+        for (case, delay_us) in cases {
+            let mut rng = StdRng::seed_from_u64(1);
+            let noise = |beat| Duration::from_micros(delay_us(beat, &mut rng));
+            let (throughput, _) = run(Rate::new(Floor::OF_LOG), 22 * MB, noise);
+            assert!(14 * MB < throughput, "{throughput} with {case}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn there_is_no_throttle_while_entries_wait_for_a_quorum() {
+        let all = Arc::new(CatchUps::new(Timing::default()));
+        let mut stream = Throttled::new(sink(), all.throttle(2));
+        let _catch_up = all.begin(2, Floor::OF_LOG);
+        let view = leading(&[&[1]], &[(1, Member::default(), LAST)]);
+        let steps = [
+            ("a new leader", None, false),
+            ("commits", Some(LAST - 2), true),
+            ("commits again", Some(LAST - 1), true),
+            ("waits", Some(LAST - 1), false),
+            ("commits all", Some(LAST), true),
+            ("has nothing to commit", Some(LAST), true),
+        ];
+        for (step, committed, is_throttled) in steps {
+            tokio::time::advance(Timing::default().alive_within()).await;
+            all.watch_commits(&view.clone().committed(committed));
+            all.hear(2, BASE, || 0);
+            let written = stream.write_all(&[0; 10_000]).now_or_never();
+            assert_eq!(written.is_none(), is_throttled, "{step}");
+        }
     }
 
     #[test]
-    fn on_a_link_that_is_always_full_it_stays_ahead_of_the_writes() {
-        let full = |beat| Duration::from_millis(if beat == 0 { 0 } else { 20 });
+    fn behind_a_queue_that_keeps_growing_it_stays_ahead_of_the_writes() {
+        let full = |beat| Duration::from_millis(2 * beat);
         let floor = Floor::of_snapshot(3000 * MB, 3000 * MB);
         for (writes_per_second, want) in [(0, 10 * MB), (20 * MB, 60 * MB)] {
             let (have, _) = run(Rate { writes_per_second, ..Rate::new(floor) }, 100 * MB, full);
-            assert!(have.abs_diff(want) < want / 100, "{have} instead of {want}");
+            assert!((want * 99 / 100..2 * want).contains(&have), "{have} instead of {want}");
         }
     }
 }

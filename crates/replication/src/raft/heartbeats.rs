@@ -54,8 +54,7 @@ impl Heartbeats {
             let answered = self.unanswered.pop_front();
             let round_trip = answered.map(|message| message.sent_at.elapsed()).unwrap_or_default();
             signals.vitals.note(round_trip);
-            let clients = || (signals.quiet.is_used(timing.quiet_after), network.log.appended());
-            signals.catch_ups.hear(target, round_trip, clients);
+            signals.catch_ups.hear(target, round_trip, || network.log.appended());
             if self.unanswered.is_empty() {
                 return append_result(reply, answered, signals, target)
                     .inspect(|answer| signals.reversions.note(target, answer));

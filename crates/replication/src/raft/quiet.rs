@@ -67,11 +67,6 @@ impl Quiet {
         }
     }
 
-    /// Whether a client has sent a request within `period` of the leader's last look.
-    pub(crate) fn is_used(&self, period: Duration) -> bool {
-        self.last.lock().elapsed() < period
-    }
-
     /// The time between two heartbeats, if the cluster is quiet.
     pub(crate) fn interval(&self) -> Option<Duration> {
         let ms = self.interval_ms.load(Ordering::Relaxed);

@@ -61,7 +61,7 @@ impl Signals {
     pub(crate) fn new(timing: &Timing, reads_by_lease: bool) -> Self {
         Self {
             addresses: AddressBook::default(),
-            catch_ups: Arc::new(CatchUps::new(timing.heartbeat)),
+            catch_ups: Arc::new(CatchUps::new(*timing)),
             confirmations: Confirmations::default(),
             disk_space: DiskSpace::default(),
             lease: Lease::new(reads_by_lease),

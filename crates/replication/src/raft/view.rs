@@ -200,6 +200,13 @@ pub(crate) mod testing {
             self
         }
 
+        /// This view in term 1, with the entries up to `index` committed and applied.
+        pub(crate) fn committed(mut self, index: Option<u64>) -> Self {
+            (self.0.current_term, self.0.local_committed) = (1, index.map(log_id));
+            self.0.last_applied = self.0.local_committed;
+            self
+        }
+
         /// This view, with the last membership not yet committed.
         pub(crate) fn unsettled(mut self) -> Self {
             self.0.committed_membership_config = Arc::default();

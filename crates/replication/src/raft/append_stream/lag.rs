@@ -27,10 +27,7 @@ impl Lag {
             return;
         }
         self.end = end_if_complete(request);
-        // Before its first commit, a leader may need this follower for a quorum.
-        let has_committed =
-            request.leader_commit.is_some_and(|it| it.leader_id == request.vote.leader_id);
-        if self.end.is_none() && has_committed {
+        if self.end.is_none() {
             self.catch_up.get_or_insert_with(|| all.begin(target, Floor::OF_LOG));
         }
     }
