@@ -74,7 +74,8 @@ impl Link {
         let (leader, watch) = LeaderWatch::new(Leader::Nobody);
         let (hear, heard) = watch::channel(ClusterView::default());
         let (usable, view) = watch::channel(ClusterView::default());
-        let (batcher, fetcher) = (Arc::<Batcher>::default(), Arc::<Fetcher>::default());
+        let (batcher, fetcher) =
+            (Arc::new(Batcher::new(dialer.timing.budget)), Arc::<Fetcher>::default());
         let sought =
             Arc::new(Mutex::new(Sought { given: given.to_vec(), holder, ..Sought::default() }));
 
@@ -218,7 +219,7 @@ impl Dialer {
         leader: Leader,
         command: &Command<'_>,
     ) -> Result<Outcome, Unavailable> {
-        let (channels, batcher) = (self.channels(), Arc::<Batcher>::default());
+        let (channels, batcher) = (self.channels(), Arc::new(Batcher::new(self.timing.budget)));
         channels.identity.enter(cluster);
         let (_leader, leader) = LeaderWatch::new(leader);
         let proposer = propose_to(Arc::new(channels), leader, Arc::clone(&batcher));

@@ -67,15 +67,32 @@ impl ByteWindow {
 
 /// The time at which a transfer last moved bytes.
 #[derive(Debug, Default)]
-pub(crate) struct Progress(Mutex<Option<Instant>>);
+pub(crate) struct Progress {
+    /// The budget of the requests that wait for the transfer. The default renews none.
+    budget: Duration,
+    moves: Mutex<Option<Moves>>,
+}
+
+/// Moves of a transfer that are at most a budget apart.
+#[derive(Debug, Clone, Copy)]
+struct Moves {
+    first: Instant,
+    last: Instant,
+}
 
 impl Progress {
+    pub(crate) fn renewing(budget: Duration) -> Self {
+        Self { budget, moves: Mutex::default() }
+    }
+
     pub(crate) fn note(&self) {
-        *self.0.lock() = Some(Instant::now());
+        let (mut moves, now) = (self.moves.lock(), Instant::now());
+        let earlier = moves.filter(|moves| now <= moves.last + self.budget);
+        *moves = Some(Moves { first: earlier.map_or(now, |moves| moves.first), last: now });
     }
 
     pub(crate) fn clear(&self) {
-        *self.0.lock() = None;
+        *self.moves.lock() = None;
     }
 
     /// Notes a finished exchange of `len` bytes, if it was large enough to explain a wait.
@@ -86,12 +103,16 @@ impl Progress {
     }
 
     pub(crate) fn is_within(&self, period: Duration) -> bool {
-        self.0.lock().is_some_and(|last| last.elapsed() <= period)
+        self.moves.lock().is_some_and(|moves| moves.last.elapsed() <= period)
     }
 
     /// The time from which the budget of a request counts that waits for this transfer since `born`.
+    ///
+    /// A budget that ran out before the transfer moved again is not renewed: its client may have
+    /// given up and written a newer value elsewhere.
     pub(crate) fn renew(&self, born: Instant) -> Instant {
-        self.0.lock().map_or(born, |last| last.clamp(born, born + RENEWAL_MAX))
+        let in_time = self.moves.lock().filter(|moves| moves.first <= born + self.budget);
+        in_time.map_or(born, |moves| moves.last.clamp(born, born + RENEWAL_MAX))
     }
 }
 
@@ -160,16 +181,37 @@ mod tests {
         }
     }
 
+    const BUDGET: Duration = Duration::from_secs(2);
+
+    #[tokio::test(start_paused = true)]
+    async fn a_budget_that_has_run_out_is_never_renewed() {
+        for has_moved_before in [false, true] {
+            let (progress, old) = (Progress::renewing(BUDGET), Instant::now());
+            if has_moved_before {
+                progress.note();
+            }
+            advance(BUDGET / 2).await;
+            let young = Instant::now();
+            for _ in 0..3 {
+                advance(BUDGET * 3 / 4).await;
+                progress.note();
+                assert_eq!((progress.renew(old), progress.renew(young)), (old, Instant::now()));
+            }
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn progress_renews_a_budget_up_to_a_limit() {
-        let (progress, born) = (Progress::default(), Instant::now());
-        advance(Duration::from_secs(5)).await;
+        let (progress, born) = (Progress::renewing(BUDGET), Instant::now());
+        advance(BUDGET).await;
         progress.note_delivery(100);
         assert_eq!(progress.renew(born), born);
         progress.note();
         assert_eq!(progress.renew(born), Instant::now());
-        advance(RENEWAL_MAX).await;
-        progress.note();
+        while born.elapsed() <= RENEWAL_MAX {
+            advance(BUDGET).await;
+            progress.note();
+        }
         assert_eq!(progress.renew(born), born + RENEWAL_MAX);
     }
 }

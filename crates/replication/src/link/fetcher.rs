@@ -166,7 +166,8 @@ impl FetchKeeper {
     /// Runs until the task is dropped.
     pub(crate) async fn run(self) {
         let Self { fetcher, replicas } = self;
-        let mut traffic = Traffic::default();
+        let progress = Progress::renewing(replicas.channels.timing.budget);
+        let mut traffic = Traffic { progress, ..Traffic::default() };
         // The newest stream is used first, so that the others stay idle and are closed.
         let mut idle = VecDeque::<(_, Instant)>::new();
         let mut closing = interval(IDLE_MAX);

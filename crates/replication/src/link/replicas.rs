@@ -73,8 +73,8 @@ impl Replicas {
             if ask_at <= now {
                 if let Some(replica) = self.choose(count) {
                     let stream = idle.take().filter(|stream| stream.replica == replica.id);
-                    let progress =
-                        stream.as_ref().map_or_else(Arc::default, |it| Arc::clone(&it.progress));
+                    let progress = stream.as_ref().map(|it| Arc::clone(&it.progress));
+                    let progress = progress.unwrap_or_else(|| Arc::new(Progress::renewing(budget)));
                     progress.clear();
                     transfers.push(Arc::clone(&progress));
                     asked.push(ask(&self.channels, replica, stream, progress, request.clone()));

@@ -27,6 +27,7 @@ use crate::route::target::Target;
 use crate::route::writes::{RoutedProposal, Writes};
 use crate::status::Reporter;
 use crate::status::own::Options;
+use crate::write::batcher::Batcher;
 use crate::write::proposal::Proposal;
 use crate::write::queue::Source;
 use crate::write::writer::Writer;
@@ -54,7 +55,7 @@ impl Client {
     pub(super) fn new(members: &Arc<Members>, options: Options) -> Self {
         let replica = &members.replica;
         let writer = Writer {
-            batcher: Arc::default(),
+            batcher: Arc::new(Batcher::new(replica.timing.budget)),
             contact: Arc::clone(&replica.contact),
             reader: replica.reader.clone(),
             timing: replica.timing,
@@ -89,7 +90,7 @@ impl Parts {
         (!self.writer.batcher.is_unsettled()).then_some(at)
     }
 
-    async fn read_barrier(&self) -> Result<UnixMillis, Unavailable> {
+    pub(super) async fn read_barrier(&self) -> Result<UnixMillis, Unavailable> {
         if Canary::LocalRead.is_planted() {
             return Ok(self.lead.replica.clock.now());
         }

@@ -49,6 +49,11 @@ pub(super) struct Flight {
 }
 
 impl Batcher {
+    /// A queue whose commands have the operation budget `budget`.
+    pub(crate) fn new(budget: Duration) -> Self {
+        Self { progress: Arc::new(Progress::renewing(budget)), ..Self::default() }
+    }
+
     /// Queues a command. `cost` is the number of stored bytes that the command rewrites or returns.
     /// Calls of one task keep their order. The caller must be a task of a single-threaded runtime.
     ///

@@ -129,6 +129,10 @@ impl Proposer {
         tokio::pin!(tick);
         let mut alarm = self.forward.channels.alarm();
         loop {
+            if tick.deadline() < Instant::now() {
+                // After a pause of the process, other events may come before the tick.
+                self.expire_unsent();
+            }
             let held_until = self.fill();
             if self.rests && !self.is_idle() {
                 self.failure_count = 0;
@@ -337,25 +341,37 @@ impl Proposer {
         false
     }
 
+    /// The part of its budget that a batch has spent.
+    fn spent(&self, born: Instant) -> Duration {
+        self.batcher.progress.renew(born).elapsed()
+    }
+
+    fn is_late(&self, born: Instant) -> bool {
+        self.forward.channels.timing.budget < self.spent(born)
+    }
+
     /// Fails all batches that have waited longer than the budget.
     fn expire(&mut self) {
-        let budget = self.forward.channels.timing.budget;
-        let waits = |born| self.batcher.progress.renew(born).elapsed();
         let oldest =
             self.in_flight.front().map(|it| it.born).or(self.large.as_ref().map(|it| it.born));
-        if oldest.is_some_and(|born| DOUBT_AFTER <= waits(born)) {
+        if oldest.is_some_and(|born| DOUBT_AFTER <= self.spent(born)) {
             self.forward.leader.doubt();
         }
-        let is_late = |born| budget < waits(born);
-        self.batcher.expire(is_late);
-        if let Some(large) = self.large.take_if(|large| is_late(large.born)) {
+        self.expire_unsent();
+        if self.in_flight.iter().any(|batch| !batch.done && self.is_late(batch.born)) {
+            self.abandon();
+        }
+    }
+
+    /// Fails the late batches that have no number yet, and so have had no effect.
+    fn expire_unsent(&mut self) {
+        self.batcher.expire(|born| self.is_late(born));
+        let is_late = self.large.as_ref().is_some_and(|large| self.is_late(large.born));
+        if let Some(large) = self.large.take_if(|_| is_late) {
             // The leader drops the parts together with the stream.
             self.stream = None;
             self.batcher.note_failure();
             large.cell.complete(Err(Unavailable::Timeout));
-        }
-        if self.in_flight.iter().any(|batch| !batch.done && is_late(batch.born)) {
-            self.abandon();
         }
     }
 
