@@ -77,8 +77,14 @@ impl Node {
     }
 
     /// Whether this node answers clients and is not cut off from a quorum.
-    pub async fn is_ready(&self) -> bool {
+    pub fn is_serving(&self) -> bool {
         self.reporter().is_serving() && self.client.accepting()
+    }
+
+    /// Whether this node serves, and a read succeeds now. For that, a leader with a quorum must
+    /// reply, and this replica must have what that leader has committed.
+    pub async fn is_ready(&self) -> bool {
+        self.is_serving() && self.client.parts.read_barrier().await.is_ok()
     }
 
     /// Resolves with the reason when the node must stop.

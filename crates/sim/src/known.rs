@@ -84,9 +84,7 @@ impl Known {
             }
             Self::ElectionWaits => {
                 let waits = |host: &&Host| {
-                    STALL_US <= host.stalled_for_us
-                        && host.stores()
-                        && host.awaits_election()
+                    STALL_US <= host.stalled_for_us && host.stores() && host.awaits_election()
                 };
                 is_of_service && running.iter().any(waits)
             }

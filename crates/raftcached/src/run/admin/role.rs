@@ -48,7 +48,9 @@ impl Role for Node {
     }
 
     async fn outage(&self) -> Option<&'static str> {
-        (!self.is_ready().await).then_some("no quorum")
+        let is_ready = timeout(READY_WITHIN, self.is_ready()).await == Ok(true);
+        let has_quorum = self.is_serving() && self.client().outage().is_none();
+        (!is_ready).then_some(if has_quorum { "reads take too long" } else { "no quorum" })
     }
 
     async fn status(&self) -> Result<String, (StatusCode, String)> {
