@@ -192,8 +192,9 @@ impl Cluster {
         let newest = self.last_views.values().max_by_key(|view| (view.term, view.last_index));
         let own = hosts.iter().filter_map(|host| self.last_views.get(host));
         let is_among = |id: &&u64| self.host_of(**id).is_some_and(|host| hosts.contains(&host));
-        let mut sets = own.chain(newest).flat_map(|view| &view.voter_sets);
-        newest.is_some_and(|view| !view.voters.is_empty())
+        let mut sets = own.clone().chain(newest).flat_map(|view| &view.voter_sets);
+        // Founders that have not heard of the cluster wait for one that has.
+        own.clone().any(|view| !view.voters.is_empty())
             && sets.all(|set| set.len() < 2 * set.iter().filter(is_among).count())
     }
 

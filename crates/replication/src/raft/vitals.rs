@@ -57,7 +57,8 @@ impl Vitals {
     }
 }
 
-/// The leader repeats a finding well within this time, for as long as it holds.
-pub(crate) const CURRENT: Duration = Duration::from_secs(15);
+/// The leader repeats a finding every three seconds, for as long as it holds. A cluster that has
+/// been healthy for ten seconds must say OK, and a check takes a second.
+pub(crate) const CURRENT: Duration = Duration::from_secs(8);
 /// A node with a CPU quota may look healthy as soon as it does not lead any more.
 const REMEMBERED: Duration = Duration::from_secs(600);
