@@ -7,10 +7,12 @@ mod commands;
 mod config;
 mod failure;
 mod run;
+mod streams;
 
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::ffi::OsString;
 use std::fmt;
-use std::io::Write as _;
+use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
@@ -25,6 +27,7 @@ use crate::config::drop_in::Invocation;
 use crate::config::options::Options;
 use crate::failure::{EX_USAGE, Failure};
 use crate::run::{agent, process, server, service};
+use crate::streams::{STDERR, STDOUT};
 
 /// The fuzz targets call these functions.
 #[cfg(fuzzing)]
@@ -39,6 +42,12 @@ pub fn main() -> ExitCode {
     process::do_without_huge_pages();
     abort_on_panic();
     process::take_name();
+    let status = run_command();
+    streams::flush();
+    status
+}
+
+fn run_command() -> ExitCode {
     let (words, as_memcached) = match Invocation::by(std::env::args_os()) {
         Invocation::Command(words) => (words, false),
         Invocation::AsMemcached(words) => (words, true),
@@ -47,6 +56,9 @@ pub fn main() -> ExitCode {
             return ExitCode::SUCCESS;
         }
     };
+    if !is_tool(&words) {
+        STDERR.detach();
+    }
     let cli = match Cli::read(&words) {
         Ok(cli) => cli,
         Err(error) => return refused(&error, &words),
@@ -90,9 +102,15 @@ pub fn main() -> ExitCode {
 /// Ends the whole process when any of its threads panics, because a node that has lost one thread
 /// would neither serve nor let others take over. The profile `dist` does the same at compile time.
 fn abort_on_panic() {
-    let report = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |info| {
-        report(info);
+    std::panic::set_hook(Box::new(|info| {
+        // The default hook would write to standard error directly, and so wait for its reader.
+        let thread = std::thread::current();
+        print_error(format_args!("thread '{}' {info}", thread.name().unwrap_or("<unnamed>")));
+        let backtrace = Backtrace::capture();
+        if backtrace.status() == BacktraceStatus::Captured {
+            print_error(format_args!("stack backtrace:\n{backtrace}"));
+        }
+        streams::flush();
         std::process::abort();
     }));
 }
@@ -100,26 +118,31 @@ fn abort_on_panic() {
 /// Prints clap's message and chooses the exit status: 0 for help and version, memcached's 64 for a
 /// bad option of a node, and 2 for the operator's tools, because monitoring systems do not know 64.
 fn refused(error: &clap::Error, words: &[OsString]) -> ExitCode {
-    // Fails only if standard error is closed.
-    let _ = error.print();
+    if error.use_stderr() && !std::io::stderr().is_terminal() {
+        STDERR.print(error.to_string().as_bytes());
+    } else {
+        // Clap adds colours. Printing fails only if the stream is closed.
+        let _ = error.print();
+    }
     if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) {
         return ExitCode::SUCCESS;
     }
+    ExitCode::from(if is_tool(words) { 2 } else { EX_USAGE })
+}
+
+/// Whether the command line names one of the operator's tools, which serve no clients.
+fn is_tool(words: &[OsString]) -> bool {
     const NODES: [&str; 3] = ["agent", "dev", "server"];
-    let is_tool = words
-        .get(1)
-        .map(|word| word.to_string_lossy())
-        .is_some_and(|word| !word.starts_with('-') && !NODES.contains(&&*word));
-    ExitCode::from(if is_tool { 2 } else { EX_USAGE })
+    let command = words.get(1).map(|word| word.to_string_lossy());
+    command.is_some_and(|word| !word.starts_with('-') && !NODES.contains(&&*word))
 }
 
 /// Writes one line to standard output, which may be closed.
 fn print_line(line: fmt::Arguments<'_>) {
-    let mut stdout = std::io::stdout().lock();
-    let _ = writeln!(stdout, "{line}").and_then(|()| stdout.flush());
+    STDOUT.print(format!("{line}\n").as_bytes());
 }
 
 /// Writes one line to standard error, which may be closed.
 fn print_error(line: fmt::Arguments<'_>) {
-    let _ = writeln!(std::io::stderr().lock(), "{line}");
+    STDERR.print(format!("{line}\n").as_bytes());
 }

@@ -34,6 +34,7 @@ mod hostile_clients;
 mod idle_connections;
 mod import_from;
 mod kill_all;
+mod log_reader;
 mod membership;
 mod membership_chaos;
 mod memory;

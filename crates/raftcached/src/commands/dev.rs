@@ -21,6 +21,7 @@ use crate::config::{ADMIN_PORT_OFFSET, Config, LOOPBACK, PEER_PORT_OFFSET};
 use crate::failure::Failure;
 use crate::print_line;
 use crate::run::addresses;
+use crate::streams::STDOUT;
 use commands::Commands;
 use page::Page;
 use supervisor::{Event, Supervisor};
@@ -32,6 +33,8 @@ use supervisor::{Event, Supervisor};
 /// The error that keeps the nodes from starting, with the exit status.
 pub(crate) fn run(options: &DevOptions) -> Result<(), Failure> {
     let started = Instant::now();
+    // One thread reports events, restarts nodes and serves the page.
+    STDOUT.detach();
     let nodes = plan(options)?;
     check_ports(&nodes)?;
     let page = options.with_page.map(Page::bind).transpose().map_err(Failure::system)?;

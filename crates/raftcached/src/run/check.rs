@@ -9,7 +9,7 @@ use crate::failure::Failure;
 use crate::run::addresses::resolve;
 use crate::run::clients;
 use crate::run::setup::{begin_log, load_peer_tls, peer_addresses};
-use crate::{print_error, print_line};
+use crate::{print_error, print_line, streams};
 
 /// Reads every file that a node or an agent with these options would read; `name` is that of a
 /// node.
@@ -32,6 +32,8 @@ pub(crate) fn files(config: &Config, name: Option<&str>) -> Result<u8, Failure> 
             print_error(format_args!("warning: --join {address}: {error}"));
         }
     }
+    // Warnings come before the verdict.
+    streams::flush();
     print_line(format_args!("the options and their files can be used"));
     Ok(0)
 }

@@ -3,22 +3,38 @@
 //! A release has nothing below `info` compiled in: openraft traces every step of every request. So
 //! `-v` adds messages of more parts of the program.
 
-use std::io::IsTerminal as _;
+use std::io::{self, IsTerminal as _};
 
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
+
+use crate::streams::STDERR;
 
 /// Starts logging to standard error. `RUST_LOG` wins over `-v`.
 pub(crate) fn init(verbosity: u8) {
     let told = std::env::var("RUST_LOG").ok().and_then(|told| told.parse().ok());
     let filter: Targets = told.unwrap_or_else(|| targets(verbosity));
     let output = tracing_subscriber::fmt::layer()
-        .with_writer(std::io::stderr)
-        .with_ansi(std::io::stderr().is_terminal());
+        .with_writer(|| LogWriter)
+        .with_ansi(io::stderr().is_terminal());
     let subscriber = tracing_subscriber::registry().with(output).with(filter);
     // Initialization fails only if a subscriber is already installed.
     let _ = subscriber.try_init();
+}
+
+/// Queues each write as one line, because the subscriber writes each event at once.
+struct LogWriter;
+
+impl io::Write for LogWriter {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        STDERR.log(line);
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Lines with the target `details` help to find the cause of a problem, and are hidden otherwise.

@@ -25,6 +25,7 @@ use prometheus_client::registry::Registry;
 use replication::status::ClusterStatus;
 
 use crate::run::process::unix_s;
+use crate::streams::STDERR;
 use families::Families;
 
 pub(crate) use prometheus_text::CONTENT_TYPE;
@@ -65,6 +66,7 @@ struct Process {
     user_s: f64,
     system_s: f64,
     resident_bytes: u64,
+    log_lines_dropped: u64,
 }
 
 impl Metrics {
@@ -116,6 +118,7 @@ impl Process {
             user_s: usage.map_or(0.0, |usage| seconds(usage.user_time())),
             system_s: usage.map_or(0.0, |usage| seconds(usage.system_time())),
             resident_bytes: resident_bytes().unwrap_or_default(),
+            log_lines_dropped: STDERR.dropped(),
         }
     }
 }

@@ -20,6 +20,7 @@ use nix::unistd::{User, execv, geteuid, getuid, setgid, setgroups, setuid};
 use crate::config::{Config, Process};
 use crate::failure::Failure;
 use crate::run::runtime_files::Pidfile;
+use crate::streams;
 
 /// Disables transparent huge pages. A page of 2 MiB stays resident as long as one item in it lives,
 /// which makes a difference of a sixth in memory. Must be called first, because existing huge pages
@@ -56,11 +57,11 @@ pub(crate) fn prepare(process: &Process, connections_max: usize) -> Result<(), F
     }
 }
 
-/// Daemonizes: a child continues in a new session, and the parent exits with 0. The process must be
-/// single-threaded, because `fork` copies only the calling thread.
+/// Daemonizes: a child continues in a new session, and the parent exits with 0. The process must have
+/// no other thread than that of its log, because `fork` copies only the calling thread.
 fn into_background(stderr_stays: bool) -> anyhow::Result<()> {
     // Keep the working directory, because paths on the command line may be relative.
-    nix::unistd::daemon(true, stderr_stays).context("-d (--daemon)")
+    streams::across_fork(|| nix::unistd::daemon(true, stderr_stays)).context("-d (--daemon)")
 }
 
 /// Re-executes the running program with the arguments `words`, even if its file has been replaced.
@@ -69,6 +70,7 @@ pub(crate) fn execute_again(words: impl IntoIterator<Item = OsString>) -> anyhow
     let own_name = std::env::args_os().next().unwrap_or_else(|| "raftcached".into());
     let words = words.into_iter().filter(|word| word != AGAIN).chain([AGAIN.into()]);
     let words = std::iter::once(own_name).chain(words).map(|word| CString::new(word.as_bytes()));
+    streams::flush();
     // `Command::exec` would first make SIGPIPE fatal again, while other threads still write to
     // connections that peers have closed.
     let executed = words.collect::<Result<Vec<_>, _>>().map_err(anyhow::Error::from);
@@ -88,7 +90,7 @@ pub(crate) fn take_name() {
 }
 
 /// Daemonizes and locks memory, as configured. Must be called after all errors in the options have
-/// been reported, and before a second thread starts.
+/// been reported, and before any thread but that of the log starts.
 ///
 /// # Errors
 ///
@@ -115,6 +117,7 @@ pub(crate) fn write_pidfile(config: &Config) -> anyhow::Result<Option<Pidfile>> 
 fn exit_on_stdin_eof() -> anyhow::Result<()> {
     let watch = || {
         let _ = std::io::copy(&mut std::io::stdin().lock(), &mut std::io::sink());
+        streams::flush();
         std::process::exit(0);
     };
     std::thread::Builder::new()

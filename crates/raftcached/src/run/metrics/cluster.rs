@@ -17,6 +17,11 @@ pub(super) fn encode(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Res
         "Always 1; the label has the version of raftcached.",
         [([("version", env!("CARGO_PKG_VERSION"))], 1)],
     )?;
+    families.counter(
+        "raftcached_log_lines_dropped",
+        "Log lines that were dropped because standard error was stalled or closed.",
+        metrics.process.log_lines_dropped,
+    )?;
     node(metrics, families)?;
     members(metrics, families)?;
     metrics.cluster.keys.iter().try_for_each(|status| keys(status, families))?;

@@ -75,6 +75,7 @@ fn leader() -> Metrics {
             user_s: 1.25,
             system_s: 0.5,
             resident_bytes: 8_000_000,
+            log_lines_dropped: 26,
         },
     }
 }
