@@ -48,25 +48,36 @@ pub fn main() -> ExitCode {
 }
 
 fn run_command() -> ExitCode {
-    let (words, as_memcached) = match Invocation::by(std::env::args_os()) {
-        Invocation::Command(words) => (words, false),
-        Invocation::AsMemcached(words) => (words, true),
+    let invocation = Invocation::by(std::env::args_os());
+    let words = match &invocation {
+        Invocation::Command(words)
+        | Invocation::Implied(words)
+        | Invocation::AsMemcached(words) => words,
         Invocation::Help => {
             drop_in::help();
             return ExitCode::SUCCESS;
         }
     };
-    if !is_tool(&words) {
+    if !is_tool(words) {
         STDERR.detach();
     }
-    let cli = match Cli::read(&words) {
+    let cli = match Cli::read(words) {
         Ok(cli) => cli,
-        Err(error) => return refused(&error, &words),
+        Err(error) => return refused(&error, words),
+    };
+    let as_memcached = matches!(invocation, Invocation::AsMemcached(_));
+    let check_words = |options: &Options| match invocation {
+        Invocation::Command(_) => drop_in::refuse_stray(&options.ignored),
+        Invocation::Implied(_) | Invocation::AsMemcached(_) | Invocation::Help => Ok(()),
     };
     let ended = match cli.command {
         CliCommand::Dev(options) => dev::run(&options).map(|()| 0),
-        CliCommand::Agent(options) => agent::run(options),
-        CliCommand::Server(options) => server::run(Options { as_memcached, ..options }),
+        CliCommand::Agent(options) => {
+            check_words(&options.options).and_then(|()| agent::run(options))
+        }
+        CliCommand::Server(options) => {
+            check_words(&options).and_then(|()| server::run(Options { as_memcached, ..options }))
+        }
         CliCommand::Status(options) => status::run(&options).map_err(Failure::from),
         CliCommand::Top(options) => top::run(&options).map_err(Failure::from),
         CliCommand::Member(options) => member::run(&options).map_err(Failure::from),

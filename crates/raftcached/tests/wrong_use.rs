@@ -103,14 +103,12 @@ fn a_command_line_means_the_same_without_its_command() -> Result<()> {
     let cases: &[(&str, &[&str], i32, &str)] = &[
         ("agent", &["--cluster", "127.0.0.1:1", "-t 2"], 0, "can be used"),
         ("agent", &["--cluster=127.0.0.1:1", "--data-dir", "d"], 64, "--data-dir is for nodes"),
-        ("agent", &["--cluster", "127.0.0.1:1", "2>&1"], 0, "not options: 2>&1"),
         ("agent", &["--cluster", "127.0.0.1:1", "status"], 64, "write the command before"),
         ("agent", &["--take-over"], 64, "--cluster"),
-        ("server", &["-t 2", "-c", " 10", "2>&1"], 0, "not options: 2>&1"),
+        ("server", &["-t 2", "-c", " 10"], 0, "can be used"),
         ("server", &["--join", "127.0.0.1:1", "127.0.0.1:2"], 64, "with commas"),
         ("server", &["--enable-ssl", "False", "-S", "no"], 0, "can be used"),
         ("server", &["--enable-ssl", "1"], 64, "needs a certificate"),
-        ("server", &["-S", "0"], 64, "needs a file of users"),
     ];
     for (command, words, want, text) in cases {
         for start in [&[*command, "--check"] as &[&str], &["--check"]] {
@@ -118,6 +116,20 @@ fn a_command_line_means_the_same_without_its_command() -> Result<()> {
             let (status, shown) = raftcached(&line, &[])?;
             ensure!(status == Some(*want) && shown.contains(text), "{line:?}: {status:?}: {shown}");
         }
+    }
+    Ok(())
+}
+
+#[test]
+fn without_a_command_stray_words_are_ignored_as_in_memcached() -> Result<()> {
+    let cases: &[(&[&str], i32, &str)] = &[
+        (&["-m", "2", "g"], 0, "not options: g"),
+        (&["--cluster", "127.0.0.1:1", "2>&1"], 0, "not options: 2>&1"),
+        (&["-S", "0"], 64, "needs a file of users"),
+    ];
+    for (words, want, text) in cases {
+        let (status, shown) = raftcached(&[&["--check"], *words].concat(), &[])?;
+        ensure!(status == Some(*want) && shown.contains(text), "{words:?}: {status:?}: {shown}");
     }
     Ok(())
 }

@@ -3,12 +3,14 @@
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
+use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Cluster, ClusterOptions, Process, Rng, StockMemcached, TextClient, Undisturbed, alone, lacks,
-    pause, seed,
+    Cluster, ClusterOptions, Process, Rng, StockMemcached, TextClient, Undisturbed, alone, binary,
+    lacks, pause, seed,
 };
 
 /// Method: every input is sent to a node and to stock memcached, followed by `version`; all lines
@@ -255,6 +257,46 @@ fn a_start_that_cannot_work_says_why() -> Result<()> {
 
     serves(&cluster)?;
     cluster.finish()
+}
+
+/// Method: each mistake follows `server` and `agent`, with and without `--check`.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_stray_argument_is_refused() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let cases = [
+        ("-m 2 g", "'g': remove it, or join it to its option"),
+        ("-M 0", "'0': remove it, or join it to its option"),
+        ("data-dir d", "'data-dir': write --data-dir"),
+        ("data-dir=d", "'data-dir=d': write --data-dir"),
+        ("\u{2013}data-dir d", "write --data-dir, with two ASCII hyphens"),
+        ("\u{2014}m 64", "begin an option with ASCII hyphens"),
+        ("-v 2>&1", "'2>&1': only a shell"),
+        ("-- -M", "'-M'"),
+    ];
+    for command in ["server -p -1", "agent -p -1 --cluster 127.0.0.1:1"] {
+        for check in ["--check", ""] {
+            for (mistake, want) in cases {
+                let line = format!("{command} {check} {mistake}");
+                let words: Vec<_> = line.split_whitespace().collect();
+                let (code, said) = run(dir.path(), &words, &[])?;
+                ensure!(code == Some(2) && said.contains(want), "{line}: {code:?}: {said}");
+            }
+        }
+    }
+    let (code, said) = run(dir.path(), &["server", "--check", ""], &[])?;
+    ensure!(code == Some(0), "an empty argument: {code:?}: {said}");
+    Ok(())
+}
+
+/// Runs the program in `dir`, with no other variables than `environment` and `PATH`. Returns its
+/// exit status, which is 124 if it has not ended by itself, and its output.
+fn run(dir: &Path, words: &[&str], environment: &[(&str, &str)]) -> Result<(Option<i32>, String)> {
+    let mut command = Command::new("timeout");
+    command.arg("15").arg(binary()?).args(words).current_dir(dir);
+    command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default());
+    let output = command.envs(environment.iter().copied()).output()?;
+    Ok((output.status.code(), String::from_utf8([output.stdout, output.stderr].concat())?))
 }
 
 /// Method: while n1 lives, a second process of that name joins from other ports. It must end by

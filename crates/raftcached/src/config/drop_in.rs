@@ -1,8 +1,9 @@
 //! Supports memcached's command line, which has options and no command.
 //!
 //! Options without a command are those of `agent` if one of them is only an agent's, and those of
-//! `server` otherwise. They mean the same with and without that word, with one exception: a command
-//! line that memcached itself accepts keeps memcached's refusal to stay root unless told to.
+//! `server` otherwise. They mean the same with and without that word, with two exceptions. Words
+//! that are not options are ignored without it, as in memcached, and refused with it. A command line
+//! that memcached itself accepts keeps memcached's refusal to stay root unless told to.
 
 use std::ffi::{OsStr, OsString};
 
@@ -11,6 +12,7 @@ use clap::{Arg, Args as _, Command, CommandFactory as _};
 use crate::commands::cli::{AgentOptions, Cli};
 use crate::config::options::Options;
 use crate::config::values::{HostPort, List, boolean};
+use crate::failure::Failure;
 use crate::print_line;
 
 /// The meaning of a command line.
@@ -18,6 +20,8 @@ use crate::print_line;
 pub(crate) enum Invocation {
     /// The arguments for clap, which may be invalid.
     Command(Vec<OsString>),
+    /// A command line with options that memcached lacks, with `server` or `agent` inserted.
+    Implied(Vec<OsString>),
     /// For memcached's `-h`: all commands, and the options of a node.
     Help,
     /// A command line with only memcached's options, with `server` inserted.
@@ -54,7 +58,7 @@ impl Invocation {
         // Each option of memcached has a letter, and no other option has one.
         let is_memcached = named().all(|arg| arg.get_short().is_some());
         words.insert(words.len().min(1), if is_agent { "agent" } else { "server" }.into());
-        if is_memcached { Self::AsMemcached(words) } else { Self::Command(words) }
+        if is_memcached { Self::AsMemcached(words) } else { Self::Implied(words) }
     }
 }
 
@@ -77,6 +81,32 @@ pub(crate) fn check_ignored(words: &[String]) -> anyhow::Result<()> {
     }
     Ok(())
 }
+
+/// Refuses the words that are not options, for a command line with `server` or `agent`. Such a word
+/// is the rest of a mistyped option, whose setting would be silently wrong.
+///
+/// # Errors
+///
+/// If there is a word that is not empty. An unset shell variable in quotes leaves an empty one.
+pub(crate) fn refuse_stray(words: &[String]) -> Result<(), Failure> {
+    check_ignored(words).map_err(Failure::bad_option)?;
+    let Some(word) = words.iter().find(|word| !word.is_empty()) else { return Ok(()) };
+    let all = AgentOptions::augment_args(Command::new("agent"));
+    let name = word.trim_start_matches(|letter: char| !letter.is_alphanumeric());
+    let option = long_option(&all, &format!("--{name}")).and_then(Arg::get_long);
+    let advice = match option {
+        Some(option) => format!("write --{option}, with two ASCII hyphens"),
+        None if word.starts_with(DASHES) => "begin an option with ASCII hyphens".to_owned(),
+        None if word.contains(['<', '>', '|', '&']) => {
+            "only a shell understands this syntax, so remove it".to_owned()
+        }
+        None => "remove it, or join it to its option, as in -m 2g or -M=1".to_owned(),
+    };
+    Err(Failure::stray_argument(anyhow::anyhow!("unexpected argument '{word}': {advice}")))
+}
+
+/// Word processors and web pages replace hyphens with these.
+const DASHES: [char; 6] = ['\u{2010}', '\u{2011}', '\u{2012}', '\u{2013}', '\u{2014}', '\u{2212}'];
 
 /// Prints the help for `-h`. Scripts search this text to detect the features of a memcached.
 pub(crate) fn help() {
@@ -196,8 +226,9 @@ mod tests {
         ];
         for (command, line, want) in cases {
             let want = ["raftcached", command].into_iter().chain(want.split(' '));
-            let want = Invocation::Command(want.map(OsString::from).collect());
-            assert_eq!(called(line), want, "case: {line:?}");
+            let want: Vec<_> = want.map(OsString::from).collect();
+            assert_eq!(called(line), Invocation::Implied(want.clone()), "case: {line:?}");
+            let want = Invocation::Command(want);
             assert_eq!(called(&[&[*command], *line].concat()), want, "case: {command} {line:?}");
         }
     }

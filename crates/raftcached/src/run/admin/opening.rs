@@ -54,7 +54,7 @@ pub(crate) async fn open(admin: Admin) -> anyhow::Result<Vec<String>> {
 
 /// The configuration from this process's command line and the current content of `--config`.
 fn own_config() -> anyhow::Result<Config> {
-    let (Invocation::Command(words) | Invocation::AsMemcached(words)) =
+    let (Invocation::Command(words) | Invocation::Implied(words) | Invocation::AsMemcached(words)) =
         Invocation::by(std::env::args_os())
     else {
         anyhow::bail!("this process is not a node")
