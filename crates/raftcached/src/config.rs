@@ -155,6 +155,7 @@ impl PeerSecurity {
                 certificate: file_of("--peer-cert", certificate)?,
                 key: file_of("--peer-key", key)?,
                 is_secret: false,
+                text: None,
             },
             _ => {
                 let given = [

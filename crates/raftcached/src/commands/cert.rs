@@ -140,6 +140,7 @@ fn check(dir: &Path, node: &str, is_agent: bool) -> anyhow::Result<()> {
         certificate: file(node, "crt"),
         key: file(node, "key"),
         is_secret: false,
+        text: None,
     };
     if let Err(error) = PeerTls::load(files, Some(node).filter(|_| !is_agent)) {
         for extension in ["crt", "key"] {

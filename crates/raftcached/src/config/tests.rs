@@ -277,8 +277,13 @@ fn peers_need_certificates_or_the_operators_word() {
     assert_eq!(security(""), PeerSecurity::Loopback);
     assert_eq!(security("--insecure-peers"), PeerSecurity::Elsewhere);
     assert_eq!(security("--insecure-peers=false"), PeerSecurity::Loopback);
-    let files =
-        PeerTlsFiles { ca: "a".into(), certificate: "b".into(), key: "c".into(), is_secret: false };
+    let files = PeerTlsFiles {
+        ca: "a".into(),
+        certificate: "b".into(),
+        key: "c".into(),
+        is_secret: false,
+        text: None,
+    };
     let tls = PeerSecurity::Tls(files);
     assert_eq!(security("--peer-ca a --peer-cert b --peer-key c"), tls);
     assert_eq!(security("--peer-ca a --peer-cert b --peer-key c --insecure-peers=false"), tls);

@@ -36,7 +36,7 @@ pub use authority::{Authority, IssueError, Issued, Owner};
 pub(crate) use certificate::{agent_name, node_name, reason};
 #[cfg(test)]
 pub(crate) use certificate::{agent_uri, node_uri};
-pub use files::{BadFile, PeerTlsFiles, TlsError, TlsFile};
+pub use files::{BadFile, PeerTlsFiles, SecretText, TlsError, TlsFile};
 pub(crate) use reload::reload_on_change;
 pub use secret::Secrets;
 

@@ -27,6 +27,18 @@ pub struct PeerTlsFiles {
     pub key: PathBuf,
     /// Whether all three are one file of [`Secrets`](super::Secrets).
     pub is_secret: bool,
+    /// The content of a secret that is in no file. The paths then only name it in messages.
+    pub text: Option<SecretText>,
+}
+
+/// The content of a secret file, which is never printed.
+#[derive(Clone, PartialEq, Eq)]
+pub struct SecretText(pub Vec<u8>);
+
+impl fmt::Debug for SecretText {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SecretText")
+    }
 }
 
 /// One of the files in [`PeerTlsFiles`].
@@ -75,7 +87,7 @@ pub enum BadFile {
     #[error("the key does not belong to the certificate")]
     Mismatch,
     /// The file is not a whole secret.
-    #[error("the file is not a complete secret: copy one that `raftcached secret` has created")]
+    #[error("this is not a complete secret: copy one that `raftcached secret` has created")]
     NoSecret,
     /// The certificate gives an agent the rights of a node.
     #[error("the certificate belongs to a node: create one with `raftcached cert issue --agent`")]
@@ -131,7 +143,12 @@ impl fmt::Debug for FileBytes {
 impl PeerTlsFiles {
     /// The secret file at `path`.
     pub fn secret(path: PathBuf) -> Self {
-        Self { ca: path.clone(), certificate: path.clone(), key: path, is_secret: true }
+        Self { ca: path.clone(), certificate: path.clone(), key: path, is_secret: true, text: None }
+    }
+
+    /// The secret `text`, which messages call `name`. A reload never changes it.
+    pub fn secret_text(name: &str, text: SecretText) -> Self {
+        Self { text: Some(text), ..Self::secret(name.into()) }
     }
 
     pub(super) fn read(&self) -> Result<FileBytes, TlsError> {
@@ -144,7 +161,8 @@ impl PeerTlsFiles {
 
     /// Warns if the key is one that is accepted although other users can read it.
     pub(super) fn warn_if_exposed(&self) {
-        if let Ok(metadata) = std::fs::metadata(&self.key)
+        if self.text.is_none()
+            && let Ok(metadata) = std::fs::metadata(&self.key)
             && KeyAccess::of(metadata.uid(), metadata.mode()) == KeyAccess::Mounted
         {
             tracing::warn!(
@@ -232,6 +250,9 @@ impl PeerTlsFiles {
 
     fn read_one(&self, file: TlsFile) -> Result<Vec<u8>, TlsError> {
         let read = || {
+            if let Some(SecretText(text)) = &self.text {
+                return Ok(text.clone());
+            }
             // The mode is read from the open file, so that the file cannot be swapped after the
             // check.
             let mut open = File::open(self.path(file)).map_err(BadFile::Read)?;
@@ -245,10 +266,11 @@ impl PeerTlsFiles {
             if FILE_LEN_MAX < bytes.len() as u64 {
                 return Err(BadFile::Long);
             }
-            // The PEM parser skips a section that a byte order mark precedes.
-            Ok(String::from_utf8_lossy(&bytes).replace('\u{feff}', "").into_bytes())
+            Ok(bytes)
         };
-        read().map_err(|why| self.bad(file, why))
+        let bytes = read().map_err(|why| self.bad(file, why))?;
+        // The PEM parser skips a section that a byte order mark precedes.
+        Ok(String::from_utf8_lossy(&bytes).replace('\u{feff}', "").into_bytes())
     }
 }
 

@@ -54,6 +54,7 @@ impl TestCa {
             certificate: self.path(&format!("{name}.crt")),
             key: self.path(&format!("{name}.key")),
             is_secret: false,
+            text: None,
         };
         fs::write(&files.certificate, certificate.pem()).unwrap();
         write_key(&files.key, key.serialize_pem().as_bytes());
