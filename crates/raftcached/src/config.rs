@@ -9,6 +9,7 @@ pub(crate) mod fuzzing;
 mod listen;
 pub(crate) mod listen_address;
 pub(crate) mod options;
+pub(crate) mod secrets;
 pub(crate) mod values;
 
 use std::collections::BTreeMap;
@@ -29,6 +30,7 @@ pub(crate) use listen::{
 };
 
 use crate::config::options::Options;
+use crate::config::secrets::SECRET_VARIABLE;
 use crate::config::values::{AllowedHost, Durability, ElectionTimeout, HostPort, List};
 
 /// The configuration of one node, checked once.
@@ -139,13 +141,18 @@ impl PeerSecurity {
     fn new(options: &Options) -> Result<Self, OptionError> {
         let Options { peer_ca, peer_cert, peer_key, insecure_peers, .. } = options;
         let insecure = insecure_peers.unwrap_or(false);
-        if let Some(secret) = &options.secret_file {
+        let secret = match (&options.secret_file, &options.secret) {
+            (Some(path), _) => Some(PeerTlsFiles::secret(file_of("--secret-file", path)?)),
+            (None, Some(text)) => Some(PeerTlsFiles::secret_text(SECRET_VARIABLE, text.clone())),
+            (None, None) => None,
+        };
+        if let Some(secret) = secret {
             if insecure || [peer_ca, peer_cert, peer_key].iter().any(|file| file.is_some()) {
                 let why = "replaces --peer-ca, --peer-cert, --peer-key and --insecure-peers: \
                            remove them";
-                return refuse("--secret-file", secret.display(), why);
+                return refuse(secret_option(&secret), secret.key.display(), why);
             }
-            return Ok(Self::Tls(PeerTlsFiles::secret(file_of("--secret-file", secret)?)));
+            return Ok(Self::Tls(secret));
         }
         let tls = match (peer_ca, peer_cert, peer_key) {
             (None, None, None) if insecure => return Ok(Self::Elsewhere),
@@ -178,6 +185,11 @@ impl PeerSecurity {
         }
         Ok(Self::Tls(tls))
     }
+}
+
+/// The words that precede the path or the name of `secret` in a message.
+pub(crate) fn secret_option(secret: &PeerTlsFiles) -> &'static str {
+    if secret.text.is_some() { "the variable" } else { "--secret-file" }
 }
 
 /// Options for the node's process.

@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Cluster, ClusterOptions, Process, Rng, StockMemcached, TextClient, Undisturbed, alone, binary,
-    lacks, pause, seed,
+    Cluster, ClusterOptions, Fleet, Process, Rng, StockMemcached, TextClient, Undisturbed, alone,
+    binary, free_port, http, lacks, pause, seed, wait_for,
 };
 
 /// Method: every input is sent to a node and to stock memcached, followed by `version`; all lines
@@ -287,6 +287,169 @@ fn a_stray_argument_is_refused() -> Result<()> {
     let (code, said) = run(dir.path(), &["server", "--check", ""], &[])?;
     ensure!(code == Some(0), "an empty argument: {code:?}: {said}");
     Ok(())
+}
+
+/// Method: a real secret, in the forms in which tools hand it on, stands in place of `@` in command
+/// lines and variables, and in files. Each run must fail, and show no piece of the key.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_misplaced_key_is_never_shown() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    run(dir.path(), &["secret"], &[])?;
+    let whole = fs::read_to_string(dir.path().join("node.secret"))?;
+    let key = whole.get(whole.find("-----BEGIN PRIVATE").context("no key")?..).context("no key")?;
+    let body: String = key.lines().filter(|line| !line.starts_with('-')).collect();
+    let encoded = Command::new("base64").args(["-w0", "node.secret"]).current_dir(&dir).output()?;
+    let encoded = String::from_utf8(encoded.stdout)?;
+    let lines = [
+        "server --check --secret-file @",
+        "server --check --secret-file=@ --insecure-peers",
+        "server --check --peer-ca a --peer-cert b --peer-key @",
+        "server --check -Z -o ssl_chain_cert=node.secret,ssl_key=@",
+        "server --check --config=@",
+        "server --check -p @",
+        "server --check @",
+        "--check @",
+        "@",
+        "cert issue n1 --host a --dir=@",
+        "restore @",
+        "RAFTCACHED_SECRET_FILE=@ server",
+        "RAFTCACHED_SECRET_FILE=@ agent --cluster 127.0.0.1:1",
+        "RAFTCACHED_SECRET_FILE=@ dev",
+        "RAFTCACHED_SECRET_FILE='@' server --check",
+        "RAFTCACHED_NAME=@ server --check",
+        "RAFTCACHED_CLUSTER=@ status",
+        "MEMCACHED_SASL_PWDB=@ server --check -S",
+    ];
+    let files = [
+        "@",
+        "secret-file = \'\'\'@\'\'\'",
+        "secret-file = \"@",
+        "peer-key = @",
+        "port = \'\'\'@\'\'\'",
+    ];
+    let mut shown = Vec::new();
+    for text in [&whole, key, &key.replace('\n', " "), &body, &encoded] {
+        let hidden = if text == encoded { &encoded } else { &body };
+        shown.extend(echoes(dir.path(), &lines, &files, text, hidden)?);
+    }
+    // The PEM parser's error has the bytes of a line as numbers.
+    fs::write(dir.path().join("flat"), key.replace('\n', " ") + "x")?;
+    let line = "agent --check --cluster 127.0.0.1:1 --move-from 127.0.0.1:1 --move-from-ca flat";
+    let (_, said) = run(dir.path(), &line.split(' ').collect::<Vec<_>>(), &[])?;
+    shown.extend(said.contains("45, 45").then(|| line.to_owned()));
+    fs::write(dir.path().join("comment"), whole.replace('\n', " "))?;
+    let (_, said) = run(dir.path(), &["config", "convert", "comment"], &[])?;
+    shown.extend(said.contains("PRIVATE").then(|| "a comment".to_owned()));
+    let (_, help) = run(dir.path(), &["server", "-h"], &[("RAFTCACHED_NAME", &whole)])?;
+    shown.extend(help.contains("PRIVATE").then(|| "the help".to_owned()));
+    ensure!(shown.is_empty(), "{} runs went wrong:\n{}", shown.len(), shown.join("\n"));
+    Ok(())
+}
+
+/// Method: as for keys, with the line of a password file.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_misplaced_password_is_never_shown() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let lines = [
+        "server --check -Y @",
+        "server --check -S --sasl-pwdb @",
+        "server --check -S @",
+        "--check -S @",
+        "status @",
+        "@",
+        "agent --check --cluster 127.0.0.1:1 --move-from 127.0.0.1:1 --move-from-password @",
+        "RAFTCACHED_AUTH_FILE=@ server --check",
+        "RAFTCACHED_AUTH_FILE='@' server --check",
+        "RAFTCACHED_SECRET_FILE=@ server --check",
+        "MEMCACHED_SASL_PWDB=@ server --check -S",
+    ];
+    let files = ["@", "auth-file = @", "auth-file = \'\'\'@\'\'\'", "password = @", "-Y @"];
+    let password = "correct-horse-battery";
+    let mut shown = Vec::new();
+    for text in [format!("ann:{password}"), format!("ann:{password}\n")] {
+        shown.extend(echoes(dir.path(), &lines, &files, &text, password)?);
+    }
+    let address = format!("ann:{password}@127.0.0.1:1");
+    shown.extend(echoes(dir.path(), &["backup f --from @"], &["join = '@'"], &address, password)?);
+    let bare = ["agent --cluster 127.0.0.1:1 --move-from 127.0.0.1:1 --move-from-password @"];
+    shown.extend(echoes(dir.path(), &bare, &[], password, password)?);
+    ensure!(shown.is_empty(), "{} runs went wrong:\n{}", shown.len(), shown.join("\n"));
+    Ok(())
+}
+
+/// Puts `text` in place of `@` in each command line, which may begin with a variable, and in each
+/// file. Returns the cases that did not fail, or that showed 16 bytes of `hidden` in a row.
+fn echoes(
+    dir: &Path,
+    lines: &[&str],
+    files: &[&str],
+    text: &str,
+    hidden: &str,
+) -> Result<Vec<String>> {
+    let readers = ["server --check --config file", "config convert file"];
+    let of_files = files.iter().flat_map(|file| readers.map(|line| (line, *file)));
+    let mut wrong = Vec::new();
+    for (line, file) in lines.iter().map(|line| (*line, "")).chain(of_files) {
+        fs::write(dir.join("file"), file.replace('@', text))?;
+        let words: Vec<_> = line.split(' ').map(|word| word.replace('@', text)).collect();
+        let mut words: Vec<_> = words.iter().map(String::as_str).collect();
+        let has_variable = line.starts_with(char::is_uppercase);
+        let variable = has_variable.then(|| words.remove(0).split_once('=')).flatten();
+        let (code, said) = run(dir, &words, variable.as_slice())?;
+        let mut pieces = hidden.as_bytes().chunks_exact(16).map(String::from_utf8_lossy);
+        if pieces.any(|piece| said.contains(&*piece)) || !matches!(code, Some(1 | 2 | 64)) {
+            wrong.push(format!("{line} {file}: {code:?}: {said}"));
+        }
+    }
+    Ok(wrong)
+}
+
+/// Method: a node and an agent get their secrets in `RAFTCACHED_SECRET`, and log all details. A
+/// second node with the secret's file must be able to join.
+#[test]
+#[ignore = "run by tests/run"]
+fn the_text_of_a_secret_works_in_its_variable() -> Result<()> {
+    let mut fleet = Fleet::new(2)?;
+    let dir = fleet.dir().to_owned();
+    run(&dir, &["secret"], &[])?;
+    let with_secret = |file: &str| -> Result<String> {
+        let (script, file) = (dir.join(format!("{file}.sh")), dir.join(file));
+        fs::write(&script, format!("RAFTCACHED_SECRET=$(cat {}) exec \"$@\"", file.display()))?;
+        Ok(format!("sh {}", script.display()))
+    };
+    fleet.wrap(0, &with_secret("node.secret")?);
+    fleet.start(0, &format!("{} -vv", fleet.join(1)))?;
+    fleet.start(1, &format!("{} --secret-file {}/node.secret", fleet.join(1), dir.display()))?;
+    let (port, wrapper, program) = (free_port()?, with_secret("agent.secret")?, binary()?);
+    let line =
+        format!("{wrapper} {} agent -vv -p {port} --cluster {}", program.display(), fleet.peer(0));
+    let agent = Process::start(&line, &dir.join("agent.log"))?;
+    let within = Duration::from_secs(30);
+    fleet.wait_ready(1, within)?;
+    wait_for("the agent", within, || Ok(TextClient::connect(port)?.set("k", 0, 0, b"v")?))?;
+    let reloaded = http::post(fleet.admin_port(0), "/v1/certs/reload")?.body;
+    ensure!(reloaded.contains("\"changed\":false"), "{reloaded}");
+    let said = [fleet.log(0), agent.output()?, reloaded].concat();
+    // The start of the first PEM line, as text and as numbers.
+    ensure!(!said.contains("-----BEGIN") && !said.contains("45, 45"), "{said}");
+
+    let text = fs::read_to_string(dir.join("node.secret"))?;
+    let cut = text.get(..text.len() - 40).context("too short")?;
+    for (line, text, want, message) in [
+        ("server", cut, 64, "RAFTCACHED_SECRET: this is not a complete secret"),
+        ("server", "", 64, "RAFTCACHED_SECRET: this is not a complete secret"),
+        ("server --insecure-peers", &text, 64, "RAFTCACHED_SECRET: replaces"),
+        ("agent --cluster 127.0.0.1:1", &text, 64, "this is the secret of the nodes"),
+        ("server --secret-file node.secret", cut, 0, "RAFTCACHED_SECRET ignored"),
+    ] {
+        let words: Vec<_> = line.split(' ').chain(["--check"]).collect();
+        let (code, said) = run(&dir, &words, &[("RAFTCACHED_SECRET", text)])?;
+        let is_right = code == Some(want) && said.contains(message) && !said.contains("BEGIN");
+        ensure!(is_right, "{line}: {code:?}: {said}");
+    }
+    fleet.finish()
 }
 
 /// Runs the program in `dir`, with no other variables than `environment` and `PATH`. Returns its

@@ -17,6 +17,7 @@ use toml::Value;
 use crate::commands::cli::{Cli, ConfigCommand};
 use crate::config::Config;
 use crate::config::options::Options;
+use crate::config::secrets;
 use crate::{print_error, print_line};
 
 /// Prints the file, converted; the exit status is 2 if something in it is unknown.
@@ -62,6 +63,10 @@ enum Line {
 }
 
 fn convert(text: &str) -> Result<String, Vec<Refused>> {
+    // Refusals and comments are printed, and the short last line of a key cannot be recognized.
+    if let Some(at) = text.lines().position(secrets::has_key) {
+        return Err(vec![Refused { line: at + 1, why: secrets::refusal("the line") }]);
+    }
     let mut lines = Vec::new();
     let mut refusals = Vec::new();
     let mut last = 0;
@@ -112,7 +117,7 @@ fn convert_line(text: &str, lines: &mut Vec<Line>) -> Result<(), String> {
             return Ok(());
         }
         Some(word) if word.starts_with('-') => {}
-        _ => return Err(format!("{text:?} is not an option of memcached")),
+        _ => return Err(format!("{:?} is not an option of memcached", secrets::up_to_colon(text))),
     }
     let matches = parse(text)?;
     for id in matches.ids() {
@@ -141,7 +146,7 @@ fn convert_line(text: &str, lines: &mut Vec<Line>) -> Result<(), String> {
                 add(lines, &key, words.collect());
             }
             "ignored" => {
-                let words = words(&matches, id).join(" ");
+                let words = secrets::up_to_colon(&words(&matches, id).join(" "));
                 lines.push(Line::Comment(format!(
                     "# {words}: no effect, because it is not an option"
                 )));
@@ -149,6 +154,7 @@ fn convert_line(text: &str, lines: &mut Vec<Line>) -> Result<(), String> {
             "license" => return Err("-i prints the licence: remove it".to_owned()),
             _ => {
                 let word = words(&matches, id).pop().unwrap_or_default();
+                secrets::check(&format!("--{key}"), &key, &word)?;
                 let value = typed(&key, word)?;
                 set(lines, key, value);
             }
@@ -181,7 +187,8 @@ fn variable(line: &str) -> Result<Option<String>, String> {
 }
 
 fn shell_words(text: &str) -> Result<Vec<String>, String> {
-    shlex::split(text).ok_or_else(|| format!("{text}: a quotation mark is missing"))
+    let missing = || format!("{}: a quotation mark is missing", secrets::up_to_colon(text));
+    shlex::split(text).ok_or_else(missing)
 }
 
 /// Parses one line as if it stood on a command line, without the environment.
@@ -191,7 +198,7 @@ fn parse(text: &str) -> Result<ArgMatches, String> {
     let cli = Cli::command()
         .mut_subcommand("server", |server| server.mut_args(|arg| arg.env(Resettable::Reset)));
     let matches = cli.try_get_matches_from(words).map_err(|error| {
-        let text = error.to_string();
+        let text = secrets::conceal(error).to_string();
         let first = text.lines().next().unwrap_or_default();
         first.strip_prefix("error: ").unwrap_or(first).to_owned()
     })?;

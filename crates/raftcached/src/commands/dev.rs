@@ -180,7 +180,7 @@ impl NodePlan {
             Failure::bad_option(anyhow::anyhow!("{first}"))
         })?;
         if let CliCommand::Server(options) = cli.command {
-            let options = options.with_file().map_err(Failure::bad_option)?;
+            let options = options.with_secret().with_file().map_err(Failure::bad_option)?;
             Config::try_from(options).map_err(Failure::bad_option)?;
         }
         Ok(())

@@ -2,8 +2,8 @@
 //!
 //! Options without a command are those of `agent` if one of them is only an agent's, and those of
 //! `server` otherwise. They mean the same with and without that word, with two exceptions. Words
-//! that are not options are ignored without it, as in memcached, and refused with it. A command line
-//! that memcached itself accepts keeps memcached's refusal to stay root unless told to.
+//! that are not options are ignored without it, as in memcached, and refused with it. A command
+//! line that memcached itself accepts keeps memcached's refusal to stay root unless told to.
 
 use std::ffi::{OsStr, OsString};
 
@@ -11,6 +11,7 @@ use clap::{Arg, Args as _, Command, CommandFactory as _};
 
 use crate::commands::cli::{AgentOptions, Cli};
 use crate::config::options::Options;
+use crate::config::secrets::up_to_colon;
 use crate::config::values::{HostPort, List, boolean};
 use crate::failure::Failure;
 use crate::print_line;
@@ -72,7 +73,8 @@ pub(crate) fn check_ignored(words: &[String]) -> anyhow::Result<()> {
     for word in words {
         anyhow::ensure!(
             word.parse::<List<HostPort>>().is_err(),
-            "unexpected argument '{word}': separate addresses with commas and no spaces"
+            "unexpected argument '{}': separate addresses with commas and no spaces",
+            up_to_colon(word)
         );
         anyhow::ensure!(
             word == "server" || Cli::command().find_subcommand(word).is_none(),
@@ -102,6 +104,7 @@ pub(crate) fn refuse_stray(words: &[String]) -> Result<(), Failure> {
         }
         None => "remove it, or join it to its option, as in -m 2g or -M=1".to_owned(),
     };
+    let word = up_to_colon(word);
     Err(Failure::stray_argument(anyhow::anyhow!("unexpected argument '{word}': {advice}")))
 }
 

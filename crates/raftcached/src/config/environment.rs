@@ -15,11 +15,13 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, CommandFactory as _, FromArgMatches as _};
 
 use crate::commands::cli::Cli;
+use crate::config::secrets;
 use crate::print_error;
 
 impl Cli {
     /// Reads the words of a command line, and the environment except for service links. Refuses a
-    /// value in quotation marks, which would be part of a file's name, and warns of odd paths.
+    /// secret, and a value in quotation marks, which would be part of a file's name. Warns of odd
+    /// paths.
     ///
     /// # Errors
     ///
@@ -30,14 +32,19 @@ impl Cli {
         let mut command = Self::command();
         let arguments = command.get_subcommands().flat_map(Command::get_arguments);
         let quoted = arguments.filter_map(variable).find(|(_, value)| is_quoted(value.trim()));
-        if let Some((name, value)) = quoted {
-            let why =
-                format!("{name}={value}: remove the quotation marks, which are part of the value");
+        if let Some((name, _)) = quoted {
+            // The value is not shown, because it may be a secret.
+            let why = format!("{name}: remove the quotation marks, which are part of the value");
             return Err(command.error(ErrorKind::ValueValidation, why));
         }
         let mut command = command.mut_subcommands(|command| command.mut_args(as_intended));
-        let mut matches = command.try_get_matches_from_mut(words)?;
-        warn_of_odd_paths(&command, &matches);
+        let mut matches = command.try_get_matches_from_mut(words).map_err(secrets::conceal)?;
+        let values = given_values(&command, &matches);
+        for Given { source, option, value, .. } in &values {
+            secrets::check(source, option, value)
+                .map_err(|why| clap::Error::raw(ErrorKind::ValueValidation, format!("{why}\n")))?;
+        }
+        values.iter().filter(|given| given.is_path).for_each(warn_of_odd_path);
         Self::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
     }
 }
@@ -71,33 +78,67 @@ fn as_intended(arg: Arg) -> Arg {
     } else {
         // Clap takes only static defaults, and this happens once for each variable.
         let trimmed: &str = value.trim().to_owned().leak();
-        arg.env(None::<&str>).default_value(trimmed)
+        arg.env(None::<&str>).default_value(trimmed).hide_default_value(true)
     }
 }
 
-/// Warns of paths in the command line or the environment that hardly name the intended file.
-fn warn_of_odd_paths(cli: &Command, matches: &ArgMatches) {
-    let Some((name, matches)) = matches.subcommand() else { return };
-    let arguments = cli.find_subcommand(name).into_iter().flat_map(Command::get_arguments);
-    let of_options = arguments.filter(|arg| is_path(arg)).filter_map(|arg| {
-        let id = arg.get_id().as_str();
-        let source = match (matches.value_source(id)?, arg.get_env()) {
-            (ValueSource::EnvVariable, Some(name)) => name.to_string_lossy().into_owned(),
-            _ => arg.to_string(),
-        };
-        Some((source, matches.get_raw(id)?.next_back()?.to_owned()))
+/// One value from the command line or the environment.
+struct Given {
+    /// The option or the variable, for messages.
+    source: String,
+    /// The long name of the option; empty if there is none.
+    option: String,
+    value: String,
+    is_path: bool,
+}
+
+/// The values of `command` and its subcommands, and those of memcached's variables.
+fn given_values(command: &Command, matches: &ArgMatches) -> Vec<Given> {
+    let levels = std::iter::successors(Some((command, matches)), |(command, matches)| {
+        let (name, matches) = matches.subcommand()?;
+        Some((command.find_subcommand(name)?, matches))
     });
-    let of_memcached = ["MEMCACHED_PORT_FILENAME", "MEMCACHED_SASL_PWDB"].into_iter();
-    let of_memcached = of_memcached.filter_map(|name| Some((name.into(), std::env::var_os(name)?)));
-    for (source, path) in of_options.chain(of_memcached) {
-        let path = path.to_string_lossy();
-        let why = if path.trim() != path {
-            "the white space around the path is part of its name"
-        } else if path.starts_with("~/") {
-            "only a shell expands ~, so this is a directory called ~"
-        } else {
-            continue;
-        };
+    let mut values = Vec::new();
+    for (command, matches) in levels {
+        for arg in command.get_arguments() {
+            let id = arg.get_id().as_str();
+            let Ok(Some(raw)) = matches.try_get_raw(id) else { continue };
+            let source = match (matches.value_source(id), arg.get_env()) {
+                (Some(ValueSource::EnvVariable), Some(name)) => name.display().to_string(),
+                _ if arg.is_positional() => "an argument".to_owned(),
+                _ => arg.to_string(),
+            };
+            values.extend(raw.map(|value| Given {
+                source: source.clone(),
+                option: arg.get_long().unwrap_or_default().to_owned(),
+                value: value.display().to_string(),
+                is_path: is_path(arg),
+            }));
+        }
+    }
+    if matches!(matches.subcommand_name(), Some("agent" | "config" | "dev" | "server")) {
+        let variables = [("MEMCACHED_PORT_FILENAME", ""), ("MEMCACHED_SASL_PWDB", "sasl-pwdb")];
+        values.extend(variables.into_iter().filter_map(|(name, option)| {
+            let value = std::env::var_os(name)?.display().to_string();
+            Some(Given { source: name.to_owned(), option: option.to_owned(), value, is_path: true })
+        }));
+    }
+    values
+}
+
+/// Warns of a path that hardly names the intended file.
+fn warn_of_odd_path(Given { source, option, value: path, .. }: &Given) {
+    let why = if path.trim() != path {
+        "the white space around the path is part of its name"
+    } else if path.starts_with("~/") {
+        "only a shell expands ~, so this is a directory called ~"
+    } else {
+        return;
+    };
+    if option.ends_with("password") {
+        // No form tells a bare password from a path.
+        print_error(format_args!("warning: {source}: {why}"));
+    } else {
         print_error(format_args!("warning: {source} is {path:?}: {why}"));
     }
 }

@@ -77,7 +77,8 @@ impl Listen {
                 NodeAddress { address: HostPort::new(host, port), or_any_port: alone }
             }
         };
-        let peer_host = if options.secret_file.is_some() { "0.0.0.0" } else { LOOPBACK };
+        let has_secret = options.secret_file.is_some() || options.secret.is_some();
+        let peer_host = if has_secret { "0.0.0.0" } else { LOOPBACK };
         let listen = Self {
             peer: beside(&options.peer_listen, peer_host, PEER_PORT_OFFSET),
             admin: beside(&options.admin_listen, LOOPBACK, ADMIN_PORT_OFFSET),

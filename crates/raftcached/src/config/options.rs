@@ -2,14 +2,17 @@
 
 mod file_mistake;
 
+use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use clap::Arg;
+use replication::tls::SecretText;
 use serde::Deserialize;
 
 use crate::config::environment::value_name;
 use crate::config::listen_address::{ListenAddress, RedisAddress};
+use crate::config::secrets::{self, SECRET_VARIABLE};
 use crate::config::values::{
     self, AllowedHost, Compat, Delimiter, Dialect, Durability, ElectionTimeout, HostPort,
     IdleTimeout, ItemSize, List, MemoryLimit, Millis, Port, Reserve, UnixMask,
@@ -375,7 +378,8 @@ pub(crate) struct Options {
 
     /// File from `raftcached secret`; enables mutual TLS between nodes and agents
     ///
-    /// Nodes take node.secret, agents agent.secret. Keep it unreadable for other users.
+    /// Nodes take node.secret, agents agent.secret. Keep it unreadable for other users. Without
+    /// this option, the variable RAFTCACHED_SECRET may hold the text of the file.
     #[arg(long, value_name = "FILE", env = "RAFTCACHED_SECRET_FILE", hide_env_values = true)]
     #[arg(help_heading = "TLS between nodes")]
     pub(crate) secret_file: Option<PathBuf>,
@@ -507,6 +511,11 @@ pub(crate) struct Options {
     #[serde(skip)]
     pub(crate) without_copy: Option<HostPort>,
 
+    /// The text of the secret, which only the environment can give.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub(crate) secret: Option<SecretText>,
+
     /// Whether the program was called as memcached is: without a command, and with its options only.
     #[arg(skip)]
     #[serde(skip)]
@@ -587,6 +596,12 @@ impl Options {
         self
     }
 
+    /// Takes the text of the secret from its variable.
+    pub(crate) fn with_secret(self) -> Self {
+        let secret = std::env::var_os(SECRET_VARIABLE).map(|text| SecretText(text.into_vec()));
+        Self { secret, ..self }
+    }
+
     /// Fills the options that neither a flag nor the environment sets from the file of `--config`.
     ///
     /// # Errors
@@ -612,10 +627,14 @@ impl Options {
     pub(crate) fn from_text(text: &[u8]) -> anyhow::Result<Self> {
         let text =
             &file_mistake::correct(str::from_utf8(text).context("the file is not UTF-8 text")?);
-        toml::from_str(text).map_err(|error| match file_mistake::explain(text, &error) {
-            Some(why) => anyhow::anyhow!(why),
-            None => error.into(),
-        })
+        let explain = |error| anyhow::anyhow!(file_mistake::explain(text, &error));
+        for (key, value) in toml::from_str::<toml::Table>(text).map_err(explain)? {
+            let list = value.as_array().map_or(std::slice::from_ref(&value), Vec::as_slice);
+            for value in list.iter().filter_map(toml::Value::as_str) {
+                secrets::check(&key, &key, value).map_err(anyhow::Error::msg)?;
+            }
+        }
+        toml::from_str(text).map_err(explain)
     }
 
     fn or(self, file: Self) -> Self {
@@ -632,7 +651,7 @@ impl Options {
             voters, advertise_client, advertise_peer, advertise_admin, data_dir, durability, peer_ca,
             peer_cert, peer_key, insecure_peers, heartbeat, election_timeout, operation_budget,
             isolation_close, quorum_reads, detect_slow_nodes, drain_time, drain_delay, reserve,
-            redis_listen, secret_file
+            redis_listen, secret_file, secret
         }
     }
 }

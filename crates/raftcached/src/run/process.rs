@@ -57,8 +57,8 @@ pub(crate) fn prepare(process: &Process, connections_max: usize) -> Result<(), F
     }
 }
 
-/// Daemonizes: a child continues in a new session, and the parent exits with 0. The process must have
-/// no other thread than that of its log, because `fork` copies only the calling thread.
+/// Daemonizes: a child continues in a new session, and the parent exits with 0. The process must
+/// have no other thread than that of its log, because `fork` copies only the calling thread.
 fn into_background(stderr_stays: bool) -> anyhow::Result<()> {
     // Keep the working directory, because paths on the command line may be relative.
     streams::across_fork(|| nix::unistd::daemon(true, stderr_stays)).context("-d (--daemon)")

@@ -7,7 +7,8 @@ use replication::tls::{PeerTls, TlsFile};
 
 use crate::config::extended::{self, Tuning};
 use crate::config::options::Options;
-use crate::config::{Config, PeerSecurity, drop_in};
+use crate::config::secrets::{SECRET_VARIABLE, up_to_colon};
+use crate::config::{Config, PeerSecurity, drop_in, secret_option};
 use crate::failure::Failure;
 
 /// Merges and validates the options of all sources. `defaults` fills in options that no source has
@@ -18,7 +19,7 @@ pub(crate) fn configure(
 ) -> Result<(Config, Tuning), Failure> {
     drop_in::check_ignored(&options.ignored).map_err(Failure::bad_option)?;
     let tuning = extended::take(&mut options).map_err(anyhow::Error::from)?;
-    let options = options.with_memcacheds_environment().with_file();
+    let options = options.with_memcacheds_environment().with_secret().with_file();
     let config = Config::try_from(defaults(options.map_err(Failure::bad_option)?));
     let config = config.map_err(Failure::bad_option)?;
     Ok((config, tuning))
@@ -39,8 +40,14 @@ pub(crate) fn prepare(
 pub(crate) fn begin_log(config: &Config, name: Option<&str>) {
     crate::run::logging::init(config.verbosity);
     crate::config::environment::warn(name.is_some());
+    if matches!(&config.peer_security, PeerSecurity::Tls(files) if files.text.is_none())
+        && std::env::var_os(SECRET_VARIABLE).is_some()
+    {
+        tracing::warn!("{SECRET_VARIABLE} ignored: --secret-file is set too");
+    }
     if !config.ignored.is_empty() {
-        let ignored = config.ignored.join(" ");
+        let ignored: Vec<_> = config.ignored.iter().map(|word| up_to_colon(word)).collect();
+        let ignored = ignored.join(" ");
         tracing::warn!("ignored, because these words are not options: {ignored}");
     }
 }
@@ -55,7 +62,7 @@ pub(crate) fn load_peer_tls(
     let loaded = PeerTls::load(files.clone(), name).map(Arc::new);
     Ok(Some(loaded.map_err(|error| {
         let option = match error.file {
-            _ if files.is_secret => "--secret-file",
+            _ if files.is_secret => secret_option(files),
             TlsFile::Ca => "--peer-ca",
             TlsFile::Certificate => "--peer-cert",
             TlsFile::Key => "--peer-key",

@@ -57,7 +57,12 @@ pub(crate) fn tls(option: &str, ca: &Path) -> anyhow::Result<Arc<ClientConfig>> 
 /// The request that logs in with the first line `user:password` of the file that `option` names.
 pub(crate) fn login(option: &str, path: &Path) -> anyhow::Result<Vec<u8>> {
     let what = || format!("{option} {}", path.display());
-    let text = std::fs::read_to_string(path).with_context(what)?;
+    // The value may be the password itself, unless a file has that name.
+    let unread = || match path.exists() {
+        true => what(),
+        false => format!("{option} needs the path of a file with the line user:password"),
+    };
+    let text = std::fs::read_to_string(path).with_context(unread)?;
     let mut lines = text.trim_start_matches('\u{feff}').split(['\r', '\n']);
     let line = lines.find(|line| !line.trim().is_empty()).unwrap_or_default();
     if line.trim() != line {
@@ -73,7 +78,8 @@ fn roots(path: &Path) -> anyhow::Result<RootCertStore> {
     let mut roots = RootCertStore::empty();
     let pem = String::from_utf8_lossy(&std::fs::read(path)?).replace('\u{feff}', "");
     for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-        roots.add(certificate?)?;
+        // The parser's error quotes a line of the file, which may be a whole key.
+        roots.add(certificate.ok().context("the file is not valid PEM")?)?;
     }
     ensure!(!roots.is_empty(), "the file contains no certificate");
     Ok(roots)

@@ -2,6 +2,10 @@
 
 use std::fmt::Write as _;
 
+use clap::{Args as _, Command};
+
+use super::Options;
+use crate::config::secrets::{has_secret, names_secret_file, refusal};
 use crate::config::values::boolean;
 
 /// Corrects what TOML forbids although its meaning is clear: byte order marks, CR as a line end, and
@@ -22,16 +26,31 @@ pub(super) fn correct(text: &str) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// Names a frequent mistake in `text`, with what to write instead; `None` if `error` is about
-/// another one.
-pub(super) fn explain(text: &str, error: &toml::de::Error) -> Option<String> {
-    let start = error.span()?.start;
-    let number = text.get(..start)?.matches('\n').count() + 1;
-    let line = text.lines().nth(number - 1)?.trim();
-    let why = unknown_key(error.message())
-        .or_else(|| line.contains(NO_BREAK_SPACE).then(|| "replace the no-break space".to_owned()))
-        .or_else(|| missing_quotes(line))?;
-    Some(format!("line {number}: {why}"))
+/// Describes an error in `text`, with what to write instead of a frequent mistake. A line is quoted
+/// only if it sets an option that has no secrets, because the file may be one of keys or passwords.
+pub(super) fn explain(text: &str, error: &toml::de::Error) -> String {
+    let start = error.span().map_or(0, |span| span.start);
+    let number = text.get(..start).unwrap_or_default().matches('\n').count() + 1;
+    let line = text.lines().nth(number - 1).unwrap_or_default().trim();
+    let key = line.split(['=', ' ']).next().unwrap_or_default();
+    let options = Options::augment_args(Command::new("server"));
+    let is_option = options.get_arguments().any(|arg| arg.get_long() == Some(key));
+    let why = if has_secret(line) || has_secret(error.message()) {
+        refusal("the line")
+    } else if let Some(why) = unknown_key(error.message()) {
+        why
+    } else if line.contains(NO_BREAK_SPACE) {
+        "replace the no-break space".to_owned()
+    } else if !is_option {
+        error.message().to_owned()
+    } else if names_secret_file(key) {
+        format!("{key} needs the path of a file in quotes, and may be set only once")
+    } else if let Some(why) = missing_quotes(line) {
+        why
+    } else {
+        return error.to_string();
+    };
+    format!("line {number}: {why}")
 }
 
 /// Explains an unknown key, and suggests the option with the most similar name.
