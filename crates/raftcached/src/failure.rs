@@ -15,11 +15,6 @@ impl Failure {
         Self { status: EX_USAGE, error: error.into() }
     }
 
-    /// A word after `server` or `agent` that is not an option: exit status 2, as for the tools.
-    pub(crate) fn stray_argument(error: anyhow::Error) -> Self {
-        Self { status: 2, error }
-    }
-
     /// The system refuses something the node cannot do without: an address, file descriptors.
     pub(crate) fn system(error: impl Into<anyhow::Error>) -> Self {
         Self { status: EX_OSERR, error: error.into() }

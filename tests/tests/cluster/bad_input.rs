@@ -271,7 +271,7 @@ fn a_stray_argument_is_refused() -> Result<()> {
         ("data-dir=d", "'data-dir=d': write --data-dir"),
         ("\u{2013}data-dir d", "write --data-dir, with two ASCII hyphens"),
         ("\u{2014}m 64", "begin an option with ASCII hyphens"),
-        ("-v 2>&1", "'2>&1': only a shell"),
+        (">> log 2>&1 g", "'g': remove it"),
         ("-- -M", "'-M'"),
     ];
     for command in ["server -p -1", "agent -p -1 --cluster 127.0.0.1:1"] {
@@ -280,7 +280,7 @@ fn a_stray_argument_is_refused() -> Result<()> {
                 let line = format!("{command} {check} {mistake}");
                 let words: Vec<_> = line.split_whitespace().collect();
                 let (code, said) = run(dir.path(), &words, &[])?;
-                ensure!(code == Some(2) && said.contains(want), "{line}: {code:?}: {said}");
+                ensure!(code == Some(64) && said.contains(want), "{line}: {code:?}: {said}");
             }
         }
     }

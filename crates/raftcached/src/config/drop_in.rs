@@ -89,23 +89,26 @@ pub(crate) fn check_ignored(words: &[String]) -> anyhow::Result<()> {
 ///
 /// # Errors
 ///
-/// If there is a word that is not empty. An unset shell variable in quotes leaves an empty one.
+/// If there is a word that is neither empty nor part of a redirection. An unset shell variable in
+/// quotes leaves an empty one, and service managers pass on `2>&1`.
 pub(crate) fn refuse_stray(words: &[String]) -> Result<(), Failure> {
     check_ignored(words).map_err(Failure::bad_option)?;
-    let Some(word) = words.iter().find(|word| !word.is_empty()) else { return Ok(()) };
+    let mut is_target = false;
+    let is_stray = |word: &&String| {
+        let is_part = std::mem::replace(&mut is_target, word.ends_with('>')) || word.contains('>');
+        !is_part && !word.is_empty()
+    };
+    let Some(word) = words.iter().find(is_stray) else { return Ok(()) };
     let all = AgentOptions::augment_args(Command::new("agent"));
     let name = word.trim_start_matches(|letter: char| !letter.is_alphanumeric());
     let option = long_option(&all, &format!("--{name}")).and_then(Arg::get_long);
     let advice = match option {
         Some(option) => format!("write --{option}, with two ASCII hyphens"),
         None if word.starts_with(DASHES) => "begin an option with ASCII hyphens".to_owned(),
-        None if word.contains(['<', '>', '|', '&']) => {
-            "only a shell understands this syntax, so remove it".to_owned()
-        }
         None => "remove it, or join it to its option, as in -m 2g or -M=1".to_owned(),
     };
     let word = up_to_colon(word);
-    Err(Failure::stray_argument(anyhow::anyhow!("unexpected argument '{word}': {advice}")))
+    Err(Failure::bad_option(anyhow::anyhow!("unexpected argument '{word}': {advice}")))
 }
 
 /// Word processors and web pages replace hyphens with these.

@@ -473,14 +473,13 @@ pub(crate) struct Options {
 
     /// Validate the options and their files, and exit
     ///
-    /// Exit status: 0 valid, 64 bad option or peer TLS file, 2 stray argument, 1 other unusable
-    /// file.
+    /// Exit status: 0 valid, 64 bad option or peer TLS file, 1 other unusable file.
     #[arg(long)]
     #[serde(skip)]
     pub(crate) check: bool,
 
     /// Arguments that are not options. memcached ignores them, and service managers pass on shell
-    /// syntax, such as `2>&1`. After `server` or `agent`, they are refused.
+    /// syntax, such as `2>&1`. After `server` or `agent`, all others are refused.
     #[arg(hide = true)]
     #[serde(skip)]
     pub(crate) ignored: Vec<String>,

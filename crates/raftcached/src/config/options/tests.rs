@@ -215,8 +215,8 @@ const INTRODUCTION: &str = "\
 # Options of a node
 
 These are the options of `raftcached server`. The word `server` is optional, and so is `agent` before
-`--cluster`. After either word, an argument that is not an option is refused with exit status 2.
-Otherwise it is ignored with a warning, because memcached accepts it.
+`--cluster`. After either word, an argument that is not an option is refused with exit status 64,
+unless it is a redirection such as `2>&1`. Otherwise it is ignored with a warning, as by memcached.
 
 The command line overrides the environment, which overrides the [TOML file](examples/raftcached.toml)
 of `--config`. Its keys are the long names: `memory-limit = 1024`. Options without a variable are for
