@@ -150,7 +150,9 @@ impl Proposer {
                 }
                 Event::Tick => {
                     self.expire();
-                    if self.stream.is_none() {
+                    // Only a new stream ends the trouble, and a node in trouble gets no clients.
+                    let link = &self.forward.channels.leader_link;
+                    if self.stream.is_none() || self.is_idle() && link.trouble().is_some() {
                         self.find_leader().await;
                     }
                     self.schedule(tick.as_mut());
