@@ -279,15 +279,15 @@ impl Node {
     /// [`MemberError::Refused`], with the number of voters that would remain.
     pub async fn check_end(&self) -> Result<(), MemberError> {
         let status = self.status().await;
-        let voters: Vec<_> = status.nodes.iter().filter(|node| node.voter).collect();
-        let identity = self.members.identity();
-        let id = identity.id.to_string();
-        if voters.iter().all(|voter| voter.id != id) {
-            return Ok(());
-        }
+        let (identity, view) = (self.members.identity(), self.members.replica.view());
         // Only voters that have replied, and so have a version, are certain to be up.
-        let up = voters.iter().filter(|voter| !voter.version.is_empty()).count();
-        plan::check_end(&identity.me().name, voters.len(), up, self.is_in_memory())
+        let is_up = |id: &&u64| {
+            status.nodes.iter().any(|node| node.id == id.to_string() && !node.version.is_empty())
+        };
+        view.voter_sets().iter().filter(|set| set.contains(&identity.id)).try_for_each(|set| {
+            let up = set.iter().filter(is_up).count();
+            plan::check_end(&identity.me().name, set.len(), up, self.is_in_memory())
+        })
     }
 
     /// Whether the cluster comes back with all items if all of its nodes stop now, because it has

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use crate::members::Members;
 use crate::pb;
 use crate::peer::member::{Member, Peer, ReplicaId, member_from};
-use crate::raft::quorum::majority;
+use crate::raft::quorum::spare_voters;
 use crate::status::heard::{Heard, MemberStatus};
 use crate::status::options::differences;
 use crate::status::verdict::verdict;
@@ -193,11 +193,9 @@ fn summarize(answers: &[MemberStatus], here: &Members) -> ClusterStatus {
     let leader = answers.iter().find(|answer| Some(answer.id) == leader_id && answer.is_alive());
     let commit = answers.iter().filter_map(MemberStatus::reply).map(|said| said.commit).max();
 
-    let voters = answers.iter().filter(|answer| answer.voter).count();
-    let alive = answers.iter().filter(|answer| answer.voter && answer.is_alive()).count();
-    let majority = majority(voters);
-    let quorum = leader.is_some() && majority <= alive;
-    let can_lose = if quorum { alive - majority } else { 0 };
+    let is_alive = |id| answers.iter().any(|answer| answer.id == id && answer.is_alive());
+    let spare = leader.and_then(|_| spare_voters(here.replica.view().voter_sets(), is_alive));
+    let (quorum, can_lose) = (spare.is_some(), spare.unwrap_or(0));
     let shard = ShardStatus {
         shard: 0,
         term,
