@@ -54,8 +54,8 @@ impl AgentHost {
 
     /// Whether the agent knows the node of this name.
     pub(crate) fn knows(&self, name: &str) -> bool {
-        let mut knows = false;
-        self.agent.cluster_stats(&mut |it, _| knows |= it.strip_prefix("node:") == Some(name));
+        let (mut knows, line) = (false, format!("node:{name}"));
+        self.agent.cluster_stats(&mut |it, _| knows |= it.ends_with(&line));
         knows
     }
 

@@ -310,7 +310,9 @@ impl Drawn {
         // Wait for the cluster to form. If the first node were killed before any peer knew of it,
         // the node whose `--join` lacks it would found another cluster.
         self.has_served |= cluster.hosts.iter().any(Host::is_serving);
-        if cluster.setup.joins == Joins::OneMissing && !self.has_served {
+        // A group's new machines never found a cluster.
+        if (cluster.setup.joins == Joins::OneMissing || cluster.setup.renews()) && !self.has_served
+        {
             return Vec::new();
         }
         let pause_us = if cluster.now_us < EARLY_US {

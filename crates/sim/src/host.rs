@@ -331,6 +331,11 @@ impl Host {
         process.within(|| self.node().is_some_and(|node| node.awaits_election()))
     }
 
+    /// Whether the node runs, and knows of no cluster.
+    pub fn is_blank(&self) -> bool {
+        self.node().is_some_and(|node| node.view().voters.is_empty())
+    }
+
     /// Whether the node is a voter in its own view.
     pub fn is_voter(&self) -> bool {
         let view = self.node().map(|node| node.view());
@@ -359,7 +364,12 @@ impl Host {
         // The wall clock does not drift, and advances during a pause too.
         self.wall_ms.store(wall + tick_us / 1000, Ordering::Relaxed);
         self.stalled_for_us += if self.is_stalled { tick_us } else { 0 };
-        if self.paused_us.is_some() || self.starves(now_us) {
+        if self.paused_us.is_some() {
+            return;
+        }
+        if self.starves(now_us) {
+            // Its timers are then late, as after any other wait for the CPU.
+            self.busy_until_us = self.busy_until_us.max(now_us);
             return;
         }
         self.server.tick(now_us / 1000);

@@ -49,7 +49,7 @@ pub enum Known {
     ElectionWaits,
     /// An endpoint that cannot reach the leader does not write through a follower.
     LeaderOutOfReach,
-    /// A machine that was turned away never asks for a vote again.
+    /// A machine that was turned away, even as a learner without entries, never gets a vote.
     TurnedAway,
     /// A learner that has died stays a member, and takes the room of a voter.
     DeadLearner,
@@ -93,9 +93,10 @@ impl Known {
                 is_of_service && cluster.leader().is_some_and(misses)
             }
             Self::TurnedAway => {
-                *promise == Promise::AllVoters
-                    && !cluster.turned_away.is_empty()
-                    && !has_dead_learner(cluster)
+                let has_room = cluster.size() < cluster.setup.voters;
+                let waits = has_room && !cluster.turned_away.is_empty()
+                    || cluster.leader().is_some() && cluster.hosts.iter().any(Host::is_blank);
+                *promise == Promise::AllVoters && waits && !has_dead_learner(cluster)
             }
             Self::DeadLearner => *promise == Promise::AllVoters && has_dead_learner(cluster),
         }

@@ -28,6 +28,8 @@ pub(crate) enum Loss {
     WritingOff(Box<WriteOff>),
     /// The site is written off, and returns when the others are whole.
     Returning(usize),
+    /// All nodes of a site have got new addresses.
+    Moved,
     Over,
 }
 
@@ -74,7 +76,7 @@ impl Loss {
         match self {
             Self::WritingOff(write_off) => Some(write_off.site),
             Self::Returning(site) => Some(*site),
-            Self::Planned { .. } | Self::Over => None,
+            Self::Planned { .. } | Self::Moved | Self::Over => None,
         }
     }
 
@@ -102,7 +104,7 @@ impl Loss {
                 let started = site.map(|site| site.faults.switch_on(&mut site.cluster));
                 started.transpose().map_err(|why| format!("{why:#}"))?.map(|()| Self::Over)
             }
-            Self::Planned { .. } | Self::Returning(_) | Self::Over => None,
+            Self::Planned { .. } | Self::Returning(_) | Self::Moved | Self::Over => None,
         };
         if let Some(next) = next {
             *self = next;
@@ -124,7 +126,7 @@ fn begin(kind: Kind, draw: &mut Draw, sites: &mut [Site], shares: &Shares<'_>) -
         for node in (0..site.cluster.hosts.len()).map(Name) {
             site.faults.plan(0, Fault::Move { node, place: NEW_PLACE });
         }
-        return Some(Loss::Over);
+        return Some(Loss::Moved);
     }
     site.faults.switch_off(&mut site.cluster)?;
     Some(Loss::WritingOff(Box::new(WriteOff {

@@ -46,6 +46,9 @@ struct Options {
     /// Give each seed two or three clusters, between which an operator moves keys.
     #[arg(long, conflicts_with_all = ["agents", "drill", "save"])]
     moves: bool,
+    /// Run only the seeds whose setup contains this text, as --save writes it; e.g. `freezes`.
+    #[arg(long, value_name = "TEXT")]
+    only: Option<String>,
     /// Run the faults that a file lists, or each file of a folder.
     #[arg(long, value_name = "PATH")]
     replay: Vec<PathBuf>,
@@ -133,6 +136,10 @@ fn scenarios(options: &Options) -> Result<Vec<Scenario>> {
         if options.agents { scenario.through_agent() } else { scenario }
     };
     let mut scenarios: Vec<_> = seeds.into_iter().map(of_seed).collect();
+    if let Some(text) = &options.only {
+        scenarios.retain(|it| toml::to_string(&it.setup).is_ok_and(|setup| setup.contains(text)));
+        ensure!(!scenarios.is_empty(), "no setup contains `{text}`");
+    }
     for path in &options.replay {
         for file in files(path).with_context(|| format!("{}", path.display()))? {
             scenarios.push(Scenario::of_file(&file)?);

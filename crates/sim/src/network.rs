@@ -216,6 +216,11 @@ impl Network {
         self.state.lock().cuts.retain(|(from, to)| !is_among(from) || !is_among(to));
     }
 
+    /// Ends the cuts between clusters, each of which has so many hosts.
+    pub fn heal_between(&self, hosts: usize) {
+        self.state.lock().cuts.retain(|(from, to)| from / hosts == to / hosts);
+    }
+
     /// Whether a process listens on `host`.
     pub fn listens(&self, host: HostId) -> bool {
         self.state.lock().host(self.global(host)).backlog.is_some()

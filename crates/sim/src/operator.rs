@@ -124,8 +124,8 @@ impl Operator {
         Ok(())
     }
 
-    /// Removes the learners that have died, and restarts a machine that was turned away if a vote
-    /// is free.
+    /// Removes the learners that have died, and restarts the machines that wait in vain: a blank
+    /// one at once, and one that was turned away if a vote is free.
     ///
     /// # Errors
     ///
@@ -133,6 +133,12 @@ impl Operator {
     pub fn complete_group(&mut self, cluster: &mut Cluster) -> Result<()> {
         let leader = cluster.leader().and_then(|leader| cluster.hosts.get(leader));
         drop(leader.and_then(|leader| leader.ask(remove_dead_learners)));
+        let waits = |host: &&Host| host.is_blank() && host.is_older_than(WAITS_US, cluster.now_us);
+        if let Some(id) = cluster.hosts.iter().find(waits).map(|host| host.id) {
+            cluster.hosts.get_mut(id).context("no such host")?.crash(false);
+            cluster.lose(id);
+            cluster.start_host(id)?;
+        }
         let has_room = cluster.size() < cluster.setup.voters;
         if let Some(host) = cluster.turned_away.first().copied().filter(|_| has_room) {
             cluster.start_host(host)?;

@@ -88,7 +88,9 @@ impl Resizer {
             false
         });
         if now_ms == self.heal_at_ms {
-            self.network.heal();
+            self.network.heal_between(self.network.hosts() / sites.len());
+            // After the last fault, the run decides which links of a cluster heal.
+            sites.iter().filter(|_| now_ms < self.end_ms).for_each(|it| it.cluster.network.heal());
         }
         if let [first, second] = sites
             && first.cluster.setup.drill == Some(Drill::StaleMap)
@@ -109,6 +111,11 @@ impl Resizer {
     pub(crate) fn unmet_condition(&self) -> Option<String> {
         let (count, shares) = (self.requests.len(), &self.shares);
         (!self.rests()).then(|| format!("a move or {count} requests do not end\n{shares:?}"))
+    }
+
+    /// Whether the others may not reach a cluster at all: it is off, or has only new addresses.
+    pub(crate) fn has_lost_cluster(&self) -> bool {
+        self.loss.site().is_some() || matches!(self.loss, Loss::Moved)
     }
 
     fn rests(&self) -> bool {

@@ -129,17 +129,15 @@ impl Run {
         while self.now_us < self.setup.end_ms * 1000 || self.sites.iter().any(is_recovering) {
             self.step(true)?;
         }
-        if self.resizer.is_none() {
-            self.site().cluster.prolong_excuses(HEAL_US);
-            if self.setup.audits {
-                self.audit()?;
-            }
+        self.site().cluster.prolong_excuses(HEAL_US);
+        if self.setup.audits {
+            self.audit()?;
+        }
+        if !self.resizer.as_ref().is_some_and(Resizer::has_lost_cluster) {
+            self.heal_from(1)?;
             self.check_liveness()?;
         }
-        self.network.heal();
-        for site in &mut self.sites {
-            site.faults.heal(&mut site.cluster).map_err(text)?;
-        }
+        self.heal_from(0)?;
         if self.setup.renews() {
             self.check_renewal()?;
         }
@@ -160,6 +158,13 @@ impl Run {
         })?;
         self.read_all()?;
         self.step_until(false, |run| run.sites.iter().find_map(difference))
+    }
+
+    /// Ends all faults of the clusters from this number on, and of the links between clusters.
+    fn heal_from(&mut self, first: usize) -> Result<(), String> {
+        self.network.heal_between(self.network.hosts() / self.sites.len());
+        let mut sites = self.sites.iter_mut().skip(first);
+        sites.try_for_each(|site| site.faults.heal(&mut site.cluster)).map_err(text)
     }
 
     /// The first cluster, which is the only one unless keys move.

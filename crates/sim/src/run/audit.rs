@@ -151,11 +151,8 @@ impl Run {
         self.report(&Breach { promise, endpoints, text })
     }
 
-    /// Checks that each cluster says OK at the latest [`ALL_CLEAR_US`] after it has become whole.
+    /// Checks that the first cluster says OK at the latest [`ALL_CLEAR_US`] after it has become whole.
     pub(super) fn check_all_clear(&mut self) -> Result<(), String> {
-        if self.resizer.is_some() {
-            return Ok(());
-        }
         let due_us = self.now_us + ALL_CLEAR_US;
         self.tested.insert(Promise::AllClear);
         loop {
