@@ -11,6 +11,9 @@ set -euo pipefail
 store=$1
 mkdir -p "$store"
 store=$(cd "$store" && pwd)
+# Two stages may need the source at the same time.
+exec 9> "$store/lock"
+flock 9
 
 # A folder appears under its final name only when it is complete, so that an interrupted run is
 # not taken for a cache.

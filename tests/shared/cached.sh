@@ -3,8 +3,12 @@
 
 # cached DIRECTORY COMMAND FILE...: runs a command that fills a directory, unless a stamp shows that
 # it has already completed with the same files.
-cached() {
+cached() (
     local directory=$1 stamp
+    mkdir -p "$directory"
+    # One installation at a time, because all stages share Maven's repository, which has no lock.
+    exec 9> "$directory/../../install.lock"
+    flock 9
     stamp=$(cat "${@:3}" | sha256sum)
     [ "$(cat "$directory.stamp" 2> /dev/null)" != "$stamp" ] || return 0
     echo "installing clients: $(basename "$directory")"
@@ -12,7 +16,7 @@ cached() {
     mkdir -p "$directory"
     "$2" "$directory" "${@:3}" < /dev/null
     echo "$stamp" > "$directory.stamp"
-}
+)
 
 # Commands for `cached`, for Python and Node.js. Arguments: a directory, and the file of versions.
 install_python() {

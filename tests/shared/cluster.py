@@ -31,8 +31,8 @@ POLL_S = 0.02
 
 
 # Below the range that the kernel takes for outgoing connections: no client may sit on the port of a
-# node that is about to start again.
-PORTS = range(12_000, 32_000)
+# node that is about to start again. tests/run narrows the range for stages that run side by side.
+PORTS = range(*map(int, os.environ.get("TEST_PORTS", "12000..32000").split("..")))
 
 
 TAKEN = set()

@@ -24,7 +24,7 @@ impl Exporter {
     pub(crate) fn build() -> Result<PathBuf> {
         let program = target_dir().canonicalize()?.join("exporter/memcached_exporter");
         let built = Command::new("go")
-            .args(["build", "-o"])
+            .args(["build", "-p", "1", "-o"])
             .arg(&program)
             .arg("github.com/prometheus/memcached_exporter/cmd/memcached_exporter")
             .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("exporter"))
