@@ -1,7 +1,8 @@
 """Types the upgrade runbook on machines with systemd, while a client uses the agent; see run.sh.
 
-The machines begin as the documents of the old release describe them: nodes from its package with
-per-node certificates and an edited option file, and an agent with its own unit.
+The machines begin as the documents of the old release describe them: nodes and an agent from its
+package, with a secret and an edited option file. Version 0.1 has per-node certificates instead, and
+an agent with its own unit.
 """
 
 from __future__ import annotations
@@ -141,35 +142,58 @@ class Upgrade:
         self.packages[self.old] = package(self.source, self.old, "old")
         self.packages[self.new] = package(ROOT, self.new, "new")
 
+    def is_from_0_1(self) -> bool:
+        """The version of an old build is made up, so its package tells the releases apart."""
+        return not (self.source / "dist/debian/raftcached-agent.service").exists()
+
     def start_the_old_release(self) -> None:
         for machine in self.machines.values():
             machine.until("systemctl is-active basic.target", user=ROOT_USER)
             self.copy_package(machine, self.old)
+        if self.is_from_0_1():
+            self.prepare_with_certificates()
+        else:
+            self.prepare_with_a_secret()
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(self.start_old_node, NODES))
+        self.shop.type_in_time("systemctl enable --now raftcached-agent", ROOT_USER)
+        self.shop.until("raftcached health")
+        self.client.start()
+        self.check_clients()
+
+    def prepare_with_a_secret(self) -> None:
+        self.shop.type("./raftcached secret")
+        for line in (
+            "dpkg --install raftcached_*.deb",
+            "install -o raftcached -m 600 agent.secret /etc/raftcached",
+        ):
+            self.shop.type_in_time(line, ROOT_USER)
+
+    def prepare_with_certificates(self) -> None:
         self.shop.type("./raftcached cert init --dir certs")
         self.shop.type("./raftcached cert issue shop1 --agent --dir certs")
         for name in NODES:
             self.shop.type(f"./raftcached cert issue {name} --dir certs --host {name}.example")
-        with ThreadPoolExecutor() as pool:
-            list(pool.map(self.start_old_node, NODES))
         unit = self.shop.root / "etc/systemd/system/raftcached-agent.service"
         shutil.copy(self.source / "docs/examples/raftcached-agent.service", unit)
         for line in (
             "useradd --system raftcached && install raftcached /usr/local/bin",
             "install -D -o raftcached -m 600 -t /etc/raftcached certs/ca.crt certs/shop1.*",
-            "systemctl enable --now raftcached-agent",
         ):
             self.shop.type_in_time(line, ROOT_USER)
-        self.shop.until("raftcached health")
-        self.client.start()
-        self.check_clients()
 
     def start_old_node(self, name: str) -> None:
         machine = self.machines[name]
-        machine.take(self.shop, "certs/ca.crt", f"certs/{name}.crt", f"certs/{name}.key")
         edits = f"/^join/!s/n1/{name}/; s/^#data-dir/data-dir/"
+        if self.is_from_0_1():
+            files = ["certs/ca.crt", f"certs/{name}.crt", f"certs/{name}.key"]
+        else:
+            files = ["node.secret"]
+            edits += r"; s/^#secret-file/secret-file/; /^peer-\(ca\|cert\|key\)/d"
+        machine.take(self.shop, *files)
         for line in (
             "dpkg --install raftcached_*.deb",
-            "install -o raftcached -m 600 certs/* /etc/raftcached",
+            f"install -o raftcached -m 600 {' '.join(files)} /etc/raftcached",
             f"sed -i '{edits}' /etc/raftcached/raftcached.toml",
             "systemctl enable --now raftcached",
         ):
@@ -207,20 +231,26 @@ class Upgrade:
 
     def upgrade_the_agent(self) -> None:
         *preparation, restart, status = commands("Agents", PAGE)
+        if not self.is_from_0_1():
+            preparation = commands("Nodes", PAGE)[:1]
         self.copy_package(self.shop, self.new)
         for line in (*preparation, restart):
             self.shop.type_in_time(line)
         self.wait_version("shop", status, self.new)
-        # The old agent closes its connections, but the new one must hand them over.
-        self.check_clients(errors_allowed=True)
+        # An agent of version 0.1 closes its connections, but later ones must hand them over.
+        self.check_clients(errors_allowed=self.is_from_0_1())
         self.shop.type_in_time(restart)
         self.check_clients()
 
     def finish_the_upgrade(self) -> None:
         (finish,) = commands("Finish or roll back", PAGE)
         n2 = self.machines["n2"]
-        n2.until("raftcached status", "finish-upgrade")
-        n2.type_in_time(finish)
+        if self.is_from_0_1():
+            n2.until("raftcached status", "finish-upgrade")
+            n2.type_in_time(finish)
+        else:
+            # The last release may have this build's state version.
+            n2.type_in_time(f"{finish} > said 2>&1 || grep 'there is no upgrade' said")
         n2.until("raftcached status > said && ! grep finish-upgrade said")
         self.check_clients()
 

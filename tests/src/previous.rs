@@ -7,7 +7,30 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
+use crate::quick;
 use crate::under_test::{binary, cargo, skip, target_dir, workspace};
+
+/// The commit of the newest release.
+pub fn last_release() -> &'static str {
+    versions().next().map_or("", |(commit, _)| commit)
+}
+
+/// The commits that this run upgrades from, newest first: all releases, or only the last one under
+/// `QUICK=1`, because each costs a build. `ALL_VERSIONS=1` adds the unreleased versions.
+pub fn releases() -> Vec<&'static str> {
+    let takes_all = env::var_os("ALL_VERSIONS").is_some();
+    versions()
+        .filter(|(_, name)| takes_all || name.starts_with(char::is_numeric))
+        .take(if quick() && !takes_all { 1 } else { usize::MAX })
+        .map(|(commit, _)| commit)
+        .collect()
+}
+
+/// The commits and names of `versions.txt`.
+fn versions() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let lines = include_str!("../versions.txt").lines().filter(|line| !line.starts_with('#'));
+    lines.map(str::split_whitespace).filter_map(|mut words| words.next().zip(words.next()))
+}
 
 /// Builds the program as it was at `commit`, an id or a tag, and returns the binary; `None` if the
 /// commit is not here, as in a shallow checkout, which marks the test as skipped. A file
@@ -46,16 +69,29 @@ pub fn newer_binary() -> Result<Option<PathBuf>> {
 }
 
 fn build_commit(commit: &str, name: &str, envs: &[(&str, &str)]) -> Result<PathBuf> {
-    println!("building {name}");
     let target = target_dir().canonicalize()?;
     let source = target.join("previous").join(name);
+    // Stages that run side by side may ask for the same version.
+    fs::create_dir_all(target.join("previous"))?;
+    let lock = File::create(source.with_extension("lock"))?;
+    lock.lock()?;
+    let profile = profile_under_test(&target)?;
+    let program = target.join(&profile).join(name);
+    // Even a cargo with nothing to do would wait for any other build in the same directory.
+    let built = source.join(format!("BUILT-{commit}-{profile}"));
+    if built.exists() && program.exists() {
+        return Ok(program);
+    }
+    println!("building {name}");
     // A complete export is kept with its modification times, so that nothing is compiled twice.
     let complete = source.join(format!("COMPLETE-{commit}"));
     if !complete.exists() {
         export(commit, name, &source)?;
         File::create(complete)?;
     }
-    build(name, &source, &target, envs)
+    build(name, &source, &target, &profile, envs)?;
+    File::create(built)?;
+    Ok(program)
 }
 
 /// Writes the files of `commit` to `source`. The workspace gets another version, because cargo
@@ -105,7 +141,8 @@ fn split_profiles(manifest: &str) -> (String, String) {
     (rest, profiles)
 }
 
-fn build(name: &str, source: &Path, target: &Path, envs: &[(&str, &str)]) -> Result<PathBuf> {
+/// The checked build counts as `release`, because releases have no overflow checks.
+fn profile_under_test(target: &Path) -> Result<String> {
     let binary = binary()?;
     let profile = binary
         .strip_prefix(target)
@@ -113,6 +150,16 @@ fn build(name: &str, source: &Path, target: &Path, envs: &[(&str, &str)]) -> Res
         .and_then(|below| below.parent()?.to_str())
         .filter(|profile| *profile != "debug" && !profile.contains('/'))
         .unwrap_or("release");
+    Ok(profile.to_owned())
+}
+
+fn build(
+    name: &str,
+    source: &Path,
+    target: &Path,
+    profile: &str,
+    envs: &[(&str, &str)],
+) -> Result<()> {
     // cargo runs in this workspace. In the exported tree, it would find two `.cargo/config.toml`,
     // add up their flags, and recompile all dependencies.
     let mut build = cargo();
@@ -123,7 +170,7 @@ fn build(name: &str, source: &Path, target: &Path, envs: &[(&str, &str)]) -> Res
     build.envs(envs.iter().copied());
     let built = build.status()?;
     ensure!(built.success(), "{name} cannot be built");
-    Ok(target.join(profile).join(name))
+    Ok(())
 }
 
 /// The full id of a commit. Without git or the commit, the test is marked as skipped.

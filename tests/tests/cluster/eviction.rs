@@ -6,9 +6,11 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use cluster_tests::{
     Agent, Cluster, ClusterOptions, Durability, Said, TextClient, alone, binary, http,
-    previous_binary, skip, wait_for,
+    previous_binary, releases, wait_for,
 };
 use nix::sys::signal::Signal;
+
+use crate::rolling::finish_upgrade;
 
 #[test]
 #[ignore = "run by tests/run"]
@@ -107,18 +109,15 @@ fn a_reserve_keeps_unread_sessions_and_is_shown() -> Result<()> {
 
 #[test]
 #[ignore = "run by tests/run"]
-fn upgrading_a_full_cache_from_9be72d5_evicts_nothing() -> Result<()> {
-    upgrade_full_cache("9be72d5")
+fn upgrading_a_full_cache_evicts_nothing() -> Result<()> {
+    releases().into_iter().try_for_each(|release| upgrade_full_cache(release).context(release))
 }
 
 /// Method: between the steps, clients cause evictions, on which old and new nodes must agree. The
 /// steps themselves must change no counter.
-pub(crate) fn upgrade_full_cache(release: &str) -> Result<()> {
+fn upgrade_full_cache(release: &str) -> Result<()> {
     let _alone = alone();
-    let Some(old) = previous_binary(release)? else {
-        skip(format!("{release} is not in this checkout"));
-        return Ok(());
-    };
+    let Some(old) = previous_binary(release)? else { return Ok(()) };
     let (data, args) = (Some(Durability::Os), "-m 8".to_owned());
     let cluster = Cluster::start_with(ClusterOptions {
         data,
@@ -147,8 +146,7 @@ pub(crate) fn upgrade_full_cache(release: &str) -> Result<()> {
             cluster.wait_exit(step, SOON)?;
             cluster.restart_as(step, &binary()?)?;
         } else {
-            let reply = http::post(cluster.admin_port(0), "/v1/members/finish-upgrade")?;
-            ensure!(reply.code == 200, "{reply:?}");
+            finish_upgrade(&cluster, release)?;
         }
         let after = counters()?;
         ensure!(0 < before.0 && before == after, "step {step}: {before:?}, then {after:?}");

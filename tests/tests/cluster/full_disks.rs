@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
     Agent, ClientError, Cluster, ClusterOptions, Durability, FileSystem, LoopDisk, Rng, TextClient,
-    alone, data_files, lacks_root, previous_binary, quick, wait_for,
+    alone, data_files, lacks_root, previous_binary, releases, wait_for,
 };
 use nix::sys::signal::Signal;
 
@@ -24,8 +24,7 @@ fn agents_are_refused_and_go_on_reading() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let (disks, cluster) = start(dir.path(), 3)?;
     let mut agents = vec![Agent::start(&cluster.peers(3), dir.path(), PATIENT)?];
-    // CI builds only the last release.
-    for release in ["9be72d5", "90777c0"].into_iter().take(if quick() { 1 } else { 2 }) {
+    for release in releases() {
         let binary = previous_binary(release)?.context("the release is not in this checkout")?;
         agents.push(Agent::start_as(&binary, &cluster.peers(3), dir.path(), PATIENT)?);
     }
@@ -46,7 +45,8 @@ fn agents_are_refused_and_go_on_reading() -> Result<()> {
     for (number, client) in clients.iter_mut().enumerate() {
         for _ in 0..150 {
             let reply = client.set("count", 0, 0, &value);
-            let want = if number == 0 { NO_SPACE } else { "SERVER_ERROR" };
+            // Only this build and the last release name the cause.
+            let want = if number < 2 { NO_SPACE } else { "SERVER_ERROR" };
             let is_refused = matches!(&reply, Err(ClientError::Refused(why)) if why.contains(want));
             ensure!(is_refused, "agent {number}: {reply:?}");
             let read = client.get("count")?.context("a false miss")?.value;

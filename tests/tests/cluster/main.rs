@@ -1,8 +1,8 @@
 //! Tests with real processes: clusters, their clients, and faults.
 //!
 //! All tests are in one binary, so that they are linked once. `tests/run cluster:NAME` runs the
-//! tests of one file; each has the machine to itself. Together they take far too long for plain
-//! `cargo test`, and some need root, so all are `#[ignore]`.
+//! tests of one file, one at a time. Together they take far too long for plain `cargo test`, and
+//! some need root, so all are `#[ignore]`.
 
 mod agent;
 mod agent_as_node;
@@ -34,6 +34,7 @@ mod hostile_clients;
 mod idle_connections;
 mod import_from;
 mod kill_all;
+mod last_release;
 mod log_reader;
 mod membership;
 mod membership_chaos;

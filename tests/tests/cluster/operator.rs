@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    FileSystem, Fleet, LoopDisk, Partitions, Rng, TextClient, Violations, count, data_files, pause,
-    previous_binary, seed, wait_for,
+    FileSystem, Fleet, LoopDisk, Partitions, Rng, TextClient, Violations, count, data_files,
+    last_release, pause, previous_binary, seed, wait_for,
 };
 use nix::sys::signal::Signal;
 
@@ -69,13 +69,9 @@ struct Operator<'a> {
 #[test]
 #[ignore = "run by tests/run"]
 fn years_of_operation_forget_nothing() -> Result<()> {
-    let version = include_str!("../../versions.txt").lines().find(|line| !line.starts_with('#'));
-    let version = version.and_then(|line| line.split_whitespace().next());
     // Build first, because the nodes' network reaches no package registry. The build takes minutes.
-    let earlier = match version {
-        Some(version) if count("UPGRADES", 1, 0) != 0 => previous_binary(version)?,
-        Some(_) | None => None,
-    };
+    let earlier =
+        if count("UPGRADES", 1, 0) == 0 { None } else { previous_binary(last_release())? };
     let Some(partitions) = Partitions::prepare_if_possible(POOL) else { return Ok(()) };
     let mut rng = Rng::new(seed());
     for has_disks in [false, true] {

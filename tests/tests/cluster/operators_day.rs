@@ -7,7 +7,9 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Certificates, Fleet, TextClient, alone, binary, previous_binary, wait_for};
+use cluster_tests::{
+    Certificates, Fleet, TextClient, alone, binary, previous_binary, releases, wait_for,
+};
 
 #[test]
 #[ignore = "run by tests/run"]
@@ -58,15 +60,17 @@ fn two_of_three_are_down() -> Result<()> {
 }
 
 /// Method: `tests/machines/upgrade.py` installs the package of the last release on four machines
-/// with systemd. An ordinary user types the page there, while a client uses the agent.
+/// with systemd. An ordinary user types the page there, while a client uses the agent. The full
+/// form also upgrades from the release before, whose agents need other commands.
 #[test]
 #[ignore = "run by tests/run"]
 fn an_upgrade() -> Result<()> {
     let _alone = alone();
     ensure!(!Page::read("upgrade")?.commands.is_empty(), "the page has no commands");
-    let mut versions = include_str!("../../versions.txt").lines();
-    let last = versions.find(|line| !line.is_empty() && !line.starts_with('#'));
-    let commit = last.and_then(|line| line.split(' ').next()).context("a release")?;
+    releases().into_iter().take(2).try_for_each(|commit| upgrade_from(commit).context(commit))
+}
+
+fn upgrade_from(commit: &str) -> Result<()> {
     let Some(old) = previous_binary(commit)? else { return Ok(()) };
     let output = Command::new(root().join("tests/machines/run.sh"))
         .arg("upgrade")

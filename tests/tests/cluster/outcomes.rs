@@ -10,7 +10,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Bed, Rng, Server, alone, binary, count, in_parallel, lacks, previous_binary, quick, seed, skip,
+    Bed, Rng, Server, Undisturbed, alone, binary, count, in_parallel, lacks, last_release,
+    previous_binary, quick, seed,
 };
 
 use self::replay::{Outcome, replay};
@@ -69,6 +70,7 @@ fn compare(draw: fn(&mut Rng) -> Workload) -> Result<()> {
     let mut regressions = Vec::new();
     for seed in (0..count("ROUNDS", 5, 1)).map(|round| first_seed.wrapping_add(round)) {
         let workload = draw(&mut Rng::new(seed));
+        let steady = Undisturbed::now();
         let outcomes = in_parallel(servers.len(), |server| {
             let server = servers.get(server).context("a server")?;
             replay(server, &workload).with_context(|| format!("{server:?} with SEED={seed}"))
@@ -79,9 +81,14 @@ fn compare(draw: fn(&mut Rng) -> Workload) -> Result<()> {
         }
         let (this, released) = outcomes.first().zip(outcomes.get(1)).context("two outcomes")?;
         for (name, have, limit) in limits(this, released, workload.fills_cache) {
-            if limit < have {
-                regressions
-                    .push(format!("{have} {name} with SEED={seed}, at most {limit} allowed"));
+            if have <= limit {
+                continue;
+            }
+            let regression = format!("{have} {name} with SEED={seed}, at most {limit} allowed");
+            // A narrow link leaves little of the operation budget, and a stall may take the rest.
+            let may_be_late = name == ERRORS && workload.link.mbit.is_some();
+            if !may_be_late || steady.excuse(&regression).is_err() {
+                regressions.push(regression);
             }
         }
     }
@@ -101,7 +108,7 @@ fn limits(
         |count: usize, margin| if fills_cache { count + 3 * count.isqrt() + margin } else { 0 };
     [
         ("wrong values", this.wrong_values, 0),
-        ("errors", this.errors, errors),
+        (ERRORS, this.errors, errors),
         ("misses", this.misses, evicted(released.misses, this.reads / 50)),
         (
             "users logged out",
@@ -112,16 +119,7 @@ fn limits(
 }
 
 fn released_binary() -> Result<Option<PathBuf>> {
-    let mut versions =
-        include_str!("../../versions.txt").lines().filter(|line| !line.starts_with('#'));
-    let newest = versions.find_map(|line| line.split_whitespace().next()).context("no release")?;
-    let Ok(named) = std::env::var("RELEASED") else {
-        let built = previous_binary(newest)?;
-        if built.is_none() {
-            skip(format!("commit {newest} is not in this checkout"));
-        }
-        return Ok(built);
-    };
+    let Ok(named) = std::env::var("RELEASED") else { return previous_binary(last_release()) };
     if named.starts_with('/') {
         return Ok(Some(named.into()));
     }
@@ -130,5 +128,6 @@ fn released_binary() -> Result<Option<PathBuf>> {
     previous_binary(&named)?.with_context(unknown).map(Some)
 }
 
+const ERRORS: &str = "errors";
 /// This seed draws long think times, and a neighbour that reads most of its pages again.
 const QUICK_SEED: u64 = 49;

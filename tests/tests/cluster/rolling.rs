@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
     Cluster, ClusterOptions, Durability, Figures, Item, TextClient, Undisturbed, Writers, alone,
-    binary, count, previous_binary, quick,
+    binary, count, http, last_release, previous_binary, releases,
 };
 use nix::sys::signal::Signal;
 
@@ -17,7 +17,7 @@ use nix::sys::signal::Signal;
 #[ignore = "run by tests/run"]
 fn a_rolling_restart_goes_unnoticed_with_disks() -> Result<()> {
     let same = binary()?;
-    roll(Some(Durability::Fsync), &same, &rounds(|_| same.clone()))
+    roll(Some(Durability::Fsync), &same, &rounds(|_| same.clone()), None)
 }
 
 /// In memory, each restart makes a new replica, which takes its predecessor's vote before it is
@@ -26,7 +26,7 @@ fn a_rolling_restart_goes_unnoticed_with_disks() -> Result<()> {
 #[ignore = "run by tests/run"]
 fn a_rolling_restart_goes_unnoticed_in_memory() -> Result<()> {
     let same = binary()?;
-    roll(None, &same, &rounds(|_| same.clone()))
+    roll(None, &same, &rounds(|_| same.clone()), None)
 }
 
 /// Method: an earlier version of the program begins; it is replaced node by node by this one, then
@@ -34,20 +34,16 @@ fn a_rolling_restart_goes_unnoticed_in_memory() -> Result<()> {
 #[test]
 #[ignore = "run by tests/run"]
 fn a_rolling_upgrade_and_downgrade_goes_unnoticed() -> Result<()> {
-    let versions = include_str!("../../versions.txt").lines();
-    let versions = versions.filter(|line| !line.is_empty() && !line.starts_with('#'));
-    let all = std::env::var_os("ALL_VERSIONS").is_some();
-    let releases = if quick() { 1 } else { 2 };
-    for version in versions.take(if all { usize::MAX } else { releases }) {
-        let mut words = version.split_whitespace();
-        let (commit, name) = words.next().zip(words.next()).context("a commit and a name")?;
+    for commit in releases() {
         let Some(old) = previous_binary(commit)? else {
             return Ok(());
         };
-        println!("upgrade from {name}, {commit}, and back");
+        println!("upgrade from {commit} and back");
         let both_ways = [binary()?, old.clone()];
+        let forgiven = (commit != last_release()).then_some(&old);
         for data in [Some(Durability::Fsync), None] {
-            roll(data, &old, &both_ways).with_context(|| format!("{name}, {data:?}"))?;
+            roll(data, &old, &both_ways, forgiven)
+                .with_context(|| format!("{commit}, {data:?}"))?;
         }
     }
     Ok(())
@@ -62,9 +58,15 @@ fn rounds(binary: impl Fn(u64) -> PathBuf) -> Vec<PathBuf> {
 /// one is ready and some writes have been acknowledged. Any error or disorderly close fails the
 /// test. Items from before the first restart must be unchanged on each restarted node. At the end
 /// every write is read through every node.
-fn roll(data: Option<Durability>, first: &PathBuf, rounds: &[PathBuf]) -> Result<()> {
+///
+/// Failures are tolerated while the old binary `forgiven` stops, which is not under test.
+fn roll(
+    data: Option<Durability>,
+    first: &PathBuf,
+    rounds: &[PathBuf],
+    forgiven: Option<&PathBuf>,
+) -> Result<()> {
     let _alone = alone();
-    let tested = &binary()?;
     let binary = Some(first.to_owned());
     let cluster = Cluster::start_with(ClusterOptions { data, binary, ..Default::default() })?;
     let writers = Writers::roaming(cluster.client_ports());
@@ -78,8 +80,7 @@ fn roll(data: Option<Durability>, first: &PathBuf, rounds: &[PathBuf]) -> Result
         runs.zip(rounds).try_for_each(|(runs, binary)| {
             (0..cluster.nodes()).try_for_each(|node| {
                 journal.take_longest();
-                // Failures are tolerated while an earlier version stops, which is not under test.
-                forgiving.store(*runs != *tested, Ordering::SeqCst);
+                forgiving.store(forgiven == Some(runs), Ordering::SeqCst);
                 replace(&cluster, node, binary)?;
                 writers.wait_more(200)?;
                 forgiving.store(false, Ordering::SeqCst);
@@ -130,6 +131,15 @@ pub(crate) fn replace(cluster: &Cluster, node: usize, binary: &Path) -> Result<(
     ensure!(ended.code() == Some(0), "{}: {ended}", cluster.name(node));
     cluster.restart_as(node, binary)?;
     cluster.wait_ready(node, SOON)
+}
+
+/// Finishes the upgrade from `release`. The last release may have this build's state version, and
+/// then leaves nothing to finish.
+pub(crate) fn finish_upgrade(cluster: &Cluster, release: &str) -> Result<()> {
+    let reply = http::post(cluster.admin_port(0), "/v1/members/finish-upgrade")?;
+    let is_needless = release == last_release() && reply.body.contains("there is no upgrade");
+    ensure!(reply.code == 200 || is_needless, "{reply:?}");
+    Ok(())
 }
 
 const SOON: Duration = Duration::from_secs(30);

@@ -4,10 +4,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use cluster_tests::{
-    Agent, Cluster, ClusterOptions, Process, TextClient, alone, binary, free_port, http,
-    previous_binary, skip, wait_for,
+    Agent, Cluster, ClusterOptions, Process, TextClient, alone, binary, free_port, last_release,
+    previous_binary, wait_for,
 };
 use nix::sys::signal::Signal;
+
+use crate::rolling::finish_upgrade;
 
 /// The output of an agent that refuses these clusters.
 fn refusal(first: &Cluster, clusters: &[&Cluster]) -> Result<String> {
@@ -80,16 +82,24 @@ fn two_clusters_share_the_keys() -> Result<()> {
     second.finish()
 }
 
-/// Method: an agent and two clusters of 9be72d5 share the keys by parts, without a map. A new agent
-/// must find the items with the same list only, and with any list once the upgrade is finished.
 #[test]
 #[ignore = "run by tests/run"]
-fn clusters_that_share_the_keys_by_parts_get_a_map_after_their_upgrade() -> Result<()> {
+fn clusters_of_the_last_release_keep_their_map_through_an_upgrade() -> Result<()> {
+    upgrade_two_clusters(last_release(), Sharing::ByMap)
+}
+
+/// How the clusters of a release share the keys.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sharing {
+    ByParts,
+    ByMap,
+}
+
+/// Method: an agent and two clusters of a release share the keys. A new agent must find the items;
+/// without a map, it must refuse any other list. After the upgrade, every endpoint finds all items.
+pub(crate) fn upgrade_two_clusters(release: &str, sharing: Sharing) -> Result<()> {
     let _alone = alone();
-    let Some(old) = previous_binary("9be72d5")? else {
-        skip("9be72d5 is not in this checkout");
-        return Ok(());
-    };
+    let Some(old) = previous_binary(release)? else { return Ok(()) };
     let data = Some(cluster_tests::Durability::Os);
     let options =
         ClusterOptions { nodes: 1, binary: Some(old.clone()), data, ..Default::default() };
@@ -99,9 +109,14 @@ fn clusters_that_share_the_keys_by_parts_get_a_map_after_their_upgrade() -> Resu
     TextClient::connect(old_agent.port())?.store_sessions(&keys(), 10)?;
     let agent = Agent::start(&lists, first.dir(), "")?;
     ensure!(found(agent.port())? == 40);
-    for clusters in [&[&second, &first][..], &[&first]] {
-        let said = refusal(&first, clusters)?;
-        ensure!(said.contains("every agent needs all 2 clusters"), "{said}");
+    if sharing == Sharing::ByParts {
+        for clusters in [&[&second, &first][..], &[&first]] {
+            let said = refusal(&first, clusters)?;
+            ensure!(said.contains("every agent needs all 2 clusters"), "{said}");
+        }
+    } else {
+        let of_second = Agent::start(&second.peers(1), first.dir(), "")?;
+        ensure!(found(of_second.port())? == 40, "a false miss");
     }
 
     for cluster in [&first, &second] {
@@ -109,8 +124,7 @@ fn clusters_that_share_the_keys_by_parts_get_a_map_after_their_upgrade() -> Resu
         cluster.wait_exit(0, SOON)?;
         cluster.restart_as(0, &binary()?)?;
         cluster.wait_ready(0, SOON)?;
-        let reply = http::post(cluster.admin_port(0), "/v1/members/finish-upgrade")?;
-        ensure!(reply.code == 200, "{reply:?}");
+        finish_upgrade(cluster, release)?;
     }
     for port in [first.client_port(0), second.client_port(0), agent.port(), old_agent.port()] {
         ensure!(found(port)? == 40, "a false miss");

@@ -11,6 +11,7 @@ use cluster_tests::{
 use nix::sys::signal::Signal;
 
 use crate::rolling::replace;
+use crate::several_clusters::{Sharing, upgrade_two_clusters};
 
 #[test]
 #[ignore = "run by tests/run"]
@@ -35,10 +36,11 @@ fn no_keys_move_while_a_node_or_an_agent_is_too_old() -> Result<()> {
     [old, first, second].into_iter().try_for_each(Cluster::finish)
 }
 
+/// The second release shares the keys by parts, without a map.
 #[test]
 #[ignore = "run by tests/run"]
-fn upgrading_a_full_cache_of_the_first_release_evicts_nothing() -> Result<()> {
-    crate::eviction::upgrade_full_cache(FIRST_RELEASE)
+fn clusters_that_share_the_keys_by_parts_get_a_map_after_their_upgrade() -> Result<()> {
+    upgrade_two_clusters(SECOND_RELEASE, Sharing::ByParts)
 }
 
 /// A log entry with a command that the old version does not know would stop all old nodes.
@@ -178,4 +180,5 @@ fn a_new_cluster_takes_every_command() -> Result<()> {
 
 /// The oldest program that a cluster can be upgraded from.
 const FIRST_RELEASE: &str = "90777c0";
+const SECOND_RELEASE: &str = "9be72d5";
 const SOON: Duration = Duration::from_secs(30);
