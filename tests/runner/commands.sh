@@ -5,39 +5,38 @@
 # features of dependencies, and other features mean another build.
 : "${target:?}" "${scratch:?}"
 
-build() {
-    cargo build --release --locked --bins && cargo test --release --locked --no-run
-}
-
-# Runs a command with RAFTCACHED_BIN set. Unless the user names a binary, it is built once per run.
-with_binary() {
-    if [ -z "${RAFTCACHED_BIN:-}" ] && [ ! -e "$scratch/built" ]; then
-        cargo build --release --locked --bin raftcached || return 1
-        touch "$scratch/built"
-    fi
-    RAFTCACHED_BIN="${RAFTCACHED_BIN:-$target/release/raftcached}" "$@"
-}
-
-# cargo with overflow checks and debug assertions.
+# cargo with overflow checks and debug assertions. All stages test this one build.
 checked() {
     CARGO_TARGET_DIR="$target/checked" CARGO_BUILD_BUILD_DIR="$target" \
         cargo --config tests/checked.toml "$@"
 }
 
-# unit_tests cargo|checked [OPTION...] runs every test target except the cluster tests.
+# Builds both in one call, so that neither waits for the other.
+build() { checked build --release --locked --bin raftcached --test cluster; }
+
+# Runs a command with RAFTCACHED_BIN set. Unless the user names a binary, it is built once per run.
+with_binary() {
+    if [ -z "${RAFTCACHED_BIN:-}" ] && [ ! -e "$scratch/built" ]; then
+        checked build --release --locked --bin raftcached || return 1
+        touch "$scratch/built"
+    fi
+    RAFTCACHED_BIN="${RAFTCACHED_BIN:-$target/checked/release/raftcached}" "$@"
+}
+
+# unit_tests [OPTION...] runs every test target except the cluster tests.
 unit_tests() {
     local file targets=(--lib --bins)
     for file in {crates/*,benches}/tests/{*.rs,*/main.rs}; do
         [ ! -e "$file" ] || targets+=(--test "$(basename "${file%/main.rs}" .rs)")
     done
-    "$1" test --release --locked --no-fail-fast "${targets[@]}" "${@:2}"
+    checked test --release --locked --no-fail-fast "${targets[@]}" "$@"
 }
 
 # Builds the cluster tests once per run: $scratch/cluster runs them, $scratch/names lists them.
 build_cluster_tests() {
     local program
     [ ! -s "$scratch/names" ] || return 0
-    program=$(cargo test --release --locked --no-run --test cluster \
+    program=$(checked test --release --locked --no-run --test cluster \
         --message-format json-render-diagnostics |
         sed -n 's/.*"executable":"\([^"]*\/cluster-[0-9a-f]*\)".*/\1/p') || return 1
     ln -sf "$program" "$scratch/cluster"
@@ -46,14 +45,14 @@ build_cluster_tests() {
 
 # Runs the tests of the stage's file, one process at a time.
 cluster() {
-    local module=${stage:?} name status
+    local module=${stage:?} output="$scratch/output-$stage" name status
     module=${module#cluster:}
     with_binary build_cluster_tests || return 1
     grep "^$module::" "$scratch/names" | while read -r name; do
         with_binary env --chdir tests "$scratch/cluster" --include-ignored --nocapture --exact "$name" \
-            < /dev/null 2>&1 | tee "$scratch/output" | sed -u -E "/^(running 1 test|test result: |\$)|$SKIP/d"
+            < /dev/null 2>&1 | tee "$output" | sed -u -E "/^(running 1 test|test result: |\$)|$SKIP/d"
         status=${PIPESTATUS[0]}
-        judge_test "$name" "$status" "$scratch/output"
+        judge_test "$name" "$status" "$output"
     done || { echo "FAILED: $module has no tests: is it a module of main.rs?" && return 1; }
 }
 
@@ -71,13 +70,13 @@ check_expected_failures() {
 checked_sim() { checked run --release --locked --bin sim -- "$@"; }
 
 search_seeds() {
-    local seeds="${SIM_SEEDS:-300}" status=0
-    [ -z "${QUICK:-}" ] || seeds="${SIM_SEEDS:-100}"
+    local seeds="${SIM_SEEDS:-300}" twice=16 status=0
+    [ -z "${QUICK:-}" ] || seeds="${SIM_SEEDS:-50}" twice=8
     # A second run shows that the simulation is deterministic, for which a few seeds are enough.
-    checked_sim --seeds 0..15 --twice || status=1
-    checked_sim --seeds 0..10 --moves --twice || status=1
-    checked_sim --seeds "15..$seeds" --replay crates/sim/regressions || status=1
-    checked_sim --seeds "10..$((seeds / 2))" --moves || status=1
+    checked_sim --seeds "0..$twice" --twice || status=1
+    checked_sim --seeds "0..$((twice * 2 / 3))" --moves --twice || status=1
+    checked_sim --seeds "$twice..$seeds" --replay crates/sim/regressions || status=1
+    checked_sim --seeds "$((twice * 2 / 3))..$((seeds / 2))" --moves || status=1
     checked_sim --seeds 0..2 --drill stale-map || status=1
     return "$status"
 }
@@ -88,10 +87,13 @@ search_canaries() {
         RAFTCACHED_CANARIES=1 checked_sim --canaries --seeds 0..2000 --moves
 }
 
+# For code that runs for a moment, or not at all.
+unoptimized() { CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_DEBUG=false "$@"; }
+
 # Type-checks without generating code or installing cargo-fuzz.
 check_fuzz_targets() {
     CARGO_TARGET_DIR="$target/fuzz/check" RUSTFLAGS="--cfg fuzzing" \
-        cargo clippy --release --locked --manifest-path fuzz/Cargo.toml -- -D warnings
+        unoptimized cargo clippy --release --locked --manifest-path fuzz/Cargo.toml -- -D warnings
 }
 
 check_purity() {

@@ -5,7 +5,7 @@ set -uo pipefail
 cd "$(dirname "$0")/../.." && copy=$(mktemp -d) || exit 1
 trap 'rm -rf "$copy"' EXIT
 cp -r --parents .ci tests/{run,quick,runner} "$copy" && cd "$copy" || exit 1
-unset TEST_LOGS CARGO_TARGET_DIR RAFTCACHED_BIN
+unset TEST_JOBS TEST_PORTS TEST_LOGS CARGO_TARGET_DIR RAFTCACHED_BIN
 mkdir -p bin tests/tests/cluster
 touch tests/tests/cluster/{main,new}.rs tests/expected-failures.txt
 echo 'one | stalled | a reason' > tests/expected-skips.txt
@@ -39,19 +39,39 @@ expect() {
 
 # Runs a stage that consists of this command.
 stage() {
-    echo "one | ci | $1 | | test" > tests/stages.txt
+    echo "one | ci | alone | $1 | | test" > tests/stages.txt
     tests/run one
 }
 
 # Runs CI with these commands as its quick, idle and ordinary stage.
 ci() {
-    printf '%s | | test\n' "first | quick | $1" "beside | idle | $2" "one | ci | $3" > tests/stages.txt
+    printf '%s | | test\n' "first | quick | alone | $1" "beside | ci | idle | $2" \
+        "one | ci | alone | $3" > tests/stages.txt
     .ci/run
 }
 
+# Runs one stage for each "HOW | COMMAND", in an empty directory `marks`.
+listed() {
+    local number
+    rm -rf marks && mkdir marks
+    for ((number = 1; number <= $#; number++)); do
+        echo "stage$number | ci | ${!number} | | test"
+    done > tests/stages.txt
+    # CI itself may have been started with SIGINT ignored.
+    env --default-signal=INT tests/run
+}
+
+# meet MINE OTHER succeeds only if another stage calls `meet OTHER MINE` meanwhile.
+meet() {
+    touch "marks/$1"
+    timeout 60 sh -c "until [ -e marks/$2 ]; do sleep 0.01; done"
+}
+export -f meet
+
 # cluster BODY EXPECTED_FAILURE [STAGE] runs a cluster test with this body.
 cluster() {
-    printf '%s | | test\n' 'cluster:* | ci | cluster' 'list | ci | check_expected_failures' > tests/stages.txt
+    printf '%s | | test\n' 'cluster:* | ci | alone | cluster' \
+        'list | ci | alone | check_expected_failures' > tests/stages.txt
     printf '%s' "$2" > tests/expected-failures.txt
     BODY=$1 tests/run "${3:-cluster}"
 }
@@ -64,6 +84,8 @@ expect "a summary of no tests fails" "0 1 0" stage 'echo 0 passed, 0 failed'
 expect "a skipped stage has not passed" "0 0 1" stage 'echo SKIPPED: no root'
 expect "a script's skip counts once" "2 0 1" stage 'echo SKIPPED: x; echo 2 passed, 0 failed, 1 skipped'
 expect "a skip without a reason fails" "2 1 0" stage 'echo 2 passed, 0 failed, 1 skipped'
+expect "a script's expected failure is not counted" "2 0 0" stage 'echo EXPECTED FAILURE: x; echo 2 passed, 0 failed'
+expect "a script may have only expected failures" "0 0 0" stage 'echo EXPECTED FAILURE: x; echo 0 passed, 0 failed'
 begin='echo running 3 tests' end='echo "test result: ok. 3 passed; 0 failed;"'
 expect "a skip under cargo has not passed" "5 0 1" stage "$begin; echo SKIPPED: x; $end; $begin; $end"
 expect "an ignored test is a skip" "3 0 1" stage "$begin; echo test a ... ignored; $end"
@@ -76,6 +98,15 @@ expect "CI refuses another reason" "2 1 0" ci true true 'echo SKIPPED: no root'
 expect "CI refuses the reason in another stage" "2 1 0" ci 'echo SKIPPED: it stalled' true true
 rm target/test-logs/results
 expect "CI misses a stage that has not run" "2 1 0" tests/run --ci
+
+expect "shared stages run side by side, with different ports" "2 0 0" listed \
+    'shared | mkdir "marks/$TEST_PORTS" && meet a b' 'shared | mkdir "marks/$TEST_PORTS" && meet b a'
+expect "each shared stage runs once" "5 0 0" listed 'shared | mkdir marks/'{1..5}
+expect "a shared stage can fail" "1 1 0" listed 'shared | false' 'shared | true'
+expect "a stage that runs alone waits, and is waited for" "3 0 0" listed \
+    'shared | sleep 0.2; touch marks/a' 'alone | rm marks/a && sleep 0.2 && touch marks/b' 'shared | rm marks/b'
+expect "a shared stage can be interrupted" "1 0 0" listed "shared | ! sh -c 'kill -INT \$\$'"
+expect "an idle stage runs beside the others" "2 0 0" listed 'idle | meet a b' 'alone | meet b a'
 
 row='new::test | logged out | a reason'
 expect "a new file is a stage" "1 0 0" cluster "$end" ''
