@@ -54,6 +54,7 @@ mod peer_tls;
 mod power_loss;
 mod readme;
 mod recache;
+mod recovery;
 mod redis;
 mod released;
 mod replacement;
