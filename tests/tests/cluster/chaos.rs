@@ -1,11 +1,14 @@
 //! Chaos: real processes, faults drawn from a seed, and every reply must be explained by an order
 //! of all requests in which each took effect once, while it was under way.
 
+mod audit;
 mod ballast;
+mod calm;
 mod client;
 mod faults;
 mod ground;
 mod judge;
+pub(crate) mod promises;
 mod requests;
 mod round;
 pub(crate) mod wire;
@@ -20,19 +23,21 @@ use cluster_tests::{
     Partitions, Rng, StockMemcached, WallClock, alone, count, lacks, seed, skip, wait_for,
 };
 
+use self::audit::Checked;
 use self::client::{Recorder, load};
 use self::faults::Fault;
 use self::ground::{AGENTS, Ground, Shape};
 use self::judge::{Finding, Judge};
-use self::round::play;
+use self::round::{Told, play};
 use oracle::Operation;
 
 /// Method: rounds run for `SECONDS`, on clusters of each shape in turn. In a round, eighteen text,
-/// binary and Redis clients use all nodes (in every second round, all agents) while some faults begin,
-/// overlap and end. Then the cluster must become healthy, every key is read through every endpoint,
-/// the digests must be equal, and the history is checked. The faults that have run least often are
-/// chosen first. A round counts only if the check reaches a verdict, and half of the rounds must
-/// count. `FAULT` selects the faults whose names contain its value.
+/// binary and Redis clients use all nodes (in every second round, all agents) while some faults
+/// begin, overlap and end, and the cluster's promises are audited once. Then the cluster must
+/// become healthy and say so, every key is read through every endpoint, the digests must be equal,
+/// and the history is checked. The faults that have run least often are chosen first. A round
+/// counts only if the check reaches a verdict, and half of the rounds must count. `FAULT` selects
+/// the faults whose names contain its value.
 #[test]
 #[ignore = "run by tests/run"]
 fn every_history_is_linearizable() -> Result<()> {
@@ -70,7 +75,7 @@ fn every_history_is_linearizable() -> Result<()> {
             let agents = ground.through_agents;
             println!("\n==== {shape:?}, clocks {clocks}, through agents {agents}");
             let told = play(&name, &ground, &faults, &mut rng, &judge)?;
-            tally.add(&faults, told.counts(), told.answered, told.unknown);
+            tally.add(&faults, &told);
         }
         ground.finish()?;
     }
@@ -155,6 +160,7 @@ struct Tally {
     counted: usize,
     answered: usize,
     unknown: usize,
+    checked: Checked,
     faults: BTreeMap<String, usize>,
 }
 
@@ -175,20 +181,22 @@ impl Tally {
         faults.filter(|fault| !fault.alone).take(wanted).collect()
     }
 
-    fn add(&mut self, faults: &[Fault], counts: bool, answered: usize, unknown: usize) {
+    fn add(&mut self, faults: &[Fault], told: &Told) {
         self.rounds += 1;
-        self.counted += usize::from(counts);
-        self.answered += answered;
-        self.unknown += unknown;
+        self.counted += usize::from(told.counts());
+        self.answered += told.answered;
+        self.unknown += told.unknown;
+        self.checked.add(told.checked);
         for fault in faults {
             *self.faults.entry(fault.to_string()).or_default() += 1;
         }
     }
 
     fn judge(&self, lasted: Duration) -> Result<()> {
-        let Self { rounds, counted, answered, unknown, faults } = self;
+        let Self { rounds, counted, answered, unknown, checked, faults } = self;
         println!("\n{rounds} rounds in {lasted:.0?}, {counted} of which count");
         println!("{answered} answered, {unknown} unknown");
+        println!("promises kept: {checked}");
         if counted == rounds {
             println!("every history is linearizable");
         } else {

@@ -13,8 +13,9 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_tests::Rng;
+use cluster_tests::{Rng, pause};
 
+use super::calm::{Lasting, Moving};
 use super::client::Recorder;
 use super::ground::{Ground, Shape};
 
@@ -28,6 +29,8 @@ pub(crate) struct Fault {
     inflict: fn(&mut Site<'_>) -> Result<()>,
     /// Whether the fault must be the only one in its round, because the cluster must keep serving.
     pub(crate) alone: bool,
+    /// The reason why the audit waits for the end of the fault, if it does.
+    unaudited: Option<&'static str>,
 }
 
 /// The property that a cluster must have for a fault.
@@ -56,6 +59,9 @@ pub(crate) struct Site<'a> {
     lasts: Duration,
     fault: Fault,
     diary: &'a Diary<'a>,
+    moving: Moving<'a>,
+    /// Whether the fault lasts until the audit, if that is later.
+    lingers: bool,
 }
 
 /// A readable timeline of the events in a round.
@@ -81,14 +87,27 @@ impl Fault {
     }
 
     /// Injects the fault after a random delay, and returns when the fault is over.
-    pub(crate) fn happen(self, ground: &Ground<'_>, mut rng: Rng, diary: &Diary<'_>) -> Result<()> {
+    pub(crate) fn happen(
+        self,
+        ground: &Ground<'_>,
+        mut rng: Rng,
+        diary: &Diary<'_>,
+        moving: Moving<'_>,
+    ) -> Result<()> {
         let begins = Duration::from_millis(rng.below(BEGINS_MAX_MS));
         let long = if ground.patient && rng.below(10) == 0 { LONG_FACTOR } else { 1 };
         let lasts = Duration::from_millis(LASTS_MIN_MS + rng.below(LASTS_MORE_MS * long));
         // This sleep staggers the faults of a round.
         thread::sleep(begins);
-        let mut site = Site { ground, rng, lasts, fault: self, diary };
+        moving.begin();
+        let lingers = rng.below(2) == 0;
+        let mut site = Site { ground, rng, lasts, fault: self, diary, moving, lingers };
         (self.inflict)(&mut site)
+    }
+
+    /// Makes the audit wait for the end of the fault.
+    const fn unaudited(self, reason: &'static str) -> Self {
+        Self { unaudited: Some(reason), ..self }
     }
 }
 
@@ -98,10 +117,21 @@ impl std::fmt::Display for Fault {
     }
 }
 
-impl Site<'_> {
+impl<'a> Site<'a> {
     /// Sleeps for the duration of the fault.
     fn last(&self) {
-        thread::sleep(self.lasts);
+        let mut lasting = self.lasting();
+        while lasting.goes_on() {
+            pause();
+        }
+    }
+
+    /// Starts the duration of a fault that has work to do meanwhile.
+    fn lasting(&self) -> Lasting<'a> {
+        if let Some(reason) = self.fault.unaudited {
+            self.note(None, &format!("no audit meanwhile: {reason}"));
+        }
+        self.moving.last(self.lasts, self.fault.unaudited.is_none(), self.lingers)
     }
 
     /// A random, non-empty subset of `all`.
@@ -145,7 +175,7 @@ const fn fault(
     needs: Needs,
     inflict: fn(&mut Site<'_>) -> Result<()>,
 ) -> Fault {
-    Fault { row, name, needs, inflict, alone: false }
+    Fault { row, name, needs, inflict, alone: false, unaudited: None }
 }
 
 /// The numbers are rows of the fault matrix, which does not list every fault.
@@ -155,42 +185,58 @@ const FAULTS: &[Fault] = &[
     fault("3", "kill all at once", Needs::Directories, processes::kill_all),
     fault("4", "power loss of one", Needs::Disks, disks::power_loss_of_one),
     fault("5", "power loss of all", Needs::Disks, disks::power_loss_of_all),
-    fault("5", "power loss in slow syncs", Needs::Disks, disks::power_loss_in_slow_syncs),
+    fault("5", "power loss in slow syncs", Needs::Disks, disks::power_loss_in_slow_syncs)
+        .unaudited("the power fails at its end"),
     fault("6", "rolling restart", Needs::Nothing, processes::rolling_restart),
     fault("6", "leader moved", Needs::Nothing, processes::move_leader),
     fault("7", "pause the leader", Needs::Nothing, processes::pause_leader),
     fault("7", "pause all followers", Needs::Nothing, processes::pause_followers),
     fault("8", "leader in a minority", Needs::Nothing, network::leader_in_minority),
     fault("9", "leader in a majority", Needs::Nothing, network::leader_in_majority),
-    fault("10", "leader not heard", Needs::Nothing, network::mute_leader),
-    fault("10", "leader deaf", Needs::Nothing, network::deafen_leader),
-    fault("11", "bridge", Needs::Nothing, network::bridge),
-    fault("11", "bridge of two halves", Needs::Five, network::bridge_of_halves),
-    Fault { alone: true, ..fault("11", "partial links", Needs::Nothing, network::partial_links) },
+    fault("10", "leader not heard", Needs::Nothing, network::mute_leader).unaudited(KNOWN),
+    fault("10", "leader deaf", Needs::Nothing, network::deafen_leader).unaudited(KNOWN),
+    fault("11", "bridge", Needs::Nothing, network::bridge).unaudited(KNOWN),
+    fault("11", "bridge of two halves", Needs::Five, network::bridge_of_halves).unaudited(KNOWN),
+    Fault {
+        alone: true,
+        ..fault("11", "partial links", Needs::Nothing, network::partial_links)
+            .unaudited("it has its own check")
+    },
+    fault("11", "agent misses the leader", Needs::Nothing, network::agent_misses_leader)
+        .unaudited(KNOWN),
     fault("12", "5 % loss", Needs::Nothing, network::some_loss),
-    fault("12", "20 % loss", Needs::Nothing, network::much_loss),
-    fault("13", "slow network", Needs::Nothing, network::slow),
+    fault("12", "20 % loss", Needs::Nothing, network::much_loss)
+        .unaudited("TCP may back off for longer than any timeout"),
+    fault("13", "slow network", Needs::Nothing, network::slow).unaudited(INVISIBLE),
     fault("13", "late packets", Needs::Nothing, network::late_packets),
     fault("14", "resets, flapping", Needs::Nothing, network::resets),
-    fault("14", "clients reset", Needs::Nothing, network::reset_clients),
-    fault("15", "clients cut off", Needs::Nothing, network::cut_clients),
+    fault("14", "clients reset", Needs::Nothing, network::reset_clients).unaudited(INVISIBLE),
+    fault("15", "clients cut off", Needs::Nothing, network::cut_clients).unaudited(INVISIBLE),
     fault("16", "clock an hour off", Needs::Clocks, clocks::step),
     fault("16", "clock strobe", Needs::Clocks, clocks::strobe),
-    fault("18", "disk of one full", Needs::Disks, disks::one_full),
-    fault("18", "all disks full", Needs::Disks, disks::all_full),
+    fault("18", "disk of one full", Needs::Disks, disks::one_full).unaudited(KNOWN),
+    fault("18", "all disks full", Needs::Disks, disks::all_full).unaudited(KNOWN),
     fault("19", "sync fails", Needs::Directories, disks::sync_fails),
     fault("20", "sync slow", Needs::Directories, disks::sync_slow),
+    fault("20", "sync hangs", Needs::Directories, disks::sync_hangs).unaudited(KNOWN),
     fault("20", "disk of one slow", Needs::SlowSyncs, disks::one_slow),
     fault("20", "all disks slow", Needs::SlowSyncs, disks::all_slow),
     fault("23", "directory wiped", Needs::Directories, disks::wipe),
     fault("29", "starved of processor", Needs::Nothing, processes::starve),
-    fault("30", "no descriptors", Needs::Nothing, processes::no_descriptors),
+    fault("30", "no descriptors", Needs::Nothing, processes::no_descriptors).unaudited(KNOWN),
     fault("-", "crowd", Needs::Nothing, clients::crowd),
     fault("-", "silent connections", Needs::Nothing, clients::silence),
     fault("-", "renamed", Needs::Memory, processes::rename),
     fault("-", "removed", Needs::Memory, processes::remove),
 ];
 
+/// A fault may have this reason only while a test in `verdict.rs` fails for the same cause.
+const KNOWN: &str = "a known issue, see tests/expected-failures.txt";
+const INVISIBLE: &str = "no endpoint can see what its clients lose";
+
+/// The time after which most faults are over, unless they linger or wait for each other.
+pub(crate) const OVER_WITHIN: Duration =
+    Duration::from_millis(BEGINS_MAX_MS + LASTS_MIN_MS + LASTS_MORE_MS);
 const BEGINS_MAX_MS: u64 = 3000;
 const LASTS_MIN_MS: u64 = 300;
 const LASTS_MORE_MS: u64 = 3700;

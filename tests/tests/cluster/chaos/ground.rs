@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Agent, FileSystem, Fleet, LoopDisk, Partitions, Rng, SlowSyncs, WallClock, free_port, wait_for,
+    Agent, FileSystem, Fleet, Hosts, LoopDisk, Partitions, Rng, SlowSyncs, WallClock, free_port,
+    wait_for,
 };
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
 use super::ballast;
+use super::promises::{Endpoint, Operator};
 
 /// The nodes and agents, with their network, disks and clocks.
 #[derive(Debug)]
@@ -34,6 +36,8 @@ pub(crate) struct Ground<'a> {
     /// The sync delay of each node; empty if the disks cannot be slow.
     syncs: Vec<SlowSyncs>,
     agents: Vec<Agent>,
+    /// The ports of `agents`.
+    agent_endpoints: Vec<Endpoint>,
     /// The ports for Redis clients, in the order of [`Self::ports`].
     pub(crate) redis_ports: Vec<u16>,
     /// Whether clients use only the agents.
@@ -110,6 +114,7 @@ impl<'a> Ground<'a> {
             disks,
             syncs,
             agents: Vec::new(),
+            agent_endpoints: Vec::new(),
             redis_ports: (0..shape.nodes() + AGENTS).map(|_| free_port()).collect::<Result<_>>()?,
             through_agents: false,
             dir,
@@ -121,16 +126,37 @@ impl<'a> Ground<'a> {
             ground.fleet.start(node, &format!("--bootstrap-expect {expected} {options}"))?;
         }
         ground.wait_whole()?;
-        let peers = ground.fleet.peers(shape.nodes());
-        let agents = shape.nodes()..shape.nodes() + AGENTS;
-        let agents = agents
-            .map(|number| Agent::start_apart(number, &peers, ground.dir(), &ground.redis(number)));
-        ground.agents = agents.collect::<Result<_>>()?;
+        ground.agent_hosts().try_for_each(|host| ground.start_agent(host))?;
         if shape == Shape::Memory {
             // Force a purge of the log, so that a node that restarts empty needs a snapshot.
             ballast::write(ground.fleet.client_port(0), MEMORY_LOG_LEN)?;
         }
         Ok(ground)
+    }
+
+    fn start_agent(&mut self, host: usize) -> Result<()> {
+        let (peers, admin_port) = (self.fleet.peers(self.shape.nodes()), free_port()?);
+        let options = format!("{} --admin-listen 127.0.0.1:{admin_port}", self.redis(host));
+        let agent = Agent::start_apart(host, &peers, self.dir(), &options)?;
+        let name = format!("agent {host}");
+        self.agent_endpoints.push(Endpoint { name, host, port: agent.port(), admin_port });
+        self.agents.push(agent);
+        Ok(())
+    }
+
+    pub(crate) fn operator(&self) -> Operator<'_> {
+        let (fleet, agents) = (&self.fleet, self.agent_endpoints.as_slice());
+        Operator { fleet, hosts: &Hosts::Here, agents, patience: SERVES_WITHIN }
+    }
+
+    /// The numbers of the agents in the network.
+    pub(crate) fn agent_hosts(&self) -> std::ops::Range<usize> {
+        self.shape.nodes()..self.shape.nodes() + AGENTS
+    }
+
+    /// The nodes whose processes no fault acts on.
+    pub(crate) fn unclaimed(&self) -> impl Iterator<Item = usize> {
+        self.nodes().filter(|node| self.try_claim(*node).is_some())
     }
 
     pub(crate) fn nodes(&self) -> std::ops::Range<usize> {
@@ -145,8 +171,7 @@ impl<'a> Ground<'a> {
 
     /// The numbers of the endpoints that clients ask, in [`Self::ports`] and in the network.
     pub(crate) fn endpoints(&self) -> std::ops::Range<usize> {
-        let nodes = self.shape.nodes();
-        if self.through_agents { nodes..nodes + AGENTS } else { self.nodes() }
+        if self.through_agents { self.agent_hosts() } else { self.nodes() }
     }
 
     /// Starts a node that is down.
@@ -177,8 +202,7 @@ impl<'a> Ground<'a> {
 
     /// The leader according to the first unclaimed node that knows one.
     pub(crate) fn leader(&self) -> Option<usize> {
-        let mut free = self.nodes().filter(|node| self.try_claim(*node).is_some());
-        free.find_map(|node| self.fleet.seen_leader(node).ok())
+        self.unclaimed().find_map(|node| self.fleet.seen_leader(node).ok())
     }
 
     /// Claims a random unclaimed node with the role `whom`, if there is such a node.
@@ -308,6 +332,8 @@ fn clock(dir: &TempDir, node: usize) -> WallClock {
 pub(crate) const AGENTS: usize = 4;
 /// A generous timeout, because the machine may be busy and only correctness is tested.
 const WHOLE_WITHIN: Duration = Duration::from_secs(60);
+/// Forty times the time that a failover may take.
+const SERVES_WITHIN: Duration = Duration::from_secs(10);
 /// More bytes than a log in memory keeps.
 const MEMORY_LOG_LEN: usize = 16 * 1024 * 1024;
 const DISK_LEN: u64 = 512 * 1024 * 1024;

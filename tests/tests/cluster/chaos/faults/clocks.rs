@@ -1,7 +1,7 @@
 //! Faults of wall clocks. Monotonic clocks are not affected.
 
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
 
@@ -25,8 +25,8 @@ pub(super) fn strobe(site: &mut Site<'_>) -> Result<()> {
     let _timing = site.ground.may_time();
     let nodes = site.some(site.ground.nodes());
     nodes.iter().for_each(|node| site.note(Some(*node), "to and fro"));
-    let began = Instant::now();
-    while began.elapsed() < site.lasts {
+    let mut lasting = site.lasting();
+    while lasting.goes_on() {
         for node in &nodes {
             let by = Duration::from_millis(site.rng.below(STROBE_MAX_MS));
             site.ground.set_clock(*node, by, site.rng.below(2) == 0)?;

@@ -102,10 +102,19 @@ pub(super) fn sync_fails(site: &mut Site<'_>) -> Result<()> {
 }
 
 pub(super) fn sync_slow(site: &mut Site<'_>) -> Result<()> {
+    delay_syncs(site, SLOW_SYNC)
+}
+
+/// No sync of one node returns before the fault is over.
+pub(super) fn sync_hangs(site: &mut Site<'_>) -> Result<()> {
+    delay_syncs(site, HUNG_SYNC)
+}
+
+fn delay_syncs(site: &mut Site<'_>, delay: Duration) -> Result<()> {
     let Some(claim) = site.ground.claim(Whom::Anyone, &mut site.rng) else { return site.nobody() };
     let pid = site.ground.fleet.pid(claim.node)?;
-    let strace = Strace::delay_syncs(pid, SLOW_SYNC, site.ground.dir())?;
-    site.note(Some(claim.node), "syncs slowly");
+    let strace = Strace::delay_syncs(pid, delay, site.ground.dir())?;
+    site.note(Some(claim.node), &format!("takes {delay:?} for a sync"));
     site.last();
     drop(strace);
     site.note(Some(claim.node), "syncs fast");
@@ -152,3 +161,4 @@ pub(super) fn wipe(site: &mut Site<'_>) -> Result<()> {
 const ENDS_WITHIN: Duration = Duration::from_secs(30);
 const SPACE_LEFT: u64 = 64 * 1024;
 const SLOW_SYNC: Duration = Duration::from_millis(200);
+const HUNG_SYNC: Duration = Duration::from_secs(600);

@@ -1,7 +1,7 @@
 //! Faults of the network between nodes.
 
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{Rule, Undisturbed, skip};
@@ -83,6 +83,15 @@ pub(super) fn partial_links(site: &mut Site<'_>) -> Result<()> {
     down.map_or(Ok(()), |down| site.ground.start(*down))
 }
 
+/// A firewall drops the packets between one agent and the leader.
+pub(super) fn agent_misses_leader(site: &mut Site<'_>) -> Result<()> {
+    let (leader, _) = leader_first(site);
+    let agents = site.ground.agent_hosts();
+    let agent = agents.start + site.rng.index(agents.len());
+    let rules = [Rule::cut(agent, leader), Rule::cut(leader, agent)];
+    under(site, &rules, &format!("agent {agent} | n{}", leader + 1))
+}
+
 /// Some endpoints are cut off for longer than their requests may take. The kernel delivers their
 /// packets seconds later, on connections that they have given up.
 pub(super) fn late_packets(site: &mut Site<'_>) -> Result<()> {
@@ -110,8 +119,8 @@ pub(super) fn resets(site: &mut Site<'_>) -> Result<()> {
     let node = site.rng.index(site.ground.nodes().len());
     let rule = Rule::reset(node);
     site.note(Some(node), "is reset");
-    let began = Instant::now();
-    while began.elapsed() < site.lasts {
+    let mut lasting = site.lasting();
+    while lasting.goes_on() {
         site.ground.partitions.begin(&rule)?;
         thread::sleep(FLAP);
         site.ground.partitions.end(&rule)?;

@@ -3,7 +3,7 @@
 use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::Signal;
@@ -148,8 +148,8 @@ pub(super) fn pause_followers(site: &mut Site<'_>) -> Result<()> {
 pub(super) fn starve(site: &mut Site<'_>) -> Result<()> {
     let Some(claim) = site.ground.claim(Whom::Anyone, &mut site.rng) else { return site.nobody() };
     site.note(Some(claim.node), "starves");
-    let began = Instant::now();
-    while began.elapsed() < site.lasts {
+    let mut lasting = site.lasting();
+    while lasting.goes_on() {
         site.ground.fleet.signal(claim.node, Signal::SIGSTOP)?;
         thread::sleep(QUOTA_PERIOD * 9 / 10);
         site.ground.fleet.signal(claim.node, Signal::SIGCONT)?;
