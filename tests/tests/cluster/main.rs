@@ -67,4 +67,5 @@ mod signals;
 mod slow_peers;
 mod standstill;
 mod stuck_client;
+mod verdict;
 mod version_skew;

@@ -1,0 +1,166 @@
+//! The cluster keeps what `status`, `drain` and `/readyz` promise, under one lasting fault.
+//!
+//! The chaos test makes the same checks at random, but not while one of these faults lasts.
+
+use std::process::Command;
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use cluster_tests::{
+    Agent, Bed, BedOptions, FileSystem, Fleet, Hosts, Link, LoopDisk, Partitions, Rng, Rule,
+    Strace, TextClient, alone, count, free_port, lacks, lacks_root, wait_for,
+};
+
+use crate::chaos::promises::{Endpoint, NOTICED_WITHIN, Operator, Stop};
+
+/// Method: no sync of one follower returns, and the other follower is drained.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_drain_does_not_count_on_a_voter_whose_sync_hangs() -> Result<()> {
+    let _alone = alone();
+    if lacks("strace") {
+        return Ok(());
+    }
+    let fleet = Fleet::new(3)?;
+    form(&fleet, |node| format!("--data-dir {}", fleet.dir().join(fleet.name(node)).display()))?;
+    let strace = Strace::delay_syncs(fleet.pid(SICK)?, Duration::from_secs(600), fleet.dir())?;
+    fleet.store(LEADER, b"alice")?;
+    thread::sleep(NOTICED_WITHIN);
+    operator(&fleet, &[]).drain(&fleet.status(OTHER)?, OTHER)?;
+    drop(strace);
+    fleet.finish()
+}
+
+/// Method: the link between the leader and one follower is cut, and the other follower is killed.
+#[test]
+#[ignore = "run by tests/run"]
+fn status_does_not_count_on_voters_that_cannot_reach_each_other() -> Result<()> {
+    let _alone = alone();
+    let Some(partitions) = Partitions::prepare_if_possible(3) else { return Ok(()) };
+    let fleet = Fleet::apart(3)?;
+    form(&fleet, |_| String::new())?;
+    separate(&partitions, LEADER, SICK)?;
+    thread::sleep(NOTICED_WITHIN);
+    operator(&fleet, &[]).stop_tolerated(&fleet.status(OTHER)?, &[OTHER], Stop::Kill)?;
+    fleet.finish()
+}
+
+/// Method: the disk of one follower is full, and the other follower is killed.
+#[test]
+#[ignore = "run by tests/run"]
+fn status_does_not_count_on_a_voter_whose_disk_is_full() -> Result<()> {
+    let _alone = alone();
+    if lacks_root() {
+        return Ok(());
+    }
+    let dir = tempfile::tempdir()?;
+    let disk = LoopDisk::create(dir.path(), "disk", FileSystem::Ext4, 512 * 1024 * 1024)?;
+    let fleet = Fleet::new(3)?;
+    let parent = |node| if node == SICK { disk.path() } else { fleet.dir() };
+    form(&fleet, |node| format!("--data-dir {}", parent(node).join(fleet.name(node)).display()))?;
+    disk.fill(Some(64 * 1024))?;
+    // A node notices a full disk when its log needs another segment.
+    let (mut client, value) = (fleet.client(LEADER)?, Rng::new(1).bytes(500_000));
+    wait_for("status to name the disk", SOON, || {
+        client.set("page", 0, 0, &value)?;
+        let verdict = fleet.status(OTHER)?.verdict;
+        ensure!(verdict.contains("no space"), "{verdict}");
+        Ok(())
+    })?;
+    let (operator, status) = (operator(&fleet, &[]), fleet.status(OTHER)?);
+    let stopped = operator.stop_tolerated(&status, &[OTHER], Stop::Kill)?;
+    // The leader counts on the free space of a dead voter until it has noticed the death.
+    thread::sleep(NOTICED_WITHIN);
+    operator.check_service(
+        "status has tolerated the failure, but service ends",
+        &status,
+        &stopped,
+    )?;
+    fleet.finish()
+}
+
+/// Method: one follower can open no further file descriptor, and the leader is killed.
+#[test]
+#[ignore = "run by tests/run"]
+fn status_does_not_count_on_a_voter_without_descriptors() -> Result<()> {
+    let _alone = alone();
+    if lacks("prlimit") {
+        return Ok(());
+    }
+    let fleet = Fleet::new(3)?;
+    // A transfer would leave connections behind that the next election could use.
+    fleet.form(3)?;
+    let leader = fleet.leader(0)?;
+    let (sick, other) = ((leader + 1) % 3, (leader + 2) % 3);
+    let pid = format!("--pid={}", fleet.pid(sick)?);
+    ensure!(Command::new("prlimit").args([&pid, "--nofile=3:"]).status()?.success(), "prlimit");
+    thread::sleep(NOTICED_WITHIN);
+    operator(&fleet, &[]).stop_tolerated(&fleet.status(other)?, &[leader], Stop::Kill)?;
+    fleet.finish()
+}
+
+/// Method: a firewall drops the packets between an agent and the leader.
+#[test]
+#[ignore = "run by tests/run"]
+fn an_agent_that_misses_the_leader_serves_or_is_not_ready() -> Result<()> {
+    let _alone = alone();
+    let Some(partitions) = Partitions::prepare_if_possible(4) else { return Ok(()) };
+    let (fleet, host, admin_port) = (Fleet::apart(3)?, 3, free_port()?);
+    form(&fleet, |_| String::new())?;
+    let options = format!("--admin-listen 127.0.0.1:{admin_port}");
+    let agent = Agent::start_apart(host, &fleet.peers(3), fleet.dir(), &options)?;
+    let port = agent.port();
+    wait_for("the agent to serve", SOON, || Ok(TextClient::connect(port)?.delete("session")?))?;
+    separate(&partitions, LEADER, host)?;
+    thread::sleep(NOTICED_WITHIN);
+    let agents = [Endpoint { name: "the agent".to_owned(), host, port, admin_port }];
+    operator(&fleet, &agents).check_ready_endpoints()?;
+    fleet.finish()
+}
+
+/// Method: the RTT between nodes with default timeouts rises to 60 ms, and the leader is killed.
+#[test]
+#[ignore = "run by tests/run"]
+fn distant_nodes_survive_the_failure_that_status_tolerates() -> Result<()> {
+    let _alone = alone();
+    let options = BedOptions { applications: 0, ..BedOptions::default() };
+    let Some(bed) = Bed::start_if_possible(&options)? else { return Ok(()) };
+    let link = Link::with_round_trip(Duration::from_millis(60));
+    bed.nodes.all().into_iter().try_for_each(|node| bed.hosts.set_link(node, link))?;
+    thread::sleep(NOTICED_WITHIN);
+    let operator = Operator { hosts: &bed.hosts, ..operator(&bed.nodes, &[]) };
+    let status = wait_for("a quorum", SOON, || {
+        let status = bed.nodes.status(OTHER)?;
+        ensure!(0 < status.can_lose, "{}", status.verdict);
+        Ok(status)
+    })?;
+    let leader =
+        bed.nodes.all().into_iter().filter(|it| status.leader() == Some(bed.nodes.name(*it)));
+    operator.stop_tolerated(&status, &leader.collect::<Vec<_>>(), Stop::Kill)?;
+    bed.finish()
+}
+
+/// Starts three nodes, each with its own further options, and makes [`LEADER`] the leader.
+fn form(fleet: &Fleet, options: impl Fn(usize) -> String) -> Result<()> {
+    for node in fleet.all() {
+        fleet.start(node, &format!("{} {}", fleet.join(3), options(node)))?;
+    }
+    fleet.wait_members(&fleet.all(), SOON)?;
+    wait_for("the transfer", SOON, || fleet.move_leader(OTHER, LEADER))
+}
+
+fn separate(partitions: &Partitions, one: usize, other: usize) -> Result<()> {
+    [Rule::cut(one, other), Rule::cut(other, one)].iter().try_for_each(|it| partitions.begin(it))
+}
+
+fn operator<'a>(fleet: &'a Fleet, agents: &'a [Endpoint]) -> Operator<'a> {
+    let patience = Duration::from_secs(count("SECONDS", 10, 2));
+    Operator { fleet, hosts: &Hosts::Here, agents, patience }
+}
+
+const LEADER: usize = 0;
+/// The follower that no fault affects.
+const OTHER: usize = 1;
+const SICK: usize = 2;
+const SOON: Duration = Duration::from_secs(60);
