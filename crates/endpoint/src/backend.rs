@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::Instant;
 
 use engine::{
     Backend, Command, EngineStats, Full, Listing, Lookup, Scope, Unavailable, UnixMillis, Wanted,
@@ -60,9 +60,9 @@ impl Backend for AgentBackend {
         self.mover.iter().for_each(ConnectionMigration::forget);
     }
 
-    fn propose(&self, command: &Command<'_>, spent: Duration) -> Result<RoutedProposal, Full> {
+    fn propose(&self, command: &Command<'_>, since: Instant) -> Result<RoutedProposal, Full> {
         match self.mover.as_ref().map(|mover| mover.is_settled(command)) {
-            None | Some(Ok(true)) => self.agent.propose(command, spent),
+            None | Some(Ok(true)) => self.agent.propose(command, since),
             Some(Ok(false)) => Err(Full),
             Some(Err(error)) => Ok(RoutedProposal::refused(error)),
         }

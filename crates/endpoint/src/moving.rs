@@ -233,14 +233,15 @@ impl Migration {
         let Some(OldItem { flags, expiry, value }) = self.ask_all(Request::Get, key).await? else {
             return Ok(true);
         };
-        if agent.budget() < locked_at.elapsed() {
+        let since = Instant::now();
+        if agent.budget() < since - locked_at {
             return Err(Unavailable::Timeout);
         }
         let outcome = match &value {
             Some(value) => {
                 let add =
                     Store { mode: StoreMode::Add, key, flags, expiry, value, ..Store::default() };
-                propose(agent, &Command::Store(add)).await?
+                propose_since(agent, &Command::Store(add), since).await?
             }
             None => Outcome::TooLarge,
         };
@@ -338,8 +339,17 @@ async fn look(agent: &Agent, key: &[u8], is_use: bool) -> Lookup {
 
 /// Proposes `command`, retrying while the queue is full, and waits for the outcome.
 async fn propose(agent: &Agent, command: &Command<'_>) -> Result<Outcome, Unavailable> {
+    propose_since(agent, command, Instant::now()).await
+}
+
+/// As [`propose`], within the budget that counts from `since`.
+async fn propose_since(
+    agent: &Agent,
+    command: &Command<'_>,
+    since: Instant,
+) -> Result<Outcome, Unavailable> {
     loop {
-        match agent.propose(command, Duration::ZERO) {
+        match agent.propose(command, since) {
             Ok(proposal) => return proposal.await,
             Err(engine::Full) => agent.ready().await?,
         }

@@ -1,7 +1,7 @@
 //! The interface between client connections and the replicated cache.
 
 use std::fmt::Display;
-use std::time::Duration;
+use std::time::Instant;
 
 use crate::{
     Command, EngineStats, Full, Listing, Lookup, Outcome, Scope, Unavailable, UnixMillis, Wanted,
@@ -58,13 +58,13 @@ pub trait Backend: Clone + Send + Sync + 'static {
     fn forget(&self) {}
 
     /// Hands a command to the replicated log. Calls of one task for the same key are applied in
-    /// call order. The request has `spent` this much of its budget already.
+    /// call order. The request's budget counts from `since`, however late this call comes.
     ///
     /// # Errors
     ///
     /// [`Full`] when the command has to wait: await the oldest proposal of this handle, or
     /// [`Backend::ready`] if there is none, and try again.
-    fn propose(&self, command: &Command<'_>, spent: Duration) -> Result<Self::Proposal, Full>;
+    fn propose(&self, command: &Command<'_>, since: Instant) -> Result<Self::Proposal, Full>;
 
     /// Waits until [`Backend::propose`] has room again. Ready in bounded time, like a proposal.
     ///

@@ -226,7 +226,9 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
     fn step(&mut self) -> Need {
         self.entry.enter(SocketState::Executing);
         let (before_len, began) = (self.input.len(), Instant::now());
+        // A standstill after the next line is charged to the budgets that count from `began`.
         self.mark_old_requests();
+        self.session.deadlines.begin_execution(began);
         let need = self.session.step(&mut self.input);
         if !matches!(need, Need::Memory(_)) {
             self.short_since = None;

@@ -28,6 +28,8 @@ pub(crate) struct Deadlines {
     is_drained: bool,
     /// The start of the time that the next failure charges.
     waits_since: Instant,
+    /// When the connection last began to execute requests.
+    executes_since: Instant,
     /// When the request at the front began, if it asks the cluster several times.
     steps_since: Option<Instant>,
     /// The error for requests whose budget is spent.
@@ -52,6 +54,7 @@ impl Deadlines {
             read_len: 0,
             is_drained: true,
             waits_since: Instant::now(),
+            executes_since: Instant::now(),
             steps_since: None,
             cause: Unavailable::Timeout,
         }
@@ -91,6 +94,11 @@ impl Deadlines {
         while let Some(next) = self.later.pop_front_if(|next| next.offset <= offset) {
             self.front = next;
         }
+    }
+
+    /// Notes that the connection begins to execute requests at `now`.
+    pub(crate) fn begin_execution(&mut self, now: Instant) {
+        self.executes_since = now;
     }
 
     /// Notes that a new wait for the cluster began at `now`.
@@ -134,6 +142,18 @@ impl Deadlines {
         if spent.is_zero() || spent < self.budget * 7 / 8 { Ok(spent) } else { Err(self.cause) }
     }
 
+    /// The time from which the budget of the request at the front counts. It does not depend on the
+    /// present, so that a process that stands still within a request cannot renew the budget.
+    ///
+    /// # Errors
+    ///
+    /// As [`Deadlines::spent`].
+    pub(crate) fn budget_start(&self) -> Result<std::time::Instant, Unavailable> {
+        self.spent()?;
+        let began = self.steps_since.map_or(self.executes_since, |it| it.min(self.executes_since));
+        Ok(began.checked_sub(self.front.spent).unwrap_or(began).into_std())
+    }
+
     /// Whether the socket may hold requests that have waited behind a failure.
     pub(crate) fn has_old_backlog(&self) -> bool {
         self.is_charged() && !self.is_drained
@@ -150,3 +170,18 @@ const STEP_COUNT: u32 = 32;
 /// More than Linux buffers at both ends of a connection. A client that never lets its socket run
 /// empty has sent later input after the failure.
 const BACKLOG_LEN_MAX: u64 = 16 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_standstill_within_a_request_does_not_renew_its_budget() {
+        let mut deadlines = Deadlines::new(Duration::from_secs(2));
+        tokio::time::advance(Duration::from_secs(1)).await;
+        let began = Instant::now();
+        deadlines.begin_execution(began);
+        tokio::time::advance(Duration::from_secs(6)).await;
+        assert_eq!(deadlines.budget_start(), Ok(began.into_std()));
+    }
+}

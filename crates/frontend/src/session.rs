@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::task::Context;
-use std::time::Duration;
+use std::time::Instant;
 
 use engine::{
     Arithmetic, Backend, Command, Delete, Expiry, Full, Item, KEY_LEN_MAX, Listing, Lookup,
@@ -474,20 +474,20 @@ impl<B: Backend> Session<B> {
         answer: impl FnOnce() -> PendingReply,
     ) -> Result<(), Need> {
         match self.check_age() {
-            Ok(spent) => self.propose_at_age(command, spent, answer),
+            Ok(since) => self.propose_at_age(command, since, answer),
             Err(error) => self.refuse_old(error, reply_to),
         }
     }
 
-    /// Proposes a command whose request has `spent` what [`Session::check_age`] has allowed.
+    /// Proposes a command whose budget counts `since` the time that [`Session::check_age`] gave.
     #[inline]
     fn propose_at_age(
         &mut self,
         command: &Command<'_>,
-        spent: Duration,
+        since: Instant,
         answer: impl FnOnce() -> PendingReply,
     ) -> Result<(), Need> {
-        match self.backend.propose(command, spent) {
+        match self.backend.propose(command, since) {
             Ok(proposal) => {
                 // This replica may learn a write's outcome before it applies the write, so a
                 // barrier from before the write does not cover a later read.
@@ -500,13 +500,13 @@ impl<B: Backend> Session<B> {
         }
     }
 
-    /// The part of its budget that the write at the front has spent, or the error for a write that
-    /// is too old: its client may have timed out and written a newer value elsewhere.
-    fn check_age(&self) -> Result<Duration, Failure> {
+    /// The start of the budget of the write at the front, or the error for a write that is too
+    /// old: its client may have timed out and written a newer value elsewhere.
+    fn check_age(&self) -> Result<Instant, Failure> {
         if self.old_len != 0 {
             return Err(STOOD_STILL);
         }
-        self.deadlines.spent().map_err(|error| cause_of(error, &*self.backend).into())
+        self.deadlines.budget_start().map_err(|error| cause_of(error, &*self.backend).into())
     }
 
     fn refuse_old(&mut self, error: Failure, reply_to: ReplyTo) -> Result<(), Need> {

@@ -11,7 +11,7 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::Instant;
 
 use engine::{
     Applied, Backend, BatchBuilder, Command, EngineStats, Full, Listed, Listing, LogIndex, Lookup,
@@ -240,7 +240,7 @@ impl Backend for OneNode {
         Some(self.0.reader.look(key, at, is_use))
     }
 
-    fn propose(&self, command: &Command<'_>, _spent: Duration) -> Result<OneNodeProposal, Full> {
+    fn propose(&self, command: &Command<'_>, _since: Instant) -> Result<OneNodeProposal, Full> {
         let (sender, receiver) = oneshot::channel();
         let mut log = self.log();
         if log.unavailable.is_none() && log.capacity <= log.held.len() {
@@ -350,6 +350,6 @@ pub(crate) fn text_get() -> protocol::ReplyTo {
 pub(crate) fn item(key: &[u8], value: &[u8]) -> engine::Item {
     let node = OneNode::default();
     let command = Command::Store(engine::Store { key, value, ..engine::Store::default() });
-    drop(node.propose(&command, Duration::ZERO).unwrap());
+    drop(node.propose(&command, Instant::now()).unwrap());
     node.0.reader.get(key, node.now()).unwrap()
 }

@@ -13,7 +13,7 @@ mod sharing;
 use std::future::pending;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use engine::{Command, EngineStats, Full, Listing, Outcome, Scope, Unavailable, Wanted};
 use futures_util::FutureExt;
@@ -122,7 +122,7 @@ impl Agent {
     /// # Errors
     ///
     /// [`Full`], if the command has to wait.
-    pub fn propose(&self, command: &Command<'_>, spent: Duration) -> Result<RoutedProposal, Full> {
+    pub fn propose(&self, command: &Command<'_>, since: Instant) -> Result<RoutedProposal, Full> {
         if let Command::LimitMemory { memory_limit } = *command {
             let links = self.writes.router().routes().links.clone();
             let limited = try_join_all(links.into_iter().map(move |it| limit(it, memory_limit)));
@@ -130,7 +130,7 @@ impl Agent {
                 limited.map(|all| all.map(|_| Outcome::Done)).boxed(),
             ));
         }
-        self.writes.propose(command, spent)
+        self.writes.propose(command, since.into())
     }
 
     /// Waits until [`Agent::propose`] may succeed again.

@@ -197,9 +197,9 @@ impl<B: Backend> Session<B> {
             return Err(Need::AnAnswer);
         }
         match self.check_age() {
-            Ok(spent) => {
+            Ok(since) => {
                 let command = Command::Delete(Delete { key, cas, ..Delete::default() });
-                self.propose_at_age(&command, spent, || PendingReply::Deletion)?;
+                self.propose_at_age(&command, since, || PendingReply::Deletion)?;
                 self.count_prefix(key, PrefixEvent::Delete);
             }
             Err(failure) => self.pending.deletions.fail(failure),

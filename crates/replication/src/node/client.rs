@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 
 use canary::Canary;
 use engine::{
@@ -11,7 +12,6 @@ use engine::{
 };
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, TryFutureExt, stream};
-use tokio::time::Duration;
 
 use crate::env::lanes::Lane;
 use crate::lead::Lead;
@@ -214,12 +214,12 @@ impl Backend for Client {
         self.fetched.set(Fetched::default());
     }
 
-    fn propose(&self, command: &Command<'_>, spent: Duration) -> Result<RoutedProposal, Full> {
+    fn propose(&self, command: &Command<'_>, since: Instant) -> Result<RoutedProposal, Full> {
         if let Command::LimitMemory { .. } = command {
             // Each cluster has a limit of its own.
-            return self.writes.propose_to(&(Arc::clone(&self.parts) as _), command, spent);
+            return self.writes.propose_to(&(Arc::clone(&self.parts) as _), command, since.into());
         }
-        self.writes.propose(command, spent)
+        self.writes.propose(command, since.into())
     }
 
     async fn ready(&self) -> Result<(), Unavailable> {

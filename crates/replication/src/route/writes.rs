@@ -14,7 +14,7 @@ use engine::{Command, Full, MapVersion, Outcome, Unavailable, command_at, map_ha
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
-use tokio::time::{Duration, Instant};
+use tokio::time::Instant;
 
 use super::router::{Router, Routes};
 use super::target::Target;
@@ -92,9 +92,9 @@ impl Writes {
     pub(crate) fn propose(
         &self,
         command: &Command<'_>,
-        spent: Duration,
+        since: Instant,
     ) -> Result<RoutedProposal, Full> {
-        let (since, len) = (budget_start(spent), len_of(command));
+        let len = len_of(command);
         self.0.router.with_routes(|routes| {
             let (mut pending, key) = (self.0.pending.lock(), key_of(command));
             let version = routes.version();
@@ -105,11 +105,10 @@ impl Writes {
                 if pending.is_careful { pending.run_for(pending.writes.len(), key)? } else { None };
             let (last_try, stage) =
                 if let (Command::FlushAll { after_ms }, Some(_)) = (command, version) {
-                    let flush = Arc::clone(&self.0.router)
-                        .flush(*after_ms, since.unwrap_or_else(Instant::now));
+                    let flush = Arc::clone(&self.0.router).flush(*after_ms, since);
                     (None, Stage::Steps(flush.boxed()))
                 } else {
-                    let source = Source { since, backlog: Some(pending.backlog), run };
+                    let source = Source { since: Some(since), backlog: Some(pending.backlog), run };
                     let proposal = routes.propose(command, source, &mut pending)?;
                     pending.backlog.lane = proposal.lane.or(pending.backlog.lane);
                     (Some(proposal.clone()), Stage::FirstTry(proposal))
@@ -127,11 +126,10 @@ impl Writes {
         &self,
         target: &Arc<dyn Target>,
         command: &Command<'_>,
-        spent: Duration,
+        since: Instant,
     ) -> Result<RoutedProposal, Full> {
         let mut pending = self.0.pending.lock();
-        let source =
-            Source { since: budget_start(spent), backlog: Some(pending.backlog), run: None };
+        let source = Source { since: Some(since), backlog: Some(pending.backlog), run: None };
         pending.offer(target, command, source).map(RoutedProposal::direct)
     }
 
@@ -140,10 +138,6 @@ impl Writes {
         let Some((target, lane)) = self.0.pending.lock().blocked.take() else { return Ok(()) };
         target.ready(lane).await
     }
-}
-
-fn budget_start(spent: Duration) -> Option<Instant> {
-    if spent.is_zero() { None } else { Instant::now().checked_sub(spent) }
 }
 
 impl Pending {

@@ -92,7 +92,7 @@ async fn count_click(agent: &Agent, headers: &HeaderMap) -> Response {
         touch: Some(expiry),
         ..Arithmetic::default()
     });
-    let Ok(proposal) = agent.propose(&count, std::time::Duration::ZERO) else {
+    let Ok(proposal) = agent.propose(&count, Instant::now()) else {
         return StatusCode::SERVICE_UNAVAILABLE.into_response();
     };
     let Ok(Outcome::Number { value, .. }) = proposal.await else {

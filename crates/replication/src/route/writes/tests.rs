@@ -11,7 +11,7 @@ fn connection(script: &[u8]) -> impl Fn(&[u8]) -> Result<RoutedProposal, Full> {
     let home = Scripted::target(script, Vec::new());
     let writes =
         Writes::new(Router::new(Some(home), Vec::new(), Arc::default(), Timing::default().budget));
-    move |key| writes.propose(&Command::Delete(Delete { key, ..Delete::default() }), Duration::ZERO)
+    move |key| writes.propose(&Command::Delete(Delete { key, ..Delete::default() }), Instant::now())
 }
 
 #[tokio::test(start_paused = true)]
