@@ -90,8 +90,8 @@ impl Operator<'_> {
     }
 
     /// Checks that each node of a healthy cluster says so in time. Returns false if a node is still
-    /// reported as slow and `awaits_slow` is false, because that report is meant to stay for
-    /// longer.
+    /// reported as slow and `awaits_slow` is false, because a short run has no time to wait for
+    /// the end of that report.
     pub(crate) fn check_ok(&self, awaits_slow: bool) -> Result<bool> {
         let look = |accepts_slow: bool| {
             let verdict = |node| Ok(self.fleet.status(node)?.verdict);
@@ -102,11 +102,7 @@ impl Operator<'_> {
             Ok(verdicts.iter().all(is_ok))
         };
         let promise = "the cluster is healthy, but status does not say OK";
-        match insist(promise, OK_WITHIN, || look(true))? {
-            Some(false) if awaits_slow => insist(promise, SLOW_STAYS + OK_WITHIN, || look(false)),
-            other => Ok(other),
-        }
-        .map(|is_ok| is_ok == Some(true))
+        insist(promise, OK_WITHIN, || look(!awaits_slow)).map(|is_ok| is_ok == Some(true))
     }
 
     /// Waits for all threads, because the signal stops them one by one, and the others still vote.
@@ -191,8 +187,6 @@ fn insist<T>(
 pub(crate) const NOTICED_WITHIN: Duration = Duration::from_secs(3);
 const OK_WITHIN: Duration = Duration::from_secs(10);
 const SLOW: &str = " slow; ";
-/// A node is reported as slow for this long after the last finding.
-const SLOW_STAYS: Duration = Duration::from_secs(15);
 /// `raftcached health` asks for this path, too.
 const READY: &str = "/readyz";
 /// The exit status of a command that was refused as unsafe.
