@@ -47,6 +47,8 @@ pub enum Known {
     LongRoundTrip,
     /// After disks have stalled during an election, voters wait three times as long again.
     ElectionWaits,
+    /// Followers of a loaded leader that cannot hear them may take over 2 s to replace it.
+    DeafLeader,
     /// An endpoint that cannot reach the leader does not write through a follower.
     LeaderOutOfReach,
     /// A machine that was turned away, even as a learner without entries, never gets a vote.
@@ -67,7 +69,8 @@ impl Known {
         let is_of_service = is_of_stop || matches!(promise, Promise::Readiness | Promise::Recovery);
         let voters = cluster.intact_voters().into_iter().filter_map(|id| cluster.hosts.get(id));
         let running: Vec<&Host> = voters.filter(|host| host.is_up()).collect();
-        let is_cut = |one, other| cluster.network.is_cut(one, other);
+        let network = &cluster.network;
+        let is_cut = |one, other| network.is_cut(one, other) || network.is_cut(other, one);
         match self {
             Self::StuckDisk => {
                 (is_of_stop || *promise == Promise::Readiness)
@@ -87,6 +90,15 @@ impl Known {
                     STALL_US <= host.stalled_for_us && host.stores() && host.awaits_election()
                 };
                 is_of_service && running.iter().any(waits)
+            }
+            Self::DeafLeader => {
+                let is_deaf = |old: HostId| {
+                    endpoints.iter().any(|it| network.is_cut(*it, old) && !network.is_cut(old, *it))
+                };
+                let is_replaced = |old| cluster.leader().is_some_and(|new| new != old);
+                let mut views = cluster.views().into_iter();
+                *promise == Promise::Recovery
+                    && views.any(|(host, view)| view.leads && is_deaf(host) && is_replaced(host))
             }
             Self::LeaderOutOfReach => {
                 let misses = |leader| endpoints.iter().all(|it| is_cut(*it, leader));

@@ -204,10 +204,9 @@ impl Network {
         self.state.lock().cuts.insert((self.global(from), self.global(to)));
     }
 
-    /// Whether the link between two hosts is cut, in one direction or both.
-    pub fn is_cut(&self, one: HostId, other: HostId) -> bool {
-        let (cuts, one, other) = (&self.state.lock().cuts, self.global(one), self.global(other));
-        cuts.contains(&(one, other)) || cuts.contains(&(other, one))
+    /// Whether the link from one host to another is cut.
+    pub fn is_cut(&self, from: HostId, to: HostId) -> bool {
+        self.state.lock().cuts.contains(&(self.global(from), self.global(to)))
     }
 
     /// Ends the cuts among `hosts`, and no others.

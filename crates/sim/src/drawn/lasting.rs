@@ -25,15 +25,15 @@ impl Drawn {
         vec![(0, Fault::LinkQuality { least_us: most_us * 4 / 5, most_us, loss_per_mille: 0 })]
     }
 
-    /// Stalls one disk, or all disks just before the leader dies.
+    /// Stalls one disk, or all disks just before the leader dies. Each stall has its own end.
     pub(super) fn stall(&mut self, cluster: &Cluster, node: Name) -> Vec<(u64, Fault)> {
-        let until = self.ms(500, 6000);
-        let stall = |node| [(0, Fault::StallSyncs { node }), (until, Fault::ResumeSyncs { node })];
-        let Some(leader) = cluster.leader().filter(|_| self.draw.once_in(2)) else {
-            return stall(node).into();
+        let leader = cluster.leader().filter(|_| self.draw.once_in(2));
+        let death = leader.map(|leader| (self.ms(1, 100), Fault::Kill { node: Name(leader) }));
+        let stalls = |it: &Name| leader.is_some() || *it == node;
+        let stall = |node| {
+            [(0, Fault::StallSyncs { node }), (self.ms(500, 6000), Fault::ResumeSyncs { node })]
         };
-        let all = (0..cluster.hosts.len()).map(Name).flat_map(stall);
-        all.chain([(self.ms(1, 100), Fault::Kill { node: Name(leader) })]).collect()
+        (0..cluster.hosts.len()).map(Name).filter(stalls).flat_map(stall).chain(death).collect()
     }
 
     pub(super) fn freeze(&mut self, cluster: &Cluster, node: Name) -> Vec<(u64, Fault)> {
