@@ -59,7 +59,9 @@ struct Rate {
     last: Option<Duration>,
     /// The mean difference between two round trips in a row, which a standing queue does not raise.
     jitter: Duration,
-    has_fallen: bool,
+    /// The rate rises slowly up to here, because a queue has formed nearby. Beyond it, that delay was
+    /// noise, or the link has become faster.
+    careful_below: u64,
     /// The bytes of the log at the start of the current measurement of `writes_per_second`.
     log: Option<(Instant, u64)>,
     writes_per_second: u64,
@@ -92,7 +94,7 @@ impl Rate {
             fastest: Duration::MAX,
             last: None,
             jitter: Duration::ZERO,
-            has_fallen: false,
+            careful_below: 0,
             log: None,
             writes_per_second: 0,
         }
@@ -107,12 +109,14 @@ impl Rate {
         let floor = bytes_per_second.max(self.writes_per_second * percent_of_writes / 100);
         if self.bytes_per_second <= floor {
             // A delay that remains at the floor is not this transfer's, so the search begins anew.
-            (self.fastest, self.has_fallen) = (round_trip, false);
+            (self.fastest, self.careful_below) = (round_trip, 0);
         }
         self.fastest = self.fastest.min(round_trip);
         let is_queued = self.fastest + queue_max + 3 * self.jitter < round_trip.min(last);
-        self.has_fallen |= is_queued;
-        let percent = match (is_queued, is_used_up, self.has_fallen) {
+        if is_queued {
+            self.careful_below = (self.bytes_per_second * 3 / 2).max(self.careful_below * 9 / 10);
+        }
+        let percent = match (is_queued, is_used_up, self.bytes_per_second < self.careful_below) {
             (true, ..) => 75,
             (false, false, _) => 100,
             (false, true, true) => 101,
@@ -281,6 +285,20 @@ mod tests {
             let (throughput, _) = run(Rate::new(Floor::OF_LOG), 22 * MB, noise);
             assert!(14 * MB < throughput, "{throughput} with {case}");
         }
+    }
+
+    #[test]
+    fn an_early_false_alarm_costs_less_than_two_seconds() {
+        let beats_to_100_mb = |noise: fn(u32) -> Duration| {
+            let mut rate = Rate::new(Floor::OF_LOG);
+            (0..1000).find(|beat| {
+                rate.hear(BASE + noise(*beat), LIMIT, true);
+                100 * MB < rate.bytes_per_second
+            })
+        };
+        let calm = beats_to_100_mb(|_| Duration::ZERO).unwrap();
+        let alarmed = beats_to_100_mb(|beat| LIMIT * 4 * u32::from(beat / 2 == 10)).unwrap();
+        assert!((calm + 1..calm + 100).contains(&alarmed), "{alarmed} beats instead of {calm}");
     }
 
     #[tokio::test(start_paused = true)]
