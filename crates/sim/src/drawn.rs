@@ -32,6 +32,8 @@ pub struct Drawn {
     heir: Option<Name>,
     /// The new machine that is to die while it copies.
     doomed: Option<Name>,
+    /// The process that is to freeze as soon as it sends a large value.
+    freezing: Option<Name>,
     /// Whether a node has ever answered clients.
     has_served: bool,
 }
@@ -272,6 +274,7 @@ impl Drawn {
             is_drill: setup.drill.is_some(),
             heir: None,
             doomed: None,
+            freezing: None,
             has_served: false,
         }
     }
@@ -299,6 +302,9 @@ impl Drawn {
         }
         if let Some(death) = self.death_in_copy(cluster) {
             return vec![death];
+        }
+        if let Some(freeze) = self.freeze_in_transfer(cluster) {
+            return freeze;
         }
         if cluster.now_us < self.next_at_us {
             return Vec::new();

@@ -497,9 +497,9 @@ fn repair_host(cluster: &mut Cluster, id: HostId) {
 
 /// Shuts a node down, as SIGTERM does.
 fn stop(cluster: &mut Cluster, name: Name) {
-    let host = cluster.hosts.get(name.0);
-    let told = host.and_then(|host| host.ask(|node| async move { node.shutdown().await }));
-    if told.is_some() {
+    let Some(host) = cluster.hosts.get_mut(name.0) else { return };
+    if host.ask(|node| async move { node.shutdown().await }).is_some() {
+        host.is_stopping = true;
         cluster.excuse(name.0, STOP_EXCUSE_US);
         if cluster.forgets(false) {
             cluster.doom(name.0);

@@ -30,6 +30,8 @@ pub struct Host {
     pub files: HostFiles,
     /// Since when the process is paused, as by SIGSTOP.
     pub paused_us: Option<u64>,
+    /// Whether the process has been told to end.
+    pub is_stopping: bool,
     /// Whether syncs do not return.
     pub is_stalled: bool,
     /// For how long the last stall has lasted, or lasts.
@@ -100,6 +102,7 @@ impl Host {
             steps: files.begin(),
             files,
             paused_us: None,
+            is_stopping: false,
             is_stalled: false,
             stalled_for_us: 0,
             starved: None,
@@ -153,7 +156,7 @@ impl Host {
         self.network.power_on(self.id);
         self.steps = self.files.begin();
         self.starts += 1;
-        self.rests = false;
+        (self.rests, self.is_stopping) = (false, false);
         self.server = setup.server();
         (self.started_us, self.ahead_us, self.busy_until_us) = (now_us, 0, 0);
         self.effort =

@@ -39,7 +39,7 @@ pub(crate) struct Breach {
 /// An issue that `docs/guarantees.md` lists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Known {
-    /// The verdict and readiness count a voter whose disk hangs or is full.
+    /// The verdict and readiness count a voter whose disk hangs or is full, and it may go on leading.
     StuckDisk,
     /// The verdict counts voters that cannot reach each other.
     VotersApart,
@@ -73,8 +73,11 @@ impl Known {
         let is_cut = |one, other| network.is_cut(one, other) || network.is_cut(other, one);
         match self {
             Self::StuckDisk => {
-                (is_of_stop || *promise == Promise::Readiness)
-                    && running.iter().any(|host| !host.stores())
+                // A quorum must recover beside any stuck follower.
+                let counts = |host: &&Host| {
+                    *promise != Promise::Recovery || cluster.leader() == Some(host.id)
+                };
+                is_of_service && running.iter().any(|host| !host.stores() && counts(host))
             }
             Self::VotersApart => {
                 let is_apart = |one: &&Host| running.iter().any(|other| is_cut(one.id, other.id));

@@ -194,6 +194,17 @@ impl Network {
         (host.delay_us, host.loss_per_mille) = (delay_us, loss_per_mille);
     }
 
+    /// The bytes that a host has written, and that have not arrived yet.
+    pub fn in_flight(&self, host: HostId) -> usize {
+        let (state, host) = (&mut *self.state.lock(), self.global(host));
+        let busy = state.busy.clone();
+        let len = |to: EndId| {
+            state.end(to.other()).filter(|end| end.host == host)?;
+            Some(state.way(to)?.len)
+        };
+        busy.into_iter().filter_map(len).sum()
+    }
+
     /// The bytes that a host has sent so far.
     pub fn sent(&self, host: HostId) -> u64 {
         self.state.lock().host(self.global(host)).sent

@@ -287,14 +287,22 @@ impl Setup {
         // With a cost for each byte or a full cache, large values would dominate the run.
         let takes_bulk =
             self.lists_all() && !self.far && self.nanos_per_byte == 0 && self.load == Load::Mixed;
-        let setup = Self {
+        let mut setup = Self {
             audits: !draw.once_in(3),
             jitter_us: if draw.once_in(3) { draw.between(3000, 6000) } else { 0 },
             freezes: draw.once_in(4) && takes_bulk,
             imports: draw.once_in(5) && takes_bulk,
             ..self
         };
-        if !draw.once_in(8) || setup.far || setup.grows {
+        let renews = draw.once_in(8) && !setup.far && !setup.grows;
+        if setup.freezes {
+            // Writes then queue, and large values go in parts.
+            setup.mbit = 100;
+        }
+        if setup.imports && draw.once_in(2) {
+            setup.jitter_us = draw.between(3000, 6000);
+        }
+        if !renews {
             return setup;
         }
         let (voters, mut drift_ppm) = (setup.nodes, setup.drift_ppm);

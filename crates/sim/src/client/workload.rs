@@ -95,8 +95,8 @@ impl Workload {
             Some(Drill::LatePackets) if key.is_multiple_of(2) => ("key0".to_owned(), set(value)),
             Some(Drill::LatePackets) => self.hurry(key, value, fraction_ms),
             // A large value takes long enough for a freeze to hit it, and counts as progress.
-            _ if setup.freezes && self.draw.once_in(8) => {
-                let len = self.draw.between(LARGE_LEN as u64, 100_000);
+            _ if setup.freezes && self.draw.once_in(if hurries { 16 } else { 5 }) => {
+                let len = self.draw.between(LARGE_LEN as u64, 200_000);
                 (format!("key{}", key % 6), set(format!("{value}*{len}")))
             }
             _ if hurries => self.hurry(key, value, fraction_ms),

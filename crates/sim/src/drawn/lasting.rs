@@ -8,7 +8,7 @@ use crate::plan::{Fault, Name, Planned};
 impl Drawn {
     /// Draws nothing more, and removes the repairs of some kinds from `planned`.
     pub fn wane(&mut self, cluster: &Cluster, planned: &mut Vec<Planned>) {
-        (self.next_at_us, self.heir, self.doomed) = (u64::MAX, None, None);
+        (self.next_at_us, self.heir, self.doomed, self.freezing) = (u64::MAX, None, None, None);
         let [links, pauses, disks, starts] = [(); 4].map(|()| self.draw.once_in(2));
         let is_suspended = |node: &Name| cluster.hosts.get(node.0).is_some_and(Host::is_suspended);
         planned.retain(|Planned { fault, .. }| {
@@ -39,8 +39,21 @@ impl Drawn {
     pub(super) fn freeze(&mut self, cluster: &Cluster, node: Name) -> Vec<(u64, Fault)> {
         let is_agent = cluster.setup.agent && self.draw.once_in(2);
         let node = if is_agent { Name(cluster.setup.nodes) } else { node };
+        if self.draw.once_in(2) {
+            self.freezing = Some(node);
+            return Vec::new();
+        }
         let polls = u32::try_from(self.draw.between(0, 300)).unwrap_or(0);
         vec![(0, Fault::Freeze { node, polls }), (self.ms(20, 6000), Fault::Resume { node })]
+    }
+
+    /// Freezes the chosen process while it has bytes in flight, so that their replies wait for it,
+    /// and until its clients have given up.
+    pub(super) fn freeze_in_transfer(&mut self, cluster: &Cluster) -> Option<Vec<Planned>> {
+        let node = self.freezing.take_if(|it| TRANSFER_LEN <= cluster.network.in_flight(it.0))?;
+        let (ms, polls) = (cluster.now_ms(), u32::try_from(self.draw.between(0, 10)).unwrap_or(0));
+        let resume = Planned { ms: ms + self.ms(3300, 4500), fault: Fault::Resume { node } };
+        Some(vec![Planned { ms, fault: Fault::Freeze { node, polls } }, resume])
     }
 
     /// Cuts a follower off or kills it, and imports items meanwhile; once in a run.
@@ -64,3 +77,5 @@ impl Drawn {
         faults
     }
 }
+
+const TRANSFER_LEN: usize = 8 * 1024;

@@ -23,6 +23,10 @@ impl Run {
             self.note("the verdict is not tested: faults keep beginning".to_owned());
             return Ok(());
         }
+        if self.site().cluster.hosts.iter().any(|host| host.is_up() && host.is_stopping) {
+            self.note("the verdict is not tested: a node is about to end".to_owned());
+            return Ok(());
+        }
         let serving = self.check_readiness()?;
         let nodes: Vec<_> = serving.iter().copied().filter(|it| *it < self.setup.nodes).collect();
         let Some(asked) = self.draw.pick(&nodes) else { return Ok(()) };
@@ -55,6 +59,7 @@ impl Run {
 
     /// Checks that each endpoint that is ready serves, and returns those that do.
     fn check_readiness(&mut self) -> Result<Vec<HostId>, String> {
+        let running = self.running();
         let cluster = &self.site().cluster;
         let nodes = cluster.hosts.iter().map(|host| {
             host.ask(|node| async move { timeout(READY_WITHIN, node.is_ready()).await })
@@ -67,8 +72,12 @@ impl Run {
         for (host, task) in asked {
             ready.extend((self.answer(host, task)? == Some(Ok(true))).then_some(host));
         }
-        self.tested.extend(ready.first().map(|_| Promise::Readiness));
         let failures = self.view_pages(&ready)?;
+        if self.running() != running {
+            self.note("the verdict is not tested: a node has ended by itself".to_owned());
+            return Ok(Vec::new());
+        }
+        self.tested.extend(ready.first().map(|_| Promise::Readiness));
         if let Some(why) = failures.values().next() {
             let endpoints: Vec<_> = failures.keys().copied().collect();
             let text = format!("ready, but {why}: {}", names(&self.site().cluster, &endpoints));
@@ -137,15 +146,20 @@ impl Run {
         if stopped.is_empty() || serving.is_empty() {
             return Ok(());
         }
-        self.tested.insert(promise);
+        let mut others = self.running();
+        others.retain(|host| !stopped.contains(host));
         // A node that stops in order goes on serving for a moment.
         let due_us = self.now_us + 3 * within_us;
-        while self.now_us < due_us && stopped.iter().any(|it| self.runs(*it)) {
+        while self.now_us < due_us && self.running().iter().any(|it| stopped.contains(it)) {
             self.step(true)?;
         }
-        let Some(Outage { endpoints, text }) = self.await_service(&serving, within_us, 0)? else {
+        let outage = self.await_service(&serving, within_us, 0)?;
+        if !others.iter().all(|host| self.running().contains(host)) {
+            self.note("the verdict is not tested: another node has ended by itself".to_owned());
             return Ok(());
-        };
+        }
+        self.tested.insert(promise);
+        let Some(Outage { endpoints, text }) = outage else { return Ok(()) };
         let text =
             format!("{because}, but without {}, {text}", names(&self.site().cluster, &stopped));
         self.report(&Breach { promise, endpoints, text })
@@ -156,7 +170,7 @@ impl Run {
         let due_us = self.now_us + ALL_CLEAR_US;
         self.tested.insert(Promise::AllClear);
         loop {
-            let nodes: Vec<_> = (0..self.setup.nodes).filter(|host| self.runs(*host)).collect();
+            let nodes = self.running();
             let asked = self.draw.pick(&nodes).unwrap_or(0);
             let verdict = self.status(asked)?.unwrap_or_default().verdict;
             if verdict.starts_with("OK") {
@@ -171,8 +185,9 @@ impl Run {
         }
     }
 
-    fn runs(&self, host: HostId) -> bool {
-        self.sites.first().and_then(|it| it.cluster.hosts.get(host)).is_some_and(|it| it.is_up())
+    /// The hosts on which a node runs.
+    fn running(&mut self) -> Vec<HostId> {
+        self.site().cluster.hosts.iter().filter(|host| host.is_up()).map(|host| host.id).collect()
     }
 
     fn status(&mut self, asked: HostId) -> Result<Option<ClusterStatus>, String> {

@@ -37,7 +37,8 @@ impl Run {
         endpoints.extend((quorum.iter().any(is_known) && !draw.once_in(4)).then_some(setup.nodes));
         faults.heal_among(cluster, &endpoints).map_err(text)?;
         let starts = |it: &Cluster| quorum.iter().map(|host| it.starts(*host)).collect::<Vec<_>>();
-        let (before, within_us) = (starts(cluster), allow(cluster, setup.timing().budget));
+        let recovery = setup.timing().budget.max(setup.timing().heartbeat * START_HEARTBEATS);
+        let (before, within_us) = (starts(cluster), allow(cluster, recovery));
         let outage = self.await_service(&endpoints, within_us, HOLD_US)?;
         let cluster = &self.site().cluster;
         let is_up = |host: &HostId| cluster.hosts.get(*host).is_some_and(|host| host.is_up());
@@ -113,6 +114,9 @@ fn draw_faults(cluster: &Cluster, draw: &mut Draw, node: Name) -> Vec<Fault> {
     }
 }
 
+/// A starting node waits for a silent peer up to seven times, for four heartbeats or more. Between
+/// distant machines, that takes longer than the operation budget.
+const START_HEARTBEATS: u32 = 28;
 /// Service and term must stay for longer than followers wait for a silent leader.
 const HOLD_US: u64 = 1_200_000;
 /// A new machine waits two seconds for the vote of a dead one, and several may follow each other.

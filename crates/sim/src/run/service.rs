@@ -107,12 +107,14 @@ impl Watched {
 }
 
 /// Microseconds for something that takes `time` on fast machines with the default timeouts. Adds
-/// the wire time of all items for each follower, and what this cluster's disks, CPUs, round trips
+/// the wire time of the items or the log for each follower, and what this cluster's disks, CPUs, round trips
 /// and election timeouts need.
 pub(super) fn allow(cluster: &Cluster, time: Duration) -> u64 {
     let (setup, micros) = (&cluster.setup, |it: Duration| u64::try_from(it.as_micros()));
     let nodes = cluster.hosts.iter().filter_map(|host| host.node());
-    let bytes = nodes.map(|node| node.client().engine_stats().bytes).max().unwrap_or(0);
+    let items = nodes.map(|node| node.client().engine_stats().bytes);
+    let files = cluster.hosts.iter().map(|host| host.files.largest_dir_len());
+    let bytes = items.chain(files).max().unwrap_or(0);
     let round_trip_us = 2 * cluster.network.link_quality().latency_us.1;
     let by_link_us = (bytes * 8).checked_div(setup.mbit as u64).unwrap_or(0);
     let by_window_us = bytes * round_trip_us / WINDOW_LEN as u64;
