@@ -272,7 +272,8 @@ mod tests {
 
     #[test]
     fn delays_that_it_does_not_cause_do_not_slow_it() {
-        let cases: [(&str, fn(u64, &mut StdRng) -> u64); 5] = [
+        type DelayUs = fn(u64, &mut StdRng) -> u64;
+        let cases: [(&str, DelayUs); 5] = [
             ("single late heartbeats", |beat, _| if beat % 4 == 3 { 10_000 } else { 0 }),
             ("jitter", |_, rng| rng.random_range(0..6000)),
             ("much jitter", |_, rng| rng.random_range(0..16_000)),

@@ -25,7 +25,8 @@ mod tests {
 
     #[test]
     fn the_weaker_set_of_voters_decides() {
-        let cases: &[(&[&[ReplicaId]], ReplicaId, Option<usize>)] = &[
+        type Sets<'a> = &'a [&'a [ReplicaId]];
+        let cases: &[(Sets<'_>, ReplicaId, Option<usize>)] = &[
             (&[], 0, None),
             (&[&[1, 2, 3]], 0, Some(1)),
             (&[&[1, 2, 3]], 3, Some(0)),
