@@ -68,7 +68,11 @@ fn run_command() -> ExitCode {
     let as_memcached = matches!(invocation, Invocation::AsMemcached(_));
     let check_words = |options: &Options| match invocation {
         Invocation::Command(_) => drop_in::refuse_stray(&options.ignored),
-        Invocation::Implied(_) | Invocation::AsMemcached(_) | Invocation::Help => Ok(()),
+        // `server` may also follow options.
+        Invocation::Implied(_) | Invocation::AsMemcached(_) | Invocation::Help => {
+            let mut parts = options.ignored.splitn(2, |word| word == "server");
+            parts.nth(1).map_or(Ok(()), drop_in::refuse_stray)
+        }
     };
     let ended = match cli.command {
         CliCommand::Dev(options) => dev::run(&options).map(|()| 0),

@@ -274,7 +274,7 @@ fn a_stray_argument_is_refused() -> Result<()> {
         (">> log 2>&1 g", "'g': remove it"),
         ("-- -M", "'-M'"),
     ];
-    for command in ["server -p -1", "agent -p -1 --cluster 127.0.0.1:1"] {
+    for command in ["server -p -1", "-p -1 server", "agent -p -1 --cluster 127.0.0.1:1"] {
         for check in ["--check", ""] {
             for (mistake, want) in cases {
                 let line = format!("{command} {check} {mistake}");
