@@ -29,7 +29,7 @@ use frontend::{FrontendConfig, SimulatedServer};
 use replication::{Durability, Timing};
 use serde::{Deserialize, Serialize};
 
-use crate::network::LinkQuality;
+use crate::network::{HostId, LinkQuality};
 use crate::plan::Planned;
 use crate::resizer::Aim;
 use crate::rng::Draw;
@@ -424,6 +424,12 @@ impl Setup {
     /// Whether acknowledged writes may be lost.
     pub fn loses_writes(&self) -> bool {
         self.moves.is_some_and(|moves| moves.loses_writes)
+    }
+
+    /// Whether `host` has a node that takes time to store a byte while others do not, under a flood.
+    /// As a follower, it then falls ever further behind without any fault.
+    pub fn is_overloaded(&self, host: HostId) -> bool {
+        self.uneven && self.load == Load::Flood && host < self.nodes && host.is_multiple_of(2)
     }
 
     /// Whether machines are replaced as in an autoscaling group.

@@ -9,6 +9,8 @@ use crate::plan::{Fault, Planned};
 pub(crate) struct Settling {
     /// The term in which leadership has settled.
     term: Option<u64>,
+    /// Whether the sick node was found slow before an operator transferred leadership.
+    was_known: bool,
 }
 
 impl Settling {
@@ -38,8 +40,8 @@ impl Settling {
             return Ok(());
         }
         // A node that has never led under a quota gives no sign of it.
-        let is_known = view.was_slow || later.is_empty();
-        if view.leads && is_known {
+        self.was_known |= view.was_slow && later.is_empty();
+        if view.leads && (self.was_known || later.is_empty()) {
             return Err(format!("{nodes:?} leads after {} ms with {how:?}", now_ms - ms));
         }
         let term = views.iter().map(|(_, view)| view.term).max().unwrap_or(0);

@@ -39,7 +39,8 @@ impl Run {
             let trouble = "a request gets no reply".to_owned();
             Watched { probe: Probe::new(*at), served_us: None, trouble }
         };
-        let mut watched: Vec<_> = endpoints.iter().map(watch).collect();
+        let able = endpoints.iter().filter(|at| !self.setup.is_overloaded(**at));
+        let mut watched: Vec<_> = able.map(watch).collect();
         let mut term = (0, 0);
         loop {
             self.step(true)?;
@@ -79,7 +80,8 @@ impl Run {
         &mut self,
         endpoints: &[HostId],
     ) -> Result<BTreeMap<HostId, String>, String> {
-        let mut probes: Vec<_> = endpoints.iter().copied().map(Probe::new).collect();
+        let able = endpoints.iter().filter(|at| !self.setup.is_overloaded(**at));
+        let mut probes: Vec<_> = able.copied().map(Probe::new).collect();
         let (budget, mut failures) = (self.setup.timing().budget, BTreeMap::new());
         let patience_us = allow(&self.site().cluster, budget);
         while !probes.is_empty() {
