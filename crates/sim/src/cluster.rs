@@ -9,6 +9,7 @@ use tokio::io::DuplexStream;
 use crate::agent::AgentHost;
 use crate::host::{Host, WALL_BEGINS_MS};
 use crate::network::{HostId, Network};
+use crate::plan::Name;
 use crate::rng::Draw;
 use crate::scenario::{Drill, Setup, Storage};
 
@@ -186,10 +187,19 @@ impl Cluster {
         Some(*host).filter(|host| !self.forgotten.contains(host))
     }
 
+    /// Every other host that has links, which includes the agent.
+    pub fn others(&self, host: Name) -> Vec<Name> {
+        (0..self.network.hosts()).map(Name).filter(|other| *other != host).collect()
+    }
+
+    fn newest_view(&self) -> Option<&View> {
+        self.last_views.values().max_by_key(|view| (view.term, view.last_index))
+    }
+
     /// Whether the replicas on `hosts` are a quorum: of the newest membership, which may not be
     /// committed, and of the memberships that they know themselves.
     pub fn is_quorum(&self, hosts: &[HostId]) -> bool {
-        let newest = self.last_views.values().max_by_key(|view| (view.term, view.last_index));
+        let newest = self.newest_view();
         let own = hosts.iter().filter_map(|host| self.last_views.get(host));
         let is_among = |id: &&u64| self.host_of(**id).is_some_and(|host| hosts.contains(&host));
         let mut sets = own.clone().chain(newest).flat_map(|view| &view.voter_sets);
@@ -200,7 +210,7 @@ impl Cluster {
 
     /// The hosts of the voters that have their state, by the newest membership.
     pub fn intact_voters(&self) -> Vec<HostId> {
-        let newest = self.last_views.values().max_by_key(|view| (view.term, view.last_index));
+        let newest = self.newest_view();
         newest.iter().flat_map(|view| &view.voters).filter_map(|id| self.host_of(*id)).collect()
     }
 

@@ -368,8 +368,7 @@ impl Drawn {
         let all: Vec<_> = (0..cluster.hosts.len()).map(Name).collect();
         let others: Vec<_> = all.iter().copied().filter(|other| *other != node).collect();
         // An agent has links, too.
-        let linked = (0..cluster.network.hosts()).map(Name).filter(|other| *other != node);
-        let linked: Vec<_> = linked.collect();
+        let linked = cluster.others(node);
         match kind {
             Kind::Kill => self.kill(cluster, node),
             Kind::PowerLoss => vec![(0, Fault::PowerLoss { node })],
@@ -549,8 +548,7 @@ impl Drawn {
     fn cut_off(&mut self, cluster: &Cluster, node: Name) -> Vec<(u64, Fault)> {
         let agent = Name(cluster.setup.nodes);
         let endpoint = if cluster.setup.agent && !self.draw.once_in(3) { agent } else { node };
-        let others: Vec<_> =
-            (0..cluster.network.hosts()).map(Name).filter(|other| *other != endpoint).collect();
+        let others = cluster.others(endpoint);
         let budget_ms = u64::try_from(cluster.setup.timing().budget.as_millis()).unwrap_or(0);
         let mut faults = self.cut_between(&[endpoint], &others);
         faults.pop();

@@ -385,8 +385,9 @@ fn add_waiting_nodes(cluster: &Cluster) {
     let Some(asked) = cluster.leader().and_then(|leader| cluster.hosts.get(leader)) else { return };
     let has_nobody = cluster.setup.joins == Joins::First && cluster.is_away(0);
     let has_waited = |host: &&Host| {
-        let node = host.node().filter(|_| (host.waits || has_nobody) && !host.is_serving());
-        node.is_some_and(|node| node.view().voters.is_empty())
+        (host.waits || has_nobody)
+            && !host.is_serving()
+            && host.is_blank()
             && host.is_older_than(WAITS_US, cluster.now_us)
     };
     for host in cluster.hosts.iter().filter(has_waited) {

@@ -65,11 +65,9 @@ impl Drawn {
             return Vec::new();
         };
         self.kinds.retain(|kind| *kind != Kind::Lag);
-        let others: Vec<_> =
-            (0..cluster.network.hosts()).map(Name).filter(|it| *it != node).collect();
         let mut faults = vec![(0, Fault::Kill { node })];
         if !self.draw.once_in(3) {
-            faults = self.cut_between(&[node], &others);
+            faults = self.cut_between(&[node], &cluster.others(node));
             faults.pop();
             faults.push((self.ms(1000, 5000), Fault::HealLinks));
         }

@@ -45,7 +45,7 @@ pub(super) fn draw(cluster: &Cluster, draw: &mut Draw) -> Option<Vec<Planned>> {
 }
 
 fn partition(cluster: &Cluster, node: Name, ms: u64) -> Vec<(u64, Fault)> {
-    let others: Vec<_> = (0..cluster.network.hosts()).map(Name).filter(|it| *it != node).collect();
+    let others = cluster.others(node);
     vec![
         (0, Fault::Cut { from: vec![node], to: others.clone() }),
         (0, Fault::Cut { from: others, to: vec![node] }),

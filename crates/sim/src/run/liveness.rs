@@ -98,7 +98,7 @@ fn draw_quorum(cluster: &Cluster, draw: &mut Draw) -> Option<Vec<HostId>> {
 
 /// Draws what becomes of a node outside of the quorum, beside the faults that it has.
 fn draw_faults(cluster: &Cluster, draw: &mut Draw, node: Name) -> Vec<Fault> {
-    let others: Vec<_> = (0..cluster.network.hosts()).map(Name).filter(|it| *it != node).collect();
+    let others = cluster.others(node);
     let cut_in = Fault::Cut { from: others.clone(), to: vec![node] };
     let cut_out = Fault::Cut { from: vec![node], to: others };
     match draw.between(0, 9) {

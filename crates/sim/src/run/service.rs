@@ -109,8 +109,8 @@ impl Watched {
 }
 
 /// Microseconds for something that takes `time` on fast machines with the default timeouts. Adds
-/// the wire time of the items or the log for each follower, and what this cluster's disks, CPUs, round trips
-/// and election timeouts need.
+/// the wire time of the items or the log for each follower, and what this cluster's disks, CPUs,
+/// round trips and election timeouts need.
 pub(super) fn allow(cluster: &Cluster, time: Duration) -> u64 {
     let (setup, micros) = (&cluster.setup, |it: Duration| u64::try_from(it.as_micros()));
     let nodes = cluster.hosts.iter().filter_map(|host| host.node());
