@@ -32,9 +32,14 @@ fn read_ms(clock: ClockId) -> u64 {
 
 /// Reads the wall clock, to which the absolute exptimes of clients refer.
 pub(crate) fn wall_clock() -> UnixMillis {
-    if let Some(now) = crate::simulated::wall_clock() {
+    if let Ok(now) = WALL_CLOCK.try_with(|now| *now) {
         return now;
     }
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     UnixMillis(u64::try_from(now.as_millis()).unwrap_or(u64::MAX))
+}
+
+tokio::task_local! {
+    /// The wall clock of the calling task, if the task serves a simulated connection.
+    pub(crate) static WALL_CLOCK: UnixMillis;
 }

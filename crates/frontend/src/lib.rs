@@ -51,6 +51,7 @@ mod budget;
 mod buffer;
 mod clock;
 mod connection;
+mod counter;
 mod counters;
 mod deadline;
 #[cfg(fuzzing)]

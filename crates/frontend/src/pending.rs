@@ -396,7 +396,7 @@ fn write_reply(reply_to: ReplyTo, outcome: Outcome, output: &mut Output) {
 
 pub(crate) fn count(kind: Kind, outcome: &Outcome, counters: &Counters) {
     let missed = matches!(outcome, Outcome::NotFound);
-    let either = |hits: &crate::counters::Counter, misses: &crate::counters::Counter| {
+    let either = |hits: &crate::counter::Counter, misses: &crate::counter::Counter| {
         if missed { misses.add(1) } else { hits.add(1) }
     };
     match kind {

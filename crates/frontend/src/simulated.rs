@@ -6,6 +6,7 @@ use std::sync::Arc;
 use engine::{Backend, UnixMillis};
 use tokio::io::DuplexStream;
 
+use crate::clock::WALL_CLOCK;
 use crate::connection;
 use crate::listener::Address;
 use crate::options::FrontendConfig;
@@ -53,13 +54,4 @@ impl SimulatedConnection {
             let _ = connection::serve(&mut stream, backend, context, entry).await;
         }))
     }
-}
-
-/// The wall clock of the calling task, if the task serves a simulated connection.
-pub(crate) fn wall_clock() -> Option<UnixMillis> {
-    WALL_CLOCK.try_with(|now| *now).ok()
-}
-
-tokio::task_local! {
-    static WALL_CLOCK: UnixMillis;
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use protocol::{Request, RespRequest};
 
-use crate::counters::Counter;
+use crate::counter::Counter;
 
 /// Upper bounds of the histogram's buckets, in microseconds; one more bucket has no bound.
 pub const WAIT_BOUNDS_US: [u64; 13] = [
