@@ -10,7 +10,7 @@ use engine::Backend;
 use protocol::RespVersion;
 use tokio::sync::mpsc;
 
-use crate::handover::ClientState;
+use crate::client_state::ClientState;
 use crate::io_thread::Job;
 use crate::listener::{Accepted, Listener};
 use crate::registry::{Registered, SocketRecord};

@@ -15,7 +15,7 @@ use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 
 use crate::budget::Buffers;
 use crate::buffer::InputBuffer;
-use crate::handover::ClientState;
+use crate::client_state::ClientState;
 use crate::idle::Idle;
 use crate::output::NO_ROOM;
 use crate::registry::{SocketRecord, SocketState};

@@ -4,34 +4,15 @@
 //! that have arrived since are still in its socket, so the client notices nothing. Connections with
 //! TLS and watchers have state that cannot be passed on, and are closed as in a drain.
 
-use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
-use protocol::RespVersion;
 use socket2::Socket;
 use tokio::sync::mpsc;
 
 use crate::acceptor::Placer;
+use crate::client_state::OpenConnection;
 use crate::listener::{Accepted, Address};
 use crate::registry::SocketRecord;
-
-/// A client's socket on its way from one process to the next.
-#[derive(Debug)]
-pub struct OpenConnection {
-    /// The socket, whose next byte begins a request.
-    pub socket: OwnedFd,
-    /// The state with which the next process goes on.
-    pub client: ClientState,
-}
-
-/// The state of a connection between two requests.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct ClientState {
-    /// Whether the client has given a password.
-    pub is_authenticated: bool,
-    /// The version of the Redis protocol; `None` for a memcached client.
-    pub resp: Option<RespVersion>,
-}
 
 /// A listener without TLS, and whether it is for Redis clients.
 pub(crate) type PlaintextListener = (Arc<SocketRecord>, bool);

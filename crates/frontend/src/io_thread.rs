@@ -13,8 +13,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use crate::client_state::OpenConnection;
 use crate::connection::{self, ClientStream, End};
-use crate::handover::OpenConnection;
 use crate::listener::Accepted;
 use crate::registry::Registered;
 use crate::slot::ConnectionPermit;

@@ -9,7 +9,8 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::acceptor::{ClientAcceptor, Placer};
-use crate::handover::{OpenConnection, PlaintextListener, adopt};
+use crate::client_state::OpenConnection;
+use crate::handover::{PlaintextListener, adopt};
 use crate::io_thread::{IoThread, Job};
 use crate::listener::{Address, ListenError, Listener};
 use crate::options::FrontendConfig;

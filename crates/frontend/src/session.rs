@@ -14,16 +14,16 @@ use protocol::{
 };
 
 use crate::buffer::InputBuffer;
+use crate::client_state::ClientState;
 use crate::clock::wall_clock;
 use crate::deadline::Deadlines;
-use crate::handover::ClientState;
 use crate::lower;
 use crate::options::{Auth, FrontendConfig};
 use crate::output::Output;
 use crate::pending::{Failure, Kind, Pending, PendingReply, cause_of, unavailable};
+use crate::prefixes::PrefixEvent;
 use crate::registry::SocketRecord;
 use crate::state::IoThreadState;
-use crate::stats::prefixes::PrefixEvent;
 use crate::waits::RequestKind;
 use crate::watch::Watcher;
 

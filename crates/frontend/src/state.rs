@@ -8,13 +8,13 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 
 use crate::budget::{Account, Budget};
+use crate::client_state::{ClientState, OpenConnection};
 use crate::counters::{AllCounters, Counters, Totals};
-use crate::handover::{ClientState, OpenConnection};
 use crate::options::{DRAIN_AT_ONCE, FrontendConfig};
+use crate::prefixes::Prefixes;
 use crate::refusals::Refusals;
 use crate::registry::Registry;
 use crate::standstill::Standstills;
-use crate::stats::prefixes::Prefixes;
 use crate::tls::TlsError;
 use crate::waits::{RequestKind, Waits};
 use crate::watch::Watchers;

@@ -3,7 +3,6 @@
 //! All items count as slab class 1. `stats cluster` is an extension for the figures that memcached
 //! lacks.
 
-pub(crate) mod prefixes;
 pub(crate) mod settings;
 
 use std::fmt::{Display, Write as _};

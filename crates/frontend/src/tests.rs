@@ -18,8 +18,8 @@ use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
+use crate::client_state::ClientState;
 use crate::connection::serve;
-use crate::handover::ClientState;
 use crate::listener::Address;
 use crate::options::FrontendConfig;
 use crate::registry::SocketRecord;

@@ -7,7 +7,7 @@ use super::{Halt, Need, PartialRequest, Session, resp};
 use crate::clock::wall_clock;
 use crate::lower;
 use crate::pending::PendingReply;
-use crate::stats::prefixes::PrefixEvent;
+use crate::prefixes::PrefixEvent;
 
 impl<B: Backend> Session<B> {
     /// Proposes the keys of a `gat` whose line has `line_len` bytes, as far as there is room.

@@ -10,7 +10,7 @@ use super::{Halt, Need, Session};
 use crate::budget::{ALWAYS_LEN, ValueCharge};
 use crate::output::NO_ROOM;
 use crate::pending::{Deletions, Failure, Kind, PendingReply, unavailable};
-use crate::stats::prefixes::PrefixEvent;
+use crate::prefixes::PrefixEvent;
 
 /// The steps that the command at the front of the input has taken.
 #[derive(Debug, Default)]
