@@ -15,11 +15,12 @@ use tokio::time::timeout;
 
 use crate::client_state::OpenConnection;
 use crate::connection::{self, ClientStream, End};
+use crate::handshake::handshake;
 use crate::listener::Accepted;
 use crate::registry::Registered;
 use crate::slot::ConnectionPermit;
 use crate::state::IoThreadState;
-use crate::tls::{ClientTls, handshake};
+use crate::tls::ClientTls;
 use crate::udp;
 
 /// A socket for an I/O thread to serve.

@@ -16,6 +16,10 @@
 //! flight), `connection` (session and socket), `server` and `listener` (threads and addresses),
 //! `stats`.
 //!
+//! Modules import only downwards. From the top: `server`, `handover`, `acceptor`, `io_thread`,
+//! `handshake` and `udp`, `connection`, `session`, `pending` and `stats`, `state`, and then the
+//! parts that the state holds, such as `options`, `budget` and `counters`.
+//!
 //! # Invariants
 //!
 //! 1. *Order.* Replies of a connection leave in the order of its requests.
@@ -58,6 +62,7 @@ mod deadline;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 mod handover;
+mod handshake;
 mod idle;
 mod io_thread;
 mod listener;

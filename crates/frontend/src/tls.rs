@@ -12,7 +12,6 @@
 
 mod ciphers;
 mod files;
-mod handshake;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -28,7 +27,6 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{RootCertStore, ServerConfig, SupportedProtocolVersion};
 
 pub use files::BadFile;
-pub(crate) use handshake::handshake;
 
 use files::{FileBytes, bad};
 
@@ -100,7 +98,7 @@ pub enum TlsError {
 /// The TLS configuration for clients, with certificates that can be reloaded.
 #[derive(Debug)]
 pub struct ClientTls {
-    options: TlsOptions,
+    pub(crate) options: TlsOptions,
     current: Mutex<Material>,
     /// Serializes reloads, so that the files that were read last are in force.
     reading: Mutex<()>,
@@ -162,7 +160,7 @@ impl ClientTls {
     }
 
     /// The configuration for a new connection.
-    fn config(&self) -> Arc<ServerConfig> {
+    pub(crate) fn config(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.current.lock().config)
     }
 }

@@ -13,6 +13,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::testing::TestCa;
 use super::*;
 use crate::connection;
+use crate::handshake::{certificate_refusal, handshake};
 use crate::registry::SocketRecord;
 use crate::state::{IoThreadState, ServerState};
 use crate::testing::OneNode;
@@ -367,7 +368,7 @@ fn a_client_certificate_of_version_1_is_refused_with_the_cause() {
     let verifier = verifier(&options, roots, &Arc::new(default_provider())).unwrap();
     let certificate = CertificateDer::from_pem_slice(include_bytes!("version-1.crt")).unwrap();
     let refused = verifier.verify_client_cert(&certificate, &[], UnixTime::now()).unwrap_err();
-    let why = handshake::certificate_refusal(&io::Error::other(refused)).unwrap();
+    let why = certificate_refusal(&io::Error::other(refused)).unwrap();
     assert!(why.contains("version 1"), "{why}");
 }
 

@@ -9,9 +9,9 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::ClientTls;
 use crate::connection::{ClientStream, linger};
 use crate::state::IoThreadState;
+use crate::tls::ClientTls;
 
 /// Performs the handshake on `stream`. A failure is counted, and returns `None`. A refused
 /// certificate is logged with the address `client`.
@@ -53,7 +53,7 @@ pub(crate) async fn handshake<S: ClientStream>(
 
 /// Why the client's certificate was refused, if that has ended the handshake. OpenSSL accepts some
 /// certificates that rustls does not, and the client only sees an alert.
-pub(super) fn certificate_refusal(error: &io::Error) -> Option<&'static str> {
+pub(crate) fn certificate_refusal(error: &io::Error) -> Option<&'static str> {
     let error = error.get_ref()?.downcast_ref()?;
     if *error == rustls::Error::NoCertificatesPresented {
         // A client sends no certificate if the server supports no signature of its key.
