@@ -11,7 +11,6 @@ mod streams;
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::ffi::OsString;
-use std::fmt;
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
@@ -27,7 +26,7 @@ use crate::config::drop_in::Invocation;
 use crate::config::options::Options;
 use crate::failure::{EX_USAGE, Failure};
 use crate::run::{agent, process, server, service};
-use crate::streams::{STDERR, STDOUT};
+use crate::streams::{STDERR, print_error};
 
 /// The fuzz targets call these functions.
 #[cfg(fuzzing)]
@@ -150,14 +149,4 @@ fn is_tool(words: &[OsString]) -> bool {
     const NODES: [&str; 3] = ["agent", "dev", "server"];
     let command = words.get(1).map(|word| word.to_string_lossy());
     command.is_some_and(|word| !word.starts_with('-') && !NODES.contains(&&*word))
-}
-
-/// Writes one line to standard output, which may be closed.
-fn print_line(line: fmt::Arguments<'_>) {
-    STDOUT.print(format!("{line}\n").as_bytes());
-}
-
-/// Writes one line to standard error, which may be closed.
-fn print_error(line: fmt::Arguments<'_>) {
-    STDERR.print(format!("{line}\n").as_bytes());
 }

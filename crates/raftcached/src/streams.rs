@@ -9,6 +9,7 @@
 //! that do not fit into the queue are dropped and counted.
 
 use std::collections::VecDeque;
+use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -182,6 +183,16 @@ impl Stream {
     fn lock(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Writes one line to standard output, which may be closed.
+pub(crate) fn print_line(line: fmt::Arguments<'_>) {
+    STDOUT.print(format!("{line}\n").as_bytes());
+}
+
+/// Writes one line to standard error, which may be closed.
+pub(crate) fn print_error(line: fmt::Arguments<'_>) {
+    STDERR.print(format!("{line}\n").as_bytes());
 }
 
 /// Waits until all queued lines are written. Gives up on a reader that takes nothing for

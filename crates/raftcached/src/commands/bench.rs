@@ -19,7 +19,7 @@ use crate::commands::output::Output;
 use crate::commands::progress::{EXIT_INTERRUPTED, Progress, catch_interrupt, is_interrupted};
 use crate::commands::status;
 use crate::config::values::{BadValue, HostPort};
-use crate::{print_error, print_line};
+use crate::streams::{print_error, print_line};
 
 /// Options of `bench`.
 #[derive(Debug, clap::Args)]

@@ -10,6 +10,7 @@ use replication::tls::{Authority, Issued, Owner, PeerTls, PeerTlsFiles, Secrets}
 
 use crate::commands::cli::{CertCommand, CertInitOptions, CertIssueOptions, SecretOptions};
 use crate::config::is_node_name;
+use crate::streams::print_line;
 
 /// Creates the secret of the nodes and the secret of the agents.
 ///
@@ -23,7 +24,7 @@ pub(crate) fn secret(SecretOptions { dir }: &SecretOptions) -> anyhow::Result<u8
     let [node_path, agent_path] = &paths;
     let advice = "to rotate the secrets, create the new ones with another --dir";
     write_both([(node_path, PRIVATE, &node), (agent_path, PRIVATE, &agent)], advice)?;
-    crate::print_line(format_args!(
+    print_line(format_args!(
         "created {} for the nodes and {} for the agents.\n\
          Copy one file to each machine, keep its mode 0600, and name it with --secret-file.",
         node_path.display(),
@@ -51,7 +52,7 @@ fn init(options: &CertInitOptions) -> anyhow::Result<()> {
     replication::create_dir(dir).with_context(|| format!("--dir {shown}"))?;
     let (_, ca) = Authority::create(&format!("{cluster} CA"), Some(CA_DAYS))?;
     write_pair(dir, "ca", &ca, "the directory already has a CA")?;
-    crate::print_line(format_args!(
+    print_line(format_args!(
         "created {shown}/ca.crt and {shown}/ca.key. Keep ca.key secret: anybody who has it can\n\
          issue certificates for nodes. Next, for each node:\n\n  \
          raftcached cert issue NODE --dir {shown} --host HOST"
@@ -94,7 +95,7 @@ fn issue(options: &CertIssueOptions) -> anyhow::Result<()> {
     write_pair(dir, node, &issued, &advice)?;
     check(dir, node, *agent)?;
     let owner = if *agent { "agent" } else { "node" };
-    crate::print_line(format_args!(
+    print_line(format_args!(
         "created {shown}/{node}.crt and {shown}/{node}.key, valid until {until}. Copy them and\n\
          {shown}/ca.crt to the {owner}. Let only the user that runs the {owner} read the key (mode\n\
          0600), and configure the {owner} with:\n\n  \

@@ -18,7 +18,7 @@ use crate::commands::cli::{Cli, ConfigCommand};
 use crate::config::Config;
 use crate::config::options::Options;
 use crate::config::secrets;
-use crate::{print_error, print_line};
+use crate::streams::{print_error, print_line};
 
 /// Prints the file, converted; the exit status is 2 if something in it is unknown.
 ///

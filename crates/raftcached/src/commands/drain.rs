@@ -6,7 +6,7 @@ use crate::commands::cli::DrainOptions;
 use crate::commands::http;
 use crate::commands::member::Exit;
 use crate::run::admin::{FORCE, STRICT};
-use crate::{print_error, print_line};
+use crate::streams::{print_error, print_line};
 
 /// Exit status 0 once the node has ended, 4 if the cluster would lose its quorum, else 1; with the
 /// reason.

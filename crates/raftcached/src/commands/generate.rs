@@ -13,7 +13,7 @@ use crate::commands::cli::{Cli, GenerateOptions, Generated};
 use crate::commands::status;
 use crate::config::values::HostPort;
 use crate::config::{CLIENT_PORT, LOOPBACK};
-use crate::{print_error, print_line};
+use crate::streams::{print_error, print_line};
 
 /// Prints the requested configuration, manual page or completions.
 ///

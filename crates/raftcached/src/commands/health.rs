@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::commands::cli::HealthOptions;
 use crate::commands::http;
+use crate::streams::print_line;
 
 /// Returns 0 if the node is ready, or with `--live` alive. Otherwise prints why and returns 1.
 pub(crate) fn run(options: &HealthOptions) -> anyhow::Result<u8> {
@@ -12,16 +13,16 @@ pub(crate) fn run(options: &HealthOptions) -> anyhow::Result<u8> {
     let (path, good) = if options.live { ("/livez", "live") } else { ("/readyz", "ready") };
     match runtime.block_on(http::get(admin, path, LIMIT)) {
         Ok(reply) if reply.status == 200 => {
-            crate::print_line(format_args!("{admin}: {good}"));
+            print_line(format_args!("{admin}: {good}"));
             Ok(0)
         }
         Ok(reply) => {
             let reason = String::from_utf8_lossy(&reply.body).trim().to_owned();
-            crate::print_line(format_args!("{admin}: not {good}: {reason}"));
+            print_line(format_args!("{admin}: not {good}: {reason}"));
             Ok(1)
         }
         Err(error) => {
-            crate::print_line(format_args!("{admin}: not {good}: {error:#}"));
+            print_line(format_args!("{admin}: not {good}: {error:#}"));
             Ok(1)
         }
     }

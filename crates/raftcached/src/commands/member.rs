@@ -14,7 +14,7 @@ use crate::commands::cli::{ChangeOptions, MemberCommand, MemberOptions};
 use crate::commands::output::Output;
 use crate::commands::{http, status};
 use crate::config::values::HostPort;
-use crate::{print_error, print_line};
+use crate::streams::{print_error, print_line};
 
 /// The exit status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

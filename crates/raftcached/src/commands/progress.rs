@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::print_error;
+use crate::streams::print_error;
 
 /// Counts items that are done, and shows the count on standard error every two seconds.
 pub(crate) struct Progress {

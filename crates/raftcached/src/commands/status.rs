@@ -11,7 +11,7 @@ use replication::status::{
 use crate::commands::http;
 use crate::commands::output::Output;
 use crate::config::values::HostPort;
-use crate::print_line;
+use crate::streams::print_line;
 
 /// Options of `status`.
 #[derive(Debug, clap::Args)]

@@ -13,7 +13,7 @@ use serde::Serialize;
 use crate::commands::output::Output;
 use crate::commands::status::{self, agents_table, table};
 use crate::config::values::HostPort;
-use crate::print_line;
+use crate::streams::print_line;
 
 /// Options of `top`.
 #[derive(Debug, clap::Args)]

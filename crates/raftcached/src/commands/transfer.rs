@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 use crate::commands::progress::{EXIT_INTERRUPTED, Progress, catch_interrupt, is_interrupted};
 use crate::config::values::HostPort;
 use crate::run::process::unix_s;
-use crate::{print_error, print_line};
+use crate::streams::{print_error, print_line};
 
 use access::Access;
 use connection::{Condition, Connection, ListedItem, Stored};

@@ -14,7 +14,7 @@ use crate::config::options::Options;
 use crate::config::secrets::up_to_colon;
 use crate::config::values::{HostPort, List, boolean};
 use crate::failure::Failure;
-use crate::print_line;
+use crate::streams::print_line;
 
 /// The meaning of a command line.
 #[derive(Debug, PartialEq, Eq)]

@@ -16,7 +16,7 @@ use clap::{Arg, ArgMatches, Command, CommandFactory as _, FromArgMatches as _};
 
 use crate::commands::cli::Cli;
 use crate::config::secrets;
-use crate::print_error;
+use crate::streams::print_error;
 
 impl Cli {
     /// Reads the words of a command line, and the environment except for service links. Refuses a

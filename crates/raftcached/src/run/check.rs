@@ -9,7 +9,7 @@ use crate::failure::Failure;
 use crate::run::addresses::resolve;
 use crate::run::clients;
 use crate::run::setup::{begin_log, load_peer_tls, peer_addresses};
-use crate::{print_error, print_line, streams};
+use crate::streams::{self, print_error, print_line};
 
 /// Reads every file that a node or an agent with these options would read; `name` is that of a
 /// node.

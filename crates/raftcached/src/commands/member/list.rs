@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{Exit, Tool, lag};
 use crate::commands::output::Output;
 use crate::commands::status;
-use crate::print_line;
+use crate::streams::print_line;
 
 /// Prints the verdict, and a line for each member.
 pub(super) async fn show(tool: &Tool<'_>) -> anyhow::Result<Exit> {

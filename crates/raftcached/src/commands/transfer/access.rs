@@ -10,7 +10,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
-use crate::print_error;
+use crate::streams::print_error;
 
 /// Password and TLS options for the server at `--from`.
 #[derive(Debug, Clone, Default, clap::Args)]

@@ -21,7 +21,7 @@ use crate::commands::progress::{
     EXIT_INTERRUPTED, Progress, catch_interrupt, is_interrupted, sleep_unless_interrupted,
 };
 use crate::config::values::HostPort;
-use crate::{print_error, print_line};
+use crate::streams::{print_error, print_line};
 
 /// Options of `import`.
 #[derive(Debug, clap::Args)]
