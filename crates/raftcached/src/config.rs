@@ -8,13 +8,13 @@ pub(crate) mod extended;
 pub(crate) mod fuzzing;
 mod listen;
 pub(crate) mod listen_address;
+mod option_error;
 pub(crate) mod options;
 pub(crate) mod secrets;
 pub(crate) mod values;
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use engine::Reserves;
@@ -29,6 +29,7 @@ pub(crate) use listen::{
     NodeAddress, PEER_PORT_OFFSET,
 };
 
+use crate::config::option_error::{OptionError, file_of, refuse};
 use crate::config::options::Options;
 use crate::config::secrets::SECRET_VARIABLE;
 use crate::config::values::{AllowedHost, Durability, ElectionTimeout, HostPort, List};
@@ -220,23 +221,6 @@ impl Process {
     }
 }
 
-/// An invalid option, with its name and the reason.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct OptionError(String);
-
-fn refuse<T>(option: &str, value: impl fmt::Display, why: &str) -> Result<T, OptionError> {
-    Err(OptionError(format!("{option} {value}: {why}")))
-}
-
-/// Refuses an empty path, which clap catches on the command line but not in a file.
-fn file_of(option: &str, file: &Path) -> Result<PathBuf, OptionError> {
-    if file.as_os_str().is_empty() {
-        return Err(OptionError(format!("{option} is empty: give the path of a file")));
-    }
-    Ok(file.to_owned())
-}
-
 fn name(options: &Options) -> Result<String, OptionError> {
     let Some(name) = &options.name else {
         return match &options.join {
@@ -316,15 +300,6 @@ fn reserves(options: &Options, memory_limit: u64) -> Result<Reserves, OptionErro
     }
     let too_many = || format!("--reserve: give at most {} prefixes", Reserves::COUNT_MAX);
     Reserves::new(by_prefix).ok_or_else(|| OptionError(too_many()))
-}
-
-fn count(option: &str, given: Option<u32>, default: usize, max: u32) -> Result<usize, OptionError> {
-    match given {
-        None => Ok(default),
-        Some(0) => refuse(option, 0, "must be at least 1"),
-        Some(count) if max < count => refuse(option, count, &format!("must be at most {max}")),
-        Some(count) => usize::try_from(count).map_err(|_| OptionError(format!("{option} {count}"))),
-    }
 }
 
 fn advertise(option: &str, given: Option<HostPort>) -> Result<Option<HostPort>, OptionError> {

@@ -1,5 +1,6 @@
 //! The command line.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::{Arg, Parser, Subcommand, ValueEnum};
@@ -10,6 +11,7 @@ use crate::commands::output::Output;
 use crate::commands::status::StatusOptions;
 use crate::commands::top::TopOptions;
 use crate::commands::transfer::{BackupOptions, ImportOptions, RestoreOptions};
+use crate::config::environment;
 use crate::config::options::Options;
 use crate::config::values::{HostPort, HostPorts, Respawn, host_without_port};
 
@@ -19,6 +21,19 @@ use crate::config::values::{HostPort, HostPorts, Respawn, host_without_port};
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: CliCommand,
+}
+
+impl Cli {
+    /// Reads the words of a command line, and the environment.
+    ///
+    /// # Errors
+    ///
+    /// As [`environment::read`].
+    pub(crate) fn read(
+        words: impl IntoIterator<Item = impl Into<OsString> + Clone>,
+    ) -> Result<Self, clap::Error> {
+        environment::read(words)
+    }
 }
 
 /// The command to execute.

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use frontend::{FrontendConfig, TlsOptions, Verify};
 
-use super::{OptionError, count, file_of, refuse};
 use crate::config::listen_address::ListenTls;
+use crate::config::option_error::{OptionError, count, file_of, refuse};
 use crate::config::options::Options;
 use crate::config::values::{Dialect, IdleTimeout, List, Port};
 

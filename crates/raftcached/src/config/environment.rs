@@ -12,41 +12,39 @@ use std::net::SocketAddr;
 
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
-use clap::{Arg, ArgMatches, Command, CommandFactory as _, FromArgMatches as _};
+use clap::{Arg, ArgMatches, Args as _, Command, Parser};
 
-use crate::commands::cli::Cli;
+use crate::config::options::{Options, value_name};
 use crate::config::secrets;
 use crate::streams::print_error;
 
-impl Cli {
-    /// Reads the words of a command line, and the environment except for service links. Refuses a
-    /// secret, and a value in quotation marks, which would be part of a file's name. Warns of odd
-    /// paths.
-    ///
-    /// # Errors
-    ///
-    /// If the arguments are invalid, or ask for the help or the version.
-    pub(crate) fn read(
-        words: impl IntoIterator<Item = impl Into<OsString> + Clone>,
-    ) -> Result<Self, clap::Error> {
-        let mut command = Self::command();
-        let arguments = command.get_subcommands().flat_map(Command::get_arguments);
-        let quoted = arguments.filter_map(variable).find(|(_, value)| is_quoted(value.trim()));
-        if let Some((name, _)) = quoted {
-            // The value is not shown, because it may be a secret.
-            let why = format!("{name}: remove the quotation marks, which are part of the value");
-            return Err(command.error(ErrorKind::ValueValidation, why));
-        }
-        let mut command = command.mut_subcommands(|command| command.mut_args(as_intended));
-        let mut matches = command.try_get_matches_from_mut(words).map_err(secrets::conceal)?;
-        let values = given_values(&command, &matches);
-        for Given { source, option, value, .. } in &values {
-            secrets::check(source, option, value)
-                .map_err(|why| clap::Error::raw(ErrorKind::ValueValidation, format!("{why}\n")))?;
-        }
-        values.iter().filter(|given| given.is_path).for_each(warn_of_odd_path);
-        Self::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
+/// Reads the words of a command line, and the environment except for service links. Refuses a
+/// secret, and a value in quotation marks, which would be part of a file's name. Warns of odd
+/// paths.
+///
+/// # Errors
+///
+/// If the arguments are invalid, or ask for the help or the version.
+pub(crate) fn read<Cli: Parser>(
+    words: impl IntoIterator<Item = impl Into<OsString> + Clone>,
+) -> Result<Cli, clap::Error> {
+    let mut command = Cli::command();
+    let arguments = command.get_subcommands().flat_map(Command::get_arguments);
+    let quoted = arguments.filter_map(variable).find(|(_, value)| is_quoted(value.trim()));
+    if let Some((name, _)) = quoted {
+        // The value is not shown, because it may be a secret.
+        let why = format!("{name}: remove the quotation marks, which are part of the value");
+        return Err(command.error(ErrorKind::ValueValidation, why));
     }
+    let mut command = command.mut_subcommands(|command| command.mut_args(as_intended));
+    let mut matches = command.try_get_matches_from_mut(words).map_err(secrets::conceal)?;
+    let values = given_values(&command, &matches);
+    for Given { source, option, value, .. } in &values {
+        secrets::check(source, option, value)
+            .map_err(|why| clap::Error::raw(ErrorKind::ValueValidation, format!("{why}\n")))?;
+    }
+    values.iter().filter(|given| given.is_path).for_each(warn_of_odd_path);
+    Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))
 }
 
 /// Logs the variables that have no effect on a node, or on an agent.
@@ -56,9 +54,8 @@ pub(crate) fn warn(is_node: bool) {
             "{AGENT_CLUSTER} ignored: this is a node; for an agent, run raftcached agent"
         );
     }
-    let cli = Cli::command();
-    let options = cli.find_subcommand("server").into_iter().flat_map(Command::get_arguments);
-    for (variable, value) in options.filter_map(link) {
+    let options = Options::augment_args(Command::new("server"));
+    for (variable, value) in options.get_arguments().filter_map(link) {
         tracing::warn!(
             "{variable}={value} ignored: Kubernetes or docker --link has set it, as the address or \
              the name of another container"
@@ -145,11 +142,6 @@ fn warn_of_odd_path(Given { source, option, value: path, .. }: &Given) {
 
 fn is_path(arg: &Arg) -> bool {
     ["DIR", "FILE"].contains(&value_name(arg))
-}
-
-/// The placeholder of an option's value in the help, which also tells the kind of value.
-pub(super) fn value_name(arg: &Arg) -> &str {
-    arg.get_value_names().and_then(<[_]>::first).map_or("", |name| name.as_str())
 }
 
 /// The variable of this option and its value, if that is a service link.

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use super::{OptionError, refuse};
 use crate::config::listen_address::{ListenAddress, ListenTls, Place, RedisAddress};
+use crate::config::option_error::{OptionError, refuse};
 use crate::config::options::Options;
 use crate::config::values::{HostPort, List, Port};
 

@@ -10,7 +10,6 @@ use clap::Arg;
 use replication::tls::SecretText;
 use serde::Deserialize;
 
-use crate::config::environment::value_name;
 use crate::config::listen_address::{ListenAddress, RedisAddress};
 use crate::config::secrets::{self, SECRET_VARIABLE};
 use crate::config::values::{
@@ -565,6 +564,11 @@ fn switch(arg: Arg) -> Arg {
         .require_equals(true)
         .default_missing_value("true")
         .value_parser(values::boolean)
+}
+
+/// The placeholder of an option's value in the help, which also tells the kind of value.
+pub(super) fn value_name(arg: &Arg) -> &str {
+    arg.get_value_names().and_then(<[_]>::first).map_or("", |name| name.as_str())
 }
 
 /// Merges two sources of options: the first one wins, option by option.
