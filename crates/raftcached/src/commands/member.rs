@@ -7,14 +7,108 @@ pub(crate) mod resize;
 use std::io::{BufRead as _, IsTerminal as _};
 use std::time::{Duration, Instant};
 
+use clap::Subcommand;
 use replication::status::{ClusterStatus, NodeStatus};
 use serde_json::{Value, json};
 
-use crate::commands::cli::{ChangeOptions, MemberCommand, MemberOptions};
 use crate::commands::output::Output;
 use crate::commands::{http, status};
 use crate::config::values::HostPort;
 use crate::streams::{print_error, print_line};
+
+/// Options of `member`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct MemberOptions {
+    #[command(subcommand)]
+    pub(crate) command: MemberCommand,
+
+    /// Admin addresses of nodes, tried in order
+    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', global = true)]
+    #[arg(default_value = "127.0.0.1:31211", env = "RAFTCACHED_CLUSTER", hide_env_values = true)]
+    pub(crate) cluster: Vec<HostPort>,
+
+    /// Output format
+    #[arg(short = 'o', long, value_name = "FORMAT", default_value = "text", global = true)]
+    pub(crate) output: Output,
+}
+
+/// The action of `member`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum MemberCommand {
+    /// List the members of the cluster
+    List,
+    /// Add a node that was started with `--bootstrap-expect 0`
+    ///
+    /// The node catches up as a learner, then becomes a voter. A node started with --join needs no
+    /// such command.
+    Add {
+        /// Name of the node, as given to its --name
+        name: String,
+        /// Peer address of the node
+        #[arg(long, value_name = "HOST:PORT")]
+        peer: HostPort,
+        #[command(flatten)]
+        how: ChangeOptions,
+    },
+    /// Remove a node, dead or alive
+    Remove {
+        /// Name of the node
+        name: String,
+        #[command(flatten)]
+        how: ChangeOptions,
+    },
+    /// Replace a node with one that was started with `--bootstrap-expect 0`
+    Replace {
+        /// Name of the node to remove, dead or alive
+        old: String,
+        /// Name of the new node, as given to its --name
+        new: String,
+        /// Peer address of the new node
+        #[arg(long, value_name = "HOST:PORT")]
+        peer: HostPort,
+        #[command(flatten)]
+        how: ChangeOptions,
+    },
+    /// Let other machines join a standalone node
+    ///
+    /// First add `join` and `secret-file`, or `peer-listen` and certificates, to the node's
+    /// --config file. The node reloads it, and keeps its items and connections.
+    Open,
+    /// Finish an upgrade, and enable the features of the new version
+    ///
+    /// `raftcached status` asks for this once all nodes run the new version. Afterwards, no node
+    /// can be rolled back.
+    FinishUpgrade,
+    /// Start a new cluster from one node after permanent quorum loss
+    ///
+    /// Acknowledged writes that this node lacks are lost. Do not use it if the other nodes can
+    /// return with their data.
+    Recover {
+        /// Name of the node; give its admin address in --cluster
+        #[arg(long, value_name = "NAME")]
+        from: String,
+        /// Do not ask for confirmation
+        #[arg(long)]
+        yes_some_writes_may_be_lost: bool,
+        /// Discard the items of this live node; may be repeated
+        #[arg(long, value_name = "NAME")]
+        discard: Vec<String>,
+        /// Show the node's item count and log, and change nothing
+        #[arg(long)]
+        dry_run: bool,
+    },
+}
+
+/// How a change is made.
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub(crate) struct ChangeOptions {
+    /// Show the steps, and change nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Stop waiting for the change after this many seconds; the change continues
+    #[arg(long, value_name = "SECONDS", default_value_t = 600)]
+    pub(crate) timeout: u64,
+}
 
 /// The exit status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
