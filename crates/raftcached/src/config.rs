@@ -1,7 +1,6 @@
 //! A node's configuration after validation: every value in here can be used as it is.
 
 mod clients;
-pub(crate) mod drop_in;
 pub(crate) mod environment;
 pub(crate) mod extended;
 #[cfg(fuzzing)]

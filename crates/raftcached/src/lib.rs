@@ -2,6 +2,12 @@
 //!
 //! The program as a library: command line, wiring, signals. The logic of a node is in the other
 //! crates; see `ARCHITECTURE.md`.
+//!
+//! # Layout
+//!
+//! Read in this order; each module imports only later ones: `commands` (the command line and the
+//! subcommands), `run` (a node or an agent as a process), `config` (options and their validation),
+//! `failure` and `streams`.
 
 mod commands;
 mod config;
@@ -18,14 +24,14 @@ use clap::error::ErrorKind;
 use replication::ResizeAction;
 
 use crate::commands::cli::{Cli, CliCommand};
+use crate::commands::drop_in::Invocation;
 use crate::commands::{
-    bench, cert, convert, dev, drain, generate, health, member, status, top, transfer,
+    agent, bench, cert, convert, dev, drain, drop_in, generate, health, member, server, status,
+    top, transfer,
 };
-use crate::config::drop_in;
-use crate::config::drop_in::Invocation;
 use crate::config::options::Options;
 use crate::failure::{EX_USAGE, Failure};
-use crate::run::{agent, process, server, service};
+use crate::run::{process, service};
 use crate::streams::{STDERR, print_error};
 
 /// The fuzz targets call these functions.

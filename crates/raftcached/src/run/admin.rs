@@ -13,7 +13,7 @@ mod starting;
 mod state;
 
 pub(crate) use starting::while_loading;
-pub(crate) use state::{Admin, Phase};
+pub(crate) use state::{Admin, Phase, ReadConfig};
 
 #[cfg(fuzzing)]
 pub(crate) use members::fuzzing;

@@ -9,20 +9,17 @@ use replication::tls::PeerTls;
 use replication::world::World;
 use replication::{Agent, AgentConfig};
 
-use crate::commands::cli::AgentOptions;
-use crate::commands::transfer::access;
 use crate::config::extended::Tuning;
-use crate::config::options::Options;
-use crate::config::values::{HostPorts, Millis};
-use crate::config::{ClientAddress, Config, drop_in, is_node_name};
+use crate::config::values::HostPorts;
+use crate::config::{ClientAddress, Config};
 use crate::failure::Failure;
-use crate::run::addresses::{bind_http, host_name};
+use crate::run::addresses::bind_http;
 use crate::run::clients::Clients;
 use crate::run::handover::{Handover, Inherited};
 use crate::run::life::{AdminPort, Host, Life};
+use crate::run::process;
 use crate::run::report::keep_reporting;
-use crate::run::setup::{configure, prepare, warn_of_unprotected};
-use crate::run::{check, process};
+use crate::run::setup::warn_of_unprotected;
 
 /// The options that only an endpoint without a copy of the items has.
 pub(crate) struct AgentSetup {
@@ -32,47 +29,11 @@ pub(crate) struct AgentSetup {
     pub(crate) takes_over: bool,
 }
 
-/// Runs an agent until it is told to end, and returns the exit status.
+/// Serves clients without a copy of the items. The caller has run `setup::prepare`.
 ///
 /// # Errors
 ///
 /// If the agent cannot start or continue.
-pub(crate) fn run(options: AgentOptions) -> Result<u8, Failure> {
-    if options.options.memcached.license {
-        drop_in::licence();
-        return Ok(0);
-    }
-    let old_servers = old_servers(&options).map_err(Failure::bad_option)?;
-    let AgentOptions { clusters, take_over: takes_over, options, .. } = options;
-    check(&options, takes_over).map_err(Failure::bad_option)?;
-    let checks_only = options.check;
-    let (config, tuning) = configure(options, with_defaults)?;
-    if checks_only {
-        return check::files(&config, None);
-    }
-    let tls = prepare(&config, None)?;
-    let old_servers =
-        old_servers.map(|old| OldServers { value_len_max: config.item_len_max, ..old });
-    run_until_stopped(&config, tuning, AgentSetup { clusters, old_servers, takes_over }, tls)
-}
-
-fn with_defaults(options: Options) -> Options {
-    let host = || Some(host_name()).filter(|name| is_node_name(name));
-    Options {
-        name: options.name.clone().or_else(host).or_else(|| Some("agent".to_owned())),
-        // Applications connect again at once, so nothing is gained by closing connections in turn.
-        drain_time: options.drain_time.or(Some(Millis(0))),
-        // One thread is enough for the clients of one application, and avoids cross-thread wakeups.
-        threads: options.threads.or(Some(1)),
-        ..options
-    }
-}
-
-/// Serves clients without a copy of the items. The caller has run [`prepare`].
-///
-/// # Errors
-///
-/// As [`run`].
 pub(crate) fn run_until_stopped(
     config: &Config,
     tuning: Tuning,
@@ -116,6 +77,7 @@ pub(crate) fn run_until_stopped(
         // An agent is no member: with a member's name, its metrics would be those of that node.
         name: config.without_copy.as_ref().map(|_| config.name.clone()).unwrap_or_default(),
         certificates: host.certificates.clone(),
+        read_config: None,
     };
     let life = async {
         tokio::select! {
@@ -182,41 +144,6 @@ async fn reach_cluster(agent: &Agent) {
     while !agent.reaches_cluster().await {
         tokio::time::sleep(LOOK_EVERY).await;
     }
-}
-
-/// The servers of `--move-from`, with their login and TLS settings.
-fn old_servers(options: &AgentOptions) -> anyhow::Result<Option<OldServers>> {
-    let Some(HostPorts(addresses)) = &options.move_from else { return Ok(None) };
-    let (password, ca) = (options.move_from_password.as_deref(), options.move_from_ca.as_deref());
-    Ok(Some(OldServers {
-        addresses: addresses.iter().map(ToString::to_string).collect(),
-        login: password.map(|path| access::login("--move-from-password", path)).transpose()?,
-        tls: ca.map(|path| access::tls("--move-from-ca", path)).transpose()?,
-        ..OldServers::default()
-    }))
-}
-
-/// Refuses options that have no effect without a copy of the items, so that no user relies on them.
-fn check(options: &Options, takes_over: bool) -> anyhow::Result<()> {
-    let of_nodes = [
-        ("--join", options.join.is_some()),
-        ("--bootstrap-expect", options.bootstrap_expect.is_some()),
-        ("--wait-for-map", options.wait_for_map.is_some()),
-        ("--data-dir", options.data_dir.is_some()),
-        ("--peer-listen", options.peer_listen.is_some()),
-        ("--reserve", options.reserve.is_some()),
-        ("--quorum-reads", options.quorum_reads.is_some()),
-        ("--detect-slow-nodes", options.detect_slow_nodes.is_some()),
-    ];
-    if let Some((option, _)) = of_nodes.iter().find(|(_, given)| *given) {
-        anyhow::bail!("{option} is for nodes: an agent holds no items; --cluster names the nodes");
-    }
-    if takes_over && options.daemon == Some(true) {
-        anyhow::bail!(
-            "--take-over with -d could not report a failure: use & or setsid instead of -d"
-        );
-    }
-    Ok(())
 }
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);

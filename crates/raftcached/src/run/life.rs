@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use crate::config::Config;
-use crate::run::admin::{self, Admin, Phase, Role};
+use crate::run::admin::{self, Admin, Phase, ReadConfig, Role};
 use crate::run::certificates::{Certificates, reload_on_hangup};
 use crate::run::clients::Clients;
 use crate::run::ending::{Ending, Endings, Request};
@@ -78,6 +78,7 @@ pub(crate) struct AdminPort {
     /// The name of this member; empty for an agent.
     pub(crate) name: String,
     pub(crate) certificates: Certificates,
+    pub(crate) read_config: Option<ReadConfig>,
 }
 
 /// A process from the opening of its admin port to its end.
@@ -99,7 +100,7 @@ impl Life {
         config: &Config,
         role: R,
         clients: &Clients,
-        AdminPort { listeners, mut hosts, name, certificates }: AdminPort,
+        AdminPort { listeners, mut hosts, name, certificates, read_config }: AdminPort,
     ) -> anyhow::Result<Self> {
         let (endings, requests) = Endings::new()?;
         let shutdown = config.clients.may_shut_down.then(|| endings.for_clients());
@@ -119,6 +120,7 @@ impl Life {
             scratch,
             requests,
             certificates,
+            read_config,
         };
         let (end_admin, admin_ends) = oneshot::channel::<()>();
         let http = admin::serve(listeners, admin, admin_ends.map(drop));

@@ -24,71 +24,64 @@ use replication::{
     Addresses, DataDir, Fatal, Loading, LogLimits, MemberError, Node, NodeConfig, RecoveryImage,
 };
 
-use crate::config::drop_in;
-use crate::config::options::Options;
+use crate::config::extended::Tuning;
 use crate::config::values::HostPorts;
 use crate::config::{Config, PeerSecurity};
 use crate::failure::Failure;
 use crate::run::addresses::{self, Advertised, Listeners};
-use crate::run::admin;
+use crate::run::admin::members::RECOVERY_SUFFIX;
+use crate::run::admin::{self, ReadConfig};
 use crate::run::agent::{self, AgentSetup};
-use crate::run::check;
 use crate::run::clients::Clients;
 use crate::run::ending::{Ending, Request};
 use crate::run::handover::Inherited;
 use crate::run::life::{AdminPort, Host, Life};
 use crate::run::process;
 use crate::run::service;
-use crate::run::setup::{configure, prepare, warn_of_unprotected};
+use crate::run::setup::{prepare, warn_of_unprotected};
 
 /// Runs one node until it is told to end, and returns the exit status.
 ///
 /// # Errors
 ///
 /// The error that keeps the node from starting or going on, with the exit status.
-pub(crate) fn run(options: Options) -> Result<u8, Failure> {
-    if options.memcached.license {
-        drop_in::licence();
-        return Ok(0);
-    }
-    let checks_only = options.check;
-    let (config, tuning) = configure(options, |options| options)?;
-    if checks_only {
-        return check::files(&config, Some(&config.name));
-    }
-    let peer_tls = prepare(&config, Some(&config.name))?;
+pub(crate) fn run_until_stopped(
+    config: &Config,
+    tuning: Tuning,
+    read_config: ReadConfig,
+) -> Result<u8, Failure> {
+    let peer_tls = prepare(config, Some(&config.name))?;
     if let Some(member) = config.without_copy.clone() {
         // A node that was invited has no --join.
         let clusters = vec![HostPorts([config.join.clone(), vec![member]].concat())];
         let setup = AgentSetup { clusters, old_servers: None, takes_over: false };
-        return agent::run_until_stopped(&config, tuning, setup, peer_tls);
+        return agent::run_until_stopped(config, tuning, setup, peer_tls);
     }
-    let clients = Clients::open(&config, tuning, &mut Inherited::default())?;
-    let listeners = Listeners::bind(&config)?;
-    addresses::warn_of_unreachable(&config, listeners.peer.main);
-    let advertised = listeners.advertised(&config, &clients.listeners);
-    describe(&config, &clients, &listeners, &advertised);
+    let clients = Clients::open(config, tuning, &mut Inherited::default())?;
+    let listeners = Listeners::bind(config)?;
+    addresses::warn_of_unreachable(config, listeners.peer.main);
+    let advertised = listeners.advertised(config, &clients.listeners);
+    describe(config, &clients, &listeners, &advertised);
 
-    let host = Host::new(&config, &clients, peer_tls.clone())?;
-    let _pidfile = process::write_pidfile(&config)?;
+    let host = Host::new(config, &clients, peer_tls.clone())?;
+    let _pidfile = process::write_pidfile(config)?;
     engine::set_hash_secret(rand::random());
     let start = |loading| {
-        service::busy(|| {
-            start_node(&config, &advertised, listeners.peer.sockets, peer_tls, loading)
-        })
+        service::busy(|| start_node(config, &advertised, listeners.peer.sockets, peer_tls, loading))
     };
     let ports = listeners.admin.sockets.iter().chain(&listeners.metrics);
     let node = admin::while_loading(&config.name, ports.collect(), start)?;
-    delete_abandoned_recovery_files(&config);
+    delete_abandoned_recovery_files(config);
     let own = [&advertised.peer, &advertised.admin].into_iter().chain(&config.join);
     let admin = AdminPort {
         listeners: (listeners.admin.sockets, listeners.metrics),
         hosts: own.map(|address| address.host.clone()).collect(),
         name: config.name.clone(),
         certificates: host.certificates.clone(),
+        read_config: Some(read_config),
     };
-    let served = host.run(&node, serve(&config, &node, clients, admin));
-    served.map_err(|error| start_again(&config, error))
+    let served = host.run(&node, serve(config, &node, clients, admin));
+    served.map_err(|error| start_again(config, error))
 }
 
 /// Re-executes the program without a copy of the items, or as an empty replica, if `error` calls
@@ -346,4 +339,3 @@ const MOVE_LIMIT: Duration = Duration::from_secs(1);
 /// Orchestrators wait for ten seconds or more before they kill a process.
 const STOP_LIMIT: Duration = Duration::from_secs(8);
 const BEGIN_FROM: &str = "--begin-from";
-pub(crate) const RECOVERY_SUFFIX: &str = ".recovery.tmp";

@@ -8,7 +8,7 @@ use replication::tls::{PeerTls, TlsFile};
 use crate::config::extended::{self, Tuning};
 use crate::config::options::Options;
 use crate::config::secrets::{SECRET_VARIABLE, up_to_colon};
-use crate::config::{Config, PeerSecurity, drop_in, secret_option};
+use crate::config::{Config, PeerSecurity, secret_option};
 use crate::failure::Failure;
 
 /// Merges and validates the options of all sources. `defaults` fills in options that no source has
@@ -17,7 +17,6 @@ pub(crate) fn configure(
     mut options: Options,
     defaults: impl FnOnce(Options) -> Options,
 ) -> Result<(Config, Tuning), Failure> {
-    drop_in::check_ignored(&options.ignored).map_err(Failure::bad_option)?;
     let tuning = extended::take(&mut options).map_err(anyhow::Error::from)?;
     let options = options.with_memcacheds_environment().with_secret().with_file();
     let config = Config::try_from(defaults(options.map_err(Failure::bad_option)?));

@@ -126,6 +126,8 @@ struct MoveKeys {
 
 /// The default rate of a move, in MiB per second.
 pub(crate) const RATE_MIB: u16 = 40;
+/// The end of the name of a file that `recover` saves.
+pub(crate) const RECOVERY_SUFFIX: &str = ".recovery.tmp";
 
 /// Why a request is not granted.
 struct Refusal(StatusCode, String);
@@ -227,7 +229,7 @@ async fn save(admin: &Admin, discard: Vec<String>) -> Result<PathBuf, Refusal> {
     let prefix = format!("raftcached-{}-", admin.name);
     let file = tempfile::Builder::new()
         .prefix(&prefix)
-        .suffix(crate::run::server::RECOVERY_SUFFIX)
+        .suffix(RECOVERY_SUFFIX)
         .tempfile_in(&admin.scratch);
     let file = file.map_err(|error| unsaved(&error))?;
     let handle = file.reopen().map_err(|error| unsaved(&error))?;

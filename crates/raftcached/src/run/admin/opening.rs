@@ -7,11 +7,8 @@
 use anyhow::Context as _;
 
 use super::state::Admin;
-use crate::commands::cli::{Cli, CliCommand};
-use crate::config::Config;
-use crate::config::drop_in::Invocation;
 use crate::run::addresses::{advertised_peer, main_address, own_addresses};
-use crate::run::setup::{configure, load_peer_tls, peer_addresses};
+use crate::run::setup::{load_peer_tls, peer_addresses};
 
 /// Opens the node to peers, and returns lines with the result and the operator's next step.
 ///
@@ -20,8 +17,9 @@ use crate::run::setup::{configure, load_peer_tls, peer_addresses};
 /// If the options are invalid, or the node cannot be opened to peers. The node then stays alone.
 pub(crate) async fn open(admin: Admin) -> anyhow::Result<Vec<String>> {
     let name = admin.name.clone();
+    let read_config = admin.read_config.context("this process is not a node")?;
     let read = tokio::task::spawn_blocking(move || {
-        let config = own_config().with_context(|| format!("the options of {name}"))?;
+        let config = read_config().with_context(|| format!("the options of {name}"))?;
         anyhow::ensure!(config.name == name, "this node is called {name}: set name = \"{name}\"");
         anyhow::ensure!(
             !config.join.is_empty(),
@@ -50,18 +48,4 @@ pub(crate) async fn open(admin: Admin) -> anyhow::Result<Vec<String>> {
         format!("{name} listens for other nodes on {address}, and they reach it at {peer}"),
         next,
     ])
-}
-
-/// The configuration from this process's command line and the current content of `--config`.
-fn own_config() -> anyhow::Result<Config> {
-    let (Invocation::Command(words) | Invocation::Implied(words) | Invocation::AsMemcached(words)) =
-        Invocation::by(std::env::args_os())
-    else {
-        anyhow::bail!("this process is not a node")
-    };
-    let CliCommand::Server(options) = Cli::read(words)?.command else {
-        anyhow::bail!("this process is not a node")
-    };
-    let (config, _) = configure(options, |options| options).map_err(|failure| failure.error)?;
-    Ok(config)
 }

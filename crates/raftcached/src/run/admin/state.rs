@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use replication::Node;
 use tokio::sync::mpsc;
 
+use crate::config::Config;
 use crate::run::certificates::Certificates;
 use crate::run::ending;
 
@@ -24,7 +25,12 @@ pub(crate) struct Admin<R = Node> {
     pub(crate) scratch: PathBuf,
     pub(crate) requests: mpsc::Sender<ending::Request>,
     pub(crate) certificates: Certificates,
+    /// `None` for an endpoint without a copy of the items.
+    pub(crate) read_config: Option<ReadConfig>,
 }
+
+/// Reads the options of this node again, with the current content of `--config`. It may block.
+pub(crate) type ReadConfig = fn() -> anyhow::Result<Config>;
 
 /// The phase of the node's life cycle.
 ///
