@@ -7,6 +7,7 @@ pub(crate) mod extended;
 pub(crate) mod fuzzing;
 mod listen;
 pub(crate) mod listen_address;
+pub(crate) mod node_options;
 mod option_error;
 pub(crate) mod options;
 pub(crate) mod secrets;

@@ -6,6 +6,7 @@ use crate::commands::cli::AgentOptions;
 use crate::commands::drop_in;
 use crate::commands::transfer::access;
 use crate::config::is_node_name;
+use crate::config::node_options::NodeOptions;
 use crate::config::options::Options;
 use crate::config::values::{HostPorts, Millis};
 use crate::failure::Failure;
@@ -65,18 +66,10 @@ fn old_servers(options: &AgentOptions) -> anyhow::Result<Option<OldServers>> {
 
 /// Refuses options that have no effect without a copy of the items, so that no user relies on them.
 fn check(options: &Options, takes_over: bool) -> anyhow::Result<()> {
-    let of_nodes = [
-        ("--join", options.join.is_some()),
-        ("--bootstrap-expect", options.bootstrap_expect.is_some()),
-        ("--wait-for-map", options.wait_for_map.is_some()),
-        ("--data-dir", options.data_dir.is_some()),
-        ("--peer-listen", options.peer_listen.is_some()),
-        ("--reserve", options.reserve.is_some()),
-        ("--quorum-reads", options.quorum_reads.is_some()),
-        ("--detect-slow-nodes", options.detect_slow_nodes.is_some()),
-    ];
-    if let Some((option, _)) = of_nodes.iter().find(|(_, given)| *given) {
-        anyhow::bail!("{option} is for nodes: an agent holds no items; --cluster names the nodes");
+    if let Some(option) = NodeOptions::of(options).first_refused() {
+        anyhow::bail!(
+            "--{option} is for nodes: an agent holds no items; --cluster names the nodes"
+        );
     }
     if takes_over && options.daemon == Some(true) {
         anyhow::bail!(

@@ -12,6 +12,7 @@ use crate::commands::status::StatusOptions;
 use crate::commands::top::TopOptions;
 use crate::commands::transfer::{BackupOptions, ImportOptions, RestoreOptions};
 use crate::config::environment;
+use crate::config::node_options::NodeOptions;
 use crate::config::options::Options;
 use crate::config::values::{HostPort, HostPorts, Respawn, host_without_port};
 
@@ -185,24 +186,11 @@ pub(crate) struct AgentOptions {
 
 /// Hides an option from the help of `agent` if the option applies only to nodes.
 fn hide_node_option(option: Arg) -> Arg {
-    let id = option.get_id().as_str();
-    let is_of_nodes = matches!(option.get_help_heading(), Some("Cluster" | "Storage"))
-        && !["admin_listen", "admin_allowed_hosts", "metrics_listen"].contains(&id)
-        || [
-            "disable_evictions",
-            "election_timeout",
-            "isolation_close",
-            "quorum_reads",
-            "detect_slow_nodes",
-            "reserve",
-            "insecure_peers",
-        ]
-        .contains(&id);
-    let is_hidden = option.is_hide_set() || is_of_nodes;
-    if id == "name" {
+    if option.get_id() == "name" {
         let help = "Name under which the cluster lists this agent [default: the host name]";
         return option.help(help).long_help(help);
     }
+    let is_hidden = option.is_hide_set() || NodeOptions::includes(&option);
     option.hide(is_hidden)
 }
 
