@@ -1,7 +1,6 @@
 //! The accounted memory of items, which `-m` limits on all replicas alike.
 
 use crate::batch::{VERSION_4, VERSION_5};
-use crate::eviction::Segment;
 use crate::slot::Slot;
 
 /// The rules for accounting and eviction, which must be the same on all replicas.
@@ -34,14 +33,13 @@ impl MemoryRules {
     #[inline]
     pub(crate) fn item_bytes(self, data_len: u64) -> u64 {
         let first = data_len + FIRST_OVERHEAD + rounding(data_len + FIRST_HEADER_LEN);
+        // Capped at the size under `First`, so that an upgrade evicts no item.
+        let allocated = data_len + HEADER_LEN;
+        let by_use = first.min(allocated + rounding(allocated) + ITEM_OVERHEAD);
         match self {
             Self::First => first,
-            // Capped at the size under `First`, so that an upgrade evicts no item.
-            Self::ByUse => {
-                let allocated = data_len + HEADER_LEN;
-                first.min(allocated + rounding(allocated) + ITEM_OVERHEAD)
-            }
-            Self::Compact => Self::ByUse.item_bytes(data_len) - COMPACT_SAVING,
+            Self::ByUse => by_use,
+            Self::Compact => by_use - COMPACT_SAVING,
         }
     }
 }
@@ -50,9 +48,7 @@ impl MemoryRules {
 #[inline]
 fn rounding(allocated: u64) -> u64 {
     match allocated.saturating_sub(1).checked_ilog2() {
-        Some(log) if SMALL_CLASSES_LOG <= log => {
-            allocated.next_multiple_of(1 << (log - 2)) - allocated
-        }
+        Some(log) if SMALL_CLASSES_LOG <= log => allocated.wrapping_neg() & ((1 << (log - 2)) - 1),
         // Up to 128 bytes classes are 16 bytes apart, which the overhead covers.
         _ => 0,
     }
@@ -64,11 +60,8 @@ pub(crate) struct Totals {
     pub(crate) items: u64,
     /// Accounted by [`MemoryRules::First`].
     bytes_first: u64,
-    /// Accounted by [`MemoryRules::ByUse`].
-    bytes_by_use: u64,
-    /// The part of `bytes_by_use` that is on probation.
-    bytes_on_probation: u64,
-    items_on_probation: u64,
+    /// Accounted by [`MemoryRules::Compact`].
+    bytes_compact: u64,
     /// Sum of [`Slot::digest`].
     pub(crate) digest: u64,
 }
@@ -76,16 +69,17 @@ pub(crate) struct Totals {
 impl Totals {
     #[inline]
     pub(crate) fn of(slot: &Slot) -> Self {
-        let bytes_by_use = MemoryRules::ByUse.item_bytes(slot.data.len());
-        let items_on_probation = u64::from(slot.bits.segment() == Segment::Probation);
         Self {
             items: 1,
             bytes_first: MemoryRules::First.item_bytes(slot.data.len()),
-            bytes_by_use,
-            bytes_on_probation: items_on_probation * bytes_by_use,
-            items_on_probation,
+            bytes_compact: MemoryRules::Compact.item_bytes(slot.data.len()),
             digest: slot.digest(),
         }
+    }
+
+    #[inline]
+    pub(crate) fn with_digest(self, digest: u64) -> Self {
+        Self { digest, ..self }
     }
 
     /// Counts `new` instead of `old`.
@@ -94,9 +88,7 @@ impl Totals {
         let change = |sum: &mut u64, old: u64, new| *sum = sum.wrapping_sub(old).wrapping_add(new);
         change(&mut self.items, old.items, new.items);
         change(&mut self.bytes_first, old.bytes_first, new.bytes_first);
-        change(&mut self.bytes_by_use, old.bytes_by_use, new.bytes_by_use);
-        change(&mut self.bytes_on_probation, old.bytes_on_probation, new.bytes_on_probation);
-        change(&mut self.items_on_probation, old.items_on_probation, new.items_on_probation);
+        change(&mut self.bytes_compact, old.bytes_compact, new.bytes_compact);
         change(&mut self.digest, old.digest, new.digest);
     }
 
@@ -105,24 +97,16 @@ impl Totals {
     pub(crate) fn bytes(&self, rules: MemoryRules) -> u64 {
         match rules {
             MemoryRules::First => self.bytes_first,
-            MemoryRules::ByUse => self.bytes_by_use,
-            MemoryRules::Compact => self.bytes_by_use - self.items * COMPACT_SAVING,
+            MemoryRules::ByUse => self.bytes_compact + self.items * COMPACT_SAVING,
+            MemoryRules::Compact => self.bytes_compact,
         }
-    }
-
-    /// Whether the items on probation exceed their share of the memory. A smaller share keeps more
-    /// protected items, and a larger share gives new items more time to be used.
-    pub(crate) fn is_probation_full(&self, rules: MemoryRules) -> bool {
-        let saving = if rules == MemoryRules::Compact { COMPACT_SAVING } else { 0 };
-        let on_probation = self.bytes_on_probation - self.items_on_probation * saving;
-        self.bytes(rules) < on_probation * PROBATION_PART
     }
 }
 
 /// Bytes that state version 4 accounts for an item besides the allocation of its key and value.
 const ITEM_OVERHEAD: u64 = 96;
 /// Leaves 52 bytes of the overhead: 40 for the slot, and 12 for the item's share of its bucket.
-const COMPACT_SAVING: u64 = 44;
+pub(crate) const COMPACT_SAVING: u64 = 44;
 /// Counters and hash in front of the shared key and value, and the length of the key.
 const HEADER_LEN: u64 = 25;
 /// Bytes of overhead for an item under [`MemoryRules::First`], including header and deadline.
@@ -130,8 +114,6 @@ pub(crate) const FIRST_OVERHEAD: u64 = 216;
 /// The length of the allocation's header that [`MemoryRules::First`] assumes.
 const FIRST_HEADER_LEN: u64 = 16;
 const SMALL_CLASSES_LOG: u32 = 7;
-/// Items on probation may take a fifth of the memory.
-pub(crate) const PROBATION_PART: u64 = 5;
 
 #[cfg(test)]
 mod tests {

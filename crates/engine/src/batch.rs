@@ -1,6 +1,6 @@
 //! The body of one raft entry: its origin and its commands.
 //!
-//! # Format, versions 1 to 7
+//! # Format, versions 1 to 8
 //!
 //! Numbers are little-endian. The commands stand one after the other, without padding; nothing
 //! follows the last one.
@@ -42,6 +42,7 @@
 //!  15 Map             see `map`
 //! and in version 7:
 //!  16 Reserve         len u32, then as in `reserves`
+//! Version 8 has no new command; a copy can be of a rewritten item.
 //!
 //! mode       0 Set, 1 Add, 2 Replace, 3 Append, 4 Prepend
 //! direction  0 Increment, 1 Decrement
@@ -194,12 +195,20 @@ pub(crate) struct Batch<'a> {
 impl<'a> Batch<'a> {
     /// Validates every command.
     pub(crate) fn decode(body: &'a [u8]) -> Result<Self, CorruptBatch> {
+        Self::decode_each(body, |_| ())
+    }
+
+    /// Validates every command, and passes those before the first corrupt one to `take`.
+    pub(crate) fn decode_each(
+        body: &'a [u8],
+        mut take: impl FnMut(Command<'a>),
+    ) -> Result<Self, CorruptBatch> {
         let (header, commands) = decode_header(body)?;
         let mut rest = commands;
         for _ in 0..header.command_count {
             let at = body.len() - rest.len();
-            command::decode(&mut rest, header.version)
-                .map_err(|reason| CorruptBatch { at, reason })?;
+            let command = command::decode(&mut rest, header.version);
+            take(command.map_err(|reason| CorruptBatch { at, reason })?);
         }
         if !rest.is_empty() {
             return Err(CorruptBatch { at: body.len() - rest.len(), reason: "trailing bytes" });
@@ -212,7 +221,7 @@ impl<'a> Batch<'a> {
         decode_header(body).ok().map(|(header, commands)| Self { header, commands })
     }
 
-    /// The commands in order. Decoding twice is cheaper than collecting the commands in a list.
+    /// The commands in order.
     pub(crate) fn commands(mut self) -> impl Iterator<Item = Command<'a>> {
         std::iter::from_fn(move || command::decode(&mut self.commands, self.header.version).ok())
             .take(self.header.command_count as usize)

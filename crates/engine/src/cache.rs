@@ -22,7 +22,7 @@ use crate::{
 
 /// The items with their times, limits and counters.
 ///
-/// All fields except `position`, `order`, `taken` and `buffer` are replicated.
+/// All fields except `position`, `hash`, `order`, `taken` and `buffer` are replicated.
 #[derive(Debug)]
 pub(crate) struct Cache {
     pub(crate) store: Items,
@@ -38,6 +38,8 @@ pub(crate) struct Cache {
     pub(crate) counters: Counters,
     /// Log position of the command that is being executed.
     position: LogPosition,
+    /// The hash of the command's key.
+    hash: u64,
     /// The order that the command gives to its item.
     order: LogPosition,
     taken: placement::TakenOrders,
@@ -89,6 +91,7 @@ impl Cache {
             share_digest: 0,
             counters: Counters::default(),
             position: LogPosition::default(),
+            hash: 0,
             order: LogPosition::default(),
             taken: placement::TakenOrders::default(),
             buffer: Vec::new(),
@@ -107,8 +110,14 @@ impl Cache {
     }
 
     /// Executes the command at log position `position`, from which new cas uniques are derived.
-    pub(crate) fn execute(&mut self, command: &Command<'_>, position: LogPosition) -> Outcome {
-        self.position = position;
+    /// `hash` is that of the command's key.
+    pub(crate) fn execute(
+        &mut self,
+        command: &Command<'_>,
+        hash: u64,
+        position: LogPosition,
+    ) -> Outcome {
+        (self.position, self.hash) = (position, hash);
         let policy = &mut self.store.policy;
         self.order = if command.key().is_empty() { policy.clock() } else { policy.tick() }
             .unwrap_or(position);
@@ -390,9 +399,10 @@ impl Cache {
         self.store.policy.clear();
     }
 
-    /// Finds the live item under `key`. A dead item under `key` is reclaimed.
+    /// Finds the live item under the command's key. A dead item under the key is reclaimed.
     fn live(&mut self, key: &[u8]) -> Option<ItemHead> {
-        let found = self.store.find(hash(key), key)?;
+        debug_assert_eq!(self.hash, hash(key));
+        let found = self.store.find(self.hash, key)?;
         if self.times.is_live(found.order, found.deadline, self.times.now) {
             return Some(found);
         }
@@ -449,13 +459,15 @@ impl Cache {
         }
         let data = Data::new(&mut self.buffer, key, value);
         let Metadata { flags, deadline, marks, cas } = *made;
-        let segment = self.admit(key, old.as_ref(), data.len());
+        let class = self.store.class_of(key, data.len());
+        let segment = self.admit(class, old.as_ref(), &data);
         let (order, written_at) = (self.order, self.times.now);
         let version = Version { data, flags, deadline, cas, marks, order, segment, written_at };
         match old {
-            None => self.store.insert(hash(key), version),
+            None => self.store.insert(self.hash, version),
             Some(old) => self.store.replace(&old, version),
         }
+        self.claim(class);
         self.counters.total_items += 1;
         true
     }

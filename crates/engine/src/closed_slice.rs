@@ -7,7 +7,9 @@ use crate::eviction::Segment;
 use crate::item::Deadline;
 use crate::shared::{Times, stripes_of};
 use crate::slot::Slot;
-use crate::{Expiry, ItemCopy, MapCommand, Reader, STATE_VERSION_OF_RESERVES};
+use crate::{
+    Expiry, ItemCopy, MapCommand, Reader, STATE_VERSION_OF_FLOORS, STATE_VERSION_OF_RESERVES,
+};
 
 /// The live items of a slice, oldest first. Their values are shared with the replica.
 #[derive(Debug)]
@@ -16,6 +18,8 @@ pub struct ClosedSlice {
     times: Times,
     /// The clock by which the items have ages, if the receiver can read ages.
     clock: Option<u64>,
+    /// The state version that the receiver can read.
+    version: u8,
     slots: Vec<Slot>,
     bytes: u64,
     /// The number of items scanned. Each replica scans as many items to drop the slice.
@@ -38,13 +42,16 @@ impl Reader {
         for stripe in stripes_of(share.lanes()).filter_map(|number| self.shared.stripe_at(number)) {
             // Scan a clone, so that the writer does not wait for the scan.
             let stripe = stripe.read().clone();
-            slots.extend(stripe.scan().inspect(|_| scanned += 1).filter(moves).cloned());
+            stripe.scan(|slot| {
+                scanned += 1;
+                slots.extend(Some(slot).filter(moves).cloned());
+            });
         }
         slots.sort_unstable_by_key(|slot| slot.order);
         let bytes = slots.iter().map(|slot| MemoryRules::Compact.item_bytes(slot.data.len())).sum();
         let clock = self.shared.clock.load(Ordering::Acquire);
         let clock = (clock != 0 && STATE_VERSION_OF_RESERVES <= version).then_some(clock);
-        Some(ClosedSlice { attempt, times, clock, slots, bytes, scanned })
+        Some(ClosedSlice { attempt, times, clock, version, slots, bytes, scanned })
     }
 }
 
@@ -71,8 +78,14 @@ impl ClosedSlice {
                 cas: slot.cas,
                 marks: slot.bits.marks(),
                 segment: match slot.bits.segment() {
-                    Segment::Used if self.clock.is_none() => Segment::Protected,
-                    segment @ (Segment::Probation | Segment::Used | Segment::Protected) => segment,
+                    Segment::Used | Segment::Rewritten if self.clock.is_none() => {
+                        Segment::Protected
+                    }
+                    Segment::Rewritten if self.version < STATE_VERSION_OF_FLOORS => Segment::Used,
+                    segment @ (Segment::Probation
+                    | Segment::Used
+                    | Segment::Protected
+                    | Segment::Rewritten) => segment,
                 },
                 age: self.clock.map(|now| now.saturating_sub(slot.order.0)),
             })

@@ -1,39 +1,46 @@
 //! Chooses the items to evict. `docs/design/state.md` gives the reasons.
 //!
-//! From state version 7 on, items of similar size and of the same reserve form a [`Class`]. Module
-//! `policy` chooses the class that loses an item. Each class has three queues:
+//! Items of similar size and of the same reserve form a [`Class`], which has one queue for each
+//! [`Segment`]:
 //!
 //! ```text
-//!   stored ──▶ Probation ── read ──▶ Used ── read again ──▶ Protected ◀─┐ read
-//!                  │                 │  ▲                     │   └─────┘
-//!                  └──▶ evicted ◀────┘  └──── overflow ───────┘
+//!   stored ──▶ Probation ── read ──▶ Used ── read ──▶ Protected ◀── read, or touch of any item
+//!
+//!   any item ── overwritten ──▶ Rewritten ── read ──▶ Protected
 //! ```
+//!
+//! Module `rules` chooses the queue that loses its oldest item, and `queues` finds that item.
+//! `policy` holds the replicated state, and chooses between `rules` and the `frozen` ones.
 
-pub(crate) mod legacy;
+pub(crate) mod frozen;
 mod policy;
 mod queues;
+mod rules;
 
 pub(crate) use policy::Policy;
 pub(crate) use queues::{Place, Queues};
 
-use crate::Reserves;
 use crate::ids::LogPosition;
+use crate::{Reserves, UnixMillis};
 
 /// How much an item has been used.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Segment {
-    /// The item has not been used since it was stored.
+    /// The item has not been used since its key was first stored.
     #[default]
     Probation = 0,
-    /// The item has been used twice. In state versions 4 to 6, once is enough.
+    /// The item has been touched, or read after another use. From state version 4 on.
     Protected = 1,
-    /// From state version 7 on: the item has been used once, or has lost its protection.
+    /// The item has been read once. From state version 7 on.
     Used = 2,
+    /// The item's last use was a write. From state version 8 on.
+    Rewritten = 3,
 }
 
 impl Segment {
     /// All segments, by their numbers.
-    pub(crate) const ALL: [Self; 3] = [Self::Probation, Self::Protected, Self::Used];
+    pub(crate) const ALL: [Self; 4] =
+        [Self::Probation, Self::Protected, Self::Used, Self::Rewritten];
 }
 
 /// Items that compete with each other for memory.
@@ -48,27 +55,55 @@ impl Class {
     /// The class of an item whose key and value have `data_len` bytes together.
     #[inline]
     pub(crate) fn of(reserves: &Reserves, key: &[u8], data_len: u64) -> Self {
-        let len = data_len + CHUNK_OVERHEAD;
-        // Each doubling has at least three classes, which leaves a few steps to search.
-        let mut size = (3 * len.ilog2() as usize).saturating_sub(19).min(CHUNK_LENS.len());
-        while CHUNK_LENS.get(size).is_some_and(|chunk| *chunk < len) {
-            size += 1;
-        }
-        Self { group: reserves.group_of(key), size: u8::try_from(size).unwrap_or(u8::MAX) }
+        Self::in_group(reserves.group_of(key), data_len)
+    }
+
+    #[inline]
+    pub(crate) fn in_group(group: u8, data_len: u64) -> Self {
+        let steps = usize::try_from((data_len + CHUNK_OVERHEAD).div_ceil(CHUNK_STEP));
+        let size = steps.ok().and_then(|steps| SIZES.get(steps));
+        Self { group, size: size.copied().unwrap_or(SIZE_MAX) }
+    }
+
+    /// The number of classes that items can have.
+    fn count(reserves: &Reserves) -> usize {
+        (reserves.iter().len() + 1) * (CHUNK_LENS.len() + 1)
+    }
+
+    /// A number below [`Class::count`], which ascends with the class.
+    #[inline]
+    fn number(self) -> usize {
+        usize::from(self.group) * (CHUNK_LENS.len() + 1) + usize::from(self.size)
     }
 }
 
 /// The bytes that memcached adds to key and value.
 const CHUNK_OVERHEAD: u64 = 59;
+const CHUNK_STEP: u64 = 8;
+/// The size of items that exceed the last of `CHUNK_LENS`.
+const SIZE_MAX: u8 = 38;
 /// memcached's default slab classes, so that items that do not compete there do not compete here.
 #[expect(clippy::indexing_slicing, reason = "evaluated by the compiler")]
-const CHUNK_LENS: [u64; 38] = {
-    let (mut lens, mut index) = ([96_u64; 38], 1);
+const CHUNK_LENS: [u64; SIZE_MAX as usize] = {
+    let (mut lens, mut index) = ([96_u64; SIZE_MAX as usize], 1);
     while index < lens.len() {
-        lens[index] = (lens[index - 1] * 5 / 4).next_multiple_of(8);
+        lens[index] = (lens[index - 1] * 5 / 4).next_multiple_of(CHUNK_STEP);
         index += 1;
     }
     lens
+};
+/// The index of the smallest chunk that holds this many steps.
+#[expect(clippy::indexing_slicing, reason = "evaluated by the compiler")]
+static SIZES: [u8; 49_356] = {
+    let (mut sizes, mut steps, mut size) = ([0; 49_356], 0, 0);
+    while steps < sizes.len() {
+        if CHUNK_LENS[size as usize] < steps as u64 * CHUNK_STEP {
+            size += 1;
+        }
+        sizes[steps] = size;
+        steps += 1;
+    }
+    sizes
 };
 
 /// The size and the oldest item of one queue.
@@ -79,91 +114,105 @@ pub(crate) struct QueueView {
     pub(crate) oldest: Option<LogPosition>,
 }
 
+impl QueueView {
+    /// The age of the oldest item, unless the command at `now` has spared that item.
+    #[inline]
+    fn age(&self, now: LogPosition) -> Option<u64> {
+        self.oldest.filter(|oldest| *oldest != now).map(|oldest| now.0.saturating_sub(oldest.0))
+    }
+}
+
 /// Everything that the policy knows about the items of a class.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ClassView {
     pub(crate) class: Class,
     /// In the order of [`Segment::ALL`].
-    pub(crate) queues: [QueueView; 3],
+    pub(crate) queues: [QueueView; Segment::ALL.len()],
 }
 
 impl ClassView {
     #[inline]
     pub(crate) fn bytes(&self) -> u64 {
-        let [probation, protected, used] = &self.queues;
-        probation.bytes + protected.bytes + used.bytes
+        self.queues.iter().map(|queue| queue.bytes).sum()
     }
 
-    /// The segment and the age of the class's next victim. An item placed at `now` is spared.
-    /// `is_writer` tells whether the room is for an item of this class.
-    fn victim(&self, now: LogPosition, is_writer: bool) -> Option<(Segment, u64)> {
-        let [probation, protected, used] = self.queues;
-        let is_within = |queue: QueueView, percent| queue.bytes * 100 <= self.bytes() * percent;
-        let is_few = |queue| is_within(queue, FEW_PERCENT);
-        let is_flooded = protected.bytes + used.bytes < probation.bytes;
-        let for_probation = if is_few(probation) { PATIENCE_WITH_FEW } else { PATIENCE };
-        let for_used = if is_flooded && is_few(used) {
-            PATIENCE_WITH_FEW
-        } else if is_few(protected) && !is_within(used, OVERFLOW_PERCENT) {
-            PATIENCE_WITH_READ_ONCE
-        } else {
-            PATIENCE
-        };
-        let for_protected = if is_few(protected) {
-            PATIENCE_WITH_FEW
-        } else if is_within(used, UNREAD_PERCENT) && is_within(protected, FLOODED_PERCENT) {
-            PATIENCE_IN_FLOOD
-        } else if !is_writer || is_within(protected, OVERFLOW_PERCENT) {
-            PATIENCE_WITH_PROTECTED
-        } else {
-            PATIENCE
-        };
-        let queues = [
-            (Segment::Protected, protected, for_protected),
-            (Segment::Used, used, for_used),
-            (Segment::Probation, probation, for_probation),
-        ];
-        let ages = queues.into_iter().filter_map(|(segment, queue, patience)| {
-            let oldest = queue.oldest.filter(|oldest| *oldest != now)?;
-            Some((segment, now.0.saturating_sub(oldest.0).saturating_mul(PATIENCE) / patience))
-        });
-        ages.max_by_key(|(_, age)| *age)
+    #[inline]
+    #[expect(clippy::indexing_slicing, reason = "each segment has a queue")]
+    fn queue(&self, segment: Segment) -> &QueueView {
+        &self.queues[segment as usize]
     }
 
-    /// Whether the oldest protected item loses its protection for one that has just gained it.
-    /// `free` is the unused memory, into which the class may still grow.
-    pub(crate) fn must_demote(&self, now: LogPosition, free: u64, limit: u64) -> bool {
-        let [_, protected, _] = self.queues;
-        self.bytes().saturating_add(free) / 100 * PROTECTED_PERCENT < protected.bytes
-            && protected.oldest.is_some_and(|oldest| oldest < fresh_from(now, limit))
+    fn has_victim(&self, now: LogPosition) -> bool {
+        self.queues.iter().any(|queue| queue.age(now).is_some())
+    }
+
+    fn bytes_of_group(views: &[Self], group: u8) -> u64 {
+        views.iter().filter(|view| view.class.group == group).map(Self::bytes).sum()
     }
 }
 
-/// Protected items that were placed from here on are neither demoted nor renewed, so that a cache
-/// that is only read stops writing to the log.
+/// A state in which an item must be evicted.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Shortage<'v> {
+    /// In ascending order. Classes without items may be among them.
+    pub(crate) views: &'v [ClassView],
+    /// `None` if the limit has been lowered.
+    pub(crate) writer: Option<Writer>,
+    /// The order of the command. The item that it overwrites has this order, and is spared.
+    pub(crate) now: LogPosition,
+    pub(crate) time: UnixMillis,
+    pub(crate) limit: u64,
+}
+
+/// A write that needs room.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Writer {
+    pub(crate) class: Class,
+    /// The bytes by which the cache grows.
+    pub(crate) growth: u64,
+    /// The bytes by which the class grows, which are more if the old item is in another class.
+    pub(crate) class_growth: u64,
+}
+
+impl Shortage<'_> {
+    /// One bit for each group that stays within its reserve, and so loses no item.
+    fn groups_within(&self, reserves: &Reserves) -> u32 {
+        let is_within = |group: &u8| {
+            let growth =
+                self.writer.filter(|it| it.class.group == *group).map_or(0, |it| it.growth);
+            ClassView::bytes_of_group(self.views, *group) + growth
+                <= reserves.bytes_of(*group, self.limit)
+        };
+        (1..).take(reserves.iter().len()).filter(is_within).map(|group| 1 << group).sum()
+    }
+}
+
+/// The evictions of keys that have no reserve, from state version 8 on.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Evictions {
+    /// Items that had been read, touched or overwritten.
+    pub in_use: u64,
+    /// Items that had not been used since they were stored.
+    pub unused: u64,
+    /// The cluster time at which an item in use was last evicted.
+    pub last_in_use_at: UnixMillis,
+}
+
+impl Evictions {
+    fn count(&mut self, segment: Segment, time: UnixMillis) {
+        if segment == Segment::Probation {
+            self.unused = self.unused.wrapping_add(1);
+        } else {
+            (self.in_use, self.last_in_use_at) = (self.in_use.wrapping_add(1), time);
+        }
+    }
+}
+
+/// Reads do not renew protected items that were placed from here on, so that a cache that is only
+/// read stops writing to the log.
 pub(crate) fn fresh_from(now: LogPosition, limit: u64) -> LogPosition {
     LogPosition(now.0.saturating_sub(limit / 32))
 }
-
-// These constants and those of `policy` are part of state version 7. Percentages are of a class.
-
-/// Above this part, each promotion demotes another item.
-const PROTECTED_PERCENT: u64 = 28;
-/// Above this part, used and protected items give way to the new items of their class.
-const OVERFLOW_PERCENT: u64 = 33;
-/// A queue of up to this part costs new items little, and so is kept much longer.
-const FEW_PERCENT: u64 = 12;
-/// With no more used items than this, the new items of a class are a flood that is not read.
-const UNREAD_PERCENT: u64 = 3;
-/// Up to this part, protected items outlast such a flood longer.
-const FLOODED_PERCENT: u64 = 36;
-/// How long the items of a queue stay, relative to those of other queues.
-const PATIENCE: u64 = 100;
-/// Where second reads are rare, an item that has been read is worth less than one that has not.
-const PATIENCE_WITH_READ_ONCE: u64 = 85;
-const PATIENCE_WITH_PROTECTED: u64 = 250;
-const PATIENCE_IN_FLOOD: u64 = 600;
-const PATIENCE_WITH_FEW: u64 = 3200;
 
 #[cfg(test)]
 mod tests;

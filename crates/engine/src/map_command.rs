@@ -73,7 +73,7 @@ pub struct ItemCopy<'a> {
     pub(crate) expiry: Expiry,
     pub(crate) cas: CasUnique,
     pub(crate) marks: Marks,
-    /// `Used` only together with an age.
+    /// `Used` and `Rewritten` only together with an age.
     pub(crate) segment: Segment,
     /// By the giver's `Policy::clock`, if both clusters have state version 7.
     pub(crate) age: Option<u64>,

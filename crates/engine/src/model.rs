@@ -6,15 +6,16 @@
 
 use std::collections::BTreeMap;
 
-use crate::accounting::{MemoryRules, PROBATION_PART};
+use crate::accounting::MemoryRules;
 use crate::batch::{VERSION_4, version_of};
-use crate::eviction::legacy::is_drawn;
-use crate::eviction::{Class, Policy, Segment};
+use crate::eviction::frozen::v6::{PROBATION_PART, is_drawn};
+use crate::eviction::{Policy, Segment, Writer};
 use crate::ids::LogPosition;
 use crate::item::{Data, Deadline, Marks};
 use crate::{
     Arithmetic, CasUnique, Command, Direction, Expiry, Initial, Item, Origin, Outcome, Part,
-    Reserves, STATE_VERSION_OF_RESERVES, Settings, Store, StoreMode, number,
+    Reserves, STATE_VERSION_OF_FLOORS, STATE_VERSION_OF_RESERVES, Settings, Store, StoreMode,
+    number,
 };
 
 mod eviction;
@@ -88,12 +89,7 @@ impl Model {
             self.policy.clear();
         }
         self.items.retain(|_, item| item.deadline.is_none_or(|deadline| now < deadline));
-        if STATE_VERSION_OF_RESERVES <= self.version && self.policy.clock().is_none() {
-            self.policy.start(LogPosition(index << 12));
-            if self.items.is_empty() {
-                self.policy.clear();
-            }
-        }
+        self.policy.adopt(self.version, LogPosition(index << 12), self.items.is_empty());
         if let Some(state) = self.origins.get_mut(&origin) {
             state.last_active = now;
             state.kept.retain(|seq, _| acked < *seq);
@@ -179,7 +175,7 @@ impl Model {
             Command::Protect { key, placed_at } => self.protect(key, placed_at),
             Command::Reserve { reserves } => {
                 Reserves::decode(reserves).map_or(Outcome::NotStored, |it| {
-                    self.policy.set_reserves(it);
+                    self.policy.set_reserves(it, &[], self.memory_limit());
                     Outcome::Done
                 })
             }
@@ -355,11 +351,12 @@ impl Model {
                 return false;
             }
             while limit < self.bytes() - old(self) + wanted {
-                let withheld = self.policy.withheld(|| self.views().into_iter(), class, limit);
+                let withheld = self.policy.withheld(&self.views(), class, limit);
                 if !self.settings.evict || limit < withheld + wanted {
                     return false;
                 }
-                self.evict(key, Some((class, wanted - old(self))));
+                let growth = wanted - old(self);
+                self.evict(key, Some(Writer { class, growth, class_growth: growth }));
             }
         }
         if self.items.get(key).is_none_or(|old| self.class(key, old) != class) {
@@ -375,7 +372,8 @@ impl Model {
     fn segment_of_used(&self) -> Segment {
         match self.version {
             ..VERSION_4 => Segment::Probation,
-            STATE_VERSION_OF_RESERVES.. => Segment::Used,
+            STATE_VERSION_OF_RESERVES => Segment::Used,
+            STATE_VERSION_OF_FLOORS.. => Segment::Rewritten,
             _ => Segment::Protected,
         }
     }
@@ -398,8 +396,10 @@ impl Model {
         let Some(item) = self.items.get_mut(key) else { return };
         let before = item.segment;
         item.order = self.at;
-        item.segment = if before == Segment::Probation { used } else { Segment::Protected };
-        if before == Segment::Used {
+        let is_frozen = self.version < STATE_VERSION_OF_FLOORS;
+        let is_first = is_frozen && before == Segment::Probation;
+        item.segment = if is_first { used } else { Segment::Protected };
+        if is_frozen && before == Segment::Used {
             self.demote_for(key);
         }
     }
@@ -415,7 +415,7 @@ impl Model {
         }
     }
 
-    fn evict(&mut self, spared: &[u8], writer: Option<(Class, u64)>) {
+    fn evict(&mut self, spared: &[u8], writer: Option<Writer>) {
         if self.policy.clock().is_some() {
             self.items.get_mut(spared).into_iter().for_each(|item| item.order = self.at);
             return self.evict_by_class(writer);

@@ -3,13 +3,40 @@
 //! Each set of items records the [`Rank`] of its first item, and a [`Tournament`] finds the set
 //! with the first item of all. A set is scanned only when its first item changes.
 
+use std::cmp::Ordering;
+
 /// The sort key of an item: a value, and a tiebreaker.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Rank(pub(crate) u64, pub(crate) u64);
 
 impl Rank {
     /// The rank of an empty set, which sorts after every item.
     pub(crate) const NONE: Self = Self(u64::MAX, u64::MAX);
+
+    /// Both words as one number, which compares without a branch.
+    #[inline]
+    fn wide(self) -> u128 {
+        u128::from(self.0) << 64 | u128::from(self.1)
+    }
+}
+
+impl Ord for Rank {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.wide().cmp(&other.wide())
+    }
+}
+
+impl PartialOrd for Rank {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+
+    #[inline]
+    fn lt(&self, other: &Self) -> bool {
+        self.wide() < other.wide()
+    }
 }
 
 /// A tree over numbered sets of items, in which each node has the lowest rank of its children.
@@ -23,7 +50,8 @@ pub(crate) struct Tournament {
 impl Tournament {
     pub(crate) fn new(leaves: impl ExactSizeIterator<Item = Rank>) -> Self {
         let first_leaf = leaves.len().saturating_sub(1).div_ceil(FAN_OUT - 1);
-        let nodes = vec![Rank::NONE; first_leaf + leaves.len()];
+        // Each inner node has all its children, so that the search for the lowest is unrolled.
+        let nodes = vec![Rank::NONE; first_leaf * FAN_OUT + 1];
         let mut tournament = Self { nodes, first_leaf };
         leaves.enumerate().for_each(|(leaf, rank)| tournament.set(leaf, rank));
         tournament
@@ -67,9 +95,9 @@ impl Tournament {
     }
 
     #[inline]
-    fn children(&self, index: usize) -> &[Rank] {
-        let rest = self.nodes.get(index * FAN_OUT + 1..).unwrap_or_default();
-        rest.get(..FAN_OUT).unwrap_or(rest)
+    fn children(&self, index: usize) -> &[Rank; FAN_OUT] {
+        let rest = self.nodes.get(index * FAN_OUT + 1..).and_then(<[Rank]>::first_chunk);
+        rest.unwrap_or(&[Rank::NONE; FAN_OUT])
     }
 }
 

@@ -39,7 +39,8 @@ impl SlotBits {
         match (self.load() & SEGMENT) >> SEGMENT_SHIFT {
             0 => Segment::Probation,
             1 => Segment::Protected,
-            _ => Segment::Used,
+            2 => Segment::Used,
+            _ => Segment::Rewritten,
         }
     }
 

@@ -1,6 +1,6 @@
 //! Snapshots: the whole replicated state, in chunks that can be checked one by one.
 //!
-//! # Format, versions 1 to 7
+//! # Format, versions 1 to 8
 //!
 //! Numbers are little-endian. A snapshot is a sequence of chunks, a chunk is a header and whole
 //! records. Equal states give equal bytes.
@@ -34,8 +34,11 @@
 //! Version 5 has no new record. In version 6:
 //!  11 Share     len u32, then as in `share`
 //! and in version 7:
-//!  12 Policy    as in `eviction::policy`
+//!  12 Policy    as in `eviction::frozen::v7`
 //!  13 Item      as 7, used but not protected
+//! and in version 8:
+//!  14 Policy    as in `eviction::policy`, instead of 12
+//!  15 Item      as 7, rewritten
 //! ```
 //!
 //! The order of records: one State; optionally a Limit, a Part, a Share and a Policy; the Items by

@@ -5,17 +5,19 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use canary::Canary;
+use smallvec::SmallVec;
 
 use crate::accounting::MemoryRules;
 use crate::batch::Batch;
 use crate::cache::Cache;
+use crate::hash::hash;
 use crate::ids::{LOG_INDEX_MAX, LogPosition};
 use crate::origins::{Admission, Origins};
 use crate::outcome::mix;
 use crate::store::Items;
 use crate::{
-    Applied, CorruptBatch, EngineStats, Frozen, LogIndex, Outcomes, Reader, Restored,
-    STATE_VERSION_FIRST, STATE_VERSION_OF_RESERVES, Settings, Share, UnixMillis,
+    Applied, BatchHeader, Command, CorruptBatch, EngineStats, Frozen, LogIndex, Outcomes, Reader,
+    Restored, STATE_VERSION_FIRST, Settings, Share, UnixMillis,
 };
 
 /// One replica's copy of the cache.
@@ -60,14 +62,14 @@ impl StateMachine {
         stamped_at: UnixMillis,
         body: &[u8],
     ) -> Result<Applied, CorruptBatch> {
-        let batch = Batch::decode(body)?;
+        let count = BatchHeader::decode(body)?.command_count as usize;
+        let mut commands = SmallVec::<[(u64, Command<'_>); 2]>::with_capacity(count);
+        let batch = Batch::decode_each(body, |it| commands.push((hash(it.key()), it)))?;
         self.use_up(index);
         self.raise_version(batch.header.version);
         let before = self.cache.times.now;
         self.cache.advance(index, stamped_at, batch.header.command_count);
-        if STATE_VERSION_OF_RESERVES <= self.version {
-            self.cache.start_policy(index);
-        }
+        self.cache.advance_policy(self.version, index);
         let now = self.cache.times.now;
         let applied = match self.origins.admit(&batch.header, before, now) {
             Admission::Known(outcomes) => Applied::Outcomes(outcomes),
@@ -76,16 +78,16 @@ impl StateMachine {
             Admission::Fresh => {
                 if LOAD_MIN <= batch.header.command_count {
                     // The copies of a move have no key here, and go into a few stripes only.
-                    let keys = batch.commands().map(|command| command.key());
-                    self.cache.store.load(keys.take_while(|key| !key.is_empty()));
+                    let keyed = commands.iter().take_while(|(_, it)| !it.key().is_empty());
+                    self.cache.store.load(keyed.map(|(hash, _)| *hash));
                 }
                 let positions = (0..).map(|place| LogPosition::new(index, place));
                 let positions = positions.map(|position| {
                     let counted = Canary::CasFromCounter.is_planted();
                     if counted { LogPosition(canary::count()) } else { position }
                 });
-                let commands = batch.commands().zip(positions);
-                let outcomes = commands.map(|(command, at)| self.cache.execute(&command, at));
+                let commands = commands.iter().zip(positions);
+                let outcomes = commands.map(|((hash, it), at)| self.cache.execute(it, *hash, at));
                 let outcomes = Arc::new(Outcomes::new(batch.header.seq, outcomes.collect()));
                 self.origins.record(batch.header.origin, Arc::clone(&outcomes), now);
                 Applied::Outcomes(outcomes)
@@ -208,6 +210,7 @@ impl StateMachine {
             memory_limit: self.cache.memory_limit(),
             evictions: counters.evicted_unexpired,
             evicted_unexpired: counters.evicted_unexpired,
+            unreserved_evictions: self.cache.store.policy.unreserved_evictions(),
             reclaimed: counters.reclaimed,
             flushed: counters.flushed,
             out_of_memory: counters.out_of_memory,

@@ -1,6 +1,6 @@
 //! The state's counters, and the callback for evicted items.
 
-use crate::{Item, UnixMillis, Usage};
+use crate::{Evictions, Item, UnixMillis, Usage};
 
 /// A callback that gets an evicted item, its usage on this replica, and cluster time.
 pub type OnEviction = Box<dyn Fn(&Item, Usage, UnixMillis) + Send + Sync>;
@@ -26,6 +26,8 @@ pub struct EngineStats {
     /// Evicted items that had neither expired nor been flushed. The number equals `evictions`,
     /// because dead items are reclaimed first.
     pub evicted_unexpired: u64,
+    /// The evictions of keys that have no reserve.
+    pub unreserved_evictions: Evictions,
     /// Expired items that were reclaimed.
     pub reclaimed: u64,
     /// Flushed items that were reclaimed.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 pub(crate) use self::unsorted::Unsorted;
 use crate::accounting::{MemoryRules, Totals};
-use crate::eviction::{Class, Place, Policy, Queues, Segment};
+use crate::eviction::{Class, Place, Policy, Queues, Segment, Shortage, Writer};
 use crate::hash::hash;
 use crate::ids::LogPosition;
 use crate::item::{Data, Deadline, Marks};
@@ -93,9 +93,11 @@ impl Items {
         Class::of(self.policy.reserves(), key, data_len)
     }
 
-    /// The segment of an item after its first use, and after a change of its value.
-    pub(crate) fn segment_of_used(&self) -> Segment {
+    /// The segment of an item after a change of its value.
+    #[inline]
+    pub(crate) fn segment_of_rewritten(&self) -> Segment {
         match self.rules {
+            _ if self.policy.is_current() => Segment::Rewritten,
             _ if self.policy.clock().is_some() => Segment::Used,
             MemoryRules::First => Segment::Probation,
             MemoryRules::ByUse | MemoryRules::Compact => Segment::Protected,
@@ -108,20 +110,18 @@ impl Items {
         stripe.find(hash, |slot| slot.data.key() == key).map(|slot| ItemHead::new(hash, slot))
     }
 
-    /// Prefetches the items under `keys`. In a large cache each access misses the processor's
+    /// Prefetches the items with these hashes. In a large cache each access misses the processor's
     /// cache, and the processor can overlap many misses.
-    pub(crate) fn load<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
-        let hashes = keys.map(hash);
-        let stripes: Vec<_> =
-            hashes.map(|hash| (hash, self.shared.stripe(hash).read_recursive())).collect();
-        let buckets =
-            stripes.iter().filter_map(|(hash, stripe)| Some((*hash, stripe.bucket(*hash)?)));
-        let buckets: Vec<_> = buckets.collect();
+    pub(crate) fn load(&self, hashes: impl Iterator<Item = u64>) {
+        let mut stripes = Vec::with_capacity(hashes.size_hint().1.unwrap_or(0));
+        stripes.extend(hashes.map(|hash| (hash, self.shared.stripe(hash).read_recursive())));
+        let mut buckets = Vec::with_capacity(stripes.len());
+        buckets.extend(stripes.iter().filter_map(|(hash, it)| Some((*hash, it.bucket(*hash)?))));
         for (hash, stripe) in &stripes {
             black_box((stripe.expiry(), self.fronts.leaf(stripe_of(*hash))));
         }
-        let slots = buckets.iter().filter_map(|(hash, bucket)| bucket.find(*hash, |_| true));
-        let slots: Vec<_> = slots.collect();
+        let mut slots = Vec::with_capacity(buckets.len());
+        slots.extend(buckets.iter().filter_map(|(hash, bucket)| bucket.find(*hash, |_| true)));
         black_box(slots.iter().fold(0, |sum, slot| sum ^ slot.data.content_hash()));
     }
 
@@ -133,9 +133,22 @@ impl Items {
     }
 
     /// The item with this order and hash.
-    pub(crate) fn at(&self, (order, hash): (LogPosition, u64)) -> Option<ItemHead> {
-        let stripe = self.shared.stripe(hash).read();
-        stripe.find(hash, |slot| slot.order == order).map(|slot| ItemHead::new(hash, slot))
+    pub(crate) fn at(&self, place: (LogPosition, u64)) -> Option<ItemHead> {
+        head_at(&self.shared, place)
+    }
+
+    /// Chooses an item that the caller must evict, from state version 7 on.
+    pub(crate) fn victim(
+        &mut self,
+        writer: Option<Writer>,
+        (now, time): (LogPosition, UnixMillis),
+        limit: u64,
+    ) -> Option<ItemHead> {
+        let shortage = Shortage { views: self.queues.views(), writer, now, time, limit };
+        self.policy.evict(&shortage, |class, segment| {
+            let found = head_at(&self.shared, self.queues.front(class, segment)?)?;
+            Some((found, self.rules.item_bytes(found.data_len)))
+        })
     }
 
     /// Keeps the command at `now` from evicting the item that it is about to overwrite.
@@ -232,7 +245,8 @@ impl Items {
             let find = |slot: &Slot| {
                 goes(slot.data.key()).then(|| ItemHead::new(hash(slot.data.key()), slot))
             };
-            let going: Vec<_> = stripe.read().scan().filter_map(find).collect();
+            let mut going = Vec::new();
+            stripe.read().scan(|slot| going.extend(find(slot)));
             going.iter().for_each(|found| drop(self.remove(found)));
         }
     }
@@ -255,7 +269,7 @@ impl Items {
 
     /// Changes an item, which counts as a use, and makes the item the newest.
     fn update(&mut self, found: &ItemHead, change: impl FnOnce(&mut Slot)) {
-        let segment = self.segment_of_used();
+        let segment = self.segment_of_rewritten();
         self.change(found, |slot| {
             change(slot);
             slot.bits.set_segment(segment);
@@ -263,22 +277,39 @@ impl Items {
     }
 
     fn change<R>(&mut self, found: &ItemHead, change: impl FnOnce(&mut Slot) -> R) -> Option<R> {
-        let facts = |slot: &Slot| (Totals::of(slot), Place::of(slot, self.policy.reserves()));
-        let counted = |slot: &mut Slot| (facts(slot), change(slot), facts(slot));
+        let (totals, reserves) = (&mut self.totals, self.policy.reserves());
+        let counted = |slot: &mut Slot| {
+            let (old, old_totals) = (Place::of(slot, reserves), Totals::of(slot));
+            let (data_len, result) = (slot.data.len(), change(slot));
+            // Most changes keep the length, on which the bytes and the class depend.
+            let new = if slot.data.len() == data_len {
+                totals.replace(&old_totals, &old_totals.with_digest(slot.digest()));
+                Place { segment: slot.bits.segment(), order: slot.order, ..old }
+            } else {
+                totals.replace(&old_totals, &Totals::of(slot));
+                Place::of(slot, reserves)
+            };
+            (old, result, new)
+        };
         let (old, result, new) =
             with_stripe(&self.shared, &mut self.fronts, found.hash, |stripe| {
                 stripe.change(found.hash, found.order, counted)
             })?;
-        self.totals.replace(&old.0, &new.0);
-        self.requeue(found.hash, Some(old.1), Some(new.1));
+        self.requeue(found.hash, Some(old), Some(new));
         Some(result)
     }
 
+    #[inline]
     fn requeue(&mut self, hash: u64, old: Option<Place>, new: Option<Place>) {
         if old != new {
             self.queues.update(hash, (old, new), &self.shared, self.policy.reserves());
         }
     }
+}
+
+fn head_at(shared: &Stripes, (order, hash): (LogPosition, u64)) -> Option<ItemHead> {
+    let stripe = shared.stripe(hash).read();
+    stripe.find(hash, |slot| slot.order == order).map(|slot| ItemHead::new(hash, slot))
 }
 
 /// Changes a stripe, which is copied first if a frozen view shares it. Every write to an item
@@ -313,6 +344,7 @@ impl Items {
             }
         }
         assert_eq!((totals, fronts), (self.totals, self.fronts.root()));
-        assert!(self.queues.views().eq(Queues::of(&self.shared, self.policy.reserves()).views()));
+        let used = self.queues.views().iter().filter(|view| view.bytes() != 0);
+        assert!(used.eq(Queues::of(&self.shared, self.policy.reserves()).views()));
     }
 }

@@ -65,10 +65,17 @@ impl Table {
         self.buckets.iter().flat_map(|bucket| bucket.iter())
     }
 
-    /// Like [`Table::iter`], but prefetches the keys, for a caller that reads every key.
-    pub(crate) fn scan(&self) -> impl Iterator<Item = &Slot> {
-        std::hint::black_box(self.iter().fold(0, |sum, slot| sum ^ slot.data.content_hash()));
-        self.iter()
+    /// Visits all items, for a caller that reads every key or length: those are prefetched.
+    #[inline]
+    pub(crate) fn scan<'t>(&'t self, mut visit: impl FnMut(&'t Slot)) {
+        let mut sum = 0;
+        for bucket in &self.buckets {
+            bucket.visit(|slot| sum ^= slot.data.content_hash());
+        }
+        std::hint::black_box(sum);
+        for bucket in &self.buckets {
+            bucket.visit(&mut visit);
+        }
     }
 
     /// The bucket for `hash`; `None` if the table has no buckets.

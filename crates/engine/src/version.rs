@@ -10,7 +10,7 @@
 //! without its `cfg`.
 
 /// The newest state version that this program reads.
-pub const STATE_VERSION: u8 = if cfg!(newer) { 8 } else { 7 };
+pub const STATE_VERSION: u8 = if cfg!(newer) { 9 } else { 8 };
 
 /// The state version of the first release, which every cluster may use.
 pub const STATE_VERSION_FIRST: u8 = 3;
@@ -21,6 +21,10 @@ pub const STATE_VERSION_OF_MAPS: u8 = 6;
 /// The first state version with reserves, size classes, moved items that keep their age, moves that
 /// can be cancelled, and a list of former clusters.
 pub const STATE_VERSION_OF_RESERVES: u8 = 7;
+
+/// The first state version that evicts by the rules of `eviction::rules`, and tells rewritten items
+/// from read ones.
+pub const STATE_VERSION_OF_FLOORS: u8 = 8;
 
 #[cfg(test)]
 mod tests {

@@ -2,10 +2,11 @@
 
 use super::{VERSION, VERSION_2, VERSION_3, VERSION_4, map, meta};
 use crate::codec::{Cursor, Put};
+use crate::eviction::Segment;
 use crate::{
     Arithmetic, CasUnique, Command, Delete, Direction, Expiry, Initial, ItemCopy, KEY_LEN_MAX,
-    LogPosition, MapCommand, Part, STATE_VERSION, STATE_VERSION_OF_MAPS, STATE_VERSION_OF_RESERVES,
-    Settings, Store, StoreMode, UnixMillis,
+    LogPosition, MapCommand, Part, STATE_VERSION, STATE_VERSION_OF_FLOORS, STATE_VERSION_OF_MAPS,
+    STATE_VERSION_OF_RESERVES, Settings, Store, StoreMode, UnixMillis,
 };
 
 /// The first state version that can encode `command`.
@@ -13,6 +14,9 @@ pub(crate) fn version_of(command: &Command<'_>) -> u8 {
     match command {
         // The upgrade test pretends that this command is new in this release.
         Command::GetAndTouch { .. } if cfg!(newer) => STATE_VERSION,
+        Command::Map(MapCommand::Copy(ItemCopy { segment: Segment::Rewritten, .. })) => {
+            STATE_VERSION_OF_FLOORS
+        }
         Command::Reserve { .. }
         | Command::Map(
             MapCommand::Copy(ItemCopy { age: Some(_), .. })

@@ -9,7 +9,8 @@
 //!  5 Expect   version, attempt u64,      12 Resume   map
 //!             end u32
 //!  6 Copy     attempt u64, cas u64, flags u32, marks u8, protected u8, expiry, key, value
-//! 13 Copy     from version 7 on: age u64, then as 6, where protected may be 2 for a used item
+//! 13 Copy     from version 7 on: age u64, then as 6, where protected may be 2 for a used item,
+//!             and from version 8 on, 3 for a rewritten one
 //! 14 Cancel   from version 7 on: limits
 //! 15 Remember from version 7 on: holders
 //!
@@ -94,7 +95,7 @@ pub(super) fn decode<'a>(cursor: &mut Cursor<'a>) -> Option<MapCommand<'a>> {
             marks: Marks::from_byte(cursor.u8()?)?,
             segment: *Segment::ALL
                 .get(usize::from(cursor.u8()?))
-                .filter(|it| tag == 13 || **it != Segment::Used)?,
+                .filter(|it| tag == 13 || matches!(it, Segment::Probation | Segment::Protected))?,
             expiry: decode_expiry(cursor).ok()?,
             key: decode_key(cursor).ok()?,
             value: cursor.sized()?,

@@ -131,6 +131,7 @@ impl Cache {
         if !is_expected && !Canary::LateCopyAccepted.is_planted() {
             return None;
         }
+        self.hash = hash(key);
         if let Some(old) = self.live(key) {
             self.store.remove(&old);
         }
@@ -140,11 +141,12 @@ impl Cache {
             return Some(Outcome::OutOfMemory);
         }
         let data = Data::new(&mut self.buffer, key, [value, &[]]);
-        let (order, written_at) = (self.order_of_copy(hash(key), age), self.times.now);
+        let (order, written_at) = (self.order_of_copy(self.hash, age), self.times.now);
         let cas =
             if Canary::CopyGetsNewCas.is_planted() { self.cas_at(self.position) } else { cas };
         let version = Version { data, flags, deadline, cas, marks, order, segment, written_at };
-        self.store.insert(hash(key), version);
+        self.store.insert(self.hash, version);
+        self.claim(self.store.class_of(key, (key.len() + value.len()) as u64));
         Some(Outcome::Done)
     }
 

@@ -1,10 +1,10 @@
 //! Makes room for items: reclaims dead items first, then evicts live items if eviction is allowed.
 
 use canary::Canary;
-use smallvec::SmallVec;
 
 use super::Cache;
-use crate::eviction::{Class, ClassView, Queues, Segment, legacy};
+use crate::eviction::frozen::v6;
+use crate::eviction::{Class, Queues, Segment, Writer};
 use crate::item::Deadline;
 use crate::shared::Times;
 use crate::store::ItemHead;
@@ -31,6 +31,9 @@ impl Cache {
         data_len: u64,
         may_evict: bool,
     ) -> bool {
+        if old.as_ref().is_some_and(|old| data_len <= old.data_len) {
+            return true;
+        }
         let item_bytes = |data_len| self.store.rules.item_bytes(data_len);
         let (wanted, replaced) =
             (item_bytes(data_len), old.as_ref().map_or(0, |old| item_bytes(old.data_len)));
@@ -48,11 +51,12 @@ impl Cache {
         }
         while !fits(self) && self.reclaim_one() {}
         let (class, policy) = (self.store.class_of(key, data_len), &self.store.policy);
-        if may_evict
-            && policy.withheld(|| self.store.queues.views(), class, limit) <= limit - wanted
-        {
+        if may_evict && policy.withheld(self.store.queues.views(), class, limit) <= limit - wanted {
+            let stays = |old: &&mut ItemHead| Class::in_group(class.group, old.data_len) == class;
+            let growth = wanted - replaced;
+            let class_growth = if old.as_ref().is_some_and(stays) { growth } else { wanted };
             old.into_iter().for_each(|old| self.store.spare(old, self.order));
-            while !fits(self) && self.evict_one(Some((class, wanted - replaced))) {}
+            while !fits(self) && self.evict_one(Some(Writer { class, growth, class_growth })) {}
         }
         fits(self)
     }
@@ -76,7 +80,8 @@ impl Cache {
         if prefixes.ne(reserves.iter().map(|(prefix, _)| prefix)) {
             self.store.queues = Queues::of(&self.store.shared, &reserves);
         }
-        self.store.policy.set_reserves(reserves);
+        let limit = self.memory_limit();
+        self.store.policy.set_reserves(reserves, self.store.queues.views(), limit);
         Outcome::Done
     }
 
@@ -89,7 +94,7 @@ impl Cache {
             all_stats.resize(reserves.iter().len(), ReserveStats::default());
         }
         for ((group, stats), (prefix, evictions)) in (1..).zip(all_stats).zip(policy.evictions()) {
-            let views = self.store.queues.views().filter(|view| view.class.group == group);
+            let views = self.store.queues.views().iter().filter(|view| view.class.group == group);
             let queues = views.flat_map(|view| view.queues);
             (stats.bytes, stats.items) =
                 queues.fold((0, 0), |sum, it| (sum.0 + it.bytes, sum.1 + it.items));
@@ -126,23 +131,16 @@ impl Cache {
         true
     }
 
-    /// Chooses an item that the caller must evict; see `Policy::choose`.
-    fn take_victim(&mut self, writer: Option<(Class, u64)>) -> Option<ItemHead> {
+    /// Chooses an item that the caller must evict.
+    fn take_victim(&mut self, writer: Option<Writer>) -> Option<ItemHead> {
         if self.store.policy.clock().is_none() {
-            return legacy::victim(&self.store, self.order);
+            return v6::victim(&self.store, self.order);
         }
-        let (limit, store) = (self.memory_limit(), &mut self.store);
-        let views: SmallVec<[ClassView; 8]> = store.queues.views().collect();
-        let (class, segment) =
-            store.policy.choose(&views, writer, (self.order, self.times.now), limit)?;
-        let found = store.at(store.queues.front(class, segment)?)?;
-        let bytes = store.rules.item_bytes(found.data_len);
-        store.policy.evicted(&store.queues.view(class)?, bytes, writer.map(|(class, _)| class));
-        Some(found)
+        self.store.victim(writer, (self.order, self.times.now), self.memory_limit())
     }
 
     /// Evicts one item. The caller has reclaimed all dead items.
-    fn evict_one(&mut self, writer: Option<(Class, u64)>) -> bool {
+    fn evict_one(&mut self, writer: Option<Writer>) -> bool {
         let Some(found) = self.take_victim(writer) else { return false };
         debug_assert!(!found.deadline.passed(self.times.now) || found.deadline == Deadline::NEVER);
         self.counters.evicted_unexpired += 1;

@@ -5,7 +5,6 @@
 //! memcached 1.6.45, `proto_text.c` and `do_store_item`; `doc/protocol.txt`, "Meta Commands".
 
 use super::{Cache, Metadata};
-use crate::hash::hash;
 use crate::ids::LogPosition;
 use crate::item::{Deadline, Marks, wins};
 use crate::outcome::MetaOutcome;
@@ -102,7 +101,7 @@ impl Cache {
         if !self.write(get.key, [&[], &[]], None, &made) {
             return Outcome::OutOfMemory;
         }
-        let Some(found) = self.store.find(hash(get.key), get.key) else { return Outcome::NotFound };
+        let Some(found) = self.store.find(self.hash, get.key) else { return Outcome::NotFound };
         let Some(slot) = self.store.slot(&found) else { return Outcome::NotFound };
         if deadline.is_none() {
             self.store.remove(&found);
@@ -116,7 +115,7 @@ impl Cache {
     }
 
     pub(super) fn value_len(&self, key: &[u8]) -> Option<usize> {
-        let found = self.store.find(hash(key), key)?;
+        let found = self.store.find(self.hash, key)?;
         Some(self.store.slot(&found)?.data.value().len())
     }
 

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Cache;
 use crate::LogIndex;
 use crate::accounting::MemoryRules;
-use crate::eviction::{Segment, fresh_from, legacy};
+use crate::eviction::frozen::v6;
+use crate::eviction::{Class, Segment, fresh_from};
 use crate::ids::LogPosition;
-use crate::item::Deadline;
+use crate::item::{Data, Deadline};
 use crate::shared::stripe_of;
 use crate::store::ItemHead;
 use crate::uses::WantedUses;
@@ -16,28 +17,34 @@ use crate::uses::WantedUses;
 pub(super) type TakenOrders = BTreeMap<usize, BTreeSet<LogPosition>>;
 
 impl Cache {
-    /// Switches to the eviction of state version 7. All items keep their order and their segment.
-    pub(crate) fn start_policy(&mut self, index: LogIndex) {
-        if self.store.policy.clock().is_none() {
-            self.store.policy.start(LogPosition::new(index, 0));
-            if self.store.totals().items == 0 {
-                self.store.policy.clear();
-            }
-        }
+    /// Brings eviction up to the state version and the time of the entry at `index`.
+    pub(crate) fn advance_policy(&mut self, version: u8, index: LogIndex) {
+        let (limit, store) = (self.memory_limit(), &mut self.store);
+        store.policy.adopt(version, LogPosition::new(index, 0), store.totals().items == 0);
+        store.policy.pass_time(self.times.now, store.queues.views(), limit);
     }
 
     /// Accounts for an item that is written in place of `old`, and returns its segment.
-    pub(super) fn admit(&mut self, key: &[u8], old: Option<&ItemHead>, data_len: u64) -> Segment {
-        let class = |data_len| self.store.class_of(key, data_len);
-        if old.is_none_or(|old| old.data_len != data_len && class(old.data_len) != class(data_len))
-        {
-            let (bytes, limit) = (self.store.rules.item_bytes(data_len), self.memory_limit());
-            self.store.policy.admit(class(data_len), bytes, limit);
+    pub(super) fn admit(&mut self, class: Class, old: Option<&ItemHead>, data: &Data) -> Segment {
+        if old.is_some_and(|old| Class::in_group(class.group, old.data_len) == class) {
+            self.store.policy.note_use(data.key(), data.len());
         } else {
-            self.store.policy.note_use(class(data_len));
+            let (bytes, limit) = (self.store.rules.item_bytes(data.len()), self.memory_limit());
+            self.store.policy.admit(class, bytes, limit);
         }
-        let is_drawn = self.store.policy.clock().is_none() && legacy::is_drawn(self.position);
-        if old.is_some() || is_drawn { self.store.segment_of_used() } else { Segment::Probation }
+        if old.is_some() || (self.store.policy.clock().is_none() && v6::is_drawn(self.position)) {
+            self.store.segment_of_rewritten()
+        } else {
+            Segment::Probation
+        }
+    }
+
+    /// Lets a class claim its share after an item has been stored in it.
+    pub(super) fn claim(&mut self, class: Class) {
+        let (limit, store) = (self.memory_limit(), &mut self.store);
+        if let Some(view) = store.queues.view(class) {
+            store.policy.note_size(view, limit);
+        }
     }
 
     /// Executes `Protect`.
@@ -45,7 +52,7 @@ impl Cache {
         let Some(found) = self.live(key) else { return };
         let counts_reads = self.store.policy.clock().is_some();
         if counts_reads && found.segment == Segment::Probation {
-            self.store.policy.note_use(self.store.class_of(key, found.data_len));
+            self.store.policy.note_use(key, found.data_len);
             // Many items are read once and never again, so the item keeps its age.
             self.store.place(&found, found.deadline, Segment::Used, found.order);
         } else if counts_reads || found.order == placed_at {
@@ -55,16 +62,22 @@ impl Cache {
 
     /// Counts a use of the item, makes it the newest of its queue, and sets its deadline.
     pub(super) fn renew(&mut self, key: &[u8], found: &ItemHead, deadline: Deadline) {
-        let segment = match found.segment {
-            Segment::Probation => self.store.segment_of_used(),
-            Segment::Used | Segment::Protected => Segment::Protected,
+        let is_current = self.store.policy.is_current();
+        let segment = if is_current || found.segment != Segment::Probation {
+            Segment::Protected
+        } else {
+            self.store.segment_of_rewritten()
         };
         self.store.place(found, deadline, segment, self.order);
-        let (class, limit) = (self.store.class_of(key, found.data_len), self.memory_limit());
-        self.store.policy.note_use(class);
-        if found.segment != Segment::Used {
-            return;
+        self.store.policy.note_use(key, found.data_len);
+        if !is_current && found.segment == Segment::Used {
+            self.demote_in(self.store.class_of(key, found.data_len));
         }
+    }
+
+    /// State version 7 limits the protected items of a class.
+    fn demote_in(&mut self, class: Class) {
+        let (limit, segment) = (self.memory_limit(), Segment::Protected);
         let (queues, free) = (&self.store.queues, limit.saturating_sub(self.store.bytes()));
         if queues.view(class).is_some_and(|view| view.must_demote(self.order, free, limit))
             && let Some(oldest) = queues.front(class, segment).and_then(|it| self.store.at(it))

@@ -2,7 +2,7 @@
 //! snapshots.
 //!
 //! Linked lists would make a small item an eighth larger. Instead, the stripes are grouped into
-//! zones, and each queue lists only its oldest few percent in each zone. When a list runs out, one
+//! zones, and each queue lists only its oldest fifth or so in each zone. When a list runs out, one
 //! scan of the zone refills the lists of all queues.
 
 use std::collections::VecDeque;
@@ -19,26 +19,28 @@ use crate::slot::Slot;
 /// The queues of all classes that have had items.
 #[derive(Debug, Default)]
 pub(crate) struct Queues {
-    /// Sorted.
-    classes: Vec<Class>,
-    /// For each class, one queue for each segment.
-    queues: Vec<Queue>,
+    /// Sorted by class.
+    views: Vec<ClassView>,
+    /// For each of `views`, one for each segment.
+    lists: Vec<Lists>,
+    /// The index in `views`, by [`Class::number`].
+    indices: Vec<Option<u16>>,
     items: usize,
 }
 
 /// The position of an item in the queues.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Place {
-    class: Class,
-    segment: Segment,
-    order: LogPosition,
-    bytes: u64,
+    pub(crate) class: Class,
+    pub(crate) segment: Segment,
+    pub(crate) order: LogPosition,
+    /// Accounted by [`MemoryRules::Compact`].
+    pub(crate) bytes: u64,
 }
 
+/// The oldest items of one queue.
 #[derive(Debug, Default)]
-struct Queue {
-    bytes: u64,
-    items: u64,
+struct Lists {
     /// Empty until the queue gets its first item.
     zones: Vec<Zone>,
     /// One leaf for each zone.
@@ -55,10 +57,15 @@ struct Zone {
 }
 
 impl Place {
+    #[inline(always)]
     pub(crate) fn of(slot: &Slot, reserves: &Reserves) -> Self {
-        let class = Class::of(reserves, slot.data.key(), slot.data.len());
         let bytes = MemoryRules::Compact.item_bytes(slot.data.len());
-        Self { class, segment: slot.bits.segment(), order: slot.order, bytes }
+        Self {
+            class: class_of(slot, reserves),
+            segment: slot.bits.segment(),
+            order: slot.order,
+            bytes,
+        }
     }
 }
 
@@ -67,9 +74,9 @@ impl Queues {
     pub(crate) fn of(stripes: &Stripes, reserves: &Reserves) -> Self {
         let mut queues = Self::default();
         for (number, stripe) in stripes.stripes().enumerate() {
-            for slot in stripe.read().scan() {
+            stripe.read().scan(|slot| {
                 queues.count(number / ZONE_STRIPES, Place::of(slot, reserves));
-            }
+            });
             if (number + 1).is_multiple_of(ZONE_STRIPES) {
                 queues.refill(number / ZONE_STRIPES, stripes, reserves);
             }
@@ -77,29 +84,30 @@ impl Queues {
         queues
     }
 
-    /// The classes that have items, in ascending order.
-    pub(crate) fn views(&self) -> impl Iterator<Item = ClassView> {
-        let classes = self.classes.iter().zip(self.queues.as_chunks().0);
-        classes.map(|(class, queues)| view(*class, queues)).filter(|view| view.bytes() != 0)
+    /// The classes that have had items, in ascending order.
+    #[inline]
+    pub(crate) fn views(&self) -> &[ClassView] {
+        &self.views
     }
 
-    pub(crate) fn view(&self, class: Class) -> Option<ClassView> {
-        let index = self.classes.binary_search(&class).ok()?;
-        Some(view(class, self.queues.as_chunks().0.get(index)?))
+    #[inline]
+    pub(crate) fn view(&self, class: Class) -> Option<&ClassView> {
+        self.views.get(self.index(class)?)
     }
 
     /// The order and the hash of the oldest item of a queue.
     pub(crate) fn front(&self, class: Class, segment: Segment) -> Option<(LogPosition, u64)> {
-        self.queues.get(self.index(class, segment)?)?.front()
+        self.lists.get(self.index(class)? * SEGMENTS + segment as usize)?.front()
     }
 
     /// The order and the hash of the oldest item of a segment, in any class.
     pub(crate) fn oldest(&self, segment: Segment) -> Option<(LogPosition, u64)> {
-        let queues = self.queues.iter().skip(segment as usize).step_by(SEGMENTS);
-        queues.min_by_key(|queue| queue.fronts.root())?.front()
+        let lists = self.lists.iter().skip(segment as usize).step_by(SEGMENTS);
+        lists.min_by_key(|lists| lists.fronts.root())?.front()
     }
 
     /// Follows a change of one item, which `stripes` show already.
+    #[inline]
     pub(crate) fn update(
         &mut self,
         hash: u64,
@@ -115,59 +123,85 @@ impl Queues {
     }
 
     #[inline]
-    fn index(&self, class: Class, segment: Segment) -> Option<usize> {
-        Some(self.classes.binary_search_by(|it| it.cmp(&class)).ok()? * SEGMENTS + segment as usize)
+    fn index(&self, class: Class) -> Option<usize> {
+        self.indices.get(class.number())?.map(usize::from)
+    }
+
+    #[inline]
+    fn queue(&mut self, index: usize, segment: Segment) -> Option<(&mut QueueView, &mut Lists)> {
+        let view = self.views.get_mut(index)?.queues.get_mut(segment as usize)?;
+        Some((view, self.lists.get_mut(index * SEGMENTS + segment as usize)?))
+    }
+
+    /// Returns the index of the new class.
+    #[cold]
+    fn add_class(&mut self, class: Class) -> usize {
+        let index = self.views.partition_point(|view| view.class < class);
+        self.views.insert(index, ClassView { class, queues: Default::default() });
+        (0..SEGMENTS).for_each(|_| self.lists.insert(index * SEGMENTS, Lists::default()));
+        self.indices.clear();
+        for (index, view) in (0..).zip(&self.views) {
+            self.indices.resize(view.class.number(), None);
+            self.indices.push(Some(index));
+        }
+        index
     }
 
     /// Counts an item without listing it.
-    fn count(&mut self, zone: usize, place: Place) -> Option<&mut Queue> {
-        let index = self.classes.binary_search(&place.class).unwrap_or_else(|index| {
-            self.classes.insert(index, place.class);
-            (0..SEGMENTS).for_each(|_| self.queues.insert(index * SEGMENTS, Queue::default()));
-            index
-        });
-        let queue = self.queues.get_mut(index * SEGMENTS + place.segment as usize)?;
-        if queue.zones.is_empty() {
-            queue.zones = vec![Zone::default(); ZONES];
-            queue.fronts = Tournament::new((0..ZONES).map(|_| Rank::NONE));
-        }
+    #[inline]
+    fn count(&mut self, zone: usize, place: Place) -> Option<(&mut QueueView, &mut Lists)> {
+        let index = self.index(place.class).unwrap_or_else(|| self.add_class(place.class));
         self.items += 1;
-        (queue.bytes, queue.items) = (queue.bytes + place.bytes, queue.items + 1);
-        queue.zones.get_mut(zone)?.items += 1;
-        Some(queue)
+        let (view, lists) = self.queue(index, place.segment)?;
+        if lists.zones.is_empty() {
+            *lists = Lists::new();
+        }
+        (view.bytes, view.items) = (view.bytes + place.bytes, view.items + 1);
+        lists.zones.get_mut(zone)?.items += 1;
+        Some((view, lists))
     }
 
     /// Returns whether the zone has outgrown its list. Without a refill then, the first evictions
     /// from a cache that has just filled up would scan all zones at once.
     fn insert(&mut self, hash: u64, place: Place) -> Option<bool> {
         let (number, all, entry) = (zone_of(hash), self.items, (place.order, hash));
-        let queue = self.count(number, place)?;
-        let zone = queue.zones.get_mut(number)?;
+        let (view, lists) = self.count(number, place)?;
+        let zone = lists.zones.get_mut(number)?;
         let (len, len_max) = (zone.oldest.len(), zone.list_len(number, all));
+        let has_doubled = 2 * zone.items_at_scan + 4 * len_max < zone.items;
         let is_among_oldest = zone.oldest.back().is_some_and(|last| rank(&entry) < rank(last));
         if is_among_oldest || (len + 1 == zone.items && len < len_max) {
             if len_max <= len {
                 zone.oldest.pop_back();
             }
-            zone.oldest.insert(zone.oldest.partition_point(|it| rank(it) < rank(&entry)), entry);
-            queue.fronts.set(number, zone.front());
+            let position = zone.oldest.partition_point(|it| rank(it) < rank(&entry));
+            zone.oldest.insert(position, entry);
+            if position == 0 {
+                view.oldest = lists.note_front(number);
+            }
         }
-        Some(2 * zone.items_at_scan + 8 * len_max < zone.items)
+        Some(has_doubled)
     }
 
     /// Returns whether the zone's list has run out.
     fn remove(&mut self, hash: u64, place: Place) -> Option<bool> {
-        let (index, removed) =
-            (self.index(place.class, place.segment)?, rank(&(place.order, hash)));
-        let queue = self.queues.get_mut(index)?;
-        let zone = queue.zones.get_mut(zone_of(hash))?;
-        (self.items, zone.items) = (self.items - 1, zone.items - 1);
-        (queue.bytes, queue.items) = (queue.bytes - place.bytes, queue.items - 1);
-        if removed <= rank(zone.oldest.back()?) {
-            zone.oldest.remove(zone.oldest.binary_search_by_key(&removed, rank).ok()?);
-            queue.fronts.set(zone_of(hash), zone.front());
+        let (number, removed) = (zone_of(hash), rank(&(place.order, hash)));
+        self.items -= 1;
+        let (view, lists) = self.queue(self.index(place.class)?, place.segment)?;
+        let zone = lists.zones.get_mut(number)?;
+        zone.items -= 1;
+        (view.bytes, view.items) = (view.bytes - place.bytes, view.items - 1);
+        if rank(zone.oldest.back()?) < removed {
+            return Some(false);
         }
-        Some(zone.oldest.is_empty() && zone.items != 0)
+        if removed != zone.front() {
+            zone.oldest.remove(zone.oldest.binary_search_by_key(&removed, rank).ok()?);
+            return Some(false);
+        }
+        zone.oldest.pop_front();
+        let has_run_out = zone.oldest.is_empty() && zone.items != 0;
+        view.oldest = lists.note_front(number);
+        Some(has_run_out)
     }
 
     /// Scans a zone, and refills its lists that are at least half empty.
@@ -175,28 +209,25 @@ impl Queues {
         let numbers = number * ZONE_STRIPES..(number + 1) * ZONE_STRIPES;
         let tables: Vec<_> =
             numbers.filter_map(|it| Some((it as u64, stripes.stripe_at(it)?.read()))).collect();
-        let found = self.queues.iter_mut().map(|queue| {
-            let zone = queue.zones.get_mut(number)?;
+        let found = self.lists.iter_mut().map(|lists| {
+            let zone = lists.zones.get_mut(number)?;
             zone.items_at_scan = zone.items;
             let enough = zone.items.min(zone.list_len(number, self.items) / 2 + 1);
             (zone.oldest.len() < enough).then(|| Vec::with_capacity(zone.items))
         });
         let mut found: Vec<_> = found.collect();
-        let mut last = (None, None);
         for (stripe, table) in &tables {
-            for slot in table.scan() {
-                let class = Class::of(reserves, slot.data.key(), slot.data.len());
-                if last.0 != Some(class) {
-                    last = (Some(class), self.index(class, Segment::Probation));
-                }
-                let index = last.1.map(|first| first + slot.bits.segment() as usize);
+            table.scan(|slot| {
+                let index = self.index(class_of(slot, reserves));
+                let index = index.map(|index| index * SEGMENTS + slot.bits.segment() as usize);
                 if let Some(Some(slots)) = index.and_then(|index| found.get_mut(index)) {
                     slots.push((Rank(slot.order.0, *stripe), slot));
                 }
-            }
+            });
         }
-        for (queue, slots) in self.queues.iter_mut().zip(found) {
-            let (Some(zone), Some(mut slots)) = (queue.zones.get_mut(number), slots) else {
+        let views = self.views.iter_mut().flat_map(|view| &mut view.queues);
+        for ((view, lists), slots) in views.zip(&mut self.lists).zip(found) {
+            let (Some(mut slots), Some(zone)) = (slots, lists.zones.get_mut(number)) else {
                 continue;
             };
             let len = zone.list_len(number, self.items);
@@ -206,15 +237,28 @@ impl Queues {
             }
             slots.sort_unstable_by_key(|(rank, _)| *rank);
             zone.oldest = slots.iter().map(|(_, it)| (it.order, hash(it.data.key()))).collect();
-            queue.fronts.set(number, zone.front());
+            view.oldest = lists.note_front(number);
         }
     }
 }
 
-impl Queue {
+impl Lists {
+    #[cold]
+    fn new() -> Self {
+        let fronts = Tournament::new((0..ZONES).map(|_| Rank::NONE));
+        Self { zones: vec![Zone::default(); ZONES], fronts }
+    }
+
     fn front(&self) -> Option<(LogPosition, u64)> {
         let Rank(_, stripe) = self.fronts.root();
         self.zones.get(usize::try_from(stripe).ok()? / ZONE_STRIPES)?.oldest.front().copied()
+    }
+
+    /// Follows a change of a zone's oldest item. Returns the order of the queue's oldest item.
+    fn note_front(&mut self, number: usize) -> Option<LogPosition> {
+        self.fronts.set(number, self.zones.get(number)?.front());
+        let root = self.fronts.root();
+        (root != Rank::NONE).then_some(LogPosition(root.0))
     }
 }
 
@@ -227,19 +271,15 @@ impl Zone {
     /// not run out together. The minimum keeps a short, busy queue from causing many scans.
     #[inline]
     fn list_len(&self, number: usize, all: usize) -> usize {
-        let len = (self.items / 16).max(all / ZONES / 128);
+        let len = (self.items / 8).max(all / ZONES / 128);
         (len + len * (number % 64) / 64).max(LIST_LEN_MIN)
     }
 }
 
-fn view(class: Class, queues: &[Queue; SEGMENTS]) -> ClassView {
-    let view = |&Queue { bytes, items, ref fronts, .. }| QueueView {
-        bytes,
-        items,
-        oldest: (items != 0).then(|| LogPosition(fronts.root().0)),
-    };
-    let [probation, protected, used] = queues;
-    ClassView { class, queues: [view(probation), view(protected), view(used)] }
+#[inline]
+fn class_of(slot: &Slot, reserves: &Reserves) -> Class {
+    let group = if reserves.iter().len() == 0 { 0 } else { reserves.group_of(slot.data.key()) };
+    Class::in_group(group, slot.data.len())
 }
 
 /// The stripe breaks ties, because the rest of the hash differs between replicas.
@@ -257,4 +297,4 @@ const SEGMENTS: usize = Segment::ALL.len();
 const ZONE_STRIPES: usize = 8;
 const ZONES: usize = STRIPE_COUNT / ZONE_STRIPES;
 /// Tests have few items, and must run out of lists too.
-const LIST_LEN_MIN: usize = if cfg!(any(test, fuzzing)) { 1 } else { 4 };
+const LIST_LEN_MIN: usize = if cfg!(any(test, fuzzing)) { 1 } else { 6 };

@@ -1,11 +1,17 @@
+mod promises;
+mod rules;
+mod versions;
+
 use std::ops::Range;
 
 use crate::testing::{Rng, body, holder};
 use crate::*;
 
-const LIMIT: u64 = 16 << 20;
+const TODAY: UnixMillis = UnixMillis(1_800_000_000_000);
+const MIB: u64 = 1 << 20;
+const LIMIT: u64 = 16 * MIB;
 
-/// One replica of the newest state version, which reports its reads after each command.
+/// One replica, which reports its reads after each command.
 struct Replica {
     state: StateMachine,
     now: UnixMillis,
@@ -21,7 +27,11 @@ const FLOOD: Kind = Kind("flood:", 4000);
 impl Kind {
     /// The numbers of as many items as fill this percentage of the memory.
     fn filling(self, percent: u64) -> Range<u64> {
-        0..LIMIT * percent / 100 / accounting::MemoryRules::Compact.item_bytes(self.1 as u64 + 10)
+        0..LIMIT * percent / 100 / self.bytes()
+    }
+
+    fn bytes(self) -> u64 {
+        accounting::MemoryRules::Compact.item_bytes(self.1 as u64 + 10)
     }
 
     fn key(self, number: u64) -> Vec<u8> {
@@ -36,7 +46,12 @@ fn reserves(percents: &[(&str, u64)]) -> Vec<u8> {
 
 impl Replica {
     fn new(reserved: &[(&str, u64)]) -> Self {
+        Self { now: TODAY, ..Self::of_version(STATE_VERSION, reserved) }
+    }
+
+    fn of_version(version: u8, reserved: &[(&str, u64)]) -> Self {
         let mut replica = Self { state: StateMachine::new(), now: UnixMillis(1) };
+        replica.state.raise_version(version);
         replica.run(Command::Reserve { reserves: &reserves(reserved) });
         replica.run(Command::LimitMemory { memory_limit: LIMIT });
         replica
@@ -78,6 +93,11 @@ impl Replica {
         kind.filling(percent).filter(|number| matches!(look(*number), Lookup::Miss(_))).count()
     }
 
+    /// The bytes of the items that are left of the first `percent`.
+    fn left(&self, kind: Kind, percent: u64) -> u64 {
+        (kind.filling(percent).end - self.lost(kind, percent) as u64) * kind.bytes()
+    }
+
     fn restart(&mut self) {
         self.state.cache.store.check();
         let mut restorer = Restorer::new();
@@ -101,8 +121,10 @@ impl Replica {
             let closed = self.run(Command::Map(MapCommand::Close { version, end }));
             let Outcome::Stored(CasUnique(attempt)) = closed else { panic!("{closed:?}") };
             send(MapCommand::Expect { version, slice: Slice { attempt, end } });
-            let for_old = reader.closed_slice(attempt, 6).unwrap();
-            assert!(for_old.copies().all(|copy| batch::version_of(&Command::Map(copy)) == 6));
+            for old in [6, 7] {
+                let slice = reader.closed_slice(attempt, old).unwrap();
+                assert!(slice.copies().all(|copy| batch::version_of(&Command::Map(copy)) == old));
+            }
             reader.closed_slice(attempt, STATE_VERSION).unwrap().copies().for_each(&mut send);
             self.run(Command::Map(MapCommand::Give { attempt }));
             send(MapCommand::Adopt { map: &reader.share().unwrap().map.encode() });
@@ -122,17 +144,6 @@ fn size_classes_end_where_memcacheds_do() {
 }
 
 #[test]
-fn new_sessions_survive_in_a_cache_full_of_used_items() {
-    for sessions in SESSIONS {
-        let mut cache = Replica::new(&[]);
-        cache.fill(PAGES, 110, 2);
-        cache.fill(sessions, 5, 0);
-        cache.fill(FLOOD, 45, 0);
-        assert_eq!(cache.lost(sessions, 5), 0, "{sessions:?}");
-    }
-}
-
-#[test]
 fn a_flood_evicts_no_item_of_another_size() {
     for sessions in [SESSIONS[0], SESSIONS[2]] {
         let mut cache = Replica::new(&[]);
@@ -140,18 +151,6 @@ fn a_flood_evicts_no_item_of_another_size() {
         cache.fill(FLOOD, 400, 2);
         assert_eq!(cache.lost(sessions, 40), 0, "{sessions:?}");
     }
-}
-
-#[test]
-fn under_lasting_pressure_a_size_that_is_no_longer_used_gives_its_memory_up() {
-    let mut cache = Replica::new(&[]);
-    cache.fill(SESSIONS[2], 100, 2);
-    for number in FLOOD.filling(800) {
-        cache.now.0 += 4;
-        cache.set(FLOOD, number);
-        cache.get(FLOOD, number);
-    }
-    assert!(SESSIONS[2].filling(80).count() < cache.lost(SESSIONS[2], 100));
 }
 
 #[test]
@@ -163,54 +162,6 @@ fn items_that_are_read_once_do_not_displace_those_that_wait_for_their_read() {
             assert!(number < delay || cache.get(PAGES, number - delay), "{number} - {delay}");
         }
     }
-}
-
-#[test]
-fn unread_sessions_outlive_a_stream_of_items_that_have_been_read() {
-    for (delay, volume) in [(0, 300), (PAGES.filling(50).end, 110)] {
-        let mut cache = Replica::new(&[]);
-        cache.fill(SESSIONS[1], 2, 0);
-        for number in PAGES.filling(volume) {
-            cache.set(PAGES, number);
-            assert!(number < delay || cache.get(PAGES, number - delay));
-        }
-        assert_eq!(cache.lost(SESSIONS[1], 2), 0, "{delay}");
-    }
-}
-
-#[test]
-fn a_class_that_shrinks_keeps_its_protected_items() {
-    let mut cache = Replica::new(&[]);
-    cache.fill(SESSIONS[1], 25, 2);
-    cache.fill(PAGES, 75, 0);
-    cache.fill(Kind("large:", 20_000), 100, 0);
-    assert_eq!(cache.lost(SESSIONS[1], 25), 0);
-}
-
-#[test]
-fn a_new_size_takes_its_room_from_a_class_that_is_never_read() {
-    let mut cache = Replica::new(&[]);
-    for number in PAGES.filling(100) {
-        cache.set(Kind("unread:", 6000), number);
-        cache.set(PAGES, number);
-        assert!(number % 50 != 0 || cache.get(PAGES, number));
-    }
-    let before = cache.lost(PAGES, 100);
-    cache.fill(SESSIONS[2], 40, 0);
-    assert_eq!((cache.lost(PAGES, 100), cache.lost(SESSIONS[2], 40)), (before, 0));
-}
-
-#[test]
-fn a_new_size_leaves_sessions_alone_that_are_still_in_use() {
-    let (mut cache, large) = (Replica::new(&[]), Kind("large:", 20_000));
-    cache.fill(PAGES, 15, 0);
-    cache.fill(SESSIONS[1], 30, 0);
-    cache.fill(FLOOD, 55, 0);
-    for number in large.filling(100) {
-        cache.set(large, number);
-        cache.get(SESSIONS[1], SESSIONS[1].filling(30).end - 1 - number / 4);
-    }
-    assert_eq!(cache.lost(SESSIONS[1], 30), 0);
 }
 
 #[test]
@@ -226,7 +177,7 @@ fn reads_in_an_empty_cache_cost_no_entry_and_count_when_it_fills() {
 fn many_sessions_that_were_read_twice_outlast_a_flood_of_their_size() {
     let mut cache = Replica::new(&[]);
     cache.fill(SESSIONS[1], 30, 2);
-    cache.fill(FLOOD, 300, 0);
+    cache.fill(FLOOD, 200, 0);
     assert_eq!(cache.lost(SESSIONS[1], 30), 0);
 }
 
@@ -246,6 +197,7 @@ fn moved_items_keep_their_age() {
     let (mut giver, mut receiver) = (Replica::new(&[]), Replica::new(&[]));
     giver.fill(PAGES, 70, 0);
     giver.fill(SESSIONS[1], 20, 0);
+    giver.fill(SESSIONS[1], 10, 0);
     receiver.run(Command::FlushAll { after_ms: 0 });
     giver.grow(&mut receiver);
     receiver.restart();
@@ -327,44 +279,4 @@ fn a_new_reserve_covers_existing_items_and_may_leave_no_room_for_others() {
     cache.run(Command::LimitMemory { memory_limit: LIMIT / 2 });
     let stats = &cache.state.reader().reserve_stats()[0];
     assert!(stats.reserved == LIMIT / 2 && stats.bytes <= LIMIT / 2, "{stats:?}");
-}
-
-/// Invariant 9. The snapshot also pins the decisions: another policy is another state version.
-#[test]
-fn version_7_is_what_the_fixtures_say() {
-    let reserves = &reserves(&[("sess:", 10)]);
-    let holders = &mut Vec::new();
-    Holder::encode_list(&[holder(4)], holders);
-    let [cancel, remember] =
-        [MapCommand::Cancel(MoveLimits::default()), MapCommand::Remember { holders }]
-            .map(Command::Map);
-    let commands = [Command::Reserve { reserves }, copy(b"a", 300), cancel, remember];
-    let (mut cache, mut rng) = (Replica::new(&[("sess:", 10)]), Rng(7));
-    for step in 0..40_000 {
-        let kind = rng.pick(&[PAGES, SESSIONS[1], Kind("large:", 6000 + step / 10_000 * 3000)]);
-        let (key, expiry) = (&kind.key(rng.below(3000)), Expiry::Never);
-        cache.now.0 += 2;
-        if cache.run(Command::Touch { key, expiry }) == Outcome::NotFound {
-            cache.run(Command::Store(Store { key, value: &vec![0; kind.1], ..Store::default() }));
-        }
-    }
-    cache.run(Command::LimitMemory { memory_limit: 400 });
-    for reads in 0..3 {
-        cache.set(Kind("k", 30), reads);
-        assert!((0..reads).all(|_| cache.get(Kind("k", 30), reads)));
-    }
-    let map = &KeyMap::new(9, vec![holder(1)]).encode();
-    cache.run(Command::Map(MapCommand::Join { id: 1, role: JoinAs::Founder, map }));
-    assert_eq!(cache.run(remember), Outcome::Done);
-    let snapshot: Vec<_> = cache.state.freeze().encode().flatten().collect();
-    assert_eq!(snapshot, include_bytes!("../../fixtures/snapshot-v7.bin"));
-    cache.restart();
-    let batch = include_bytes!("../../fixtures/batch-v7.bin");
-    assert_eq!(body(Origin::default(), 1, 0, &commands), batch);
-    assert!((0..).map_while(|position| command_at(batch, position)).eq(commands));
-    for command in commands {
-        let mut older = body(Origin::default(), 1, 0, &[command]);
-        older[0] = 6;
-        assert!(BatchHeader::check(&older).is_err());
-    }
 }

@@ -1,11 +1,12 @@
-//! Eviction of state version 7 in the reference model. The model shares the engine's `Policy`, but
-//! finds the sizes and the oldest items of the queues by looking at all items.
+//! Eviction from state version 7 on in the reference model. The model shares the engine's `Policy`,
+//! but finds the sizes and the oldest items of the queues by looking at all items. Its classes
+//! claim no shares, which matter only above 1 MiB; `eviction::tests` covers those.
 
 use std::collections::BTreeMap;
 
 use super::{Model, ModelItem};
 use crate::UnixMillis;
-use crate::eviction::{Class, ClassView, Segment};
+use crate::eviction::{Class, ClassView, Segment, Shortage, Writer};
 use crate::ids::LogPosition;
 
 impl Model {
@@ -47,16 +48,21 @@ impl Model {
     }
 
     /// Evicts an item, and checks that its reserve does not cover it.
-    pub(super) fn evict_by_class(&mut self, writer: Option<(Class, u64)>) {
-        let (views, limit) = (self.views(), self.memory_limit());
-        let now = (LogPosition(self.at), UnixMillis(self.now));
-        let (class, segment) = self.policy.choose(&views, writer, now, limit).unwrap();
-        let sizes = views.iter().map(|view| (view.class, view.bytes())).chain(writer);
+    pub(super) fn evict_by_class(&mut self, writer: Option<Writer>) {
+        let (views, limit, mut policy) = (&self.views(), self.memory_limit(), self.policy.clone());
+        let (now, time) = (LogPosition(self.at), UnixMillis(self.now));
+        let chosen =
+            policy.evict(&Shortage { views, writer, now, time, limit }, |class, segment| {
+                let key = self.oldest(class, segment);
+                let bytes = self.cost(&key, &self.items[&key].value);
+                Some(((class, key), bytes))
+            });
+        let (class, key) = chosen.unwrap();
+        let sizes = views.iter().map(|view| (view.class, view.bytes()));
+        let sizes = sizes.chain(writer.map(|writer| (writer.class, writer.growth)));
         let used = sizes.filter(|it| it.0.group == class.group).map(|it| it.1).sum();
-        assert!(self.policy.reserves().bytes_of(class.group, limit) < used);
-        let key = self.oldest(class, segment);
-        let bytes = self.cost(&key, &self.items[&key].value);
-        self.policy.evicted(&self.view(class), bytes, writer.map(|(class, _)| class));
+        assert!(policy.reserves().bytes_of(class.group, limit) < used);
+        self.policy = policy;
         self.items.remove(&key);
         self.evicted += 1;
     }

@@ -5,8 +5,8 @@ use crate::hash::hash;
 use crate::testing::{Rng, body};
 use crate::{
     Applied, Arithmetic, CasUnique, Command, Delete, Direction, Expiry, Initial, LogIndex,
-    LogPosition, MetaGet, Origin, Part, Reserves, Restorer, STATE_VERSION, Settings, StateMachine,
-    Store, StoreMode, UnixMillis,
+    LogPosition, MetaGet, Origin, Part, Reserves, Restorer, STATE_VERSION, STATE_VERSION_OF_MAPS,
+    STATE_VERSION_OF_RESERVES, Settings, StateMachine, Store, StoreMode, UnixMillis,
 };
 
 /// Invariants 1, 3, 4, 5, 7 and 10.
@@ -67,8 +67,8 @@ fn run(seed: u64) {
         }
         let stamp = clock - rng.below(60);
         let who = rng.index(3);
-        if seed.is_multiple_of(4) && [60, 120].contains(&step) {
-            model.version = if step == 60 { STATE_VERSION - 1 } else { STATE_VERSION };
+        if let Some(version) = upgrade(seed, step) {
+            model.version = version;
             steady.raise_version(model.version);
             restarted.raise_version(model.version);
         }
@@ -116,6 +116,16 @@ fn run(seed: u64) {
     assert_eq!(snapshot(&steady), snapshot(&restarted), "seed={seed}");
 }
 
+/// The state version to which this step upgrades. Some runs skip a release.
+fn upgrade(seed: u64, step: u32) -> Option<u8> {
+    match (seed % 12, step) {
+        (0 | 4 | 8, 60) => Some(STATE_VERSION_OF_MAPS),
+        (0 | 4, 120) => Some(STATE_VERSION_OF_RESERVES),
+        (2, 0) | (8, 120) | (4, 240) => Some(STATE_VERSION),
+        _ => None,
+    }
+}
+
 fn sender(node: u64, epoch: u64) -> Sender {
     Sender { origin: Origin { node, epoch }, batches: Vec::new(), next_seq: 1, acked: 0 }
 }
@@ -135,7 +145,9 @@ fn batch(
     while (sender.batches.len() as u64) < seq {
         let count = rng.below(6);
         let command = |_| match protects.filter(|_| rng.below(8) == 0) {
-            Some(state) if state.version == STATE_VERSION && rng.below(8) == 0 => reserve(rng),
+            Some(state) if STATE_VERSION_OF_RESERVES <= state.version && rng.below(8) == 0 => {
+                reserve(rng)
+            }
             Some(state) => protect(rng, state),
             None => command(rng, index),
         };

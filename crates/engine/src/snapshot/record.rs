@@ -10,8 +10,8 @@ use crate::item::{Deadline, Marks};
 use crate::outcome::{decode_item, encode_item};
 use crate::shared::Times;
 use crate::{
-    Item, LogIndex, Origin, Outcome, Part, STATE_VERSION_OF_MAPS, STATE_VERSION_OF_RESERVES,
-    Settings, Share, UnixMillis,
+    Item, LogIndex, Origin, Outcome, Part, STATE_VERSION_OF_FLOORS, STATE_VERSION_OF_MAPS,
+    STATE_VERSION_OF_RESERVES, Settings, Share, UnixMillis,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,7 +75,7 @@ impl Record {
                 output.put_sized(&share.encode());
             }
             Self::Policy(policy) => {
-                output.push(POLICY);
+                output.push(if policy.is_current() { POLICY } else { POLICY_V7 });
                 policy.encode(output);
             }
             Self::Part(part) => {
@@ -90,6 +90,9 @@ impl Record {
                     }
                     (Segment::Used, marks) => {
                         output.extend_from_slice(&[USED_ITEM, marks.to_byte()]);
+                    }
+                    (Segment::Rewritten, marks) => {
+                        output.extend_from_slice(&[REWRITTEN_ITEM, marks.to_byte()]);
                     }
                     (Segment::Protected, marks) => {
                         output.extend_from_slice(&[PROTECTED_ITEM, marks.to_byte()]);
@@ -125,6 +128,8 @@ impl Record {
     /// The first version that can encode this record.
     pub(super) fn version(&self) -> u16 {
         match self {
+            Self::Policy(policy) if policy.is_current() => STATE_VERSION_OF_FLOORS.into(),
+            Self::Item { segment: Segment::Rewritten, .. } => STATE_VERSION_OF_FLOORS.into(),
             Self::Policy(_) | Self::Item { segment: Segment::Used, .. } => {
                 STATE_VERSION_OF_RESERVES.into()
             }
@@ -147,13 +152,14 @@ impl Record {
             STATE => Self::State(Scalars::decode(cursor)?),
             LIMIT => Self::Limit { memory_limit: cursor.u64()? },
             SHARE => Self::Share(Share::decode(cursor.sized()?)?),
-            POLICY => Self::Policy(Policy::decode(cursor)?),
+            tag @ (POLICY_V7 | POLICY) => Self::Policy(Policy::decode(cursor, tag == POLICY)?),
             PART => Self::Part(decode_part(cursor).ok()?),
-            tag @ (ITEM | MARKED_ITEM | PROTECTED_ITEM | USED_ITEM) => {
+            tag @ (ITEM | MARKED_ITEM | PROTECTED_ITEM | USED_ITEM | REWRITTEN_ITEM) => {
                 let marks = if tag == ITEM { Marks::NONE } else { Marks::from_byte(cursor.u8()?)? };
                 let segment = match tag {
                     PROTECTED_ITEM => Segment::Protected,
                     USED_ITEM => Segment::Used,
+                    REWRITTEN_ITEM => Segment::Rewritten,
                     _ => Segment::Probation,
                 };
                 let order = LogPosition(cursor.u64()?);
@@ -217,5 +223,7 @@ const LIMIT: u8 = 8;
 const PART: u8 = 9;
 const PROTECTED_ITEM: u8 = 10;
 const SHARE: u8 = 11;
-const POLICY: u8 = 12;
+const POLICY_V7: u8 = 12;
 const USED_ITEM: u8 = 13;
+const POLICY: u8 = 14;
+const REWRITTEN_ITEM: u8 = 15;

@@ -6,6 +6,7 @@
 use memchr::memchr_iter;
 use smallvec::SmallVec;
 
+use crate::item::Deadline;
 use crate::order::Rank;
 use crate::slot::Slot;
 
@@ -27,14 +28,24 @@ impl Bucket {
         self.blocks.iter().flat_map(|block| block.iter()).flatten()
     }
 
-    pub(super) fn expiry(&self) -> Rank {
-        let mut first = Rank::NONE;
+    /// Plain loops take half the instructions of [`Bucket::iter`].
+    #[inline]
+    pub(super) fn visit<'b>(&'b self, mut visit: impl FnMut(&'b Slot)) {
         for block in &self.blocks {
             for slot in block.iter().flatten() {
-                first = first.min(slot.expiry());
+                visit(slot);
             }
         }
-        first
+    }
+
+    pub(super) fn expiry(&self) -> Rank {
+        let mut first = Rank::NONE;
+        self.visit(|slot| {
+            if slot.deadline.0 <= first.0 {
+                first = first.min(Rank(slot.deadline.0, slot.order.0));
+            }
+        });
+        if first.0 == Deadline::NEVER.0 { Rank::NONE } else { first }
     }
 
     #[inline]

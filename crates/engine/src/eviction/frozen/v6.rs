@@ -1,6 +1,7 @@
-//! Eviction up to state version 6, which a cluster uses until its upgrade is finished.
+//! Eviction up to state version 6: one segmented LRU for all items.
 
-use super::Segment;
+use crate::accounting::{COMPACT_SAVING, MemoryRules};
+use crate::eviction::Segment;
 use crate::ids::LogPosition;
 use crate::outcome::mix;
 use crate::store::{ItemHead, Items};
@@ -10,12 +11,24 @@ pub(crate) fn victim(items: &Items, now: LogPosition) -> Option<ItemHead> {
     let oldest = |segment| items.queues.oldest(segment).filter(|(order, _)| *order != now);
     items.at(match (oldest(Segment::Probation), oldest(Segment::Protected)) {
         (Some(new), Some(protected)) => {
-            let is_full = items.totals().is_probation_full(items.rules);
+            let is_full = is_probation_full(items);
             if is_full && !is_stale(protected.0, new.0, now) { new } else { protected }
         }
         (new, protected) => new.or(protected)?,
     })
 }
+
+/// Whether the items on probation exceed their share of the memory.
+fn is_probation_full(items: &Items) -> bool {
+    // Only the rules of state versions 4 to 6 protect items. Queues count compact bytes.
+    let extra = if items.rules == MemoryRules::Compact { 0 } else { COMPACT_SAVING };
+    let queues = items.queues.views().iter().map(|view| view.queue(Segment::Probation));
+    let on_probation: u64 = queues.map(|queue| queue.bytes + queue.items * extra).sum();
+    items.bytes() < on_probation * PROBATION_PART
+}
+
+/// Items on probation may take a fifth of the memory.
+pub(crate) const PROBATION_PART: u64 = 5;
 
 /// Whether a protected item was used so long ago that it is evicted before new ones, because
 /// clients may have begun to use other keys.
