@@ -1,7 +1,8 @@
 //! Part `hits`: the hit ratio and the logouts of a full cache, beside memcached with the same `-m`.
 //!
-//! Each trace runs on a new memcached, and on the engine with and without a reserve. Every tenth
-//! trace also runs on three nodes and an agent, where reads reach the log with a real delay.
+//! Each trace runs on a new memcached, on the engine with and without a reserve, and on the frozen
+//! policy of the last release. Every tenth trace also runs on three nodes and an agent, where reads
+//! reach the log with a real delay.
 
 mod in_process;
 mod replay;
@@ -11,7 +12,7 @@ use std::fmt;
 
 use anyhow::Context;
 use cluster_tests::{Hosts, TextClient};
-use engine::{Reserves, STATE_VERSION};
+use engine::{Reserves, STATE_VERSION, STATE_VERSION_OF_RESERVES};
 use serde::Serialize;
 
 use crate::cluster::{Cluster, Setup};
@@ -28,7 +29,10 @@ pub(crate) struct Hits(Vec<TraceHits>);
 struct TraceHits {
     trace: String,
     memcached: Score,
+    /// With 80 % of the memory. Measured only if a policy is far worse than `memcached`.
+    smaller_memcached: Option<Score>,
     engine: Score,
+    released: Score,
     reserved: Score,
     cluster: Option<Score>,
 }
@@ -43,26 +47,37 @@ type Score = (f64, f64);
 /// If a process does not start or ends, or a reply is wrong.
 pub(crate) fn run(options: &Options) -> anyhow::Result<Hits> {
     let reserves = Reserves::new([(SESSION_PREFIX.into(), (MEMORY_MIB << 20) / 2)].into());
-    let hits = (0..if options.quick { 2 } else { 100 }).map(|number| {
+    let hits = (0..if options.quick { 2 } else { options.traces }).map(|number| {
         let trace = Trace::new(options.first_seed.wrapping_add(number));
         let steps = &trace.steps();
-        let hits = TraceHits {
+        let mut hits = TraceHits {
             trace: format!("{trace:?}"),
-            memcached: on_memcached(options, steps)?,
+            memcached: on_memcached(options, steps, MEMORY_MIB)?,
+            smaller_memcached: None,
             engine: replay(steps, &mut InProcess::new(STATE_VERSION, None)?)?,
+            released: replay(steps, &mut InProcess::new(STATE_VERSION_OF_RESERVES, None)?)?,
             reserved: replay(steps, &mut InProcess::new(STATE_VERSION, reserves.as_ref())?)?,
             cluster: (number % 10 == 0).then(|| on_cluster(options, steps)).transpose()?,
         };
+        let mut scores = [hits.engine, hits.released].into_iter().chain(hits.cluster);
+        if scores.any(|own| is_far_worse(own, hits.memcached)) {
+            hits.smaller_memcached =
+                Some(on_memcached(options, steps, (MEMORY_MIB * 8).div_ceil(10))?);
+        }
         eprintln!("{hits:.1?}");
         Ok(hits)
     });
     hits.collect::<anyhow::Result<_>>().map(Hits)
 }
 
-fn on_memcached(options: &Options, steps: &[Step]) -> anyhow::Result<Score> {
+fn is_far_worse(own: Score, other: Score) -> bool {
+    own.0 < other.0 - FAR_POINTS || other.1 + FAR_POINTS < own.1
+}
+
+fn on_memcached(options: &Options, steps: &[Step], memory_mib: u64) -> anyhow::Result<Score> {
     let logs = tempfile::tempdir().context("creating a directory for logs")?;
     let server =
-        Cluster::start_memcached(&options.memcached, "memcached", logs.path(), MEMORY_MIB)?;
+        Cluster::start_memcached(&options.memcached, "memcached", logs.path(), memory_mib)?;
     replay(steps, &mut vec![TextClient::connect(server.client(0)?.port())?])
 }
 
@@ -83,28 +98,49 @@ impl Hits {
         name: &str,
         score: fn(&TraceHits) -> Option<Score>,
     ) -> fmt::Result {
-        let (mut count, mut sum, mut worst) = (0.0, (0.0, 0.0), (f64::MAX, f64::MIN));
-        for hits in &self.0 {
-            let Some(own) = score(hits) else { continue };
-            let (ratio, logouts) = (own.0 - hits.memcached.0, own.1 - hits.memcached.1);
-            (count, sum) = (count + 1.0, (sum.0 + ratio, sum.1 + logouts));
-            worst = (worst.0.min(ratio), worst.1.max(logouts));
-            if ratio < -2.0 || 1.0 < logouts {
-                writeln!(f, "  worse: hits {ratio:+.1}, logouts {logouts:+.1}: {}", hits.trace)?;
+        let scored: Vec<_> = self.0.iter().filter_map(|hits| Some((score(hits)?, hits))).collect();
+        writeln!(f, "{name}, {} traces", scored.len())?;
+        let percent = |count: usize| 100.0 * count as f64 / scored.len() as f64;
+        // The loss is positive where the score is worse than the other.
+        let losses: [(&str, Loss); 2] = [
+            ("hits lost", |own, other| other.0 - own.0),
+            ("logouts added", |own, other| own.1 - other.1),
+        ];
+        for (what, loss) in losses {
+            let all = || scored.iter().map(|(own, hits)| loss(*own, hits.memcached));
+            let (worst, sum) = (all().fold(f64::MIN, f64::max), all().sum::<f64>());
+            let far = scored.iter().filter(|(own, hits)| FAR_POINTS < loss(*own, hits.memcached));
+            let beyond_both = far.clone().filter(|(own, hits)| {
+                hits.smaller_memcached.is_some_and(|smaller| FAR_POINTS < loss(*own, smaller))
+            });
+            writeln!(
+                f,
+                "  {what}: mean {:+.1}, worst {worst:+.1}, over {FAR_POINTS} in {:.1} % of the \
+                 traces, and in {:.1} % also beside 80 % of the memory",
+                sum / scored.len() as f64,
+                percent(far.clone().count()),
+                percent(beyond_both.count()),
+            )?;
+            for (own, hits) in far {
+                writeln!(f, "    {:+.1}: {}", loss(*own, hits.memcached), hits.trace)?;
             }
         }
-        writeln!(f, "{name}, {count} traces")?;
-        writeln!(f, "  hit ratio:  worst {:+.1}, mean {:+.1}", worst.0, sum.0 / count)?;
-        writeln!(f, "  logged out: worst {:+.1}, mean {:+.1}\n", worst.1, sum.1 / count)
+        Ok(())
     }
 }
+
+type Loss = fn(Score, Score) -> f64;
 
 impl fmt::Display for Hits {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "\na full cache, in percentage points relative to memcached")?;
         self.compare(f, "the engine", |hits| Some(hits.engine))?;
+        self.compare(f, "the policy of 0.2.0", |hits| Some(hits.released))?;
         self.compare(f, "three nodes and an agent", |hits| hits.cluster)?;
         let worst = self.0.iter().map(|hits| hits.reserved.1).fold(0.0, f64::max);
         writeln!(f, "with --reserve {SESSION_PREFIX}=50%: at most {worst} % of users logged out")
     }
 }
+
+/// A score is far worse than another if it differs by more points than this.
+const FAR_POINTS: f64 = 5.0;

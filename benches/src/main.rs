@@ -28,6 +28,7 @@ mod etcd;
 mod failover;
 mod growth;
 mod hits;
+mod instructions;
 mod interrupt;
 mod java;
 mod memory;
@@ -117,6 +118,7 @@ fn measure(
         Part::Sentinel => show("sentinel", &sentinel::run(options)?, true),
         Part::Network => network::run(options)?.iter().try_for_each(|it| show(&it.title, it, true)),
         Part::Hits => show("hits", &hits::run(options)?, true),
+        Part::Instructions => show("instructions", &instructions::run(options)?, true),
         Part::Memory => show("memory", &memory::run(options)?, true),
         Part::Growth => show("growth", &growth::run(options)?, true),
         Part::Overload => {

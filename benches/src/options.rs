@@ -33,6 +33,8 @@ pub(crate) enum Part {
     Network,
     /// Reads that a full cache answers, beside a memcached with the same memory
     Hits,
+    /// Instructions of a command in a full cache; needs valgrind
+    Instructions,
     /// Resident memory of a small item, beside memcached; needs 5 GiB
     Memory,
     /// Keys that move to a second cluster and back, beside clients of other keys
@@ -65,9 +67,13 @@ pub(crate) struct Options {
     #[arg(long, conflicts_with = "seconds")]
     pub(crate) quick: bool,
 
-    /// Seed of the first trace of part hits; the eviction policy was tuned on lower seeds
+    /// Seed of the first trace of part `hits`
     #[arg(long, value_name = "SEED", default_value_t = 1000)]
     pub(crate) first_seed: u64,
+
+    /// Traces in the part `hits`; --quick takes two
+    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) traces: u64,
 
     /// Interleaved repetitions; the median is reported
     #[arg(long, value_name = "N", default_value_t = 3,
@@ -127,11 +133,11 @@ pub(crate) struct Options {
           value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) rates: Vec<u32>,
 
-    /// Items in the part `restart`; --quick takes a twentieth
+    /// Items in the parts `restart` and `instructions`; --quick takes fewer
     #[arg(long, value_name = "N", default_value_t = 10_000_000)]
     pub(crate) items: usize,
 
-    /// A released build of raftcached, which the parts `pages` and `restart` measure too
+    /// A released build of raftcached, which the parts `pages`, `restart` and `instructions` measure too
     #[arg(long, value_name = "FILE")]
     pub(crate) released: Option<PathBuf>,
 

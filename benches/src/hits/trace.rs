@@ -1,4 +1,5 @@
-//! Seeded traces: users with sessions, beside a neighbour that fills the cache.
+//! Seeded traces: users with sessions, beside a neighbour that fills the cache, and in half of
+//! the traces a batch job.
 //!
 //! Time is measured in turnovers: in one turnover, the neighbour requests as many bytes as `-m`.
 
@@ -22,6 +23,20 @@ pub(crate) struct Trace {
     neighbour: Neighbour,
     /// The neighbour's sizes in the first and in the second half of the trace.
     pages: (Sizes, Sizes),
+    job: Option<Job>,
+}
+
+/// A batch job, which writes pages that nobody reads.
+#[derive(Debug, Clone, Copy)]
+struct Job {
+    pages: Sizes,
+    /// The bytes of its pages, relative to `-m`.
+    volume: f64,
+    /// The turnover at which it begins, and for how many it runs.
+    begins: f64,
+    lasts: f64,
+    /// How often it writes each page.
+    writes: u32,
 }
 
 /// The content of the cache before the first login.
@@ -98,6 +113,13 @@ impl Trace {
             gaps: (pick(rng, [0.01, 0.25, 0.5, 2.0]), pick(rng, [0.1, 0.5, 1.5])),
             neighbour: pick(rng, [unread, unread, stream, stream, zipf, Scans, Drift, cycle]),
             pages: (pages, pick(rng, [pages, pages, pages, later])),
+            job: rng.random_bool(0.5).then(|| Job {
+                pages: Sizes::new(rng, 2000),
+                volume: pick(rng, [0.5, 1.0, 2.0]),
+                begins: pick(rng, [0.2, 1.0, 2.5]),
+                lasts: pick(rng, [0.02, 0.2, 1.0]),
+                writes: pick(rng, [1, 1, 2]),
+            }),
         }
     }
 
@@ -106,6 +128,7 @@ impl Trace {
         self.fill(&mut steps);
         self.users(rng, &mut steps);
         self.neighbour(rng, &mut steps);
+        steps.extend(self.job.into_iter().flat_map(Job::steps));
         steps.retain(|step| step.at < TURNOVERS);
         steps.sort_by(|one, other| one.at.total_cmp(&other.at));
         steps
@@ -173,6 +196,16 @@ impl Trace {
             }
             (at, number) = (at + 1.0 / sizes.count(1.0) as f64, number + 1);
         }
+    }
+}
+
+impl Job {
+    fn steps(self) -> impl Iterator<Item = Step> {
+        let count = self.pages.count(self.volume);
+        (0..count).flat_map(move |number| {
+            let at = self.begins + self.lasts * number as f64 / count as f64;
+            (0..self.writes).map(move |_| self.pages.page(at, Action::Set, 5 * IDS + number))
+        })
     }
 }
 
