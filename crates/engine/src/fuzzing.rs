@@ -5,7 +5,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use crate::model::{Model, ModelApplied};
 use crate::{
     Applied, BatchBuilder, Command, LogIndex, Origin, Outcome, Reader, Restored, Restorer,
-    StateMachine, UnixMillis,
+    STATE_VERSION, STATE_VERSION_OF_RESERVES, StateMachine, UnixMillis,
 };
 
 /// One entry of the log.
@@ -58,8 +58,13 @@ impl Oracle {
     /// If the results differ, or the memory accounting is wrong.
     pub fn apply(&mut self, entry: &Entry<'_>) -> Applied {
         let &Entry { index, stamp, origin, seq, acked, commands } = entry;
-        let want = self.model.apply(index, stamp, (origin, seq, acked), commands);
+        // No command of the fuzz targets needs a newer state version than `Reserve` does.
+        let upgrades = STATE_VERSION_OF_RESERVES <= self.steady.version() && index % 8 == 0;
         let mut batch = BatchBuilder::new();
+        if upgrades {
+            (batch, self.model.version) = (BatchBuilder::raising(STATE_VERSION), STATE_VERSION);
+        }
+        let want = self.model.apply(index, stamp, (origin, seq, acked), commands);
         for command in commands {
             batch.push(command);
         }
@@ -182,8 +187,7 @@ pub fn mend_chunk(chunk: &mut [u8], number: u32) {
     let Some((checksum, payload)) = rest.split_first_chunk_mut::<8>() else { return };
     let len = u32::try_from(payload.len()).unwrap_or(u32::MAX);
     let fields =
-        [&b"RCSN"[..], &[crate::STATE_VERSION, 0], &number.to_le_bytes(), &len.to_le_bytes()]
-            .concat();
+        [&b"RCSN"[..], &[STATE_VERSION, 0], &number.to_le_bytes(), &len.to_le_bytes()].concat();
     header.copy_from_slice(&fields);
     *checksum = xxh3_64_with_seed(payload, xxh3_64(header)).to_le_bytes();
 }

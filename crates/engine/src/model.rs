@@ -32,7 +32,7 @@ pub(crate) struct Model {
     limit: Option<u64>,
     part: Option<Part>,
     /// The state version; 0 behaves like versions 1 to 3.
-    version: u8,
+    pub(crate) version: u8,
     /// The order of the command's item.
     at: u64,
     policy: Policy,
