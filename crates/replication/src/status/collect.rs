@@ -10,6 +10,7 @@ use crate::peer::member::{Member, Peer, ReplicaId, member_from};
 use crate::raft::quorum::spare_voters;
 use crate::status::heard::{Heard, MemberStatus};
 use crate::status::options::differences;
+use crate::status::reserves::eviction_note;
 use crate::status::verdict::verdict;
 use crate::status::{
     ClientFigures, ClusterStatus, NodeStatus, ReplicaStatus, Reporter, ShardStatus, Slowness,
@@ -41,6 +42,11 @@ impl Reporter {
         notes.extend(answers.iter().filter_map(MemberStatus::note));
         notes.extend(differences(self.members.replica.reader.settings(), &answers));
         notes.extend(self.reserve_notes(&answers));
+        let replica = &self.members.replica;
+        notes.extend(eviction_note(
+            replica.reader.stats().unreserved_evictions,
+            replica.clock.now(),
+        ));
         notes.extend(self.upgrade_note());
         notes.extend(self.members.waiting.missed());
         if self.members.is_member() && !self.members.waiting.reason().is_empty() {

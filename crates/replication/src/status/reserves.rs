@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use engine::{ReserveStats, Reserves, STATE_VERSION_OF_RESERVES};
+use engine::{Evictions, ReserveStats, Reserves, STATE_VERSION_OF_RESERVES, UnixMillis};
 use serde::{Deserialize, Serialize};
 
 use crate::status::Reporter;
@@ -77,6 +77,22 @@ impl Reporter {
     }
 }
 
+/// For the operator: whether items in use have lately been evicted outside all reserves.
+pub(super) fn eviction_note(evictions: Evictions, now: UnixMillis) -> Option<String> {
+    let Evictions { in_use, last_in_use_at, .. } = evictions;
+    let ago_s = now.0.saturating_sub(last_in_use_at.0) / 1000;
+    (in_use != 0 && ago_s < EVICTION_NOTED_S).then(|| {
+        format!(
+            "Items in use are evicted outside any reserve: {in_use} so far, the last {ago_s} s ago. \
+             If they are sessions, users are logged out. Give every node the --reserve that \
+             raftcached gen STORE prints, or raise -m."
+        )
+    })
+}
+
+/// The note outlasts the alert `RaftcachedEvicting`, whose runbook sends the operator to `status`.
+const EVICTION_NOTED_S: u64 = 15 * 60;
+
 /// `None` if the member is down, or its version does not know the option.
 fn reserves_of(member: &MemberStatus) -> Option<Reserves> {
     Reserves::decode(&member.reply()?.reserves)
@@ -102,6 +118,16 @@ fn spell(reserves: &Reserves) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_recent_evictions_of_items_in_use_are_noted() {
+        let note = |in_use, ago_s: u64| {
+            let evictions = Evictions { in_use, unused: 9, last_in_use_at: UnixMillis(5) };
+            eviction_note(evictions, UnixMillis(5 + ago_s * 1000))
+        };
+        assert!(note(3, 899).unwrap().contains("3 so far, the last 899 s ago"));
+        assert_eq!([note(0, 1), note(3, 900)], [None, None]);
+    }
 
     #[test]
     fn a_reserve_shrinks_only_when_all_voters_say_so() {

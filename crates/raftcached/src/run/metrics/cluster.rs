@@ -146,6 +146,16 @@ fn node(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Result {
         engine.evicted_unexpired,
     )?;
     families.counter(
+        "raftcached_evicted_in_use",
+        "Items outside any reserve that were evicted after they had been read, touched or overwritten.",
+        engine.unreserved_evictions.in_use,
+    )?;
+    families.counter(
+        "raftcached_evicted_unused",
+        "Items outside any reserve that were evicted before their first use.",
+        engine.unreserved_evictions.unused,
+    )?;
+    families.counter(
         "raftcached_items_flushed",
         "Flushed items whose memory was reclaimed.",
         engine.flushed,

@@ -1,5 +1,6 @@
 use std::collections::BTreeSet;
 
+use engine::Evictions;
 use frontend::{Admissions, Figures, Totals};
 use replication::status::{NodeStatus, ReplicaStatus, ShardStatus};
 
@@ -64,6 +65,7 @@ fn leader() -> Metrics {
             memory_limit: 67_108_864,
             evictions: 21,
             evicted_unexpired: 22,
+            unreserved_evictions: Evictions { in_use: 7, unused: 9, ..Evictions::default() },
             reclaimed: 23,
             flushed: 24,
             out_of_memory: 25,
