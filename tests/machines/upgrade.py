@@ -245,12 +245,8 @@ class Upgrade:
     def finish_the_upgrade(self) -> None:
         (finish,) = commands("Finish or roll back", PAGE)
         n2 = self.machines["n2"]
-        if self.is_from_0_1():
-            n2.until("raftcached status", "finish-upgrade")
-            n2.type_in_time(finish)
-        else:
-            # The last release may have this build's state version.
-            n2.type_in_time(f"{finish} > said 2>&1 || grep 'there is no upgrade' said")
+        n2.until("raftcached status", "finish-upgrade")
+        n2.type_in_time(finish)
         n2.until("raftcached status > said && ! grep finish-upgrade said")
         self.check_clients()
 

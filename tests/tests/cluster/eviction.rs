@@ -1,5 +1,7 @@
 //! A full cache keeps sessions: by itself, with `--reserve`, through a move and through an upgrade.
 
+mod workloads;
+
 use std::ops::Range;
 use std::time::Duration;
 
@@ -14,15 +16,53 @@ use crate::rolling::finish_upgrade;
 
 #[test]
 #[ignore = "run by tests/run"]
-fn a_stream_of_items_that_are_read_once_is_found() -> Result<()> {
+fn status_and_metrics_tell_items_in_use_from_unused_ones() -> Result<()> {
     let (_alone, cluster) = (alone(), start("")?);
     let agent = Agent::start(&cluster.peers(3), cluster.dir(), "")?;
     let client = &mut TextClient::connect(agent.port())?;
-    store(client, "job:", 0..550, 10_000)?;
-    for first in (0..4000).step_by(50) {
-        store(client, "job:", first + 550..first + 600, 10_000)?;
-        all_found(client, "job:", first..first + 50)?;
+    let status = || cluster.run(&format!("status --cluster 127.0.0.1:{}", cluster.admin_port(0)));
+    let evicted = |kind: &str| {
+        cluster.wait_equal(SOON)?;
+        let metrics = http::get(cluster.admin_port(1), "/metrics")?.body;
+        let series = format!("raftcached_evicted_{kind}_total ");
+        let count = metrics.lines().find_map(|line| line.strip_prefix(&series));
+        anyhow::Ok(count.context(series)?.parse::<u64>()?)
+    };
+    store(client, "page:", 0..2 * FULL, LEN)?;
+    ensure!((evicted("in_use")?, evicted("unused")?) == (0, evicted("unexpired")?));
+    ensure!(status()?.check(0, "--reserve").is_err(), "a flood of pages is no reason for advice");
+
+    for first in (0..2 * FULL).step_by(100).flat_map(|first| [first; 2]) {
+        store(client, "sess:", first..first + 100, LEN)?;
     }
+    let in_use = evicted("in_use")?;
+    ensure!(0 < in_use && in_use + evicted("unused")? == evicted("unexpired")?);
+    status()?
+        .check(0, &format!("Items in use are evicted outside any reserve: {in_use} so far"))?;
+    cluster.finish()
+}
+
+/// Method: with data directories, a node that was down replays its log or installs a snapshot.
+/// `wait_equal` compares the digests of all states.
+#[test]
+#[ignore = "run by tests/run"]
+fn replicas_agree_after_restarts_and_a_million_evictions() -> Result<()> {
+    let (_alone, data) = (alone(), Some(Durability::Os));
+    let args = "-m 16 --reserve sess:=20%".to_owned();
+    let cluster = Cluster::start_with(ClusterOptions { data, args, ..Default::default() })?;
+    for round in 0..6 {
+        let (down, client) = (round % 3, &mut cluster.client((round + 1) % 3)?);
+        cluster.kill(down)?;
+        for first in (0..160_000).step_by(8000) {
+            store(client, &format!("{round}:"), first..first + 8000, [20, 100, 200][round % 3])?;
+            store(client, "sess:", first / 4..first / 4 + 2500, 150)?;
+            all_found(client, "sess:", first / 4 + 2400..first / 4 + 2500)?;
+        }
+        cluster.restart(down)?;
+        cluster.wait_equal(SOON)?;
+    }
+    let evictions = stat(&mut cluster.client(0)?, "evictions")?;
+    ensure!(1_000_000 <= evictions, "{evictions} evictions");
     cluster.finish()
 }
 
@@ -146,7 +186,7 @@ fn upgrade_full_cache(release: &str) -> Result<()> {
             cluster.wait_exit(step, SOON)?;
             cluster.restart_as(step, &binary()?)?;
         } else {
-            finish_upgrade(&cluster, release)?;
+            finish_upgrade(&cluster)?;
         }
         let after = counters()?;
         ensure!(0 < before.0 && before == after, "step {step}: {before:?}, then {after:?}");

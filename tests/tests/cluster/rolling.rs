@@ -133,12 +133,10 @@ pub(crate) fn replace(cluster: &Cluster, node: usize, binary: &Path) -> Result<(
     cluster.wait_ready(node, SOON)
 }
 
-/// Finishes the upgrade from `release`. The last release may have this build's state version, and
-/// then leaves nothing to finish.
-pub(crate) fn finish_upgrade(cluster: &Cluster, release: &str) -> Result<()> {
+/// Finishes an upgrade from a release, all of which have an older state version.
+pub(crate) fn finish_upgrade(cluster: &Cluster) -> Result<()> {
     let reply = http::post(cluster.admin_port(0), "/v1/members/finish-upgrade")?;
-    let is_needless = release == last_release() && reply.body.contains("there is no upgrade");
-    ensure!(reply.code == 200 || is_needless, "{reply:?}");
+    ensure!(reply.code == 200, "{reply:?}");
     Ok(())
 }
 
