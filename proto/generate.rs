@@ -15,7 +15,7 @@ mod tests {
     #[test]
     fn the_committed_code_is_up_to_date() {
         let proto = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let committed = proto.join("../crates/replication/src/pb.rs");
+        let committed = proto.join("../crates/transport/src/pb.rs");
         let out = tempfile::tempdir().unwrap();
         let descriptors = protox::compile([proto.join("peer.proto")], [proto]).unwrap();
         Config::new()

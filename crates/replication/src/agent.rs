@@ -20,17 +20,17 @@ use futures_util::FutureExt;
 use futures_util::future::{join_all, select_ok, try_join_all};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use transport::env::low_priority::{BESIDE_CLIENTS, Worker};
+use transport::env::world::Net;
+use transport::peer::tls::{PeerTls, reload_on_change};
+use transport::timing::Timing;
 
-use crate::env::low_priority::{BESIDE_CLIENTS, Worker};
-use crate::env::world::Net;
 use crate::link::fetcher::Fetched;
 use crate::link::{Dialer, Link, NoStatus};
-use crate::peer::tls::{PeerTls, reload_on_change};
 use crate::route::directory::Directory;
 use crate::route::router::{Reach, Router};
 use crate::route::target::Target;
 use crate::route::writes::{RoutedProposal, Writes};
-use crate::time::timing::Timing;
 use crate::write::writer::LIMIT_STEP;
 
 use report::AgentStatus;

@@ -17,9 +17,9 @@ use canary::Canary;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
+use transport::peer::member::ReplicaId;
 
 use crate::members::Members;
-use crate::peer::member::ReplicaId;
 use crate::raft::membership::Change;
 use crate::raft::replica::Replica;
 use crate::raft::view::RaftView;

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
+use transport::pb;
+use transport::peer::member::{members_from, members_to};
 
 use crate::members::change::{change_from, change_to};
-use crate::pb;
-use crate::peer::member::{members_from, members_to};
 use crate::raft::convert;
 use crate::raft::packed::{Packed, Packer};
 use crate::raft::storage::snapshot_file::{SnapshotStore, WriteSpeed};

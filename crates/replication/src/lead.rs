@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use crate::env::flow::Progress;
+use transport::env::flow::Progress;
+
 use crate::raft::replica::Replica;
 use crate::time::stamps::Stamps;
 

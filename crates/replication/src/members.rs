@@ -10,9 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::peer::callers::Callers;
-use crate::peer::identity::Identity;
-use crate::peer::member::ReplicaId;
+use transport::peer::callers::Callers;
+use transport::peer::identity::Identity;
+use transport::peer::member::ReplicaId;
+
 use crate::raft::replica::Replica;
 
 pub(crate) mod absent;

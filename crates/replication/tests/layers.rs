@@ -7,10 +7,13 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-/// The layers, from the top down. `src/lib.rs` describes each of them.
-const LAYERS: [&str; 19] = [
+/// The crates whose folders are layers. Between crates, the manifests keep the order.
+const CRATES: &[&str] = &["replication", "transport"];
+
+/// The layers, from the top down. The `lib.rs` of its crate describes each of them.
+const LAYERS: [&str; 20] = [
     "node", "service", "duties", "resize", "recover", "status", "members", "lead", "read", "agent",
-    "route", "link", "write", "forward", "raft", "apply", "peer", "time", "env",
+    "route", "link", "write", "forward", "raft", "apply", "peer", "time", "timing", "env",
 ];
 
 /// The only folder that may name openraft, so that an upgrade of openraft touches one folder.
@@ -59,7 +62,10 @@ fn read_sources(folder: &Path, prefix: &str, sources: &mut Vec<Source>) -> io::R
 
 fn sources() -> io::Result<Vec<Source>> {
     let mut sources = Vec::new();
-    read_sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), "", &mut sources)?;
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    for name in CRATES {
+        read_sources(&crates.join(name).join("src"), "", &mut sources)?;
+    }
     let is_tests = |path: &str| path.ends_with("/tests.rs") || path.ends_with("/testing.rs");
     sources.retain(|source| LAYERS.contains(&source.layer()) && !is_tests(&source.path));
     assert!(LAYERS.len() < sources.len(), "the sources are not where this test looks for them");

@@ -25,10 +25,10 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
+use transport::peer::member::peers_of;
 
 use crate::link::lookout::ClusterView;
 use crate::link::{Dialer, Link};
-use crate::peer::member::peers_of;
 
 /// The task that decides which clusters are used.
 pub(super) struct Sharing {

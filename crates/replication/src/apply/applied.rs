@@ -7,9 +7,8 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use engine::{BatchHeader, Origin, STATE_VERSION_FIRST, SharedOutcomes, Unavailable, UnixMillis};
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::env::shared_result::Cell;
-use crate::peer::member::ReplicaId;
+use transport::env::shared_result::Cell;
+use transport::peer::member::ReplicaId;
 
 /// The result that readers behind a barrier wait for: the time at which they judge expiry.
 pub(crate) type ReadCell = Cell<Result<UnixMillis, Unavailable>>;

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use canary::Canary;
 use engine::{LogIndex, UnixMillis};
 use parking_lot::Mutex;
+use transport::env::world::Offload;
 
 use crate::apply::applied::AppliedIndex;
-use crate::env::world::Offload;
 use crate::time::clock::ClusterClock;
 
 /// The one writer of this replica's state.

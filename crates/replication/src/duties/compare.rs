@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
+use transport::env::fatal::Fatal;
 
-use crate::env::fatal::Fatal;
 use crate::status::Reporter;
 
 /// Ends this node when its items are not those of its cluster. Runs until raft stops.

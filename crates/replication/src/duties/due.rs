@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::peer::member::ReplicaId;
+use transport::peer::member::ReplicaId;
+
 use crate::raft::disk_space::DiskSpace;
 use crate::raft::view::RaftView;
 
@@ -74,8 +75,9 @@ const CAUGHT_UP_ENTRIES: u64 = 64;
 
 #[cfg(test)]
 mod tests {
+    use transport::peer::member::Member;
+
     use super::*;
-    use crate::peer::member::Member;
     use crate::raft::view::testing::{LAST, leading};
 
     /// A leader's view: its sets of voters, and each member's name and last entry.

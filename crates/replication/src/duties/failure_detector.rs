@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until, timeout};
+use transport::peer::leader::Leader;
+use transport::peer::member::{Peer, ReplicaId};
 
-use crate::peer::leader::Leader;
-use crate::peer::member::{Peer, ReplicaId};
 use crate::raft::replica::Replica;
 use crate::raft::view::RaftView;
 

@@ -17,14 +17,14 @@ use std::time::Duration;
 use canary::Canary;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
+use transport::env::cpu::CpuMeter;
+use transport::pb;
+use transport::pb::check_request::What;
+use transport::pb::slowness::Cause;
+use transport::peer::member::{Peer, ReplicaId};
 
 use self::decide::{Decision, Strikes, decide};
-use crate::env::cpu::CpuMeter;
 use crate::members::Members;
-use crate::pb;
-use crate::pb::check_request::What;
-use crate::pb::slowness::Cause;
-use crate::peer::member::{Peer, ReplicaId};
 use crate::raft::check::{PADDING_LEN_MAX, micros};
 use crate::raft::replica::Replica;
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
+use transport::peer::member::ReplicaId;
 
 use crate::lead::backpressure::Backpressure;
-use crate::peer::member::ReplicaId;
 use crate::raft::replica::{Replica, Stopped};
 use crate::raft::storage::snapshot_file::SnapshotStore;
 use crate::raft::view::RaftView;

@@ -1,10 +1,10 @@
 //! Decides which batches may enter the log. Every write passes here, whichever endpoint sent it.
 
 use engine::{BatchHeader, Command, JoinAs, KeyMap, MapCommand, Reader, commands_of};
+use transport::forward::message::Verdict;
+use transport::peer::refusals::RefusalKind;
 
-use crate::forward::message::Verdict;
 use crate::lead::Lead;
-use crate::peer::refusals::RefusalKind;
 
 impl Lead {
     /// The verdict for a batch that must stay out of the log; `None` admits the batch. A sender that

@@ -8,10 +8,10 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{MissedTickBehavior, interval};
+use transport::env::flow::PROGRESS_EVERY;
+use transport::forward::message::{Reply, Request, Verdict, check_batch};
+use transport::forward::stream::LeadersEnd;
 
-use crate::env::flow::PROGRESS_EVERY;
-use crate::forward::message::{Reply, Request, Verdict, check_batch};
-use crate::forward::stream::LeadersEnd;
 use crate::lead::Lead;
 use crate::lead::upload::Upload;
 

@@ -14,9 +14,8 @@ use std::time::Duration;
 use engine::Origin;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::forward::message::Verdict;
-use crate::peer::member::ReplicaId;
+use transport::forward::message::Verdict;
+use transport::peer::member::ReplicaId;
 
 /// The newest epoch of each sender that this leader has handed to raft.
 #[derive(Debug, Default)]

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use canary::Canary;
 use engine::{Applied, BatchHeader, UnixMillis};
 use tokio::time::{Instant, sleep};
+use transport::forward::message::Verdict;
 
-use crate::forward::message::Verdict;
 use crate::lead::Lead;
 use crate::raft::view::RaftView;
 

@@ -7,8 +7,8 @@
 use canary::Canary;
 use engine::UnixMillis;
 use tokio::time::{Instant, sleep};
+use transport::forward::message::Proof;
 
-use crate::forward::message::Proof;
 use crate::lead::Lead;
 
 impl Lead {

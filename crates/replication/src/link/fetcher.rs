@@ -17,17 +17,17 @@ use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Duration, Instant, MissedTickBehavior, interval};
+use transport::env::alarm::{Alarm, ring};
+use transport::env::flow::{ByteWindow, Departure, Progress, SMALL_LEN_MAX};
+use transport::env::lanes::{Lane, Lanes};
+use transport::env::pace::Pace;
+use transport::env::rounds::ThreadCells;
+use transport::pb;
+use transport::peer::channels::Channels;
+use transport::peer::leader::LeaderWatch;
 
 use super::lookout::ClusterView;
 use super::replicas::{Findings, Replicas};
-use crate::env::alarm::{Alarm, ring};
-use crate::env::flow::{ByteWindow, Departure, Progress, SMALL_LEN_MAX};
-use crate::env::lanes::{Lane, Lanes};
-use crate::env::pace::Pace;
-use crate::env::rounds::ThreadCells;
-use crate::pb;
-use crate::peer::channels::Channels;
-use crate::peer::leader::LeaderWatch;
 
 /// Replies for some keys, from one cluster or several.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

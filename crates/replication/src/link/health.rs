@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use engine::Unavailable;
 use tokio::time::Instant;
-
-use crate::pb;
+use transport::pb;
 
 /// The result of the last call to each address.
 #[derive(Debug, Default)]

@@ -8,11 +8,11 @@ use futures_util::{StreamExt, TryFutureExt, stream};
 use tokio::sync::mpsc;
 use tokio::time::{Duration, sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
+use transport::pb;
+use transport::peer::call::Messages;
+use transport::peer::member::Peer;
 
 use super::replicas::Replicas;
-use crate::pb;
-use crate::peer::call::Messages;
-use crate::peer::member::Peer;
 
 /// A listing of one replica. No other replica can continue it, because each has its own order.
 struct ListStream {

@@ -15,15 +15,15 @@ use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
+use transport::pb;
+use transport::peer::channels::Channels;
+use transport::peer::leader::{Leader, LeaderWatch};
+use transport::peer::member::{Member, Peer, ReplicaId, members_from, peers_of};
+use transport::peer::trouble::why;
 
 use super::Dialer;
 use super::health::{Health, NodeHealth};
 use super::poller::{Asked, Poller};
-use crate::pb;
-use crate::peer::channels::Channels;
-use crate::peer::leader::{Leader, LeaderWatch};
-use crate::peer::member::{Member, Peer, ReplicaId, members_from, peers_of};
-use crate::peer::trouble::why;
 
 /// The cluster, as the nodes described it last.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -372,9 +372,10 @@ const GONE_AFTER: Duration = Duration::from_secs(15);
 
 #[cfg(test)]
 mod tests {
+    use transport::env::world::World;
+    use transport::timing::Timing;
+
     use super::*;
-    use crate::env::world::World;
-    use crate::time::timing::Timing;
 
     /// A lookout that knows cluster 5, with the nodes n1 and n2 at addresses of the same name.
     fn lookout() -> Lookout {

@@ -7,12 +7,12 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
+use transport::pb;
+use transport::peer::channels::Channels;
+use transport::peer::leader::LeaderWatch;
 
 use super::health::Health;
 use super::lookout::{ClusterView, Contact, Sought};
-use crate::pb;
-use crate::peer::channels::Channels;
-use crate::peer::leader::LeaderWatch;
 
 /// The lookout's state, which a call reads when it leaves.
 pub(super) struct Poller {

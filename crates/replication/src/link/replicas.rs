@@ -13,15 +13,15 @@ use smallvec::SmallVec;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
+use transport::env::alarm::Alarm;
+use transport::env::flow::Progress;
+use transport::pb;
+use transport::peer::call::Messages;
+use transport::peer::channels::Channels;
+use transport::peer::leader::{Leader, LeaderWatch};
+use transport::peer::member::{Peer, ReplicaId};
 
 use super::lookout::ClusterView;
-use crate::env::alarm::Alarm;
-use crate::env::flow::Progress;
-use crate::pb;
-use crate::peer::call::Messages;
-use crate::peer::channels::Channels;
-use crate::peer::leader::{Leader, LeaderWatch};
-use crate::peer::member::{Peer, ReplicaId};
 
 /// The replicas that can be asked.
 pub(super) struct Replicas {

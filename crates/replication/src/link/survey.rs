@@ -11,13 +11,13 @@ use engine::{
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use transport::pb;
+use transport::peer::channels::Channels;
+use transport::peer::leader::Leader;
+use transport::peer::member::{Member, Peer, ReplicaId, members_from, peers_of};
+use transport::peer::trouble::why;
 
 use super::Dialer;
-use crate::pb;
-use crate::peer::channels::Channels;
-use crate::peer::leader::Leader;
-use crate::peer::member::{Member, Peer, ReplicaId, members_from, peers_of};
-use crate::peer::trouble::why;
 
 /// A cluster whose leader has replied.
 pub(crate) struct Survey {

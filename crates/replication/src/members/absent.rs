@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
+use transport::peer::member::Member;
 
-use crate::peer::member::Member;
 use crate::raft::view::RaftView;
 
 /// The members by name.

@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 
 use canary::Canary;
+use transport::peer::member::{Member, ReplicaId};
 
 use crate::members::Members;
-use crate::peer::member::{Member, ReplicaId};
 use crate::raft::membership::Change;
 use crate::raft::view::RaftView;
 

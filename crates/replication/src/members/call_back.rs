@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use canary::Canary;
 use futures_util::future::join_all;
+use transport::env::fatal::Fatal;
+use transport::pb;
+use transport::peer::member::{Member, ReplicaId};
 
-use crate::env::fatal::Fatal;
 use crate::members::Members;
-use crate::pb;
-use crate::peer::member::{Member, ReplicaId};
 use crate::raft::view::RaftView;
 
 /// Invites silent members back. A member that has lost its memory is at its old address with a new

@@ -6,13 +6,13 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
+use transport::pb;
+use transport::peer::leader::Leader;
+use transport::peer::member::{InvalidMessage, Member, Peer, ReplicaId, required};
 
 use crate::members::Members;
 use crate::members::error::MemberError;
 use crate::members::plan::{Action, MemberChange, MemberRow, MemberTable, Plan, plan};
-use crate::pb;
-use crate::peer::leader::Leader;
-use crate::peer::member::{InvalidMessage, Member, Peer, ReplicaId, required};
 use crate::raft::membership::{Change, NotChanged};
 use crate::raft::view::MembershipId;
 

@@ -1,9 +1,9 @@
 //! Whether a cluster comes back with all items after all of its nodes have stopped.
 
 use futures_util::future::join_all;
+use transport::pb;
 
 use crate::members::Members;
-use crate::pb;
 use crate::raft::quorum::majority;
 
 impl Members {

@@ -6,8 +6,7 @@ use std::time::Duration;
 use engine::HolderId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::peer::member::ReplicaId;
+use transport::peer::member::ReplicaId;
 
 /// For this long, a node gives up a cluster that it formed alone when its old cluster calls,
 /// because a network may come up late. Later, the operator must have noticed the new cluster.

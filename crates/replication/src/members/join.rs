@@ -19,18 +19,18 @@ use canary::Canary;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
+use transport::env::fatal::Fatal;
+use transport::pb;
+use transport::peer::dial::tls_cause;
+use transport::peer::identity::Identity;
+use transport::peer::member::{Member, ReplicaId, member_from, members_to};
+use transport::peer::refusals::RefusalKind;
+use transport::peer::tls::reason;
+use transport::peer::trouble;
+use transport::peer::version::Versions;
 
-use crate::env::fatal::Fatal;
 use crate::members::Members;
 use crate::members::invitation::Invitation;
-use crate::pb;
-use crate::peer::dial::tls_cause;
-use crate::peer::identity::Identity;
-use crate::peer::member::{Member, ReplicaId, member_from, members_to};
-use crate::peer::refusals::RefusalKind;
-use crate::peer::tls::reason;
-use crate::peer::trouble;
-use crate::peer::version::Versions;
 
 /// The operator's options for the beginning of a cluster.
 #[derive(Debug, Clone, Default)]

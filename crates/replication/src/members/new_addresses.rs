@@ -17,14 +17,14 @@ use canary::Canary;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 use tonic::Code;
+use transport::env::fatal::Fatal;
+use transport::pb::join_reply::Result as JoinResult;
+use transport::peer::member::{Member, ReplicaId};
+use transport::peer::refusals::RefusalKind;
 
-use crate::env::fatal::Fatal;
 use crate::members::Members;
 use crate::members::admit::NotAdmitted;
 use crate::members::error::MemberError;
-use crate::pb::join_reply::Result as JoinResult;
-use crate::peer::member::{Member, ReplicaId};
-use crate::peer::refusals::RefusalKind;
 use crate::raft::membership::Change;
 use crate::raft::view::RaftView;
 

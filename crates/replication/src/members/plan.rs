@@ -11,8 +11,9 @@
 
 use std::collections::BTreeSet;
 
+use transport::peer::member::ReplicaId;
+
 use crate::members::error::MemberError;
-use crate::peer::member::ReplicaId;
 use crate::raft::quorum::majority;
 
 /// An operator's change of the members.

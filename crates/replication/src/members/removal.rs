@@ -13,11 +13,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::time::Instant;
+use transport::env::fatal::Fatal;
+use transport::pb;
 
-use crate::env::fatal::Fatal;
 use crate::members::Members;
 use crate::members::disks::is_complete;
-use crate::pb;
 use crate::raft::replica::Replica;
 
 impl Members {

@@ -13,10 +13,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
+use transport::peer::member::ReplicaId;
 
 use crate::members::Members;
 use crate::members::disks::is_complete;
-use crate::peer::member::ReplicaId;
 use crate::raft::quorum::majority;
 use crate::raft::removals::Removal;
 use crate::raft::view::RaftView;
@@ -158,8 +158,9 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
+    use transport::peer::member::Member;
+
     use super::*;
-    use crate::peer::member::Member;
     use crate::raft::view::testing::{LAST, leading};
 
     const SILENT_MAX: Duration = Duration::from_secs(60);

@@ -5,11 +5,11 @@ use std::cmp::Reverse;
 use canary::Canary;
 use tokio::time::{Instant, timeout};
 use tonic::Code;
+use transport::pb;
+use transport::peer::member::{Member, Peer, ReplicaId};
 
 use crate::members::Members;
 use crate::members::error::MemberError;
-use crate::pb;
-use crate::peer::member::{Member, Peer, ReplicaId};
 
 impl Members {
     /// Moves leadership to the voter called `to`, or to the most up-to-date voter; on the leader.

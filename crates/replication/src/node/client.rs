@@ -12,13 +12,13 @@ use engine::{
 };
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, TryFutureExt, stream};
+use transport::env::lanes::Lane;
+use transport::peer::member::peers_of;
 
-use crate::env::lanes::Lane;
 use crate::lead::Lead;
 use crate::lead::admission::is_essential;
 use crate::link::fetcher::Fetched;
 use crate::members::Members;
-use crate::peer::member::peers_of;
 use crate::read::barrier::Barrier;
 use crate::read::evictions::Evictions;
 use crate::route::reads::{Prefetched, is_elsewhere};

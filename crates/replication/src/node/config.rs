@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::Settings;
+use transport::env::loading::Loading;
+use transport::env::world::{Listener, World};
+use transport::peer::member::Member;
+use transport::peer::tls::PeerTls;
+use transport::timing::Timing;
 
-use crate::env::loading::Loading;
-use crate::env::world::{Listener, World};
 use crate::members::VoterRules;
-use crate::peer::member::Member;
-use crate::peer::tls::PeerTls;
 use crate::raft::storage::data_dir::DataDir;
 use crate::recover::image::RecoveryImage;
 use crate::status::own::Options;
-use crate::time::timing::Timing;
 
 /// How others reach this node, each as `host:port`.
 #[derive(Debug, Clone)]

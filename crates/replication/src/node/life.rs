@@ -5,12 +5,12 @@ use std::time::Duration;
 use canary::Canary;
 use engine::STATE_VERSION;
 use tokio::sync::watch;
+use transport::env::fatal::Fatal;
+use transport::peer::leader::Leader;
 
-use crate::env::fatal::Fatal;
 use crate::members::join::Formation;
 use crate::node::Node;
 use crate::node::client::Parts;
-use crate::peer::leader::Leader;
 use crate::status::Reporter;
 
 #[derive(Debug, Clone, PartialEq, Eq)]

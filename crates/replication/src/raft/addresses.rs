@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use transport::peer::member::{Member, ReplicaId};
 
-use crate::peer::member::{Member, ReplicaId};
 use crate::raft::view::RaftView;
 
 /// The addresses of the members, from the log and from their own reports. openraft keeps the

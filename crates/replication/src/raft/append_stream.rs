@@ -16,11 +16,11 @@
 use futures_util::{Stream, StreamExt};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
+use transport::env::alarm::{Alarm, ring};
+use transport::pb;
+use transport::peer::call::Messages;
+use transport::peer::member::ReplicaId;
 
-use crate::env::alarm::{Alarm, ring};
-use crate::pb;
-use crate::peer::call::Messages;
-use crate::peer::member::ReplicaId;
 use crate::raft::network::{
     AppendResult, Closed, Network, Outrun, RpcError, append_result, refused, unreachable,
 };

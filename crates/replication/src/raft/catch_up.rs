@@ -15,11 +15,11 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use transport::env::throttle::Throttle;
+use transport::peer::member::ReplicaId;
+use transport::timing::Timing;
 
-use crate::env::throttle::Throttle;
-use crate::peer::member::ReplicaId;
 use crate::raft::view::RaftView;
-use crate::time::timing::Timing;
 
 /// The followers of this leader, each with its throttle.
 #[derive(Debug)]
@@ -236,10 +236,10 @@ mod tests {
     use rand::rngs::StdRng;
     use rand::{RngExt, SeedableRng};
     use tokio::io::{AsyncWriteExt, sink};
+    use transport::env::throttle::Throttled;
+    use transport::peer::member::Member;
 
     use super::*;
-    use crate::env::throttle::Throttled;
-    use crate::peer::member::Member;
     use crate::raft::view::testing::{LAST, leading};
 
     const MB: u64 = 1_000_000;

@@ -6,11 +6,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 use tonic::Code;
+use transport::env::cpu;
+use transport::pb;
+use transport::pb::check_request::What;
+use transport::peer::member::{Peer, ReplicaId};
 
-use crate::env::cpu;
-use crate::pb;
-use crate::pb::check_request::What;
-use crate::peer::member::{Peer, ReplicaId};
 use crate::raft::replica::Replica;
 
 impl Replica {
@@ -98,18 +98,6 @@ impl Replica {
         let (padding, begun) = (What::Padding(vec![0; len as usize].into()), Instant::now());
         let sent = self.channels.check(peer, Some(padding), limit).await;
         sent.map_or(0, |_| u64::from(len) * 1_000_000 / micros(begun.elapsed()).max(1))
-    }
-}
-
-impl std::fmt::Display for pb::Slowness {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let what = match self.cause() {
-            pb::slowness::Cause::Link => "round trips over its link take",
-            pb::slowness::Cause::Cpu => "its threads wait for a CPU for",
-            pb::slowness::Cause::Disk => "writes to its disk take",
-        };
-        let [own, best] = [self.own_us, self.best_us].map(|us| us as f64 / 1000.0);
-        write!(f, "{what} {own:.1} ms (best other node: {best:.1} ms)")
     }
 }
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::{Config, SnapshotPolicy};
+use transport::timing::Timing;
 
 use crate::raft::error::StartError;
-use crate::time::timing::Timing;
 
 /// openraft's options, validated.
 pub(crate) type Options = Arc<Config>;

@@ -20,8 +20,8 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 use tokio::time::Instant;
+use transport::peer::member::ReplicaId;
 
-use crate::peer::member::ReplicaId;
 use crate::raft::quorum::majority;
 use crate::raft::types::{LeaderId, Metrics};
 
@@ -134,8 +134,9 @@ fn latest_of_majority(
 mod tests {
     use std::sync::Arc;
 
+    use transport::peer::member::Member;
+
     use super::*;
-    use crate::peer::member::Member;
     use crate::raft::types::{LogId, Membership, StoredMembership, Vote};
 
     const PROMISE: Promise = Promise { lease: Duration::from_millis(75), awaits_next: true };

@@ -7,9 +7,9 @@ use openraft::raft::{
 use openraft::{EntryPayload, StoredMembership as OpenraftStoredMembership};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use transport::pb;
+use transport::peer::member::{InvalidMessage, members_from, members_to, required, unshare};
 
-use crate::pb;
-use crate::peer::member::{InvalidMessage, members_from, members_to, required, unshare};
 use crate::raft::types::{
     BatchEntry, Entry, LeaderId, LogId, Membership, SnapshotMeta, TypeConfig, Vote, log_index,
 };

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
+use transport::peer::member::ReplicaId;
 
-use crate::peer::member::ReplicaId;
 use crate::raft::quorum::majority;
 
 /// Free disk space of this node and its peers, a few milliseconds old.

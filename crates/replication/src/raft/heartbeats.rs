@@ -8,10 +8,10 @@ use std::collections::VecDeque;
 
 use tokio::sync::mpsc;
 use tokio::time::sleep_until;
+use transport::pb;
+use transport::peer::call::Messages;
+use transport::peer::member::ReplicaId;
 
-use crate::pb;
-use crate::peer::call::Messages;
-use crate::peer::member::ReplicaId;
 use crate::raft::confirmations::Message;
 use crate::raft::network::{AppendResult, Closed, Network, append_result, refused, unreachable};
 use crate::raft::types::AppendRequest;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use tokio::sync::watch;
+use transport::peer::leader::Leader;
+use transport::peer::member::Peer;
 
-use crate::peer::leader::Leader;
-use crate::peer::member::Peer;
 use crate::raft::replica::Replica;
 use crate::raft::view::RaftView;
 

@@ -6,8 +6,8 @@ use canary::Canary;
 use openraft::ChangeMembers;
 use openraft::errors::{ClientWriteError, PreconditionFailed};
 use openraft::raft::Precondition;
+use transport::peer::member::{Member, ReplicaId};
 
-use crate::peer::member::{Member, ReplicaId};
 use crate::raft::removals::Removal;
 use crate::raft::replica::Replica;
 use crate::raft::view::MembershipId;

@@ -20,11 +20,11 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tonic::transport::Channel;
+use transport::env::world::Offload;
+use transport::pb;
+use transport::peer::channels::{Channels, Envelope, Traffic};
+use transport::peer::member::{InvalidMessage, Member, ReplicaId};
 
-use crate::env::world::Offload;
-use crate::pb;
-use crate::peer::channels::{BadAddress, Channels, Envelope, Traffic};
-use crate::peer::member::{InvalidMessage, Member, ReplicaId};
 use crate::raft::append_stream::AppendStream;
 use crate::raft::catch_up::Floor;
 use crate::raft::confirmations::{Message, Promise};
@@ -356,12 +356,6 @@ pub(super) fn refused(status: Status) -> RpcError {
 
 fn invalid(error: InvalidMessage) -> RpcError {
     RpcError::Unreachable(unreachable(error))
-}
-
-impl From<BadAddress> for RpcError {
-    fn from(error: BadAddress) -> Self {
-        Self::Unreachable(unreachable(error))
-    }
 }
 
 /// The stream has ended.

@@ -9,9 +9,8 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
-
-use crate::pb;
-use crate::peer::member::ReplicaId;
+use transport::pb;
+use transport::peer::member::ReplicaId;
 
 /// The known log end of each replica: written by leaders and followers, read when a replica
 /// restarts.

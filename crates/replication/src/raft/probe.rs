@@ -6,9 +6,9 @@
 
 use futures_util::stream;
 use tonic::transport::Channel;
+use transport::pb;
+use transport::peer::channels::Envelope;
 
-use crate::pb;
-use crate::peer::channels::Envelope;
 use crate::raft::convert;
 use crate::raft::network::Network;
 use crate::raft::types::{AppendRequest, entry_len};

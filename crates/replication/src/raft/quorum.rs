@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::peer::member::ReplicaId;
+use transport::peer::member::ReplicaId;
 
 /// The smallest number of `voters` that is more than half of them.
 pub(crate) fn majority(voters: usize) -> usize {

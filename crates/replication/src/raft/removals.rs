@@ -4,9 +4,8 @@
 //! that each member that can prove a removal can also explain it after that leader's death.
 
 use parking_lot::Mutex;
-
-use crate::pb;
-use crate::peer::member::ReplicaId;
+use transport::pb;
+use transport::peer::member::ReplicaId;
 
 /// Why a replica is no member any more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -13,15 +13,16 @@ use openraft::raft::{ClientWriteResult, VoteRequest};
 use openraft::type_config::alias::WatchReceiverOf;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
+use transport::env::fatal::FatalSignal;
+use transport::env::loading::Loading;
+use transport::env::world::Offload;
+use transport::peer::channels::Channels;
+use transport::peer::contact::LeaderContact;
+use transport::peer::leader::{Leader, LeaderWatch};
+use transport::peer::member::{Member, ReplicaId};
+use transport::timing::Timing;
 
 use crate::apply::applied::AppliedIndex;
-use crate::env::fatal::FatalSignal;
-use crate::env::loading::Loading;
-use crate::env::world::Offload;
-use crate::peer::channels::Channels;
-use crate::peer::contact::LeaderContact;
-use crate::peer::leader::{Leader, LeaderWatch};
-use crate::peer::member::{Member, ReplicaId};
 use crate::raft::config::options;
 use crate::raft::error::StartError;
 use crate::raft::network::Network;
@@ -38,7 +39,6 @@ use crate::raft::types::{
 use crate::raft::view::RaftView;
 use crate::time::clock::ClusterClock;
 use crate::time::stamps::Stamp;
-use crate::time::timing::Timing;
 
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use openraft::raft::{StreamAppendError, StreamAppendResult};
 use parking_lot::Mutex;
+use transport::peer::member::ReplicaId;
 
-use crate::peer::member::ReplicaId;
 use crate::raft::types::TypeConfig;
 
 /// How often the log of each follower has reverted.

@@ -1,4 +1,4 @@
-//! openraft's runtime: tokio, with random numbers from [`random`](crate::env::random).
+//! openraft's runtime: tokio, with random numbers from [`random`](transport::env::random).
 
 use std::cell::Cell;
 use std::fmt;
@@ -74,7 +74,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {
-        crate::env::random::rng()
+        transport::env::random::rng()
     }
 
     fn new(threads: usize) -> Self {

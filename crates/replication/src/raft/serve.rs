@@ -18,13 +18,13 @@ use openraft::raft::{
 };
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
+use transport::env::fatal::Fatal;
+use transport::pb;
+use transport::peer::call::Messages;
+use transport::peer::channels::CalledBy;
+use transport::peer::member::{InvalidMessage, ReplicaId};
+use transport::peer::refusals::RefusalKind;
 
-use crate::env::fatal::Fatal;
-use crate::pb;
-use crate::peer::call::Messages;
-use crate::peer::channels::CalledBy;
-use crate::peer::member::{InvalidMessage, ReplicaId};
-use crate::peer::refusals::RefusalKind;
 use crate::raft::convert;
 use crate::raft::replica::Replica;
 use crate::raft::snapshots;

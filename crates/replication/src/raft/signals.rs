@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio::time::Instant;
+use transport::timing::Timing;
 
 use crate::raft::addresses::AddressBook;
 use crate::raft::append_stream::registry::AppendStreams;
@@ -20,7 +21,6 @@ use crate::raft::removals::Removals;
 use crate::raft::reversions::Reversions;
 use crate::raft::view::RaftView;
 use crate::raft::vitals::Vitals;
-use crate::time::timing::Timing;
 
 /// The signals as this replica knows them.
 #[derive(Debug)]

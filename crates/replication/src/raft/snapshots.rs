@@ -8,11 +8,11 @@ use futures_util::{Stream, stream};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
+use transport::env::world::Offload;
+use transport::pb;
+use transport::pb::snapshot_part::Part;
+use transport::peer::call::Messages;
 
-use crate::env::world::Offload;
-use crate::pb;
-use crate::pb::snapshot_part::Part;
-use crate::peer::call::Messages;
 use crate::raft::packed::{Packed, Packer};
 use crate::raft::replica::Replica;
 use crate::raft::restore::{Restore, RestoreError};

@@ -9,11 +9,11 @@ use engine::LogIndex;
 use futures_util::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use transport::env::world::Offload;
+use transport::peer::member::{Member, ReplicaId};
 
 use crate::apply::applied::AppliedIndex;
 use crate::apply::applier::Applier;
-use crate::env::world::Offload;
-use crate::peer::member::{Member, ReplicaId};
 use crate::raft::storage::snapshot_file::{ReceivedFile, SnapshotStore, WriteSpeed};
 use crate::raft::types::{
     BatchEntry, Entry, EntryResult, LeaderId, LogId, Membership, Snapshot, SnapshotData,
@@ -243,9 +243,9 @@ mod tests {
     /// program, which has applied it. To skip the batch would make this replica differ.
     #[tokio::test]
     async fn a_batch_that_cannot_be_read_is_an_error() {
-        use crate::env::world::system_wall;
         use crate::time::clock::ClusterClock;
         use openraft::entry::RaftEntry;
+        use transport::env::world::system_wall;
 
         let (engine, clock) = (engine::StateMachine::new(), ClusterClock::new(system_wall()));
         let applier = Applier::new(engine, Arc::default(), Arc::new(clock), Offload::Threads);

@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use transport::env::fatal::Fatal;
+use transport::env::loading::Loading;
+use transport::env::world::{Offload, WallClock, World};
+use transport::peer::member::ReplicaId;
 
 use crate::apply::applied::AppliedIndex;
-use crate::env::fatal::Fatal;
-use crate::env::loading::Loading;
-use crate::env::world::{Offload, WallClock, World};
-use crate::peer::member::ReplicaId;
 use crate::raft::error::StartError;
 use crate::raft::storage::data_dir::{DataDir, DataDirError, OpenDir};
 use crate::raft::storage::log::ReplicaLog;

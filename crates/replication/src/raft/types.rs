@@ -5,8 +5,8 @@ use std::fmt;
 use bytes::Bytes;
 use engine::{Applied, UnixMillis};
 use openraft::type_config::alias;
+use transport::peer::member::{Member, ReplicaId};
 
-use crate::peer::member::{Member, ReplicaId};
 use crate::raft::storage::snapshot_file::ReceivedFile;
 
 /// One batch of commands, as an entry of the log.

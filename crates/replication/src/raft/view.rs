@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use openraft::{Instant as _, ServerState};
+use transport::peer::member::{Member, ReplicaId};
 
-use crate::peer::member::{Member, ReplicaId};
 use crate::raft::types::{LeaderId, LogId, Metrics, log_index};
 
 /// The group as one replica sees it at one moment. Indices count from 1; 0 means that there is no

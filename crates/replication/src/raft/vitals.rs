@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::pb;
+use transport::pb;
 
 #[derive(Debug)]
 pub(crate) struct Vitals {

@@ -18,15 +18,15 @@ use engine::{Unavailable, UnixMillis};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
+use transport::env::alarm::ring;
+use transport::env::pace::Pace;
+use transport::env::rounds::ThreadCells;
+use transport::env::shared_result::Cell;
+use transport::forward::message::{Proof, Reply, Request};
+use transport::forward::stream::{Forward, Stream};
+use transport::peer::leader::Leader;
 
 use crate::apply::applied::{AppliedIndex, ReadCell, Waiter};
-use crate::env::alarm::ring;
-use crate::env::pace::Pace;
-use crate::env::rounds::ThreadCells;
-use crate::env::shared_result::Cell;
-use crate::forward::message::{Proof, Reply, Request};
-use crate::forward::stream::{Forward, Stream};
-use crate::peer::leader::Leader;
 
 /// Gathers concurrent readers behind one barrier.
 #[derive(Debug, Default)]

@@ -1,8 +1,7 @@
 //! A replica's reply to the reads of an agent, in which each client has a share of the bytes.
 
 use engine::{Reader, UnixMillis, encode_lookup};
-
-use crate::pb;
+use transport::pb;
 
 /// Looks up the keys of `request` at the time `at`, as far as the reply has room.
 pub(crate) fn find(reader: &Reader, request: &pb::ReadRequest, at: UnixMillis) -> pb::ReadReply {

@@ -4,8 +4,8 @@ use std::fmt;
 use std::fs::File;
 
 use serde::{Deserialize, Serialize};
+use transport::env::world::Offload;
 
-use crate::env::world::Offload;
 use crate::members::error::MemberError;
 use crate::raft::quorum::majority;
 use crate::recover::image;

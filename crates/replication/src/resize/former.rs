@@ -10,6 +10,7 @@ use std::time::Duration;
 use engine::{Holder, JoinAs, MapCommand, STATE_VERSION_OF_RESERVES, Share};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, sleep_until};
+use transport::pb;
 
 use super::begin::interrupted;
 use super::keeper::MapKeeper;
@@ -17,7 +18,6 @@ use super::request::{Resize, ResizePlan};
 use super::situation::Situation;
 use crate::link::survey::Survey;
 use crate::members::error::MemberError::{self, Refused};
-use crate::pb;
 
 impl MapKeeper {
     /// Calls the former clusters, for as long as this node leads.

@@ -8,12 +8,12 @@ use futures_util::FutureExt;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
+use transport::env::fatal::Fatal;
+use transport::env::world::Offload;
+use transport::peer::leader::Leader;
 
 use super::mover::Mover;
-use crate::env::fatal::Fatal;
-use crate::env::world::Offload;
 use crate::link::Dialer;
-use crate::peer::leader::Leader;
 use crate::raft::replica::Replica;
 use crate::route::directory::Directory;
 use crate::route::router::{Router, Routes};

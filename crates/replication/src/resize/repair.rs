@@ -2,6 +2,7 @@
 
 use engine::{ALL_PPM, Holder, HolderId, KeyMap};
 use futures_util::future::join_all;
+use transport::pb;
 
 use super::begin::interrupted;
 use super::keeper::MapKeeper;
@@ -10,7 +11,6 @@ use super::request::{Resize, ResizePlan};
 use super::situation::Situation;
 use crate::link::survey::Survey;
 use crate::members::error::MemberError::{self, Refused};
-use crate::pb;
 use crate::status::keys::{part_of, percent};
 
 impl MapKeeper {

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use engine::{HolderId, KeyMap};
 use futures_util::future::join_all;
+use transport::peer::leader::Leader;
 
 use super::keeper::MapKeeper;
 use super::preconditions::{check_one_cluster, first_map};
 use crate::link::survey::Survey;
 use crate::members::error::MemberError::{self, Refused};
-use crate::peer::leader::Leader;
 
 /// The clusters at the moment of a request.
 pub(super) struct Situation {

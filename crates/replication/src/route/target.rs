@@ -8,11 +8,11 @@ use engine::{
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
+use transport::env::lanes::Lane;
+use transport::peer::member::peers_of;
 
-use crate::env::lanes::Lane;
 use crate::link::Link;
 use crate::link::fetcher::Fetched;
-use crate::peer::member::peers_of;
 use crate::write::proposal::Proposal;
 use crate::write::queue::Source;
 

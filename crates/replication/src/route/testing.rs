@@ -9,9 +9,9 @@ use engine::{
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
+use transport::env::lanes::Lane;
 
 use super::target::Target;
-use crate::env::lanes::Lane;
 use crate::link::fetcher::Fetched;
 use crate::write::batcher::Batcher;
 use crate::write::proposal::{Answer, Proposal, Returned};

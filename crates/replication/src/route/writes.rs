@@ -15,10 +15,10 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use transport::env::lanes::Lane;
 
 use super::router::{Router, Routes};
 use super::target::Target;
-use crate::env::lanes::Lane;
 use crate::write::proposal::{Proposal, Returned, Run};
 use crate::write::queue::{Backlog, Source, len_of};
 

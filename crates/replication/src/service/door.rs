@@ -13,10 +13,10 @@ use tokio::time::timeout;
 use tonic::Status;
 use tonic::body::Body;
 use tower_service::Service;
+use transport::env::loading::Loading;
+use transport::pb;
+use transport::peer::stream::Caller;
 
-use crate::env::loading::Loading;
-use crate::pb;
-use crate::peer::stream::Caller;
 use crate::service::gate::{Gate, undated};
 
 /// The [`Gate`], as soon as there is one; cheap to clone.

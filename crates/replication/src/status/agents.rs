@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use transport::pb;
+use transport::peer::leader::Leader;
 
 use crate::link::survey::first_reply;
-use crate::pb;
-use crate::peer::leader::Leader;
 use crate::status::{AgentStatus, Rates, Reporter};
 
 /// The last report of each agent, by name, address and client address. A restarted agent therefore

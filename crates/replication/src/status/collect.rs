@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
+use transport::pb;
+use transport::peer::member::{Member, Peer, ReplicaId, member_from};
 
 use crate::members::Members;
-use crate::pb;
-use crate::peer::member::{Member, Peer, ReplicaId, member_from};
 use crate::raft::quorum::spare_voters;
 use crate::status::heard::{Heard, MemberStatus};
 use crate::status::options::differences;

@@ -1,7 +1,8 @@
 //! Compares the copies of all members by the digests that they publish.
 
-use crate::pb;
-use crate::peer::member::ReplicaId;
+use transport::pb;
+use transport::peer::member::ReplicaId;
+
 use crate::raft::quorum::majority;
 use crate::status::Reporter;
 use crate::status::heard::MemberStatus;

@@ -7,11 +7,11 @@ use engine::{ALL_PPM, Holder, KeyMap, Share};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use transport::pb;
+use transport::peer::channels::Channels;
 
 use crate::link::Dialer;
 use crate::link::survey::{Survey, first_reply};
-use crate::pb;
-use crate::peer::channels::Channels;
 use crate::route::router::{Reach, Router};
 use crate::status::options::disagreement;
 use crate::status::{ClusterStatus, Reporter};

@@ -9,7 +9,6 @@ use canary::Canary;
 use engine::{Reserves, Settings};
 
 use crate::link::survey::Survey;
-use crate::pb;
 use crate::status::heard::MemberStatus;
 use crate::status::{Reporter, prefix_text};
 
@@ -125,22 +124,12 @@ const OPTIONS: [(&str, FormatOption); 3] = [
     ("-I", |settings| format!("-I {}", settings.item_len_max)),
 ];
 
-impl From<Settings> for pb::Limits {
-    fn from(Settings { memory_limit, evict, item_len_max }: Settings) -> Self {
-        Self { memory_limit, evict, item_len_max }
-    }
-}
-
-impl From<pb::Limits> for Settings {
-    fn from(pb::Limits { memory_limit, evict, item_len_max }: pb::Limits) -> Self {
-        Self { memory_limit, evict, item_len_max }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use transport::pb;
+    use transport::peer::member::Member;
+
     use super::*;
-    use crate::peer::member::Member;
     use crate::status::heard::Heard;
 
     const fn started(mebibytes: u64, evict: bool, item_len_max: u64) -> Settings {

@@ -6,10 +6,10 @@ use std::sync::{Arc, OnceLock};
 use engine::{EngineStats, Reserves, STATE_VERSION, Settings};
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use transport::pb;
+use transport::peer::member::ReplicaId;
 
 use crate::members::Members;
-use crate::pb;
-use crate::peer::member::ReplicaId;
 use crate::raft::replica::Replica;
 use crate::raft::view::RaftView;
 use crate::route::router::Reach;

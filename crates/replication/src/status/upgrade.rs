@@ -126,9 +126,10 @@ const VOTERS_USUAL: usize = 3;
 
 #[cfg(test)]
 mod tests {
+    use transport::pb;
+    use transport::peer::member::Member;
+
     use super::*;
-    use crate::pb;
-    use crate::peer::member::Member;
     use crate::status::heard::Heard;
 
     #[test]

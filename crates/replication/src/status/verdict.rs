@@ -2,9 +2,10 @@
 
 use std::net::IpAddr;
 
+use transport::peer::member::Member;
+
 use crate::members::Members;
 use crate::members::plan::tolerance;
-use crate::peer::member::Member;
 use crate::raft::quorum::majority;
 use crate::status::heard::{Heard, MemberStatus};
 

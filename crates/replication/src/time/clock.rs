@@ -15,8 +15,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use engine::UnixMillis;
 use parking_lot::Mutex;
 use tokio::time::{Duration, Instant};
-
-use crate::env::world::WallClock;
+use transport::env::world::WallClock;
 
 /// One node's idea of cluster time.
 pub(crate) struct ClusterClock {
@@ -198,7 +197,7 @@ mod tests {
 
     #[test]
     fn follows_the_leader_and_not_the_wall() {
-        let clock = ClusterClock::new(crate::env::world::system_wall());
+        let clock = ClusterClock::new(transport::env::world::system_wall());
         clock.follow(UnixMillis(1_000_000));
         let now = clock.now().0;
         assert!((1_000_000..1_010_000).contains(&now), "{now}");
@@ -212,7 +211,7 @@ mod tests {
     /// `crates/sim/regressions/2687-clock-goes-back.toml`.
     #[tokio::test(start_paused = true)]
     async fn goes_back_by_a_millisecond_however_many_old_messages_arrive() {
-        let clock = ClusterClock::new(crate::env::world::system_wall());
+        let clock = ClusterClock::new(transport::env::world::system_wall());
         clock.follow(UnixMillis(1_000_000));
         tokio::time::advance(Duration::from_secs(2)).await;
         (1..=90).for_each(|old| clock.follow(UnixMillis(1_000_000 + old * 20)));
@@ -275,7 +274,7 @@ mod tests {
 
     #[test]
     fn slews_by_a_millisecond() {
-        let clock = ClusterClock::new(crate::env::world::system_wall());
+        let clock = ClusterClock::new(transport::env::world::system_wall());
         clock.follow(UnixMillis(1_000_000));
         let before = clock.now().0;
         clock.slew();
@@ -285,7 +284,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_jump_is_undone_but_a_slow_answer_changes_nothing() {
-        let clock = ClusterClock::new(crate::env::world::system_wall());
+        let clock = ClusterClock::new(transport::env::world::system_wall());
         let answer = async |time, delay_ms| {
             tokio::time::advance(Duration::from_millis(delay_ms)).await;
             Some(UnixMillis(time))

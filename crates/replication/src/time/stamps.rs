@@ -14,8 +14,8 @@ use canary::Canary;
 use engine::UnixMillis;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use transport::env::flow::Progress;
 
-use crate::env::flow::Progress;
 use crate::time::clock::ClusterClock;
 
 /// The stamps that this node has given as a leader.
@@ -133,7 +133,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn reads_are_not_later_than_what_is_pending() {
-        let clock = Arc::new(ClusterClock::new(crate::env::world::system_wall()));
+        let clock = Arc::new(ClusterClock::new(transport::env::world::system_wall()));
         clock.follow(UnixMillis(1_000_000));
         let stamps = Arc::new(Stamps::new(clock, Arc::default()));
         let pass = |ms| tokio::time::advance(Duration::from_millis(ms));

@@ -14,9 +14,9 @@ use engine::{BatchBuilder, Command, Full, Outcome, Outcomes, Unavailable};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Duration, Instant, timeout};
+use transport::env::flow::{Departure, Progress};
+use transport::env::lanes::Lane;
 
-use crate::env::flow::{Departure, Progress};
-use crate::env::lanes::Lane;
 use crate::write::proposal::{BatchCell, Proposal, Run};
 use crate::write::queue::{OpenBatch, Queue, Source, UnderWay, len_of};
 

@@ -8,9 +8,8 @@ use bytes::Bytes;
 use engine::{Outcome, SharedOutcomes, Unavailable};
 use futures_util::future::join_all;
 use tokio::time::Instant;
-
-use crate::env::lanes::Lane;
-use crate::env::shared_result::Cell;
+use transport::env::lanes::Lane;
+use transport::env::shared_result::Cell;
 
 /// The result that all commands of a batch wait for.
 pub(crate) type BatchCell = Cell<Result<Answer, Unavailable>>;

@@ -15,12 +15,12 @@ use std::sync::Arc;
 
 use engine::{BatchBuilder, Command, Full, Unavailable};
 use tokio::time::Instant;
+use transport::env::flow::{ByteWindow, SMALL_LEN_MAX};
+use transport::env::lanes::{Lane, Lanes};
+use transport::env::pace::Pace;
+use transport::env::rounds::ThreadCells;
+use transport::env::shared_result::Cell;
 
-use crate::env::flow::{ByteWindow, SMALL_LEN_MAX};
-use crate::env::lanes::{Lane, Lanes};
-use crate::env::pace::Pace;
-use crate::env::rounds::ThreadCells;
-use crate::env::shared_result::Cell;
 use crate::write::proposal::{Answer, BatchCell, Run};
 
 #[derive(Debug, Default)]

@@ -7,10 +7,9 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use tokio::time::Instant;
-
-use crate::env::flow::{ByteWindow, Departure, PROGRESS_EVERY, Progress};
-use crate::forward::message::Request;
-use crate::forward::stream::Stream;
+use transport::env::flow::{ByteWindow, Departure, PROGRESS_EVERY, Progress};
+use transport::forward::message::Request;
+use transport::forward::stream::Stream;
 
 /// The uploads of one stream, one at a time.
 #[derive(Default)]

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use engine::{Command, Full, Settings};
+use transport::peer::contact::LeaderContact;
+use transport::timing::Timing;
 
-use crate::peer::contact::LeaderContact;
-use crate::time::timing::Timing;
 use crate::write::batcher::Batcher;
 use crate::write::proposal::Proposal;
 use crate::write::queue::Source;

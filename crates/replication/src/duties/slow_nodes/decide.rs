@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::pb;
-use crate::pb::slowness::Cause;
-use crate::peer::member::ReplicaId;
+use transport::pb;
+use transport::pb::slowness::Cause;
+use transport::peer::member::ReplicaId;
+
 use crate::raft::quorum::majority;
 
 /// For each suspect, the checks in which it stood out, less those in which it did not.

@@ -5,7 +5,8 @@
 
 use std::sync::Arc;
 
-use crate::peer::member::ReplicaId;
+use transport::peer::member::ReplicaId;
+
 use crate::raft::catch_up::{CatchUp, CatchUps, Floor};
 use crate::raft::types::{AppendRequest, LogId};
 

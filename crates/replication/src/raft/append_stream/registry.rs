@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Duration, Instant};
+use transport::env::flow::Progress;
+use transport::peer::member::ReplicaId;
 
-use crate::env::flow::Progress;
-use crate::peer::member::ReplicaId;
 use crate::raft::types::LeaderId;
 
 /// The streams to all followers.

@@ -2,11 +2,11 @@
 
 use openraft::entry::RaftEntry;
 use tokio::time::{sleep, timeout};
+use transport::env::world::World;
+use transport::peer::identity::Identity;
 
 use super::*;
 use crate::apply::applier::Applier;
-use crate::env::world::World;
-use crate::peer::identity::Identity;
 use crate::raft::types::{Entry, SnapshotMeta};
 
 /// Replica 1, which has no peers.

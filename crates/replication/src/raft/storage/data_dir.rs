@@ -36,10 +36,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use canary::Canary;
+use transport::env::world::Files;
+use transport::peer::member::ReplicaId;
 use wal::{Disk, Recovered, Wal};
 
-use crate::env::world::Files;
-use crate::peer::member::ReplicaId;
 use crate::raft::storage::snapshot_file::SnapshotStore;
 
 /// The location and the options of a node's data directory.
@@ -594,8 +594,9 @@ const IDENTITY_LEN_MAX: usize = 4096;
 
 #[cfg(test)]
 mod tests {
+    use transport::env::world::World;
+
     use super::*;
-    use crate::env::world::World;
 
     fn config(path: &Path, durability: Durability) -> DataDir {
         DataDir { path: path.to_owned(), durability, segment_len: 1024 * 1024 }

@@ -28,10 +28,10 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Duration, Instant};
+use transport::env::world::Offload;
+use transport::pb;
 use wal::{Recovered, Wal};
 
-use crate::env::world::Offload;
-use crate::pb;
 use crate::raft::types::{Entry, LogId, TypeConfig, Vote, entry_len, log_index};
 use record::{
     REGISTER_COMMITTED, REGISTER_VOTE, decode_entry, decode_leader, decode_log_id, decode_vote,

@@ -33,7 +33,8 @@ use tokio::sync::Notify;
 use wal::{Disk, File};
 
 pub(crate) use self::received::ReceivedFile;
-use crate::pb;
+use transport::pb;
+
 use crate::raft::convert;
 use crate::raft::packed::{Packed, Packer};
 use crate::raft::restore::Restore;

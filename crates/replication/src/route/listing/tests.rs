@@ -1,10 +1,10 @@
 use engine::{Holder, UnixMillis};
 use futures_util::TryStreamExt;
+use transport::timing::Timing;
 
 use super::*;
 use crate::route::router::Routes;
 use crate::route::testing::{Pages, Scripted};
-use crate::time::timing::Timing;
 
 /// A map of the clusters 1 and 2, and its successor in which 2 gives its keys to 1.
 fn maps() -> [KeyMap; 2] {

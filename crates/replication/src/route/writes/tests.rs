@@ -1,8 +1,8 @@
 use engine::Delete;
+use transport::timing::Timing;
 
 use super::*;
 use crate::route::testing::Scripted;
-use crate::time::timing::Timing;
 
 const DELETED: u8 = 4;
 const ELSEWHERE: u8 = 14;

@@ -8,12 +8,12 @@ use futures_util::{Stream, StreamExt, stream};
 use serde::Serialize;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
+use transport::pb;
+use transport::peer::call::Messages;
+use transport::peer::channels::versions;
+use transport::peer::stream::Caller;
 
 use super::ClusterService;
-use crate::pb;
-use crate::peer::call::Messages;
-use crate::peer::channels::versions;
-use crate::peer::stream::Caller;
 use crate::read::findings::find;
 use crate::status::agents::PROTOCOL_OF_REPORTS;
 

@@ -12,21 +12,21 @@ use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
+use transport::env::fatal::Fatal;
+use transport::env::world::{Listener, Wire, World};
+use transport::pb;
+use transport::peer::dial::Dial;
+use transport::peer::leader::Leader;
+use transport::peer::member::{Member, Peer};
+use transport::peer::own_connection::OwnConnection;
+use transport::peer::stream::PeerStream;
+use transport::peer::tls::testing::{TestCa, client_with};
+use transport::peer::tls::{PeerTls, agent_uri};
 
 use super::*;
-use crate::env::fatal::Fatal;
-use crate::env::world::{Listener, Wire, World};
 use crate::link::Dialer;
 use crate::link::survey::Survey;
 use crate::node::{Addresses, Node, NodeConfig, start};
-use crate::pb;
-use crate::peer::dial::Dial;
-use crate::peer::leader::Leader;
-use crate::peer::member::{Member, Peer};
-use crate::peer::own_connection::OwnConnection;
-use crate::peer::stream::PeerStream;
-use crate::peer::tls::testing::{TestCa, client_with};
-use crate::peer::tls::{PeerTls, agent_uri};
 
 /// Every method of the contract, and whether its caller streams.
 fn methods() -> Vec<(String, bool)> {
@@ -296,7 +296,7 @@ async fn no_stranger_gets_through() {
     // The same connections with a good certificate do get through.
     let peer = with(ca.issue("n5"));
     let hello = framed(&pb::HelloRequest { name: "n5".to_owned(), id: 5, past: None });
-    let bare = headers(crate::peer::channels::greeting(()));
+    let bare = headers(transport::peer::channels::greeting(()));
     let have = call(&peer, "/raftcached.peer.v1.Cluster/Hello", bare, &hello).await;
     assert_eq!(have, Some(Code::Ok));
     under.check_unchanged(term).await;
@@ -312,7 +312,7 @@ async fn no_call_passes_without_a_right_envelope() {
     let peer = under.dial(Some(ca.tls("n2")), Some("n1"));
     let envelope = under.envelope(2);
     let enveloped = |envelope: Envelope| headers(envelope.wrap(()));
-    let bare = || headers(crate::peer::channels::greeting(()));
+    let bare = || headers(transport::peer::channels::greeting(()));
     let mut versionless = enveloped(envelope);
     versionless.remove("raftcached-version");
     let mut newer = enveloped(envelope);
@@ -366,7 +366,7 @@ async fn without_tls_a_call_still_needs_its_envelope() {
     let term = under.term().await;
     let channel = under.dial(None, None);
     for (path, _) in methods().iter().filter(|(path, _)| !OPEN.contains(&path.as_str())) {
-        let bare = headers(crate::peer::channels::greeting(()));
+        let bare = headers(transport::peer::channels::greeting(()));
         assert_eq!(call(&channel, path, bare, &[]).await, Some(Code::InvalidArgument), "{path}");
     }
     under.check_unchanged(term).await;
@@ -378,7 +378,7 @@ async fn a_node_speaks_for_itself_alone() {
     let under = Under::start(Some(ca.tls("n1"))).await;
     let term = under.term().await;
     let good = under.dial(Some(ca.tls("n2")), Some("n1"));
-    let bare = || headers(crate::peer::channels::greeting(()));
+    let bare = || headers(transport::peer::channels::greeting(()));
     let path = |name: &str| format!("/raftcached.peer.v1.{name}");
 
     let hello = |name: &str| framed(&pb::HelloRequest { name: name.to_owned(), id: 2, past: None });
@@ -518,7 +518,7 @@ async fn silent_connections_keep_nobody_out() {
     let begun = Instant::now();
     let channel = under.dial(Some(ca.tls("n2")), Some("n1"));
     let hello = framed(&pb::HelloRequest { name: "n2".to_owned(), id: 2, past: None });
-    let bare = headers(crate::peer::channels::greeting(()));
+    let bare = headers(transport::peer::channels::greeting(()));
     let have = call(&channel, "/raftcached.peer.v1.Cluster/Hello", bare, &hello).await;
     assert_eq!(have, Some(Code::Ok));
     assert!(begun.elapsed() < Duration::from_secs(4), "not before the others had timed out");

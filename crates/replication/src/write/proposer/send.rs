@@ -8,9 +8,9 @@ use std::sync::Arc;
 use canary::Canary;
 use engine::BatchBuilder;
 use tokio::time::Instant;
+use transport::forward::message::Request;
 
 use super::{InFlight, Proposer};
-use crate::forward::message::Request;
 use crate::write::proposal::Answer;
 use crate::write::queue::{BATCH_BYTES_MAX, OpenBatch, UnderWay};
 

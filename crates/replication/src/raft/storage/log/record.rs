@@ -32,8 +32,8 @@ use bytes::{Buf, Bytes};
 use engine::UnixMillis;
 use openraft::EntryPayload;
 use prost::Message;
+use transport::pb;
 
-use crate::pb;
 use crate::raft::convert;
 use crate::raft::types::{BatchEntry, Entry, LeaderId, LogId, Vote};
 
@@ -143,8 +143,9 @@ const HEAD_LEN_MAX: usize = 25;
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
+    use transport::peer::member::Member;
+
     use super::*;
-    use crate::peer::member::Member;
     use crate::raft::types::Membership;
 
     fn entries() -> [Entry; 3] {

@@ -4,10 +4,10 @@ use std::time::Duration;
 use openraft::StorageError;
 use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
+use transport::env::world::system_wall;
 
 use super::*;
 use crate::apply::applier::Applier;
-use crate::env::world::system_wall;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{BatchEntry, LeaderId};
 use crate::time::clock::ClusterClock;

@@ -1,0 +1,229 @@
+//! Flow control: how many bytes may be in flight, and whether a slow transfer still moves.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// The bytes that a path delivers in its idle round trip plus a short queue. More bytes in flight
+/// would add no throughput, and small requests would wait behind them.
+#[derive(Debug)]
+pub struct ByteWindow {
+    limit: usize,
+    /// The round trip of a message that has the path to itself, including any disk syncs.
+    idle: Option<Duration>,
+    /// Bytes delivered so far.
+    delivered: u64,
+}
+
+/// The state of a [`ByteWindow`] when a message left.
+#[derive(Debug, Clone, Copy)]
+pub struct Departure {
+    /// When the message left.
+    pub at: Instant,
+    delivered: u64,
+}
+
+impl Default for ByteWindow {
+    fn default() -> Self {
+        Self { limit: WINDOW_MIN, idle: None, delivered: 0 }
+    }
+}
+
+impl ByteWindow {
+    /// The most bytes that may be in flight.
+    #[inline]
+    pub fn limit(&self) -> usize {
+        self.limit
+    }
+
+    /// The state to pass to [`Self::deliver`] for a message that leaves now.
+    #[inline]
+    pub fn depart(&self) -> Departure {
+        Departure { at: Instant::now(), delivered: self.delivered }
+    }
+
+    /// Notes the end of an exchange that carried `len` bytes.
+    pub fn deliver(&mut self, departure: Departure, len: usize) {
+        self.delivered += len as u64;
+        let (took, bytes) = (departure.at.elapsed(), self.delivered - departure.delivered);
+        // Only a light load may raise the idle time, or the window would follow its own queue.
+        let idle = match self.idle {
+            Some(idle) if idle < took && bytes <= WINDOW_MIN as u64 => (idle * 3 + took) / 4,
+            Some(idle) => idle.min(took),
+            None => took,
+        };
+        self.idle = Some(idle);
+        let allowed = idle + (idle + QUEUE_MIN).min(QUEUE_MAX);
+        let pace = took.max(allowed / GROWTH_MAX);
+        let fitting = u128::from(bytes) * allowed.as_micros() / pace.as_micros();
+        let floor = if took <= allowed {
+            self.limit
+        } else if took <= allowed + QUEUE_MAX {
+            // A paused thread or disk explains so short a delay as well as a slower link does.
+            self.limit * 3 / 4
+        } else {
+            0
+        };
+        let fitting = usize::try_from(fitting).unwrap_or(WINDOW_MAX);
+        self.limit = fitting.max(floor).clamp(WINDOW_MIN, WINDOW_MAX);
+    }
+}
+
+/// The time at which a transfer last moved bytes.
+#[derive(Debug, Default)]
+pub struct Progress {
+    /// The budget of the requests that wait for the transfer. The default renews none.
+    budget: Duration,
+    moves: Mutex<Option<Moves>>,
+}
+
+/// Moves of a transfer that are at most a budget apart.
+#[derive(Debug, Clone, Copy)]
+struct Moves {
+    first: Instant,
+    last: Instant,
+}
+
+impl Progress {
+    /// A transfer whose moves renew the `budget` of the requests behind it.
+    pub fn renewing(budget: Duration) -> Self {
+        Self { budget, moves: Mutex::default() }
+    }
+
+    /// Records that bytes have moved now.
+    pub fn note(&self) {
+        let (mut moves, now) = (self.moves.lock(), Instant::now());
+        let earlier = moves.filter(|moves| now <= moves.last + self.budget);
+        *moves = Some(Moves { first: earlier.map_or(now, |moves| moves.first), last: now });
+    }
+
+    /// Forgets all moves.
+    pub fn clear(&self) {
+        *self.moves.lock() = None;
+    }
+
+    /// Notes a finished exchange of `len` bytes, if it was large enough to explain a wait.
+    #[inline]
+    pub fn note_delivery(&self, len: usize) {
+        if SMALL_LEN_MAX / 2 <= len {
+            self.note();
+        }
+    }
+
+    /// Whether bytes have moved within the last `period`.
+    #[inline]
+    pub fn is_within(&self, period: Duration) -> bool {
+        self.moves.lock().is_some_and(|moves| moves.last.elapsed() <= period)
+    }
+
+    /// The time from which the budget of a request counts that waits for this transfer since `born`.
+    ///
+    /// A budget that ran out before the transfer moved again is not renewed: its client may have
+    /// given up and written a newer value elsewhere.
+    #[inline]
+    pub fn renew(&self, born: Instant) -> Instant {
+        let in_time = self.moves.lock().filter(|moves| moves.first <= born + self.budget);
+        in_time.map_or(born, |moves| moves.last.clamp(born, born + RENEWAL_MAX))
+    }
+}
+
+/// A request up to this size never waits behind the backlog of other connections.
+pub const SMALL_LEN_MAX: usize = 32 * 1024;
+/// A transfer that takes longer reports its progress, at this interval.
+pub const PROGRESS_EVERY: Duration = Duration::from_millis(100);
+/// The longest time by which progress extends the budget of a request.
+const RENEWAL_MAX: Duration = Duration::from_secs(60);
+
+const WINDOW_MIN: usize = 2 * SMALL_LEN_MAX;
+const WINDOW_MAX: usize = 8 * 1024 * 1024;
+/// The window is at most this many times the bytes of one round trip, because traffic shapers let
+/// a short burst pass at any speed.
+const GROWTH_MAX: u32 = 16;
+/// The queue that a window allows. A longer one would overflow usual traffic shapers.
+const QUEUE_MIN: Duration = Duration::from_millis(10);
+const QUEUE_MAX: Duration = Duration::from_millis(250);
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use tokio::time::{advance, sleep_until};
+
+    use super::*;
+
+    /// Keeps the window full for 20 s. Returns the share of the bandwidth that was used, in percent,
+    /// and the last round trip.
+    async fn saturate(window: &mut ByteWindow, per_ms: u64, delay_ms: u64) -> (u64, Duration) {
+        const LEN: usize = 16 * 1024;
+        let (begun, before) = (Instant::now(), window.delivered);
+        let (mut in_flight, mut free_at, mut took) = (VecDeque::new(), begun, Duration::ZERO);
+        while begun.elapsed() < Duration::from_secs(20) {
+            while in_flight.len() * LEN < window.limit() {
+                free_at =
+                    free_at.max(Instant::now()) + Duration::from_micros(LEN as u64 * 1000 / per_ms);
+                in_flight.push_back((window.depart(), free_at + Duration::from_millis(delay_ms)));
+            }
+            let (departure, due) = in_flight.pop_front().unwrap();
+            sleep_until(due).await;
+            took = departure.at.elapsed();
+            window.deliver(departure, LEN);
+        }
+        ((window.delivered - before) * 100 / (per_ms * 20_000), took)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_window_fills_a_changing_path_with_a_short_queue() {
+        let mut window = ByteWindow::default();
+        for (per_ms, delay_ms) in [(12_500, 1), (1_250, 1), (50_000, 1), (12_500, 200)] {
+            let (used, took) = saturate(&mut window, per_ms, delay_ms).await;
+            assert!(80 <= used, "{used} % of {per_ms} bytes/ms at {delay_ms} ms");
+            assert!(took < Duration::from_millis(2 * delay_ms + 150), "{took:?} at {per_ms}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_very_slow_transfer_closes_a_wide_window() {
+        let mut window = ByteWindow::default();
+        for (took_ms, want) in [(1, WINDOW_MAX), (1000, WINDOW_MIN)] {
+            let departure = window.depart();
+            advance(Duration::from_millis(took_ms)).await;
+            window.deliver(departure, 1_000_000);
+            assert_eq!(window.limit(), want);
+        }
+    }
+
+    const BUDGET: Duration = Duration::from_secs(2);
+
+    #[tokio::test(start_paused = true)]
+    async fn a_budget_that_has_run_out_is_never_renewed() {
+        for has_moved_before in [false, true] {
+            let (progress, old) = (Progress::renewing(BUDGET), Instant::now());
+            if has_moved_before {
+                progress.note();
+            }
+            advance(BUDGET / 2).await;
+            let young = Instant::now();
+            for _ in 0..3 {
+                advance(BUDGET * 3 / 4).await;
+                progress.note();
+                assert_eq!((progress.renew(old), progress.renew(young)), (old, Instant::now()));
+            }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn progress_renews_a_budget_up_to_a_limit() {
+        let (progress, born) = (Progress::renewing(BUDGET), Instant::now());
+        advance(BUDGET).await;
+        progress.note_delivery(100);
+        assert_eq!(progress.renew(born), born);
+        progress.note();
+        assert_eq!(progress.renew(born), Instant::now());
+        while born.elapsed() <= RENEWAL_MAX {
+            advance(BUDGET).await;
+            progress.note();
+        }
+        assert_eq!(progress.renew(born), born + RENEWAL_MAX);
+    }
+}

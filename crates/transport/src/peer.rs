@@ -1,0 +1,22 @@
+//! Connections between nodes: identity of the peer, encryption, and refusals.
+
+pub mod accept;
+pub mod call;
+pub mod callers;
+pub(crate) mod calls;
+pub mod channels;
+pub mod contact;
+pub mod dial;
+mod handshakes;
+pub mod identity;
+pub mod leader;
+pub mod local_user;
+pub mod member;
+mod messages;
+pub mod own_connection;
+mod plaintext;
+pub mod refusals;
+pub mod stream;
+pub mod tls;
+pub mod trouble;
+pub mod version;

@@ -1,0 +1,239 @@
+//! The calls of `proto/peer.proto`, for the caller and for the callee: `pb` has a constant for
+//! each.
+//!
+//! For tonic, all calls carry the same messages: bytes. So tonic's generic code is compiled once,
+//! not for each call.
+
+use std::marker::PhantomData;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use bytes::{Buf, Bytes};
+use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
+use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt, stream};
+use http::uri::PathAndQuery;
+use prost::Message;
+use tonic::body::Body;
+use tonic::client::GrpcService;
+use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::server::{StreamingService, UnaryService};
+use tonic::transport::Channel;
+use tonic::{Request, Response, Status, Streaming};
+
+/// A call with requests `Q` and replies `R`.
+pub struct Call<Q, R> {
+    /// The gRPC path: `/package.Service/Method`.
+    pub path: &'static str,
+    messages: PhantomData<fn(Q) -> R>,
+}
+
+impl<Q: Message + Default + 'static, R: Message + Default + 'static> Call<Q, R> {
+    pub(crate) const fn new(path: &'static str) -> Self {
+        Self { path, messages: PhantomData }
+    }
+
+    /// Sends one request and returns its reply.
+    pub async fn ask(&self, peer: Channel, request: Request<Q>) -> Result<R, Status> {
+        self.ask_with(peer, request.map(|request| stream::iter([request]))).await
+    }
+
+    /// Sends requests and returns the one reply to all of them.
+    pub async fn ask_with(
+        &self,
+        peer: Channel,
+        requests: Request<impl Stream<Item = Q> + Send + 'static>,
+    ) -> Result<R, Status> {
+        let (mut client, path) = (ready(peer).await?, PathAndQuery::from_static(self.path));
+        let reply = client.client_streaming(requests.map(encoded), path, AsBytes).await?;
+        decode(reply.into_inner())
+    }
+
+    /// Sends requests, and returns the replies as they come.
+    pub async fn open<P>(
+        &self,
+        peer: P,
+        requests: Request<impl Stream<Item = Q> + Send + 'static>,
+    ) -> Result<Response<Messages<R>>, Status>
+    where
+        P: GrpcService<Body, ResponseBody = Body, Error: Into<BoxError>>,
+    {
+        let mut client = ready(peer).await?.max_decoding_message_size(usize::MAX);
+        let path = PathAndQuery::from_static(self.path);
+        Ok(client.streaming(requests.map(encoded), path, AsBytes).await?.map(Messages::new))
+    }
+
+    /// Replies to the one message of a request, if it is no longer than `len_max`.
+    pub async fn reply<A>(
+        &self,
+        request: http::Request<Body>,
+        len_max: usize,
+        reply: impl Fn(Request<Q>) -> A + Send + Sync,
+    ) -> http::Response<Body>
+    where
+        A: Future<Output = Result<R, Status>> + Send,
+    {
+        let reply = |request: Request<Bytes>| {
+            let (metadata, extensions, message) = request.into_parts();
+            let message = decode(message);
+            let reply = &reply;
+            async move {
+                let reply = reply(Request::from_parts(metadata, extensions, message?)).await?;
+                Ok(Response::new(Outgoing::new(reply)))
+            }
+            .boxed()
+        };
+        server(len_max).unary(Answer(&reply), request).await
+    }
+
+    /// Replies to many messages of a request, each no longer than `len_max`.
+    pub async fn reply_to_all<A, S>(
+        &self,
+        request: http::Request<Body>,
+        len_max: usize,
+        reply: impl Fn(Request<Messages<Q>>) -> A + Send + Sync,
+    ) -> http::Response<Body>
+    where
+        A: Future<Output = Result<Response<S>, Status>> + Send,
+        S: Stream<Item = Result<R, Status>> + Send + 'static,
+    {
+        let reply = |requests: Request<Streaming<Bytes>>| {
+            let replies = reply(requests.map(Messages::new));
+            let encoded = |replies: S| replies.map(|reply| reply.map(Outgoing::new)).boxed();
+            replies.map_ok(move |replies| replies.map(encoded)).boxed()
+        };
+        server(len_max).streaming(AnswerAll(&reply), request).await
+    }
+}
+
+async fn ready<P>(peer: P) -> Result<tonic::client::Grpc<P>, Status>
+where
+    P: GrpcService<Body, ResponseBody = Body, Error: Into<BoxError>>,
+{
+    let mut client = tonic::client::Grpc::new(peer);
+    client.ready().await.map_err(|error| Status::from_error(error.into()))?;
+    Ok(client)
+}
+
+fn server(len_max: usize) -> tonic::server::Grpc<AsBytes> {
+    tonic::server::Grpc::new(AsBytes).max_decoding_message_size(len_max)
+}
+
+fn encoded<M: Message + 'static>(
+    messages: impl Stream<Item = M> + Send + 'static,
+) -> BoxStream<'static, Outgoing> {
+    messages.map(Outgoing::new).boxed()
+}
+
+fn decode<M: Message + Default>(message: Bytes) -> Result<M, Status> {
+    M::decode(message).map_err(|error| Status::internal(error.to_string()))
+}
+
+/// The messages that the other side of a call sends.
+pub struct Messages<M> {
+    received: Streaming<Bytes>,
+    kind: PhantomData<fn() -> M>,
+}
+
+impl<M: Message + Default> Messages<M> {
+    fn new(received: Streaming<Bytes>) -> Self {
+        Self { received, kind: PhantomData }
+    }
+
+    /// The next message; none at the end.
+    pub async fn message(&mut self) -> Result<Option<M>, Status> {
+        self.next().await.transpose()
+    }
+}
+
+impl<M: Message + Default> Stream for Messages<M> {
+    type Item = Result<M, Status>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let message = ready!(self.received.poll_next_unpin(context));
+        Poll::Ready(message.map(|message| message.and_then(decode)))
+    }
+}
+
+/// A message to be sent, which encodes itself.
+struct Outgoing(Box<Encode>);
+
+type Encode = dyn Fn(&mut EncodeBuf<'_>) -> Result<(), prost::EncodeError> + Send + Sync;
+
+impl Outgoing {
+    fn new(message: impl Message + 'static) -> Self {
+        Self(Box::new(move |buffer| {
+            buffer.reserve(message.encoded_len());
+            message.encode(buffer)
+        }))
+    }
+}
+
+/// A codec that passes bytes through. Caller and callee decode the messages themselves.
+struct AsBytes;
+
+impl Codec for AsBytes {
+    type Encode = Outgoing;
+    type Decode = Bytes;
+    type Encoder = Self;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self {
+        Self
+    }
+
+    fn decoder(&mut self) -> Self {
+        Self
+    }
+}
+
+impl Encoder for AsBytes {
+    type Item = Outgoing;
+    type Error = Status;
+
+    fn encode(&mut self, message: Outgoing, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        (message.0)(buffer).map_err(|error| Status::internal(error.to_string()))
+    }
+}
+
+impl Decoder for AsBytes {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
+    }
+}
+
+/// A function that replies to one message, as tonic calls it.
+struct Answer<'a>(&'a (dyn Fn(Request<Bytes>) -> Replying<'a, Outgoing> + Send + Sync));
+
+type Replying<'a, R> = BoxFuture<'a, Result<Response<R>, Status>>;
+
+impl<'a> UnaryService<Bytes> for Answer<'a> {
+    type Response = Outgoing;
+    type Future = Replying<'a, Outgoing>;
+
+    fn call(&mut self, request: Request<Bytes>) -> Self::Future {
+        (self.0)(request)
+    }
+}
+
+/// A function that replies to a stream of messages, as tonic calls it.
+struct AnswerAll<'a>(
+    &'a (dyn Fn(Request<Streaming<Bytes>>) -> Replying<'a, Replies> + Send + Sync),
+);
+
+type Replies = BoxStream<'static, Result<Outgoing, Status>>;
+
+impl<'a> StreamingService<Bytes> for AnswerAll<'a> {
+    type Response = Outgoing;
+    type ResponseStream = Replies;
+    type Future = Replying<'a, Replies>;
+
+    fn call(&mut self, requests: Request<Streaming<Bytes>>) -> Self::Future {
+        (self.0)(requests)
+    }
+}
+
+type BoxError = Box<dyn std::error::Error + Send + Sync>;

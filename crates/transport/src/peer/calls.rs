@@ -1,0 +1,221 @@
+//! The calls of the service `Cluster` of `proto/peer.proto`, each with a timeout.
+//!
+//! A failure to connect, a refusal and silence are all a [`Status`]; silence is `DeadlineExceeded`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::STATE_VERSION;
+use futures_util::Stream;
+use tokio::time::timeout;
+use tonic::{Code, Response, Status};
+
+use crate::env::flow::Progress;
+use crate::pb;
+use crate::peer::call::Messages;
+use crate::peer::channels::{BadAddress, Channels, Traffic, greeting};
+use crate::peer::member::{Member, Peer};
+
+impl Channels {
+    /// Asks the node at `address` for its identity. With TLS and a `name`, only the node of that
+    /// name is asked.
+    pub async fn hello(&self, address: &str, name: Option<&str>) -> Result<pb::HelloReply, Status> {
+        self.hello_within(self.timing.call(), address, name, None).await
+    }
+
+    /// As [`Channels::hello`], with the timeout `limit`. A replica that has just started sends its
+    /// `past`.
+    pub async fn hello_within(
+        &self,
+        limit: Duration,
+        address: &str,
+        name: Option<&str>,
+        past: Option<pb::Past>,
+    ) -> Result<pb::HelloReply, Status> {
+        let channel = self.open(address, name, Traffic::Forward)?;
+        let (name_here, id) = (self.identity.me().name, self.identity.id);
+        let request = greeting(pb::HelloRequest { name: name_here, id, past });
+        let reply = self.within(limit, pb::HELLO.ask(channel, request)).await;
+        self.forget_silent(address, name, reply)
+    }
+
+    /// Tells the node at `request.peer` to join this node's cluster.
+    pub async fn invite(
+        &self,
+        request: pb::InviteRequest,
+        limit: Duration,
+    ) -> Result<pb::InviteReply, Status> {
+        let address = request.peer.clone();
+        let channel = self.channel(&address, Traffic::Forward)?;
+        let reply = self.within(limit, pb::INVITE.ask(channel, greeting(request))).await;
+        self.forget_silent(&address, None, reply)
+    }
+
+    /// Asks the node at `address` to take this replica, described by `member`, into its cluster.
+    pub async fn join(&self, address: &str, member: &Member) -> Result<pb::JoinReply, Status> {
+        let channel = self.channel(address, Traffic::Forward)?;
+        let (id, member) = (self.identity.id, Some(member.into()));
+        let request = pb::JoinRequest { id, member, state_version: STATE_VERSION.into() };
+        self.within(self.timing.relayed_call(), pb::JOIN.ask(channel, greeting(request))).await
+    }
+
+    /// Asks `member` to form a new cluster together.
+    pub async fn form(
+        &self,
+        member: &Member,
+        request: pb::FormRequest,
+    ) -> Result<pb::FormReply, Status> {
+        let channel = self.channel_to(member, Traffic::Forward)?;
+        self.within(self.timing.call(), pb::FORM.ask(channel, greeting(request))).await
+    }
+
+    /// Asks a voter for a step of a check; `None` is a ping.
+    pub async fn check(
+        &self,
+        of: &Peer,
+        what: Option<pb::check_request::What>,
+        limit: Duration,
+    ) -> Result<pb::CheckReply, Status> {
+        let channel = self.channel_to(&of.member, Traffic::Checks)?;
+        let request = self.identity.envelope(of.id).wrap(pb::CheckRequest { what });
+        self.within(limit, pb::CHECK.ask(channel, request)).await
+    }
+
+    /// Asks a member of this cluster for its status.
+    pub async fn status(&self, of: &Peer) -> Result<pb::StatusReply, Status> {
+        self.status_with(of, pb::StatusRequest::default()).await
+    }
+
+    /// As [`Channels::status`], for further parts of the status.
+    pub async fn status_with(
+        &self,
+        of: &Peer,
+        request: pb::StatusRequest,
+    ) -> Result<pb::StatusReply, Status> {
+        let channel = self.channel_to(&of.member, Traffic::Forward)?;
+        let request = self.identity.envelope(of.id).wrap(request);
+        self.within(self.timing.call(), pb::STATUS.ask(channel, request)).await
+    }
+
+    /// Asks the node at `address` for its status, without being in its cluster: for agents.
+    pub async fn status_at(
+        &self,
+        address: &str,
+        name: Option<&str>,
+        request: pb::StatusRequest,
+        limit: Duration,
+    ) -> Result<pb::StatusReply, Status> {
+        let channel = self.open(address, name, Traffic::Forward)?;
+        let asked = pb::STATUS.ask(channel, greeting(request));
+        self.forget_silent(address, name, self.within(limit, asked).await)
+    }
+
+    /// Asks `member` for the status of its cluster, which is empty if `member` is too old to say
+    /// it: for agents.
+    pub async fn cluster_status(
+        &self,
+        member: &Member,
+        wants_agents: bool,
+    ) -> Result<pb::StatusReply, Status> {
+        let channel = self.channel_to(member, Traffic::Forward)?;
+        let request = pb::StatusRequest { wants_cluster: true, wants_agents, ..Default::default() };
+        // The node waits one `call` timeout for members that are down, two for other clusters, and
+        // one for the list of agents.
+        self.within(4 * self.timing.call(), pb::STATUS.ask(channel, greeting(request))).await
+    }
+
+    /// Opens a stream on which an endpoint lists the items of another cluster.
+    pub async fn list(
+        &self,
+        replica: &Peer,
+        requests: impl Stream<Item = pb::ListRequest> + Send + 'static,
+    ) -> Result<Messages<pb::ListReply>, Status> {
+        let connection =
+            self.own_connection_to(&replica.member, Traffic::Forward, &Arc::default())?;
+        let request = self.identity.envelope(replica.id).wrap(requests);
+        Ok(self.within(self.timing.call(), pb::LIST.open(connection, request)).await?.into_inner())
+    }
+
+    /// Opens a stream on which an agent reads items.
+    pub async fn read(
+        &self,
+        replica: &Peer,
+        progress: &Arc<Progress>,
+        requests: impl Stream<Item = pb::ReadRequest> + Send + 'static,
+    ) -> Result<Messages<pb::ReadReply>, Status> {
+        let connection = self.own_connection_to(&replica.member, Traffic::Forward, progress)?;
+        let request = self.identity.envelope(replica.id).wrap(requests);
+        Ok(self.within(self.open_limit(), pb::READ.open(connection, request)).await?.into_inner())
+    }
+
+    /// Asks the leader to hand leadership over to the voter called `to`; empty: to the best one.
+    pub async fn move_leader(
+        &self,
+        leader: &Peer,
+        to: String,
+    ) -> Result<pb::MoveLeaderReply, Status> {
+        let channel = self.channel_to(&leader.member, Traffic::Forward)?;
+        let request = self.identity.envelope(leader.id).wrap(pb::MoveLeaderRequest { to });
+        // The leader itself waits for half of this timeout.
+        self.within(2 * self.timing.transfer(), pb::MOVE_LEADER.ask(channel, request)).await
+    }
+
+    /// Asks the leader to change the members.
+    pub async fn change_member(
+        &self,
+        leader: &Peer,
+        request: pb::ChangeMemberRequest,
+    ) -> Result<pb::ChangeMemberReply, Status> {
+        let channel = self.channel(&leader.member.peer, Traffic::Forward)?;
+        let request = self.identity.envelope(leader.id).wrap(request);
+        self.within(CHANGE_LIMIT, pb::CHANGE_MEMBER.ask(channel, request)).await
+    }
+
+    /// Opens a stream to the leader for batches or read barriers.
+    pub(crate) async fn forward(
+        &self,
+        leader: &Peer,
+        progress: &Arc<Progress>,
+        requests: impl Stream<Item = pb::ForwardRequest> + Send + 'static,
+    ) -> Result<Response<Messages<pb::ForwardReply>>, Status> {
+        let connection = self.own_connection_to(&leader.member, Traffic::Forward, progress)?;
+        let request = self.identity.envelope(leader.id).wrap(requests);
+        self.within(self.open_limit(), pb::FORWARD.open(connection, request)).await
+    }
+
+    /// The reply, if it comes within `limit`.
+    async fn within<T>(
+        &self,
+        limit: Duration,
+        call: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        match timeout(limit, call).await {
+            Ok(reply) => reply,
+            Err(_) => Err(Status::deadline_exceeded("no answer in time")),
+        }
+    }
+
+    /// Drops the connection after a timeout, so that the next call reconnects. A machine that has
+    /// lost power has forgotten the old connection, and a retransmission on it may take a second.
+    fn forget_silent<T>(
+        &self,
+        address: &str,
+        name: Option<&str>,
+        reply: Result<T, Status>,
+    ) -> Result<T, Status> {
+        reply.inspect_err(|status| {
+            if status.code() == Code::DeadlineExceeded {
+                self.forget(address, name);
+            }
+        })
+    }
+}
+
+impl From<BadAddress> for Status {
+    fn from(error: BadAddress) -> Self {
+        Self::invalid_argument(error.to_string())
+    }
+}
+
+/// This timeout has to outlast the leader's work on a membership change.
+const CHANGE_LIMIT: Duration = Duration::from_secs(10);

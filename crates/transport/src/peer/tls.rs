@@ -1,0 +1,194 @@
+//! Mutual TLS between nodes. A certificate proves the name of a peer.
+//!
+//! One CA signs the certificates of one cluster's nodes and agents and nothing else. A certificate
+//! carries its node's name as the URI `raftcached://node/NAME`, and may be used for both ends of a
+//! connection; that of an agent, which only calls, says `raftcached://agent/NAME`. Both sides of
+//! every connection demand such a certificate, and speak TLS 1.3.
+//!
+//! ```text
+//!   files ──load──▶ Material ──▶ new connections
+//!     │                ▲
+//!     └──every 2 s and when told, if they have changed and fit together
+//! ```
+//!
+//! Sessions are not resumed: a resumed one would be trusted by a certificate that was checked long
+//! ago, perhaps by a CA that has been replaced since.
+
+mod authority;
+mod certificate;
+mod files;
+mod reload;
+mod secret;
+mod verifier;
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use rustls::client::Resumption;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::UnixTime;
+use rustls::server::NoServerSessionStorage;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::version::TLS13;
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
+
+pub use authority::{Authority, IssueError, Issued, Owner};
+#[cfg(any(test, feature = "testing"))]
+pub use certificate::agent_uri;
+pub use certificate::{agent_name, node_name, reason};
+pub use files::{BadFile, PeerTlsFiles, SecretText, TlsError, TlsFile};
+pub use reload::reload_on_change;
+pub use secret::Secrets;
+
+use files::FileBytes;
+use verifier::NodeVerifier;
+
+/// A node's certificate and key, and the CA that its peers' certificates must come from.
+#[derive(Debug)]
+pub struct PeerTls {
+    files: PeerTlsFiles,
+    /// The node's own name, which its certificate must carry; `None` for an agent, whose name is
+    /// not checked.
+    name: Option<String>,
+    current: Mutex<Arc<Material>>,
+    /// Serializes reloads, so that the files read last are the ones in use.
+    reading: Mutex<()>,
+}
+
+/// The TLS configuration of new connections.
+#[derive(Debug)]
+struct Material {
+    /// Contents of the files, to notice that they have changed.
+    bytes: FileBytes,
+    server: Arc<ServerConfig>,
+    client: Arc<ClientConfig>,
+}
+
+impl PeerTls {
+    /// Reads the files of the node called `name`, or, without one, of an agent, and checks them as
+    /// a peer will.
+    ///
+    /// # Errors
+    ///
+    /// Which file cannot be used, and why.
+    pub fn load(files: PeerTlsFiles, name: Option<&str>) -> Result<Self, TlsError> {
+        let bytes = files.read()?;
+        let material = Material::new(bytes, &files, name, UnixTime::now())?;
+        files.warn_if_exposed();
+        let current = Mutex::new(Arc::new(material));
+        Ok(Self { files, name: name.map(str::to_owned), current, reading: Mutex::default() })
+    }
+
+    /// The paths of the certificate, the key and the CA.
+    pub fn files(&self) -> &PeerTlsFiles {
+        &self.files
+    }
+
+    /// The configuration for new incoming connections.
+    pub(crate) fn server(&self) -> Arc<ServerConfig> {
+        Arc::clone(&self.current.lock().server)
+    }
+
+    /// The configuration for new outgoing connections. The caller must check the peer's name.
+    pub fn client(&self) -> Arc<ClientConfig> {
+        Arc::clone(&self.current.lock().client)
+    }
+
+    /// Reloads the files for new connections, and returns whether they have changed. Blocks.
+    ///
+    /// # Errors
+    ///
+    /// As [`PeerTls::load`]; the previous certificates stay in use.
+    pub fn reload(&self) -> Result<bool, TlsError> {
+        let _reading = self.reading.lock();
+        let bytes = self.files.read()?;
+        if bytes == self.current.lock().bytes {
+            return Ok(false);
+        }
+        let name = self.name.as_deref();
+        let material = Material::new(bytes, &self.files, name, UnixTime::now())?;
+        *self.current.lock() = Arc::new(material);
+        tracing::info!("new certificates loaded for connections to peers");
+        Ok(true)
+    }
+
+    /// Whether peers would still accept the own certificate at `time`.
+    fn check_at(&self, time: UnixTime) -> Result<(), TlsError> {
+        let bytes = self.current.lock().bytes.clone();
+        Material::new(bytes, &self.files, self.name.as_deref(), time).map(|_| ())
+    }
+}
+
+impl Material {
+    fn new(
+        bytes: FileBytes,
+        files: &PeerTlsFiles,
+        name: Option<&str>,
+        now: UnixTime,
+    ) -> Result<Self, TlsError> {
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let (roots, key) = files.credentials(&bytes, name, &provider)?;
+        let verifier =
+            verifier(Arc::new(roots), &provider).map_err(|why| files.bad(TlsFile::Ca, why))?;
+        let wrong = |why| files.bad(TlsFile::Certificate, why);
+        let (own, intermediates) = key.cert.split_first().ok_or(wrong(BadFile::Empty))?;
+        verifier
+            .verify(own, intermediates, now)
+            .map_err(|error| wrong(BadFile::unusable(&error)))?;
+        let found = node_name(own);
+        if found.as_deref() != name {
+            return Err(wrong(match name {
+                None => BadFile::NotOfAgent,
+                Some(name) => {
+                    let found = found.unwrap_or_default();
+                    BadFile::OtherNode { found, wanted: name.to_owned() }
+                }
+            }));
+        }
+        let (server, client) =
+            configs(verifier, key, provider).map_err(|error| wrong(BadFile::unusable(&error)))?;
+        Ok(Self { bytes, server, client })
+    }
+}
+
+fn verifier(
+    roots: Arc<RootCertStore>,
+    provider: &Arc<CryptoProvider>,
+) -> Result<Arc<NodeVerifier>, BadFile> {
+    let verifier = NodeVerifier::new(roots, provider);
+    verifier.map(Arc::new).map_err(|error| BadFile::Unusable(error.to_string()))
+}
+
+fn configs(
+    verifier: Arc<NodeVerifier>,
+    key: CertifiedKey,
+    provider: Arc<CryptoProvider>,
+) -> Result<(Arc<ServerConfig>, Arc<ClientConfig>), rustls::Error> {
+    let key = Arc::new(SingleCertAndKey::from(key));
+    let server = ServerConfig::builder_with_provider(Arc::clone(&provider));
+    let mut server = server
+        .with_protocol_versions(&[&TLS13])?
+        .with_client_cert_verifier(Arc::<NodeVerifier>::clone(&verifier))
+        .with_cert_resolver(Arc::<SingleCertAndKey>::clone(&key));
+    server.alpn_protocols = vec![ALPN.to_vec()];
+    server.session_storage = Arc::new(NoServerSessionStorage {});
+    server.send_tls13_tickets = 0;
+    let mut client = ClientConfig::builder_with_provider(provider)
+        .with_protocol_versions(&[&TLS13])?
+        // This verifier is stricter than the default, except that it ignores the host name: a node
+        // is identified by its node name.
+        .dangerous()
+        .with_custom_certificate_verifier(verifier)
+        .with_client_cert_resolver(key);
+    client.alpn_protocols = vec![ALPN.to_vec()];
+    client.resumption = Resumption::disabled();
+    client.enable_sni = false;
+    Ok((Arc::new(server), Arc::new(client)))
+}
+
+const ALPN: &[u8] = b"h2";
+
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+#[cfg(test)]
+mod tests;
