@@ -13,7 +13,7 @@ const CRATES: &[&str] = &["replication", "transport"];
 /// The layers, from the top down. The `lib.rs` of its crate describes each of them.
 const LAYERS: [&str; 20] = [
     "node", "service", "duties", "resize", "recover", "status", "members", "lead", "read", "agent",
-    "route", "link", "write", "forward", "raft", "apply", "peer", "time", "timing", "env",
+    "route", "link", "write", "raft", "apply", "forward", "peer", "time", "timing", "env",
 ];
 
 /// The only folder that may name openraft, so that an upgrade of openraft touches one folder.

@@ -7,5 +7,6 @@
 //!
 //! The sender does not see where the leader is, and needs nothing of Raft.
 
+pub mod copy;
 pub mod message;
 pub mod stream;

@@ -5,9 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 
 use engine::{BatchHeader, Origin, STATE_VERSION_FIRST, SharedOutcomes, Unavailable, UnixMillis};
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use transport::env::shared_result::Cell;
+use transport::forward::copy::OwnCopy;
+use transport::forward::message::Verdict;
 use transport::peer::member::ReplicaId;
 
 /// The result that readers behind a barrier wait for: the time at which they judge expiry.
@@ -80,11 +83,6 @@ impl AppliedIndex {
     /// The applier calls this before it publishes the index.
     pub(crate) fn set_epochs(&self, newest: BTreeMap<u64, u64>) {
         *self.epochs.lock() = newest;
-    }
-
-    /// The newest epoch of which a batch of `sender` was applied; `None` after a long silence.
-    pub(crate) fn newest_epoch(&self, sender: ReplicaId) -> Option<u64> {
-        self.epochs.lock().get(&sender).copied()
     }
 
     /// Index of the last applied entry.
@@ -162,6 +160,24 @@ impl AppliedIndex {
     /// `(index, digest)` of the last applied batches, oldest first.
     pub(crate) fn digests(&self) -> Vec<(u64, u64)> {
         self.digests.lock().iter().copied().collect()
+    }
+}
+
+impl OwnCopy for AppliedIndex {
+    fn newest_epoch(&self, sender: ReplicaId) -> Option<u64> {
+        self.epochs.lock().get(&sender).copied()
+    }
+
+    fn find(
+        self: Arc<Self>,
+        index: u64,
+        origin: Origin,
+        seq: u64,
+    ) -> BoxFuture<'static, (u64, Verdict)> {
+        Box::pin(async move {
+            let found = self.outcomes(index, origin, seq).await;
+            (seq, found.map_or(Verdict::Forgotten, Verdict::Done))
+        })
     }
 }
 

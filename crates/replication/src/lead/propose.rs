@@ -4,6 +4,7 @@ use bytes::Bytes;
 use canary::Canary;
 use engine::{Applied, BatchHeader, UnixMillis};
 use tokio::time::{Instant, sleep};
+use transport::forward::copy::OwnCopy;
 use transport::forward::message::Verdict;
 
 use crate::lead::Lead;

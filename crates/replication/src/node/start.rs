@@ -269,7 +269,7 @@ fn spawn_duties(tasks: &mut JoinSet<()>, node: &Node, config: &NodeConfig) {
     let Parts { barrier, lead, reporter, writer, .. } = &*node.client.parts;
     let (members, forward) = (&node.members, node.forward());
     let (batcher, applied) = (Arc::clone(&writer.batcher), &members.replica.applied);
-    let (copy, barrier) = (Some(Arc::clone(applied)), Arc::clone(barrier));
+    let (copy, barrier) = (Some(Arc::clone(applied) as _), Arc::clone(barrier));
     tasks.spawn(Proposer::new(batcher, forward.clone(), copy).run().boxed());
     tasks.spawn(verify_clock(Arc::clone(&members.replica), Arc::clone(&barrier)).boxed());
     tasks.spawn(BarrierKeeper::new(barrier, Arc::clone(applied), forward).run().boxed());

@@ -25,12 +25,12 @@ use rand::RngExt;
 use tokio::time::{Duration, Instant, Sleep};
 use transport::env::alarm::ring;
 use transport::env::random;
+use transport::forward::copy::OwnCopy;
 use transport::forward::message::{Reply, Verdict};
 use transport::forward::stream::{Forward, Stream};
 use transport::peer::identity::Identity;
 use transport::peer::leader::Leader;
 
-use crate::apply::applied::AppliedIndex;
 use crate::write::batcher::{Batcher, Flight};
 use crate::write::proposal::{Answer, BatchCell, Returned};
 use crate::write::queue::OpenBatch;
@@ -44,7 +44,7 @@ pub(crate) struct Proposer {
     batcher: Arc<Batcher>,
     forward: Forward,
     /// The index up to which this node has applied the log, and the outcomes; an agent has none.
-    copy: Option<Arc<AppliedIndex>>,
+    copy: Option<Arc<dyn OwnCopy>>,
     origin: Origin,
     next_seq: u64,
     refusals: Refusals,
@@ -94,7 +94,7 @@ impl Proposer {
     pub(crate) fn new(
         batcher: Arc<Batcher>,
         forward: Forward,
-        copy: Option<Arc<AppliedIndex>>,
+        copy: Option<Arc<dyn OwnCopy>>,
     ) -> Self {
         let Identity { id, boots, .. } = *forward.channels.identity;
         // The epoch must exceed all epochs of earlier starts. Its low bits are random, because a
@@ -301,14 +301,10 @@ impl Proposer {
                 return true;
             }
             Verdict::ReadLocally { index } => {
-                let (copy, origin) = (self.copy.clone(), self.origin);
-                self.finding.push(Box::pin(async move {
-                    let found = match copy {
-                        Some(copy) => copy.outcomes(index, origin, seq).await,
-                        None => None,
-                    };
-                    (seq, found.map_or(Verdict::Forgotten, Verdict::Done))
-                }));
+                self.finding.push(match self.copy.clone() {
+                    Some(copy) => copy.find(index, self.origin, seq),
+                    None => Box::pin(std::future::ready((seq, Verdict::Forgotten))),
+                });
                 return false;
             }
             Verdict::Retry => return true,
