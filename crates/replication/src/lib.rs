@@ -62,28 +62,26 @@
 //! Raft dissertation 3.10 (transfer), 4 (membership), 6.3 (sessions), 6.4 (reads), 9.6 (pre-vote);
 //! openraft `docs::protocol`.
 
-mod agent;
 mod apply;
 mod duties;
 #[cfg(fuzzing)]
 pub mod fuzzing;
 mod lead;
-mod link;
 mod members;
 mod node;
 mod raft;
 mod read;
 mod recover;
 mod resize;
-mod route;
 mod service;
 pub mod status;
 mod time;
-mod write;
 
-pub use agent::{Agent, AgentConfig};
-pub use link::NoStatus;
-pub use link::fetcher::Fetched;
+pub use client::agent::{Agent, AgentConfig};
+pub use client::link::NoStatus;
+pub use client::link::fetcher::Fetched;
+pub use client::route::reads::Prefetched;
+pub use client::route::writes::RoutedProposal;
 pub use members::error::MemberError;
 pub use members::plan::MemberChange;
 pub use node::{Addresses, Client, LogLimits, Node, NodeConfig, start, start_here};
@@ -92,8 +90,6 @@ pub use raft::storage::data_dir::{DataDir, DataDirError, Durability};
 pub use recover::image::{RecoveryImage, RecoveryImageError};
 pub use recover::survivor::{LiveNode, Survivor};
 pub use resize::request::{Resize, ResizeAction, ResizePlan};
-pub use route::reads::Prefetched;
-pub use route::writes::RoutedProposal;
 pub use status::view::View;
 pub use transport::env::fatal::Fatal;
 pub use transport::env::loading::Loading;

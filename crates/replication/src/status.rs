@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::agent::report::{AgentStatus, Rates};
+pub use client::agent::report::{AgentStatus, Rates};
 pub use keys::{HolderStatus, KeysStatus, MoveStatus, percent};
 pub(crate) use own::Reporter;
 pub use reserves::{ReserveStatus, prefix_text};

@@ -8,7 +8,7 @@ use std::io;
 use std::path::Path;
 
 /// The crates whose folders are layers. Between crates, the manifests keep the order.
-const CRATES: &[&str] = &["replication", "transport"];
+const CRATES: &[&str] = &["replication", "client", "transport"];
 
 /// The layers, from the top down. The `lib.rs` of its crate describes each of them.
 const LAYERS: [&str; 20] = [

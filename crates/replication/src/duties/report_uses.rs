@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use client::write::queue::Source;
+use client::write::writer::Writer;
 use engine::Use;
 use tokio::sync::Notify;
 use tokio::time::sleep;
-
-use crate::write::queue::Source;
-use crate::write::writer::Writer;
 
 /// Runs until the task is dropped.
 pub(crate) async fn report_uses(writer: Arc<Writer>) {

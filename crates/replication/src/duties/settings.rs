@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use client::write::writer::Writer;
 use engine::{Command, STATE_VERSION};
 use tokio::time::{sleep, timeout};
 
 use crate::status::Reporter;
 use crate::status::options::differences;
-use crate::write::writer::Writer;
 
 /// Runs until raft stops.
 pub(crate) async fn keep_settings(reporter: Arc<Reporter>, writer: Arc<Writer>) {

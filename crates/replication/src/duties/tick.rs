@@ -5,12 +5,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use client::write::queue::Source;
+use client::write::writer::Writer;
 use engine::Command;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::raft::replica::Replica;
-use crate::write::queue::Source;
-use crate::write::writer::Writer;
 
 /// Runs until raft stops.
 pub(crate) async fn tick(replica: Arc<Replica>, writer: Arc<Writer>) {

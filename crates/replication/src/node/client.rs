@@ -6,6 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use canary::Canary;
+use client::link::fetcher::Fetched;
+use client::route::reads::{Prefetched, is_elsewhere};
+use client::route::router::Router;
+use client::route::target::Target;
+use client::route::writes::{RoutedProposal, Writes};
+use client::write::batcher::Batcher;
+use client::write::proposal::Proposal;
+use client::write::queue::Source;
+use client::write::writer::Writer;
 use engine::{
     Backend, Command, EngineStats, Full, Listing, Lookup, Part, Scope, Share, Unavailable,
     UnixMillis, Wanted,
@@ -17,20 +26,11 @@ use transport::peer::member::peers_of;
 
 use crate::lead::Lead;
 use crate::lead::admission::is_essential;
-use crate::link::fetcher::Fetched;
 use crate::members::Members;
 use crate::read::barrier::Barrier;
 use crate::read::evictions::Evictions;
-use crate::route::reads::{Prefetched, is_elsewhere};
-use crate::route::router::Router;
-use crate::route::target::Target;
-use crate::route::writes::{RoutedProposal, Writes};
 use crate::status::Reporter;
 use crate::status::own::Options;
-use crate::write::batcher::Batcher;
-use crate::write::proposal::Proposal;
-use crate::write::queue::Source;
-use crate::write::writer::Writer;
 
 /// The replicated cache for client connections; each has a clone.
 pub struct Client {

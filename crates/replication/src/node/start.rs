@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use client::write::proposer::Proposer;
 use futures_util::{FutureExt, Stream, StreamExt};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
@@ -55,7 +56,6 @@ use crate::service::door::Door;
 use crate::service::gate::Gate;
 use crate::status::report::report_isolation;
 use crate::time::clock::ClusterClock;
-use crate::write::proposer::Proposer;
 
 /// Starts the raft thread.
 ///

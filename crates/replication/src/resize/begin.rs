@@ -1,5 +1,6 @@
 //! Carries out an operator's request: writes the plan of a move into the map.
 
+use client::link::survey::Survey;
 use engine::{Holder, HolderId, JoinAs, KeyMap, MapCommand, STATE_VERSION_OF_RESERVES};
 use tokio::time::Instant;
 
@@ -7,7 +8,6 @@ use super::keeper::MapKeeper;
 use super::preconditions::holder;
 use super::request::{Resize, ResizeAction, ResizePlan};
 use super::situation::Situation;
-use crate::link::survey::Survey;
 use crate::members::error::MemberError::{self, Refused, Undecided};
 
 impl MapKeeper {

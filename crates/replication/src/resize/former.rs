@@ -7,6 +7,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use client::link::survey::Survey;
 use engine::{Holder, JoinAs, MapCommand, STATE_VERSION_OF_RESERVES, Share};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -16,7 +17,6 @@ use super::begin::interrupted;
 use super::keeper::MapKeeper;
 use super::request::{Resize, ResizePlan};
 use super::situation::Situation;
-use crate::link::survey::Survey;
 use crate::members::error::MemberError::{self, Refused};
 
 impl MapKeeper {

@@ -3,6 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use client::link::Dialer;
+use client::route::directory::Directory;
+use client::route::router::{Router, Routes};
+use client::route::target::Target;
+use client::write::queue::Source;
 use engine::{Command, MapCommand, Share};
 use futures_util::FutureExt;
 use tokio::runtime::Handle;
@@ -13,13 +18,8 @@ use transport::env::world::Offload;
 use transport::peer::leader::Leader;
 
 use super::mover::Mover;
-use crate::link::Dialer;
 use crate::raft::replica::Replica;
-use crate::route::directory::Directory;
-use crate::route::router::{Router, Routes};
-use crate::route::target::Target;
 use crate::status::Reporter;
-use crate::write::queue::Source;
 
 /// A node, with the ways to its own cluster and to the others.
 pub(crate) struct MapKeeper {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use canary::Canary;
+use client::route::target::Target;
 use engine::{
     CasUnique, ClosedSlice, Command, LANES, MapCommand, MapVersion, MoveLimits, Outcome, Share,
     Slice,
@@ -12,7 +13,6 @@ use engine::{
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::keeper::MapKeeper;
-use crate::route::target::Target;
 use crate::status::keys::RECEIVER_IS_FULL;
 
 /// The size and the pace of slices. Nothing here has to survive a change of the leader.

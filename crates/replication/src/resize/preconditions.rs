@@ -1,10 +1,10 @@
 //! The conditions under which a move begins. Each error is a sentence for the operator.
 
+use client::link::lookout::part_from;
+use client::link::survey::Survey;
 use engine::{Holder, KeyMap};
 
 use super::keeper::MEMBERS_MIN;
-use crate::link::lookout::part_from;
-use crate::link::survey::Survey;
 use crate::status::options::disagreement;
 
 /// Checks that the addresses of one `--cluster` leave no doubt about which cluster is meant.

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use client::link::survey::{Survey, first_reply};
 use engine::{Holder, KeyMap, Share};
 use tokio::time::{Instant, sleep};
 use transport::pb;
 
 use super::begin::interrupted;
 use super::keeper::MapKeeper;
-use crate::link::survey::{Survey, first_reply};
 use crate::members::error::MemberError;
 use crate::status::AgentStatus;
 use crate::status::agents::agents_in;

@@ -9,13 +9,13 @@
 
 use std::sync::Arc;
 
+use client::route::router::Routes;
+use client::route::target::Target;
 use engine::{Holder, HolderId, KeyMap, MapCommand, STATE_VERSION_OF_RESERVES, Share};
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use super::keeper::MapKeeper;
-use crate::route::router::Routes;
-use crate::route::target::Target;
 
 impl MapKeeper {
     /// One attempt, without the `lost` clusters; `None` if it has to be repeated. Returns the new

@@ -1,5 +1,6 @@
 //! The ways out when a cluster does not reply: it is written off, or found at new addresses.
 
+use client::link::survey::Survey;
 use engine::{ALL_PPM, Holder, HolderId, KeyMap};
 use futures_util::future::join_all;
 use transport::pb;
@@ -9,7 +10,6 @@ use super::keeper::MapKeeper;
 use super::preconditions::holder;
 use super::request::{Resize, ResizePlan};
 use super::situation::Situation;
-use crate::link::survey::Survey;
 use crate::members::error::MemberError::{self, Refused};
 use crate::status::keys::{part_of, percent};
 

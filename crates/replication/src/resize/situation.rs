@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use client::link::survey::Survey;
 use engine::{HolderId, KeyMap};
 use futures_util::future::join_all;
 use transport::peer::leader::Leader;
 
 use super::keeper::MapKeeper;
 use super::preconditions::{check_one_cluster, first_map};
-use crate::link::survey::Survey;
 use crate::members::error::MemberError::{self, Refused};
 
 /// The clusters at the moment of a request.

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use client::route::target::Target;
 use futures_util::{Stream, StreamExt};
 use tokio::runtime::Handle;
 use tonic::{Request, Response, Status};
@@ -26,7 +27,6 @@ use crate::members::invitation::Invitation;
 use crate::members::join::unreachable;
 use crate::raft::removals::Removal;
 use crate::read::barrier::Barrier;
-use crate::route::target::Target;
 use crate::status::Reporter;
 
 mod agents;

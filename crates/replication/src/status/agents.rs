@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use client::link::survey::first_reply;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use transport::pb;
 use transport::peer::leader::Leader;
 
-use crate::link::survey::first_reply;
 use crate::status::{AgentStatus, Rates, Reporter};
 
 /// The last report of each agent, by name, address and client address. A restarted agent therefore

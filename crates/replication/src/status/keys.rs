@@ -3,6 +3,9 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 
+use client::link::Dialer;
+use client::link::survey::{Survey, first_reply};
+use client::route::router::{Reach, Router};
 use engine::{ALL_PPM, Holder, KeyMap, Share};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -10,9 +13,6 @@ use serde::{Deserialize, Serialize};
 use transport::pb;
 use transport::peer::channels::Channels;
 
-use crate::link::Dialer;
-use crate::link::survey::{Survey, first_reply};
-use crate::route::router::{Reach, Router};
 use crate::status::options::disagreement;
 use crate::status::{ClusterStatus, Reporter};
 

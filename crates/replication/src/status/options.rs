@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use canary::Canary;
+use client::link::survey::Survey;
 use engine::{Reserves, Settings};
 
-use crate::link::survey::Survey;
 use crate::status::heard::MemberStatus;
 use crate::status::{Reporter, prefix_text};
 

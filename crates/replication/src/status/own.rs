@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use client::route::router::Reach;
 use engine::{EngineStats, Reserves, STATE_VERSION, Settings};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -12,7 +13,6 @@ use transport::peer::member::ReplicaId;
 use crate::members::Members;
 use crate::raft::replica::Replica;
 use crate::raft::view::RaftView;
-use crate::route::router::Reach;
 use crate::status::ClientFigures;
 use crate::status::agents::Agents;
 use crate::status::keys::MoveFacts;

@@ -3,6 +3,8 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream as StdTcpStream};
 use std::time::{Duration, Instant};
 
+use client::link::Dialer;
+use client::link::survey::Survey;
 use engine::Backend as _;
 use http::header::{CONTENT_TYPE, TE};
 use http_body::Body as _;
@@ -24,8 +26,6 @@ use transport::peer::tls::testing::{TestCa, client_with};
 use transport::peer::tls::{PeerTls, agent_uri};
 
 use super::*;
-use crate::link::Dialer;
-use crate::link::survey::Survey;
 use crate::node::{Addresses, Node, NodeConfig, start};
 
 /// Every method of the contract, and whether its caller streams.

@@ -6,13 +6,13 @@
 //!                           Lookout ───▶ all nodes: members, leader, map of the keys
 //! ```
 
-pub(crate) mod fetcher;
+pub mod fetcher;
 mod health;
 mod listing;
-pub(crate) mod lookout;
+pub mod lookout;
 mod poller;
 mod replicas;
-pub(crate) mod survey;
+pub mod survey;
 
 use std::io;
 use std::sync::Arc;
@@ -45,7 +45,7 @@ use crate::write::batcher::Batcher;
 use crate::write::proposer::Proposer;
 
 /// The queues and tasks for one cluster. Requests wait until [`Link::use_if`] allows them.
-pub(crate) struct Link {
+pub struct Link {
     pub(crate) batcher: Arc<Batcher>,
     pub(crate) fetcher: Arc<Fetcher>,
     /// The cluster as its nodes describe it.
@@ -187,7 +187,7 @@ pub enum NoStatus {
 
 /// Opens connections that identify the caller as an agent.
 #[derive(Clone)]
-pub(crate) struct Dialer {
+pub struct Dialer {
     pub(crate) tls: Option<Arc<PeerTls>>,
     pub(crate) timing: Timing,
     pub(crate) net: Arc<dyn Net>,
@@ -197,23 +197,24 @@ pub(crate) struct Dialer {
 
 impl Dialer {
     /// Dials with the certificate of the node that has these channels.
-    pub(crate) fn of_node(channels: &Channels) -> Self {
+    pub fn of_node(channels: &Channels) -> Self {
         Self::new(channels.tls(), channels.timing, Arc::clone(&channels.net))
     }
 
-    pub(crate) fn new(tls: Option<Arc<PeerTls>>, timing: Timing, net: Arc<dyn Net>) -> Self {
+    /// A dialer without a report for the nodes yet.
+    pub fn new(tls: Option<Arc<PeerTls>>, timing: Timing, net: Arc<dyn Net>) -> Self {
         Self { tls, timing, net, report: watch::Sender::default() }
     }
 
     /// Channels with an identity of their own.
-    pub(crate) fn channels(&self) -> Channels {
+    pub fn channels(&self) -> Channels {
         let identity = Arc::new(Identity::new(random::id(), Member::default(), String::new()));
         let net = Arc::new(AgentNet(Arc::clone(&self.net)));
         Channels::new(identity, self.timing, net, self.tls.clone(), Arc::default()).of_agent()
     }
 
     /// Sends one command to a cluster that clients may not use yet.
-    pub(crate) async fn propose_once(
+    pub async fn propose_once(
         &self,
         cluster: u64,
         leader: Leader,

@@ -10,12 +10,12 @@
 //! An endpoint's map is only a hint. A cluster replies `Elsewhere` for each key that it does not
 //! serve, which means that nothing was done, and the request is sent again within its first budget.
 
-pub(crate) mod directory;
+pub mod directory;
 mod flush;
 mod listing;
-pub(crate) mod reads;
-pub(crate) mod router;
-pub(crate) mod target;
+pub mod reads;
+pub mod router;
+pub mod target;
 #[cfg(test)]
 mod testing;
-pub(crate) mod writes;
+pub mod writes;

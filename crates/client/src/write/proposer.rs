@@ -40,7 +40,7 @@ use crate::write::upload::Uploader;
 mod send;
 
 /// The task that owns all batches in flight.
-pub(crate) struct Proposer {
+pub struct Proposer {
     batcher: Arc<Batcher>,
     forward: Forward,
     /// The index up to which this node has applied the log, and the outcomes; an agent has none.
@@ -91,11 +91,8 @@ enum Event {
 }
 
 impl Proposer {
-    pub(crate) fn new(
-        batcher: Arc<Batcher>,
-        forward: Forward,
-        copy: Option<Arc<dyn OwnCopy>>,
-    ) -> Self {
+    /// Starts a new epoch. `copy` is this node's replica; an agent has none.
+    pub fn new(batcher: Arc<Batcher>, forward: Forward, copy: Option<Arc<dyn OwnCopy>>) -> Self {
         let Identity { id, boots, .. } = *forward.channels.identity;
         // The epoch must exceed all epochs of earlier starts. Its low bits are random, because a
         // restored image of the data directory repeats the same `boots`.
@@ -124,7 +121,7 @@ impl Proposer {
     }
 
     /// Runs until the task is dropped.
-    pub(crate) async fn run(mut self) {
+    pub async fn run(mut self) {
         let tick = tokio::time::sleep(Duration::ZERO);
         tokio::pin!(tick);
         let mut alarm = self.forward.channels.alarm();

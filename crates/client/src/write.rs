@@ -4,10 +4,10 @@
 //!   connections ──▶ batcher ──▶ proposer ──▶ leader
 //! ```
 
-pub(crate) mod batcher;
-pub(crate) mod proposal;
-pub(crate) mod proposer;
-pub(crate) mod queue;
+pub mod batcher;
+pub mod proposal;
+pub mod proposer;
+pub mod queue;
 mod refusals;
 mod upload;
-pub(crate) mod writer;
+pub mod writer;

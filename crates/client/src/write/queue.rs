@@ -45,7 +45,7 @@ pub(super) struct Queue {
 
 /// The circumstances in which a command is proposed. The default is for the node's own commands.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Source {
+pub struct Source {
     /// The start of the command's budget, if that was earlier than now.
     pub(crate) since: Option<Instant>,
     /// `None` if the caller limits its own rate.

@@ -23,7 +23,7 @@ use crate::write::proposal::{Proposal, Returned, Run};
 use crate::write::queue::{Backlog, Source, len_of};
 
 /// The way into the clusters' logs for one connection. A clone is for another connection.
-pub(crate) struct Writes(Arc<Connection>);
+pub struct Writes(Arc<Connection>);
 
 struct Connection {
     router: Arc<Router>,
@@ -80,20 +80,19 @@ enum Stage {
 }
 
 impl Writes {
-    pub(crate) fn new(router: Arc<Router>) -> Self {
+    /// The writes of one connection.
+    pub fn new(router: Arc<Router>) -> Self {
         Self(Arc::new(Connection { router, pending: Mutex::default() }))
     }
 
-    pub(crate) fn router(&self) -> &Arc<Router> {
+    /// The router that these writes go through.
+    #[inline]
+    pub fn router(&self) -> &Arc<Router> {
         &self.0.router
     }
 
     /// As [`engine::Backend::propose`].
-    pub(crate) fn propose(
-        &self,
-        command: &Command<'_>,
-        since: Instant,
-    ) -> Result<RoutedProposal, Full> {
+    pub fn propose(&self, command: &Command<'_>, since: Instant) -> Result<RoutedProposal, Full> {
         let len = len_of(command);
         self.0.router.with_routes(|routes| {
             let (mut pending, key) = (self.0.pending.lock(), key_of(command));
@@ -122,7 +121,7 @@ impl Writes {
     }
 
     /// As [`Writes::propose`], for a command that concerns `target` alone.
-    pub(crate) fn propose_to(
+    pub fn propose_to(
         &self,
         target: &Arc<dyn Target>,
         command: &Command<'_>,
@@ -134,7 +133,7 @@ impl Writes {
     }
 
     /// As [`engine::Backend::ready`].
-    pub(crate) async fn ready(&self) -> Result<(), Unavailable> {
+    pub async fn ready(&self) -> Result<(), Unavailable> {
         let Some((target, lane)) = self.0.pending.lock().blocked.take() else { return Ok(()) };
         target.ready(lane).await
     }

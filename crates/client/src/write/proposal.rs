@@ -16,7 +16,7 @@ pub(crate) type BatchCell = Cell<Result<Answer, Unavailable>>;
 
 /// The outcomes of a batch.
 #[derive(Debug, Clone)]
-pub(crate) struct Answer {
+pub struct Answer {
     pub(crate) outcomes: SharedOutcomes,
     /// The batch itself, if an outcome is `Elsewhere`, so that no command needs a copy in case its
     /// key moves.
@@ -32,7 +32,7 @@ pub(crate) struct Returned {
 
 /// A command on its way; resolves to its outcome within the operation budget.
 #[derive(Debug, Clone)]
-pub(crate) struct Proposal {
+pub struct Proposal {
     cell: Arc<BatchCell>,
     pub(super) position: usize,
     place: Option<usize>,
@@ -56,7 +56,7 @@ impl Proposal {
     }
 
     /// Returns an already failed proposal, for a command that was not queued.
-    pub(crate) fn refused(why: Unavailable) -> Self {
+    pub fn refused(why: Unavailable) -> Self {
         let cell = Cell::new();
         cell.complete(Err(why));
         Self::new(cell, 0, None)

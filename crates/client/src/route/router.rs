@@ -12,38 +12,38 @@ use super::target::Target;
 use crate::link::Link;
 
 /// Shared by all connections of an endpoint.
-pub(crate) struct Router {
+pub struct Router {
     /// The routes until there is a map. They never change, so that one cluster pays for no lock.
     first: Arc<Routes>,
     has_map: AtomicBool,
     has_left: AtomicBool,
     newest: watch::Sender<Arc<Routes>>,
     /// Wakes the task that chooses the routes.
-    pub(crate) news: Arc<Notify>,
+    pub news: Arc<Notify>,
     pub(super) budget: Duration,
 }
 
 /// The cluster of each key, at one moment.
-pub(crate) struct Routes {
+pub struct Routes {
     /// The newest map that a cluster has stored.
-    pub(crate) map: Option<Arc<KeyMap>>,
+    pub map: Option<Arc<KeyMap>>,
     /// The map by which keys are sent: `map`, or else equal shares in the order of an agent's list.
     pub(super) places: Arc<KeyMap>,
     /// In the order of the holders of `places`.
-    pub(crate) targets: Vec<Arc<dyn Target>>,
+    pub targets: Vec<Arc<dyn Target>>,
     /// Those of the targets that are not this node's own cluster.
-    pub(crate) links: Vec<Arc<Link>>,
+    pub links: Vec<Arc<Link>>,
     /// Whether no keys move, and each cluster is known to have the map.
     pub(super) is_calm: bool,
 }
 
 /// Clusters of the map, each as its peer addresses with commas.
 #[derive(Debug, Default)]
-pub(crate) struct Reach {
+pub struct Reach {
     /// Those whose leader replies.
-    pub(crate) reached: Vec<String>,
+    pub reached: Vec<String>,
     /// Those whose leader has not replied for an operation budget.
-    pub(crate) unreached: Vec<String>,
+    pub unreached: Vec<String>,
 }
 
 impl Routes {
@@ -57,7 +57,7 @@ impl Routes {
     }
 
     /// Whether this endpoint's own cluster is not on the map, or it is an agent.
-    pub(crate) fn lacks_home(&self) -> bool {
+    pub fn lacks_home(&self) -> bool {
         self.links.len() == self.targets.len()
     }
 
@@ -70,7 +70,7 @@ impl Routes {
     }
 
     /// The cluster that the map calls `id`.
-    pub(crate) fn holder(&self, id: HolderId) -> Option<&Arc<dyn Target>> {
+    pub fn holder(&self, id: HolderId) -> Option<&Arc<dyn Target>> {
         self.targets.get(self.place_of_holder(id)?)
     }
 
@@ -81,7 +81,7 @@ impl Routes {
 
 impl Router {
     /// Routes to a node's own cluster, or through an agent's links.
-    pub(crate) fn new(
+    pub fn new(
         home: Option<Arc<dyn Target>>,
         links: Vec<Arc<Link>>,
         news: Arc<Notify>,
@@ -106,22 +106,25 @@ impl Router {
         }
     }
 
-    pub(crate) fn routes(&self) -> Arc<Routes> {
+    /// The current routes.
+    pub fn routes(&self) -> Arc<Routes> {
         self.with_routes(Arc::clone)
     }
 
     /// The outage of the first cluster that has one.
-    pub(crate) fn outage(&self) -> Option<Unavailable> {
+    #[inline]
+    pub fn outage(&self) -> Option<Unavailable> {
         self.with_routes(|routes| routes.targets.iter().find_map(|target| target.outage()))
     }
 
     /// Whether the newest map lacks this node's cluster, which its own log may not say yet.
-    pub(crate) fn has_left(&self) -> bool {
+    #[inline]
+    pub fn has_left(&self) -> bool {
         self.has_left.load(Ordering::Acquire)
     }
 
     /// Has the link to a cluster of the map call these addresses too, until the map has them.
-    pub(crate) fn look_for(&self, id: HolderId, addresses: &[String]) {
+    pub fn look_for(&self, id: HolderId, addresses: &[String]) {
         for link in &self.routes().links {
             let mut sought = link.sought.lock();
             if sought.holder.as_ref().is_some_and(|holder| holder.id == id) {
@@ -132,7 +135,7 @@ impl Router {
     }
 
     /// Which of the map's other clusters this endpoint reaches.
-    pub(crate) fn reach(&self) -> Reach {
+    pub fn reach(&self) -> Reach {
         let mut reach = Reach::default();
         for link in &self.routes().links {
             let Some(peers) = link.sought.lock().holder.as_ref().map(|it| it.peers.join(","))
@@ -155,13 +158,13 @@ impl Router {
     }
 
     /// Waits for other routes than `known`, but no longer than `limit`.
-    pub(crate) async fn changed(&self, known: &Arc<Routes>, limit: Duration) {
+    pub async fn changed(&self, known: &Arc<Routes>, limit: Duration) {
         let mut newest = self.newest.subscribe();
         let _ = timeout(limit, newest.wait_for(|routes| !Arc::ptr_eq(routes, known))).await;
     }
 
     /// Asks all clusters for their maps until the routes are as `wanted`; `None` after `until`.
-    pub(crate) async fn learn(
+    pub async fn learn(
         &self,
         until: Instant,
         wanted: impl Fn(&Routes, &KeyMap) -> bool,

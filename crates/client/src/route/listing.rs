@@ -29,7 +29,7 @@ struct Walk {
 
 impl Router {
     /// As [`engine::Backend::list`].
-    pub(crate) fn list(self: &Arc<Self>, scope: Scope) -> Listing {
+    pub fn list(self: &Arc<Self>, scope: Scope) -> Listing {
         match scope {
             Scope::Items => {
                 let next = async |mut walk: Walk| Ok(walk.next().await?.map(|page| (page, walk)));

@@ -20,11 +20,13 @@ use transport::peer::trouble::why;
 use super::Dialer;
 
 /// A cluster whose leader has replied.
-pub(crate) struct Survey {
-    pub(crate) leader: pb::StatusReply,
-    pub(crate) members: BTreeMap<ReplicaId, Member>,
+pub struct Survey {
+    /// The leader's reply.
+    pub leader: pb::StatusReply,
+    /// The members, by their ids.
+    pub members: BTreeMap<ReplicaId, Member>,
     /// The leader's copy of the map.
-    pub(crate) share: Option<Share>,
+    pub share: Option<Share>,
     /// By address: the node's reply, or the reason why there is none.
     replies: BTreeMap<String, Result<pb::StatusReply, String>>,
 }
@@ -35,7 +37,7 @@ impl Survey {
     /// # Errors
     ///
     /// For an operator: why no leader has replied.
-    pub(crate) async fn of(channels: &Channels, addresses: &[String]) -> Result<Self, String> {
+    pub async fn of(channels: &Channels, addresses: &[String]) -> Result<Self, String> {
         let ask = async |address: String| {
             let reply = channels
                 .status_at(&address, None, pb::StatusRequest::default(), channels.timing.call())
@@ -64,15 +66,17 @@ impl Survey {
     }
 
     /// The cluster's name in a map of the keys.
-    pub(crate) fn holder_id(&self) -> HolderId {
+    pub fn holder_id(&self) -> HolderId {
         self.share.as_ref().map_or(cluster_of(&self.leader), |share| share.id)
     }
 
-    pub(crate) fn peers(&self) -> Vec<String> {
+    /// The peer addresses of the members, sorted.
+    pub fn peers(&self) -> Vec<String> {
         peers_of(self.members.values())
     }
 
-    pub(crate) fn nodes(&self) -> impl Iterator<Item = &pb::StatusReply> {
+    /// The replies of the members that answered.
+    pub fn nodes(&self) -> impl Iterator<Item = &pb::StatusReply> {
         self.replies.values().flatten()
     }
 
@@ -82,7 +86,7 @@ impl Survey {
     /// # Errors
     ///
     /// For an operator: the first address at which there is none.
-    pub(crate) fn check_whole(&self) -> Result<(), String> {
+    pub fn check_whole(&self) -> Result<(), String> {
         self.replies.iter().try_for_each(|(address, reply)| match reply {
             Err(why) => Err(format!("{address} does not respond ({why})")),
             // A node that has lost its memory also lacks the map, until it has caught up.
@@ -97,12 +101,12 @@ impl Survey {
     }
 
     /// Whether the cluster may write this state version.
-    pub(crate) fn has_version(&self, version: u8) -> bool {
+    pub fn has_version(&self, version: u8) -> bool {
         u32::from(version) <= self.leader.state_in_use
     }
 
     /// Whether all nodes of the cluster understand `map`.
-    pub(crate) fn reads(&self, map: &KeyMap) -> bool {
+    pub fn reads(&self, map: &KeyMap) -> bool {
         self.has_version(if map.is_reversed() {
             STATE_VERSION_OF_RESERVES
         } else {
@@ -111,7 +115,7 @@ impl Survey {
     }
 
     /// Gives the cluster its first map. False if it refuses, because it has items or a map.
-    pub(crate) async fn join(
+    pub async fn join(
         &self,
         dialer: &Dialer,
         (id, role): (HolderId, JoinAs),
@@ -121,7 +125,7 @@ impl Survey {
     }
 
     /// Whether the cluster executes a command, which is sent once, to the leader that has replied.
-    pub(crate) async fn confirms(
+    pub async fn confirms(
         &self,
         dialer: &Dialer,
         command: MapCommand<'_>,
@@ -133,13 +137,13 @@ impl Survey {
     }
 
     /// The id of the cluster itself, which changes when it is recovered or comes back empty.
-    pub(crate) fn cluster(&self) -> u64 {
+    pub fn cluster(&self) -> u64 {
         cluster_of(&self.leader)
     }
 }
 
 /// The first reply from one of `addresses`, which are all asked at once.
-pub(crate) async fn first_reply(
+pub async fn first_reply(
     channels: &Channels,
     addresses: &[String],
     request: pb::StatusRequest,

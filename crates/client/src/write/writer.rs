@@ -11,12 +11,15 @@ use crate::write::proposal::Proposal;
 use crate::write::queue::Source;
 
 /// Takes commands of clients and of the node itself; for any thread.
-pub(crate) struct Writer {
-    pub(crate) batcher: Arc<Batcher>,
-    pub(crate) contact: Arc<LeaderContact>,
+pub struct Writer {
+    /// Gathers the commands into batches.
+    pub batcher: Arc<Batcher>,
+    /// Tells whether a leader and a quorum are heard.
+    pub contact: Arc<LeaderContact>,
     /// This node's copy of the items, from which the cost of a command is estimated.
-    pub(crate) reader: engine::Reader,
-    pub(crate) timing: Timing,
+    pub reader: engine::Reader,
+    /// The budget of a request, and the other timeouts.
+    pub timing: Timing,
 }
 
 impl Writer {
@@ -25,7 +28,8 @@ impl Writer {
     /// # Errors
     ///
     /// [`Full`]: wait for the batcher, then try again.
-    pub(crate) fn propose(&self, command: &Command<'_>, source: Source) -> Result<Proposal, Full> {
+    #[inline]
+    pub fn propose(&self, command: &Command<'_>, source: Source) -> Result<Proposal, Full> {
         if let Command::Configure(Settings { memory_limit, .. })
         | Command::LimitMemory { memory_limit } = *command
         {
@@ -40,7 +44,7 @@ impl Writer {
 
     /// Proposes a command, waits for it, and ignores the result. The caller checks the state
     /// instead.
-    pub(crate) async fn settle(&self, command: &Command<'_>) {
+    pub async fn settle(&self, command: &Command<'_>) {
         loop {
             match self.propose(command, Source::default()) {
                 Ok(proposal) => return drop(proposal.await),

@@ -17,7 +17,7 @@ use crate::write::proposal::Proposal;
 use crate::write::queue::Source;
 
 /// A node's own cluster, or a [`Link`].
-pub(crate) trait Target: Send + Sync {
+pub trait Target: Send + Sync {
     /// Hands a command to the cluster's log.
     fn propose(&self, command: &Command<'_>, source: Source) -> Result<Proposal, Full>;
 
@@ -59,7 +59,7 @@ pub(crate) trait Target: Send + Sync {
 impl dyn Target {
     /// As [`Target::propose`], as soon as there is room. The budget counts from `since`, or from
     /// now.
-    pub(crate) async fn enqueue(&self, command: &Command<'_>, since: Option<Instant>) -> Proposal {
+    pub async fn enqueue(&self, command: &Command<'_>, since: Option<Instant>) -> Proposal {
         loop {
             match self.propose(command, Source { since, ..Source::default() }) {
                 Ok(proposal) => return proposal,
@@ -69,12 +69,12 @@ impl dyn Target {
     }
 
     /// Has the cluster execute a command about the map.
-    pub(crate) async fn execute(&self, command: MapCommand<'_>) -> Result<Outcome, Unavailable> {
+    pub async fn execute(&self, command: MapCommand<'_>) -> Result<Outcome, Unavailable> {
         self.enqueue(&Command::Map(command), None).await.await
     }
 
     /// Whether the cluster has confirmed a command about the map.
-    pub(crate) async fn confirms(&self, command: MapCommand<'_>) -> bool {
+    pub async fn confirms(&self, command: MapCommand<'_>) -> bool {
         self.execute(command).await == Ok(Outcome::Done)
     }
 }

@@ -7,7 +7,7 @@
 //! There may be several clusters, with a link to each, which share the keys by a map (`route`).
 //! `sharing` makes the first map of clusters that the agent's options list.
 
-pub(crate) mod report;
+pub mod report;
 mod sharing;
 
 use std::future::pending;

@@ -14,7 +14,7 @@ use crate::link::survey::{Survey, first_reply};
 use crate::link::{Dialer, Link};
 
 /// The task that sets an endpoint's routes, from its first map on.
-pub(crate) struct Directory {
+pub struct Directory {
     router: Arc<Router>,
     dialer: Dialer,
     /// A node's own cluster, which needs no link.
@@ -28,7 +28,8 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    pub(crate) fn new(
+    /// Starts from `map`. `home` is the cluster of this node; an agent has none.
+    pub fn new(
         router: Arc<Router>,
         dialer: Dialer,
         home: Option<Arc<dyn Target>>,
@@ -41,7 +42,7 @@ impl Directory {
     }
 
     /// Runs until the task is dropped.
-    pub(crate) async fn run(mut self) {
+    pub async fn run(mut self) {
         let restoring = restore_lost_clusters(Arc::clone(&self.router), self.dialer.clone());
         let given = self.spare.iter().flat_map(|(link, _)| link.sought.lock().given.clone());
         let asking = ask_given(

@@ -22,7 +22,7 @@ use crate::write::queue::{OpenBatch, Queue, Source, UnderWay, len_of};
 
 /// The queue between connections and the proposer.
 #[derive(Debug, Default)]
-pub(crate) struct Batcher {
+pub struct Batcher {
     queue: Mutex<Queue>,
     filled: Notify,
     room: Notify,
@@ -50,7 +50,7 @@ pub(super) struct Flight {
 
 impl Batcher {
     /// A queue whose commands have the operation budget `budget`.
-    pub(crate) fn new(budget: Duration) -> Self {
+    pub fn new(budget: Duration) -> Self {
         Self { progress: Arc::new(Progress::renewing(budget)), ..Self::default() }
     }
 
@@ -129,7 +129,7 @@ impl Batcher {
     }
 
     /// Adds an empty batch of a newer state version, which the state may use from then on.
-    pub(crate) fn raise_version(&self, version: u8) -> Arc<BatchCell> {
+    pub fn raise_version(&self, version: u8) -> Arc<BatchCell> {
         let batch = OpenBatch {
             builder: BatchBuilder::raising(version),
             is_full: true,
@@ -204,7 +204,7 @@ impl Batcher {
     /// # Errors
     ///
     /// If commands have timed out meanwhile.
-    pub(crate) async fn ready(&self, lane: Option<Lane>) -> Result<(), Unavailable> {
+    pub async fn ready(&self, lane: Option<Lane>) -> Result<(), Unavailable> {
         let failure_count = self.queue.lock().failure_count;
         let _first_in_line = self.line(lane).lock().await;
         loop {
@@ -254,7 +254,8 @@ impl Batcher {
     }
 
     /// Whether reads have to wait: see [`Batcher::read`].
-    pub(crate) fn is_unsettled(&self) -> bool {
+    #[inline]
+    pub fn is_unsettled(&self) -> bool {
         self.unsettled.load(Ordering::Acquire)
     }
 
@@ -265,7 +266,7 @@ impl Batcher {
     ///
     /// The errors of `read`, and [`Unavailable::Timeout`] if waiting and reading together take
     /// longer than `budget`.
-    pub(crate) async fn read<T>(
+    pub async fn read<T>(
         self: &Arc<Self>,
         budget: Duration,
         read: impl Future<Output = Result<T, Unavailable>>,
@@ -304,7 +305,7 @@ impl Batcher {
     }
 
     /// Refuses all waiting and all further commands.
-    pub(crate) fn drain(&self) {
+    pub fn drain(&self) {
         self.queue.lock().draining = true;
         let waiting = self.queue.lock().remove(|_| true);
         waiting.iter().for_each(|cell| cell.complete(Err(Unavailable::Draining)));

@@ -13,7 +13,7 @@ use crate::link::fetcher::Fetched;
 impl Router {
     /// Fetches keys for a linearizable read that starts now: the first one at least, and as many
     /// others as fit into a message.
-    pub(crate) async fn fetch(&self, wanted: Vec<Wanted>) -> Result<Fetched, Unavailable> {
+    pub async fn fetch(&self, wanted: Vec<Wanted>) -> Result<Fetched, Unavailable> {
         let since = Instant::now();
         let looks: Vec<_> =
             wanted.iter().filter(|it| !it.is_use).map(|it| it.key.clone()).collect();
@@ -82,7 +82,8 @@ fn void_overtaking(fetched: &mut Fetched) {
 }
 
 /// Whether the cluster that was asked does not serve the key.
-pub(crate) fn is_elsewhere(lookup: &Lookup) -> bool {
+#[inline]
+pub fn is_elsewhere(lookup: &Lookup) -> bool {
     matches!(lookup, Lookup::Unknown(Unavailable::Elsewhere))
 }
 
@@ -92,11 +93,13 @@ pub struct Prefetched(Mutex<VecDeque<(Box<[u8]>, Lookup)>>);
 
 impl Prefetched {
     /// Replaces all lookups.
+    #[inline]
     pub fn set(&self, fetched: Fetched) {
         *self.0.lock() = fetched.known;
     }
 
     /// The next lookup, if it is of `key`. Each is given out once, so that no later read sees it.
+    #[inline]
     pub fn take(&self, key: &[u8]) -> Option<Lookup> {
         let (next, lookup) = self.0.lock().pop_front()?;
         (*next == *key).then_some(lookup)

@@ -332,7 +332,8 @@ fn stats_of(reply: &pb::StatusReply) -> EngineStats {
     }
 }
 
-pub(crate) fn part_from(part: &pb::Part) -> Option<Part> {
+/// Decodes a part; `None` if its numbers are out of range.
+pub fn part_from(part: &pb::Part) -> Option<Part> {
     let (number, count) = (part.number.try_into().ok()?, part.count.try_into().ok()?);
     Some(Part { whole: part.whole, number, count })
 }
