@@ -14,15 +14,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use canary::Canary;
+use consensus::raft::membership::Change;
+use consensus::raft::replica::Replica;
+use consensus::raft::view::RaftView;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 use transport::peer::member::ReplicaId;
 
 use crate::members::Members;
-use crate::raft::membership::Change;
-use crate::raft::replica::Replica;
-use crate::raft::view::RaftView;
 
 pub(crate) mod compare;
 pub(crate) mod due;

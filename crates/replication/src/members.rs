@@ -10,11 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use consensus::raft::replica::Replica;
 use transport::peer::callers::Callers;
 use transport::peer::identity::Identity;
 use transport::peer::member::ReplicaId;
-
-use crate::raft::replica::Replica;
 
 pub(crate) mod absent;
 pub(crate) mod admit;

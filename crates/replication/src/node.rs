@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use canary::Canary;
+use consensus::raft::storage::Storage;
 use engine::Backend as _;
 use futures_util::FutureExt;
 use tokio::runtime::Handle;
@@ -26,7 +27,6 @@ use transport::peer::tls::PeerTls;
 use crate::members::Members;
 use crate::members::error::MemberError;
 use crate::members::plan::{self, MemberChange};
-use crate::raft::storage::Storage;
 use crate::recover::survivor::{self, Survivor};
 use crate::resize::keeper::MapKeeper;
 use crate::resize::request::{Resize, ResizePlan};

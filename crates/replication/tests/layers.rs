@@ -8,7 +8,7 @@ use std::io;
 use std::path::Path;
 
 /// The crates whose folders are layers. Between crates, the manifests keep the order.
-const CRATES: &[&str] = &["replication", "client", "transport"];
+const CRATES: &[&str] = &["replication", "client", "consensus", "transport"];
 
 /// The layers, from the top down. The `lib.rs` of its crate describes each of them.
 const LAYERS: [&str; 20] = [
@@ -18,10 +18,6 @@ const LAYERS: [&str; 20] = [
 
 /// The only folder that may name openraft, so that an upgrade of openraft touches one folder.
 const OPENRAFT: &str = "raft";
-
-/// These folders know nothing of Raft, so that a process without a copy of the items can use them.
-const APART: [&str; 5] = ["agent", "route", "link", "write", "forward"];
-const NOT_BY_THEM: [&str; 2] = ["raft", "lead"];
 
 /// A source file, as `folder/file.rs`, and its code without comments and tests.
 struct Source {
@@ -77,8 +73,7 @@ fn a_folder_uses_only_folders_below_it() -> io::Result<()> {
     let mut upwards = Vec::new();
     for source in sources()? {
         let above = LAYERS.iter().take_while(|layer| **layer != source.layer());
-        let barred = NOT_BY_THEM.iter().filter(|_| APART.contains(&source.layer()));
-        for layer in above.chain(barred).filter(|layer| source.uses(layer)) {
+        for layer in above.filter(|layer| source.uses(layer)) {
             upwards.push(format!("{} uses {layer}", source.path));
         }
     }

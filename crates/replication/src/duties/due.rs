@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use consensus::raft::disk_space::DiskSpace;
+use consensus::raft::view::RaftView;
 use transport::peer::member::ReplicaId;
-
-use crate::raft::disk_space::DiskSpace;
-use crate::raft::view::RaftView;
 
 /// A duty of the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,10 +74,10 @@ const CAUGHT_UP_ENTRIES: u64 = 64;
 
 #[cfg(test)]
 mod tests {
+    use consensus::raft::view::testing::{LAST, leading};
     use transport::peer::member::Member;
 
     use super::*;
-    use crate::raft::view::testing::{LAST, leading};
 
     /// A leader's view: its sets of voters, and each member's name and last entry.
     fn view(sets: &[&[ReplicaId]], members: &[(ReplicaId, &str, u64)]) -> RaftView {

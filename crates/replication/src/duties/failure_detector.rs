@@ -9,12 +9,11 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
+use consensus::raft::replica::Replica;
+use consensus::raft::view::RaftView;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use transport::peer::leader::Leader;
 use transport::peer::member::{Peer, ReplicaId};
-
-use crate::raft::replica::Replica;
-use crate::raft::view::RaftView;
 
 /// Watches the leader's streams for as long as the node lives.
 pub(crate) async fn replace_dead_leader(replica: Arc<Replica>) {

@@ -3,10 +3,9 @@
 
 use std::time::Duration;
 
+use consensus::raft::replica::Replica;
+use consensus::raft::view::RaftView;
 use tokio::time::Instant;
-
-use crate::raft::replica::Replica;
-use crate::raft::view::RaftView;
 
 /// Updates the lease, the quorum and the right to stand for election from `view`, taken at `now`.
 pub(super) fn renew(replica: &Replica, view: &RaftView, now: Instant) {

@@ -15,6 +15,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use canary::Canary;
+use consensus::raft::check::{PADDING_LEN_MAX, micros};
+use consensus::raft::replica::Replica;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 use transport::env::cpu::CpuMeter;
@@ -25,8 +27,6 @@ use transport::peer::member::{Peer, ReplicaId};
 
 use self::decide::{Decision, Strikes, decide};
 use crate::members::Members;
-use crate::raft::check::{PADDING_LEN_MAX, micros};
-use crate::raft::replica::Replica;
 
 /// The task of a leader that checks the voters.
 pub(crate) struct SlowNodes {

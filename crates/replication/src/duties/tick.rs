@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use client::write::queue::Source;
 use client::write::writer::Writer;
+use consensus::raft::replica::Replica;
 use engine::Command;
 use tokio::time::{Instant, sleep, timeout};
-
-use crate::raft::replica::Replica;
 
 /// Runs until raft stops.
 pub(crate) async fn tick(replica: Arc<Replica>, writer: Arc<Writer>) {

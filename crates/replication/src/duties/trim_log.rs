@@ -3,13 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use consensus::lead::backpressure::Backpressure;
+use consensus::raft::replica::{Replica, Stopped};
+use consensus::raft::storage::snapshot_file::SnapshotStore;
+use consensus::raft::view::RaftView;
 use tokio::time::{sleep, timeout};
 use transport::peer::member::ReplicaId;
-
-use crate::lead::backpressure::Backpressure;
-use crate::raft::replica::{Replica, Stopped};
-use crate::raft::storage::snapshot_file::SnapshotStore;
-use crate::raft::view::RaftView;
 
 /// Keeps the log in memory short: nothing that every member has is kept for long.
 ///

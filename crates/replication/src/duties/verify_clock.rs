@@ -5,10 +5,9 @@
 
 use std::sync::Arc;
 
+use consensus::raft::replica::Replica;
+use consensus::read::barrier::Barrier;
 use tokio::time::sleep;
-
-use crate::raft::replica::Replica;
-use crate::read::barrier::Barrier;
 
 /// Runs until the task is dropped.
 pub(crate) async fn verify_clock(replica: Arc<Replica>, barrier: Arc<Barrier>) {

@@ -6,10 +6,9 @@
 
 use std::collections::BTreeMap;
 
+use consensus::raft::view::RaftView;
 use parking_lot::Mutex;
 use transport::peer::member::Member;
-
-use crate::raft::view::RaftView;
 
 /// The members by name.
 #[derive(Debug, Default)]

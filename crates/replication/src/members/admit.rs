@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 
 use canary::Canary;
+use consensus::raft::membership::Change;
+use consensus::raft::view::RaftView;
 use transport::peer::member::{Member, ReplicaId};
 
 use crate::members::Members;
-use crate::raft::membership::Change;
-use crate::raft::view::RaftView;
 
 /// Why a replica was not taken in.
 #[derive(Debug, Clone, PartialEq, Eq)]

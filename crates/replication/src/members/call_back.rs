@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use canary::Canary;
+use consensus::raft::view::RaftView;
 use futures_util::future::join_all;
 use transport::env::fatal::Fatal;
 use transport::pb;
 use transport::peer::member::{Member, ReplicaId};
 
 use crate::members::Members;
-use crate::raft::view::RaftView;
 
 /// Invites silent members back. A member that has lost its memory is at its old address with a new
 /// id, and may not know its cluster: a first node, restarted with its original options, would form

@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use consensus::raft::membership::{Change, NotChanged};
+use consensus::raft::view::MembershipId;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
@@ -13,8 +15,6 @@ use transport::peer::member::{InvalidMessage, Member, Peer, ReplicaId, required}
 use crate::members::Members;
 use crate::members::error::MemberError;
 use crate::members::plan::{Action, MemberChange, MemberRow, MemberTable, Plan, plan};
-use crate::raft::membership::{Change, NotChanged};
-use crate::raft::view::MembershipId;
 
 /// The progress of a change that this node was asked for.
 #[derive(Debug)]

@@ -1,10 +1,10 @@
 //! Whether a cluster comes back with all items after all of its nodes have stopped.
 
+use consensus::raft::quorum::majority;
 use futures_util::future::join_all;
 use transport::pb;
 
 use crate::members::Members;
-use crate::raft::quorum::majority;
 
 impl Members {
     /// Whether a majority of the voters responds and has a data directory.

@@ -14,6 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use canary::Canary;
+use consensus::raft::membership::Change;
+use consensus::raft::view::RaftView;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 use tonic::Code;
@@ -25,8 +27,6 @@ use transport::peer::refusals::RefusalKind;
 use crate::members::Members;
 use crate::members::admit::NotAdmitted;
 use crate::members::error::MemberError;
-use crate::raft::membership::Change;
-use crate::raft::view::RaftView;
 
 /// Keeps the addresses of this node in the log up to date, and on the leader those of all members.
 /// `join` has further addresses at which members may be. Runs until raft stops.

@@ -11,10 +11,10 @@
 
 use std::collections::BTreeSet;
 
+use consensus::raft::quorum::majority;
 use transport::peer::member::ReplicaId;
 
 use crate::members::error::MemberError;
-use crate::raft::quorum::majority;
 
 /// An operator's change of the members.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,6 +11,7 @@
 
 use std::time::Duration;
 
+use consensus::raft::replica::Replica;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 use transport::env::fatal::Fatal;
@@ -18,7 +19,6 @@ use transport::pb;
 
 use crate::members::Members;
 use crate::members::disks::is_complete;
-use crate::raft::replica::Replica;
 
 impl Members {
     /// Resolves once an operator has removed this replica. `join` are addresses at which there may

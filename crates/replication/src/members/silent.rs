@@ -10,6 +10,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use consensus::raft::quorum::majority;
+use consensus::raft::removals::Removal;
+use consensus::raft::view::RaftView;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
@@ -17,9 +20,6 @@ use transport::peer::member::ReplicaId;
 
 use crate::members::Members;
 use crate::members::disks::is_complete;
-use crate::raft::quorum::majority;
-use crate::raft::removals::Removal;
-use crate::raft::view::RaftView;
 
 /// Facts about the other members that decide whether a silent one is given up.
 #[derive(Debug, Default)]
@@ -158,10 +158,10 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
+    use consensus::raft::view::testing::{LAST, leading};
     use transport::peer::member::Member;
 
     use super::*;
-    use crate::raft::view::testing::{LAST, leading};
 
     const SILENT_MAX: Duration = Duration::from_secs(60);
 

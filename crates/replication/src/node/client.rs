@@ -15,6 +15,10 @@ use client::write::batcher::Batcher;
 use client::write::proposal::Proposal;
 use client::write::queue::Source;
 use client::write::writer::Writer;
+use consensus::lead::Lead;
+use consensus::lead::admission::is_essential;
+use consensus::read::barrier::Barrier;
+use consensus::read::evictions::Evictions;
 use engine::{
     Backend, Command, EngineStats, Full, Listing, Lookup, Part, Scope, Share, Unavailable,
     UnixMillis, Wanted,
@@ -24,11 +28,7 @@ use futures_util::{FutureExt, StreamExt, TryFutureExt, stream};
 use transport::env::lanes::Lane;
 use transport::peer::member::peers_of;
 
-use crate::lead::Lead;
-use crate::lead::admission::is_essential;
 use crate::members::Members;
-use crate::read::barrier::Barrier;
-use crate::read::evictions::Evictions;
 use crate::status::Reporter;
 use crate::status::own::Options;
 

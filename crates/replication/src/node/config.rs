@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use consensus::raft::storage::data_dir::DataDir;
 use engine::Settings;
 use transport::env::loading::Loading;
 use transport::env::world::{Listener, World};
@@ -11,7 +12,6 @@ use transport::peer::tls::PeerTls;
 use transport::timing::Timing;
 
 use crate::members::VoterRules;
-use crate::raft::storage::data_dir::DataDir;
 use crate::recover::image::RecoveryImage;
 use crate::status::own::Options;
 

@@ -5,6 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::write::proposer::Proposer;
+use consensus::apply::applied::AppliedIndex;
+use consensus::apply::applier::Applier;
+use consensus::raft::StartError;
+use consensus::raft::leader::publish_leader;
+use consensus::raft::network::Network;
+use consensus::raft::replica::Replica;
+use consensus::raft::serve::RaftService;
+use consensus::raft::signals::Signals;
+use consensus::raft::state_machine::StateMachine;
+use consensus::raft::storage::Storage;
+use consensus::raft::storage::snapshot_file::LoadedSnapshot;
+use consensus::raft::view::RaftView;
+use consensus::read::barrier::BarrierKeeper;
+use consensus::time::clock::ClusterClock;
 use futures_util::{FutureExt, Stream, StreamExt};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
@@ -21,8 +35,6 @@ use transport::peer::own_connection;
 use transport::peer::refusals::Refusals;
 use transport::peer::stream::PeerStream;
 
-use crate::apply::applied::AppliedIndex;
-use crate::apply::applier::Applier;
 use crate::duties::compare::compare_copies;
 use crate::duties::failure_detector::replace_dead_leader;
 use crate::duties::report_uses::report_uses;
@@ -39,23 +51,11 @@ use crate::node::Node;
 use crate::node::client::{Client, Parts};
 use crate::node::config::NodeConfig;
 use crate::node::life::{NodeState, watch_life};
-use crate::raft::StartError;
-use crate::raft::leader::publish_leader;
-use crate::raft::network::Network;
-use crate::raft::replica::Replica;
-use crate::raft::serve::RaftService;
-use crate::raft::signals::Signals;
-use crate::raft::state_machine::StateMachine;
-use crate::raft::storage::Storage;
-use crate::raft::storage::snapshot_file::LoadedSnapshot;
-use crate::raft::view::RaftView;
-use crate::read::barrier::BarrierKeeper;
 use crate::recover::image::RecoveryImage;
 use crate::service::cluster::ClusterService;
 use crate::service::door::Door;
 use crate::service::gate::Gate;
 use crate::status::report::report_isolation;
-use crate::time::clock::ClusterClock;
 
 /// Starts the raft thread.
 ///

@@ -26,9 +26,8 @@ use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::path::Path;
 
+use consensus::raft::storage::log::LoggedEntry;
 use engine::{LogIndex, Restorer, UnixMillis};
-
-use crate::raft::storage::log::LoggedEntry;
 
 /// The state that a new cluster begins with.
 #[derive(Debug)]

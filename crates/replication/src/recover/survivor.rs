@@ -3,11 +3,11 @@
 use std::fmt;
 use std::fs::File;
 
+use consensus::raft::quorum::majority;
 use serde::{Deserialize, Serialize};
 use transport::env::world::Offload;
 
 use crate::members::error::MemberError;
-use crate::raft::quorum::majority;
 use crate::recover::image;
 use crate::status::Reporter;
 use crate::status::heard::MemberStatus;

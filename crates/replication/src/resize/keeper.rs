@@ -8,6 +8,7 @@ use client::route::directory::Directory;
 use client::route::router::{Router, Routes};
 use client::route::target::Target;
 use client::write::queue::Source;
+use consensus::raft::replica::Replica;
 use engine::{Command, MapCommand, Share};
 use futures_util::FutureExt;
 use tokio::runtime::Handle;
@@ -18,7 +19,6 @@ use transport::env::world::Offload;
 use transport::peer::leader::Leader;
 
 use super::mover::Mover;
-use crate::raft::replica::Replica;
 use crate::status::Reporter;
 
 /// A node, with the ways to its own cluster and to the others.

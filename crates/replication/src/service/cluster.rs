@@ -4,6 +4,9 @@
 use std::sync::Arc;
 
 use client::route::target::Target;
+use consensus::lead::Lead;
+use consensus::raft::removals::Removal;
+use consensus::read::barrier::Barrier;
 use futures_util::{Stream, StreamExt};
 use tokio::runtime::Handle;
 use tonic::{Request, Response, Status};
@@ -18,15 +21,12 @@ use transport::peer::refusals::RefusalKind;
 use transport::peer::stream::Caller;
 use transport::peer::version::Versions;
 
-use crate::lead::Lead;
 use crate::members::Members;
 use crate::members::admit::NotAdmitted;
 use crate::members::change::{ChangeProgress, change_from};
 use crate::members::error::MemberError;
 use crate::members::invitation::Invitation;
 use crate::members::join::unreachable;
-use crate::raft::removals::Removal;
-use crate::read::barrier::Barrier;
 use crate::status::Reporter;
 
 mod agents;

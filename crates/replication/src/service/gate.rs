@@ -13,6 +13,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
 
+use consensus::raft::check::PADDING_LEN_MAX;
+use consensus::raft::serve::RaftService;
 use futures_util::FutureExt;
 use http::{HeaderMap, HeaderValue, Request, Response};
 use tonic::Status;
@@ -26,8 +28,6 @@ use transport::peer::stream::Caller;
 use transport::peer::version::Versions;
 
 use crate::members::Members;
-use crate::raft::check::PADDING_LEN_MAX;
-use crate::raft::serve::RaftService;
 use crate::service::cluster::ClusterService;
 
 /// Both services behind one check; cheap to clone.
@@ -247,7 +247,7 @@ const RAFT: &str = "/raftcached.peer.v1.Raft/";
 /// Room for the addresses of a few dozen members.
 const SMALL_LEN_MAX: usize = 64 * 1024;
 
-const LARGE_LEN_MAX: usize = crate::lead::upload::ENTRY_LEN_MAX;
+const LARGE_LEN_MAX: usize = consensus::lead::upload::ENTRY_LEN_MAX;
 
 #[cfg(test)]
 mod tests;

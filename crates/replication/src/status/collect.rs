@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use consensus::raft::quorum::spare_voters;
 use futures_util::future::join_all;
 use transport::pb;
 use transport::peer::member::{Member, Peer, ReplicaId, member_from};
 
 use crate::members::Members;
-use crate::raft::quorum::spare_voters;
 use crate::status::heard::{Heard, MemberStatus};
 use crate::status::options::differences;
 use crate::status::reserves::eviction_note;

@@ -1,9 +1,9 @@
 //! Compares the copies of all members by the digests that they publish.
 
+use consensus::raft::quorum::majority;
 use transport::pb;
 use transport::peer::member::ReplicaId;
 
-use crate::raft::quorum::majority;
 use crate::status::Reporter;
 use crate::status::heard::MemberStatus;
 

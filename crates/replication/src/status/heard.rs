@@ -1,12 +1,11 @@
 //! The members' replies to a question for their status.
 
+use consensus::raft::vitals::CURRENT;
 use engine::Settings;
 use transport::pb;
 use transport::peer::dial::tls_cause;
 use transport::peer::member::{Member, ReplicaId};
 use transport::peer::trouble::{is_gone, why};
-
-use crate::raft::vitals::CURRENT;
 
 /// A member and its reply, if any.
 pub(crate) struct MemberStatus {

@@ -4,6 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use client::route::router::Reach;
+use consensus::raft::replica::Replica;
+use consensus::raft::view::RaftView;
 use engine::{EngineStats, Reserves, STATE_VERSION, Settings};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -11,8 +13,6 @@ use transport::pb;
 use transport::peer::member::ReplicaId;
 
 use crate::members::Members;
-use crate::raft::replica::Replica;
-use crate::raft::view::RaftView;
 use crate::status::ClientFigures;
 use crate::status::agents::Agents;
 use crate::status::keys::MoveFacts;

@@ -2,11 +2,11 @@
 
 use std::net::IpAddr;
 
+use consensus::raft::quorum::majority;
 use transport::peer::member::Member;
 
 use crate::members::Members;
 use crate::members::plan::tolerance;
-use crate::raft::quorum::majority;
 use crate::status::heard::{Heard, MemberStatus};
 
 pub(super) fn verdict(

@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use consensus::raft::quorum::majority;
 use transport::pb;
 use transport::pb::slowness::Cause;
 use transport::peer::member::ReplicaId;
-
-use crate::raft::quorum::majority;
 
 /// For each suspect, the checks in which it stood out, less those in which it did not.
 pub(super) type Strikes = BTreeMap<ReplicaId, u8>;

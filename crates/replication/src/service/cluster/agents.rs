@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use canary::Canary;
+use consensus::read::findings::find;
 use engine::{Listing, Scope, Share};
 use futures_util::{Stream, StreamExt, stream};
 use serde::Serialize;
@@ -14,7 +15,6 @@ use transport::peer::channels::versions;
 use transport::peer::stream::Caller;
 
 use super::ClusterService;
-use crate::read::findings::find;
 use crate::status::agents::PROTOCOL_OF_REPORTS;
 
 impl ClusterService {

@@ -256,7 +256,7 @@ fn headers(request: tonic::Request<()>) -> HeaderMap {
     request.into_parts().0.into_headers()
 }
 
-/// Invariant 6. Method: every call of the contract by each kind of caller that must not even get a
+/// Invariant 3. Method: every call of the contract by each kind of caller that must not even get a
 /// connection.
 #[tokio::test]
 async fn no_stranger_gets_through() {

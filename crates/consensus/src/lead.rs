@@ -1,0 +1,50 @@
+//! The work of a leader: it stamps and proposes batches, proves to readers that it leads, and slows
+//! writers down for followers that are behind.
+
+use std::sync::Arc;
+
+use transport::env::flow::Progress;
+
+use crate::raft::replica::Replica;
+use crate::time::stamps::Stamps;
+
+pub mod admission;
+pub mod backpressure;
+pub(crate) mod forwarded;
+pub(crate) mod given_up;
+pub(crate) mod propose;
+pub(crate) mod prove;
+pub mod upload;
+pub(crate) mod window;
+
+use backpressure::Backpressure;
+use given_up::GivenUp;
+use upload::LogRoom;
+use window::ProposalWindow;
+
+/// The leader's role on this node; cheap to clone. Requests are refused while another node leads.
+#[derive(Clone)]
+pub struct Lead {
+    /// This node's replica.
+    pub replica: Arc<Replica>,
+    /// Slows writers down for followers that are behind.
+    pub backpressure: Arc<Backpressure>,
+    given_up: Arc<GivenUp>,
+    window: Arc<ProposalWindow>,
+    stamps: Arc<Stamps>,
+    log_room: LogRoom,
+    /// Keeps the order of the batches that wait for delayed heartbeats.
+    held: Arc<tokio::sync::Mutex<()>>,
+    /// Noted when a large batch has been applied.
+    progress: Arc<Progress>,
+}
+
+impl Lead {
+    /// Takes the leader's role for `replica`.
+    pub fn new(replica: Arc<Replica>) -> Self {
+        let replication = Arc::clone(&replica.signals.streams.progress);
+        let stamps = Arc::new(Stamps::new(Arc::clone(&replica.clock), replication));
+        let (backpressure, given_up, window, log_room, held, progress) = Default::default();
+        Self { replica, backpressure, given_up, window, stamps, log_room, held, progress }
+    }
+}

@@ -1,0 +1,135 @@
+//! The leader's end of a node's stream: batches and barriers in, their replies out.
+
+use bytes::Bytes;
+use canary::Canary;
+use engine::UnixMillis;
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::{MissedTickBehavior, interval};
+use transport::env::flow::PROGRESS_EVERY;
+use transport::forward::message::{Reply, Request, Verdict, check_batch};
+use transport::forward::stream::LeadersEnd;
+
+use crate::lead::Lead;
+use crate::lead::upload::Upload;
+
+/// One endpoint's stream, with its pending requests.
+struct ForwardedStream {
+    lead: Lead,
+    end: LeadersEnd,
+    pending: FuturesUnordered<BoxFuture<'static, Reply>>,
+    upload: Upload,
+}
+
+impl Lead {
+    /// Serves a stream until either end is closed.
+    pub async fn serve(self, end: LeadersEnd) {
+        let (pending, upload) = Default::default();
+        ForwardedStream { lead: self, end, pending, upload }.run().await;
+    }
+}
+
+impl ForwardedStream {
+    /// Returns `None` when the stream is closed or its sender breaks the protocol.
+    async fn run(mut self) -> Option<()> {
+        let mut ticks = interval(PROGRESS_EVERY);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let has_room = self.pending.len() < PENDING_MAX;
+            let is_busy = !self.pending.is_empty() || self.upload.len() != 0;
+            let reply = tokio::select! {
+                Some(reply) = self.pending.next() => Some(reply),
+                () = self.upload.turn() => Some(Reply::PartReceived),
+                _ = ticks.tick(), if is_busy => self.tick(),
+                request = self.end.requests.next(), if has_room => match request? {
+                    Request::Batch { seq, body, until } => {
+                        self.batch(seq, body, until, None);
+                        None
+                    }
+                    Request::Barrier { number } => self.barrier(number),
+                    Request::Part { bytes, left } => {
+                        self.can_commit().then_some(())?;
+                        self.upload.add(&bytes, left, &self.lead.log_room)?;
+                        self.lead.replica.signals.streams.note_load(self.upload.len());
+                        (left != 0).then_some(Reply::PartReceived)
+                    }
+                    Request::Uploaded { header, until } => {
+                        let (body, room) = self.upload.finish(&header)?;
+                        self.batch(check_batch(&body, self.end.sender)?, body, until, room);
+                        None
+                    }
+                }
+            };
+            if let Some(reply) = reply {
+                self.end.replies.send(reply).await.ok()?;
+            }
+        }
+    }
+
+    /// Whether this node leads a quorum. Otherwise, moving bytes must not extend any deadline.
+    fn can_commit(&self) -> bool {
+        let replica = &self.lead.replica;
+        replica.view().leads() && replica.contact.without_quorum() < replica.timing.leader_gone()
+    }
+
+    fn tick(&mut self) -> Option<Reply> {
+        self.upload.expire_turn();
+        let sources = [&self.lead.progress, &self.lead.replica.signals.streams.progress];
+        let moves = sources.iter().any(|progress| progress.is_within(PROGRESS_EVERY * 3 / 2));
+        (moves && self.end.hears_progress && self.can_commit()).then_some(Reply::Progress)
+    }
+
+    fn batch(
+        &mut self,
+        seq: u64,
+        body: Bytes,
+        until: Option<UnixMillis>,
+        room: Option<OwnedSemaphorePermit>,
+    ) {
+        let (lead, finds_outcomes) = (self.lead.clone(), self.end.finds_outcomes);
+        let is_restricted = self.end.is_restricted;
+        self.pending.push(Box::pin(async move {
+            let len = body.len();
+            lead.replica.signals.streams.note_load(len);
+            let mut verdict = lead.propose(body, until, is_restricted).await;
+            drop(room);
+            if let Verdict::Done(_) = verdict {
+                lead.progress.note_delivery(len);
+            }
+            if let Verdict::Done(outcomes) = &verdict
+                && finds_outcomes
+                && ITEMS_SENT_MAX < outcomes.item_bytes()
+                && !Canary::RepliesUnbounded.is_planted()
+            {
+                // Hundreds of clients that fetch one large value would cost a copy for each.
+                let index = lead.replica.applied.index();
+                lead.replica.signals.streams.hurry(index);
+                verdict = Verdict::ReadLocally { index };
+            }
+            Reply::Batch { seq, verdict }
+        }));
+    }
+
+    fn barrier(&mut self, number: u64) -> Option<Reply> {
+        // The usual case needs no future.
+        if let Some(proof) = self.lead.prove_by_lease() {
+            self.lead.replica.signals.streams.hurry(proof.index);
+            return Some(Reply::Barrier { number, proof: Some(proof) });
+        }
+        let lead = self.lead.clone();
+        self.pending.push(Box::pin(async move {
+            let proof = lead.prove().await;
+            lead.replica.signals.streams.hurry(proof.map_or(0, |proof| proof.index));
+            Reply::Barrier { number, proof }
+        }));
+        None
+    }
+}
+
+/// Outcomes with more item bytes are not sent to a node that can find them in its own replica.
+const ITEMS_SENT_MAX: u64 = 64 * 1024;
+
+/// Batches and barriers of one node under way on the leader.
+const PENDING_MAX: usize = 64;

@@ -1,0 +1,293 @@
+//! The register of the streams to all followers: which of them answer, and how to end or hurry
+//! them.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+use tokio::sync::futures::Notified;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Duration, Instant};
+use transport::env::flow::Progress;
+use transport::peer::member::ReplicaId;
+
+use crate::raft::types::LeaderId;
+
+/// The streams to all followers.
+///
+/// openraft does not purge entries that an open stream has yet to send. A stalled follower would
+/// make the log in memory grow without bound, so `cut` ends its stream.
+#[derive(Debug)]
+pub struct AppendStreams {
+    /// The index, counted from 0, up to which the log is about to be purged.
+    cut: watch::Sender<u64>,
+    /// The number of open streams on which each follower has answered. A stream without an answer
+    /// does not count, because its follower may have died long ago.
+    answered: Mutex<BTreeMap<ReplicaId, usize>>,
+    /// The followers whose stream broke before the first answer, each with the leader of that
+    /// stream.
+    broken: Mutex<BTreeMap<ReplicaId, LeaderId>>,
+    /// The two followers, if one answer makes a quorum and both can give it.
+    pair: Mutex<Pair>,
+    /// The index that a reader on some follower waits for.
+    urgent: AtomicU64,
+    hurried: Notify,
+    /// Noted while a follower receives a long message.
+    pub(crate) progress: Arc<Progress>,
+    load: Progress,
+}
+
+/// Two followers, of which one is enough for a quorum and gets each entry at once. The spare
+/// follower gets entries in bulk, which saves a third of the work of a lone write.
+#[derive(Debug, Default)]
+struct Pair {
+    followers: BTreeSet<ReplicaId>,
+    /// The follower that gets each entry at once, and the send time of its oldest unanswered
+    /// message.
+    first: Option<(ReplicaId, Option<Instant>)>,
+}
+
+impl AppendStreams {
+    /// Notes that this node receives or sends a message of `len` bytes for an endpoint.
+    pub fn note_load(&self, len: usize) {
+        if LOAD_LEN_MIN <= len {
+            self.load.note();
+        }
+    }
+
+    /// Whether this node's own traffic may be what delays the replies of followers.
+    pub fn is_loaded(&self) -> bool {
+        self.load.is_within(LOAD_LASTS) || self.progress.is_within(LOAD_LASTS)
+    }
+
+    /// Sets the voting followers; `None` while the voters change.
+    pub(crate) fn set_followers(&self, followers: Option<BTreeSet<ReplicaId>>) {
+        let followers = followers.filter(|followers| followers.len() == 2).unwrap_or_default();
+        let mut pair = self.pair.lock();
+        if pair.followers != followers {
+            *pair = Pair { followers, first: None };
+        }
+    }
+
+    /// Ends the streams whose followers lack entries up to `index`, which are about to be purged.
+    pub(crate) fn cut(&self, index: u64) {
+        self.cut.send_replace(index);
+    }
+
+    /// Whether `target` may answer soon: it has answered on a stream that has not failed so far.
+    pub fn expects(&self, target: ReplicaId) -> bool {
+        self.answered.lock().contains_key(&target)
+    }
+
+    /// Whether `target` may be alive: it has answered, or no stream of `leader` to it has broken
+    /// before the first answer.
+    pub fn may_be_alive(&self, target: ReplicaId, leader: LeaderId) -> bool {
+        self.expects(target) || self.broken.lock().get(&target) != Some(&leader)
+    }
+
+    /// Sends the commit of `index` without delay, because a reader on a follower waits for it.
+    pub(crate) fn hurry(&self, index: u64) {
+        if self.urgent.fetch_max(index, Ordering::AcqRel) < index {
+            self.hurried.notify_waiters();
+        }
+    }
+
+    /// The index that a reader on some follower waits for.
+    pub(super) fn urgent(&self) -> u64 {
+        self.urgent.load(Ordering::Acquire)
+    }
+
+    /// Resolves when [`AppendStreams::urgent`] grows.
+    pub(super) fn hurried(&self) -> Notified<'_> {
+        self.hurried.notified()
+    }
+}
+
+impl Default for AppendStreams {
+    fn default() -> Self {
+        Self {
+            cut: watch::Sender::new(0),
+            answered: Mutex::default(),
+            broken: Mutex::default(),
+            pair: Mutex::default(),
+            urgent: AtomicU64::new(0),
+            hurried: Notify::new(),
+            progress: Arc::default(),
+            load: Progress::default(),
+        }
+    }
+}
+
+/// One stream to one follower, for as long as this value lives.
+pub(super) struct Registration {
+    target: ReplicaId,
+    leader: LeaderId,
+    pub(super) streams: Arc<AppendStreams>,
+    cut: watch::Receiver<u64>,
+    has_answer: bool,
+    /// The last entry that the follower is known to have, as openraft counts.
+    matched: Option<u64>,
+}
+
+impl Registration {
+    /// A stream that begins now: earlier cuts do not concern it.
+    pub(super) fn new(streams: &Arc<AppendStreams>, target: ReplicaId, leader: LeaderId) -> Self {
+        let (streams, cut) = (Arc::clone(streams), streams.cut.subscribe());
+        Self { target, leader, streams, cut, has_answer: false, matched: None }
+    }
+
+    /// Whether the other follower is enough for a quorum. `oldest` is the send time of this
+    /// follower's oldest unanswered message.
+    ///
+    /// This follower becomes the first of the pair if the other follower is gone or slow.
+    pub(super) fn is_spare(&self, oldest: Option<Instant>) -> bool {
+        let mut pair = self.streams.pair.lock();
+        if !pair.followers.contains(&self.target) {
+            return false;
+        }
+        match pair.first {
+            Some((first, since)) if first != self.target => {
+                let is_prompt = since.is_none_or(|since| since.elapsed() < PROMPT);
+                if !is_prompt {
+                    pair.first = Some((self.target, oldest));
+                }
+                is_prompt
+            }
+            Some(_) | None => {
+                pair.first = Some((self.target, oldest));
+                false
+            }
+        }
+    }
+
+    /// Notes an answer of the follower, with its `matched` index if reported. `oldest` is the send
+    /// time of the oldest message still unanswered.
+    pub(super) fn answered(&mut self, matched: Option<u64>, oldest: Option<Instant>) {
+        // Updates the pair, from which the other stream learns how long this follower has been
+        // silent.
+        self.is_spare(oldest);
+        if !self.has_answer {
+            self.has_answer = true;
+            *self.streams.answered.lock().entry(self.target).or_default() += 1;
+        }
+        self.matched = self.matched.max(matched);
+    }
+
+    /// Waits until entries that the follower lacks are about to be purged.
+    pub(super) async fn outrun(&mut self) {
+        loop {
+            if self.cut.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+            if self.matched < Some(*self.cut.borrow_and_update()) {
+                return;
+            }
+        }
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        let mut pair = self.streams.pair.lock();
+        if pair.first.is_some_and(|(first, _)| first == self.target) {
+            pair.first = None;
+        }
+        drop(pair);
+        if !self.has_answer {
+            self.streams.broken.lock().insert(self.target, self.leader);
+            return;
+        }
+        let mut answered = self.streams.answered.lock();
+        if let Entry::Occupied(mut streams) = answered.entry(self.target) {
+            *streams.get_mut() -= 1;
+            if *streams.get() == 0 {
+                streams.remove();
+            }
+        }
+    }
+}
+
+/// A follower that takes longer to answer is not enough for a quorum.
+const PROMPT: Duration = Duration::from_millis(1);
+/// Smaller messages queue for a few milliseconds even at 100 Mbit/s.
+const LOAD_LEN_MIN: usize = 64 * 1024;
+const LOAD_LASTS: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    const LEADER: LeaderId = LeaderId { term: 1, node_id: 1 };
+
+    #[tokio::test]
+    async fn only_a_cut_behind_a_follower_outruns_it() {
+        let streams = Arc::new(AppendStreams::default());
+        streams.cut(9);
+        let mut stream = Registration::new(&streams, 2, LEADER);
+        assert!(stream.outrun().now_or_never().is_none(), "an earlier one");
+        stream.answered(Some(5), None);
+        streams.cut(5);
+        assert!(stream.outrun().now_or_never().is_none(), "it has that");
+        streams.cut(6);
+        assert!(stream.outrun().now_or_never().is_some());
+        let mut blank = Registration::new(&streams, 3, LEADER);
+        streams.cut(0);
+        assert!(blank.outrun().now_or_never().is_some(), "nothing is known of what it has");
+    }
+
+    /// Otherwise, writers would wait again and again for a dead follower.
+    #[test]
+    fn an_answer_is_expected_of_who_has_answered_on_an_open_stream() {
+        let streams = Arc::new(AppendStreams::default());
+        let [mut one, mut again] = [(); 2].map(|()| Registration::new(&streams, 2, LEADER));
+        assert!(!streams.expects(2), "nothing has been answered");
+        one.answered(None, None);
+        again.answered(Some(7), None);
+        drop(one);
+        assert!(streams.expects(2) && !streams.expects(3));
+        drop(again);
+        assert!(!streams.expects(2));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_follower_that_is_not_needed_is_spared() {
+        let streams = Arc::new(AppendStreams::default());
+        let [one, other, learner] = [2, 3, 4].map(|id| Registration::new(&streams, id, LEADER));
+        let sent_now = || Some(Instant::now());
+        assert!(!one.is_spare(None) && !other.is_spare(None), "nobody knows who votes");
+        streams.set_followers(Some([2, 3].into()));
+        assert!(!one.is_spare(sent_now()) && other.is_spare(None) && !learner.is_spare(None));
+        assert!(!one.is_spare(None), "it has answered");
+        tokio::time::advance(PROMPT).await;
+        assert!(other.is_spare(None));
+
+        // A follower that answers slowly becomes the spare.
+        assert!(!one.is_spare(sent_now()));
+        tokio::time::advance(PROMPT).await;
+        assert!(!other.is_spare(None) && one.is_spare(None));
+        drop(other);
+        assert!(!one.is_spare(None), "it is alone");
+
+        streams.set_followers(Some([2, 3, 5, 6].into()));
+        let other = Registration::new(&streams, 3, LEADER);
+        assert!(!one.is_spare(None) && !other.is_spare(None), "two of four are needed");
+    }
+
+    /// A new leader does not know yet that a follower is dead, and a dead one is not waited for
+    /// twice.
+    #[test]
+    fn there_is_hope_until_a_stream_breaks_without_an_answer() {
+        let streams = Arc::new(AppendStreams::default());
+        let next = LeaderId { term: 2, node_id: 3 };
+        assert!(streams.may_be_alive(2, LEADER));
+        drop(Registration::new(&streams, 2, LEADER));
+        assert!(!streams.may_be_alive(2, LEADER) && streams.may_be_alive(2, next));
+        let mut stream = Registration::new(&streams, 2, LEADER);
+        stream.answered(None, None);
+        assert!(streams.may_be_alive(2, LEADER));
+    }
+}

@@ -1,0 +1,337 @@
+//! The rate at which a leader sends a snapshot, or a long stretch of its log, to a follower.
+//!
+//! Heartbeats to that follower pass the same queues as the clients' messages. The rate rises for as
+//! long as they are prompt, and falls as soon as they queue. A floor keeps the catch-up ahead of new
+//! writes, so that it ends.
+//!
+//! The throttle spares clients only while their writes commit without that follower. Otherwise there
+//! is none, so that it can delay a recovery by [`Timing::alive_within`] at most.
+//!
+//! Source: the idea of LEDBAT, RFC 6817, and the jitter of RFC 3550.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use transport::env::throttle::Throttle;
+use transport::peer::member::ReplicaId;
+use transport::timing::Timing;
+
+use crate::raft::view::RaftView;
+
+/// The followers of this leader, each with its throttle.
+#[derive(Debug)]
+pub struct CatchUps {
+    timing: Timing,
+    /// The commit index, and when it last advanced or had no entry to wait for; `None` until this
+    /// leader has committed an entry.
+    commit: Mutex<Option<(u64, Instant)>>,
+    followers: Mutex<BTreeMap<ReplicaId, Follower>>,
+}
+
+#[derive(Debug, Default)]
+struct Follower {
+    throttle: Arc<Throttle>,
+    /// The rate is kept for a while, because the log follows the snapshot.
+    rate: Option<Rate>,
+    /// The number of [`CatchUp`]s.
+    under_way: usize,
+    ended: Option<Instant>,
+}
+
+/// The lowest rate of a catch-up.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Floor {
+    bytes_per_second: u64,
+    /// The floor is at least this share of the rate of new writes.
+    percent_of_writes: u64,
+}
+
+#[derive(Debug)]
+struct Rate {
+    bytes_per_second: u64,
+    floor: Floor,
+    /// The shortest round trip since the rate was at its floor.
+    fastest: Duration,
+    /// The last round trip.
+    last: Option<Duration>,
+    /// The mean difference between two round trips in a row, which a standing queue does not raise.
+    jitter: Duration,
+    /// The rate rises slowly up to here, because a queue has formed nearby. Beyond it, that delay was
+    /// noise, or the link has become faster.
+    careful_below: u64,
+    /// The bytes of the log at the start of the current measurement of `writes_per_second`.
+    log: Option<(Instant, u64)>,
+    writes_per_second: u64,
+}
+
+/// A catch-up that is throttled until this value is dropped.
+pub(super) struct CatchUp {
+    all: Arc<CatchUps>,
+    target: ReplicaId,
+}
+
+impl Floor {
+    /// For entries of the log: the lag must shrink.
+    pub(super) const OF_LOG: Self = Self { bytes_per_second: RATE_MIN, percent_of_writes: 150 };
+
+    /// For a snapshot of `bytes`: it ends before the writes since its start take a third of
+    /// `memory_limit`, which the log then keeps.
+    pub(super) fn of_snapshot(bytes: u64, memory_limit: u64) -> Self {
+        let bytes_per_second = (bytes / SNAPSHOT_SECONDS_MAX).max(RATE_MIN);
+        Self { bytes_per_second, percent_of_writes: (bytes * 300 / memory_limit.max(1)).min(300) }
+    }
+}
+
+impl Rate {
+    fn new(floor: Floor) -> Self {
+        Self {
+            // A faster start could fill the queue before `fastest` has seen it empty.
+            bytes_per_second: floor.bytes_per_second,
+            floor,
+            fastest: Duration::MAX,
+            last: None,
+            jitter: Duration::ZERO,
+            careful_below: 0,
+            log: None,
+            writes_per_second: 0,
+        }
+    }
+
+    /// Takes the round trip of a heartbeat. A queue makes two in a row longer than the fastest, by
+    /// more than `queue_max` and the jitter explain.
+    fn hear(&mut self, round_trip: Duration, queue_max: Duration, is_used_up: bool) {
+        let last = self.last.replace(round_trip).unwrap_or(round_trip);
+        self.jitter = (self.jitter * 7 + round_trip.abs_diff(last)) / 8;
+        let Floor { bytes_per_second, percent_of_writes } = self.floor;
+        let floor = bytes_per_second.max(self.writes_per_second * percent_of_writes / 100);
+        if self.bytes_per_second <= floor {
+            // A delay that remains at the floor is not this transfer's, so the search begins anew.
+            (self.fastest, self.careful_below) = (round_trip, 0);
+        }
+        self.fastest = self.fastest.min(round_trip);
+        let is_queued = self.fastest + queue_max + 3 * self.jitter < round_trip.min(last);
+        if is_queued {
+            self.careful_below = (self.bytes_per_second * 3 / 2).max(self.careful_below * 9 / 10);
+        }
+        let percent = match (is_queued, is_used_up, self.bytes_per_second < self.careful_below) {
+            (true, ..) => 75,
+            (false, false, _) => 100,
+            (false, true, true) => 101,
+            (false, true, false) => 108,
+        };
+        self.bytes_per_second = (self.bytes_per_second * percent / 100).max(floor);
+    }
+
+    /// Takes the bytes that have been appended to the log so far.
+    fn count_writes(&mut self, appended: u64) {
+        let (since, before) = *self.log.get_or_insert((Instant::now(), appended));
+        let rate = u128::from(appended - before) * 1000 / since.elapsed().as_millis().max(10);
+        let rate = u64::try_from(rate).unwrap_or(u64::MAX);
+        if WRITES_COUNTED <= since.elapsed() {
+            (self.log, self.writes_per_second) = (Some((Instant::now(), appended)), rate);
+        } else if self.writes_per_second == 0 {
+            self.writes_per_second = rate;
+        }
+    }
+}
+
+impl Follower {
+    fn is_behind(&self) -> bool {
+        self.under_way != 0 || self.ended.is_some_and(|ended| ended.elapsed() < KEPT)
+    }
+}
+
+impl CatchUps {
+    pub(crate) fn new(timing: Timing) -> Self {
+        Self { timing, commit: Mutex::default(), followers: Mutex::default() }
+    }
+
+    /// Notes whether entries commit, and lifts all throttles if they do not.
+    pub fn watch_commits(&self, view: &RaftView) {
+        let (mut commit, index) = (self.commit.lock(), view.commit_index());
+        let waits = commit.filter(|(known, _)| *known == index && index < view.last_index());
+        let has_committed = view.leads() && view.applied_term() == view.term();
+        *commit = has_committed.then(|| waits.unwrap_or((index, Instant::now())));
+        drop(commit);
+        if !self.commits() {
+            self.followers.lock().values().for_each(|follower| follower.throttle.set(None));
+        }
+    }
+
+    fn commits(&self) -> bool {
+        self.commit.lock().is_some_and(|(_, at)| at.elapsed() < self.timing.alive_within())
+    }
+
+    /// The throttle for connections to `target`, which has no limit outside of a catch-up.
+    pub(super) fn throttle(&self, target: ReplicaId) -> Arc<Throttle> {
+        let mut followers = self.followers.lock();
+        followers.retain(|_, it| it.is_behind() || 1 < Arc::strong_count(&it.throttle));
+        Arc::clone(&followers.entry(target).or_default().throttle)
+    }
+
+    pub(super) fn begin(self: &Arc<Self>, target: ReplicaId, floor: Floor) -> CatchUp {
+        let mut followers = self.followers.lock();
+        let follower = followers.entry(target).or_default();
+        let kept = follower.rate.take().filter(|_| follower.is_behind());
+        let rate = Rate { floor, ..kept.unwrap_or_else(|| Rate::new(floor)) };
+        follower.throttle.set(self.commits().then_some(rate.bytes_per_second));
+        (follower.rate, follower.under_way) = (Some(rate), follower.under_way + 1);
+        CatchUp { all: Arc::clone(self), target }
+    }
+
+    /// Takes the round trip of a heartbeat to `target`. `appended` tells the bytes appended to the
+    /// log so far.
+    pub(super) fn hear(
+        &self,
+        target: ReplicaId,
+        round_trip: Duration,
+        appended: impl FnOnce() -> u64,
+    ) {
+        let mut followers = self.followers.lock();
+        let Some(Follower { throttle, rate: Some(rate), under_way: 1.., .. }) =
+            followers.get_mut(&target)
+        else {
+            return;
+        };
+        rate.count_writes(appended());
+        rate.hear(round_trip, self.timing.heartbeat / 16, throttle.has_held_back());
+        throttle.set(self.commits().then_some(rate.bytes_per_second));
+    }
+
+    /// Whether a snapshot or a long stretch of the log is on its way now.
+    pub(super) fn is_under_way(&self) -> bool {
+        self.followers.lock().values().any(|follower| follower.under_way != 0)
+    }
+
+    /// Whether a follower for which `counts` is true is catching up, or has just done so.
+    pub fn any(&self, counts: impl Fn(ReplicaId) -> bool) -> bool {
+        self.followers.lock().iter().any(|(id, follower)| follower.is_behind() && counts(*id))
+    }
+}
+
+impl Drop for CatchUp {
+    fn drop(&mut self) {
+        if let Some(follower) = self.all.followers.lock().get_mut(&self.target) {
+            (follower.under_way, follower.ended) = (follower.under_way - 1, Some(Instant::now()));
+            if follower.under_way == 0 {
+                follower.throttle.set(None);
+            }
+        }
+    }
+}
+
+/// Bytes per second.
+const RATE_MIN: u64 = 1_000_000;
+/// A snapshot yields to clients for this long at most, because the cluster lacks a copy meanwhile.
+const SNAPSHOT_SECONDS_MAX: u64 = 300;
+const WRITES_COUNTED: Duration = Duration::from_millis(500);
+const KEPT: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use rand::rngs::StdRng;
+    use rand::{RngExt, SeedableRng};
+    use tokio::io::{AsyncWriteExt, sink};
+    use transport::env::throttle::Throttled;
+    use transport::peer::member::Member;
+
+    use super::*;
+    use crate::raft::view::testing::{LAST, leading};
+
+    const MB: u64 = 1_000_000;
+    const BASE: Duration = Duration::from_micros(500);
+    const LIMIT: Duration = Duration::from_micros(1250);
+
+    /// Runs 1000 heartbeats beside a link that has `free` bytes per second left, and a queue of 20 ms.
+    /// Returns the mean throughput, and the p99 of the queue in microseconds.
+    fn run(mut rate: Rate, free: u64, mut noise: impl FnMut(u64) -> Duration) -> (u64, u64) {
+        let (mut queue_us, mut queues, mut sent) = (0, Vec::new(), 0);
+        for beat in 0..1000 {
+            let busy_us = queue_us + 20_000 * rate.bytes_per_second / free;
+            sent += free * busy_us.min(20_000) / 20_000;
+            queue_us = busy_us.saturating_sub(20_000).min(20_000);
+            queues.push(queue_us);
+            rate.hear(BASE + Duration::from_micros(queue_us) + noise(beat), LIMIT, true);
+        }
+        queues.sort_unstable();
+        (sent / 1000, queues[990])
+    }
+
+    #[test]
+    fn a_catch_up_uses_most_of_the_free_bandwidth_and_keeps_the_queue_short() {
+        for free in [2 * MB, 22 * MB, 1000 * MB] {
+            let (throughput, queue_us) = run(Rate::new(Floor::OF_LOG), free, |_| Duration::ZERO);
+            assert!(free * 2 / 3 < throughput, "{throughput} of {free}");
+            assert!(queue_us < 8000, "{queue_us} us at {free}");
+        }
+    }
+
+    #[test]
+    fn delays_that_it_does_not_cause_do_not_slow_it() {
+        type DelayUs = fn(u64, &mut StdRng) -> u64;
+        let cases: [(&str, DelayUs); 5] = [
+            ("single late heartbeats", |beat, _| if beat % 4 == 3 { 10_000 } else { 0 }),
+            ("jitter", |_, rng| rng.random_range(0..6000)),
+            ("much jitter", |_, rng| rng.random_range(0..16_000)),
+            ("jitter from now on", |beat, rng| rng.random_range(0..6000) * (beat / 200).min(1)),
+            ("a longer route", |beat, _| if beat < 200 { 0 } else { 15_000 }),
+        ];
+        for (case, delay_us) in cases {
+            let mut rng = StdRng::seed_from_u64(1);
+            let noise = |beat| Duration::from_micros(delay_us(beat, &mut rng));
+            let (throughput, _) = run(Rate::new(Floor::OF_LOG), 22 * MB, noise);
+            assert!(14 * MB < throughput, "{throughput} with {case}");
+        }
+    }
+
+    #[test]
+    fn an_early_false_alarm_costs_less_than_two_seconds() {
+        let beats_to_100_mb = |noise: fn(u32) -> Duration| {
+            let mut rate = Rate::new(Floor::OF_LOG);
+            (0..1000).find(|beat| {
+                rate.hear(BASE + noise(*beat), LIMIT, true);
+                100 * MB < rate.bytes_per_second
+            })
+        };
+        let calm = beats_to_100_mb(|_| Duration::ZERO).unwrap();
+        let alarmed = beats_to_100_mb(|beat| LIMIT * 4 * u32::from(beat / 2 == 10)).unwrap();
+        assert!((calm + 1..calm + 100).contains(&alarmed), "{alarmed} beats instead of {calm}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn there_is_no_throttle_while_entries_wait_for_a_quorum() {
+        let all = Arc::new(CatchUps::new(Timing::default()));
+        let mut stream = Throttled::new(sink(), all.throttle(2));
+        let _catch_up = all.begin(2, Floor::OF_LOG);
+        let view = leading(&[&[1]], &[(1, Member::default(), LAST)]);
+        let steps = [
+            ("a new leader", None, false),
+            ("commits", Some(LAST - 2), true),
+            ("commits again", Some(LAST - 1), true),
+            ("waits", Some(LAST - 1), false),
+            ("commits all", Some(LAST), true),
+            ("has nothing to commit", Some(LAST), true),
+        ];
+        for (step, committed, is_throttled) in steps {
+            tokio::time::advance(Timing::default().alive_within()).await;
+            all.watch_commits(&view.clone().committed(committed));
+            all.hear(2, BASE, || 0);
+            let written = stream.write_all(&[0; 10_000]).now_or_never();
+            assert_eq!(written.is_none(), is_throttled, "{step}");
+        }
+    }
+
+    #[test]
+    fn behind_a_queue_that_keeps_growing_it_stays_ahead_of_the_writes() {
+        let full = |beat| Duration::from_millis(2 * beat);
+        let floor = Floor::of_snapshot(3000 * MB, 3000 * MB);
+        for (writes_per_second, want) in [(0, 10 * MB), (20 * MB, 60 * MB)] {
+            let (have, _) = run(Rate { writes_per_second, ..Rate::new(floor) }, 100 * MB, full);
+            assert!((want * 99 / 100..2 * want).contains(&have), "{have} instead of {want}");
+        }
+    }
+}

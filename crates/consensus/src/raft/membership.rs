@@ -1,0 +1,106 @@
+//! Changes of the members, each made only if the members have not changed meanwhile.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use canary::Canary;
+use openraft::ChangeMembers;
+use openraft::errors::{ClientWriteError, PreconditionFailed};
+use openraft::raft::Precondition;
+use transport::peer::member::{Member, ReplicaId};
+
+use crate::raft::removals::Removal;
+use crate::raft::replica::Replica;
+use crate::raft::view::MembershipId;
+
+/// One change of the members.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Change {
+    /// Adds a learner, and removes the `stale` learners that it replaces.
+    Admit {
+        /// The learner's id.
+        id: ReplicaId,
+        /// The learner's name and addresses.
+        member: Member,
+        /// The learners to remove.
+        stale: BTreeSet<ReplicaId>,
+    },
+    /// Removes a learner.
+    Forget(ReplicaId),
+    /// Removes a learner for which no vote is left. The node starts again, without a copy.
+    TurnAway(ReplicaId),
+    /// Members that are at other addresses now.
+    Move(BTreeMap<ReplicaId, Member>),
+    /// These replicas vote from now on. Replicas that lose their vote are no longer members.
+    Voters(BTreeSet<ReplicaId>),
+    /// As `Voters`, where the removed voters have been silent for long.
+    WithoutSilent(BTreeSet<ReplicaId>),
+}
+
+/// Why a change was not made.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum NotChanged {
+    /// Another change came first: nothing was done, and the change is to be decided anew.
+    #[error("another change of the members came first")]
+    Stale,
+    /// The change may still happen. The text says what is known.
+    #[error("{0}")]
+    Undecided(String),
+}
+
+impl Replica {
+    /// Makes `change` if the membership is still the one on which it was decided, `decided_on`.
+    ///
+    /// A new set of voters replaces the whole old set. A set that was computed before another
+    /// change would undo that change, and could remove a new voter.
+    pub async fn change_members(
+        &self,
+        decided_on: MembershipId,
+        change: Change,
+    ) -> Result<(), NotChanged> {
+        // The reasons are noted before the change, because a removed replica soon asks for its
+        // reason.
+        let view = self.view();
+        // In the joint phase, the leader that began the change has already noted the reason.
+        let others = |voters| match view.voter_sets() {
+            [now] => now - voters,
+            _ => BTreeSet::new(),
+        };
+        match &change {
+            Change::Voters(voters) => self.signals.removals.note(others(voters), Removal::Wanted),
+            Change::WithoutSilent(voters) => {
+                self.signals.removals.note(others(voters), Removal::Silent)
+            }
+            Change::Forget(id) => self.signals.removals.note([*id], Removal::Wanted),
+            Change::TurnAway(id) => self.signals.removals.note([*id], Removal::Silent),
+            Change::Admit { .. } | Change::Move(_) => {}
+        }
+        let change = match change {
+            // openraft's `add_learner` is avoided, because it keeps voters that are being removed
+            // as learners, for ever.
+            Change::Admit { id, member, stale } => ChangeMembers::Batch(vec![
+                ChangeMembers::RemoveNodes(stale),
+                ChangeMembers::AddNodes([(id, member)].into()),
+            ]),
+            Change::Forget(id) | Change::TurnAway(id) => ChangeMembers::RemoveNodes([id].into()),
+            Change::Move(members) => ChangeMembers::SetNodes(members),
+            Change::Voters(voters) | Change::WithoutSilent(voters) => {
+                ChangeMembers::ReplaceAllVoters(voters)
+            }
+        };
+        let MembershipId(seen) = decided_on;
+        let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: seen };
+        let unchanged = (!Canary::StaleChange.is_planted()).then_some(unchanged);
+        let changed = self.raft.change_membership_if(change, false, unchanged).await;
+        changed.map(|_| ()).map_err(|error| match error.api_error() {
+            // The joint step of a change has a guard of its own, with another expectation.
+            Some(ClientWriteError::PreconditionFailed(
+                PreconditionFailed::LastMembershipLogIdMismatch { expected, .. },
+            )) if *expected == seen => NotChanged::Stale,
+            Some(ClientWriteError::ForwardToLeader(_)) => NotChanged::Undecided(
+                "this node stopped being the leader during the change: see raftcached member list"
+                    .to_owned(),
+            ),
+            _ => NotChanged::Undecided(error.to_string()),
+        })
+    }
+}

@@ -1,0 +1,382 @@
+//! openraft's calls to a peer, over persistent gRPC streams.
+
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use canary::Canary;
+use engine::UnixMillis;
+use futures_util::{Stream, StreamExt, stream};
+use openraft::EntryPayload;
+use openraft::base::{BoxFuture, BoxStream};
+use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::RPCOption;
+use openraft::raft::{
+    AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use openraft::{AnyError, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+use tonic::transport::Channel;
+use transport::env::world::Offload;
+use transport::pb;
+use transport::peer::channels::{Channels, Envelope, Traffic};
+use transport::peer::member::{InvalidMessage, Member, ReplicaId};
+
+use crate::raft::append_stream::AppendStream;
+use crate::raft::catch_up::Floor;
+use crate::raft::confirmations::{Message, Promise};
+use crate::raft::convert;
+use crate::raft::heartbeats::Heartbeats;
+use crate::raft::probe::skip_known_entries;
+use crate::raft::runtime::extend_limit;
+use crate::raft::signals::Signals;
+use crate::raft::snapshots;
+use crate::raft::stall::Unanswered;
+use crate::raft::storage::log::ReplicaLog;
+use crate::raft::types::{AppendRequest, Snapshot, SnapshotData, TypeConfig, Vote};
+use crate::time::clock::ClusterClock;
+
+pub(super) type RpcError = RPCError<TypeConfig>;
+/// A follower's answer to one append.
+pub(super) type AppendResult = Result<StreamAppendResult<TypeConfig>, RpcError>;
+
+/// Makes a [`Link`] for each of openraft's purposes.
+#[derive(Clone)]
+pub struct Network {
+    /// The connections to peers.
+    pub channels: Arc<Channels>,
+    /// What travels beside Raft's own messages.
+    pub signals: Arc<Signals>,
+    /// Cluster time, which messages carry.
+    pub clock: Arc<ClusterClock>,
+    /// Runs expensive work off the raft thread.
+    pub offload: Offload,
+    /// This replica's log.
+    pub log: ReplicaLog,
+}
+
+impl Network {
+    fn link(&self, target: ReplicaId, member: &Member, purpose: Purpose) -> Link {
+        Link { network: self.clone(), target, member: member.clone(), purpose, heartbeats: None }
+    }
+}
+
+impl Network {
+    /// Converts an append for the wire, and adds the leader's signals for its followers.
+    pub(super) fn message(&self, request: AppendRequest) -> pb::AppendRequest {
+        let changes_members = request
+            .entries
+            .iter()
+            .any(|entry| matches!(entry.payload, EntryPayload::Membership(_)));
+        let removed = if changes_members { self.signals.removals.all() } else { Vec::new() };
+        let next = self.signals.quiet.interval().unwrap_or(self.channels.timing.heartbeat);
+        pb::AppendRequest {
+            removed,
+            catch_up: self.signals.catch_ups.is_under_way(),
+            clock: self.clock.for_peers().0,
+            closed: self.signals.disk_space.is_closed(),
+            common: self.signals.common(),
+            durable: self.log.durable(),
+            next_ms: u32::try_from(next.as_millis()).unwrap_or(u32::MAX),
+            ..convert::append_to(request)
+        }
+    }
+
+    /// The body of a stream of appends. A commit index counts as announced only when the connection
+    /// takes its message, because this node has usually applied the entries by then.
+    fn outbound(
+        &self,
+        messages: mpsc::Receiver<pb::AppendRequest>,
+    ) -> impl Stream<Item = pb::AppendRequest> + Send + use<> {
+        let signals = Arc::clone(&self.signals);
+        ReceiverStream::new(messages).inspect(move |message| {
+            // openraft counts from 0.
+            signals.announce(message.commit.map_or(0, |commit| commit.index + 1));
+        })
+    }
+}
+
+impl RaftNetworkFactory<TypeConfig> for Network {
+    type Network = Link;
+
+    async fn new_client(&mut self, target: ReplicaId, member: &Member) -> Link {
+        self.link(target, member, Purpose::Replication)
+    }
+
+    async fn new_heartbeat_client(&mut self, target: ReplicaId, member: &Member) -> Link {
+        self.link(target, member, Purpose::Heartbeat)
+    }
+
+    async fn new_snapshot_client(&mut self, target: ReplicaId, member: &Member) -> Link {
+        self.link(target, member, Purpose::Snapshot)
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Replication,
+    Heartbeat,
+    Snapshot,
+}
+
+/// One of openraft's clients of one peer.
+pub struct Link {
+    network: Network,
+    target: ReplicaId,
+    /// The peer's addresses at the time when openraft created this link.
+    member: Member,
+    purpose: Purpose,
+    /// The stream that stays open between heartbeats.
+    heartbeats: Option<Heartbeats>,
+}
+
+impl Link {
+    fn envelope(&self) -> Envelope {
+        self.network.channels.identity.envelope(self.target)
+    }
+
+    /// The peer with its newest addresses.
+    fn peer(&self) -> Member {
+        self.network.signals.addresses.find(self.target).unwrap_or_else(|| self.member.clone())
+    }
+
+    fn channel(&self, traffic: Traffic) -> Result<Channel, Unreachable<TypeConfig>> {
+        self.network.channels.channel_to(&self.peer(), traffic).map_err(unreachable)
+    }
+
+    /// Opens a stream that lasts as long as openraft replicates on it.
+    ///
+    /// After a peer was unreachable, openraft backs off inside `input`, before the first request.
+    /// Connecting earlier would skip the backoff and retry thousands of times a second.
+    async fn replicate<S>(
+        &mut self,
+        input: S,
+        option: &RPCOption,
+    ) -> Result<BoxStream<'static, AppendResult>, RpcError>
+    where
+        S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
+    {
+        let unanswered = Unanswered::default();
+        let sent = unanswered.clone();
+        let mut input = input.inspect(move |request| sent.note(request));
+        let Some(mut first) = input.next().await else {
+            return Ok(Box::pin(stream::empty()));
+        };
+        let fence = self.network.signals.reversions.fence(self.target);
+        let shared = self.channel(Traffic::Urgent)?;
+        if skip_known_entries(&mut first, &self.network, shared, self.envelope()).await
+            && first.entries.is_empty()
+        {
+            fence().map_err(unreachable)?;
+            return Ok(Box::pin(stream::iter([Ok(Ok(first.prev_log_id))])));
+        }
+        let progress = &self.network.signals.streams.progress;
+        let connection =
+            self.network.channels.own_connection_to(&self.peer(), Traffic::Urgent, progress);
+        let mut connection = connection.map_err(unreachable)?;
+        connection.dial.throttle = Some(self.network.signals.catch_ups.throttle(self.target));
+        let (envelope, network) = (self.envelope(), &self.network);
+        let call = |outbound| async move {
+            let request = envelope.wrap(network.outbound(outbound));
+            Ok(pb::APPEND.open(connection, request).await.map_err(refused)?.into_inner())
+        };
+        let open = AppendStream::open(self.network.clone(), self.target, first, input, call);
+        let limit = option.soft_ttl().max(self.network.channels.timing.stalled());
+        let open = tokio::time::timeout(limit, open).await.map_err(unreachable)??;
+        let replies = Box::pin(stream::unfold(Some(open), AppendStream::next));
+        #[expect(clippy::result_large_err, reason = "openraft defines the error type")]
+        let fenced = move |reply| fence().map_err(|error| unreachable(error).into()).and(reply);
+        Ok(Box::pin(unanswered.watch(replies, limit).map(fenced)))
+    }
+
+    /// Sends one heartbeat on the persistent stream.
+    async fn heartbeat(&mut self, request: AppendRequest) -> AppendResult {
+        if self.heartbeats.is_none() {
+            self.heartbeats = Some(self.open_heartbeats().await?);
+        }
+        // The stream is kept for the next heartbeat unless the exchange fails.
+        let Some(heartbeats) = &mut self.heartbeats else {
+            return Err(RpcError::Unreachable(unreachable(Closed)));
+        };
+        let result = heartbeats.exchange(request, &self.network, self.target).await;
+        result.inspect_err(|_| self.heartbeats = None)
+    }
+
+    async fn open_heartbeats(&self) -> Result<Heartbeats, RpcError> {
+        let (requests, outbound) = mpsc::channel(HEARTBEATS_MAX);
+        let request = self.envelope().wrap(self.network.outbound(outbound));
+        let replies =
+            pb::APPEND.open(self.channel(Traffic::Urgent)?, request).await.map_err(refused)?;
+        Ok(Heartbeats::new(requests, replies.into_inner()))
+    }
+}
+
+impl RaftNetworkV2<TypeConfig> for Link {
+    type SnapshotData = SnapshotData;
+
+    async fn append_entries(
+        &mut self,
+        request: AppendRequest,
+        _option: RPCOption,
+    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+        Ok(self.heartbeat(request).await?.into())
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        mut input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, AppendResult>, RpcError>>
+    where
+        S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
+    {
+        Box::pin(async move {
+            if self.purpose != Purpose::Heartbeat {
+                let replies: BoxStream<'s, _> = self.replicate(input, &option).await?;
+                return Ok(replies);
+            }
+            let Some(request) = input.next().await else {
+                let nothing: BoxStream<'s, _> = Box::pin(stream::empty());
+                return Ok(nothing);
+            };
+            let result = self.heartbeat(request).await?;
+            let one: BoxStream<'s, _> = Box::pin(stream::iter([Ok(result)]));
+            Ok(one)
+        })
+    }
+
+    async fn vote(
+        &mut self,
+        request: VoteRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        // The voter answers when its vote is durable.
+        if !Canary::VoteNotWaitedFor.is_planted() {
+            extend_limit(self.network.channels.timing.vote());
+        }
+        let request = convert::vote_request_to(&request, self.network.clock.for_peers());
+        let request = self.envelope().wrap(request);
+        let channel = self.channel(Traffic::Urgent)?;
+        let reply = pb::VOTE.ask(channel, request).await.map_err(refused)?;
+        self.network.clock.hear_voter(UnixMillis(reply.clock));
+        convert::vote_reply_from(reply).map_err(invalid)
+    }
+
+    async fn pre_vote(
+        &mut self,
+        request: VoteRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        let request = self
+            .envelope()
+            .wrap(convert::vote_request_to(&request, self.network.clock.for_peers()));
+        let channel = self.channel(Traffic::Urgent)?;
+        let reply = pb::PRE_VOTE.ask(channel, request).await.map_err(refused)?;
+        convert::vote_reply_from(reply).map_err(invalid)
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        _option: RPCOption,
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let header = convert::snapshot_header_to(&vote, &snapshot.meta);
+        let SnapshotData::Frozen(frozen) = snapshot.snapshot else {
+            return Err(unreachable(NotFrozen).into());
+        };
+        let (catch_ups, (bytes, limit)) = (&self.network.signals.catch_ups, frozen.memory());
+        let channel =
+            self.network.channels.bulk_channel_to(&self.peer(), catch_ups.throttle(self.target));
+        let channel = channel.map_err(unreachable)?;
+        let _catch_up = catch_ups.begin(self.target, Floor::of_snapshot(bytes, limit));
+        let offload = self.network.offload.clone();
+        let request = self.envelope().wrap(snapshots::parts(header, *frozen, offload));
+        let fence = self.network.signals.reversions.fence(self.target);
+        let send = pb::INSTALL_SNAPSHOT.ask_with(channel, request);
+        let cancelled = std::pin::pin!(cancel);
+        let reply = tokio::select! {
+            reply = send => reply.map_err(unreachable)?,
+            closed = cancelled => return Err(closed.into()),
+        };
+        fence().map_err(unreachable)?;
+        let vote = convert::vote_from(reply.vote).map_err(unreachable)?;
+        Ok(SnapshotResponse::new(vote))
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
+        // The successor answers when its log is durable.
+        extend_limit(self.network.channels.timing.late());
+        let request = convert::transfer_to(&request, self.network.clock.for_peers());
+        let slow = self.network.signals.vitals.was_slow();
+        let request = self.envelope().wrap(pb::TransferLeaderRequest { slow, ..request });
+        let channel = self.channel(Traffic::Urgent)?;
+        let reply = pb::TRANSFER_LEADER.ask(channel, request).await.map_err(refused)?;
+        if !reply.refused.is_empty() {
+            tracing::warn!(
+                target = self.target,
+                why = reply.refused,
+                "transfer of leadership refused"
+            );
+        }
+        Ok(Ok(()))
+    }
+}
+
+#[expect(clippy::result_large_err, reason = "openraft defines the error type")]
+pub(super) fn append_result(
+    reply: pb::AppendReply,
+    answered: Option<Message>,
+    signals: &Signals,
+    from: ReplicaId,
+) -> AppendResult {
+    signals.disk_space.heard(from, reply.short_of_space);
+    let lease = Duration::from_millis(reply.lease_ms.into());
+    let promise = Promise { lease, awaits_next: reply.awaits_next };
+    let result = convert::append_result_from(reply).map_err(invalid)?;
+    // A follower whose log does not match yet has accepted the leader all the same.
+    if !matches!(result, Err(StreamAppendError::HigherVote(_)))
+        && let Some(answered) = answered
+    {
+        signals.confirmations.confirm(from, answered, promise);
+    }
+    Ok(result)
+}
+
+pub(super) fn unreachable(error: impl std::error::Error + 'static) -> Unreachable<TypeConfig> {
+    Unreachable::new(&AnyError::new(&error))
+}
+
+pub(super) fn refused(status: Status) -> RpcError {
+    RpcError::Unreachable(unreachable(status))
+}
+
+fn invalid(error: InvalidMessage) -> RpcError {
+    RpcError::Unreachable(unreachable(error))
+}
+
+/// The stream has ended.
+#[derive(Debug, thiserror::Error)]
+#[error("the peer closed the stream")]
+pub(super) struct Closed;
+
+/// The leader purges entries that the follower has yet to get.
+#[derive(Debug, thiserror::Error)]
+#[error("the leader is purging log entries that this follower still needs")]
+pub(super) struct Outrun;
+
+/// The snapshot to send is not frozen. `get_current_snapshot` never gives openraft such a snapshot.
+#[derive(Debug, thiserror::Error)]
+#[error("snapshot has no data to send")]
+struct NotFrozen;
+
+/// Room for one current heartbeat, and for abandoned heartbeats that are still unanswered.
+const HEARTBEATS_MAX: usize = 64;

@@ -1,0 +1,194 @@
+//! How long this node waits for a silent leader.
+//!
+//! The election timeout is right for machines that never stand still. Where the leader's messages
+//! come late, or this node's own timers do, a leader that has been silent for that long is most
+//! likely alive. So this node then waits for several times the longest delay of the last minutes,
+//! before raft's timer may begin an election.
+//!
+//! A leader whose process has ended is replaced earlier: see `duties/failure_detector`.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::raft::types::LeaderId;
+
+/// The longest recent delays, reported by the peer server and by `Duties`.
+#[derive(Debug)]
+pub struct Patience {
+    heartbeat: Duration,
+    /// The upper bound of [`Patience::limit`].
+    most: Duration,
+    delays: Mutex<Delays>,
+}
+
+/// A leader's message.
+#[derive(Debug, Clone, Copy)]
+struct LeaderMessage {
+    leader: LeaderId,
+    at: Instant,
+    /// The time after which the next message was due.
+    next: Duration,
+}
+
+#[derive(Debug)]
+struct Delays {
+    /// The last message.
+    heard: Option<LeaderMessage>,
+    since: Instant,
+    /// The longest delay of the period that began at `since`.
+    longest: Duration,
+    /// The longest delay of the period before.
+    before: Duration,
+    /// The longest delay of the catch-up that is under way, if one is.
+    of_catch_up: Option<Duration>,
+}
+
+impl Patience {
+    /// `timeout` is the longest configured election timeout.
+    pub(crate) fn new(heartbeat: Duration, timeout: Duration) -> Self {
+        let (zero, since) = (Duration::ZERO, Instant::now());
+        let delays = Delays { heard: None, since, longest: zero, before: zero, of_catch_up: None };
+        Self { heartbeat, most: MOST.max(timeout * 2), delays: Mutex::new(delays) }
+    }
+
+    /// Notes an append of `leader`. The next one is due after `next`; 0: an old leader, which does
+    /// not announce it.
+    pub(crate) fn hear(&self, leader: LeaderId, next: Duration) {
+        let next = if next.is_zero() { self.heartbeat } else { next.min(self.most) };
+        let heard = LeaderMessage { leader, at: Instant::now(), next };
+        let before = self.delays.lock().heard.replace(heard);
+        if let Some(before) = before.filter(|before| before.leader == leader) {
+            self.delay(heard.at.saturating_duration_since(before.at).saturating_sub(before.next));
+        }
+    }
+
+    /// How long after its last message the next one of the leader is due.
+    pub(crate) fn next(&self) -> Duration {
+        self.delays.lock().heard.map_or(self.heartbeat, |heard| heard.next)
+    }
+
+    /// Notes that a message or a timer came this much too late.
+    pub fn delay(&self, delay: Duration) {
+        let mut delays = self.delays.lock();
+        if REMEMBERED < delays.since.elapsed() {
+            delays.before = std::mem::take(&mut delays.longest);
+            delays.since = Instant::now();
+        }
+        let Delays { longest, of_catch_up, .. } = &mut *delays;
+        let longest = of_catch_up.as_mut().unwrap_or(longest);
+        *longest = delay.max(*longest);
+    }
+
+    /// Notes whether the leader sends a snapshot or a long log. The delays of that time count only
+    /// until it ends.
+    pub(crate) fn note_catch_up(&self, is_under_way: bool) {
+        let of_catch_up = &mut self.delays.lock().of_catch_up;
+        *of_catch_up = is_under_way.then(|| of_catch_up.unwrap_or_default());
+    }
+
+    /// Forgets all delays, because the leader that has caused them steps down.
+    pub(crate) fn forget(&self) {
+        let mut delays = self.delays.lock();
+        (delays.heard, delays.longest, delays.before) = Default::default();
+    }
+
+    /// The upper bound of [`Patience::limit`].
+    pub fn most(&self) -> Duration {
+        self.most
+    }
+
+    /// How long a leader may be silent before this node stands for election; raft's own timeout
+    /// holds as well.
+    pub fn limit(&self) -> Duration {
+        let delays = self.delays.lock();
+        let longest = delays.longest.max(delays.before).max(delays.of_catch_up.unwrap_or_default());
+        if longest < self.heartbeat / 2 {
+            return Duration::ZERO;
+        }
+        (longest * TIMES).min(self.most)
+    }
+}
+
+/// A delay counts for one to two of these periods.
+const REMEMBERED: Duration = Duration::from_secs(300);
+
+/// The next delay may be much longer than the longest one so far.
+const TIMES: u32 = 8;
+
+/// The default election timeout of etcd.
+const MOST: Duration = Duration::from_millis(1000);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HEARTBEAT: Duration = Duration::from_millis(20);
+
+    fn leader(term: u64) -> LeaderId {
+        LeaderId { term, node_id: 1 }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_that_comes_late_is_waited_for() {
+        let patience = Patience::new(HEARTBEAT, HEARTBEAT * 4);
+        for silence in [0, 20, 25] {
+            tokio::time::advance(Duration::from_millis(silence)).await;
+            patience.hear(leader(1), Duration::ZERO);
+        }
+        assert_eq!(patience.limit(), Duration::ZERO, "it came in time");
+        tokio::time::advance(Duration::from_millis(60)).await;
+        patience.hear(leader(1), Duration::ZERO);
+        assert_eq!(patience.limit(), Duration::from_millis(40) * TIMES);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_heartbeat_that_was_announced_for_later_is_in_time() {
+        let patience = Patience::new(HEARTBEAT, HEARTBEAT * 4);
+        for next in [HEARTBEAT * 3, HEARTBEAT] {
+            patience.hear(leader(1), next);
+            assert_eq!(patience.next(), next);
+            tokio::time::advance(HEARTBEAT * 3).await;
+        }
+        assert_eq!(patience.limit(), Duration::ZERO);
+        patience.hear(leader(1), Duration::MAX);
+        assert_eq!(patience.limit(), HEARTBEAT * 2 * TIMES, "the next one came late");
+        assert_eq!(patience.next(), MOST);
+    }
+
+    /// Otherwise, the death of one leader would delay the election after the death of the next one.
+    #[tokio::test(start_paused = true)]
+    async fn the_silence_between_two_leaders_is_no_delay() {
+        let patience = Patience::new(HEARTBEAT, HEARTBEAT * 4);
+        patience.hear(leader(1), Duration::ZERO);
+        tokio::time::advance(Duration::from_millis(90)).await;
+        patience.hear(leader(2), Duration::ZERO);
+        assert_eq!(patience.limit(), Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_delays_of_a_catch_up_end_with_it() {
+        let patience = Patience::new(HEARTBEAT, HEARTBEAT * 4);
+        patience.delay(HEARTBEAT);
+        patience.note_catch_up(true);
+        patience.delay(HEARTBEAT * 3);
+        patience.note_catch_up(true);
+        assert_eq!(patience.limit(), HEARTBEAT * 3 * TIMES);
+        patience.note_catch_up(false);
+        assert_eq!(patience.limit(), HEARTBEAT * TIMES);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn delays_are_forgotten() {
+        let patience = Patience::new(HEARTBEAT, HEARTBEAT * 4);
+        patience.delay(Duration::from_secs(60));
+        assert_eq!(patience.limit(), MOST);
+        for _ in 0..2 {
+            assert_ne!(patience.limit(), Duration::ZERO);
+            tokio::time::advance(REMEMBERED * 2).await;
+            patience.delay(Duration::ZERO);
+        }
+        assert_eq!(patience.limit(), Duration::ZERO);
+    }
+}

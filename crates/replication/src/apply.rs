@@ -1,8 +1,0 @@
-//! This replica's state: applies entries to the engine, and publishes the applied index.
-//!
-//! ```text
-//!   raft ──entry──▶ applier ──▶ engine::StateMachine ──▶ applied ──▶ readers, status
-//! ```
-
-pub(crate) mod applied;
-pub(crate) mod applier;

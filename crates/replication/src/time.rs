@@ -1,4 +1,0 @@
-//! Cluster time, which follows the leader and does not jump when a wall clock does.
-
-pub(crate) mod clock;
-pub(crate) mod stamps;
