@@ -62,6 +62,12 @@ pub enum Fatal {
 #[derive(Debug)]
 pub struct FatalSignal(watch::Sender<Option<Fatal>>);
 
+impl Default for FatalSignal {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl FatalSignal {
     /// Holds no reason to stop yet.
     pub fn new() -> Self {

@@ -22,6 +22,12 @@ pub struct LeaderContact {
     lost_changed: Notify,
 }
 
+impl Default for LeaderContact {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl LeaderContact {
     /// Counts the start as the last contact.
     pub fn new() -> Self {

@@ -22,6 +22,12 @@ pub struct TestCa {
     issuer: Issuer<'static, KeyPair>,
 }
 
+impl Default for TestCa {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl TestCa {
     /// Creates a CA in a temporary directory.
     pub fn new() -> Self {
