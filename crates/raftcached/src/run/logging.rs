@@ -14,13 +14,28 @@ use crate::streams::STDERR;
 /// Starts logging to standard error. `RUST_LOG` wins over `-v`.
 pub(crate) fn init(verbosity: u8) {
     let told = std::env::var("RUST_LOG").ok().and_then(|told| told.parse().ok());
-    let filter: Targets = told.unwrap_or_else(|| targets(verbosity));
+    let filter: Targets = told.map_or_else(|| targets(verbosity), with_parts_of_replication);
     let output = tracing_subscriber::fmt::layer()
         .with_writer(|| LogWriter)
         .with_ansi(io::stderr().is_terminal());
     let subscriber = tracing_subscriber::registry().with(output).with(filter);
     // Initialization fails only if a subscriber is already installed.
     let _ = subscriber.try_init();
+}
+
+/// Extends each directive for `replication` to the crates that it is built from, unless they have
+/// their own. So `replication::raft=off` also selects `consensus::raft`.
+fn with_parts_of_replication(told: Targets) -> Targets {
+    let mut parts = Vec::new();
+    for (target, level) in &told {
+        if let Some(module) = target.strip_prefix("replication") {
+            parts.extend(
+                ["client", "consensus", "transport"].map(|it| (it.to_owned() + module, level)),
+            );
+        }
+    }
+    parts.retain(|(part, _)| told.iter().all(|(target, _)| target != part));
+    told.with_targets(parts)
 }
 
 /// Queues each write as one line, because the subscriber writes each event at once.
@@ -63,6 +78,17 @@ mod tests {
     use tracing_subscriber::registry::Registry;
 
     use super::*;
+
+    #[test]
+    fn a_directive_for_replication_covers_its_parts() {
+        let told = "replication=info,replication::raft=off,client=off".parse().unwrap();
+        let filter = with_parts_of_replication(told);
+        let shows = |target| filter.would_enable(target, &tracing::Level::INFO);
+        assert!(
+            shows("replication::members") && shows("transport::peer") && shows("consensus::lead")
+        );
+        assert!(!shows("consensus::raft::serve") && !shows("client::link") && !shows("frontend"));
+    }
 
     /// Crate tracing prints warnings if a filter enables a level that is compiled out.
     #[test]
