@@ -105,6 +105,19 @@ check_purity() {
             return 1
         fi
     done
+    for crate in transport client; do
+        tree=$(cargo tree --locked --package "$crate" --edges normal --prefix none) || return 1
+        if grep '^openraft' <<< "$tree"; then
+            echo "FAILED: $crate depends on the crates above"
+            return 1
+        fi
+    done
+    # Code cannot name a crate that its manifest lacks.
+    if grep '^[^#]*openraft[-a-z]*\(\.workspace\)\? *=' {crates/*,benches,fuzz,tests}/Cargo.toml |
+        grep -v '^crates/consensus/'; then
+        echo "FAILED: only consensus may name openraft"
+        return 1
+    fi
 }
 
 # Packages and images take their version from the binary. Helm needs a literal copy.
