@@ -33,9 +33,8 @@ use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 pub use authority::{Authority, IssueError, Issued, Owner};
-#[cfg(any(test, feature = "testing"))]
-pub use certificate::agent_uri;
-pub use certificate::{agent_name, node_name, reason};
+pub(crate) use certificate::{agent_name, node_name};
+pub use certificate::{agent_uri, reason};
 pub use files::{BadFile, PeerTlsFiles, SecretText, TlsError, TlsFile};
 pub use reload::reload_on_change;
 pub use secret::Secrets;

@@ -18,12 +18,12 @@ pub fn agent_uri(name: &str) -> String {
 }
 
 /// The node that a certificate names; `None` unless it names exactly one node.
-pub fn node_name(certificate: &CertificateDer<'_>) -> Option<String> {
+pub(crate) fn node_name(certificate: &CertificateDer<'_>) -> Option<String> {
     name_behind(NODE_URI, certificate)
 }
 
 /// The agent that a certificate names; `None` unless it names exactly one agent.
-pub fn agent_name(certificate: &CertificateDer<'_>) -> Option<String> {
+pub(crate) fn agent_name(certificate: &CertificateDer<'_>) -> Option<String> {
     name_behind(AGENT_URI, certificate)
 }
 
