@@ -203,9 +203,7 @@ impl Agent {
         self.dialer.report.send_if_modified(|last| std::mem::replace(last, report) != *last);
     }
 
-    /// The cluster as one of its nodes sees it, in the JSON of a [`ClusterStatus`].
-    ///
-    /// [`ClusterStatus`]: crate::status::ClusterStatus
+    /// The cluster as one of its nodes sees it, in the JSON of a `ClusterStatus`.
     ///
     /// # Errors
     ///

@@ -44,7 +44,7 @@ use self::replicas::Replicas;
 use crate::write::batcher::Batcher;
 use crate::write::proposer::Proposer;
 
-/// The queues and tasks for one cluster. Requests wait until [`Link::use_if`] allows them.
+/// The queues and tasks for one cluster. Requests wait until `Link::use_if` allows them.
 pub struct Link {
     pub(crate) batcher: Arc<Batcher>,
     pub(crate) fetcher: Arc<Fetcher>,

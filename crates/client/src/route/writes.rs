@@ -1,6 +1,6 @@
 //! The writes of one connection, which keep their order although some are sent a second time.
 //!
-//! While keys move, a connection's unanswered writes of one key are in one [`Run`], so that they are
+//! While keys move, a connection's unanswered writes of one key are in one `Run`, so that they are
 //! all executed or all returned. An endpoint that has not heard of the move yet may have several
 //! runs. If a later write was executed, an earlier one is not sent again and fails, because it would
 //! overwrite the later one.
