@@ -182,6 +182,8 @@ impl Agent {
             sums.memory_limit += stats.memory_limit;
             sums.evictions += stats.evictions;
             sums.evicted_unexpired += stats.evicted_unexpired;
+            sums.unreserved_evictions.in_use += stats.unreserved_evictions.in_use;
+            sums.unreserved_evictions.unused += stats.unreserved_evictions.unused;
             sums.reclaimed += stats.reclaimed;
             sums.flushed += stats.flushed;
             sums.out_of_memory += stats.out_of_memory;

@@ -916,6 +916,11 @@ pub struct Counters {
     pub flushed: u64,
     #[prost(uint64, tag = "6")]
     pub out_of_memory: u64,
+    /// Of keys without a reserve.
+    #[prost(uint64, tag = "7")]
+    pub evicted_in_use: u64,
+    #[prost(uint64, tag = "8")]
+    pub evicted_unused: u64,
 }
 /// The limits of `Settings` in crate `engine`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::{EngineStats, Holder, HolderId, Part, Share};
+use engine::{EngineStats, Evictions, Holder, HolderId, Part, Share};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
@@ -317,6 +317,8 @@ fn stats_of(reply: &pb::StatusReply) -> EngineStats {
         reclaimed,
         flushed,
         out_of_memory,
+        evicted_in_use: in_use,
+        evicted_unused: unused,
     } = reply.counters.unwrap_or_default();
     EngineStats {
         items,
@@ -328,6 +330,7 @@ fn stats_of(reply: &pb::StatusReply) -> EngineStats {
         reclaimed,
         flushed,
         out_of_memory,
+        unreserved_evictions: Evictions { in_use, unused, ..Evictions::default() },
         ..EngineStats::default()
     }
 }

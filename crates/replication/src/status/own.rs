@@ -170,5 +170,7 @@ fn counters(stats: &EngineStats) -> pb::Counters {
         reclaimed: stats.reclaimed,
         flushed: stats.flushed,
         out_of_memory: stats.out_of_memory,
+        evicted_in_use: stats.unreserved_evictions.in_use,
+        evicted_unused: stats.unreserved_evictions.unused,
     }
 }

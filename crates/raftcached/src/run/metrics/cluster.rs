@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use engine::EngineStats;
 use frontend::RequestKind;
 use replication::status::{KeysStatus, ReserveStatus, ShardStatus};
 
@@ -140,6 +141,10 @@ fn node(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Result {
         "Memory for requests and replies of clients.",
         clients.buffers_len,
     )?;
+    removals(engine, families)
+}
+
+fn removals(engine: &EngineStats, families: &mut Families<'_>) -> fmt::Result {
     families.counter(
         "raftcached_evicted_unexpired",
         "Items removed to make room before they had expired.",
