@@ -133,7 +133,8 @@ pub(crate) enum CliCommand {
     Config(ConfigCommand),
     /// Print configuration for an application or a tool
     ///
-    /// The settings keep sessions alive during a failover. For haproxy and systemd, the addresses
+    /// The settings keep sessions alive during a failover. A closing comment gives the option of
+    /// the nodes that protects the sessions from eviction. For haproxy and systemd, the addresses
     /// come from a node. Exit status: 0 done, 1 no node responds, 2 usage.
     #[command(arg_required_else_help = true)]
     Gen(GenerateOptions),

@@ -1,6 +1,8 @@
 //! `raftcached gen`: configuration for applications of this cluster. The documentation has the same
 //! text, and tests run it.
 
+mod stores;
+
 use std::io::Write as _;
 
 use anyhow::Context as _;
@@ -9,10 +11,10 @@ use clap_complete::Shell;
 use clap_mangen::Man;
 use replication::status::{ClusterStatus, NodeStatus};
 
+use self::stores::{blocks, store};
 use crate::commands::cli::{Cli, GenerateOptions, Generated};
 use crate::commands::status;
 use crate::config::values::HostPort;
-use crate::config::{CLIENT_PORT, LOOPBACK};
 use crate::streams::{print_error, print_line};
 
 /// Prints the requested configuration, manual page or completions.
@@ -68,68 +70,6 @@ fn ask(options: &GenerateOptions) -> anyhow::Result<ClusterStatus> {
     runtime.block_on(status::ask(&options.cluster)).context("the nodes' addresses are needed")
 }
 
-/// The documentation page of a session store, and the numbers of its code blocks for memcached
-/// clients and for Redis clients.
-fn page(what: Generated) -> (&'static str, &'static [usize], &'static [usize]) {
-    macro_rules! page {
-        ($name:literal) => {
-            include_str!(concat!("../../../../docs/sessions/", $name, ".md"))
-        };
-    }
-    match what {
-        Generated::Django => (page!("django"), &[0, 1], &[0, 2]),
-        Generated::Express => (page!("express"), &[0, 1], &[2]),
-        Generated::Flask => (page!("flask"), &[0], &[1]),
-        Generated::Laravel => (page!("laravel"), &[0, 1, 2], &[3, 4]),
-        Generated::Mediawiki => (page!("mediawiki"), &[0], &[]),
-        Generated::Php => (page!("php"), &[0], &[1, 2, 3]),
-        Generated::Rack => (page!("rails"), &[1], &[]),
-        Generated::Rails => (page!("rails"), &[0], &[2]),
-        Generated::Simplesamlphp => (page!("simplesamlphp"), &[0, 1], &[]),
-        Generated::Spring => (page!("spring"), &[0], &[]),
-        Generated::Symfony => (page!("symfony"), &[0, 1], &[2, 1]),
-        Generated::Tomcat => (page!("tomcat"), &[0], &[2]),
-        Generated::Tomcat7 => (page!("tomcat"), &[1], &[]),
-        Generated::Bash
-        | Generated::Compose
-        | Generated::Fish
-        | Generated::Haproxy
-        | Generated::Man
-        | Generated::Systemd
-        | Generated::Zsh => ("", &[], &[]),
-    }
-}
-
-/// Extracts the code blocks of a session store from its page, and fills in `address`. The sentence
-/// before each block becomes a comment.
-fn store(what: Generated, is_redis: bool, address: Option<&HostPort>) -> anyhow::Result<String> {
-    let (page, memcached, redis) = page(what);
-    let (parts, usual_port) = if is_redis { (redis, REDIS_PORT) } else { (memcached, CLIENT_PORT) };
-    anyhow::ensure!(
-        !parts.is_empty(),
-        "--redis: there are settings for django, express, flask, laravel, php, rails, symfony, \
-         tomcat and compose"
-    );
-    let usual = HostPort::new(LOOPBACK, usual_port);
-    let address @ HostPort { host, port } = address.unwrap_or(&usual);
-    let blocks = blocks(page);
-    let blocks = parts.iter().filter_map(|part| blocks.get(*part));
-    let parts = blocks.map(|Block { language, sentence, code }| {
-        let (begin, end) = match *language {
-            "xml" => ("<!-- ", " -->"),
-            "js" | "java" => ("// ", ""),
-            "ini" => ("; ", ""),
-            _ => ("# ", ""),
-        };
-        let code = code
-            .replace(&usual.to_string(), &address.to_string())
-            .replace(&format!("'{LOOPBACK}', {usual_port}"), &format!("'{host}', {port}"))
-            .replace(&format!("\"{LOOPBACK}\", {usual_port}"), &format!("\"{host}\", {port}"));
-        format!("{begin}{sentence}{end}\n{code}")
-    });
-    Ok(parts.collect::<Vec<_>>().join("\n"))
-}
-
 /// HAProxy's configuration for the nodes of `cluster`.
 fn haproxy(cluster: &ClusterStatus) -> anyhow::Result<String> {
     let page = include_str!("../../../../docs/sessions.md");
@@ -176,33 +116,6 @@ fn systemd(cluster: &ClusterStatus) -> String {
         .replace("n1.example:21211,n2.example:21211,n3.example:21211", &peers.join(","))
 }
 
-/// A block of code on a page of the documentation.
-struct Block<'a> {
-    language: &'a str,
-    /// The last line of text before the block.
-    sentence: &'a str,
-    /// The lines of the block, each with its newline.
-    code: String,
-}
-
-fn blocks(page: &str) -> Vec<Block<'_>> {
-    let (mut blocks, mut sentence) = (Vec::new(), "");
-    let mut lines = page.lines();
-    while let Some(line) = lines.next() {
-        if let Some(language) = line.strip_prefix("```") {
-            let code = lines.by_ref().take_while(|line| *line != "```");
-            let code = code.map(|line| format!("{line}\n")).collect();
-            blocks.push(Block { language, sentence, code });
-        } else if !line.is_empty() {
-            sentence = line;
-        }
-    }
-    blocks
-}
-
-/// The port of `--redis-listen` on the pages.
-const REDIS_PORT: u16 = 6379;
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -215,41 +128,6 @@ mod tests {
         };
         let nodes = ["a", "b"].map(node).to_vec();
         ClusterStatus { quorum: true, nodes, ..ClusterStatus::default() }
-    }
-
-    #[test]
-    fn the_application_gets_its_own_address() {
-        let address = HostPort::new("10.0.0.7", 11300);
-        for (what, is_redis, want) in [
-            (Generated::Tomcat, false, "memcachedNodes=\"10.0.0.7:11300\""),
-            (Generated::Tomcat7, false, "memcachedNodes=\"n1:10.0.0.7:11300\""),
-            (Generated::Symfony, false, "('10.0.0.7', 11300)"),
-            (Generated::Laravel, false, "('10.0.0.7', 11300)"),
-            (Generated::Simplesamlphp, false, "('10.0.0.7', 11300)"),
-            (Generated::Rack, false, "Rack::Session::Dalli, memcache_server: \"10.0.0.7:11300\""),
-            (Generated::Spring, false, "(\"10.0.0.7\", 11300)"),
-            (Generated::Django, true, "redis://10.0.0.7:11300"),
-            (Generated::Express, true, "redis://10.0.0.7:11300"),
-            (Generated::Flask, true, "redis://10.0.0.7:11300"),
-            (Generated::Laravel, true, "tcp://10.0.0.7:11300"),
-            (Generated::Php, true, "tcp://10.0.0.7:11300"),
-            (Generated::Rails, true, "redis://10.0.0.7:11300"),
-            (Generated::Symfony, true, "('10.0.0.7', 11300"),
-            (Generated::Tomcat, true, "redis://10.0.0.7:11300"),
-        ] {
-            let text = store(what, is_redis, Some(&address)).unwrap();
-            assert!(text.contains(want), "{want}: {text}");
-            assert!(!text.contains("11211") && !text.contains("6379"), "{text}");
-            // A Markdown link would be noise in a configuration file.
-            let comment = text.lines().next().unwrap_or_default();
-            assert!(comment.len() < 100 && !comment.contains("]("), "{comment}");
-        }
-    }
-
-    #[test]
-    fn a_store_without_a_redis_client_is_refused() {
-        let error = store(Generated::Spring, true, None).unwrap_err();
-        assert!(error.to_string().starts_with("--redis: there are settings for"), "{error}");
     }
 
     #[test]

@@ -1,0 +1,277 @@
+//! The settings of session stores, extracted from their pages in the documentation.
+
+use anyhow::Context as _;
+
+use crate::commands::cli::Generated;
+use crate::config::values::HostPort;
+use crate::config::{CLIENT_PORT, LOOPBACK};
+
+/// The port of `--redis-listen` on the pages.
+const REDIS_PORT: u16 = 6379;
+
+/// The maximum width of the closing comment.
+const COLUMNS: usize = 100;
+
+/// The words with which a page introduces the option against eviction. The option follows as a code
+/// span that ends the sentence.
+const PROTECTION: &str = "To [protect sessions from eviction]\
+                          (../sessions.md#reserve-memory-for-sessions), start every node with ";
+
+/// The documentation page of a session store, and the numbers of its code blocks for memcached
+/// clients and for Redis clients.
+fn page(what: Generated) -> (&'static str, &'static [usize], &'static [usize]) {
+    macro_rules! page {
+        ($name:literal) => {
+            include_str!(concat!("../../../../../docs/sessions/", $name, ".md"))
+        };
+    }
+    match what {
+        Generated::Django => (page!("django"), &[0, 1], &[0, 2]),
+        Generated::Express => (page!("express"), &[0, 1], &[2]),
+        Generated::Flask => (page!("flask"), &[0], &[1]),
+        Generated::Laravel => (page!("laravel"), &[0, 1, 2], &[3, 4]),
+        Generated::Mediawiki => (page!("mediawiki"), &[0], &[]),
+        Generated::Php => (page!("php"), &[0], &[1, 2, 3]),
+        Generated::Rack => (page!("rails"), &[1], &[]),
+        Generated::Rails => (page!("rails"), &[0], &[2]),
+        Generated::Simplesamlphp => (page!("simplesamlphp"), &[0, 1], &[]),
+        Generated::Spring => (page!("spring"), &[0], &[]),
+        Generated::Symfony => (page!("symfony"), &[0, 1], &[2, 1]),
+        Generated::Tomcat => (page!("tomcat"), &[0], &[2]),
+        Generated::Tomcat7 => (page!("tomcat"), &[1], &[]),
+        Generated::Bash
+        | Generated::Compose
+        | Generated::Fish
+        | Generated::Haproxy
+        | Generated::Man
+        | Generated::Systemd
+        | Generated::Zsh => ("", &[], &[]),
+    }
+}
+
+/// Extracts the code blocks of a session store from its page, and fills in `address`. The sentence
+/// before each block becomes a comment, and so does the paragraph on eviction.
+pub(super) fn store(
+    what: Generated,
+    is_redis: bool,
+    address: Option<&HostPort>,
+) -> anyhow::Result<String> {
+    let (page, memcached, redis) = page(what);
+    let (parts, usual_port) = if is_redis { (redis, REDIS_PORT) } else { (memcached, CLIENT_PORT) };
+    anyhow::ensure!(
+        !parts.is_empty(),
+        "--redis: there are settings for django, express, flask, laravel, php, rails, symfony, \
+         tomcat and compose"
+    );
+    let usual = HostPort::new(LOOPBACK, usual_port);
+    let address @ HostPort { host, port } = address.unwrap_or(&usual);
+    let blocks = blocks(page);
+    // A Redis section may reuse an earlier block, so its paragraph follows its highest number.
+    let protection = parts.iter().max().and_then(|part| blocks.get(*part)?.protection);
+    let blocks: Vec<_> = parts.iter().filter_map(|part| blocks.get(*part)).collect();
+    let closing = blocks.last().and_then(|last| closing_comment(last.language, protection?));
+    let closing = closing.context("the documentation has no option against eviction")?;
+    let parts = blocks.iter().map(|Block { language, sentence, code, .. }| {
+        let (begin, end) = comment_marks(language);
+        let code = code
+            .replace(&usual.to_string(), &address.to_string())
+            .replace(&format!("'{LOOPBACK}', {usual_port}"), &format!("'{host}', {port}"))
+            .replace(&format!("\"{LOOPBACK}\", {usual_port}"), &format!("\"{host}\", {port}"));
+        format!("{begin}{sentence}{end}\n{code}")
+    });
+    Ok(parts.chain([closing]).collect::<Vec<_>>().join("\n"))
+}
+
+/// The text before and after a comment of one line.
+fn comment_marks(language: &str) -> (&'static str, &'static str) {
+    match language {
+        "xml" => ("<!-- ", " -->"),
+        "js" | "java" => ("// ", ""),
+        "ini" => ("; ", ""),
+        _ => ("# ", ""),
+    }
+}
+
+/// Renders the rest of a [`PROTECTION`] paragraph as a comment. The option gets a line of its own,
+/// so that it can be copied without punctuation.
+fn closing_comment(language: &str, paragraph: &str) -> Option<String> {
+    let (option, remarks) = paragraph.strip_prefix('`')?.split_once("`.")?;
+    // An XML comment may not contain the `--` of an option, but a processing instruction may.
+    let (open, margin, close) = match language {
+        "xml" => ("<?raftcached\n", "  ", "?>\n"),
+        _ => ("", comment_marks(language).0, ""),
+    };
+    let mut lines = vec![
+        "To protect sessions from eviction, start every node with:".to_owned(),
+        format!("    {option}"),
+    ];
+    lines.extend(wrap(remarks.trim(), COLUMNS - margin.len()));
+    Some(format!("{open}{margin}{}\n{close}", lines.join(&format!("\n{margin}"))))
+}
+
+/// Breaks `text` into lines of at most `width` bytes, but never within a code span.
+fn wrap(text: &str, width: usize) -> Vec<String> {
+    let mut in_code = false;
+    let words = text.split(|character| {
+        in_code ^= character == '`';
+        character == ' ' && !in_code
+    });
+    let mut lines: Vec<String> = Vec::new();
+    for word in words.filter(|word| !word.is_empty()) {
+        match lines.last_mut() {
+            Some(line) if line.len() + 1 + word.len() <= width => line.extend([" ", word]),
+            _ => lines.push(word.to_owned()),
+        }
+    }
+    lines
+}
+
+/// A block of code on a page of the documentation.
+pub(super) struct Block<'a> {
+    pub(super) language: &'a str,
+    /// The last line of text before the block.
+    sentence: &'a str,
+    /// The lines of the block, each with its newline.
+    pub(super) code: String,
+    /// The first paragraph after the block that begins with [`PROTECTION`], without these words.
+    protection: Option<&'a str>,
+}
+
+pub(super) fn blocks(page: &str) -> Vec<Block<'_>> {
+    let (mut blocks, mut sentence) = (Vec::new(), "");
+    let mut lines = page.lines();
+    while let Some(line) = lines.next() {
+        if let Some(language) = line.strip_prefix("```") {
+            let code = lines.by_ref().take_while(|line| *line != "```");
+            let code = code.map(|line| format!("{line}\n")).collect();
+            blocks.push(Block { language, sentence, code, protection: None });
+        } else if let Some(paragraph) = line.strip_prefix(PROTECTION) {
+            for block in &mut blocks {
+                block.protection.get_or_insert(paragraph);
+            }
+        } else if !line.is_empty() {
+            sentence = line;
+        }
+    }
+    blocks
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::ValueEnum as _;
+
+    use super::*;
+    use crate::config::values::{List, Reserve};
+
+    /// The output for every store and client.
+    fn outputs() -> Vec<(Generated, bool, String)> {
+        let mut outputs = Vec::new();
+        for &what in Generated::value_variants() {
+            let (_, memcached, redis) = page(what);
+            for (is_redis, parts) in [(false, memcached), (true, redis)] {
+                if !parts.is_empty() {
+                    outputs.push((what, is_redis, store(what, is_redis, None).unwrap()));
+                }
+            }
+        }
+        outputs
+    }
+
+    /// The closing comment of an output, and the option in it.
+    fn closing(text: &str) -> (&str, &str) {
+        let (_, comment) = text.rsplit_once("\n\n").unwrap();
+        let (_, rest) = comment.split_once("start every node with:\n").unwrap();
+        (comment, rest.lines().next().unwrap().trim_start_matches([' ', '#', ';', '/']))
+    }
+
+    #[test]
+    fn every_store_prints_a_reserve_that_a_node_accepts() {
+        for (what, _, text) in outputs() {
+            let (_, option) = closing(&text);
+            if what == Generated::Tomcat7 {
+                assert_eq!(option, "-M", "its keys cannot have a prefix");
+                continue;
+            }
+            let value = option.strip_prefix("--reserve ").unwrap();
+            assert_eq!(value.parse::<List<Reserve>>().unwrap().0.len(), 1, "{option}");
+            let needs_no_quotes = |c: char| c.is_ascii_alphanumeric() || "._:=%".contains(c);
+            assert!(value.chars().all(needs_no_quotes), "{option}");
+        }
+    }
+
+    #[test]
+    fn each_client_gets_the_option_of_its_own_section() {
+        for (what, is_redis, want) in [
+            (Generated::Php, false, "--reserve memc.sess.key.=25%"),
+            (Generated::Php, true, "--reserve PHPREDIS_SESSION:=25%"),
+            (Generated::Rails, false, "--reserve rack:session:=25%"),
+            (Generated::Rails, true, "--reserve _session_id:=25%"),
+            (Generated::Symfony, false, "--reserve sf2s=25%"),
+            (Generated::Symfony, true, "--reserve sf_s=25%"),
+        ] {
+            assert_eq!(closing(&store(what, is_redis, None).unwrap()).1, want);
+        }
+    }
+
+    #[test]
+    fn the_closing_comment_has_the_syntax_of_the_last_block() {
+        for (what, is_redis, text) in outputs() {
+            let (comment, _) = closing(&text);
+            let (lines, margin) = match (what, is_redis) {
+                (Generated::Tomcat | Generated::Tomcat7, _) => {
+                    let inner = comment.strip_prefix("<?raftcached\n").unwrap();
+                    (inner.strip_suffix("?>\n").unwrap(), "  ")
+                }
+                (Generated::Express | Generated::Spring, _) => (comment, "// "),
+                (Generated::Php, false) => (comment, "; "),
+                _ => (comment, "# "),
+            };
+            for line in lines.lines() {
+                assert!(line.starts_with(margin) && line.len() <= COLUMNS, "{line}");
+                // `?>` would end a processing instruction, and also a comment in PHP.
+                assert!(!line.contains("](") && !line.contains("?>"), "{line}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_code_span_stays_on_one_line() {
+        assert_eq!(wrap("a b `c d e`. f", 7), ["a b", "`c d e`.", "f"]);
+        assert!(wrap("", 7).is_empty());
+    }
+
+    #[test]
+    fn the_application_gets_its_own_address() {
+        let address = HostPort::new("10.0.0.7", 11300);
+        for (what, is_redis, want) in [
+            (Generated::Tomcat, false, "memcachedNodes=\"10.0.0.7:11300\""),
+            (Generated::Tomcat7, false, "memcachedNodes=\"n1:10.0.0.7:11300\""),
+            (Generated::Symfony, false, "('10.0.0.7', 11300)"),
+            (Generated::Laravel, false, "('10.0.0.7', 11300)"),
+            (Generated::Simplesamlphp, false, "('10.0.0.7', 11300)"),
+            (Generated::Rack, false, "Rack::Session::Dalli, memcache_server: \"10.0.0.7:11300\""),
+            (Generated::Spring, false, "(\"10.0.0.7\", 11300)"),
+            (Generated::Django, true, "redis://10.0.0.7:11300"),
+            (Generated::Express, true, "redis://10.0.0.7:11300"),
+            (Generated::Flask, true, "redis://10.0.0.7:11300"),
+            (Generated::Laravel, true, "tcp://10.0.0.7:11300"),
+            (Generated::Php, true, "tcp://10.0.0.7:11300"),
+            (Generated::Rails, true, "redis://10.0.0.7:11300"),
+            (Generated::Symfony, true, "('10.0.0.7', 11300"),
+            (Generated::Tomcat, true, "redis://10.0.0.7:11300"),
+        ] {
+            let text = store(what, is_redis, Some(&address)).unwrap();
+            assert!(text.contains(want), "{want}: {text}");
+            assert!(!text.contains("11211") && !text.contains("6379"), "{text}");
+            // A Markdown link would be noise in a configuration file.
+            let comment = text.lines().next().unwrap_or_default();
+            assert!(comment.len() < 100 && !comment.contains("]("), "{comment}");
+        }
+    }
+
+    #[test]
+    fn a_store_without_a_redis_client_is_refused() {
+        let error = store(Generated::Spring, true, None).unwrap_err();
+        assert!(error.to_string().starts_with("--redis: there are settings for"), "{error}");
+    }
+}
