@@ -61,7 +61,7 @@ def php_servers(name: str, settings: dict[str, str], in_quick: bool = False) -> 
 
 def tomcats(name: str, **settings: str) -> Store:
     return Store(name, "tomcat", "JSESSIONID", tomcat, has_day=False, servers=2, settings=settings,
-                 health="/health", in_quick=False)
+                 health="/health", has_node_option=False, in_quick=False)
 
 
 TEXT = {"memcached.sess_binary_protocol": "Off"}

@@ -25,6 +25,7 @@ sys.path.insert(0, str(HERE.parent / "shared"))
 import balanced  # noqa: E402
 import cluster  # noqa: E402
 import day  # noqa: E402
+import reserves  # noqa: E402
 import scenario  # noqa: E402
 import stores  # noqa: E402
 import users  # noqa: E402
@@ -53,7 +54,9 @@ class Scenario(scenario.Scenario):
     """One store behind one of `FRONTS`, from start to verdict."""
 
     def __init__(self, store, directory, arguments):
-        super().__init__(arguments.kind, directory)
+        options = reserves.node_options(store) if arguments.kind == "raftcached" else []
+        super().__init__(arguments.kind, directory, options)
+        self.has_reserve, self.reserve = "--reserve" in options, None
         self.store, self.front_name = store, arguments.front or store.front
         self.is_balanced = store.servers > 1
         settings = store.settings | dict(arguments.set)
@@ -116,6 +119,8 @@ class Scenario(scenario.Scenario):
             for user in self.guests + self.users:
                 if fault := user.click():
                     raise RuntimeError(f"a login failed: {fault}")
+            if self.has_reserve:
+                self.reserve = reserves.check(self.backend, len(self.guests + self.users))
             self.broken = {claim: play(self.user()) for claim, play in self.store.promises.items()}
             for visitor in self.workers:
                 visitor.start()
@@ -275,6 +280,8 @@ def judge(report, played):
         report.check(f"{name}: {claim}", seen == expected, seen)
     if played.day_only:
         return
+    if played.has_reserve:
+        report.check(f"{name}: the documented reserve holds the sessions", *played.reserve)
     faults = []
     for phase, _ in played.phases:
         # A click belongs to the phase in which it ended, because a kill hits pages in flight.

@@ -19,9 +19,11 @@ LINES_SHOWN = 5
 class Scenario:
     """One variant from start to verdict: a backend, workers, and which phase was when."""
 
-    def __init__(self, kind, directory):
+    def __init__(self, kind, directory, options=()):
+        """`options` go to every node of raftcached."""
         self.kind = kind
-        self.backend = cluster.backend(kind, directory)
+        self.backend = (cluster.RaftCluster(directory, options) if kind == "raftcached"
+                        else cluster.backend(kind, directory))
         self.stop_workers = threading.Event()
         self.workers = []
         self.phases = []

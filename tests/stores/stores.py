@@ -16,6 +16,13 @@ APPS = pathlib.Path(__file__).resolve().parent / "apps"
 PAGES = cluster.ROOT / "docs" / "sessions"
 # The ports that every page gives to the application, for memcached and for Redis clients.
 PORTS_ON_PAGES = re.compile("11211|6379")
+# The additions that the pages name for stores without a default key prefix, as a pattern and its
+# replacement.
+PREFIX_ADDITIONS = {
+    "express": (r"new MemjsStore\(\{", r"\g<0> prefix: 'sess:',"),
+    "spring": (r"memcached\.(set|get|delete)\(", r'\g<0>"sess:" + '),
+    "tomcat": (r"<Manager", r'\g<0> storageKeyPrefix="static:sess"'),
+}
 
 
 @dataclasses.dataclass
@@ -59,6 +66,10 @@ class Store:
     in_other_debian: bool = True
     # Additions to the settings of the page.
     settings: dict[str, str] = dataclasses.field(default_factory=dict)
+    # Its name for `raftcached gen`, if that is not the name of its page.
+    software: str | None = None
+    # Whether the nodes get the option against eviction that its page gives.
+    has_node_option: bool = True
     # The fields below are for balanced.py.
     servers: int = 1
     front: str = "agent"
@@ -70,6 +81,25 @@ class Store:
     in_quick: bool = True
 
 
+def raftcached(*arguments):
+    return subprocess.run([cluster.RaftCluster.binary(), *arguments], stdout=subprocess.PIPE,
+                          text=True, check=False)
+
+
+def generate(software, is_redis):
+    """The output of `raftcached gen`."""
+    done = raftcached("gen", software, *(["--redis"] if is_redis else []))
+    done.check_returncode()
+    return done.stdout
+
+
+def adapt(code, name, place):
+    """Gives code the port of this application's session store, and a key prefix if it has none."""
+    if name in PREFIX_ADDITIONS:
+        code = re.sub(*PREFIX_ADDITIONS[name], code)
+    return PORTS_ON_PAGES.sub(str(place.store_port), code)
+
+
 def blocks(page):
     """The code on a page, in order."""
     text = (PAGES / f"{page}.md").read_text(encoding="utf-8")
@@ -77,8 +107,8 @@ def blocks(page):
 
 
 def block(page, number, place):
-    """One code block of a page, with the port of this application's session store."""
-    return PORTS_ON_PAGES.sub(str(place.store_port), blocks(page)[number])
+    """One code block of a page, adapted to this application."""
+    return adapt(blocks(page)[number], page, place)
 
 
 def fill(template, page, place, name=None):
@@ -200,14 +230,14 @@ def spring(place):
         "SERVER_PORT": str(place.port), "SERVER_ADDRESS": cluster.HOST}
 
 
-def tomcat(place, version, number, options):
-    """A Tomcat as its archive has it, with the page's `Manager` in conf/context.xml."""
+def tomcat(place, version, software, options):
+    """A Tomcat as its archive has it, with the whole output of `gen` in conf/context.xml."""
     home, base = place.store / version, place.work
     (base / "conf").mkdir()
     for name in ("catalina.properties", "web.xml"):
         shutil.copy(home / "conf" / name, base / "conf")
     shutil.copy(APPS / "server.xml", base / "conf")
-    manager = block("tomcat", number, place)
+    manager = adapt(generate(software, place.is_redis), software, place)
     (base / "conf" / "context.xml").write_text(f"<Context>{manager}</Context>", encoding="utf-8")
     classes = base / "webapps/ROOT/WEB-INF/classes"
     classes.mkdir(parents=True)
@@ -219,14 +249,14 @@ def tomcat(place, version, number, options):
 
 
 def tomcat9(place):
-    return tomcat(place, "tomcat9", 2 if place.is_redis else 0, ["-Dmsm.maxReconnectDelay=1"])
+    return tomcat(place, "tomcat9", "tomcat", ["-Dmsm.maxReconnectDelay=1"])
 
 
 def tomcat7(place):
     packages = ("lang", "lang.reflect", "io", "util", "util.concurrent")
     opened = [f"--add-opens=java.base/java.{package}=ALL-UNNAMED" for package in packages]
     # Not bin/catalina.sh: it passes an option that Java 9 and later refuse.
-    return tomcat(place, "tomcat7", 1,
+    return tomcat(place, "tomcat7", "tomcat7",
                   ["--patch-module", f"java.base={place.store}/tomcat7/java17", *opened])
 
 
@@ -270,7 +300,7 @@ REPORTS_LOSS = {"a session that was not stored is an error": store_too_much}
 LOCKS = {"parallel requests with a lock lose no change": click_in_parallel}
 STORES = (
     Store("tomcat", "tomcat", "JSESSIONID", tomcat9),
-    Store("tomcat7", "tomcat", "JSESSIONID", tomcat7, in_quick=False),
+    Store("tomcat7", "tomcat", "JSESSIONID", tomcat7, software="tomcat7", in_quick=False),
     Store("php", "php", "PHPSESSID", php),
     Store("symfony", "symfony", "PHPSESSID", symfony, in_quick=False),
     # MediaWiki renews a session after more than half of its lifetime, in whole seconds.
@@ -285,7 +315,8 @@ STORES = (
     Store("flask", "flask", "session", flask, REPORTS_LOSS),
     Store("openstack", "openstack", "token", openstack, has_day=False),
     Store("rails", "rails", "_session_id", lambda place: puma(place, "rails.ru")),
-    Store("rack", "rails", "rack.session", lambda place: puma(place, "rack.ru"), in_quick=False),
+    Store("rack", "rails", "rack.session", lambda place: puma(place, "rack.ru"), software="rack",
+          in_quick=False),
     Store("express", "express", "connect.sid", express),
     Store("spring", "spring", "SESSION", spring),
     with_redis("tomcat-redis", "tomcat", "JSESSIONID", tomcat9),

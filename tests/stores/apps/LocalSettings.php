@@ -2,7 +2,7 @@
 $wgSecretKey = 'for tests';
 $wgCookiePrefix = 'wiki';
 $wgDBtype = 'sqlite';
-$wgDBname = 'wiki';
+$wgDBname = 'my_wiki';
 $wgSQLiteDataDir = __DIR__;
 $wgServer = 'http://127.0.0.1';
 $wgLocalisationCacheConf['storeClass'] = LCStoreNull::class;

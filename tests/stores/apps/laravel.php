@@ -59,6 +59,9 @@ class Settings
                 Illuminate\Session\SessionServiceProvider::class,
                 AppServiceProvider::class,
             ]],
+            // The key prefixes of a new Laravel 8 application.
+            'cache' => ['prefix' => 'laravel_cache'],
+            'database' => ['redis' => ['options' => ['prefix' => 'laravel_database_']]],
             'logging' => ['default' => 'errors', 'channels' => ['errors' => ['driver' => 'errorlog']]],
             'session' => [
                 'driver' => env('SESSION_DRIVER'),
