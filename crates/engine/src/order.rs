@@ -68,7 +68,15 @@ impl Tournament {
     }
 
     /// Sets a leaf, and updates its ancestors up to the first one that does not change.
-    pub(crate) fn set(&mut self, leaf: usize, mut rank: Rank) {
+    #[inline]
+    pub(crate) fn set(&mut self, leaf: usize, rank: Rank) {
+        // Most writes change no leaf, and are spared the call.
+        if self.leaf(leaf) != rank {
+            self.climb(leaf, rank);
+        }
+    }
+
+    fn climb(&mut self, leaf: usize, mut rank: Rank) {
         let mut index = self.first_leaf + leaf;
         while let Some(node) = self.nodes.get_mut(index).filter(|node| **node != rank) {
             let old = std::mem::replace(node, rank);

@@ -353,15 +353,10 @@ pub(crate) fn decode_item(cursor: &mut Cursor<'_>) -> Option<Item> {
     Some(Item { data, flags, deadline, cas, marks: Marks::NONE })
 }
 
-/// Hashes up to eight words into one.
+/// Hashes words into one.
 #[inline]
 pub(crate) fn mix<const N: usize>(words: [u64; N]) -> u64 {
-    const { assert!(N <= 8) };
-    let mut bytes = [0; 64];
-    for (space, word) in bytes.chunks_exact_mut(8).zip(words) {
-        space.copy_from_slice(&word.to_le_bytes());
-    }
-    bytes.get(..8 * N).map_or(0, xxh3_64)
+    xxh3_64(words.map(u64::to_le_bytes).as_flattened())
 }
 
 /// Bytes that [`Outcomes::encode`] did not write.

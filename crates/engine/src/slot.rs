@@ -41,6 +41,7 @@ impl Slot {
     }
 
     /// This item's share of the state's digest.
+    #[inline]
     pub(crate) fn digest(&self) -> u64 {
         // An unmarked item on probation has the same digest as in state versions without marks and
         // segments.
