@@ -1,11 +1,10 @@
 //! Part `instructions`: what one command costs a lone node with a full cache, counted by callgrind.
 //!
-//! Counts hold on a busy machine, and show changes that timing cannot resolve. They leave out the
-//! kernel and the misses of the processor's cache.
+//! Counts leave out the kernel and the misses of the processor's cache. Those of writes depend on
+//! the size of batches, and so on timing: use an idle machine.
 
 use std::fmt;
 use std::io::Write as _;
-use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -92,13 +91,16 @@ struct Node {
 impl Node {
     fn start(program: &Path, items: u64, directory: &Path) -> anyhow::Result<Self> {
         let (port, counts) = (free_port()?, directory.join("counts"));
-        let mut command = Command::new("valgrind");
+        let mut command = Command::new("env");
+        // Under valgrind a node is slow, and would measure itself. Old releases lack the option.
+        command.args(["RAFTCACHED_DETECT_SLOW_NODES=false", "valgrind"]);
         command.args(["--tool=callgrind", "--instr-atstart=no", "--fair-sched=yes"]);
         command.arg(format!("--callgrind-out-file={}", counts.display())).arg(program);
         command.args(["server", "-t", "1", "-l", "127.0.0.1", "-p", &port.to_string()]);
         command.args(["-m", &((items * ITEM_BYTES) >> 20).to_string()]);
         let mut process = Process::launch(&command, &directory.join("node.log"))?;
-        process.wait_until("listening", |_| TcpStream::connect(("127.0.0.1", port)).is_ok())?;
+        let is_ready = |log: String| log.contains("ready for clients");
+        process.wait_until("ready", |node| node.output().is_ok_and(is_ready))?;
         let (client, rng) = (TextClient::connect(port)?, StdRng::seed_from_u64(0));
         Ok(Self { process, client, counts, dumps: 0, stored: 0, rng })
     }
@@ -181,4 +183,5 @@ const ITEM_BYTES: u64 = 212;
 /// Commands other than `SetNew` choose among this many of the newest keys.
 const USED_KEYS: u64 = 15_000;
 const COMMANDS: u64 = 50_000;
-const PIPELINE: u64 = 50;
+/// Long, so that the cost of a log entry counts little.
+const PIPELINE: u64 = 500;
