@@ -15,7 +15,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args as _, Command, Parser};
 
 use crate::config::options::{Options, value_name};
-use crate::config::secrets;
+use crate::config::secrets::{self, SECRET_VARIABLE};
 use crate::streams::print_error;
 
 /// Reads the words of a command line, and the environment except for service links. Refuses a
@@ -55,12 +55,31 @@ pub(crate) fn warn(is_node: bool) {
         );
     }
     let options = Options::augment_args(Command::new("server"));
+    let known = options.get_arguments().filter_map(|arg| arg.get_env()?.to_str());
+    let known: Vec<_> = known.chain([SECRET_VARIABLE]).chain(OF_OTHER_COMMANDS).collect();
+    for (name, _) in std::env::vars_os() {
+        if let Some((name, meant)) = name.to_str().and_then(|it| Some((it, meant_by(it, &known)?)))
+        {
+            tracing::warn!("{name} ignored: there is no such variable; did you mean {meant}?");
+        }
+    }
     for (variable, value) in options.get_arguments().filter_map(link) {
         tracing::warn!(
             "{variable}={value} ignored: Kubernetes or docker --link has set it, as the address or \
              the name of another container"
         );
     }
+}
+
+/// The known variable of which `name` is probably a misspelling. Other unknown names are those of
+/// service links or of the user's scripts.
+fn meant_by<'k>(name: &str, known: &[&'k str]) -> Option<&'k str> {
+    let plain = |name: &str| name.replace(['-', '_'], "").to_ascii_uppercase();
+    let distance = |known: &&str| strsim::damerau_levenshtein(&plain(known), &plain(name));
+    // Short names of options are only a few edits apart from any other word.
+    let is_near = |known: &&str| distance(known) <= (known.len() - "RAFTCACHED".len()) / 5;
+    let nearest = known.iter().copied().filter(is_near).min_by_key(distance);
+    nearest.filter(|_| !known.contains(&name))
 }
 
 /// Ignores the variable of an option if it is a service link, and white space around its value.
@@ -175,6 +194,8 @@ fn is_link(name: &str, value: &str) -> bool {
 }
 
 const AGENT_CLUSTER: &str = "RAFTCACHED_AGENT_CLUSTER";
+const OF_OTHER_COMMANDS: [&str; 4] =
+    [AGENT_CLUSTER, "RAFTCACHED_ADMIN", "RAFTCACHED_AGENT_MOVE_FROM", "RAFTCACHED_CLUSTER"];
 
 #[cfg(test)]
 mod tests {
@@ -190,6 +211,24 @@ mod tests {
             ("it's", false),
         ] {
             assert_eq!(is_quoted(value), want, "{value}");
+        }
+    }
+
+    #[test]
+    fn a_misspelt_variable_is_told_from_a_foreign_one() {
+        let known = ["RAFTCACHED_DATA_DIR", "RAFTCACHED_JOIN", "RAFTCACHED_PORT"];
+        let cases = [
+            ("RAFTCACHED_DATADIR", Some(0)),
+            ("raftcached_data-dir", Some(0)),
+            ("RAFTCACHE_DATA_DIR", Some(0)),
+            ("RAFTCACHED_JION", Some(1)),
+            ("RAFTCACHED_DATA_DIR", None),
+            ("RAFTCACHED_BIN", None),
+            ("RAFTCACHED_SERVICE_PORT", None),
+            ("PATH", None),
+        ];
+        for (name, want) in cases {
+            assert_eq!(meant_by(name, &known), want.map(|it| known[it]), "{name}");
         }
     }
 
