@@ -9,6 +9,7 @@
 
 pub mod report;
 mod sharing;
+pub mod standby;
 
 use std::future::pending;
 use std::io;

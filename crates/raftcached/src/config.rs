@@ -67,6 +67,8 @@ pub(crate) struct Config {
     pub(crate) begin_from: Option<PathBuf>,
     /// If set, the process holds no items and acts as an agent of this member's cluster.
     pub(crate) without_copy: Option<HostPort>,
+    /// The leader that has a vote for this node, which served without a copy before.
+    pub(crate) called_up_by: Option<HostPort>,
     pub(crate) memory_limit: u64,
     pub(crate) evict: bool,
     /// Together at most `memory_limit`.
@@ -114,6 +116,7 @@ impl TryFrom<Options> for Config {
             reserves: reserves(&options, memory_limit)?,
             begin_from: options.begin_from,
             without_copy: options.without_copy,
+            called_up_by: options.called_up_by,
             memory_limit,
             evict: !options.disable_evictions.unwrap_or(false),
             item_len_max,

@@ -6,8 +6,8 @@
 //!                       └─▶ due: other voters, another leader                 one after the other
 //! ```
 //!
-//! The log's length, cluster time, and failed and slow leaders have tasks of their own, because they wait for
-//! something else than a clock.
+//! The log's length, cluster time, the roll call, and failed and slow leaders have tasks of their
+//! own, because they wait for something else than a clock.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,18 +24,18 @@ use transport::peer::member::ReplicaId;
 
 use crate::members::Members;
 
-pub(crate) mod compare;
 pub(crate) mod due;
 pub(crate) mod failure_detector;
 pub(crate) mod lease;
 pub(crate) mod report_uses;
-pub(crate) mod settings;
+pub(crate) mod roll_call;
+mod settings;
 pub(crate) mod slow_nodes;
 pub(crate) mod tick;
 pub(crate) mod trim_log;
 pub(crate) mod verify_clock;
 
-use due::{Duty, due, successor};
+use due::{Duty, due, due_removal, successor, successor_of_stuck};
 
 /// The task that maintains the lease, the disk space flags and the set of voters.
 pub(crate) struct Duties {
@@ -145,15 +145,20 @@ impl Duties {
         }
         self.members.replica.signals.note_logs(view);
         let gone = self.members.replica.timing.voter_gone();
-        let is_dead =
-            |id| !view.answered_within(id, gone) && self.members.silence.has_lasted(id, gone);
+        let is_dead = |id| self.members.roster.is_silent_for(view, id, gone);
         let closed =
             !view.voter_sets().iter().all(|set| space.is_writable(set, view.id(), is_dead));
         space.close(closed);
         let lately = self.members.replica.timing.alive_within();
-        let successor = (is_short && !closed).then(|| successor(view, space, lately)).flatten();
-        let without_dead = || self.members.voters_without_dead(view).map(Duty::WithoutDead);
-        due(view, successor, lately).or_else(without_dead)
+        let Replica { log, .. } = &*self.members.replica;
+        let successor = if self.members.replica.disk_stuck().is_some() {
+            successor_of_stuck(view, log.durable(), lately).map(|to| (to, "disk stuck"))
+        } else {
+            let to = (is_short && !closed).then(|| successor(view, space, lately)).flatten();
+            to.map(|to| (to, "disk full"))
+        };
+        due(view, successor, lately)
+            .or_else(|| due_removal(view, &self.members.seats(view), self.members.voters_max()))
     }
 }
 
@@ -169,17 +174,23 @@ async fn perform(members: Arc<Members>, view: RaftView, due: Duty) -> Duration {
     match due {
         Duty::Voters(voters) => change_voters(&members, &view, voters).await,
         Duty::WithoutDead(left) => {
-            let dead: Vec<_> = view.members().filter(|(id, _)| !left.contains(id)).collect();
+            let is_dead = |id| view.voters().contains(&id) && !left.contains(&id);
+            let dead: Vec<_> = view.members().filter(|(id, _)| is_dead(*id)).collect();
             let names: Vec<_> = dead.iter().map(|(_, member)| member.name.as_str()).collect();
             tracing::warn!(
-                "{} silent for {} s, and without a data directory: the others go on as {} voters",
+                "{} silent for too long, and without a data directory: the others go on as {} voters",
                 names.join(" and "),
-                members.silent_max().as_secs(),
                 left.len()
             );
             if has_changed(&members, &view, Change::WithoutSilent(left)).await {
                 dead.into_iter().for_each(|(_, member)| members.absent.leave(member.clone()));
             }
+            CHANGE_PAUSE
+        }
+        Duty::WithoutLearner(id) => {
+            let name = view.member(id).map_or("?", |member| &member.name);
+            tracing::warn!("{name} has fallen silent while it joined: it is removed");
+            has_changed(&members, &view, Change::TurnAway(id)).await;
             CHANGE_PAUSE
         }
         Duty::Transfer { to, why } => {
@@ -209,9 +220,12 @@ async fn change_voters(
     let mut dead = None;
     if let Some(learner) = voters.difference(&present).next().copied() {
         if present.len() < voters.len() {
-            let Some(vacancies) = members.vacancies(view).await else { return CHANGE_PAUSE };
-            dead = vacancies.first().copied();
-            if dead.is_none() && members.voters_max() < voters.len() {
+            let seats = members.probe_seats(view).await.voters();
+            if seats.are_in_doubt() {
+                return CHANGE_PAUSE;
+            }
+            dead = seats.dead().next().map(|seat| seat.id);
+            if dead.is_none() && seats.free(members.voters_max()) == 0 {
                 // The voter for which the learner was admitted has come back.
                 has_changed(members, view, Change::TurnAway(learner)).await;
                 return CHANGE_PAUSE;
@@ -219,7 +233,7 @@ async fn change_voters(
         }
         // Promoting a learner that has just died could cost the quorum, and leave no leader to undo
         // the change.
-        if !members.is_alive(learner, &view.member(learner).cloned().unwrap_or_default()).await {
+        if !members.probe(learner, &view.member(learner).cloned().unwrap_or_default()).await {
             return VOTE_PAUSE;
         }
     }

@@ -49,6 +49,7 @@ mod resize;
 mod service;
 pub mod status;
 
+pub use client::agent::standby::Standby;
 pub use client::agent::{Agent, AgentConfig};
 pub use client::link::NoStatus;
 pub use client::link::fetcher::Fetched;

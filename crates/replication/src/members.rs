@@ -11,7 +11,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use consensus::raft::replica::Replica;
-use transport::peer::callers::Callers;
 use transport::peer::identity::Identity;
 use transport::peer::member::ReplicaId;
 
@@ -26,12 +25,16 @@ pub(crate) mod join;
 pub(crate) mod new_addresses;
 pub(crate) mod plan;
 pub(crate) mod removal;
-pub(crate) mod silent;
+pub(crate) mod roster;
+pub(crate) mod seats;
+pub(crate) mod standbys;
 pub(crate) mod transfer;
 
 use absent::AbsentMembers;
 use invitation::JoinState;
-use silent::Silence;
+use roster::Roster;
+use seats::GivenUp;
+use standbys::Standbys;
 
 /// Limits for voters that this node applies while it leads.
 #[derive(Debug, Clone, Copy)]
@@ -48,17 +51,20 @@ pub(crate) struct VoterRules {
 pub(crate) struct Members {
     pub(crate) replica: Arc<Replica>,
     pub(crate) waiting: JoinState,
-    pub(crate) callers: Callers,
+    pub(crate) roster: Roster,
     pub(crate) absent: AbsentMembers,
-    pub(crate) silence: Silence,
+    pub(crate) given_up: GivenUp,
+    pub(crate) standbys: Standbys,
+    /// Whether this node is stopping, and another one may have its vote.
+    pub(crate) leaves: AtomicBool,
     rules: VoterRules,
     changing: AtomicBool,
 }
 
 impl Members {
     pub(crate) fn new(replica: Arc<Replica>, rules: VoterRules) -> Self {
-        let (waiting, callers, absent, silence, changing) = Default::default();
-        Self { replica, waiting, callers, absent, silence, rules, changing }
+        let (waiting, roster, absent, given_up, standbys, leaves, changing) = Default::default();
+        Self { replica, waiting, roster, absent, given_up, standbys, leaves, rules, changing }
     }
 
     pub(crate) fn identity(&self) -> &Identity {
@@ -68,7 +74,7 @@ impl Members {
     /// Notes a call of `replica`, if it is a member. Other callers could claim any id.
     pub(crate) fn note_caller(&self, replica: ReplicaId) {
         if self.replica.view().member(replica).is_some() {
-            self.callers.note(replica);
+            self.roster.note_caller(replica);
         }
     }
 

@@ -9,9 +9,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
-use canary::Canary;
 use consensus::raft::storage::Storage;
 use engine::Backend as _;
 use futures_util::FutureExt;
@@ -26,7 +24,7 @@ use transport::peer::tls::PeerTls;
 
 use crate::members::Members;
 use crate::members::error::MemberError;
-use crate::members::plan::{self, MemberChange};
+use crate::members::plan::MemberChange;
 use crate::recover::survivor::{self, Survivor};
 use crate::resize::keeper::MapKeeper;
 use crate::resize::request::{Resize, ResizePlan};
@@ -36,6 +34,7 @@ use crate::status::{AgentStatus, ClientFigures, ClusterStatus, Reporter};
 
 mod client;
 mod config;
+mod leave;
 mod life;
 mod start;
 mod upgrade;
@@ -81,10 +80,12 @@ impl Node {
         self.reporter().is_serving() && self.client.accepting()
     }
 
-    /// Whether this node serves, and a read succeeds now. For that, a leader with a quorum must
-    /// reply, and this replica must have what that leader has committed.
+    /// Whether this node serves, its disk works, and a read succeeds now. For that, a leader with a
+    /// quorum must reply, and this replica must have what that leader has committed.
     pub async fn is_ready(&self) -> bool {
-        self.is_serving() && self.client.parts.read_barrier().await.is_ok()
+        self.is_serving()
+            && self.members.replica.disk_stuck().is_none()
+            && self.client.parts.read_barrier().await.is_ok()
     }
 
     /// Resolves with the reason when the node must stop.
@@ -128,11 +129,6 @@ impl Node {
     /// This replica's view of the cluster.
     pub fn view(&self) -> View {
         self.reporter().view()
-    }
-
-    /// Whether this node holds back its candidacy, because its last election may still go on.
-    pub fn awaits_election(&self) -> bool {
-        self.members.replica.log.is_electing()
     }
 
     /// Moves leadership to the node called `to`, or to the best other voter. Works on any node.
@@ -272,24 +268,6 @@ impl Node {
         Ok(())
     }
 
-    /// Whether the cluster keeps its quorum when this node ends.
-    ///
-    /// # Errors
-    ///
-    /// [`MemberError::Refused`], with the number of voters that would remain.
-    pub async fn check_end(&self) -> Result<(), MemberError> {
-        let status = self.status().await;
-        let (identity, view) = (self.members.identity(), self.members.replica.view());
-        // Only voters that have replied, and so have a version, are certain to be up.
-        let is_up = |id: &&u64| {
-            status.nodes.iter().any(|node| node.id == id.to_string() && !node.version.is_empty())
-        };
-        view.voter_sets().iter().filter(|set| set.contains(&identity.id)).try_for_each(|set| {
-            let up = set.iter().filter(is_up).count();
-            plan::check_end(&identity.me().name, set.len(), up, self.is_in_memory())
-        })
-    }
-
     /// Whether the cluster comes back with all items if all of its nodes stop now, because it has
     /// them on disk.
     pub async fn survives_stop_of_all(&self) -> bool {
@@ -309,18 +287,14 @@ impl Node {
         &self.client.parts.reporter
     }
 
-    /// Whether this replica's state is lost when the process ends.
-    fn is_in_memory(&self) -> bool {
-        self.storage.disk.is_none()
-    }
-
     /// Resolves once the raft thread has run a task, which shows that the thread does not hang.
     pub async fn pulse(&self) {
         let _ = self.on_raft_thread(async {}).await;
     }
 
-    /// Transfers leadership if this node leads, then stops raft.
+    /// Hands the vote and leadership over, then stops raft.
     pub async fn shutdown(&self) {
+        self.hand_over().await;
         if self.members.replica.leader.current() == Leader::Me
             && 1 < self.view().voters.len()
             && let Err(error) = self.move_leader(None).await
@@ -341,40 +315,6 @@ impl Node {
         .await;
     }
 
-    /// Gives up this replica's vote if its memory ends with the process: its id never comes back,
-    /// and the quorum would have to do without it for ever. The last voter stays.
-    ///
-    /// Several nodes may leave at the same moment, the leader among them. So a refusal is not
-    /// final.
-    async fn leave(&self) {
-        let id = self.members.identity().id;
-        let is_removed = *self.state.borrow() == NodeState::Dead(Fatal::Removed);
-        if is_removed || !self.is_in_memory() {
-            return;
-        }
-        let mut refusal = "there was no answer in time".to_owned();
-        let leave = async {
-            while 1 < self.view().voters.len() {
-                match self.change_members(MemberChange::Leave { id }, false).await {
-                    Ok(_) | Err(MemberError::Unknown(_)) => return true,
-                    Err(error) => refusal = error.to_string(),
-                }
-                if Canary::LeaverGivesUp.is_planted() {
-                    return false;
-                }
-                tokio::time::sleep(LEAVE_AGAIN).await;
-            }
-            false
-        };
-        // The successor may be stopping as well, so that one transfer can fail.
-        let limit = 3 * self.members.replica.timing.transfer();
-        match tokio::time::timeout(limit, leave).await {
-            Ok(true) => tracing::info!("left the cluster"),
-            Ok(false) | Err(_) if self.view().voters.len() < 2 => {}
-            Ok(false) | Err(_) => tracing::info!("this node keeps its vote: {refusal}"),
-        }
-    }
-
     /// The handle for client connections.
     pub fn client(&self) -> Client {
         self.client.clone()
@@ -393,5 +333,3 @@ impl Node {
         receiver.await.ok()
     }
 }
-
-const LEAVE_AGAIN: Duration = Duration::from_millis(20);

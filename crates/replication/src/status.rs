@@ -3,13 +3,14 @@
 pub(crate) mod agents;
 pub(crate) mod collect;
 pub(crate) mod copies;
+mod fitness;
 pub(crate) mod heard;
 pub(crate) mod keys;
 pub(crate) mod options;
 pub(crate) mod overall;
 pub(crate) mod own;
-pub(crate) mod report;
 mod reserves;
+mod roll;
 pub(crate) mod upgrade;
 mod verdict;
 pub(crate) mod view;
@@ -22,18 +23,22 @@ pub use client::agent::report::{AgentStatus, Rates};
 pub use keys::{HolderStatus, KeysStatus, MoveStatus, percent};
 pub(crate) use own::Reporter;
 pub use reserves::{ReserveStatus, prefix_text};
+pub use verdict::Severity;
 
 /// The cluster as one node sees it, gathered from every member that answered in time.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterStatus {
     /// A one-line summary of the cluster's health, for an operator.
     pub verdict: String,
+    /// The kind of the verdict; see [`ClusterStatus::severity`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub severity: Option<Severity>,
     /// Further hints for an operator, with what to do: a sentence or two each.
     #[serde(default)]
     pub notes: Vec<String>,
     /// Whether a majority of the voters is reachable and has a leader.
     pub quorum: bool,
-    /// How many nodes may die now, one after another, without losing the quorum.
+    /// How many voters may stop now, whichever they are, without an outage.
     pub can_lose: usize,
     /// Every member, and nodes that are joining, ordered by name.
     pub nodes: Vec<NodeStatus>,
@@ -79,6 +84,9 @@ pub struct NodeStatus {
     /// Whether the node's disk has no room for another log segment.
     #[serde(default)]
     pub disk_full: bool,
+    /// `disk` with a data directory, else `memory`; empty if that is not known.
+    #[serde(default)]
+    pub storage: String,
     /// The memory limit for items, in bytes.
     #[serde(default)]
     pub memory_limit: u64,

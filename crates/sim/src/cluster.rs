@@ -298,16 +298,22 @@ impl Cluster {
 
     /// Takes the machine on `host` out of the cluster for good. Its process may still be ending.
     pub fn terminate(&mut self, host: HostId) {
+        self.hosts.get_mut(host).into_iter().for_each(Host::stop_standing_by);
         self.turned_away.remove(&host);
         self.away.insert(host);
     }
 
-    /// Notes that the node on `host` was refused a vote. The real program then serves as an agent,
-    /// and does not ask again.
-    pub fn turn_away(&mut self, host: HostId) {
-        if self.away.insert(host) {
-            self.turned_away.insert(host);
-        }
+    /// Makes a standby of the node on `id`, to which `member` has refused a vote.
+    ///
+    /// # Errors
+    ///
+    /// If the process cannot have a runtime.
+    pub fn turn_away(&mut self, id: HostId, member: &str) -> std::io::Result<()> {
+        let Some(host) = self.hosts.get_mut(id).filter(|_| self.away.insert(id)) else {
+            return Ok(());
+        };
+        self.turned_away.insert(id);
+        host.stand_by(&self.setup, self.now_us, member)
     }
 
     /// The hosts without a machine.

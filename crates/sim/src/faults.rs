@@ -296,7 +296,7 @@ impl Faults {
             Fault::DiskPace { node, least_us, most_us } => {
                 host(cluster, node)?.disk = DiskPace { least_us, most_us };
             }
-            Fault::StallSyncs { node } => stall(host(cluster, node)?),
+            Fault::StallSyncs { node } => host(cluster, node)?.is_stalled = true,
             Fault::ResumeSyncs { node } => host(cluster, node)?.is_stalled = false,
             Fault::FullDisk { node } => fill(cluster, node)?,
             Fault::FreeDisk { node } => host(cluster, node)?.files.set_capacity(None),
@@ -406,12 +406,6 @@ fn freeze(cluster: &Cluster, node: Name, polls: u32) {
     match cluster.hosts.get(node.0) {
         Some(host) => host.freeze_after(polls),
         None => cluster.agent.iter().for_each(|agent| agent.process.freeze_after(polls)),
-    }
-}
-
-fn stall(host: &mut Host) {
-    if !std::mem::replace(&mut host.is_stalled, true) {
-        host.stalled_for_us = 0;
     }
 }
 

@@ -10,7 +10,9 @@ use frontend::SimulatedServer;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use replication::world::{Effort, Offload, World};
-use replication::{Addresses, DataDir, LogLimits, Node, NodeConfig, RecoveryImage, Timing};
+use replication::{
+    Addresses, AgentConfig, DataDir, LogLimits, Node, NodeConfig, RecoveryImage, Standby, Timing,
+};
 use tokio::io::DuplexStream;
 use tokio::task::JoinHandle;
 use wal::Steps;
@@ -18,7 +20,7 @@ use wal::Steps;
 use crate::files::HostFiles;
 use crate::network::{HostId, Network};
 use crate::plan::Sickness;
-use crate::process::NodeProcess;
+use crate::process::{NodeProcess, Process, poll_task};
 use crate::scenario::{Drill, Joins, Load, Setup};
 use crate::wire::{ALL_HOSTS, HostNet};
 
@@ -34,8 +36,6 @@ pub struct Host {
     pub is_stopping: bool,
     /// Whether syncs do not return.
     pub is_stalled: bool,
-    /// For how long the last stall has lasted, or lasts.
-    pub stalled_for_us: u64,
     /// The reason why the process gets only a tenth of a CPU, if it does.
     pub starved: Option<Sickness>,
     /// The current speed of the disk.
@@ -56,6 +56,10 @@ pub struct Host {
     rng: StdRng,
     wall_ms: Arc<AtomicU64>,
     process: Option<NodeProcess>,
+    /// The process of a node that was turned away, and its task that waits for a vote.
+    standby: Option<(Process, JoinHandle<String>)>,
+    /// The leader that has called the standby up, until the node starts.
+    called_up_by: Option<String>,
     server: SimulatedServer,
     /// How often a process has been started.
     pub starts: u64,
@@ -104,7 +108,6 @@ impl Host {
             paused_us: None,
             is_stopping: false,
             is_stalled: false,
-            stalled_for_us: 0,
             starved: None,
             disk: DiskPace::usual(setup),
             drift_ppm: 0,
@@ -117,6 +120,8 @@ impl Host {
             rng: StdRng::seed_from_u64(seed),
             wall_ms: Arc::new(AtomicU64::new(WALL_BEGINS_MS)),
             process: None,
+            standby: None,
+            called_up_by: None,
             server: setup.server(),
             starts: 0,
             started_us: 0,
@@ -153,6 +158,7 @@ impl Host {
         now_us: u64,
         begin_from: Option<RecoveryImage>,
     ) -> std::io::Result<()> {
+        self.stop_standing_by();
         self.network.power_on(self.id);
         self.steps = self.files.begin();
         self.starts += 1;
@@ -182,6 +188,7 @@ impl Host {
             },
             join: self.join(setup),
             bootstrap_expect: self.founders(setup),
+            called_up_by: self.called_up_by.take(),
             voters_max: if setup.renews() { setup.voters } else { VOTERS_MAX },
             silent_max: Duration::from_millis(if setup.gives_up { 1000 } else { 60_000 }),
             timing: self.timing(setup),
@@ -328,12 +335,6 @@ impl Host {
         process.within(|| self.node().is_some_and(|node| !node.client().accepting()))
     }
 
-    /// See [`Node::awaits_election`].
-    pub fn awaits_election(&self) -> bool {
-        let Some(NodeProcess { process, .. }) = &self.process else { return false };
-        process.within(|| self.node().is_some_and(|node| node.awaits_election()))
-    }
-
     /// Whether the node runs, and knows of no cluster.
     pub fn is_blank(&self) -> bool {
         self.node().is_some_and(|node| node.view().voters.is_empty())
@@ -366,7 +367,6 @@ impl Host {
         let wall = self.wall_ms.load(Ordering::Relaxed);
         // The wall clock does not drift, and advances during a pause too.
         self.wall_ms.store(wall + tick_us / 1000, Ordering::Relaxed);
-        self.stalled_for_us += if self.is_stalled { tick_us } else { 0 };
         if self.paused_us.is_some() {
             return;
         }
@@ -390,8 +390,41 @@ impl Host {
             self.most_taken = self.most_taken.max(memory.bytes_max);
             self.paused_us = process.is_frozen().then_some(now_us);
         }
+        self.standby.iter_mut().for_each(|(process, _)| process.run(until_ms));
         let worked_us = u64::try_from(self.effort.take().as_micros()).unwrap_or(u64::MAX);
         self.busy_until_us = if worked_us < tick_us { 0 } else { now_us + worked_us };
+    }
+
+    /// Waits for a vote, as the real program does while it serves as an agent.
+    ///
+    /// # Errors
+    ///
+    /// If the runtime cannot be built.
+    pub fn stand_by(&mut self, setup: &Setup, now_us: u64, member: &str) -> std::io::Result<()> {
+        self.network.power_on(self.id);
+        (self.started_us, self.ahead_us, self.busy_until_us) = (now_us, 0, 0);
+        let (clusters, name) =
+            (vec![[self.join(setup), vec![member.to_owned()]].concat()], self.name());
+        let net = Arc::new(HostNet::new(&self.network, self.id, setup));
+        let config = AgentConfig { clusters, tls: None, timing: setup.timing(), net };
+        let process = Process::start(self.rng.random(), false)?;
+        let task = process.spawn(async move { Standby::new(name, config).called_up().await });
+        self.standby = task.map(|task| (process, task));
+        Ok(())
+    }
+
+    /// Whether the standby has been called up, so that the node is to start.
+    pub fn is_called_up(&mut self) -> bool {
+        self.called_up_by = self.standby.as_mut().and_then(|(_, task)| poll_task(task)?);
+        self.called_up_by.is_some()
+    }
+
+    /// Ends the process of the standby, if there is one.
+    pub fn stop_standing_by(&mut self) {
+        if self.standby.is_some() {
+            self.network.crash(self.id, false);
+            self.standby = None;
+        }
     }
 
     /// Suspends the machine, including its monotonic clock.

@@ -7,8 +7,7 @@ use std::fmt;
 
 use clap::ValueEnum;
 
-use crate::cluster::{Cluster, TICK_US};
-use crate::host::Host;
+use crate::cluster::Cluster;
 use crate::network::HostId;
 
 /// A promise that a run puts to the test after its faults.
@@ -39,22 +38,10 @@ pub(crate) struct Breach {
 /// An issue that `docs/guarantees.md` lists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Known {
-    /// The verdict and readiness count a voter whose disk hangs or is full, and it may go on leading.
-    StuckDisk,
-    /// The verdict counts voters that cannot reach each other.
-    VotersApart,
-    /// A round trip exceeds the heartbeat interval.
-    LongRoundTrip,
-    /// After disks have stalled during an election, voters wait three times as long again.
-    ElectionWaits,
     /// Followers of a loaded leader that cannot hear them may take over 2 s to replace it.
     DeafLeader,
     /// An endpoint that cannot reach the leader does not write through a follower.
     LeaderOutOfReach,
-    /// A machine that was turned away, even as a learner without entries, never gets a vote.
-    TurnedAway,
-    /// A learner that has died stays a member, and takes the room of a voter.
-    DeadLearner,
 }
 
 impl Known {
@@ -67,33 +54,9 @@ impl Known {
         let Breach { promise, endpoints, .. } = breach;
         let is_of_stop = matches!(promise, Promise::Tolerance | Promise::Drain);
         let is_of_service = is_of_stop || matches!(promise, Promise::Readiness | Promise::Recovery);
-        let voters = cluster.intact_voters().into_iter().filter_map(|id| cluster.hosts.get(id));
-        let running: Vec<&Host> = voters.filter(|host| host.is_up()).collect();
         let network = &cluster.network;
         let is_cut = |one, other| network.is_cut(one, other) || network.is_cut(other, one);
         match self {
-            Self::StuckDisk => {
-                // A quorum must recover beside any stuck follower.
-                let counts = |host: &&Host| {
-                    *promise != Promise::Recovery || cluster.leader() == Some(host.id)
-                };
-                is_of_service && running.iter().any(|host| !host.stores() && counts(host))
-            }
-            Self::VotersApart => {
-                let is_apart = |one: &&Host| running.iter().any(|other| is_cut(one.id, other.id));
-                is_of_stop && running.iter().any(is_apart)
-            }
-            Self::LongRoundTrip => {
-                let round_trip_us = 2 * cluster.network.link_quality().latency_us.1 + 2 * TICK_US;
-                is_of_service
-                    && cluster.setup.timing().heartbeat.as_micros() <= round_trip_us.into()
-            }
-            Self::ElectionWaits => {
-                let waits = |host: &&Host| {
-                    STALL_US <= host.stalled_for_us && host.stores() && host.awaits_election()
-                };
-                is_of_service && running.iter().any(waits)
-            }
             Self::DeafLeader => {
                 let is_deaf = |old: HostId| {
                     endpoints.iter().any(|it| network.is_cut(*it, old) && !network.is_cut(old, *it))
@@ -107,21 +70,8 @@ impl Known {
                 let misses = |leader| endpoints.iter().all(|it| is_cut(*it, leader));
                 is_of_service && cluster.leader().is_some_and(misses)
             }
-            Self::TurnedAway => {
-                let has_room = cluster.size() < cluster.setup.voters;
-                let waits = has_room && !cluster.turned_away.is_empty()
-                    || cluster.leader().is_some() && cluster.hosts.iter().any(Host::is_blank);
-                *promise == Promise::AllVoters && waits && !has_dead_learner(cluster)
-            }
-            Self::DeadLearner => *promise == Promise::AllVoters && has_dead_learner(cluster),
         }
     }
-}
-
-fn has_dead_learner(cluster: &Cluster) -> bool {
-    let views = cluster.views();
-    let is_dead = |learner: &u64| views.iter().all(|(_, view)| view.replica != *learner);
-    views.iter().any(|(_, view)| view.leads && view.learners.iter().any(is_dead))
 }
 
 impl fmt::Display for Known {
@@ -135,6 +85,3 @@ impl fmt::Display for Breach {
         write!(f, "{:?}: {}", self.promise, self.text)
     }
 }
-
-/// A shorter stall cannot explain a late recovery.
-const STALL_US: u64 = 400_000;

@@ -124,28 +124,6 @@ impl Operator {
         Ok(())
     }
 
-    /// Removes the learners that have died, and restarts the machines that wait in vain: a blank
-    /// one at once, and one that was turned away if a vote is free.
-    ///
-    /// # Errors
-    ///
-    /// If the runtime cannot be built.
-    pub fn complete_group(&mut self, cluster: &mut Cluster) -> Result<()> {
-        let leader = cluster.leader().and_then(|leader| cluster.hosts.get(leader));
-        drop(leader.and_then(|leader| leader.ask(remove_dead_learners)));
-        let waits = |host: &&Host| host.is_blank() && host.is_older_than(WAITS_US, cluster.now_us);
-        if let Some(id) = cluster.hosts.iter().find(waits).map(|host| host.id) {
-            cluster.hosts.get_mut(id).context("no such host")?.crash(false);
-            cluster.lose(id);
-            cluster.start_host(id)?;
-        }
-        let has_room = cluster.size() < cluster.setup.voters;
-        if let Some(host) = cluster.turned_away.first().copied().filter(|_| has_room) {
-            cluster.start_host(host)?;
-        }
-        Ok(())
-    }
-
     /// Starts a recovery from `survivor`, on the assumption that all other nodes are lost for good.
     pub fn recover(&mut self, cluster: &Cluster, survivor: HostId) -> Result<()> {
         let host = cluster.hosts.get(survivor).context("no survivor")?;
@@ -351,16 +329,6 @@ async fn retry_change(node: Node, change: MemberChange) -> Result<Vec<String>, M
             return result;
         }
         tokio::time::sleep(TRIES_EVERY).await;
-    }
-}
-
-async fn remove_dead_learners(leader: Node) {
-    let learners = leader.view().learners;
-    for node in leader.status().await.nodes {
-        if node.state == "down" && node.id.parse().is_ok_and(|id| learners.contains(&id)) {
-            // The operator looks again soon.
-            drop(leader.change_members(MemberChange::Remove { name: node.name }, false).await);
-        }
     }
 }
 

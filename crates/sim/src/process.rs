@@ -180,6 +180,9 @@ pub fn poll_task<T>(task: &mut JoinHandle<T>) -> Option<Option<T>> {
     task.now_or_never().map(Result::ok)
 }
 
+/// Begins the reason for the end of a node for which no vote is left. A peer address follows.
+pub const TURNED_AWAY: &str = "turned away by ";
+
 async fn live(config: NodeConfig, outcome: Arc<Mutex<Outcome>>) {
     let (node, life) = match replication::start_here(config).await {
         Ok(started) => started,
@@ -201,8 +204,13 @@ async fn live(config: NodeConfig, outcome: Arc<Mutex<Outcome>>) {
             Err(fatal) => fatal,
             Ok(()) => node.stopped().await,
         };
-        let why =
-            if fatal == Fatal::Removed { "removed".to_owned() } else { format!("died: {fatal}") };
+        let why = if let Fatal::Enough { by, .. } = &fatal {
+            format!("{TURNED_AWAY}{by}")
+        } else if fatal == Fatal::Removed {
+            "removed".to_owned()
+        } else {
+            format!("died: {fatal}")
+        };
         // An orderly stop ends the node's tasks one by one, and `life` returns after the last.
         if !why.ends_with("the raft thread has stopped") {
             // The cluster ends the process: raft cannot be dropped from within.

@@ -12,6 +12,7 @@ use crate::faults::Faults;
 use crate::invariants::Invariants;
 use crate::network::Network;
 use crate::plan::{Fault, Name, Planned};
+use crate::process::TURNED_AWAY;
 use crate::scenario::{Drill, Load, Scenario, Setup};
 use crate::settling::Settling;
 
@@ -155,8 +156,8 @@ impl Site {
                     (why == "removed" || was_given_up) && self.cluster.take_removed(id);
                 // The real program restarts itself with an empty state in this case.
                 let has_voted = why.contains("was never formed");
-                let is_turned_away = why.contains("as many as --voters allows");
-                let is_known = was_removed || has_voted || was_given_up || is_turned_away;
+                let refused_by = why.strip_prefix(TURNED_AWAY);
+                let is_known = was_removed || has_voted || was_given_up || refused_by.is_some();
                 if !is_known && !self.cluster.is_excused(id) {
                     return Err(format!("n{} ended by itself: {why}", id + 1));
                 }
@@ -172,13 +173,17 @@ impl Site {
                     }
                     self.cluster.lose(id);
                 }
-                if is_turned_away {
-                    self.cluster.turn_away(id);
+                if let Some(member) = refused_by {
+                    self.cluster.turn_away(id, member).map_err(|error| error.to_string())?;
                 }
                 if was_removed && self.cluster.leave(id) {
                     continue;
                 }
                 self.faults.restart_soon(&self.cluster, Name(id));
+            }
+            if self.cluster.hosts.get_mut(id).is_some_and(|host| host.is_called_up()) {
+                self.faults.note(&self.cluster, format!("{:?} is called up", Name(id)));
+                self.cluster.start_host(id).map_err(|error| error.to_string())?;
             }
             let host = self.cluster.hosts.get(id);
             let taken = host.map_or(0, |host| host.most_taken);

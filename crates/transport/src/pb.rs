@@ -775,6 +775,12 @@ pub struct StatusRequest {
     pub moved_holder: u64,
     #[prost(string, repeated, tag = "8")]
     pub moved_to: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The name of the calling node, which was turned away and waits for a vote; otherwise empty.
+    #[prost(string, tag = "9")]
+    pub standby: ::prost::alloc::string::String,
+    /// Whether the node is to call the members again whose `links` are bad, before it replies.
+    #[prost(bool, tag = "10")]
+    pub checks_links: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StatusReply {
@@ -900,6 +906,36 @@ pub struct StatusReply {
     /// How far the node has come with a snapshot, in words that follow "is"; otherwise empty.
     #[prost(string, tag = "42")]
     pub loading: ::prost::alloc::string::String,
+    /// For how long the disk has had work and finished none, once that counts as stuck; otherwise 0.
+    #[prost(uint64, tag = "43")]
+    pub disk_stuck_ms: u64,
+    /// The process cannot open another connection.
+    #[prost(bool, tag = "44")]
+    pub lacks_descriptors: bool,
+    /// The node has no data directory and is stopping, so that another node may have its vote.
+    #[prost(bool, tag = "45")]
+    pub leaves: bool,
+    /// The node's last calls to the other members; empty: not reported.
+    #[prost(message, repeated, tag = "46")]
+    pub links: ::prost::alloc::vec::Vec<PeerLink>,
+    /// This leader has a vote for the caller's `standby`.
+    #[prost(bool, tag = "47")]
+    pub calls_standby_up: bool,
+}
+/// What one member knows of another.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PeerLink {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The cause, if the last call has failed.
+    #[prost(string, optional, tag = "2")]
+    pub failure: ::core::option::Option<::prost::alloc::string::String>,
+    /// 0: not measured yet.
+    #[prost(uint64, tag = "3")]
+    pub round_trip_us: u64,
+    /// Whether the other member has a data directory; absent: unknown.
+    #[prost(bool, optional, tag = "4")]
+    pub on_disk: ::core::option::Option<bool>,
 }
 /// See `EngineStats` in crate `engine`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

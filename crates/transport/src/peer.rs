@@ -2,7 +2,6 @@
 
 pub mod accept;
 pub mod call;
-pub mod callers;
 pub(crate) mod calls;
 pub mod channels;
 pub mod contact;

@@ -69,6 +69,16 @@ impl Timing {
         self.at_least(2000)
     }
 
+    /// A disk that has work, and finishes none of it for so long, counts as stuck.
+    pub fn disk_stuck(&self) -> Duration {
+        self.at_least(1000)
+    }
+
+    /// The longest round trip between two voters with which they can elect and follow a leader.
+    pub fn round_trip_max(&self) -> Duration {
+        self.heartbeat * 4
+    }
+
     /// The timeout of a read barrier. A live leader answers in a millisecond, and a dead leader is
     /// replaced within this time.
     pub fn proof(&self) -> Duration {

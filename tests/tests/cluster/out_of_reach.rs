@@ -46,10 +46,10 @@ fn a_peer_that_cannot_be_reached_is_named() -> Result<()> {
             Ok(())
         })
     };
-    sees("DEGRADED: n2 does not serve clients; tolerates 1 failure")?;
-    wait_for("n1 to know that n2 does not serve", SOON, || {
+    sees("DEGRADED: n2 does not serve clients; tolerates no failure")?;
+    wait_for("n1 to know the cause", SOON, || {
         let verdict = fleet.status(0)?.verdict;
-        ensure!(verdict.starts_with("DEGRADED: n2 does not serve"), "{verdict}");
+        ensure!(verdict.starts_with(&format!("DEGRADED: {obstacle}")), "{verdict}");
         Ok(())
     })?;
     fleet.wait_log(1, "cannot reach the leader n3")?;

@@ -48,4 +48,47 @@ fn a_paused_node_whose_vote_was_taken_joins_again() -> Result<()> {
     fleet.finish()
 }
 
+/// Method: five new machines start beside five voters, and the old ones then stop in order, one by
+/// one or all at once. The new ones know only the addresses of the old ones.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_group_is_renewed_although_the_new_machines_start_first() -> Result<()> {
+    let _alone = alone();
+    for at_once in [1, 5] {
+        let fleet = Fleet::new(10)?;
+        let all = fleet.all();
+        let (old, new) = all.split_at(5);
+        fleet.form(5)?;
+        fleet.store(0, b"alice")?;
+        new.iter().try_for_each(|node| fleet.start(*node, &fleet.join(5)))?;
+        new.iter().try_for_each(|node| fleet.wait_ready(*node, SOON))?;
+        for stopping in old.chunks(at_once) {
+            stopping.iter().try_for_each(|node| fleet.signal(*node, Signal::SIGTERM))?;
+            stopping.iter().try_for_each(|node| fleet.wait_exit(*node, SOON).map(drop))?;
+        }
+        fleet.wait_members(new, SOON).with_context(|| format!("{at_once} at once"))?;
+        fleet.expect(new, b"alice")?;
+        fleet.finish()?;
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn one_standby_takes_the_vote_of_a_dead_node_and_the_other_keeps_its_clients() -> Result<()> {
+    let _alone = alone();
+    let fleet = Fleet::new(5)?;
+    let options = format!("{} --voters 3", fleet.join(3));
+    (0..3).try_for_each(|node| fleet.start(node, &options))?;
+    fleet.wait_members(&[0, 1, 2], SOON)?;
+    fleet.store(0, b"alice")?;
+    (3..5).try_for_each(|node| fleet.start(node, &options))?;
+    (3..5).try_for_each(|node| fleet.wait_ready(node, SOON))?;
+    let mut client = fleet.client(4)?;
+    fleet.kill(2)?;
+    fleet.wait_members(&[0, 1, 3], SOON)?;
+    client.get("session")?.context("the session")?;
+    fleet.finish()
+}
+
 const SOON: Duration = Duration::from_secs(40);

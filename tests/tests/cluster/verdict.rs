@@ -27,8 +27,60 @@ fn a_drain_does_not_count_on_a_voter_whose_sync_hangs() -> Result<()> {
     let strace = Strace::delay_syncs(fleet.pid(SICK)?, Duration::from_secs(600), fleet.dir())?;
     fleet.store(LEADER, b"alice")?;
     thread::sleep(NOTICED_WITHIN);
+    says(&fleet, "the disk of n3 has finished no write for")?;
     operator(&fleet, &[]).drain(&fleet.status(OTHER)?, OTHER)?;
     drop(strace);
+    fleet.finish()
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn a_leader_whose_sync_hangs_is_replaced_and_not_ready() -> Result<()> {
+    let _alone = alone();
+    if lacks("strace") {
+        return Ok(());
+    }
+    let fleet = Fleet::new(3)?;
+    form(&fleet, |node| format!("--data-dir {}", fleet.dir().join(fleet.name(node)).display()))?;
+    let strace = Strace::delay_syncs(fleet.pid(LEADER)?, Duration::from_secs(600), fleet.dir())?;
+    wait_for("another leader", SOON, || {
+        let status = fleet.status(OTHER)?;
+        let leaders: Vec<_> = status.nodes.iter().filter(|it| it.state == "leader").collect();
+        ensure!(matches!(leaders[..], [leader] if leader.name != "n1"), "{status:?}");
+        says(&fleet, "the disk of n1 has finished no write for")
+    })?;
+    fleet.store(OTHER, b"alice")?;
+    ensure!(fleet.check_ready(LEADER).is_err());
+    drop(strace);
+    fleet.wait_members(&fleet.all(), SOON)?;
+    fleet.finish()
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn status_shows_why_a_peer_is_missing_and_which_node_has_no_disk() -> Result<()> {
+    let mut fleet = Fleet::new(3)?;
+    let data = |node: &str| fleet.dir().join(node).display().to_string();
+    let (first, second, third) = (data("n1"), data("n2"), data("n3"));
+    fleet.start(0, &format!("{} --data-dir {first}", fleet.join(3)))?;
+    fleet.start(1, &format!("{} --data-dir {second}", fleet.join(3)))?;
+    wait_for("the cause", SOON, || {
+        let verdict = fleet.status(0)?.verdict;
+        ensure!(
+            verdict.ends_with(&format!("; {}: connection refused", fleet.peer(2))),
+            "{verdict}"
+        );
+        Ok(())
+    })?;
+    fleet.wrap(2, &format!("env RAFTCACHED_DATADIR={third}"));
+    fleet.start(2, &fleet.join(3))?;
+    fleet.wait_members(&fleet.all(), SOON)?;
+    fleet.wait_log(
+        2,
+        "RAFTCACHED_DATADIR ignored: there is no such variable; did you mean RAFTCACHED_DATA_DIR?",
+    )?;
+    let status = fleet.run(&format!("status --cluster 127.0.0.1:{}", fleet.admin_port(0)))?;
+    status.check(0, "on disk on n1, n2, but only in memory on n3")?;
     fleet.finish()
 }
 
@@ -42,6 +94,7 @@ fn status_does_not_count_on_voters_that_cannot_reach_each_other() -> Result<()> 
     form(&fleet, |_| String::new())?;
     separate(&partitions, LEADER, SICK)?;
     thread::sleep(NOTICED_WITHIN);
+    says(&fleet, "n1 cannot reach n3 at ")?;
     operator(&fleet, &[]).stop_tolerated(&fleet.status(OTHER)?, &[OTHER], Stop::Kill)?;
     fleet.finish()
 }
@@ -148,6 +201,13 @@ fn form(fleet: &Fleet, options: impl Fn(usize) -> String) -> Result<()> {
     }
     fleet.wait_members(&fleet.all(), SOON)?;
     wait_for("the transfer", SOON, || fleet.move_leader(OTHER, LEADER))
+}
+
+/// Checks that the verdict names `fault`, and tolerates no failure.
+fn says(fleet: &Fleet, fault: &str) -> Result<()> {
+    let status = fleet.status(OTHER)?;
+    ensure!(status.verdict.contains(fault) && status.can_lose == 0, "{}", status.verdict);
+    Ok(())
 }
 
 fn separate(partitions: &Partitions, one: usize, other: usize) -> Result<()> {

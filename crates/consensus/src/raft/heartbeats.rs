@@ -1,7 +1,7 @@
 //! The stream of heartbeats to one follower.
 //!
 //! openraft abandons a heartbeat after one interval, and refuses writes when no quorum has replied
-//! within a lease. On a full link every reply takes longer than that, so the reply to an earlier
+//! within a lease. On a full or long link every reply takes longer, so the reply to an earlier
 //! heartbeat stands in for the newest. Reads do not rely on openraft's view: see `confirmations`.
 
 use std::collections::VecDeque;
@@ -59,8 +59,8 @@ impl Heartbeats {
                 return append_result(reply, answered, signals, target)
                     .inspect(|answer| signals.reversions.note(target, answer));
             }
-            is_followed = signals.streams.is_loaded()
-                && answered.is_some_and(|message| message.sent_at.elapsed() < timing.proof())
+            is_followed = answered
+                .is_some_and(|message| message.sent_at.elapsed() < timing.proof())
                 && append_result(reply, answered, signals, target)?.is_ok();
         }
     }

@@ -195,6 +195,9 @@ impl Link {
     /// Sends one heartbeat on the persistent stream.
     async fn heartbeat(&mut self, request: AppendRequest) -> AppendResult {
         if self.heartbeats.is_none() {
+            // Opening takes round trips, which may be longer than a heartbeat interval.
+            let (timing, patience) = (self.network.channels.timing, &self.network.signals.patience);
+            extend_limit(timing.heartbeat.max(patience.first_message()));
             self.heartbeats = Some(self.open_heartbeats().await?);
         }
         // The stream is kept for the next heartbeat unless the exchange fails.
@@ -257,6 +260,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         if !Canary::VoteNotWaitedFor.is_planted() {
             extend_limit(self.network.channels.timing.vote());
         }
+        self.network.signals.patience.note_ballot();
         let request = convert::vote_request_to(&request, self.network.clock.for_peers());
         let request = self.envelope().wrap(request);
         let channel = self.channel(Traffic::Urgent)?;
@@ -270,6 +274,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
         request: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        extend_limit(self.network.channels.timing.late());
+        self.network.signals.patience.note_ballot();
         let request = self
             .envelope()
             .wrap(convert::vote_request_to(&request, self.network.clock.for_peers()));

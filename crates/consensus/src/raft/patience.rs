@@ -21,6 +21,10 @@ pub struct Patience {
     /// The upper bound of [`Patience::limit`].
     most: Duration,
     delays: Mutex<Delays>,
+    /// The longest round trip to a voter.
+    round_trip: Mutex<Duration>,
+    /// When this node last asked for votes, or gave its own.
+    balloted_at: Mutex<Option<Instant>>,
 }
 
 /// A leader's message.
@@ -50,7 +54,34 @@ impl Patience {
     pub(crate) fn new(heartbeat: Duration, timeout: Duration) -> Self {
         let (zero, since) = (Duration::ZERO, Instant::now());
         let delays = Delays { heard: None, since, longest: zero, before: zero, of_catch_up: None };
-        Self { heartbeat, most: MOST.max(timeout * 2), delays: Mutex::new(delays) }
+        let (most, (round_trip, balloted_at)) = (MOST.max(timeout * 2), Default::default());
+        Self { heartbeat, most, delays: Mutex::new(delays), round_trip, balloted_at }
+    }
+
+    /// The longest round trip to a voter.
+    pub fn round_trip(&self) -> Duration {
+        *self.round_trip.lock()
+    }
+
+    /// Sets the result of [`Patience::round_trip`]. The caller bounds it.
+    pub fn set_round_trip(&self, round_trip: Duration) {
+        *self.round_trip.lock() = round_trip;
+    }
+
+    /// Notes that this node asks for votes, or gives its own.
+    pub(crate) fn note_ballot(&self) {
+        *self.balloted_at.lock() = Some(Instant::now());
+    }
+
+    /// Whether the result of the last ballot may still be on its way. Between distant voters, the
+    /// election timeout would begin the next one before.
+    pub(crate) fn awaits_ballots(&self) -> bool {
+        self.balloted_at.lock().is_some_and(|at| at.elapsed() < self.first_message())
+    }
+
+    /// How long a call to a voter may take if it has to open its connection.
+    pub(crate) fn first_message(&self) -> Duration {
+        self.round_trip() * ROUND_TRIPS
     }
 
     /// Notes an append of `leader`. The next one is due after `next`; 0: an old leader, which does
@@ -113,6 +144,9 @@ impl Patience {
 
 /// A delay counts for one to two of these periods.
 const REMEMBERED: Duration = Duration::from_secs(300);
+
+/// A first message takes a connection, a TLS handshake and the call itself; one more is spare.
+const ROUND_TRIPS: u32 = 4;
 
 /// The next delay may be much longer than the longest one so far.
 const TIMES: u32 = 8;

@@ -176,8 +176,18 @@ impl Replica {
 
     /// Sets whether raft's own timer may make this replica stand for election.
     pub fn allow_elections(&self, allowed: bool) {
-        let is_free = !self.signals.is_retiring() && !self.log.is_electing();
+        let is_free = !self.signals.is_retiring() && !self.is_electing();
         self.raft.runtime_config().elect(allowed && is_free);
+    }
+
+    /// Whether an election that this replica takes part in may still wait for disks or messages.
+    fn is_electing(&self) -> bool {
+        self.log.is_electing(self.timing.vote()) || self.signals.patience.awaits_ballots()
+    }
+
+    /// For how long the disk has been stuck, if it is.
+    pub fn disk_stuck(&self) -> Option<Duration> {
+        Some(self.log.waited_for()).filter(|waited| self.timing.disk_stuck() <= *waited)
     }
 
     /// Sets whether raft checks its timers, five times per heartbeat interval. The checks are
@@ -195,7 +205,7 @@ impl Replica {
 
     /// Stands for election now, unless an election may be under way.
     pub async fn campaign(&self) -> Result<(), Stopped> {
-        if self.log.is_electing() {
+        if self.is_electing() {
             return Ok(());
         }
         self.raft.trigger().elect(true).await.map_err(stopped)

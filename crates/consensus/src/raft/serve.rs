@@ -140,6 +140,9 @@ impl RaftService {
         let keeps_lease = Canary::LeaseKeptInTransfer.is_planted();
         let _withdrawn = (!keeps_lease).then(|| self.replica.signals.lease.withdraw());
         let reply = self.replica.raft.vote(request).await.map_err(fatal)?;
+        if reply.vote_granted {
+            self.replica.signals.patience.note_ballot();
+        }
         Ok(convert::vote_reply_to(&reply, self.replica.clock.as_voter()))
     }
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use replication::status::{
-    AgentStatus, ClusterStatus, HolderStatus, NodeStatus, ReserveStatus, ShardStatus, percent,
+    AgentStatus, ClusterStatus, HolderStatus, NodeStatus, ReserveStatus, Severity, ShardStatus,
+    percent,
 };
 
 use crate::commands::http;
@@ -93,7 +94,7 @@ impl Health {
         } else if status.nodes.iter().all(serving)
             && status.keys.iter().flat_map(|keys| &keys.clusters).all(|it| it.problem.is_none())
             && status.others().all(|(_, other)| Self::of(other) == Self::Ok)
-            && !status.verdict.starts_with("DEGRADED")
+            && status.severity() == Severity::Ok
             && status.shards.iter().all(led)
             && status.shards.iter().all(|shard| shard.diverged().is_none())
         {
@@ -138,7 +139,8 @@ fn text(status: &ClusterStatus) -> String {
 fn cluster_tables(out: &mut String, status: &ClusterStatus) {
     if !status.nodes.is_empty() {
         line(out, format_args!(""));
-        let head = ["node", "state", "serving", "client", "items", "bytes", "version", "id"];
+        let head =
+            ["node", "state", "serving", "client", "items", "bytes", "version", "id", "storage"];
         let rows = status.nodes.iter().map(node_row);
         table(out, &[vec![head.map(str::to_owned)], rows.collect()].concat());
     }
@@ -220,7 +222,7 @@ fn reserve_row(reserve: &ReserveStatus) -> [String; 5] {
     ]
 }
 
-fn node_row(node: &NodeStatus) -> [String; 8] {
+fn node_row(node: &NodeStatus) -> [String; 9] {
     [
         node.name.clone(),
         node.state.clone(),
@@ -230,6 +232,7 @@ fn node_row(node: &NodeStatus) -> [String; 8] {
         node.bytes.to_string(),
         node.version.clone(),
         node.id.clone(),
+        node.storage.clone(),
     ]
 }
 
@@ -276,6 +279,7 @@ mod tests {
             items: 12,
             bytes: 3456,
             serving: true,
+            storage: "disk".to_owned(),
             ..NodeStatus::default()
         };
         let replica = |node: &str, applied: u64| ReplicaStatus {
@@ -286,6 +290,7 @@ mod tests {
         };
         ClusterStatus {
             keys: None,
+            severity: None,
             agents: Vec::new(),
             reserves: Vec::new(),
             verdict: "OK: 2 voters, tolerates 1 failure".to_owned(),
@@ -310,9 +315,9 @@ mod tests {
 OK: 2 voters, tolerates 1 failure
 There is something to do.
 
-  node  state     serving  client           items  bytes  version  id
-  n1    leader    yes      127.0.0.1:11211  12     3456   0.1.0    7
-  n2    follower  yes      127.0.0.1:11211  12     3456   0.1.0    7
+  node  state     serving  client           items  bytes  version  id  storage
+  n1    leader    yes      127.0.0.1:11211  12     3456   0.1.0    7   disk
+  n2    follower  yes      127.0.0.1:11211  12     3456   0.1.0    7   disk
 
 shard 0: leader n1, term 4, commit 99
   replica  applied  lag  digest            at

@@ -343,7 +343,7 @@ pub(crate) struct Options {
 
     /// Maximum number of replicas [default: 5, or up to 9 if --join names them]
     ///
-    /// Each replica slows writes. Further nodes act as agents. The leader's value applies.
+    /// Each replica slows writes. Further nodes act as agents until a vote is free. The leader's value applies.
     #[arg(long, value_name = "COUNT", env = "RAFTCACHED_VOTERS", hide_env_values = true)]
     #[arg(allow_negative_numbers = true, help_heading = "Cluster")]
     pub(crate) voters: Option<usize>,
@@ -509,6 +509,12 @@ pub(crate) struct Options {
     #[serde(skip)]
     pub(crate) without_copy: Option<HostPort>,
 
+    /// Join the cluster of this member: a node without a copy starts itself again with it when a vote is
+    /// free.
+    #[arg(long, hide = true)]
+    #[serde(skip)]
+    pub(crate) called_up_by: Option<HostPort>,
+
     /// The text of the secret, which only the environment can give.
     #[arg(skip)]
     #[serde(skip)]
@@ -580,6 +586,7 @@ macro_rules! first_said {
             silent_max: $flags.silent_max,
             begin_from: $flags.begin_from,
             without_copy: $flags.without_copy,
+            called_up_by: $flags.called_up_by,
             config: $flags.config,
             check: $flags.check,
             ignored: $flags.ignored,

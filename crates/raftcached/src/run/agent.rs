@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use endpoint::OldServers;
+use futures_util::FutureExt as _;
 use replication::tls::PeerTls;
 use replication::world::World;
-use replication::{Agent, AgentConfig};
+use replication::{Agent, AgentConfig, Standby};
 
 use crate::config::extended::Tuning;
 use crate::config::values::HostPorts;
@@ -67,9 +68,16 @@ pub(crate) fn run_until_stopped(
     warn_of_unprotected(clients.unprotected_addresses());
 
     let host = Host::new(config, &clients, tls.clone())?;
-    let agent =
-        Agent::start(AgentConfig { clusters, tls, timing: config.timing, net: World::real().net });
-    let agent = agent.context("cannot start a thread")?;
+    let (timing, net) = (config.timing, World::real().net);
+    let of_cluster = || AgentConfig {
+        clusters: clusters.clone(),
+        tls: tls.clone(),
+        timing,
+        net: Arc::clone(&net),
+    };
+    let agent = Agent::start(of_cluster()).context("cannot start a thread")?;
+    let standby =
+        config.without_copy.as_ref().map(|_| Standby::new(config.name.clone(), of_cluster()));
     clients.options.runtime = agent.runtime().filter(|_| clients.options.threads == 1);
     let admin = AdminPort {
         listeners: (admin.sockets, metrics),
@@ -81,7 +89,7 @@ pub(crate) fn run_until_stopped(
     };
     let life = async {
         tokio::select! {
-            status = serve(config, (&agent, setup.old_servers), clients, admin, (inherited, sockets)) => status,
+            status = serve(config, (&agent, setup.old_servers, standby), clients, admin, (inherited, sockets)) => status,
             // A node without a copy ignores a mismatch: it serves the keys of its own cluster.
             why = agent.mismatch(), if config.without_copy.is_none() => {
                 Err(anyhow::anyhow!(why).context("--cluster"))
@@ -94,7 +102,7 @@ pub(crate) fn run_until_stopped(
 /// Serves clients and the admin port until the agent has drained, and returns the exit status.
 async fn serve(
     config: &Config,
-    (agent, old_servers): (&Agent, Option<OldServers>),
+    (agent, old_servers, mut standby): (&Agent, Option<OldServers>, Option<Standby>),
     clients: Clients,
     admin: AdminPort,
     (inherited, sockets): (Inherited, Vec<std::os::fd::OwnedFd>),
@@ -124,6 +132,16 @@ async fn serve(
         successor = handover.taken_over() => Some(successor),
         () = keep_reporting(agent, &config.name, &client, || server.figures().into()) => None,
         () = announcing => None,
+        leader = called_up(&mut standby) => {
+            tracing::info!("a vote is free: restarting with a copy of the items");
+            // The leader keeps the vote for as long as this node asks for it.
+            let asking = async { loop { called_up(&mut standby).await; } };
+            tokio::select! {
+                () = life.drain(serving.end_after(async {})) => {}
+                () = asking => {}
+            }
+            return restart_as_node(life, &leader).await;
+        }
     };
     if let Some(successor) = successor {
         tracing::info!("another agent has taken over: stopping");
@@ -138,6 +156,25 @@ async fn serve(
         life.drain(closing).await;
     }
     Ok(life.end().await)
+}
+
+/// The leader that has a vote for `standby`; never resolves without one.
+async fn called_up(standby: &mut Option<Standby>) -> String {
+    match standby {
+        Some(standby) => standby.called_up().await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Re-executes the program as a node that joins through `leader`, unless it was told to end meanwhile.
+async fn restart_as_node(mut life: Life, leader: &str) -> anyhow::Result<u8> {
+    if life.is_cut_short() || life.next_ending().now_or_never().is_some() {
+        life.close_admin_port().await;
+        return Ok(0);
+    }
+    life.close_admin_port().await;
+    let words = process::original_args().into_iter();
+    Err(process::execute_again(words.chain([process::CALLED_UP_BY.into(), leader.into()])))
 }
 
 async fn reach_cluster(agent: &Agent) {

@@ -178,6 +178,11 @@ impl Life {
         }
     }
 
+    /// Whether a signal has interrupted [`Life::finish`].
+    pub(crate) fn is_cut_short(&self) -> bool {
+        self.cut_short.is_some()
+    }
+
     /// Answers pending admin requests without waiting for slow callers.
     pub(crate) async fn close_admin_port(mut self) -> Option<SignalKind> {
         drop(self.end_admin);

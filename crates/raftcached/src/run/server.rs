@@ -7,10 +7,9 @@
 //! ```
 //!
 //! Start: all addresses are bound, the node joins and catches up, and then clients may connect.
-//! End: health checks fail, leadership is transferred, clients' requests are answered and their
+//! End: a standby takes over, health checks fail, leadership is transferred, clients' requests are answered and their
 //! connections closed over `--drain-time`, raft stops, exit status 0.
 
-use std::ffi::OsString;
 use std::net::TcpListener;
 use std::path::Path;
 use std::sync::Arc;
@@ -36,7 +35,7 @@ use crate::run::clients::Clients;
 use crate::run::ending::{Ending, Request};
 use crate::run::handover::Inherited;
 use crate::run::life::{AdminPort, Host, Life};
-use crate::run::process;
+use crate::run::process::{self, BEGIN_FROM, WITHOUT_COPY};
 use crate::run::service;
 use crate::run::setup::{prepare, warn_of_unprotected};
 
@@ -90,9 +89,11 @@ fn start_again(config: &Config, error: anyhow::Error) -> Failure {
     match error.downcast_ref() {
         Some(fatal @ Fatal::Enough { by, .. }) => {
             let name = &config.name;
-            tracing::warn!("{fatal}: {name} serves its clients without a copy of the items");
-            let words = args_without_recovery().into_iter();
-            process::execute_again(words.chain(["--without-copy".into(), by.into()])).into()
+            tracing::warn!(
+                "{fatal}: {name} serves its clients without a copy of the items, until a vote is free"
+            );
+            let words = process::original_args().into_iter();
+            process::execute_again(words.chain([WITHOUT_COPY.into(), by.into()])).into()
         }
         Some(
             fatal @ (Fatal::Missed { .. }
@@ -107,7 +108,7 @@ fn start_again(config: &Config, error: anyhow::Error) -> Failure {
                 }
                 Err(error) => return anyhow::Error::from(error).into(),
             }
-            process::execute_again(args_without_recovery()).into()
+            process::execute_again(process::original_args()).into()
         }
         _ => error.into(),
     }
@@ -182,6 +183,7 @@ async fn serve_until_stopped(
         ending = life.next_ending() => Some(ending?),
     };
     if !matches!(ending, Some(Ending::Request(Request::BeginFrom(_)))) {
+        life.finish(node.hand_over()).await;
         // Transfer leadership first, so that the clients' last requests find a leader.
         life.drain(serving.end_after(move_leader_away(node))).await;
     }
@@ -226,24 +228,11 @@ fn delete_abandoned_recovery_files(config: &Config) {
 /// Re-executes the program with the same options and the state in `path`. Returns only on failure.
 fn restart_recovered(path: &Path) -> anyhow::Error {
     tracing::warn!("restarting with the recovery file {}", path.display());
-    let words = args_without_recovery().into_iter().chain([BEGIN_FROM.into(), path.into()]);
+    let words = process::original_args().into_iter().chain([BEGIN_FROM.into(), path.into()]);
     let path = path.display();
     process::execute_again(words).context(format!(
         "cannot restart; the state is saved: start the node with {BEGIN_FROM} {path}"
     ))
-}
-
-/// The arguments of this process without `--begin-from` and its value.
-fn args_without_recovery() -> Vec<OsString> {
-    let (mut words, mut kept) = (std::env::args_os().skip(1), Vec::new());
-    while let Some(word) = words.next() {
-        if word == BEGIN_FROM {
-            words.next();
-        } else {
-            kept.push(word);
-        }
-    }
-    kept
 }
 
 async fn move_leader_away(node: &Node) {
@@ -291,6 +280,7 @@ fn start_node(
         },
         join: config.join.iter().map(ToString::to_string).collect(),
         bootstrap_expect: config.bootstrap_expect,
+        called_up_by: config.called_up_by.as_ref().map(ToString::to_string),
         voters_max: config.voters_max,
         silent_max: config.silent_max,
         timing: config.timing,
@@ -338,4 +328,3 @@ fn describe(config: &Config, clients: &Clients, listeners: &Listeners, advertise
 const MOVE_LIMIT: Duration = Duration::from_secs(1);
 /// Orchestrators wait for ten seconds or more before they kill a process.
 const STOP_LIMIT: Duration = Duration::from_secs(8);
-const BEGIN_FROM: &str = "--begin-from";

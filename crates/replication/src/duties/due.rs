@@ -1,11 +1,14 @@
 //! Decides what a leader has to do for its group, from its view of the group.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use consensus::raft::disk_space::DiskSpace;
+use consensus::raft::quorum::spare_voters;
 use consensus::raft::view::RaftView;
 use transport::peer::member::ReplicaId;
+
+use crate::members::seats::Seats;
 
 /// A duty of the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,24 +17,43 @@ pub(super) enum Duty {
     Voters(BTreeSet<ReplicaId>),
     /// Make these replicas the voters, because the others will not return.
     WithoutDead(BTreeSet<ReplicaId>),
+    /// Remove a learner that has died.
+    WithoutLearner(ReplicaId),
     /// Transfer leadership to the voter of this name; `None`: to the best one.
     Transfer { to: Option<String>, why: &'static str },
 }
 
-/// The leader's next duty, if any. `successor` takes over from a leader whose disk is full. A
-/// learner that has not answered within `lately` is not promoted.
-pub(super) fn due(view: &RaftView, successor: Option<String>, lately: Duration) -> Option<Duty> {
+/// The leader's next duty, if any. `successor` takes over from a leader whose disk fails, and comes
+/// with the reason. A learner that has not answered within `lately` is not promoted.
+pub(super) fn due(
+    view: &RaftView,
+    successor: Option<(String, &'static str)>,
+    lately: Duration,
+) -> Option<Duty> {
     if !view.leads() {
         return None;
     }
-    if successor.is_some() {
-        return Some(Duty::Transfer { to: successor, why: "disk full" });
+    if let Some((to, why)) = successor {
+        return Some(Duty::Transfer { to: Some(to), why });
     }
     let voters = due_voters(view, lately)?;
     // The next leader completes the change that is under way.
     let is_replaced = !voters.contains(&view.id());
     let transfer = Duty::Transfer { to: None, why: "this node is being replaced" };
     Some(if is_replaced { transfer } else { Duty::Voters(voters) })
+}
+
+/// The removal of dead members that is due, if no other change is under way.
+pub(super) fn due_removal(view: &RaftView, seats: &Seats, voters_max: usize) -> Option<Duty> {
+    if !view.is_settled() || 1 < view.voter_sets().len() {
+        return None;
+    }
+    // A learner is about to take the vote of a dead voter.
+    let without_dead = || seats.voters_without_dead(voters_max).filter(|_| !view.is_changing());
+    seats
+        .given_up_learner()
+        .map(Duty::WithoutLearner)
+        .or_else(|| without_dead().map(Duty::WithoutDead))
 }
 
 /// The new set of voters, if a change is due. A caught-up learner replaces its predecessor, or
@@ -69,6 +91,23 @@ pub(super) fn successor(view: &RaftView, space: &DiskSpace, lately: Duration) ->
     view.member(*id).map(|member| member.name.clone())
 }
 
+/// The name of the voter with the longest log, if the voters that have stored more than this
+/// leader's `durable` entries are a quorum without it. Otherwise all disks may be stuck, and reads
+/// go on only if the leader stays.
+pub(super) fn successor_of_stuck(
+    view: &RaftView,
+    durable: u64,
+    lately: Duration,
+) -> Option<String> {
+    let is_ahead = |(id, matched): &(ReplicaId, u64)| {
+        *id != view.id() && durable < *matched && view.answered_within(*id, lately)
+    };
+    let ahead: BTreeMap<_, _> = view.replicas().filter(is_ahead).collect();
+    spare_voters(view.voter_sets(), |id| ahead.contains_key(&id))?;
+    let id = view.voters().into_iter().max_by_key(|id| ahead.get(id))?;
+    view.member(id).map(|member| member.name.clone())
+}
+
 /// A learner that lags by at most this many entries needs no snapshot and counts as caught up.
 const CAUGHT_UP_ENTRIES: u64 = 64;
 
@@ -93,7 +132,9 @@ mod tests {
     fn voters(view: &RaftView) -> Option<Vec<ReplicaId>> {
         match due(view, None, LATELY)? {
             Duty::Voters(voters) => Some(voters.into_iter().collect()),
-            other @ (Duty::WithoutDead(_) | Duty::Transfer { .. }) => panic!("{other:?}"),
+            other @ (Duty::WithoutDead(_) | Duty::WithoutLearner(_) | Duty::Transfer { .. }) => {
+                panic!("{other:?}")
+            }
         }
     }
 
@@ -168,6 +209,16 @@ mod tests {
     }
 
     #[test]
+    fn a_leader_whose_disk_is_stuck_hands_over_only_if_a_quorum_stores_without_it() {
+        let successor = |n2, n3| {
+            let members = [(1, "n1", 7), (2, "n2", n2), (3, "n3", n3)];
+            successor_of_stuck(&view(&[&[1, 2, 3]], &members), 8, LATELY)
+        };
+        assert_eq!(successor(20, 19).as_deref(), Some("n2"));
+        assert_eq!([successor(20, 7), successor(7, 7)], [None, None]);
+    }
+
+    #[test]
     fn a_leader_without_space_hands_over_to_one_that_has_some() {
         let members = [(1, "n1", LAST), (2, "n2", LAST), (3, "n3", LAST)];
         let view = view(&[&[1, 2, 3]], &members).heard_from(&[2, 3]);
@@ -177,7 +228,7 @@ mod tests {
         space.heard(2, true);
         space.heard(3, false);
         assert_eq!(successor(&space).as_deref(), Some("n3"));
-        let due = due(&view, successor(&space), LATELY);
+        let due = due(&view, successor(&space).map(|to| (to, "disk full")), LATELY);
         assert!(matches!(due, Some(Duty::Transfer { to: Some(to), .. }) if to == "n3"));
     }
 }

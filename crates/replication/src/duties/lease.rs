@@ -19,7 +19,7 @@ pub(super) fn renew(replica: &Replica, view: &RaftView, now: Instant) {
             let granted = replica.granted_lease(view, timing.lease);
             signals.lease.renew(confirmed, read_lease(granted));
             let queue = if signals.streams.is_loaded() { timing.proof() } else { Duration::ZERO };
-            if now < confirmed + timing.lease + queue {
+            if now < confirmed + timing.lease + queue + signals.patience.round_trip() {
                 contact.confirm_quorum();
             }
         }

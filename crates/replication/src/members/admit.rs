@@ -8,7 +8,9 @@ use std::collections::BTreeSet;
 use canary::Canary;
 use consensus::raft::membership::Change;
 use consensus::raft::view::RaftView;
+use tokio::time::Instant;
 use transport::peer::member::{Member, ReplicaId};
+use transport::peer::trouble::why;
 
 use crate::members::Members;
 
@@ -82,7 +84,8 @@ impl Members {
         }
         let takes_a_place = !member.replaces.is_empty() || has_voter(&view, &member.name);
         if !takes_a_place {
-            self.check_room(&view, view.members().count() - earlier.len()).await?;
+            let earlier: Vec<_> = earlier.iter().map(|(id, _)| *id).collect();
+            self.check_room(&view, &earlier).await?;
         }
         // Earlier learners never voted and are simply removed. An earlier voter must be replaced.
         let stale = earlier.iter().map(|(old, _)| *old).filter(|old| !voters.contains(old));
@@ -97,11 +100,18 @@ impl Members {
         Ok(cluster)
     }
 
-    /// Checks that there is a vote for one more node beside `count` members.
-    async fn check_room(&self, view: &RaftView, count: usize) -> Result<(), NotAdmitted> {
-        let Some(excess) = count.checked_sub(self.rules.count_max) else { return Ok(()) };
-        let vacancies = self.vacancies(view).await.ok_or(NotAdmitted::Later)?;
-        if excess < vacancies.len() { Ok(()) } else { Err(NotAdmitted::Enough) }
+    /// Checks that there is a vote for one more node, which takes the place of the `earlier` ones.
+    async fn check_room(&self, view: &RaftView, earlier: &[ReplicaId]) -> Result<(), NotAdmitted> {
+        if view.members().count() - earlier.len() < self.rules.count_max {
+            return Ok(());
+        }
+        let mut seats = self.probe_seats(view).await;
+        seats.0.retain(|seat| !earlier.contains(&seat.id));
+        match seats.free(self.rules.count_max) {
+            0 if seats.are_in_doubt() => Err(NotAdmitted::Later),
+            0 => Err(NotAdmitted::Enough),
+            _ => Ok(()),
+        }
     }
 
     pub(crate) fn voter_count(&self) -> u32 {
@@ -112,6 +122,20 @@ impl Members {
     pub(crate) async fn is_alive(&self, id: ReplicaId, member: &Member) -> bool {
         let reply = self.replica.channels.hello(&member.peer, Some(&member.name)).await;
         reply.is_ok_and(|reply| reply.id == id)
+    }
+
+    /// As [`Members::is_alive`], for a member at its address in the membership, whose record gets
+    /// the result.
+    pub(crate) async fn probe(&self, id: ReplicaId, member: &Member) -> bool {
+        let begun = Instant::now();
+        let result = match self.replica.channels.hello(&member.peer, Some(&member.name)).await {
+            Ok(reply) if reply.id == id => Ok(()),
+            Ok(_) => Err("another replica has its address".to_owned()),
+            Err(status) => Err(why(&status)),
+        };
+        let is_alive = result.is_ok();
+        self.roster.note(id, begun, result);
+        is_alive
     }
 }
 

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use consensus::raft::membership::{Change, NotChanged};
+use consensus::raft::replica::Replica;
 use consensus::raft::view::MembershipId;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
@@ -126,7 +127,9 @@ impl Members {
             };
             if let Some(change) = change {
                 self.commit(decided_on, change).await?;
-                leaver.into_iter().for_each(|leaver| self.absent.leave(leaver));
+                // A node that has passed its vote on is not expected back.
+                let is_missed = |_: &Member| self.replica.view().voters().len() < self.voters_max();
+                leaver.filter(is_missed).into_iter().for_each(|leaver| self.absent.leave(leaver));
             }
             if !goes_on {
                 done.extend(steps);
@@ -165,7 +168,7 @@ impl Members {
     fn absent_member<'a>(&self, change: &'a MemberChange) -> Option<&'a str> {
         let MemberChange::Remove { name } = change else { return None };
         let absent = self.absent.list(&self.replica.view());
-        (absent.iter().any(|member| member.name == *name) || self.silence.has_given_up(name))
+        (absent.iter().any(|member| member.name == *name) || self.given_up.has(name))
             .then_some(name)
     }
 
@@ -189,7 +192,8 @@ impl Members {
                     name: member.name.clone(),
                     peer: member.peer.clone(),
                     votes,
-                    alive: id == self.identity().id || self.is_alive(id, member).await,
+                    alive: id == self.identity().id || self.probe(id, member).await,
+                    is_impaired: self.is_impaired(id),
                     lag,
                 }
             }
@@ -197,6 +201,17 @@ impl Members {
         let seats = join_all(seats).await;
         let settled = view.is_settled() && view.voter_sets().len() == 1;
         Some((MemberTable { leader: view.id(), seats, settled }, view.membership_id()))
+    }
+
+    /// Whether a member, which may be this node, cannot store entries or open connections.
+    pub(crate) fn is_impaired(&self, id: ReplicaId) -> bool {
+        let Replica { signals, channels, .. } = &*self.replica;
+        if id != self.identity().id {
+            return self.roster.get(id).is_impaired;
+        }
+        signals.disk_space.is_short()
+            || self.replica.disk_stuck().is_some()
+            || !channels.net.has_descriptors()
     }
 
     /// The id of the node at `peer`, if that node is blank and is called `name`.

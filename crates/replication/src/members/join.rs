@@ -49,6 +49,8 @@ struct FoundPeer {
     member: Member,
     /// The other node has reached this replica at an address that its operator gave it.
     lists_me: bool,
+    /// The other node's cluster has admitted this replica, and removed it again.
+    gave_me_up: bool,
 }
 
 /// The answers to one round of calls to all addresses.
@@ -61,6 +63,8 @@ struct Round {
     /// Entries of `--join` without any reply, and silent addresses of host names that several
     /// machines share.
     silent: Vec<String>,
+    /// Why the calls to silent addresses have failed, each with its address.
+    causes: Vec<String>,
     /// A host name with the addresses of several machines.
     shared: Option<String>,
 }
@@ -98,6 +102,11 @@ impl Members {
             let invited = self.waiting.invitation().map(|invitation| invitation.join);
             let addresses = formation.join.iter().chain(&invited);
             let round = self.greet_all(addresses).await;
+            if round.others.iter().any(|found| found.gave_me_up) {
+                let why = "the other nodes have removed this node, because it was silent for too long \
+                           while it joined";
+                return Err(Fatal::Strayed(why.to_owned()));
+            }
             if let Some(host) = joinable_member(self.identity().cluster(), &round.others)? {
                 let has_leader = self.join(host).await?;
                 leaderless = (!has_leader).then(|| leaderless.unwrap_or_else(Instant::now));
@@ -154,11 +163,16 @@ impl Members {
         let resolving = entries.map(|entry| async move { (entry, self.resolve(entry).await) });
         let entries = join_all(resolving).await;
         let addresses: BTreeSet<&String> = entries.iter().flat_map(|(_, all)| all).collect();
-        let calls = addresses.into_iter().map(|address| async move {
-            self.greet(address).await.map(|found| (address.as_str(), found))
-        });
-        let found: BTreeMap<_, _> = join_all(calls).await.into_iter().flatten().collect();
-        let mut round = Round::default();
+        let calls = addresses
+            .into_iter()
+            .map(|address| async move { (address, self.greet(address).await) });
+        let (mut round, mut found) = (Round::default(), BTreeMap::new());
+        for (address, greeted) in join_all(calls).await {
+            match greeted {
+                Ok(peer) => drop(found.insert(address.as_str(), peer)),
+                Err(cause) => round.causes.push(format!("{address}: {cause}")),
+            }
+        }
         for (entry, addresses) in &entries {
             round.add(entry, addresses, &found);
         }
@@ -179,19 +193,26 @@ impl Members {
         resolved.unwrap_or_else(|_| vec![entry.to_owned()])
     }
 
-    async fn greet(&self, address: &str) -> Option<FoundPeer> {
+    /// The error is the cause of the failure.
+    async fn greet(&self, address: &str) -> Result<FoundPeer, String> {
         let reply = self.replica.channels.hello(address, None).await;
-        let reply = reply.inspect_err(|status| self.log_refusal(address, status)).ok()?;
+        let reply = reply.inspect_err(|status| self.log_refusal(address, status));
+        let reply = reply.map_err(|status| trouble::why(&status))?;
         let theirs = Versions { min: reply.version_min, max: reply.version_max };
         if let Err(error) = Versions::OURS.common(theirs) {
             self.replica
                 .channels
                 .refusals
                 .log(RefusalKind::Version, format_args!("peer {address}: {error}"));
-            return None;
+            return Err(error.to_string());
         }
-        let member = member_from(reply.member).ok()?;
-        Some(FoundPeer { id: reply.id, member, lists_me: reply.lists_you })
+        let member = member_from(reply.member).map_err(|error| error.to_string())?;
+        Ok(FoundPeer {
+            id: reply.id,
+            member,
+            lists_me: reply.lists_you,
+            gave_me_up: reply.gave_you_up,
+        })
     }
 
     /// Logs a peer that refuses this node, but not a peer that is merely not up yet.
@@ -233,6 +254,10 @@ impl Members {
                 }
                 Some(R::Refused(why)) => return Err(Fatal::Refused(why)),
                 Some(R::Enough(voters)) => return Err(Fatal::Enough { voters, by: address }),
+                // The address of an invitation may have been that of an earlier machine.
+                Some(R::Later(_)) if me.peer != self.identity().me().peer => {
+                    me.peer = self.identity().me().peer;
+                }
                 Some(R::Later(why)) => {
                     self.waiting.explain(why);
                     return Ok(true);
@@ -264,7 +289,7 @@ impl Members {
             return Ok(false);
         }
         if let Err(why) = may_form(formation, round) {
-            self.waiting.explain(why);
+            self.waiting.explain([&[why][..], &round.causes].concat().join("; "));
             return Ok(false);
         }
         if found.iter().any(|found| found.member.name < me.name) {
@@ -420,17 +445,21 @@ mod tests {
     /// Others that answered: `+` lists this node, `-` does not. Silent addresses: `?`.
     fn round(lists_me: bool, who: &str) -> Round {
         let others = who.chars().filter(|c| *c != '?').zip(2..);
-        let others =
-            others.map(|(c, id)| FoundPeer { id, member: Member::default(), lists_me: c == '+' });
+        let others = others.map(|(c, id)| FoundPeer {
+            id,
+            member: Member::default(),
+            lists_me: c == '+',
+            gave_me_up: false,
+        });
         let silent = who.chars().filter(|c| *c == '?').map(|_| "n9:1".to_owned());
-        Round { others: others.collect(), lists_me, silent: silent.collect(), shared: None }
+        Round { others: others.collect(), lists_me, silent: silent.collect(), ..Round::default() }
     }
 
     #[test]
     fn a_machine_with_two_addresses_is_one() {
         let peer = |id, peer: &str| {
             let member = Member { peer: peer.to_owned(), ..Member::default() };
-            FoundPeer { id, member, lists_me: false }
+            FoundPeer { id, member, lists_me: false, gave_me_up: false }
         };
         let cases = [
             ("both answer", vec![("a", peer(1, "x:1")), ("b", peer(1, "x:1"))], false, 0),

@@ -3,7 +3,8 @@
 //! # Rules
 //!
 //! 1. *One at a time.* A learner, or voters in two sets, are a change under way: nothing else is
-//!    begun. Only giving up a learner is always allowed, for it never voted.
+//!    begun. Only giving up a learner is always allowed, for it never voted, and a voter that
+//!    stops may leave beside a learner.
 //! 2. *Never below the quorum.* The voters that are left and alive must be a majority of those
 //!    that are left.
 //! 3. *The membership records a change in progress*, so that the next leader ends it: a learner
@@ -55,6 +56,8 @@ pub(crate) struct MemberRow {
     pub(crate) peer: String,
     pub(crate) votes: bool,
     pub(crate) alive: bool,
+    /// Whether the member cannot store entries or open connections, although it answers.
+    pub(crate) is_impaired: bool,
     /// Number of log entries that the member lacks.
     pub(crate) lag: u64,
 }
@@ -106,7 +109,10 @@ pub(crate) fn plan(view: &MemberTable, change: &MemberChange) -> Result<Plan, Me
         }
         MemberChange::Leave { id } => {
             let seat = view.seats.iter().find(|seat| seat.id == *id);
-            plan_remove(view, seat.ok_or_else(|| unknown(view, &id.to_string()))?)
+            // The process ends anyway, and must not leave a dead voter behind for a learner's sake.
+            let mut voters = view.clone();
+            voters.seats.retain(|seat| seat.votes);
+            plan_remove(&voters, seat.ok_or_else(|| unknown(view, &id.to_string()))?)
         }
         MemberChange::Replace { old, new, peer } => plan_replace(view, old, new, peer),
     }
@@ -140,7 +146,7 @@ fn plan_remove(view: &MemberTable, seat: &MemberRow) -> Result<Plan, MemberError
             "{name} is the last voter and cannot be removed"
         )));
     }
-    let left = view.alive().count() - usize::from(seat.alive);
+    let left = view.alive().count() - usize::from(seat.is_up());
     keeps_quorum(&format!("removing {name}"), voters - 1, left)?;
     let removed = format!("{name} is removed: {}", arithmetic(voters - 1, left));
     if seat.id == view.leader {
@@ -170,19 +176,19 @@ fn plan_remove_both(view: &MemberTable, learner: &MemberRow, voter: &MemberRow) 
     Plan { steps, action: Action::Forget { id: learner.id, then_voter } }
 }
 
-/// Checks that the quorum survives if the voter called `name` stops. There are `voters` voters, and
-/// `up` of them run. With `leaves`, the voter gives up its vote first.
+/// Checks that the quorum survives if the voter called `name` stops. There are `voters` voters, of
+/// which `up` run, and `left` others can be counted on. With `leaves`, the voter gives up its vote first.
 pub(crate) fn check_end(
     name: &str,
     voters: usize,
-    up: usize,
+    (up, left): (usize, usize),
     leaves: bool,
 ) -> Result<(), MemberError> {
     // A single node may end, and so may any node if there is no quorum to lose.
     if voters == 1 || up < majority(voters) {
         return Ok(());
     }
-    keeps_quorum(&format!("stopping {name}"), voters - usize::from(leaves), up - 1)
+    keeps_quorum(&format!("stopping {name}"), voters - usize::from(leaves), left)
 }
 
 /// Refuses an action after which the `up` running voters would be no quorum of `voters`.
@@ -208,7 +214,7 @@ fn plan_replace(view: &MemberTable, old: &str, new: &str, peer: &str) -> Result<
     }
     view.is_free(new, peer)?;
     view.check_idle()?;
-    let alive = view.alive().count() - usize::from(seat.alive) + 1;
+    let alive = view.alive().count() - usize::from(seat.is_up()) + 1;
     let mut steps = vec![format!("{new} at {peer} joins as a learner and receives all items")];
     if seat.id == view.leader {
         steps.push(format!("{old} is the leader: transferring leadership to another voter"));
@@ -219,13 +225,19 @@ fn plan_replace(view: &MemberTable, old: &str, new: &str, peer: &str) -> Result<
     Ok(Plan { steps, action: Action::Invite { name, peer, replaces: old.to_owned() } })
 }
 
+impl MemberRow {
+    fn is_up(&self) -> bool {
+        self.alive && !self.is_impaired
+    }
+}
+
 impl MemberTable {
     fn voters(&self) -> impl Iterator<Item = &MemberRow> {
         self.seats.iter().filter(|seat| seat.votes)
     }
 
     fn alive(&self) -> impl Iterator<Item = &MemberRow> {
-        self.voters().filter(|seat| seat.alive)
+        self.voters().filter(|seat| seat.is_up())
     }
 
     /// Checks that a new node may use this name and address.
@@ -300,6 +312,7 @@ mod tests {
             peer: format!("h{id}:1"),
             votes: true,
             alive: *alive,
+            is_impaired: false,
             lag: 0,
         });
         MemberTable { leader: 1, seats: seats.collect(), settled: true }
@@ -307,7 +320,7 @@ mod tests {
 
     fn learner(alive: bool) -> MemberRow {
         let (name, peer) = ("n9".to_owned(), "h9:1".to_owned());
-        MemberRow { id: 9, name, peer, votes: false, alive, lag: 12 }
+        MemberRow { id: 9, name, peer, votes: false, alive, is_impaired: false, lag: 12 }
     }
 
     fn add(name: &str, peer: &str) -> MemberChange {
@@ -396,7 +409,7 @@ mod tests {
             (5, 4, true, true),
             (5, 3, false, false),
         ] {
-            let have = check_end("n1", voters, up, leaves);
+            let have = check_end("n1", voters, (up, up - 1), leaves);
             assert_eq!(have.is_ok(), may, "{up} of {voters} up, leaves: {leaves}: {have:?}");
         }
     }

@@ -6,7 +6,7 @@
 //! removed never comes back.
 //!
 //! The others also go on without a replica that is silent for long and has no data directory, see
-//! `silent`. Such a replica starts again as a new one, and so does a removed one if no peer knows
+//! `seats`. Such a replica starts again as a new one, and so does a removed one if no peer knows
 //! the reason.
 
 use std::time::Duration;

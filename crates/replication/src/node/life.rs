@@ -33,7 +33,7 @@ pub(super) async fn watch_life(node: Node, formation: Formation, state: watch::S
         Box::pin(node.map_keeper().confirm_place()).await;
         // Serving begins only with a vote, because only then may the next node be stopped.
         if !Canary::ServesWithoutVote.is_planted() {
-            tokio::join!(members.has_vote(), members.learn_disks());
+            tokio::join!(members.has_vote(), reporter.ask_members());
             // Another node may have taken this replica's vote meanwhile.
             members.has_vote().await;
         }

@@ -35,18 +35,18 @@ use transport::peer::own_connection;
 use transport::peer::refusals::Refusals;
 use transport::peer::stream::PeerStream;
 
-use crate::duties::compare::compare_copies;
 use crate::duties::failure_detector::replace_dead_leader;
 use crate::duties::report_uses::report_uses;
+use crate::duties::roll_call::roll_call;
 use crate::duties::slow_nodes::SlowNodes;
 use crate::duties::trim_log::{MemoryTrimmer, trim_disk_log};
 use crate::duties::verify_clock::verify_clock;
-use crate::duties::{Duties, settings, tick};
+use crate::duties::{Duties, tick};
 use crate::members::Members;
 use crate::members::call_back::call_back;
+use crate::members::invitation::Invitation;
 use crate::members::join::Formation;
 use crate::members::new_addresses::announce_addresses;
-use crate::members::silent::watch_silence;
 use crate::node::Node;
 use crate::node::client::{Client, Parts};
 use crate::node::config::NodeConfig;
@@ -55,7 +55,6 @@ use crate::recover::image::RecoveryImage;
 use crate::service::cluster::ClusterService;
 use crate::service::door::Door;
 use crate::service::gate::Gate;
-use crate::status::report::report_isolation;
 
 /// Starts the raft thread.
 ///
@@ -131,6 +130,9 @@ async fn build(mut config: NodeConfig) -> Result<(Node, JoinSet<()>), StartError
     let members = Arc::new(Members::new(Arc::clone(&replica), config.voter_rules()));
     if let Some(ago) = storage.alone_for() {
         members.waiting.begin_alone(ago);
+    }
+    if let Some(join) = config.called_up_by.take() {
+        members.waiting.invite(Invitation { join, replaces: String::new(), peer: String::new() });
     }
     recall_cluster(&members, &storage, &config.join).await;
     let may_vote = !replica.fatal.is_raised();
@@ -295,16 +297,13 @@ fn spawn_duties(tasks: &mut JoinSet<()>, node: &Node, config: &NodeConfig) {
     tasks.spawn(replace_dead_leader(replica()).boxed());
     tasks.spawn(tick::tick(replica(), Arc::clone(writer)).boxed());
     tasks.spawn(report_uses(Arc::clone(writer)).boxed());
-    tasks.spawn(settings::keep_settings(Arc::clone(reporter), Arc::clone(writer)).boxed());
-    tasks.spawn(report_isolation(Arc::clone(reporter)).boxed());
-    tasks.spawn(compare_copies(Arc::clone(reporter)).boxed());
+    tasks.spawn(roll_call(Arc::clone(reporter), Arc::clone(writer)).boxed());
     tasks.spawn(Duties { members: Arc::clone(members) }.run().boxed());
     if config.detects_slow_nodes {
         tasks.spawn(SlowNodes::new(Arc::clone(members)).run().boxed());
     }
     tasks.spawn(node.map_keeper().run(node.offload.clone()).boxed());
     tasks.spawn(call_back(Arc::clone(members)).boxed());
-    tasks.spawn(watch_silence(Arc::clone(members)).boxed());
     tasks.spawn(announce_addresses(Arc::clone(members), config.join.clone()).boxed());
 }
 

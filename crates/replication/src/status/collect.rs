@@ -1,17 +1,16 @@
 //! Combines the members' replies into one status.
 
-use std::collections::BTreeMap;
-
 use consensus::raft::quorum::spare_voters;
-use futures_util::future::join_all;
 use transport::pb;
-use transport::peer::member::{Member, Peer, ReplicaId, member_from};
+use transport::peer::member::{Member, ReplicaId};
 
-use crate::members::Members;
-use crate::status::heard::{Heard, MemberStatus};
+use crate::members::error::MemberError;
+use crate::members::{Members, plan};
+use crate::status::fitness::Fitness;
+use crate::status::heard::{Heard, MemberStatus, on_disk, sort_by_name};
 use crate::status::options::differences;
 use crate::status::reserves::eviction_note;
-use crate::status::verdict::verdict;
+use crate::status::verdict::{Severity, names, verdict};
 use crate::status::{
     ClientFigures, ClusterStatus, NodeStatus, ReplicaStatus, Reporter, ShardStatus, Slowness,
 };
@@ -35,11 +34,14 @@ impl Reporter {
 
     /// This node's cluster alone.
     pub(crate) async fn gather_own(&self) -> ClusterStatus {
-        let mut answers = self.ask_members().await;
+        let mut answers = self.ask_with_links().await;
         answers.extend(self.absent(&answers, self.options.named));
         sort_by_name(&mut answers);
         let mut notes = self.unreachable(&answers);
+        let status = self.summarize(&answers);
+        notes.extend(status.notes);
         notes.extend(answers.iter().filter_map(MemberStatus::note));
+        notes.extend(storage_note(&answers));
         notes.extend(differences(self.members.replica.reader.settings(), &answers));
         notes.extend(self.reserve_notes(&answers));
         let replica = &self.members.replica;
@@ -52,11 +54,30 @@ impl Reporter {
         if self.members.is_member() && !self.members.waiting.reason().is_empty() {
             notes.push(format!("This node is waiting {}.", self.members.waiting.reason()));
         }
-        ClusterStatus {
-            notes,
-            reserves: self.reserve_statuses(),
-            ..summarize(&answers, &self.members)
-        }
+        ClusterStatus { notes, reserves: self.reserve_statuses(), ..status }
+    }
+
+    /// The verdict about `answers`. The notes are the faults of voters that it does not name.
+    pub(crate) fn summarize(&self, answers: &[MemberStatus]) -> ClusterStatus {
+        summarize(answers, &self.members)
+    }
+
+    /// Whether the voters that can be counted on are a quorum without this node. With `leaves`, it
+    /// gives its vote up first.
+    pub(crate) async fn check_end(&self, leaves: bool) -> Result<(), MemberError> {
+        let (answers, identity) = (self.ask_with_links().await, self.members.identity());
+        let fitness = Fitness::of(&answers, &self.members.replica.timing);
+        let (view, left) = (self.members.replica.view(), fitness.counted(Some(identity.id)));
+        let is_up = |id: &&u64| answers.iter().any(|it| it.id == **id && it.reply().is_some());
+        let mut sets = view.voter_sets().iter().filter(|set| set.contains(&identity.id));
+        let checked = sets.try_for_each(|set| {
+            let counts = (set.iter().filter(is_up).count(), set.intersection(&left).count());
+            plan::check_end(&identity.me().name, set.len(), counts, leaves)
+        });
+        checked.map_err(|error| match fitness.faults().next() {
+            Some(fault) => MemberError::Refused(format!("{error}; {fault}")),
+            None => error,
+        })
     }
 
     /// The members that have left and are expected back, if fewer than `wanted` nodes vote.
@@ -84,86 +105,6 @@ impl Reporter {
         unreachable.collect()
     }
 
-    /// Asks all members, this node among them, for their status.
-    pub(crate) async fn ask_members(&self) -> Vec<MemberStatus> {
-        let (view, identity) = (self.members.replica.view(), self.members.identity());
-        let voters = view.voters();
-        let members =
-            view.members().map(|(id, member)| (id, (member.clone(), voters.contains(&id))));
-        let mut members: BTreeMap<_, _> = members.collect();
-        members.entry(identity.id).or_insert_with(|| (identity.member(), false));
-        let answers = members.into_iter().map(|(id, (member, voter))| async move {
-            let peer = Peer { id, member };
-            let said = if id == identity.id {
-                Heard::Status(Box::new(self.own()))
-            } else {
-                self.ask(&peer).await
-            };
-            MemberStatus { id, member: peer.member, voter, said }
-        });
-        let mut answers = join_all(answers).await;
-        sort_by_name(&mut answers);
-        let said = answers.iter().filter_map(MemberStatus::reply);
-        let answered: Vec<_> = said.flat_map(|said| said.answered.iter().copied()).collect();
-        for answer in &mut answers {
-            if let Heard::Unreachable { lives, is_gone: false, .. } = &mut answer.said {
-                *lives |= answered.contains(&answer.id) || self.is_called_by(answer.id);
-            }
-        }
-        self.note_absent(&answers);
-        self.note_versions(&answers);
-        answers
-    }
-
-    async fn ask(&self, peer: &Peer) -> Heard {
-        let channels = &self.members.replica.channels;
-        match channels.status(peer).await {
-            Ok(reply) if reply.id == peer.id => Heard::Status(Box::new(reply)),
-            Err(status) if status.code() == tonic::Code::Aborted => {
-                Heard::Starting(status.message().to_owned())
-            }
-            // Another replica has the address. If it has the same name, the expected replica has
-            // ended.
-            Err(status) if status.code() == tonic::Code::NotFound => {
-                let Member { name, peer: address, .. } = &peer.member;
-                let reply = channels.hello(address, Some(name)).await;
-                match reply {
-                    Ok(reply) if reply.name == *name => Heard::Replaced,
-                    Ok(reply) => {
-                        let why = format!("another node, {}, has this address", reply.name);
-                        Heard::unreachable(why, false)
-                    }
-                    Err(status) => Heard::of_failed_call(&status),
-                }
-            }
-            Ok(reply) => {
-                let why = format!("replica {} replies, expected {}", reply.id, peer.id);
-                Heard::unreachable(why, false)
-            }
-            Err(status) => Heard::of_failed_call(&status),
-        }
-    }
-
-    /// Whether `id` lives: it calls this node, or this node follows it.
-    fn is_called_by(&self, id: ReplicaId) -> bool {
-        let Members { callers, replica, .. } = &*self.members;
-        let is_heard = replica.contact.heard().elapsed() < replica.timing.alive_within();
-        callers.has_heard(id) || replica.view().leader() == Some(id) && is_heard
-    }
-
-    /// Learns from the leader which members are expected back.
-    fn note_absent(&self, members: &[MemberStatus]) {
-        let view = self.members.replica.view();
-        let leader = members.iter().find(|member| Some(member.id) == view.leader());
-        if let Some(said) = leader.filter(|leader| leader.id != view.id()).and_then(|it| it.reply())
-            // A leader that reports no state version does not report absent members either.
-            && said.state_version != 0
-        {
-            let absent = said.absent.iter().cloned().map(|member| member_from(Some(member)));
-            self.members.absent.follow(absent.filter_map(Result::ok));
-        }
-    }
-
     /// Figures that this node knows by itself.
     pub(crate) fn cluster_stats(&self, each: &mut dyn FnMut(&str, &dyn std::fmt::Display)) {
         let (own, identity) = (self.own(), self.members.identity());
@@ -187,10 +128,6 @@ impl Reporter {
     }
 }
 
-fn sort_by_name(members: &mut [MemberStatus]) {
-    members.sort_by(|a, b| (&a.member.name, a.id).cmp(&(&b.member.name, b.id)));
-}
-
 fn summarize(answers: &[MemberStatus], here: &Members) -> ClusterStatus {
     let term = answers.iter().filter_map(MemberStatus::reply).map(|said| said.term).max();
     let term = term.unwrap_or_default();
@@ -201,7 +138,11 @@ fn summarize(answers: &[MemberStatus], here: &Members) -> ClusterStatus {
 
     let is_alive = |id| answers.iter().any(|answer| answer.id == id && answer.is_alive());
     let spare = leader.and_then(|_| spare_voters(here.replica.view().voter_sets(), is_alive));
-    let (quorum, can_lose) = (spare.is_some(), spare.unwrap_or(0));
+    let (quorum, fitness) = (spare.is_some(), Fitness::of(answers, &here.replica.timing));
+    let counted = fitness.counted(None);
+    let can_lose = spare_voters(here.replica.view().voter_sets(), |id| counted.contains(&id));
+    let can_lose = can_lose.filter(|_| quorum).unwrap_or(0);
+    let (severity, verdict) = verdict(answers, here, quorum.then_some((&fitness, can_lose)));
     let shard = ShardStatus {
         shard: 0,
         term,
@@ -211,8 +152,9 @@ fn summarize(answers: &[MemberStatus], here: &Members) -> ClusterStatus {
         replicas: replicas(answers),
     };
     ClusterStatus {
-        verdict: verdict(answers, here, quorum, can_lose),
-        notes: Vec::new(),
+        notes: fitness.faults().filter(|fault| !verdict.contains(*fault)).cloned().collect(),
+        verdict,
+        severity: Some(severity),
         quorum,
         can_lose,
         nodes: answers.iter().map(|answer| node_status(answer, leader_id, quorum)).collect(),
@@ -226,6 +168,10 @@ fn summarize(answers: &[MemberStatus], here: &Members) -> ClusterStatus {
 fn node_status(answer: &MemberStatus, leader: Option<ReplicaId>, quorum: bool) -> NodeStatus {
     let said = answer.reply().cloned().unwrap_or_default();
     let state = match answer.reply() {
+        // A node whose disk is stuck cannot store the vote that would end its leadership.
+        Some(_) if said.state == "leader" && leader.is_some_and(|id| id != answer.id) => {
+            "follower".to_owned()
+        }
         Some(_) => said.state,
         None if answer.is_alive_but_unreachable() && Some(answer.id) == leader => {
             "leader".to_owned()
@@ -248,6 +194,11 @@ fn node_status(answer: &MemberStatus, leader: Option<ReplicaId>, quorum: bool) -
         // Without a quorum the node answers with errors.
         serving: said.serving && quorum,
         disk_full: said.short_of_space || said.snapshot_blocked,
+        storage: match answer.reply().and_then(on_disk) {
+            Some(true) => "disk".to_owned(),
+            Some(false) => "memory".to_owned(),
+            None => String::new(),
+        },
         memory_limit: said.memory_limit,
         clients: ClientFigures { connections, gets, hits, sets },
         slow: answer.slowness().map(|(finding, is_current)| Slowness {
@@ -257,6 +208,15 @@ fn node_status(answer: &MemberStatus, leader: Option<ReplicaId>, quorum: bool) -
             is_current,
         }),
     }
+}
+
+/// For the operator: the nodes without a data directory, if others have one.
+fn storage_note(answers: &[MemberStatus]) -> Option<String> {
+    let with = |wanted| names(answers, |it| it.reply().and_then(on_disk) == Some(wanted));
+    let (disk, memory) = (with(true), with(false));
+    (!disk.is_empty() && !memory.is_empty()).then(|| {
+        format!("The items are on disk on {disk}, but only in memory on {memory}: see --data-dir.")
+    })
 }
 
 /// Digests at the newest index for which all members have one, so that they can be compared.
@@ -282,5 +242,5 @@ fn replicas(answers: &[MemberStatus]) -> Vec<ReplicaStatus> {
 /// A status for when even this node's raft thread is gone.
 pub(crate) fn no_status() -> ClusterStatus {
     let verdict = "NO QUORUM: this node has stopped".to_owned();
-    ClusterStatus { verdict, ..ClusterStatus::default() }
+    ClusterStatus { verdict, severity: Some(Severity::NoQuorum), ..ClusterStatus::default() }
 }

@@ -73,7 +73,7 @@ impl MemberStatus {
         Some((finding, u128::from(finding.age_ms) < CURRENT.as_millis()))
     }
 
-    /// For the operator: how far the member has loaded its items, or that it was slow.
+    /// For the operator: how far the member has loaded its items, or that it stops or was slow.
     pub(super) fn note(&self) -> Option<String> {
         let name = &self.member.name;
         match (&self.said, self.slowness()) {
@@ -81,6 +81,7 @@ impl MemberStatus {
             (Heard::Status(said), _) if !said.loading.is_empty() => {
                 Some(format!("{name} is {}", said.loading))
             }
+            (Heard::Status(said), _) if said.leaves => Some(format!("{name} is stopping")),
             (_, Some((finding, true))) => {
                 Some(format!("{name}: {finding}; it is the last choice for leader"))
             }
@@ -96,4 +97,14 @@ impl MemberStatus {
     pub(super) fn started_with(&self) -> Option<Settings> {
         self.reply()?.started_with.map(Settings::from)
     }
+}
+
+/// Whether the member has a data directory. The first release, which reports no state version in
+/// use, does not say.
+pub(super) fn on_disk(said: &pb::StatusReply) -> Option<bool> {
+    (said.state_in_use != 0).then_some(said.on_disk)
+}
+
+pub(super) fn sort_by_name(members: &mut [MemberStatus]) {
+    members.sort_by(|a, b| (&a.member.name, a.id).cmp(&(&b.member.name, b.id)));
 }

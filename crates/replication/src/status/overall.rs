@@ -3,7 +3,7 @@
 use engine::ALL_PPM;
 
 use crate::status::keys::RECEIVER_IS_FULL;
-use crate::status::{ClusterStatus, HolderStatus, KeysStatus, percent};
+use crate::status::{ClusterStatus, HolderStatus, KeysStatus, Severity, percent};
 
 impl ClusterStatus {
     /// The other clusters that share the keys and have reported their nodes, with their addresses.
@@ -19,7 +19,7 @@ impl ClusterStatus {
         if !places.is_empty() {
             let share = percent(failing.map(|cluster| cluster.share_ppm).sum());
             let verdict = format!("requests for {share} of the keys fail at {}", places.join("; "));
-            self.worsen(Rank::Failing, format!("DEGRADED: {verdict}"));
+            self.worsen(Severity::Failing, format!("DEGRADED: {verdict}"));
         }
         let mut can_lose = self.can_lose;
         for cluster in &keys.clusters {
@@ -31,7 +31,10 @@ impl ClusterStatus {
         if let Some(moving) = &keys.moving {
             self.notes.push(moving.to_string());
             if moving.obstacle.as_deref() == Some(RECEIVER_IS_FULL) {
-                self.worsen(Rank::Degraded, "DEGRADED: the move of keys waits for room".to_owned());
+                self.worsen(
+                    Severity::Degraded,
+                    "DEGRADED: the move of keys waits for room".to_owned(),
+                );
             }
         } else if places.is_empty() && !follow_limits(&keys.clusters) {
             let note = "the shares of the keys do not follow -m: run raftcached shard rebalance";
@@ -54,15 +57,15 @@ impl ClusterStatus {
         }
         if let Some(status) = &cluster.status {
             self.notes.extend(status.notes.iter().map(|note| format!("at {peers}: {note}")));
-            let (rank, verdict) =
-                (Rank::of(&status.verdict), format!("{} (at {peers})", status.verdict));
-            if rank != Rank::NoQuorum {
-                self.worsen(rank, verdict.clone());
+            let (severity, verdict) =
+                (status.severity(), format!("{} (at {peers})", status.verdict));
+            if severity != Severity::NoQuorum {
+                self.worsen(severity, verdict.clone());
             }
-            if rank != Rank::Ok && self.verdict != verdict {
+            if severity != Severity::Ok && self.verdict != verdict {
                 self.notes.push(verdict.clone());
             }
-            if (Rank::of(&self.verdict), rank) == (Rank::Ok, Rank::Ok)
+            if (self.severity(), severity) == (Severity::Ok, Severity::Ok)
                 && status.can_lose < *can_lose
             {
                 (self.verdict, *can_lose) = (verdict, status.can_lose);
@@ -76,41 +79,19 @@ impl ClusterStatus {
         let cut_off: Vec<_> = agents.chain(cluster.unreached_by.iter().cloned()).collect();
         if cluster.problem.is_none() && !cut_off.is_empty() {
             let note = format!("{} cannot reach the cluster at {peers}", some_of(&cut_off));
-            self.worsen(Rank::Degraded, format!("DEGRADED: {note}"));
+            self.worsen(Severity::Degraded, format!("DEGRADED: {note}"));
             self.notes.extend((!self.verdict.ends_with(&note)).then_some(note));
         }
     }
 
     /// Takes `verdict` if it is worse. A verdict of this cluster that it replaces becomes a note.
-    fn worsen(&mut self, rank: Rank, verdict: String) {
-        if Rank::of(&self.verdict) < rank {
+    fn worsen(&mut self, severity: Severity, verdict: String) {
+        let before = self.severity();
+        if before < severity {
+            self.severity = Some(severity);
             let replaced = std::mem::replace(&mut self.verdict, verdict);
-            self.notes.extend((Rank::of(&replaced) != Rank::Ok).then_some(replaced));
+            self.notes.extend((before != Severity::Ok).then_some(replaced));
         }
-    }
-}
-
-/// Verdicts, from best to worst.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Rank {
-    Ok,
-    Degraded,
-    ReadOnly,
-    /// Another cluster does not serve its keys.
-    Failing,
-    /// This cluster has no quorum.
-    NoQuorum,
-}
-
-impl Rank {
-    fn of(verdict: &str) -> Self {
-        let starts = [
-            ("OK", Self::Ok),
-            ("DEGRADED: requests for", Self::Failing),
-            ("READ ONLY", Self::ReadOnly),
-            ("NO QUORUM", Self::NoQuorum),
-        ];
-        starts.iter().find(|it| verdict.starts_with(it.0)).map_or(Self::Degraded, |it| it.1)
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use client::route::router::Reach;
+use consensus::raft::check::micros;
 use consensus::raft::replica::Replica;
 use consensus::raft::view::RaftView;
 use engine::{EngineStats, Reserves, STATE_VERSION, Settings};
@@ -42,6 +43,8 @@ pub(crate) struct Reporter {
     pub(super) serving: AtomicBool,
     /// Set while a replica with a past has not made sure that its cluster is still on the map.
     pub(crate) may_be_written_off: AtomicBool,
+    /// As of the last roll call, because the check takes system calls.
+    pub(crate) lacks_descriptors: AtomicBool,
     started_at: Instant,
     /// A callback that counts the clients of this node, because this crate does not know them.
     pub(crate) clients: OnceLock<Box<dyn Fn() -> ClientFigures + Send + Sync>>,
@@ -60,6 +63,7 @@ impl Reporter {
             agents,
             serving,
             may_be_written_off,
+            lacks_descriptors: AtomicBool::new(false),
             started_at,
             clients,
         }
@@ -101,6 +105,7 @@ impl Reporter {
         let (view, identity) = (self.members.replica.view(), self.members.identity());
         let (stats, digests) = (reader.stats(), applied.digests().into_iter());
         let Reach { reached, unreached } = self.reach();
+        let stuck = self.members.replica.disk_stuck();
         pb::StatusReply {
             id: identity.id,
             member: Some((&identity.member()).into()),
@@ -157,6 +162,11 @@ impl Reporter {
             loading: self.members.replica.loading.report().unwrap_or_default(),
             reached,
             unreached,
+            disk_stuck_ms: stuck.map_or(0, |stuck| micros(stuck) / 1000),
+            lacks_descriptors: self.lacks_descriptors.load(Ordering::Relaxed),
+            leaves: self.members.leaves.load(Ordering::Relaxed),
+            links: self.members.roster.links(),
+            calls_standby_up: false,
             move_obstacle: self.moves.obstacle.lock().unwrap_or_default().to_owned(),
         }
     }

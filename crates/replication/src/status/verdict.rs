@@ -3,22 +3,63 @@
 use std::net::IpAddr;
 
 use consensus::raft::quorum::majority;
+use serde::{Deserialize, Serialize};
 use transport::peer::member::Member;
 
 use crate::members::Members;
 use crate::members::plan::tolerance;
+use crate::status::ClusterStatus;
+use crate::status::fitness::Fitness;
 use crate::status::heard::{Heard, MemberStatus};
 
+/// The kinds of verdicts, from best to worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Severity {
+    /// Nothing needs attention.
+    Ok,
+    /// Clients are served, but something needs attention.
+    Degraded,
+    /// Writes are refused.
+    ReadOnly,
+    /// Another shard does not serve its keys.
+    Failing,
+    /// This cluster has no quorum.
+    NoQuorum,
+}
+
+impl ClusterStatus {
+    /// The kind of the verdict. Up to version 0.2, nodes send only its text.
+    pub fn severity(&self) -> Severity {
+        let starts = [
+            ("OK", Severity::Ok),
+            ("DEGRADED: requests for", Severity::Failing),
+            ("READ ONLY", Severity::ReadOnly),
+            ("NO QUORUM", Severity::NoQuorum),
+        ];
+        let of_text = || starts.iter().find(|it| self.verdict.starts_with(it.0)).map(|it| it.1);
+        self.severity.or_else(of_text).unwrap_or(Severity::Degraded)
+    }
+}
+
+/// `quorum` has the fitness of the voters and the tolerated failures, if there is a quorum.
 pub(super) fn verdict(
     answers: &[MemberStatus],
     here: &Members,
-    quorum: bool,
-    can_lose: usize,
-) -> String {
-    if quorum { with_quorum(answers, here, can_lose) } else { without_quorum(answers, here) }
+    quorum: Option<(&Fitness, usize)>,
+) -> (Severity, String) {
+    match quorum {
+        Some((fitness, can_lose)) => with_quorum(answers, here, fitness, can_lose),
+        None => (Severity::NoQuorum, without_quorum(answers, here)),
+    }
 }
 
-fn with_quorum(answers: &[MemberStatus], here: &Members, can_lose: usize) -> String {
+fn with_quorum(
+    answers: &[MemberStatus],
+    here: &Members,
+    fitness: &Fitness,
+    can_lose: usize,
+) -> (Severity, String) {
     let voters = answers.iter().filter(|answer| answer.voter).count();
     let is_full = |answer: &MemberStatus| answer.reply().is_some_and(|said| said.short_of_space);
     let full = names(answers, |it| is_full(it) || it.reply().is_some_and(|it| it.snapshot_blocked));
@@ -27,29 +68,31 @@ fn with_quorum(answers: &[MemberStatus], here: &Members, can_lose: usize) -> Str
     let closed =
         here.replica.signals.disk_space.is_closed() || voters - full_voters < majority(voters);
     if closed {
-        return format!("READ ONLY: no space on the disks of {full}, writes are refused");
+        let text = format!("READ ONLY: no space on the disks of {full}, writes are refused");
+        return (Severity::ReadOnly, text);
     }
     let tolerance = tolerance(can_lose);
     let down = names(answers, |answer| !answer.is_alive());
     let idle = names(answers, |answer| answer.reply().is_some_and(|said| !said.serving));
     let unreachable = names(answers, MemberStatus::is_alive_but_unreachable);
     let slow = names(answers, |answer| matches!(answer.slowness(), Some((_, true))));
-    if !down.is_empty() {
-        format!("DEGRADED: {down} {} down; {tolerance}", is_or_are(&down))
+    let fault = if !down.is_empty() {
+        format!("{down} {} down", is_or_are(&down))
     } else if !full.is_empty() {
-        format!("DEGRADED: no space on the disk of {full}")
+        format!("no space on the disk of {full}")
+    } else if let Some(fault) = fitness.faults().next() {
+        fault.clone()
     } else if !idle.is_empty() {
-        let does = if idle.contains(", ") { "do" } else { "does" };
-        format!("DEGRADED: {idle} {does} not serve clients; {tolerance}")
+        format!("{idle} {} not serve clients", if idle.contains(", ") { "do" } else { "does" })
     } else if !unreachable.is_empty() {
-        format!("DEGRADED: {} cannot reach {unreachable}; {tolerance}", here.identity().me().name)
+        format!("{} cannot reach {unreachable}", here.identity().me().name)
     } else if !slow.is_empty() {
-        format!("DEGRADED: {slow} {} slow; {tolerance}", is_or_are(&slow))
-    } else if voters == 1 {
-        format!("OK: 1 voter, {tolerance}")
+        format!("{slow} {} slow", is_or_are(&slow))
     } else {
-        format!("OK: {voters} voters, {tolerance}")
-    }
+        let plural = if voters == 1 { "" } else { "s" };
+        return (Severity::Ok, format!("OK: {voters} voter{plural}, {tolerance}"));
+    };
+    (Severity::Degraded, format!("DEGRADED: {fault}; {tolerance}"))
 }
 
 fn without_quorum(answers: &[MemberStatus], here: &Members) -> String {
@@ -122,7 +165,7 @@ fn recover(survivor: &MemberStatus, here: &Members) -> String {
     format!("{place}raftcached member recover --from {name} --cluster {admin}")
 }
 
-fn names(answers: &[MemberStatus], wanted: impl Fn(&MemberStatus) -> bool) -> String {
+pub(super) fn names(answers: &[MemberStatus], wanted: impl Fn(&MemberStatus) -> bool) -> String {
     let names = answers.iter().filter(|answer| wanted(answer));
     names.map(|answer| answer.member.name.as_str()).collect::<Vec<_>>().join(", ")
 }

@@ -4,7 +4,7 @@
 //! Source: the liveness mode of TigerBeetle's simulator.
 
 use super::service::{Outage, allow, names};
-use super::{HEAL_US, Run, text};
+use super::{Run, text};
 use crate::cluster::{Cluster, TICK_US};
 use crate::known::{Breach, Promise};
 use crate::network::HostId;
@@ -53,19 +53,10 @@ impl Run {
         self.report(&Breach { promise: Promise::Recovery, endpoints, text })
     }
 
-    /// Checks that a group with enough machines gets all its voters. If it does not, an operator
-    /// repairs it, so that the run can go on.
+    /// Checks that a group with enough machines gets all its voters within [`RENEWAL_US`].
     pub(super) fn check_renewal(&mut self) -> Result<(), String> {
         self.tested.insert(Promise::AllVoters);
-        let Some(missing) = self.await_all_voters(false)? else { return Ok(()) };
-        let text = format!("all faults have ended, but {missing}");
-        self.report(&Breach { promise: Promise::AllVoters, endpoints: Vec::new(), text })?;
-        self.await_all_voters(true).map(drop)
-    }
-
-    /// Returns what the cluster still lacks after [`RENEWAL_US`].
-    fn await_all_voters(&mut self, has_operator: bool) -> Result<Option<String>, String> {
-        let due_us = self.now_us + if has_operator { HEAL_US } else { RENEWAL_US };
+        let due_us = self.now_us + RENEWAL_US;
         loop {
             let (voters, now_us, site) = (self.setup.voters, self.now_us, self.site());
             let Site { cluster, faults, .. } = &mut *site;
@@ -73,12 +64,14 @@ impl Run {
             if let Some(node) = cluster.free_hosts().first().filter(|_| machines < voters) {
                 faults.inflict(cluster, &Fault::Launch { node: Name(*node) }).map_err(text)?;
             }
-            if has_operator {
-                faults.operator.complete_group(cluster).map_err(text)?;
-            }
-            let missing = site.unmet_condition();
-            if missing.is_none() || due_us <= now_us {
-                return Ok(missing);
+            let Some(missing) = site.unmet_condition() else { return Ok(()) };
+            if due_us <= now_us {
+                let text = format!("all faults have ended, but {missing}");
+                return self.report(&Breach {
+                    promise: Promise::AllVoters,
+                    endpoints: Vec::new(),
+                    text,
+                });
             }
             (0..LOOK_EVERY_US / TICK_US).try_for_each(|_| self.step(false))?;
         }

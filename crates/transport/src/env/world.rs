@@ -45,6 +45,11 @@ pub trait Net: Send + Sync {
     /// The bytes that this process has sent to peers and agents so far.
     fn sent(&self) -> u64;
 
+    /// Whether this process has a file descriptor left for another connection.
+    fn has_descriptors(&self) -> bool {
+        true
+    }
+
     /// Whether time is simulated, so that no timer of the kernel may be used.
     fn is_simulated(&self) -> bool {
         false
@@ -215,6 +220,12 @@ fn count_sent(len: usize) -> usize {
 }
 
 impl Net for RealNet {
+    fn has_descriptors(&self) -> bool {
+        const ENFILE_AND_EMFILE: [Option<i32>; 2] = [Some(23), Some(24)];
+        let opened = std::os::unix::net::UnixDatagram::pair();
+        !opened.is_err_and(|error| ENFILE_AND_EMFILE.contains(&error.raw_os_error()))
+    }
+
     fn sent(&self) -> u64 {
         SENT.load(Ordering::Relaxed)
     }

@@ -93,8 +93,9 @@ impl Channels {
         request: pb::StatusRequest,
     ) -> Result<pb::StatusReply, Status> {
         let channel = self.channel_to(&of.member, Traffic::Forward)?;
+        let limit = self.timing.call() * (1 + u32::from(request.checks_links));
         let request = self.identity.envelope(of.id).wrap(request);
-        self.within(self.timing.call(), pb::STATUS.ask(channel, request)).await
+        self.within(limit, pb::STATUS.ask(channel, request)).await
     }
 
     /// Asks the node at `address` for its status, without being in its cluster: for agents.

@@ -65,7 +65,9 @@ enum Ballot {
     #[default]
     None,
     /// The vote is being written.
-    Open,
+    Open {
+        since: Instant,
+    },
     Cast {
         at: Instant,
         took: Duration,
@@ -148,7 +150,7 @@ impl ReplicaLog {
 
     /// The last entry that this replica cannot lose any more, counted from 1; 0 without a data
     /// directory.
-    pub(crate) fn durable(&self) -> u64 {
+    pub fn durable(&self) -> u64 {
         self.shared.log.lock().readable.map_or(0, |index| index + 1)
     }
 
@@ -170,13 +172,22 @@ impl ReplicaLog {
 
     /// Whether an election in which this replica has voted may still be under way, assuming that
     /// other voters take as long to sync their votes. A new candidacy would disrupt that election,
-    /// again and again.
-    pub fn is_electing(&self) -> bool {
+    /// again and again. No election outlasts the timeout of its vote requests, `limit`.
+    pub(crate) fn is_electing(&self, limit: Duration) -> bool {
         match *self.shared.ballot.lock() {
             Ballot::None => false,
-            Ballot::Open => true,
-            Ballot::Cast { at, took } => at.elapsed() < took * BALLOTS,
+            Ballot::Open { .. } => true,
+            Ballot::Cast { at, took } => at.elapsed() < limit.min(took * BALLOTS),
         }
+    }
+
+    /// For how long the disk has had an entry or a vote to write, and has finished nothing.
+    pub(crate) fn waited_for(&self) -> Duration {
+        let vote = match *self.shared.ballot.lock() {
+            Ballot::Open { since } => since.elapsed(),
+            Ballot::None | Ballot::Cast { .. } => Duration::ZERO,
+        };
+        vote.max(self.writes().silent_for().unwrap_or_default())
     }
 
     /// The last entry that has been purged.
@@ -362,7 +373,7 @@ impl RaftLogStorage<TypeConfig> for ReplicaLog {
             return Ok(());
         }
         let began = Instant::now();
-        *self.shared.ballot.lock() = Ballot::Open;
+        *self.shared.ballot.lock() = Ballot::Open { since: began };
         let saved = saved.await;
         *self.shared.ballot.lock() = Ballot::Cast { at: Instant::now(), took: began.elapsed() };
         saved.map_err(io::Error::other)?.map_err(io::Error::other)

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use replication::ResizeAction;
 use replication::status::ClusterStatus;
+use replication::status::Severity;
 use serde_json::{Value, json};
 
 use super::{Exit, Tool, confirmed, read, steps_of};
@@ -247,7 +248,7 @@ async fn follow(tool: &Tool<'_>, witnesses: &[HostPort], has_map: bool) -> bool 
         // A node that has just restarted may not know yet which cluster holds which keys.
         let status = status::ask(witnesses).await.ok().filter(|status| status.quorum);
         if !has_map
-            && status.as_ref().is_some_and(|it| it.keys.is_none() && it.verdict.starts_with("OK"))
+            && status.as_ref().is_some_and(|it| it.keys.is_none() && it.severity() == Severity::Ok)
         {
             return true;
         }

@@ -88,6 +88,7 @@ fn cluster() -> ClusterStatus {
         keys: None,
         reserves: Vec::new(),
         verdict: "DEGRADED: n3 is down, tolerates no further failure".to_owned(),
+        severity: None,
         notes: Vec::new(),
         quorum: true,
         can_lose: 0,

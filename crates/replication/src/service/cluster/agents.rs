@@ -75,6 +75,7 @@ impl ClusterService {
         let protocol = versions(request.metadata().as_ref()).map(|theirs| theirs.max);
         if let Some(Caller::Agent { address: Some(address), .. }) = request.extensions().get()
             && let Some(protocol) = protocol
+            && request.get_ref().standby.is_empty()
         {
             self.reporter.agents.note(*address, protocol, &request.get_ref().agent);
         }
@@ -91,7 +92,13 @@ impl ClusterService {
         if request.awaits_term != 0 {
             self.await_leader(request.awaits_term).await;
         }
+        if request.checks_links && !is_restricted {
+            self.reporter.check_own_links().await;
+        }
         let mut reply = self.reporter.own();
+        if !request.standby.is_empty() && !is_restricted {
+            reply.calls_standby_up = self.members.has_vote_for(&request.standby);
+        }
         if protocol < Some(PROTOCOL_OF_REPORTS)
             && let Some(mut share) = Share::decode(&reply.share)
         {

@@ -70,6 +70,7 @@ impl Under {
             },
             join: Vec::new(),
             bootstrap_expect: None,
+            called_up_by: None,
             voters_max: 5,
             silent_max: Duration::from_secs(60),
             timing: crate::Timing::default(),

@@ -28,7 +28,10 @@ impl Writes {
     /// which the disk has been stuck, if it is.
     pub fn mean_since(&self, before: &Self) -> Option<Duration> {
         let count = u32::try_from(self.ended - before.ended).unwrap_or(u32::MAX);
-        let stuck = || self.silent_since.map(|since| since.elapsed());
-        (self.total - before.total).checked_div(count).or_else(stuck)
+        (self.total - before.total).checked_div(count).or_else(|| self.silent_for())
+    }
+
+    pub(super) fn silent_for(&self) -> Option<Duration> {
+        self.silent_since.map(|since| since.elapsed())
     }
 }

@@ -1,0 +1,210 @@
+//! Which members hold one of the `--voters` votes, and which votes are free.
+//!
+//! A dead voter without a data directory has nothing to bring back, and its machine may never
+//! return: an autoscaling group starts another one under a new name. Each dead voter that stays
+//! makes the quorum larger, until the live voters are no quorum. Its removal is an ordinary
+//! membership change, so that a majority agrees and no write is lost. A node that joins takes such
+//! a vote much sooner, because the cluster loses nothing by that.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::atomic::Ordering;
+
+use consensus::raft::quorum::majority;
+use consensus::raft::view::RaftView;
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use transport::peer::member::ReplicaId;
+
+use crate::members::Members;
+
+/// One member, as the leader judges it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Seat {
+    pub(crate) id: ReplicaId,
+    pub(crate) votes: bool,
+    pub(crate) presence: Presence,
+}
+
+/// Whether a member will use its vote.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Presence {
+    /// The member answers, or is a voter that can come back with its state.
+    Here,
+    /// The member answers, and waits for a successor.
+    Leaving,
+    /// The member has just fallen silent, and may only be pausing.
+    Silent,
+    /// The member is dead, and a node that joins may take its place.
+    Gone,
+    /// As `Gone`, and the cluster does not wait for such a node.
+    GivenUp,
+}
+
+/// All members.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Seats(pub(crate) Vec<Seat>);
+
+impl Seats {
+    /// How many nodes may join if at most `count_max` are to vote.
+    pub(crate) fn free(&self, count_max: usize) -> usize {
+        let is_taken = |seat: &&Seat| matches!(seat.presence, Presence::Here | Presence::Silent);
+        count_max.saturating_sub(self.0.iter().filter(is_taken).count())
+    }
+
+    /// Whether a member may only be pausing, so that a decision about its place has to wait.
+    pub(crate) fn are_in_doubt(&self) -> bool {
+        self.0.iter().any(|seat| seat.presence == Presence::Silent)
+    }
+
+    pub(crate) fn voters(&self) -> Self {
+        Self(self.0.iter().copied().filter(|seat| seat.votes).collect())
+    }
+
+    pub(crate) fn dead(&self) -> impl Iterator<Item = &Seat> {
+        self.0.iter().filter(|seat| matches!(seat.presence, Presence::Gone | Presence::GivenUp))
+    }
+
+    /// A learner that is to be removed, because it would block other changes.
+    pub(crate) fn given_up_learner(&self) -> Option<ReplicaId> {
+        let learner = self.0.iter().find(|it| !it.votes && it.presence == Presence::GivenUp);
+        learner.map(|seat| seat.id)
+    }
+
+    /// The voters that remain when those that are given up are removed, if the quorum shrinks by
+    /// that or there are more than `count_max`.
+    pub(crate) fn voters_without_dead(&self, count_max: usize) -> Option<BTreeSet<ReplicaId>> {
+        let Self(voters) = self.voters();
+        let left = voters.iter().filter(|seat| seat.presence != Presence::GivenUp);
+        let left: BTreeSet<_> = left.map(|seat| seat.id).collect();
+        let (now, then) = (majority(voters.len()), majority(left.len()));
+        let helps = then < now || (left.len() < voters.len() && count_max <= left.len());
+        // The remaining voters must be a quorum of the present ones, because a dead voter that
+        // comes back at this moment would agree to its own removal.
+        (helps && now <= left.len()).then_some(left)
+    }
+}
+
+impl Members {
+    /// The members by their records. Only a leader finds any of them dead.
+    pub(crate) fn seats(&self, view: &RaftView) -> Seats {
+        let (voters, gone) = (view.voters(), self.replica.timing.voter_gone());
+        let seat = |(id, _)| {
+            let (votes, record) = (voters.contains(&id), self.roster.get(id));
+            let is_silent_for = |time| self.roster.is_silent_for(view, id, time);
+            // Nobody expects these back.
+            let is_passing = record.leaves || !votes && record.on_disk != Some(true);
+            let presence = match record.failure {
+                None if record.leaves => Presence::Leaving,
+                None if id == view.id() && self.leaves.load(Ordering::Relaxed) => Presence::Leaving,
+                None => Presence::Here,
+                Some(_) if votes && record.on_disk != Some(false) => Presence::Here,
+                Some(_) if is_silent_for(self.rules.silent_max) => Presence::GivenUp,
+                Some(_) if !is_silent_for(gone) => Presence::Silent,
+                Some(_) if is_passing => Presence::GivenUp,
+                Some(_) => Presence::Gone,
+            };
+            Seat { id, votes, presence }
+        };
+        Seats(view.members().map(seat).collect())
+    }
+
+    /// As [`Members::seats`], after a call to each member that could lose its place. A recent
+    /// answer is not enough, because a replacement may start within milliseconds.
+    pub(crate) async fn probe_seats(&self, view: &RaftView) -> Seats {
+        let voters = view.voters();
+        let may_go = |id| !voters.contains(&id) || self.roster.get(id).on_disk == Some(false);
+        let members = view.members().filter(|(id, _)| *id != view.id() && may_go(*id));
+        join_all(members.map(|(id, member)| self.probe(id, member))).await;
+        self.seats(&self.replica.view())
+    }
+
+    /// The most voters that the cluster may have.
+    pub(crate) fn voters_max(&self) -> usize {
+        self.rules.count_max
+    }
+}
+
+/// The names of the last voters that were given up, newest first.
+#[derive(Debug, Default)]
+pub(crate) struct GivenUp(Mutex<VecDeque<String>>);
+
+impl GivenUp {
+    pub(crate) fn note(&self, name: &str) {
+        let mut names = self.0.lock();
+        names.retain(|known| known != name);
+        names.push_front(name.to_owned());
+        names.truncate(GIVEN_UP_MAX);
+    }
+
+    /// Whether a voter of this name was given up lately. An operator may still ask to remove it.
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.0.lock().iter().any(|known| known == name)
+    }
+}
+
+const GIVEN_UP_MAX: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A letter for each member, a capital one for a voter: here, leaving, silent, gone, or given
+    /// up (x).
+    fn seats(letters: &str) -> Seats {
+        let seat = |(letter, id): (char, _)| {
+            let presence = match letter.to_ascii_lowercase() {
+                'h' => Presence::Here,
+                'l' => Presence::Leaving,
+                's' => Presence::Silent,
+                'g' => Presence::Gone,
+                _ => Presence::GivenUp,
+            };
+            Seat { id, votes: letter.is_ascii_uppercase(), presence }
+        };
+        Seats(letters.chars().zip(1..).map(seat).collect())
+    }
+
+    #[test]
+    fn the_dead_and_the_leaving_hold_no_vote() {
+        let cases = [
+            ("HHH", 0),
+            ("HHS", 0),
+            ("HHG", 1),
+            ("HHGh", 0),
+            ("HHGg", 1),
+            ("HHL", 1),
+            ("LLLh", 2),
+            ("HHHH", 0),
+        ];
+        for (letters, free) in cases {
+            assert_eq!(seats(letters).free(3), free, "{letters}");
+        }
+    }
+
+    #[test]
+    fn the_dead_go_when_the_quorum_gets_smaller() {
+        let cases = [
+            ("HHX", None, "two of two are as many as two of three"),
+            ("HX", None, "there is no quorum for it"),
+            ("HHHX", Some(3), ""),
+            ("HHHG", None, "not before the time"),
+            ("HHHXX", Some(3), ""),
+            ("HHHHX", None, "a node that joins takes the vote"),
+            ("HHHHHHX", Some(6), "no node can join"),
+            ("HHHHH", None, ""),
+        ];
+        for (letters, left, why) in cases {
+            assert_eq!(
+                seats(letters).voters_without_dead(5).map(|it| it.len()),
+                left,
+                "{letters} {why}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_dead_learner_goes_once_it_is_given_up() {
+        assert_eq!(seats("HHXg").given_up_learner(), None);
+        assert_eq!(seats("HHXx").given_up_learner(), Some(4));
+    }
+}

@@ -1,0 +1,187 @@
+//! Which voters the cluster can count on: those that store entries, and could form a quorum with
+//! each other now. The tolerated failures, the verdict and `drain` all follow from this.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use transport::pb;
+use transport::peer::member::ReplicaId;
+use transport::timing::Timing;
+
+use crate::status::heard::MemberStatus;
+
+/// What keeps a member that answers from serving after a failover.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Impairment {
+    DiskFull,
+    DiskStuck { seconds: u64 },
+    NoDescriptors,
+}
+
+impl Impairment {
+    pub(super) fn of(said: &pb::StatusReply) -> Option<Self> {
+        // Without room for a snapshot, a voter that has fallen behind cannot catch up.
+        if said.short_of_space || said.snapshot_blocked {
+            Some(Self::DiskFull)
+        } else if said.disk_stuck_ms != 0 {
+            Some(Self::DiskStuck { seconds: said.disk_stuck_ms / 1000 })
+        } else {
+            said.lacks_descriptors.then_some(Self::NoDescriptors)
+        }
+    }
+
+    fn of_node(self, name: &str) -> String {
+        match self {
+            Self::DiskFull => format!("no space on the disk of {name}"),
+            Self::DiskStuck { seconds } => {
+                format!("the disk of {name} has finished no write for {seconds} s")
+            }
+            Self::NoDescriptors => format!("{name} has no file descriptors left"),
+        }
+    }
+}
+
+/// Two voters that both answer, and could not work together.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct BadLink {
+    pub(super) from: ReplicaId,
+    to: ReplicaId,
+    why: String,
+}
+
+/// The faults of the voters that answer.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Fitness {
+    /// The voters that answer, and are not impaired.
+    sound: BTreeSet<ReplicaId>,
+    impaired: Vec<String>,
+    pub(super) bad_links: Vec<BadLink>,
+}
+
+impl Fitness {
+    pub(super) fn of(members: &[MemberStatus], timing: &Timing) -> Self {
+        let voters =
+            || members.iter().filter(|it| it.voter).filter_map(|it| Some((it, it.reply()?)));
+        let mut fitness = Self::default();
+        for (voter, said) in voters() {
+            match Impairment::of(said) {
+                Some(impairment) => fitness.impaired.push(impairment.of_node(&voter.member.name)),
+                None => drop(fitness.sound.insert(voter.id)),
+            }
+            let bad = said.links.iter().filter_map(|link| {
+                let (other, _) = voters().find(|(other, _)| other.id == link.id)?;
+                let why = fault_of(link, &voter.member.name, other, timing)?;
+                Some(BadLink { from: voter.id, to: other.id, why })
+            });
+            fitness.bad_links.extend(bad);
+        }
+        fitness
+    }
+
+    /// Sound voters other than `stopping`, of which each two work together. Voters with the most
+    /// bad links are left out first, which may count too few, but never too many.
+    pub(super) fn counted(&self, stopping: Option<ReplicaId>) -> BTreeSet<ReplicaId> {
+        let mut counted = self.sound.clone();
+        counted.retain(|id| Some(*id) != stopping);
+        loop {
+            let is_within = |it: &&BadLink| counted.contains(&it.from) && counted.contains(&it.to);
+            let links = || self.bad_links.iter().filter(is_within);
+            let count = |id: &ReplicaId| links().filter(|it| [it.from, it.to].contains(id)).count();
+            let Some(worst) = links().flat_map(|it| [it.from, it.to]).max_by_key(count) else {
+                return counted;
+            };
+            counted.remove(&worst);
+        }
+    }
+
+    /// For the operator, the worst first.
+    pub(super) fn faults(&self) -> impl Iterator<Item = &String> {
+        self.impaired.iter().chain(self.bad_links.iter().map(|link| &link.why))
+    }
+}
+
+fn fault_of(link: &pb::PeerLink, from: &str, to: &MemberStatus, timing: &Timing) -> Option<String> {
+    let (name, peer) = (&to.member.name, &to.member.peer);
+    if let Some(cause) = &link.failure {
+        return Some(format!("{from} cannot reach {name} at {peer}: {cause}"));
+    }
+    let round_trip = Duration::from_micros(link.round_trip_us);
+    let ms = round_trip.as_millis();
+    (timing.round_trip_max() < round_trip).then(|| {
+        format!(
+            "the round trip from {from} to {name} takes {ms} ms: give all nodes --heartbeat {ms} \
+             --election-timeout {}..{}",
+            ms * 4,
+            ms * 6
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use transport::peer::member::Member;
+
+    use super::*;
+    use crate::status::heard::Heard;
+
+    type Change = fn(&mut [pb::StatusReply]);
+
+    /// The fitness of voters 1 to `count`, whose replies `change` has changed.
+    fn fitness(count: u64, change: Change) -> Fitness {
+        let mut replies = vec![pb::StatusReply::default(); usize::try_from(count).unwrap()];
+        change(&mut replies);
+        let members = (1..).zip(replies).map(|(id, said)| MemberStatus {
+            id,
+            member: Member {
+                name: format!("n{id}"),
+                peer: format!("h{id}:1"),
+                ..Member::default()
+            },
+            voter: true,
+            said: if said.state == "down" { Heard::Replaced } else { Heard::Status(said.into()) },
+        });
+        Fitness::of(&members.collect::<Vec<_>>(), &Timing::default())
+    }
+
+    fn cut(id: ReplicaId) -> pb::PeerLink {
+        pb::PeerLink { id, failure: Some("refused".to_owned()), ..Default::default() }
+    }
+
+    fn away(id: ReplicaId, ms: u64) -> pb::PeerLink {
+        pb::PeerLink { id, round_trip_us: ms * 1000, ..Default::default() }
+    }
+
+    #[test]
+    fn a_voter_counts_if_it_stores_and_works_with_the_others() {
+        let cases: &[(u64, Change, usize, &str)] = &[
+            (3, |_| (), 3, ""),
+            (3, |it| it[2].state = "down".to_owned(), 2, ""),
+            (3, |it| it[2].short_of_space = true, 2, "no space on the disk of n3"),
+            (3, |it| it[2].disk_stuck_ms = 4200, 2, "the disk of n3 has finished no write for 4 s"),
+            (3, |it| it[0].lacks_descriptors = true, 2, "n1 has no file descriptors left"),
+            (3, |it| it[0].links = vec![cut(3)], 2, "n1 cannot reach n3 at h3:1: refused"),
+            (3, |it| it[0].links = vec![away(2, 60), away(3, 60)], 3, ""),
+            (
+                3,
+                |it| it[0].links = vec![away(3, 150)],
+                2,
+                "the round trip from n1 to n3 takes 150 ms",
+            ),
+            (5, |it| it[0].links = vec![cut(2), cut(3), cut(4)], 4, "n1 cannot reach n2"),
+            (5, |it| (it[0].links, it[2].links) = (vec![cut(2)], vec![cut(4)]), 3, "n1 cannot"),
+            (3, |it| (it[0].links, it[2].state) = (vec![cut(3)], "down".to_owned()), 2, ""),
+        ];
+        for (number, (count, change, counted, fault)) in cases.iter().enumerate() {
+            let fitness = fitness(*count, *change);
+            let first = fitness.faults().next().map_or("", String::as_str);
+            assert_eq!(fitness.counted(None).len(), *counted, "case {number}");
+            assert!(first.starts_with(fault) && first.is_empty() == fault.is_empty(), "{first}");
+        }
+    }
+
+    #[test]
+    fn either_end_of_a_bad_link_may_stop_but_not_the_node_between() {
+        let fitness = fitness(3, |it| it[0].links = vec![cut(3)]);
+        assert_eq!([1, 2, 3].map(|id| fitness.counted(Some(id)).len()), [2, 1, 2]);
+    }
+}
