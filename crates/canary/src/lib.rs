@@ -94,6 +94,10 @@ pub enum Canary {
     SlowLeaderStays,
     /// A leader steps down for a node that could not carry more.
     BusyLeaderLeaves,
+    /// A leader does not compare its clock with those of its followers.
+    OwnClockTrusted,
+    /// The lease stands still while the machine is suspended.
+    LeaseSleeps,
     /// A giver executes commands for the keys of a closed slice.
     ClosedSliceWritten,
     /// A receiver keeps the copies of an earlier attempt, so that a deleted item comes back.
@@ -126,7 +130,7 @@ impl Canary {
     ];
 
     /// All other bugs.
-    pub const OF_ONE_CLUSTER: [Self; 40] = [
+    pub const OF_ONE_CLUSTER: [Self; 42] = [
         Self::AckBeforeQuorum,
         Self::AckBeforeFsync,
         Self::VoteNotPersisted,
@@ -167,6 +171,8 @@ impl Canary {
         Self::FollowerAheadIgnored,
         Self::SlowLeaderStays,
         Self::BusyLeaderLeaves,
+        Self::OwnClockTrusted,
+        Self::LeaseSleeps,
     ];
 
     /// Whether the calling thread has this bug.

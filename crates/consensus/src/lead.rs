@@ -42,7 +42,7 @@ pub struct Lead {
 impl Lead {
     /// Takes the leader's role for `replica`.
     pub fn new(replica: Arc<Replica>) -> Self {
-        let replication = Arc::clone(&replica.signals.streams.progress);
+        let replication = Arc::clone(&replica.leading.streams.progress);
         let stamps = Arc::new(Stamps::new(Arc::clone(&replica.clock), replication));
         let (backpressure, given_up, window, log_room, held, progress) = Default::default();
         Self { replica, backpressure, given_up, window, stamps, log_room, held, progress }

@@ -1,33 +1,31 @@
 //! The adapter to openraft: its types, network, storage and state machine.
 
-pub mod addresses;
 pub mod append_stream;
 pub mod catch_up;
 pub mod check;
 pub(crate) mod config;
-pub mod confirmations;
+pub(crate) mod confirmations;
 pub(crate) mod convert;
 pub mod disk_space;
 mod error;
 mod heartbeats;
 pub mod leader;
+pub mod leading;
 pub mod lease;
 pub mod membership;
 pub mod network;
 pub(crate) mod packed;
-pub mod pasts;
 pub mod patience;
+pub mod peers;
 mod probe;
 pub mod quiet;
 pub mod quorum;
-pub mod removals;
 pub mod replica;
 mod responder;
 mod restore;
 mod reversions;
 mod runtime;
 pub mod serve;
-pub mod signals;
 mod snapshots;
 mod stall;
 pub mod state_machine;

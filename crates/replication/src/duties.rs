@@ -7,13 +7,14 @@
 //! ```
 //!
 //! The log's length, cluster time, the roll call, and failed and slow leaders have tasks of their
-//! own, because they wait for something else than a clock.
+//! own, because they wait for peers or for the log.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use canary::Canary;
+use consensus::raft::disk_space::is_writable;
 use consensus::raft::membership::Change;
 use consensus::raft::replica::Replica;
 use consensus::raft::view::RaftView;
@@ -27,6 +28,7 @@ use crate::members::Members;
 pub(crate) mod due;
 pub(crate) mod failure_detector;
 pub(crate) mod lease;
+pub(crate) mod looks;
 pub(crate) mod report_uses;
 pub(crate) mod roll_call;
 mod settings;
@@ -35,17 +37,19 @@ pub(crate) mod tick;
 pub(crate) mod trim_log;
 pub(crate) mod verify_clock;
 
-use due::{Duty, due, due_removal, successor, successor_of_stuck};
+use due::{Duty, due, due_removal, heir};
+use looks::Looks;
 
 /// The task that maintains the lease, the disk space flags and the set of voters.
 pub(crate) struct Duties {
     pub(crate) members: Arc<Members>,
+    pub(crate) looks: Looks,
 }
 
 impl Duties {
     /// Runs for as long as the node does.
     pub(crate) async fn run(self) {
-        let signals = Arc::clone(&self.members.replica.signals);
+        let Replica { contact, leading, patience, vitals, .. } = &*self.members.replica;
         let (mut look_at, mut pause_until) = (Instant::now(), Instant::now());
         let mut looks: u32 = 0;
         let mut alarm = self.members.replica.channels.alarm();
@@ -56,8 +60,8 @@ impl Duties {
                 () = alarm.wait(look_at) => {}
                 // The thread is awake already. So the timer of a follower rings only if no
                 // heartbeat comes.
-                () = signals.heartbeat_heard.notified() => {}
-                () = signals.quiet.ended() => {}
+                () = contact.heartbeat.notified() => {}
+                () = leading.quiet.ended() => {}
                 pause = finished(&mut under_way) => {
                     under_way = None;
                     pause_until = Instant::now() + pause;
@@ -66,17 +70,17 @@ impl Duties {
             }
             let now = Instant::now();
             let late = now.saturating_duration_since(look_at);
-            signals.patience.delay(late);
-            signals.vitals.note(late);
+            patience.delay(late);
+            vitals.note(late);
             let view = self.members.replica.view();
             looks = looks.saturating_add(1);
-            let is_due = signals.quiet.interval().is_some() || LOOKS_PER_HEARTBEAT <= looks;
+            let is_due = leading.quiet.interval().is_some() || LOOKS_PER_HEARTBEAT <= looks;
             if self.keep_leading(&view, is_due).await {
                 looks = 0;
             }
             lease::renew(&self.members.replica, &view, now);
-            signals.catch_ups.watch_commits(&view);
-            signals.look();
+            leading.catch_ups.watch_commits(&view);
+            self.looks.notify();
             look_at = self.next_look(&view, now);
             let due = self.check_disks(&view);
             if under_way.is_none() && pause_until <= now {
@@ -87,11 +91,11 @@ impl Duties {
 
     /// The latest time at which the loop must run again.
     fn next_look(&self, view: &RaftView, now: Instant) -> Instant {
-        let Replica { signals, timing, .. } = &*self.members.replica;
+        let Replica { leading, timing, .. } = &*self.members.replica;
         if view.leads() {
             // A lease ends between two heartbeats unless it is renewed in time.
             return now
-                + signals.quiet.interval().unwrap_or(timing.heartbeat / LOOKS_PER_HEARTBEAT);
+                + leading.quiet.interval().unwrap_or(timing.heartbeat / LOOKS_PER_HEARTBEAT);
         }
         let overdue = self.members.replica.overdue();
         if now < overdue { overdue } else { now + timing.heartbeat }
@@ -103,7 +107,7 @@ impl Duties {
         let replica = &self.members.replica;
         replica.watch_timers(!view.leads() && replica.overdue() <= Instant::now());
         let is_silent = view.leads() && self.is_silent();
-        replica.signals.set_silent(is_silent);
+        replica.set_silent(is_silent);
         if !view.leads() || !is_due {
             return false;
         }
@@ -120,7 +124,7 @@ impl Duties {
     /// that hear heartbeats vote for no other candidate, although they may form a quorum with other
     /// nodes. Heartbeats resume periodically, because this leader's log may be the longest.
     fn is_silent(&self) -> bool {
-        let Replica { contact, timing, signals, .. } = &*self.members.replica;
+        let Replica { contact, timing, patience, .. } = &*self.members.replica;
         if Canary::LeaderNeverSilent.is_planted() {
             return false;
         }
@@ -129,35 +133,35 @@ impl Duties {
         };
         let call = timing.heartbeat * CALL_HEARTBEATS;
         // The silence must outlast the longest time for which followers wait for a late leader.
-        let silence = signals.patience.most() + timing.quorum_lost();
+        let silence = patience.most() + timing.quorum_lost();
         lost.as_millis() % (silence + call).as_millis() < silence.as_millis()
     }
 
-    /// Publishes whether this node's disk has room. On a leader, also notes which entries all
-    /// members have and whether the cluster accepts writes, and returns the next duty.
+    /// Publishes whether this node's disk has room. On a leader, also notes which entries the members
+    /// have and whether the cluster accepts writes, and returns the next duty.
     fn check_disks(&self, view: &RaftView) -> Option<Duty> {
-        let space = &self.members.replica.signals.disk_space;
-        let is_short = self.members.replica.log.is_short();
-        space.set_short(is_short);
+        let Replica { disk_space, log, peers, timing, .. } = &*self.members.replica;
+        let is_short = log.is_short();
+        disk_space.set_short(is_short);
         if !view.leads() {
-            space.forget_others();
             return None;
         }
-        self.members.replica.signals.note_logs(view);
-        let gone = self.members.replica.timing.voter_gone();
-        let is_dead = |id| self.members.roster.is_silent_for(view, id, gone);
-        let closed =
-            !view.voter_sets().iter().all(|set| space.is_writable(set, view.id(), is_dead));
-        space.close(closed);
-        let lately = self.members.replica.timing.alive_within();
-        let Replica { log, .. } = &*self.members.replica;
-        let successor = if self.members.replica.disk_stuck().is_some() {
-            successor_of_stuck(view, log.durable(), lately).map(|to| (to, "disk stuck"))
+        peers.read_logs(view, timing.disk_stuck());
+        let (records, lately) = (peers.of(view), timing.alive_within());
+        let is_full = |id| if id == view.id() { Some(is_short) } else { records.get(id)?.is_short };
+        let is_dead = |id| records.is_silent_for(id, timing.voter_gone());
+        let takes_writes = |set| is_writable(set, disk_space.is_closed(), is_full, is_dead);
+        disk_space.close(!view.voter_sets().iter().all(takes_writes));
+        let heir = if self.members.replica.disk_stuck().is_some() {
+            let is_ahead = |_, stored| log.durable() < stored;
+            heir(view, &records, lately, is_ahead).map(|to| (to, "disk stuck"))
+        } else if is_short {
+            let has_room = |id, _| is_full(id) == Some(false);
+            heir(view, &records, lately, has_room).map(|to| (to, "disk full"))
         } else {
-            let to = (is_short && !closed).then(|| successor(view, space, lately)).flatten();
-            to.map(|to| (to, "disk full"))
+            None
         };
-        due(view, successor, lately)
+        due(view, &records, heir, lately)
             .or_else(|| due_removal(view, &self.members.seats(view), self.members.voters_max()))
     }
 }

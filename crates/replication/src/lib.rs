@@ -59,7 +59,7 @@ pub use consensus::raft::StartError;
 pub use consensus::raft::storage::data_dir::{DataDir, DataDirError, Durability};
 pub use members::error::MemberError;
 pub use members::plan::MemberChange;
-pub use node::{Addresses, Client, LogLimits, Node, NodeConfig, start, start_here};
+pub use node::{Addresses, Client, LogLimits, Node, NodeConfig, NotReady, start, start_here};
 pub use recover::image::{RecoveryImage, RecoveryImageError};
 pub use recover::survivor::{LiveNode, Survivor};
 pub use resize::request::{Resize, ResizeAction, ResizePlan};

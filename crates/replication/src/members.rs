@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use consensus::raft::replica::Replica;
+use tokio::time::Instant;
 use transport::peer::identity::Identity;
 use transport::peer::member::ReplicaId;
 
@@ -20,20 +21,20 @@ pub(crate) mod call_back;
 pub(crate) mod change;
 pub(crate) mod disks;
 pub(crate) mod error;
+pub(crate) mod fitness;
+pub(crate) mod heard;
 pub(crate) mod invitation;
 pub(crate) mod join;
+mod links;
 pub(crate) mod new_addresses;
 pub(crate) mod plan;
 pub(crate) mod removal;
-pub(crate) mod roster;
 pub(crate) mod seats;
 pub(crate) mod standbys;
 pub(crate) mod transfer;
 
 use absent::AbsentMembers;
 use invitation::JoinState;
-use roster::Roster;
-use seats::GivenUp;
 use standbys::Standbys;
 
 /// Limits for voters that this node applies while it leads.
@@ -51,9 +52,7 @@ pub(crate) struct VoterRules {
 pub(crate) struct Members {
     pub(crate) replica: Arc<Replica>,
     pub(crate) waiting: JoinState,
-    pub(crate) roster: Roster,
     pub(crate) absent: AbsentMembers,
-    pub(crate) given_up: GivenUp,
     pub(crate) standbys: Standbys,
     /// Whether this node is stopping, and another one may have its vote.
     pub(crate) leaves: AtomicBool,
@@ -63,8 +62,8 @@ pub(crate) struct Members {
 
 impl Members {
     pub(crate) fn new(replica: Arc<Replica>, rules: VoterRules) -> Self {
-        let (waiting, roster, absent, given_up, standbys, leaves, changing) = Default::default();
-        Self { replica, waiting, roster, absent, given_up, standbys, leaves, rules, changing }
+        let (waiting, absent, standbys, leaves, changing) = Default::default();
+        Self { replica, waiting, absent, standbys, leaves, rules, changing }
     }
 
     pub(crate) fn identity(&self) -> &Identity {
@@ -74,7 +73,7 @@ impl Members {
     /// Notes a call of `replica`, if it is a member. Other callers could claim any id.
     pub(crate) fn note_caller(&self, replica: ReplicaId) {
         if self.replica.view().member(replica).is_some() {
-            self.roster.note_caller(replica);
+            self.replica.peers.edit(replica, |record| record.called_at = Some(Instant::now()));
         }
     }
 

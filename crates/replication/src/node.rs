@@ -36,11 +36,13 @@ mod client;
 mod config;
 mod leave;
 mod life;
+mod readiness;
 mod start;
 mod upgrade;
 
 pub use client::Client;
 pub use config::{Addresses, LogLimits, NodeConfig};
+pub use readiness::NotReady;
 pub use start::{start, start_here};
 
 use life::NodeState;
@@ -78,14 +80,6 @@ impl Node {
     /// Whether this node answers clients and is not cut off from a quorum.
     pub fn is_serving(&self) -> bool {
         self.reporter().is_serving() && self.client.accepting()
-    }
-
-    /// Whether this node serves, its disk works, and a read succeeds now. For that, a leader with a
-    /// quorum must reply, and this replica must have what that leader has committed.
-    pub async fn is_ready(&self) -> bool {
-        self.is_serving()
-            && self.members.replica.disk_stuck().is_none()
-            && self.client.parts.read_barrier().await.is_ok()
     }
 
     /// Resolves with the reason when the node must stop.

@@ -3,13 +3,12 @@
 pub(crate) mod agents;
 pub(crate) mod collect;
 pub(crate) mod copies;
-mod fitness;
-pub(crate) mod heard;
 pub(crate) mod keys;
 pub(crate) mod options;
 pub(crate) mod overall;
 pub(crate) mod own;
 mod reserves;
+pub(crate) mod risks;
 mod roll;
 pub(crate) mod upgrade;
 mod verdict;

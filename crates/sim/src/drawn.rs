@@ -185,11 +185,6 @@ impl Kind {
     }
 }
 
-/// Whether `kind` disturbs monotonic clocks, which makes reads under a lease unsafe.
-fn needs_quorum_reads(kind: Kind) -> bool {
-    matches!(kind, Kind::Suspend | Kind::SuspendMost | Kind::JumpAhead)
-}
-
 /// Whether a run with `setup` tolerates `kind`.
 fn fits(setup: &Setup, kind: Kind) -> bool {
     let has_disk = setup.storage.durability().is_some();
@@ -199,7 +194,8 @@ fn fits(setup: &Setup, kind: Kind) -> bool {
     let lists_all = setup.lists_all();
     (has_disk && lists_all || !kind.needs_disk())
                 && (lists_all || !kind.leaves_alone())
-                && (setup.quorum_reads || !needs_quorum_reads(kind))
+                // A jump shortens the lease that a follower grants.
+                && (setup.quorum_reads || kind != Kind::JumpAhead)
                 // With a disk, a node keeps its id, and is known by that.
                 && (!has_disk || kind != Kind::Rename)
                 // No peer would find a first node that has lost its state and lists only itself.

@@ -1,15 +1,15 @@
 //! One machine: its power, its clocks, its disks, and the process of the node on it.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use engine::{Backend as _, UnixMillis};
 use frontend::SimulatedServer;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use replication::world::{Effort, Offload, World};
+use replication::world::{Effort, Offload, Uptime, World};
 use replication::{
     Addresses, AgentConfig, DataDir, LogLimits, Node, NodeConfig, RecoveryImage, Standby, Timing,
 };
@@ -55,6 +55,8 @@ pub struct Host {
     network: Network,
     rng: StdRng,
     wall_ms: Arc<AtomicU64>,
+    /// For how long the machine has been suspended, in microseconds.
+    slept_us: Arc<AtomicU64>,
     process: Option<NodeProcess>,
     /// The process of a node that was turned away, and its task that waits for a vote.
     standby: Option<(Process, JoinHandle<String>)>,
@@ -119,6 +121,7 @@ impl Host {
             network: network.clone(),
             rng: StdRng::seed_from_u64(seed),
             wall_ms: Arc::new(AtomicU64::new(WALL_BEGINS_MS)),
+            slept_us: Arc::default(),
             process: None,
             standby: None,
             called_up_by: None,
@@ -221,12 +224,23 @@ impl Host {
             world: World {
                 net: Arc::new(net),
                 wall: Arc::new(move || wall.load(Ordering::Relaxed)),
+                uptime: self.uptime(setup),
                 files: Arc::new(self.files.clone()),
                 offload: Offload::Inline(self.effort.clone()),
             },
         };
         self.process = Some(NodeProcess::start(self.rng.random(), setup.freezes, config)?);
         Ok(())
+    }
+
+    /// With `--quorum-reads`, the machine is one whose hypervisor hides a suspension from all clocks.
+    fn uptime(&self, setup: &Setup) -> Uptime {
+        let slept_us = if setup.quorum_reads { Arc::default() } else { Arc::clone(&self.slept_us) };
+        let started = OnceLock::new();
+        Arc::new(move || {
+            let slept = Duration::from_micros(slept_us.load(Ordering::Relaxed));
+            started.get_or_init(tokio::time::Instant::now).elapsed() + slept
+        })
     }
 
     /// The node's `--bootstrap-expect`.
@@ -464,6 +478,7 @@ impl Host {
         }
         self.server.tick(now_us / 1000);
         if let Some(since_us) = self.suspended_us.take() {
+            self.slept_us.fetch_add(now_us - since_us, Ordering::Relaxed);
             self.ahead_us -= i64::try_from(now_us - since_us).unwrap_or(i64::MAX);
         }
         let until_ms = self.local_ms(now_us);

@@ -38,8 +38,6 @@ pub(crate) struct Breach {
 /// An issue that `docs/guarantees.md` lists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Known {
-    /// Followers of a loaded leader that cannot hear them may take over 2 s to replace it.
-    DeafLeader,
     /// An endpoint that cannot reach the leader does not write through a follower.
     LeaderOutOfReach,
 }
@@ -57,15 +55,6 @@ impl Known {
         let network = &cluster.network;
         let is_cut = |one, other| network.is_cut(one, other) || network.is_cut(other, one);
         match self {
-            Self::DeafLeader => {
-                let is_deaf = |old: HostId| {
-                    endpoints.iter().any(|it| network.is_cut(*it, old) && !network.is_cut(old, *it))
-                };
-                let is_replaced = |old| cluster.leader().is_some_and(|new| new != old);
-                let mut views = cluster.views().into_iter();
-                *promise == Promise::Recovery
-                    && views.any(|(host, view)| view.leads && is_deaf(host) && is_replaced(host))
-            }
             Self::LeaderOutOfReach => {
                 let misses = |leader| endpoints.iter().all(|it| is_cut(*it, leader));
                 is_of_service && cluster.leader().is_some_and(misses)

@@ -21,7 +21,7 @@ use crate::cluster::TICK_US;
 use crate::known::{Breach, Known, Promise};
 use crate::network::Network;
 use crate::panics;
-use crate::plan::Planned;
+use crate::plan::{Fault, Planned};
 use crate::resizer::Resizer;
 use crate::rng::Draw;
 use crate::scenario::{Load, Scenario, Setup};
@@ -271,7 +271,10 @@ impl Run {
 
     /// How far off cluster time may be; `None` if the oracle cannot judge the history.
     fn clock_slack_us(&self) -> Option<u64> {
-        let suspended_us = if self.setup.quorum_reads { SUSPENDED_US } else { 0 };
+        let mut done = self.sites.iter().flat_map(|site| &site.faults.done);
+        let is_off =
+            self.setup.quorum_reads || done.any(|it| matches!(it.fault, Fault::Suspend { .. }));
+        let suspended_us = if is_off { SUSPENDED_US } else { 0 };
         let still_us: u64 = self.sites.iter().map(|site| site.still_us).sum();
         let moving_us = self.resizer.as_ref().map_or(0, Resizer::longest_transit_us);
         let is_judged = self.setup.load == Load::Mixed && !self.setup.loses_writes();

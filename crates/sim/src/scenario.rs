@@ -195,7 +195,7 @@ pub enum Drill {
     /// Clients keep pipelining to a partitioned endpoint. Each request is answered within the
     /// operation budget, and a failed write does not run later.
     Backlog,
-    /// The monotonic clock of a partitioned leader jumps a minute ahead. The node can lead again.
+    /// The monotonic clock of a node jumps a minute ahead. No item expires, and the node can lead.
     ClockAhead,
     /// An idle agent gets a long pipeline just after `grow`. No request may fail.
     StaleMap,

@@ -154,6 +154,9 @@ pub struct AppendRequest {
     /// A follower is catching up, so present delays say nothing about later ones.
     #[prost(bool, tag = "12")]
     pub catch_up: bool,
+    /// No follower has agreed with `clock` lately. It tells how late the request is, and is not adopted.
+    #[prost(bool, tag = "13")]
+    pub doubts_clock: bool,
 }
 /// Why a replica is no member any more.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -177,6 +180,9 @@ pub struct AppendReply {
     /// The replica has read `next_ms`, and begins no election before that has passed.
     #[prost(bool, tag = "6")]
     pub awaits_next: bool,
+    /// The replica's cluster time; 0: unknown.
+    #[prost(uint64, tag = "7")]
+    pub clock: u64,
     #[prost(oneof = "append_reply::Result", tags = "1, 2, 3")]
     pub result: ::core::option::Option<append_reply::Result>,
 }
@@ -293,7 +299,7 @@ pub struct SnapshotHeader {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckRequest {
     /// Absent in a ping, whose reply is empty.
-    #[prost(oneof = "check_request::What", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "check_request::What", tags = "1, 2, 3, 4, 5, 6")]
     pub what: ::core::option::Option<check_request::What>,
 }
 /// Nested message and enum types in `CheckRequest`.
@@ -316,6 +322,9 @@ pub mod check_request {
         /// The leader's finding about the node that is called.
         #[prost(message, tag = "5")]
         Slow(super::Slowness),
+        /// The leader has no quorum and stops its heartbeats, so they are not worth waiting for.
+        #[prost(bool, tag = "6")]
+        FallsSilent(bool),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -921,6 +930,12 @@ pub struct StatusReply {
     /// This leader has a vote for the caller's `standby`.
     #[prost(bool, tag = "47")]
     pub calls_standby_up: bool,
+    /// The node has no data directory, and would form a cluster alone if it restarted unnoticed.
+    #[prost(bool, tag = "48")]
+    pub forms_alone: bool,
+    /// The node has no data directory and no --wait-for-map.
+    #[prost(bool, tag = "49")]
+    pub forgets_map: bool,
 }
 /// What one member knows of another.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -936,6 +951,18 @@ pub struct PeerLink {
     /// Whether the other member has a data directory; absent: unknown.
     #[prost(bool, optional, tag = "4")]
     pub on_disk: ::core::option::Option<bool>,
+    /// From a leader, if the other member lacks entries that were committed over a second ago.
+    #[prost(message, optional, tag = "5")]
+    pub lag: ::core::option::Option<Lag>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Lag {
+    /// The committed entries that the member lacks.
+    #[prost(uint64, tag = "1")]
+    pub entries: u64,
+    /// The entries that it has stored per second since it began to lag.
+    #[prost(uint64, tag = "2")]
+    pub per_second: u64,
 }
 /// See `EngineStats` in crate `engine`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

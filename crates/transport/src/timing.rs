@@ -69,7 +69,8 @@ impl Timing {
         self.at_least(2000)
     }
 
-    /// A disk that has work, and finishes none of it for so long, counts as stuck.
+    /// A disk that has work, and finishes none of it for so long, counts as stuck. A voter that
+    /// lacks an entry so long after its commit lags.
     pub fn disk_stuck(&self) -> Duration {
         self.at_least(1000)
     }

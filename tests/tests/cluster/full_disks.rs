@@ -42,6 +42,11 @@ fn agents_are_refused_and_go_on_reading() -> Result<()> {
         }
     };
     ensure!(refusal.contains(NO_SPACE), "after {count} sets: {refusal}");
+    wait_for("a node that is not ready", SOON, || {
+        let said = cluster.check_ready(0).err().context("it is ready")?.to_string();
+        ensure!(said.contains("the disks of a majority are full"), "{said}");
+        Ok(())
+    })?;
     for (number, client) in clients.iter_mut().enumerate() {
         for _ in 0..150 {
             let reply = client.set("count", 0, 0, &value);
@@ -83,7 +88,7 @@ fn a_snapshot_that_does_not_fit_is_reported_and_the_node_starts_again() -> Resul
     wait_for("a warning, and no temporary file", SOON, || {
         let (verdict, stays) = (cluster.status(0)?.verdict, unfinished.exists());
         ensure!(
-            verdict == "DEGRADED: no space on the disk of n1" && !stays,
+            verdict.starts_with("DEGRADED: no space on the disk of n1;") && !stays,
             "{verdict}; the file stays: {stays}"
         );
         Ok(())

@@ -115,4 +115,31 @@ fn a_node_whose_monotonic_clock_has_jumped_leads_again() -> Result<()> {
     fleet.finish()
 }
 
+/// Method: all clocks of the leader jump an hour ahead while its followers are paused, so that it
+/// stays the leader. An item with a TTL of half an hour must survive that.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_leader_whose_monotonic_clock_jumps_expires_nothing() -> Result<()> {
+    let _alone = alone();
+    if WallClock::library().is_none() {
+        skip("libfaketime is not installed");
+        return Ok(());
+    }
+    let mut fleet = Fleet::new(3)?;
+    let clock = WallClock::new(fleet.dir().join("clock"));
+    clock.set(Duration::ZERO, false)?;
+    fleet.wrap(0, &clock.words().replace("FAKE_MONOTONIC=1", "FAKE_MONOTONIC=0"));
+    fleet.form(3)?;
+    wait_for("n1 to lead", SOON, || fleet.move_leader(1, 0))?;
+    fleet.client(1)?.set("session", 0, 1800, b"alice")?;
+    (1..3).try_for_each(|node| fleet.signal(node, Signal::SIGSTOP))?;
+    clock.set(Duration::from_secs(3600), false)?;
+    fleet.wait_log(0, "NO QUORUM")?;
+    (1..3).try_for_each(|node| fleet.signal(node, Signal::SIGCONT))?;
+    fleet.wait_members(&fleet.all(), SOON)?;
+    wait_for("n1 to accept clients", SOON, || Ok(TextClient::connect(fleet.client_port(0))?))?;
+    fleet.expect(&fleet.all(), b"alice")?;
+    fleet.finish()
+}
+
 const SOON: Duration = Duration::from_secs(30);

@@ -1,6 +1,6 @@
 //! The cluster keeps what `status`, `drain` and `/readyz` promise, under one lasting fault.
 //!
-//! The chaos test makes the same checks at random, but not while one of these faults lasts.
+//! The chaos test makes the same checks at random.
 
 use std::process::Command;
 use std::thread;
@@ -84,6 +84,47 @@ fn status_shows_why_a_peer_is_missing_and_which_node_has_no_disk() -> Result<()>
     fleet.finish()
 }
 
+#[test]
+#[ignore = "run by tests/run"]
+fn status_warns_of_a_first_node_that_lists_only_itself() -> Result<()> {
+    let fleet = Fleet::new(3)?;
+    fleet.start(0, &fleet.join(1))?;
+    fleet.wait_ready(0, SOON)?;
+    let status = || fleet.run(&format!("status --cluster 127.0.0.1:{}", fleet.admin_port(0)));
+    ensure!(status()?.check(0, "it would serve an empty cluster").is_err(), "it has no peers");
+    (1..3).try_for_each(|node| fleet.start(node, &fleet.join(1)))?;
+    fleet.wait_members(&fleet.all(), SOON)?;
+    status()?.check(0, "If n1 restarted out of the others' reach, it would serve an empty")?;
+    fleet.kill(0)?;
+    fleet.start(0, &fleet.join(3))?;
+    fleet.wait_members(&fleet.all(), SOON)?;
+    ensure!(status()?.check(0, "it would serve an empty cluster").is_err(), "the warning stays");
+    fleet.finish()
+}
+
+/// Method: a client writes 20 MB, which take 16 s on the link of one follower.
+#[test]
+#[ignore = "run by tests/run"]
+fn status_does_not_count_on_a_voter_that_lags() -> Result<()> {
+    let _alone = alone();
+    let options = BedOptions { has_disks: true, ..BedOptions::default() };
+    let Some(bed) = Bed::start_if_possible(&options)? else { return Ok(()) };
+    let (mut client, mut rng) = (bed.client(0)?, Rng::new(1));
+    wait_for("the transfer", SOON, || bed.nodes.move_leader(OTHER, LEADER))?;
+    bed.hosts.set_link(SICK, Link::with_mbit(10))?;
+    (0..200).try_for_each(|key| client.set(&format!("p:{key}"), 0, 0, &rng.bytes(100_000)))?;
+    wait_for("status to name n3", SOON, || says(&bed.nodes, "n3 lacks "))?;
+    let removal = bed.nodes.member(LEADER, "remove n2")?;
+    removal.check(4, "log entries, and stores")?;
+    bed.hosts.set_link(SICK, Link::LAN)?;
+    wait_for("n3 to count again", SOON, || {
+        let status = bed.nodes.status(OTHER)?;
+        ensure!(status.can_lose == 1, "{}", status.verdict);
+        Ok(())
+    })?;
+    bed.finish()
+}
+
 /// Method: the link between the leader and one follower is cut, and the other follower is killed.
 #[test]
 #[ignore = "run by tests/run"]
@@ -95,6 +136,7 @@ fn status_does_not_count_on_voters_that_cannot_reach_each_other() -> Result<()> 
     separate(&partitions, LEADER, SICK)?;
     thread::sleep(NOTICED_WITHIN);
     says(&fleet, "n1 cannot reach n3 at ")?;
+    fleet.member(OTHER, "remove n2")?.check(4, "n3 does not answer: ")?;
     operator(&fleet, &[]).stop_tolerated(&fleet.status(OTHER)?, &[OTHER], Stop::Kill)?;
     fleet.finish()
 }

@@ -34,7 +34,7 @@ impl Lead {
             // agents do not: an agent gives the batch up after this verdict.
             return Some(Verdict::Gap { next_seq: 0 });
         }
-        let is_closed = self.replica.signals.disk_space.is_closed();
+        let is_closed = self.replica.disk_space.is_closed();
         (is_closed && !may_use_reserve(body, &self.replica.reader)).then_some(Verdict::NoSpace)
     }
 }

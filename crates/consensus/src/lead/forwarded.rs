@@ -52,7 +52,7 @@ impl ForwardedStream {
                     Request::Part { bytes, left } => {
                         self.can_commit().then_some(())?;
                         self.upload.add(&bytes, left, &self.lead.log_room)?;
-                        self.lead.replica.signals.streams.note_load(self.upload.len());
+                        self.lead.replica.leading.streams.note_load(self.upload.len());
                         (left != 0).then_some(Reply::PartReceived)
                     }
                     Request::Uploaded { header, until } => {
@@ -76,7 +76,7 @@ impl ForwardedStream {
 
     fn tick(&mut self) -> Option<Reply> {
         self.upload.expire_turn();
-        let sources = [&self.lead.progress, &self.lead.replica.signals.streams.progress];
+        let sources = [&self.lead.progress, &self.lead.replica.leading.streams.progress];
         let moves = sources.iter().any(|progress| progress.is_within(PROGRESS_EVERY * 3 / 2));
         (moves && self.end.hears_progress && self.can_commit()).then_some(Reply::Progress)
     }
@@ -92,7 +92,7 @@ impl ForwardedStream {
         let is_restricted = self.end.is_restricted;
         self.pending.push(Box::pin(async move {
             let len = body.len();
-            lead.replica.signals.streams.note_load(len);
+            lead.replica.leading.streams.note_load(len);
             let mut verdict = lead.propose(body, until, is_restricted).await;
             drop(room);
             if let Verdict::Done(_) = verdict {
@@ -105,7 +105,7 @@ impl ForwardedStream {
             {
                 // Hundreds of clients that fetch one large value would cost a copy for each.
                 let index = lead.replica.applied.index();
-                lead.replica.signals.streams.hurry(index);
+                lead.replica.leading.streams.hurry(index);
                 verdict = Verdict::ReadLocally { index };
             }
             Reply::Batch { seq, verdict }
@@ -115,13 +115,13 @@ impl ForwardedStream {
     fn barrier(&mut self, number: u64) -> Option<Reply> {
         // The usual case needs no future.
         if let Some(proof) = self.lead.prove_by_lease() {
-            self.lead.replica.signals.streams.hurry(proof.index);
+            self.lead.replica.leading.streams.hurry(proof.index);
             return Some(Reply::Barrier { number, proof: Some(proof) });
         }
         let lead = self.lead.clone();
         self.pending.push(Box::pin(async move {
             let proof = lead.prove().await;
-            lead.replica.signals.streams.hurry(proof.map_or(0, |proof| proof.index));
+            lead.replica.leading.streams.hurry(proof.map_or(0, |proof| proof.index));
             Reply::Barrier { number, proof }
         }));
         None

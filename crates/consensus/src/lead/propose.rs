@@ -26,7 +26,7 @@ impl Lead {
         let turn = self.window.join().await;
         self.await_heartbeats().await;
         // The log may have a batch of the same origin with a newer epoch, from an earlier leader.
-        if !self.has_applied_past().await {
+        if !self.has_applied_past().await || self.replica.clock.is_doubted(&self.replica.timing) {
             return Verdict::Retry;
         }
         let Ok(BatchHeader { origin, .. }) = BatchHeader::decode(&body) else {
@@ -57,9 +57,9 @@ impl Lead {
     /// Holds a batch back while a full link delays heartbeats. openraft would refuse the batch, and
     /// its sender would put all bytes in flight on that link again.
     async fn await_heartbeats(&self) {
-        let (signals, timing) = (&self.replica.signals, &self.replica.timing);
+        let (leading, timing) = (&self.replica.leading, &self.replica.timing);
         let is_delayed = || {
-            !signals.lease.is_valid() && signals.streams.is_loaded() && {
+            !leading.lease.is_valid() && leading.streams.is_loaded() && {
                 let view = self.replica.view();
                 view.leads() && !view.has_quorum_within(timing.lease * 3 / 4)
             }
@@ -78,7 +78,7 @@ impl Lead {
     /// Returns `false` if this node does not lead.
     async fn has_applied_past(&self) -> bool {
         // The lease is valid only after an entry of this term has been applied.
-        if self.replica.signals.lease.is_valid() {
+        if self.replica.leading.lease.is_valid() {
             return true;
         }
         let mut changes = self.replica.watch();

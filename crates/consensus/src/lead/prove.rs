@@ -15,10 +15,10 @@ impl Lead {
     /// The time at which expiry is judged, if this node's copy may answer reads at once.
     #[inline]
     pub fn read_now(&self) -> Option<UnixMillis> {
-        self.replica.signals.quiet.end();
+        self.replica.leading.quiet.end();
         let at = self.stamps.read_time()?;
         let is_current = self.announced() <= self.replica.applied.index();
-        (is_current && self.replica.signals.lease.allows_reads()).then_some(at)
+        (is_current && self.replica.leading.lease.allows_reads()).then_some(at)
     }
 
     /// The last entry that a reader on any replica may have seen.
@@ -28,7 +28,7 @@ impl Lead {
 
     #[inline]
     fn announced(&self) -> u64 {
-        if Canary::FollowerAheadIgnored.is_planted() { 0 } else { self.replica.signals.announced() }
+        if Canary::FollowerAheadIgnored.is_planted() { 0 } else { self.replica.leading.announced() }
     }
 
     /// Returns a proof without waiting if the lease is valid, which is the usual case.
@@ -38,7 +38,7 @@ impl Lead {
         // has acknowledged a write since.
         let at = self.stamps.read_time()?;
         let proof = Proof { index: self.read_index(), at };
-        self.replica.signals.lease.allows_reads().then_some(proof)
+        self.replica.leading.lease.allows_reads().then_some(proof)
     }
 
     /// The proof, or `None` if this node cannot give it now.
@@ -70,17 +70,17 @@ impl Lead {
         // Checks that an entry of this term is applied, and so all writes that earlier leaders have
         // acknowledged.
         self.replica.confirmed_at(&self.replica.view(), Instant::now())?;
-        let proof = Proof { index: self.read_index(), at };
-        let asked_at = Instant::now();
+        let (index, asked_at) = (self.read_index(), Instant::now());
         self.replica.send_heartbeat().await.ok()?;
         loop {
-            let changed = self.replica.signals.confirmations.changed();
+            let changed = self.replica.leading.confirmations.changed();
             tokio::pin!(changed);
             changed.as_mut().enable();
             let confirmed = self.replica.confirmed_at(&self.replica.view(), Instant::now())?;
             // A voter that is alone confirms itself at once.
             if asked_at <= confirmed {
-                return Some(proof);
+                // The replies may have shown that the clock had jumped ahead.
+                return Some(Proof { index, at: at.min(self.replica.clock.now()) });
             }
             changed.await;
         }

@@ -21,9 +21,7 @@ use transport::pb;
 use transport::peer::call::Messages;
 use transport::peer::member::ReplicaId;
 
-use crate::raft::network::{
-    AppendResult, Closed, Network, Outrun, RpcError, append_result, refused, unreachable,
-};
+use crate::raft::network::{AppendResult, Closed, Network, Outrun, RpcError, refused, unreachable};
 use crate::raft::types::AppendRequest;
 
 mod lag;
@@ -72,11 +70,11 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
         C: Future<Output = Result<Messages<pb::AppendReply>, RpcError>>,
     {
         let (requests, outbound) = mpsc::channel(REQUESTS_MAX);
-        let streams = &network.signals.streams;
+        let streams = &network.leading.streams;
         let mut registration = Registration::new(streams, target, first.vote.leader_id);
         // A log in memory is only long behind a snapshot; a throttle would make it grow.
         let may_be_long =
-            network.channels.identity.on_disk || network.signals.catch_ups.any(|id| id == target);
+            network.channels.identity.on_disk || network.peers.get(target).is_catching_up();
         let (mut window, lag) = (Window::default(), Lag::new(&first, may_be_long));
         window.offer(first);
         // Whether more entries follow is not known yet, so the first append leaves at once.
@@ -109,7 +107,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
             let reply = match stream.event().await {
                 Event::Reply(reply) => reply?,
                 Event::Request(Some(request)) => {
-                    stream.lag.send(&request, &stream.network.signals.catch_ups, stream.target);
+                    stream.lag.send(&request, &stream.network.leading.catch_ups, stream.target);
                     stream.window.offer(request);
                     continue;
                 }
@@ -122,12 +120,10 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
                 Event::Outrun => return Some((Err(unreachable(Outrun).into()), None)),
             };
             let answered = stream.window.answered();
-            answered
-                .into_iter()
-                .for_each(|it| stream.network.signals.vitals.note(it.sent_at.elapsed()));
-            let result = reply.map_err(refused).and_then(|reply| {
-                append_result(reply, answered, &stream.network.signals, stream.target)
-            });
+            answered.into_iter().for_each(|it| stream.network.vitals.note(it.sent_at.elapsed()));
+            let result = reply
+                .map_err(refused)
+                .and_then(|reply| stream.network.hear(reply, answered, stream.target));
             if let Ok(Ok(matched)) = &result {
                 stream.lag.answered(*matched);
                 let oldest = stream.window.oldest();
@@ -181,7 +177,7 @@ fn send(
     requests: &mpsc::Sender<pb::AppendRequest>,
 ) -> Result<(), RpcError> {
     let now = Instant::now();
-    while let Some(request) = window.take(network.signals.streams.urgent()) {
+    while let Some(request) = window.take(network.leading.streams.urgent()) {
         let prev = request.prev_log_id.map(|prev| prev.index);
         if prev < network.log.purged().map(|purged| purged.index) {
             return Err(unreachable(Outrun).into());

@@ -9,8 +9,8 @@
 //!
 //! Source: the idea of LEDBAT, RFC 6817, and the jitter of RFC 3550.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -19,20 +19,24 @@ use transport::env::throttle::Throttle;
 use transport::peer::member::ReplicaId;
 use transport::timing::Timing;
 
+use crate::raft::peers::{Peers, Record};
 use crate::raft::view::RaftView;
 
-/// The followers of this leader, each with its throttle.
+/// Sets the throttles of the followers of this leader.
 #[derive(Debug)]
 pub struct CatchUps {
     timing: Timing,
     /// The commit index, and when it last advanced or had no entry to wait for; `None` until this
     /// leader has committed an entry.
     commit: Mutex<Option<(u64, Instant)>>,
-    followers: Mutex<BTreeMap<ReplicaId, Follower>>,
+    peers: Arc<Peers>,
+    /// The number of [`CatchUp`]s of all followers, which each message reports.
+    under_way: AtomicUsize,
 }
 
-#[derive(Debug, Default)]
-struct Follower {
+/// The part of a follower's record that concerns its catch-up.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Pace {
     throttle: Arc<Throttle>,
     /// The rate is kept for a while, because the log follows the snapshot.
     rate: Option<Rate>,
@@ -49,7 +53,7 @@ pub(super) struct Floor {
     percent_of_writes: u64,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Rate {
     bytes_per_second: u64,
     floor: Floor,
@@ -138,15 +142,15 @@ impl Rate {
     }
 }
 
-impl Follower {
-    fn is_behind(&self) -> bool {
+impl Pace {
+    pub(super) fn is_behind(&self) -> bool {
         self.under_way != 0 || self.ended.is_some_and(|ended| ended.elapsed() < KEPT)
     }
 }
 
 impl CatchUps {
-    pub(crate) fn new(timing: Timing) -> Self {
-        Self { timing, commit: Mutex::default(), followers: Mutex::default() }
+    pub(crate) fn new(peers: Arc<Peers>, timing: Timing) -> Self {
+        Self { timing, commit: Mutex::default(), peers, under_way: AtomicUsize::new(0) }
     }
 
     /// Notes whether entries commit, and lifts all throttles if they do not.
@@ -156,8 +160,8 @@ impl CatchUps {
         let has_committed = view.leads() && view.applied_term() == view.term();
         *commit = has_committed.then(|| waits.unwrap_or((index, Instant::now())));
         drop(commit);
-        if !self.commits() {
-            self.followers.lock().values().for_each(|follower| follower.throttle.set(None));
+        if self.is_under_way() && !self.commits() {
+            self.peers.for_each(|record| record.catch_up.throttle.set(None));
         }
     }
 
@@ -167,18 +171,18 @@ impl CatchUps {
 
     /// The throttle for connections to `target`, which has no limit outside of a catch-up.
     pub(super) fn throttle(&self, target: ReplicaId) -> Arc<Throttle> {
-        let mut followers = self.followers.lock();
-        followers.retain(|_, it| it.is_behind() || 1 < Arc::strong_count(&it.throttle));
-        Arc::clone(&followers.entry(target).or_default().throttle)
+        self.peers.edit(target, |record| Arc::clone(&record.catch_up.throttle))
     }
 
     pub(super) fn begin(self: &Arc<Self>, target: ReplicaId, floor: Floor) -> CatchUp {
-        let mut followers = self.followers.lock();
-        let follower = followers.entry(target).or_default();
-        let kept = follower.rate.take().filter(|_| follower.is_behind());
-        let rate = Rate { floor, ..kept.unwrap_or_else(|| Rate::new(floor)) };
-        follower.throttle.set(self.commits().then_some(rate.bytes_per_second));
-        (follower.rate, follower.under_way) = (Some(rate), follower.under_way + 1);
+        let commits = self.commits();
+        self.peers.edit(target, |Record { catch_up: pace, .. }| {
+            let kept = pace.rate.take().filter(|_| pace.is_behind());
+            let rate = Rate { floor, ..kept.unwrap_or_else(|| Rate::new(floor)) };
+            pace.throttle.set(commits.then_some(rate.bytes_per_second));
+            (pace.rate, pace.under_way) = (Some(rate), pace.under_way + 1);
+        });
+        self.under_way.fetch_add(1, Ordering::Relaxed);
         CatchUp { all: Arc::clone(self), target }
     }
 
@@ -190,36 +194,34 @@ impl CatchUps {
         round_trip: Duration,
         appended: impl FnOnce() -> u64,
     ) {
-        let mut followers = self.followers.lock();
-        let Some(Follower { throttle, rate: Some(rate), under_way: 1.., .. }) =
-            followers.get_mut(&target)
-        else {
+        if !self.is_under_way() {
             return;
-        };
-        rate.count_writes(appended());
-        rate.hear(round_trip, self.timing.heartbeat / 16, throttle.has_held_back());
-        throttle.set(self.commits().then_some(rate.bytes_per_second));
+        }
+        let (appended, commits) = (appended(), self.commits());
+        self.peers.edit(target, |record| {
+            if let Pace { throttle, rate: Some(rate), under_way: 1.., .. } = &mut record.catch_up {
+                rate.count_writes(appended);
+                rate.hear(round_trip, self.timing.heartbeat / 16, throttle.has_held_back());
+                throttle.set(commits.then_some(rate.bytes_per_second));
+            }
+        });
     }
 
     /// Whether a snapshot or a long stretch of the log is on its way now.
     pub(super) fn is_under_way(&self) -> bool {
-        self.followers.lock().values().any(|follower| follower.under_way != 0)
-    }
-
-    /// Whether a follower for which `counts` is true is catching up, or has just done so.
-    pub fn any(&self, counts: impl Fn(ReplicaId) -> bool) -> bool {
-        self.followers.lock().iter().any(|(id, follower)| follower.is_behind() && counts(*id))
+        self.under_way.load(Ordering::Relaxed) != 0
     }
 }
 
 impl Drop for CatchUp {
     fn drop(&mut self) {
-        if let Some(follower) = self.all.followers.lock().get_mut(&self.target) {
-            (follower.under_way, follower.ended) = (follower.under_way - 1, Some(Instant::now()));
-            if follower.under_way == 0 {
-                follower.throttle.set(None);
+        self.all.under_way.fetch_sub(1, Ordering::Relaxed);
+        self.all.peers.edit(self.target, |Record { catch_up: pace, .. }| {
+            (pace.under_way, pace.ended) = (pace.under_way.saturating_sub(1), Some(Instant::now()));
+            if pace.under_way == 0 {
+                pace.throttle.set(None);
             }
-        }
+        });
     }
 }
 
@@ -304,7 +306,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn there_is_no_throttle_while_entries_wait_for_a_quorum() {
-        let all = Arc::new(CatchUps::new(Timing::default()));
+        let all = Arc::new(CatchUps::new(Arc::default(), Timing::default()));
         let mut stream = Throttled::new(sink(), all.throttle(2));
         let _catch_up = all.begin(2, Floor::OF_LOG);
         let view = leading(&[&[1]], &[(1, Member::default(), LAST)]);

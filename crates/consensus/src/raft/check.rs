@@ -27,8 +27,9 @@ impl Replica {
             Some(What::SendLen(len)) => {
                 reply.bytes_per_second = self.send_padding(asker, len).await
             }
+            Some(What::FallsSilent(_)) => self.patience.excuse(asker),
             Some(What::Slow(finding)) => {
-                if self.signals.vitals.set_slow(finding) {
+                if self.vitals.set_slow(finding) {
                     tracing::warn!("{} is slow: {finding}", self.channels.identity.me().name);
                 }
             }
@@ -39,7 +40,7 @@ impl Replica {
     /// All voters but this replica.
     pub fn other_voters(&self) -> Vec<Peer> {
         let view = self.view();
-        let member = |id| self.signals.addresses.find(id).or_else(|| view.member(id).cloned());
+        let member = |id| self.peers.find(id).or_else(|| view.member(id).cloned());
         let others = view.voters().into_iter().filter(|id| *id != view.id());
         others.filter_map(|id| Some(Peer { id, member: member(id)? })).collect()
     }
@@ -53,7 +54,7 @@ impl Replica {
             wait_us: micros(wait),
             write_us: self.log.writes().mean_since(&writes).map(micros),
             pings: pings.into_iter().flatten().collect(),
-            was_slow: self.signals.vitals.was_slow(),
+            was_slow: self.vitals.was_slow(),
         }
     }
 

@@ -27,7 +27,7 @@ use crate::raft::types::{LeaderId, Metrics};
 
 /// The latest confirmation of each follower.
 #[derive(Debug, Default)]
-pub struct Confirmations {
+pub(crate) struct Confirmations {
     last: Mutex<BTreeMap<ReplicaId, Message>>,
     /// The last promise of each follower.
     promises: Mutex<BTreeMap<ReplicaId, Promise>>,
@@ -87,7 +87,7 @@ impl Confirmations {
     }
 
     /// Whether `follower` has accepted a message that was sent within `limit`.
-    pub fn has_heard(&self, follower: ReplicaId, limit: Duration) -> bool {
+    pub(crate) fn is_fresh(&self, follower: ReplicaId, limit: Duration) -> bool {
         self.last.lock().get(&follower).is_some_and(|message| message.sent_at.elapsed() < limit)
     }
 

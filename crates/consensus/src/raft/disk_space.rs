@@ -5,20 +5,17 @@
 //! segment. If no majority has room, the leader announces that and every node refuses writes; reads
 //! go on. If a majority has room but the leader does not, it transfers leadership.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use parking_lot::Mutex;
 use transport::peer::member::ReplicaId;
 
 use crate::raft::quorum::majority;
 
-/// Free disk space of this node and its peers, a few milliseconds old.
+/// Whether this disk has room and the cluster takes writes, a few milliseconds old.
 #[derive(Debug, Default)]
 pub struct DiskSpace {
     short_here: AtomicBool,
-    /// Whether each follower's disk is short of space, as reported to this leader.
-    short_there: Mutex<BTreeMap<ReplicaId, bool>>,
     closed: AtomicBool,
 }
 
@@ -26,11 +23,6 @@ impl DiskSpace {
     /// Whether this node's disk has no room for another log segment.
     pub fn is_short(&self) -> bool {
         self.short_here.load(Ordering::Relaxed)
-    }
-
-    /// Notes whether the disk of `replica` is short of space.
-    pub fn heard(&self, replica: ReplicaId, short: bool) {
-        self.short_there.lock().insert(replica, short);
     }
 
     /// Whether writes are refused: too many disks are short of space.
@@ -54,49 +46,30 @@ impl DiskSpace {
     pub fn set_short(&self, is_short: bool) {
         self.short_here.store(is_short, Ordering::Relaxed);
     }
+}
 
-    /// Forgets the reports of followers, because this node does not lead.
-    pub fn forget_others(&self) {
-        self.short_there.lock().clear();
-    }
-
-    /// Whether the disk of `replica` has room; `unknown` if it has not reported yet.
-    pub fn has_room(&self, replica: ReplicaId, me: ReplicaId, unknown: bool) -> bool {
-        if replica == me {
-            return !self.is_short();
-        }
-        self.short_there.lock().get(&replica).map_or(unknown, |short| !short)
-    }
-
-    /// Whether a majority of `voters` is alive and has room. A voter that has not reported counts
-    /// in favour of the current decision.
-    pub fn is_writable(
-        &self,
-        voters: &BTreeSet<ReplicaId>,
-        me: ReplicaId,
-        is_dead: impl Fn(ReplicaId) -> bool,
-    ) -> bool {
-        let unknown = !self.is_closed();
-        let alive = voters.iter().filter(|voter| !is_dead(**voter));
-        let roomy = alive.clone().filter(|voter| self.has_room(**voter, me, unknown)).count();
-        // If all live voters have room, a write can only fail for lack of a quorum.
-        majority(voters.len()).min(alive.count()) <= roomy
-    }
+/// Whether a majority of `voters` is alive and has room. A voter of which that is not known counts
+/// in favour of the current decision, `is_closed`.
+pub fn is_writable(
+    voters: &BTreeSet<ReplicaId>,
+    is_closed: bool,
+    is_short: impl Fn(ReplicaId) -> Option<bool>,
+    is_dead: impl Fn(ReplicaId) -> bool,
+) -> bool {
+    let alive = voters.iter().filter(|voter| !is_dead(**voter));
+    let roomy = alive.clone().filter(|voter| !is_short(**voter).unwrap_or(is_closed)).count();
+    // If all live voters have room, a write can only fail for lack of a quorum.
+    majority(voters.len()).min(alive.count()) <= roomy
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-
     /// `roomy` and `short` are the voters that have reported; `closed` is whether writes were
     /// refused before. Voters from 10 on are dead.
     fn is_writable(voters: &[u64], roomy: &[u64], short: &[u64], closed: bool) -> bool {
-        let space = DiskSpace::default();
-        roomy.iter().for_each(|id| space.heard(*id, false));
-        short.iter().for_each(|id| space.heard(*id, true));
-        space.set_short(short.contains(&1));
-        space.close(closed);
-        space.is_writable(&voters.iter().copied().collect(), 1, |id| 10 <= id)
+        let is_short =
+            |id| (roomy.contains(&id) || short.contains(&id)).then(|| short.contains(&id));
+        super::is_writable(&voters.iter().copied().collect(), closed, is_short, |id| 10 <= id)
     }
 
     #[test]
@@ -122,14 +95,5 @@ mod tests {
         assert!(!is_writable(&[1, 2, 3], &[], &[1], true));
         assert!(!is_writable(&[1, 2, 3], &[2], &[1], true));
         assert!(is_writable(&[1, 2, 3], &[2, 3], &[1], true));
-    }
-
-    #[test]
-    fn what_was_said_last_counts() {
-        let space = DiskSpace::default();
-        space.heard(2, true);
-        assert!(!space.has_room(2, 1, true));
-        space.heard(2, false);
-        assert!(space.has_room(2, 1, false));
     }
 }

@@ -13,7 +13,8 @@ use transport::peer::call::Messages;
 use transport::peer::member::ReplicaId;
 
 use crate::raft::confirmations::Message;
-use crate::raft::network::{AppendResult, Closed, Network, append_result, refused, unreachable};
+use crate::raft::network::{AppendResult, Closed, Network, refused, unreachable};
+use crate::raft::reversions::note_reversion;
 use crate::raft::types::AppendRequest;
 
 pub(super) struct Heartbeats {
@@ -38,7 +39,7 @@ impl Heartbeats {
         network: &Network,
         target: ReplicaId,
     ) -> AppendResult {
-        let (signals, timing) = (&network.signals, &network.channels.timing);
+        let timing = &network.channels.timing;
         let newest = Message::new(request.vote.leader_id);
         let request = pb::AppendRequest { only_lease: true, ..network.message(request) };
         self.requests.try_send(request).map_err(|_| unreachable(Closed))?;
@@ -53,15 +54,15 @@ impl Heartbeats {
             let reply = reply.ok_or_else(|| unreachable(Closed))?;
             let answered = self.unanswered.pop_front();
             let round_trip = answered.map(|message| message.sent_at.elapsed()).unwrap_or_default();
-            signals.vitals.note(round_trip);
-            signals.catch_ups.hear(target, round_trip, || network.log.appended());
+            network.vitals.note(round_trip);
+            network.leading.catch_ups.hear(target, round_trip, || network.log.appended());
             if self.unanswered.is_empty() {
-                return append_result(reply, answered, signals, target)
-                    .inspect(|answer| signals.reversions.note(target, answer));
+                let answer = network.hear(reply, answered, target);
+                return answer.inspect(|answer| note_reversion(&network.peers, target, answer));
             }
             is_followed = answered
                 .is_some_and(|message| message.sent_at.elapsed() < timing.proof())
-                && append_result(reply, answered, signals, target)?.is_ok();
+                && network.hear(reply, answered, target)?.is_ok();
         }
     }
 }

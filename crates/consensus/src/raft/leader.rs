@@ -28,7 +28,7 @@ pub async fn publish_leader(replica: Arc<Replica>, leader: watch::Sender<Leader>
     let mut told: Option<(u64, u64, String)> = None;
     loop {
         let view = replica.view();
-        replica.signals.addresses.read(&view);
+        replica.peers.read_members(&view);
         let current = view.current_leader();
         leader.send_if_modified(|known| {
             let is_new = *known != current;
@@ -39,7 +39,7 @@ pub async fn publish_leader(replica: Arc<Replica>, leader: watch::Sender<Leader>
             [voters] => Some(voters.iter().copied().filter(|id| *id != view.id()).collect()),
             _ => None,
         };
-        replica.signals.streams.set_followers(followers);
+        replica.leading.streams.set_followers(followers);
         let term = view.leader_id().term;
         if let Some((id, member)) = view.leader().and_then(|id| Some((id, view.member(id)?)))
             && told
@@ -50,7 +50,7 @@ pub async fn publish_leader(replica: Arc<Replica>, leader: watch::Sender<Leader>
             match told.filter(|(_, before, _)| id == view.id() && *before != id) {
                 Some((_, _, before)) => {
                     let gap = replica.contact.heard().elapsed();
-                    replica.signals.set_gap(gap);
+                    replica.leading.set_gap(gap);
                     let ms = gap.as_millis();
                     tracing::info!(
                         "{name} leads (term {term}), {ms} ms after the last message of {before}"

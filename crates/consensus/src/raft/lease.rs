@@ -1,34 +1,55 @@
 //! The leader's permission to answer reads without asking other nodes: one atomic load.
 
+use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use canary::Canary;
+use parking_lot::Mutex;
 use tokio::time::Instant;
+use transport::env::world::Uptime;
+
+use crate::raft::check::micros;
 
 /// The read lease: renewed by `duties::lease` on the raft thread, read by every I/O thread.
-#[derive(Debug)]
 pub struct Lease {
-    started: Instant,
-    /// Microseconds since `started` until which reads are allowed; 0: not at all.
+    /// The lease must also run out while the machine is suspended, and `Instant` stands still.
+    uptime: Uptime,
+    /// An older and a newer reading of both clocks. Only a reading from before a confirmation may
+    /// convert its time, because the machine may have been suspended since.
+    readings: Mutex<[(Duration, Instant); 2]>,
+    /// The uptime in microseconds until which reads are allowed; 0: not at all.
     deadline_us: AtomicU64,
     /// How many votes are under way: nothing renews the lease until they have ended.
     withdrawn: AtomicU64,
-    /// Microseconds since `started` until which nothing renews the lease, because the others have
-    /// been asked to elect another leader.
-    withheld_us: AtomicU64,
+    /// Until when nothing renews the lease, because the others have been asked to elect another
+    /// leader.
+    withheld: Mutex<Option<Instant>>,
     /// Whether this node answers reads by its lease. Otherwise it asks the others each time,
-    /// because its monotonic clock may stand still.
+    /// because all of its clocks may stand still.
     pub is_used: bool,
 }
 
+impl fmt::Debug for Lease {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Lease").field("deadline_us", &self.deadline_us).finish_non_exhaustive()
+    }
+}
+
 impl Lease {
-    pub(crate) fn new(is_used: bool) -> Self {
+    /// No lease yet; see [`Lease::is_used`].
+    pub fn new(is_used: bool, mut uptime: Uptime) -> Self {
+        if Canary::LeaseSleeps.is_planted() {
+            let started = Instant::now();
+            uptime = std::sync::Arc::new(move || started.elapsed());
+        }
         Self {
             is_used,
-            started: Instant::now(),
+            readings: Mutex::new([(uptime(), Instant::now()); 2]),
+            uptime,
             deadline_us: AtomicU64::new(0),
             withdrawn: AtomicU64::new(0),
-            withheld_us: AtomicU64::new(0),
+            withheld: Mutex::new(None),
         }
     }
 
@@ -39,15 +60,13 @@ impl Lease {
 
     /// Whether a quorum stands behind this leader now.
     pub fn is_valid(&self) -> bool {
-        self.elapsed_us(Instant::now()) < self.deadline_us.load(Ordering::Acquire)
+        micros((self.uptime)()) < self.deadline_us.load(Ordering::Acquire)
     }
 
     /// Allows reads until `length` after `acked`, when a quorum last confirmed the leader.
     pub fn renew(&self, acked: Instant, length: Duration) {
-        if self.may_end() {
-            return;
-        }
-        self.deadline_us.store(self.elapsed_us(acked + length), Ordering::SeqCst);
+        let Some(acked) = self.uptime_at(acked).filter(|_| !self.may_end()) else { return };
+        self.deadline_us.store(micros(acked + length), Ordering::SeqCst);
         // A withdrawal between the check and the store must win.
         if self.may_end() {
             self.end();
@@ -56,8 +75,7 @@ impl Lease {
 
     /// Whether another leader may be elected before this node hears of it.
     fn may_end(&self) -> bool {
-        let withheld_us = self.withheld_us.load(Ordering::SeqCst);
-        self.withdrawn.load(Ordering::SeqCst) != 0 || self.elapsed_us(Instant::now()) < withheld_us
+        self.withdrawn.load(Ordering::SeqCst) != 0 || Some(Instant::now()) < *self.withheld.lock()
     }
 
     /// Ends the lease, because this node does not lead or cannot prove it.
@@ -76,18 +94,24 @@ impl Lease {
     /// Ends the lease for `length`, before others are asked to elect another leader. The election
     /// may go on although the caller has given up.
     pub fn withhold(&self, length: Duration) {
-        self.withheld_us.store(self.elapsed_us(Instant::now() + length), Ordering::SeqCst);
+        *self.withheld.lock() = Some(Instant::now() + length);
         self.end();
     }
 
     /// Allows the lease again, because another node leads and the election is over.
     pub fn stop_withholding(&self) {
-        self.withheld_us.store(0, Ordering::SeqCst);
+        *self.withheld.lock() = None;
     }
 
-    fn elapsed_us(&self, at: Instant) -> u64 {
-        let elapsed = at.saturating_duration_since(self.started).as_micros();
-        u64::try_from(elapsed).unwrap_or(u64::MAX)
+    /// The uptime at the moment `at`, or less.
+    fn uptime_at(&self, at: Instant) -> Option<Duration> {
+        // The uptime is read first, so that a delay between the two shortens the lease.
+        let now = ((self.uptime)(), Instant::now());
+        let [older, newer] = &mut *self.readings.lock();
+        if newer.1 < at {
+            *older = std::mem::replace(newer, now);
+        }
+        (older.1 < at).then(|| (older.0 + (at - older.1)).min(now.0))
     }
 }
 
@@ -102,13 +126,27 @@ impl Drop for Withdrawn<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use tokio::time::advance;
+
     use super::*;
 
+    const SECOND: Duration = Duration::from_secs(1);
     const LONG: Duration = Duration::from_secs(3600);
 
-    #[test]
-    fn a_lease_is_renewed_ended_and_withdrawn() {
-        let lease = Lease::new(true);
+    /// A lease, and the time for which its machine has been suspended.
+    async fn start() -> (Lease, Arc<Mutex<Duration>>) {
+        let (started, slept) = (Instant::now(), Arc::new(Mutex::new(Duration::ZERO)));
+        let of_clock = Arc::clone(&slept);
+        let lease = Lease::new(true, Arc::new(move || started.elapsed() + *of_clock.lock()));
+        advance(SECOND).await;
+        (lease, slept)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lease_is_renewed_ended_and_withdrawn() {
+        let (lease, _) = start().await;
         assert!(!lease.is_valid());
         lease.renew(Instant::now(), LONG);
         assert!(lease.is_valid());
@@ -128,14 +166,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_lease_is_withheld_for_a_time() {
-        let lease = Lease::new(true);
+        let (lease, _) = start().await;
         lease.renew(Instant::now(), LONG);
-        lease.withhold(Duration::from_secs(2));
+        lease.withhold(2 * SECOND);
         assert!(!lease.is_valid());
-        tokio::time::advance(Duration::from_secs(1)).await;
+        advance(SECOND).await;
         lease.renew(Instant::now(), LONG);
         assert!(!lease.is_valid());
-        tokio::time::advance(Duration::from_secs(1)).await;
+        advance(SECOND).await;
         lease.renew(Instant::now(), LONG);
         assert!(lease.is_valid());
         lease.withhold(LONG);
@@ -144,11 +182,29 @@ mod tests {
         assert!(lease.is_valid());
     }
 
-    #[test]
-    fn a_lease_from_an_old_confirmation_has_ended() {
-        let lease = Lease::new(true);
-        std::thread::sleep(Duration::from_millis(2));
-        lease.renew(lease.started, Duration::from_millis(1));
+    #[tokio::test(start_paused = true)]
+    async fn a_lease_from_an_old_confirmation_has_ended() {
+        let (lease, _) = start().await;
+        let acked = Instant::now();
+        advance(2 * SECOND).await;
+        lease.renew(acked, SECOND);
         assert!(!lease.is_valid());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_confirmation_from_after_a_suspension_renews_the_lease() {
+        let (lease, slept) = start().await;
+        lease.renew(Instant::now(), 10 * SECOND);
+        advance(SECOND).await;
+        let before = Instant::now();
+        *slept.lock() = LONG;
+        assert!(!lease.is_valid());
+        for _ in 0..3 {
+            lease.renew(before, 10 * SECOND);
+            assert!(!lease.is_valid());
+            advance(SECOND).await;
+        }
+        lease.renew(Instant::now(), 10 * SECOND);
+        assert!(lease.is_valid());
     }
 }

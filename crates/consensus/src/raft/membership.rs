@@ -8,7 +8,7 @@ use openraft::errors::{ClientWriteError, PreconditionFailed};
 use openraft::raft::Precondition;
 use transport::peer::member::{Member, ReplicaId};
 
-use crate::raft::removals::Removal;
+use crate::raft::peers::Removal;
 use crate::raft::replica::Replica;
 use crate::raft::view::MembershipId;
 
@@ -66,12 +66,12 @@ impl Replica {
             _ => BTreeSet::new(),
         };
         match &change {
-            Change::Voters(voters) => self.signals.removals.note(others(voters), Removal::Wanted),
+            Change::Voters(voters) => self.peers.note_removal(others(voters), Removal::Wanted),
             Change::WithoutSilent(voters) => {
-                self.signals.removals.note(others(voters), Removal::Silent)
+                self.peers.note_removal(others(voters), Removal::Silent)
             }
-            Change::Forget(id) => self.signals.removals.note([*id], Removal::Wanted),
-            Change::TurnAway(id) => self.signals.removals.note([*id], Removal::Silent),
+            Change::Forget(id) => self.peers.note_removal([*id], Removal::Wanted),
+            Change::TurnAway(id) => self.peers.note_removal([*id], Removal::Silent),
             Change::Admit { .. } | Change::Move(_) => {}
         }
         let change = match change {

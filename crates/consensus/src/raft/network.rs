@@ -17,6 +17,7 @@ use openraft::raft::{
 };
 use openraft::{AnyError, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tonic::transport::Channel;
@@ -29,14 +30,20 @@ use crate::raft::append_stream::AppendStream;
 use crate::raft::catch_up::Floor;
 use crate::raft::confirmations::{Message, Promise};
 use crate::raft::convert;
+use crate::raft::disk_space::DiskSpace;
 use crate::raft::heartbeats::Heartbeats;
+use crate::raft::leading::Leading;
+use crate::raft::lease::Lease;
+use crate::raft::patience::Patience;
+use crate::raft::peers::Peers;
 use crate::raft::probe::skip_known_entries;
+use crate::raft::reversions::fence;
 use crate::raft::runtime::extend_limit;
-use crate::raft::signals::Signals;
 use crate::raft::snapshots;
 use crate::raft::stall::Unanswered;
 use crate::raft::storage::log::ReplicaLog;
 use crate::raft::types::{AppendRequest, Snapshot, SnapshotData, TypeConfig, Vote};
+use crate::raft::vitals::Vitals;
 use crate::time::clock::ClusterClock;
 
 pub(super) type RpcError = RPCError<TypeConfig>;
@@ -46,39 +53,80 @@ pub(super) type AppendResult = Result<StreamAppendResult<TypeConfig>, RpcError>;
 /// Makes a [`Link`] for each of openraft's purposes.
 #[derive(Clone)]
 pub struct Network {
-    /// The connections to peers.
-    pub channels: Arc<Channels>,
-    /// What travels beside Raft's own messages.
-    pub signals: Arc<Signals>,
-    /// Cluster time, which messages carry.
-    pub clock: Arc<ClusterClock>,
-    /// Runs expensive work off the raft thread.
-    pub offload: Offload,
-    /// This replica's log.
-    pub log: ReplicaLog,
+    pub(super) channels: Arc<Channels>,
+    pub(super) clock: Arc<ClusterClock>,
+    pub(super) offload: Offload,
+    pub(super) log: ReplicaLog,
+    pub(super) peers: Arc<Peers>,
+    pub(super) leading: Arc<Leading>,
+    pub(super) patience: Arc<Patience>,
+    pub(super) vitals: Arc<Vitals>,
+    pub(super) disk_space: Arc<DiskSpace>,
 }
 
 impl Network {
+    /// The network of a replica that knows no peer yet. See [`Replica`](super::replica::Replica) for
+    /// the parts.
+    pub fn new(
+        channels: Arc<Channels>,
+        clock: Arc<ClusterClock>,
+        offload: Offload,
+        log: ReplicaLog,
+        lease: Lease,
+    ) -> Self {
+        let (timing, (peers, disk_space)) = (channels.timing, Default::default());
+        let leading = Arc::new(Leading::new(lease, &peers, timing));
+        let patience = Arc::new(Patience::new(timing.heartbeat, timing.lease));
+        let vitals = Arc::new(Vitals::new(timing.noticeable()));
+        Self { channels, clock, offload, log, peers, leading, patience, vitals, disk_space }
+    }
+
     fn link(&self, target: ReplicaId, member: &Member, purpose: Purpose) -> Link {
         Link { network: self.clone(), target, member: member.clone(), purpose, heartbeats: None }
     }
-}
 
-impl Network {
-    /// Converts an append for the wire, and adds the leader's signals for its followers.
+    /// Notes a reply of the follower `from` to the message `answered`, and converts it for openraft.
+    #[expect(clippy::result_large_err, reason = "openraft defines the error type")]
+    pub(super) fn hear(
+        &self,
+        reply: pb::AppendReply,
+        answered: Option<Message>,
+        from: ReplicaId,
+    ) -> AppendResult {
+        let (is_short, clock) = (reply.short_of_space, UnixMillis(reply.clock));
+        let lease = Duration::from_millis(reply.lease_ms.into());
+        let promise = Promise { lease, awaits_next: reply.awaits_next };
+        let result = convert::append_result_from(reply).map_err(invalid)?;
+        // A follower whose log does not match yet has accepted the leader all the same.
+        if !matches!(result, Err(StreamAppendError::HigherVote(_)))
+            && let Some(answered) = answered
+        {
+            let now = Some(Instant::now());
+            self.peers.edit(from, |it| (it.answered_at, it.is_short) = (now, Some(is_short)));
+            let ahead = self.clock.hear_follower(clock, answered.sent_at, &self.channels.timing);
+            if let Some(ahead) = ahead {
+                tracing::warn!(?ahead, "this node's clock was ahead: adopting a follower's time");
+            }
+            self.leading.confirmations.confirm(from, answered, promise);
+        }
+        Ok(result)
+    }
+
+    /// Converts an append for the wire, and adds what the leader tells its followers.
     pub(super) fn message(&self, request: AppendRequest) -> pb::AppendRequest {
         let changes_members = request
             .entries
             .iter()
             .any(|entry| matches!(entry.payload, EntryPayload::Membership(_)));
-        let removed = if changes_members { self.signals.removals.all() } else { Vec::new() };
-        let next = self.signals.quiet.interval().unwrap_or(self.channels.timing.heartbeat);
+        let removed = if changes_members { self.peers.removals() } else { Vec::new() };
+        let next = self.leading.quiet.interval().unwrap_or(self.channels.timing.heartbeat);
         pb::AppendRequest {
             removed,
-            catch_up: self.signals.catch_ups.is_under_way(),
+            catch_up: self.leading.catch_ups.is_under_way(),
             clock: self.clock.for_peers().0,
-            closed: self.signals.disk_space.is_closed(),
-            common: self.signals.common(),
+            doubts_clock: self.clock.is_doubted(&self.channels.timing),
+            closed: self.disk_space.is_closed(),
+            common: self.peers.common(),
             durable: self.log.durable(),
             next_ms: u32::try_from(next.as_millis()).unwrap_or(u32::MAX),
             ..convert::append_to(request)
@@ -91,10 +139,10 @@ impl Network {
         &self,
         messages: mpsc::Receiver<pb::AppendRequest>,
     ) -> impl Stream<Item = pb::AppendRequest> + Send + use<> {
-        let signals = Arc::clone(&self.signals);
+        let leading = Arc::clone(&self.leading);
         ReceiverStream::new(messages).inspect(move |message| {
             // openraft counts from 0.
-            signals.announce(message.commit.map_or(0, |commit| commit.index + 1));
+            leading.announce(message.commit.map_or(0, |commit| commit.index + 1));
         })
     }
 }
@@ -140,7 +188,7 @@ impl Link {
 
     /// The peer with its newest addresses.
     fn peer(&self) -> Member {
-        self.network.signals.addresses.find(self.target).unwrap_or_else(|| self.member.clone())
+        self.network.peers.find(self.target).unwrap_or_else(|| self.member.clone())
     }
 
     fn channel(&self, traffic: Traffic) -> Result<Channel, Unreachable<TypeConfig>> {
@@ -165,7 +213,7 @@ impl Link {
         let Some(mut first) = input.next().await else {
             return Ok(Box::pin(stream::empty()));
         };
-        let fence = self.network.signals.reversions.fence(self.target);
+        let fence = fence(&self.network.peers, self.target);
         let shared = self.channel(Traffic::Urgent)?;
         if skip_known_entries(&mut first, &self.network, shared, self.envelope()).await
             && first.entries.is_empty()
@@ -173,11 +221,11 @@ impl Link {
             fence().map_err(unreachable)?;
             return Ok(Box::pin(stream::iter([Ok(Ok(first.prev_log_id))])));
         }
-        let progress = &self.network.signals.streams.progress;
+        let progress = &self.network.leading.streams.progress;
         let connection =
             self.network.channels.own_connection_to(&self.peer(), Traffic::Urgent, progress);
         let mut connection = connection.map_err(unreachable)?;
-        connection.dial.throttle = Some(self.network.signals.catch_ups.throttle(self.target));
+        connection.dial.throttle = Some(self.network.leading.catch_ups.throttle(self.target));
         let (envelope, network) = (self.envelope(), &self.network);
         let call = |outbound| async move {
             let request = envelope.wrap(network.outbound(outbound));
@@ -196,7 +244,7 @@ impl Link {
     async fn heartbeat(&mut self, request: AppendRequest) -> AppendResult {
         if self.heartbeats.is_none() {
             // Opening takes round trips, which may be longer than a heartbeat interval.
-            let (timing, patience) = (self.network.channels.timing, &self.network.signals.patience);
+            let (timing, patience) = (self.network.channels.timing, &self.network.patience);
             extend_limit(timing.heartbeat.max(patience.first_message()));
             self.heartbeats = Some(self.open_heartbeats().await?);
         }
@@ -260,7 +308,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         if !Canary::VoteNotWaitedFor.is_planted() {
             extend_limit(self.network.channels.timing.vote());
         }
-        self.network.signals.patience.note_ballot();
+        self.network.patience.note_ballot();
         let request = convert::vote_request_to(&request, self.network.clock.for_peers());
         let request = self.envelope().wrap(request);
         let channel = self.channel(Traffic::Urgent)?;
@@ -275,7 +323,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         extend_limit(self.network.channels.timing.late());
-        self.network.signals.patience.note_ballot();
+        self.network.patience.note_ballot();
         let request = self
             .envelope()
             .wrap(convert::vote_request_to(&request, self.network.clock.for_peers()));
@@ -295,14 +343,14 @@ impl RaftNetworkV2<TypeConfig> for Link {
         let SnapshotData::Frozen(frozen) = snapshot.snapshot else {
             return Err(unreachable(NotFrozen).into());
         };
-        let (catch_ups, (bytes, limit)) = (&self.network.signals.catch_ups, frozen.memory());
+        let (catch_ups, (bytes, limit)) = (&self.network.leading.catch_ups, frozen.memory());
         let channel =
             self.network.channels.bulk_channel_to(&self.peer(), catch_ups.throttle(self.target));
         let channel = channel.map_err(unreachable)?;
         let _catch_up = catch_ups.begin(self.target, Floor::of_snapshot(bytes, limit));
         let offload = self.network.offload.clone();
         let request = self.envelope().wrap(snapshots::parts(header, *frozen, offload));
-        let fence = self.network.signals.reversions.fence(self.target);
+        let fence = fence(&self.network.peers, self.target);
         let send = pb::INSTALL_SNAPSHOT.ask_with(channel, request);
         let cancelled = std::pin::pin!(cancel);
         let reply = tokio::select! {
@@ -322,7 +370,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         // The successor answers when its log is durable.
         extend_limit(self.network.channels.timing.late());
         let request = convert::transfer_to(&request, self.network.clock.for_peers());
-        let slow = self.network.signals.vitals.was_slow();
+        let slow = self.network.vitals.was_slow();
         let request = self.envelope().wrap(pb::TransferLeaderRequest { slow, ..request });
         let channel = self.channel(Traffic::Urgent)?;
         let reply = pb::TRANSFER_LEADER.ask(channel, request).await.map_err(refused)?;
@@ -335,26 +383,6 @@ impl RaftNetworkV2<TypeConfig> for Link {
         }
         Ok(Ok(()))
     }
-}
-
-#[expect(clippy::result_large_err, reason = "openraft defines the error type")]
-pub(super) fn append_result(
-    reply: pb::AppendReply,
-    answered: Option<Message>,
-    signals: &Signals,
-    from: ReplicaId,
-) -> AppendResult {
-    signals.disk_space.heard(from, reply.short_of_space);
-    let lease = Duration::from_millis(reply.lease_ms.into());
-    let promise = Promise { lease, awaits_next: reply.awaits_next };
-    let result = convert::append_result_from(reply).map_err(invalid)?;
-    // A follower whose log does not match yet has accepted the leader all the same.
-    if !matches!(result, Err(StreamAppendError::HigherVote(_)))
-        && let Some(answered) = answered
-    {
-        signals.confirmations.confirm(from, answered, promise);
-    }
-    Ok(result)
 }
 
 pub(super) fn unreachable(error: impl std::error::Error + 'static) -> Unreachable<TypeConfig> {

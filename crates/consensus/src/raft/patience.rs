@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use transport::peer::member::ReplicaId;
 
 use crate::raft::types::LeaderId;
 
@@ -34,6 +35,8 @@ struct LeaderMessage {
     at: Instant,
     /// The time after which the next message was due.
     next: Duration,
+    /// Whether the leader has said that no heartbeat follows.
+    is_last: bool,
 }
 
 #[derive(Debug)]
@@ -88,10 +91,17 @@ impl Patience {
     /// not announce it.
     pub(crate) fn hear(&self, leader: LeaderId, next: Duration) {
         let next = if next.is_zero() { self.heartbeat } else { next.min(self.most) };
-        let heard = LeaderMessage { leader, at: Instant::now(), next };
+        let heard = LeaderMessage { leader, at: Instant::now(), next, is_last: false };
         let before = self.delays.lock().heard.replace(heard);
-        if let Some(before) = before.filter(|before| before.leader == leader) {
+        if let Some(before) = before.filter(|before| before.leader == leader && !before.is_last) {
             self.delay(heard.at.saturating_duration_since(before.at).saturating_sub(before.next));
+        }
+    }
+
+    /// Does not wait for `leader` until its next message, because it stops its heartbeats.
+    pub(crate) fn excuse(&self, leader: ReplicaId) {
+        if let Some(heard) = &mut self.delays.lock().heard {
+            heard.is_last |= heard.leader.node_id == leader;
         }
     }
 
@@ -135,7 +145,7 @@ impl Patience {
     pub fn limit(&self) -> Duration {
         let delays = self.delays.lock();
         let longest = delays.longest.max(delays.before).max(delays.of_catch_up.unwrap_or_default());
-        if longest < self.heartbeat / 2 {
+        if longest < self.heartbeat / 2 || delays.heard.is_some_and(|heard| heard.is_last) {
             return Duration::ZERO;
         }
         (longest * TIMES).min(self.most)
@@ -210,6 +220,20 @@ mod tests {
         patience.note_catch_up(true);
         assert_eq!(patience.limit(), HEARTBEAT * 3 * TIMES);
         patience.note_catch_up(false);
+        assert_eq!(patience.limit(), HEARTBEAT * TIMES);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_that_falls_silent_is_not_waited_for() {
+        let patience = Patience::new(HEARTBEAT, HEARTBEAT * 4);
+        patience.delay(HEARTBEAT);
+        patience.hear(leader(1), Duration::ZERO);
+        patience.excuse(7);
+        assert_eq!(patience.limit(), HEARTBEAT * TIMES, "that node does not lead");
+        patience.excuse(1);
+        assert_eq!(patience.limit(), Duration::ZERO);
+        tokio::time::advance(MOST).await;
+        patience.hear(leader(1), Duration::ZERO);
         assert_eq!(patience.limit(), HEARTBEAT * TIMES);
     }
 

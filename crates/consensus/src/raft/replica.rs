@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,6 +17,7 @@ use tokio::time::Instant;
 use transport::env::fatal::FatalSignal;
 use transport::env::loading::Loading;
 use transport::env::world::Offload;
+use transport::pb::check_request::What;
 use transport::peer::channels::Channels;
 use transport::peer::contact::LeaderContact;
 use transport::peer::leader::{Leader, LeaderWatch};
@@ -24,10 +26,13 @@ use transport::timing::Timing;
 
 use crate::apply::applied::AppliedIndex;
 use crate::raft::config::options;
+use crate::raft::disk_space::DiskSpace;
 use crate::raft::error::StartError;
+use crate::raft::leading::Leading;
 use crate::raft::network::Network;
+use crate::raft::patience::Patience;
+use crate::raft::peers::Peers;
 use crate::raft::responder::StampedResponder;
-use crate::raft::signals::Signals;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::storage::Storage;
 use crate::raft::storage::log::ReplicaLog;
@@ -37,6 +42,7 @@ use crate::raft::types::{
     Vote,
 };
 use crate::raft::view::RaftView;
+use crate::raft::vitals::Vitals;
 use crate::time::clock::ClusterClock;
 use crate::time::stamps::Stamp;
 
@@ -45,8 +51,17 @@ pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 /// The replica of this node, shared by its tasks.
 pub struct Replica {
     pub(super) raft: Raft,
-    /// What this replica knows beside Raft's own state.
-    pub signals: Arc<Signals>,
+    /// One record of each member.
+    pub peers: Arc<Peers>,
+    /// The lease, and the traffic to the followers.
+    pub leading: Arc<Leading>,
+    /// How long this replica waits for a silent leader.
+    pub patience: Arc<Patience>,
+    /// The signs that this node is slow.
+    pub vitals: Arc<Vitals>,
+    /// Whether there is room for writes.
+    pub disk_space: Arc<DiskSpace>,
+    is_retiring: AtomicBool,
     /// The log and the vote.
     pub log: ReplicaLog,
     /// `None` without a data directory.
@@ -91,7 +106,8 @@ impl Replica {
         state_machine: StateMachine,
         loading: Loading,
     ) -> Result<(Self, watch::Sender<Leader>), StartError> {
-        let Network { channels, signals, clock, log, offload } = network.clone();
+        let Network { channels, clock, log, offload, peers, leading, patience, vitals, disk_space } =
+            network.clone();
         let (id, timing) = (channels.identity.id, channels.timing);
         let (applied, reader) = state_machine.read_handles();
         let options = options(&timing)?;
@@ -106,7 +122,12 @@ impl Replica {
         let (contact, fatal) = (Arc::new(LeaderContact::new()), FatalSignal::new());
         let replica = Self {
             raft,
-            signals,
+            peers,
+            leading,
+            patience,
+            vitals,
+            disk_space,
+            is_retiring: AtomicBool::new(false),
             log,
             snapshots: storage.disk.as_ref().map(|disk| Arc::clone(&disk.snapshots)),
             channels,
@@ -176,18 +197,24 @@ impl Replica {
 
     /// Sets whether raft's own timer may make this replica stand for election.
     pub fn allow_elections(&self, allowed: bool) {
-        let is_free = !self.signals.is_retiring() && !self.is_electing();
+        let is_free = !self.is_retiring() && !self.is_electing();
         self.raft.runtime_config().elect(allowed && is_free);
     }
 
     /// Whether an election that this replica takes part in may still wait for disks or messages.
     fn is_electing(&self) -> bool {
-        self.log.is_electing(self.timing.vote()) || self.signals.patience.awaits_ballots()
+        self.log.is_electing(self.timing.vote()) || self.patience.awaits_ballots()
     }
 
     /// For how long the disk has been stuck, if it is.
     pub fn disk_stuck(&self) -> Option<Duration> {
         Some(self.log.waited_for()).filter(|waited| self.timing.disk_stuck() <= *waited)
+    }
+
+    /// Whether this replica leads, although its disk is stuck or full.
+    pub fn needs_heir(&self) -> bool {
+        (self.disk_space.is_short() || self.disk_stuck().is_some())
+            && self.leader.current() == Leader::Me
     }
 
     /// Sets whether raft checks its timers, five times per heartbeat interval. The checks are
@@ -199,8 +226,27 @@ impl Replica {
 
     /// Stands for no election any more and takes no leadership, because this node is about to end.
     pub fn retire(&self) {
-        self.signals.retire();
+        self.is_retiring.store(true, Ordering::Release);
         self.raft.runtime_config().elect(false);
+    }
+
+    /// Whether [`Replica::retire`] was called.
+    pub fn is_retiring(&self) -> bool {
+        self.is_retiring.load(Ordering::Acquire)
+    }
+
+    /// Sets whether this leader sends no heartbeats, so that the others can elect another leader.
+    /// They are told, because they would wait for a leader that has been late before.
+    pub fn set_silent(&self, is_silent: bool) {
+        if self.leading.is_silent.swap(is_silent, Ordering::Relaxed) || !is_silent {
+            return;
+        }
+        for peer in self.other_voters() {
+            let (channels, limit) = (Arc::clone(&self.channels), self.timing.call());
+            tokio::spawn(async move {
+                channels.check(&peer, Some(What::FallsSilent(true)), limit).await.ok()
+            });
+        }
     }
 
     /// Stands for election now, unless an election may be under way.
@@ -216,7 +262,7 @@ impl Replica {
     pub async fn transfer_to(self: &Arc<Self>, to: ReplicaId) -> Result<(), Stopped> {
         let (replica, view) = (Arc::clone(self), self.view());
         // The successor does not take over before it has the whole log.
-        self.signals.streams.hurry(view.last_index());
+        self.leading.streams.hurry(view.last_index());
         // A task, because the caller may be cancelled.
         tokio::spawn(async move {
             tokio::time::sleep(replica.timing.transfer()).await;
@@ -232,7 +278,7 @@ impl Replica {
             return;
         }
         tracing::warn!("no other node has taken leadership over: stepping down");
-        let _withdrawn = self.signals.lease.withdraw();
+        let _withdrawn = self.leading.lease.withdraw();
         // openraft has no call for this. A vote for a replica that does not exist elects nobody,
         // and in the same term it disturbs no leader that has been elected meanwhile.
         let vote = Vote::new(term, ReplicaId::MAX);
@@ -253,7 +299,7 @@ impl Replica {
 
     /// Sends a heartbeat to all followers now, unless this leader is silent.
     pub async fn send_heartbeat(&self) -> Result<(), Stopped> {
-        if self.signals.is_silent() {
+        if self.leading.is_silent.load(Ordering::Relaxed) {
             return Ok(());
         }
         self.raft.trigger().heartbeat().await.map_err(stopped)
@@ -271,7 +317,7 @@ impl Replica {
 
     /// Gives up on followers that need entries up to `index` from the log: they get a snapshot.
     pub fn outrun_followers(&self, index: u64) {
-        self.signals.streams.cut(index.saturating_sub(1));
+        self.leading.streams.cut(index.saturating_sub(1));
     }
 
     /// A frozen view of this replica's state.
@@ -288,43 +334,43 @@ impl Replica {
     /// The latest send time up to which a quorum has confirmed this leader; `None` if this node
     /// does not lead, or has not applied an entry of its own term.
     pub fn confirmed_at(&self, view: &RaftView, now: Instant) -> Option<Instant> {
-        self.signals.confirmations.quorum(&view.0, now)
+        self.leading.confirmations.quorum(&view.0, now)
     }
 
     /// The shortest lease that a follower grants, and at most `own`.
     pub fn granted_lease(&self, view: &RaftView, own: Duration) -> Duration {
-        self.signals.confirmations.lease(&view.0, own)
+        self.leading.confirmations.lease(&view.0, own)
     }
 
     /// The time from which the leader's next message is overdue.
     pub fn overdue(&self) -> Instant {
-        self.contact.heard() + self.signals.patience.next() * 3 / 2
+        self.contact.heard() + self.patience.next() * 3 / 2
     }
 
     /// Whether all followers have accepted a message of the last `period`, which makes a heartbeat
     /// needless. A quiet leader looks too seldom to skip one, and a catch-up needs them all.
     pub fn are_all_in_touch(&self, view: &RaftView, period: Duration) -> bool {
-        let Signals { confirmations, quiet, catch_ups, .. } = &*self.signals;
+        let Leading { confirmations, quiet, catch_ups, .. } = &*self.leading;
         quiet.interval().is_none()
             && !catch_ups.is_under_way()
-            && view.members().all(|(id, _)| id == view.id() || confirmations.has_heard(id, period))
+            && view.members().all(|(id, _)| id == view.id() || confirmations.is_fresh(id, period))
     }
 
     /// Decides how often this leader sends heartbeats. They are rare only while all members answer,
     /// because a leader that misses a member must notice soon whether it still has a quorum.
     pub fn set_pace(&self, view: &RaftView) {
-        let Self { signals, timing, .. } = self;
+        let Self { leading, peers, timing, .. } = self;
         let would_wait = |id| {
             id == view.id()
-                || signals.confirmations.awaits_next(id)
-                    && view.answered_within(id, timing.alive_within())
+                || leading.confirmations.awaits_next(id)
+                    && peers.get(id).answered_within(timing.alive_within())
         };
         let all_would_wait = view.members().all(|(id, _)| would_wait(id))
             // The rate of a catch-up follows the heartbeats.
-            && !signals.catch_ups.is_under_way();
+            && !leading.catch_ups.is_under_way();
         let lease = self.granted_lease(view, timing.lease);
         let interval = all_would_wait.then(|| timing.quiet_heartbeat(lease));
-        signals.quiet.look(timing.quiet_after, interval);
+        leading.quiet.look(timing.quiet_after, interval);
     }
 
     /// Stops Raft, and waits until it has stopped.

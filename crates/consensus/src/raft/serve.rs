@@ -101,11 +101,12 @@ impl RaftService {
             late_since: None,
         };
         let results = unfold(AppendResults::Heartbeats(Box::new(incoming)), AppendResults::next);
-        let (signals, lease) = (Arc::clone(&self.replica.signals), self.replica.timing.lease);
+        let replica = Arc::clone(&self.replica);
         let replies = results.map(move |result| match result {
             Ok(result) => {
-                let is_short = signals.disk_space.is_short();
-                Ok(convert::append_result_to(result, is_short, lease))
+                let is_short = replica.disk_space.is_short();
+                let reply = convert::append_result_to(result, is_short, replica.timing.lease);
+                Ok(pb::AppendReply { clock: replica.clock.for_peers().0, ..reply })
             }
             Err(error) => Err(fatal(error)),
         });
@@ -138,10 +139,10 @@ impl RaftService {
         }
         // A leader that gives its vote away must not answer reads with a lease of a moment ago.
         let keeps_lease = Canary::LeaseKeptInTransfer.is_planted();
-        let _withdrawn = (!keeps_lease).then(|| self.replica.signals.lease.withdraw());
+        let _withdrawn = (!keeps_lease).then(|| self.replica.leading.lease.withdraw());
         let reply = self.replica.raft.vote(request).await.map_err(fatal)?;
         if reply.vote_granted {
-            self.replica.signals.patience.note_ballot();
+            self.replica.patience.note_ballot();
         }
         Ok(convert::vote_reply_to(&reply, self.replica.clock.as_voter()))
     }
@@ -156,13 +157,13 @@ impl RaftService {
         let is_slow = request.get_ref().slow;
         let request = convert::transfer_from(request.into_inner())?;
         self.votes_of(from).check(request.from_leader())?;
-        if is_late || self.replica.signals.is_retiring() {
+        if is_late || self.replica.is_retiring() {
             let why =
                 if is_late { "the request came too late" } else { "the node is shutting down" };
             return Ok(pb::TransferLeaderReply { refused: why.to_owned() });
         }
         if is_slow {
-            self.replica.signals.patience.forget();
+            self.replica.patience.forget();
         }
         let given_up = Instant::now() + self.replica.timing.late();
         let answer = loop {
@@ -286,7 +287,7 @@ impl Incoming {
     /// The next append, and whether the leader only asks if it is followed.
     async fn next(&mut self) -> Option<(AppendEntriesRequest<TypeConfig>, bool)> {
         let mut request = self.requests.message().await.ok().flatten()?;
-        let (only_lease, catch_up) = (request.only_lease, request.catch_up);
+        let pb::AppendRequest { only_lease, catch_up, doubts_clock, .. } = request;
         let (clock, closed, common) = (UnixMillis(request.clock), request.closed, request.common);
         let (durable, removed) = (request.durable, take(&mut request.removed));
         let next = Duration::from_millis(request.next_ms.into());
@@ -303,18 +304,20 @@ impl Incoming {
                 // either. An old append is no sign of life, because the leader may have been cut
                 // off since.
                 if own <= request.vote && !is_old {
-                    service.replica.contact.hear();
-                    service.replica.signals.patience.hear(request.vote.leader_id, next);
-                    service.replica.signals.patience.note_catch_up(catch_up);
-                    service.replica.clock.follow(clock);
-                    let signals = &service.replica.signals;
-                    if only_lease {
-                        signals.heartbeat_heard.notify_one();
+                    let (replica, leader) = (&service.replica, request.vote.leader_id);
+                    replica.contact.hear();
+                    replica.patience.hear(leader, next);
+                    replica.patience.note_catch_up(catch_up);
+                    if !doubts_clock {
+                        replica.clock.follow(clock);
                     }
-                    signals.disk_space.close(closed);
-                    signals.set_common(common);
-                    signals.removals.learn(removed);
-                    signals.pasts.note(self.from, request.vote.leader_id.term, durable);
+                    if only_lease {
+                        replica.contact.heartbeat.notify_one();
+                    }
+                    replica.disk_space.close(closed);
+                    replica.peers.set_common(common);
+                    replica.peers.learn_removals(removed);
+                    replica.peers.edit(self.from, |it| it.note_stored(leader.term, durable));
                 }
                 Some((request, only_lease))
             }
@@ -334,7 +337,7 @@ impl Incoming {
             self.late_since = None;
             return false;
         }
-        self.service.replica.signals.late_message.notify_one();
+        self.service.replica.clock.late_message.notify_one();
         let since = *self.late_since.get_or_insert_with(Instant::now);
         since.elapsed() < self.service.replica.timing.leader_silence()
     }

@@ -152,12 +152,6 @@ impl RaftView {
         self.0.last_quorum_acked.is_some_and(|last| last.elapsed() < limit)
             || self.voters().len() == 1
     }
-
-    /// Whether a member has answered this leader's heartbeats within `limit`.
-    pub fn answered_within(&self, id: ReplicaId, limit: Duration) -> bool {
-        let last = self.0.heartbeat.as_ref().and_then(|last| last.get(&id));
-        last.and_then(Option::as_ref).is_some_and(|last| last.elapsed() < limit)
-    }
 }
 
 /// Views for tests.
@@ -166,11 +160,8 @@ pub mod testing {
     use std::collections::BTreeMap;
     use std::sync::Arc;
 
-    use openraft::metrics::SerdeInstant;
-    use openraft::type_config::alias::InstantOf;
-
     use super::*;
-    use crate::raft::types::{Membership, StoredMembership, TypeConfig};
+    use crate::raft::types::{Membership, StoredMembership};
 
     /// The index of the last entry in the log of [`leading`].
     pub const LAST: u64 = 1000;
@@ -198,13 +189,6 @@ pub mod testing {
     }
 
     impl RaftView {
-        /// This view, with recent heartbeat answers from `replicas`.
-        pub fn heard_from(mut self, replicas: &[ReplicaId]) -> Self {
-            let now = || Some(SerdeInstant::new(InstantOf::<TypeConfig>::now()));
-            self.0.heartbeat = Some(replicas.iter().map(|id| (*id, now())).collect());
-            self
-        }
-
         /// This view in term 1, with the entries up to `index` committed and applied.
         #[cfg(test)]
         pub(crate) fn committed(mut self, index: Option<u64>) -> Self {

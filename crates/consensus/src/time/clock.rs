@@ -8,14 +8,21 @@
 //! applied. The node adopts the time of the first leader that it hears. A leader that has never
 //! heard another leader takes the earliest clock among its voters, ignoring clocks that are before
 //! the last applied stamp. So one wrong clock neither expires nor resurrects an item.
+//!
+//! A monotonic clock can jump ahead too, which looks like a pause. So a leader that is new, or has
+//! had no reply for a while, doubts its clock. It stamps nothing, and followers do not adopt its
+//! time, until it has compared that time with a follower's.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use canary::Canary;
 use engine::UnixMillis;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::{Duration, Instant};
 use transport::env::world::WallClock;
+use transport::timing::Timing;
 
 /// One node's idea of cluster time.
 pub struct ClusterClock {
@@ -32,6 +39,12 @@ pub struct ClusterClock {
     voters_ms: Mutex<VecDeque<i64>>,
     /// The largest offset that a leader has sent since [`ClusterClock::verify`] began.
     heard_ms: AtomicI64,
+    /// When this leader sent the last message that has vouched for its clock, since `started`.
+    vouched_ms: AtomicI64,
+    /// The latest cluster time that a leader is known to have used.
+    used_ms: AtomicI64,
+    /// Notified when a message looks late, which may mean that this clock is ahead.
+    pub late_message: Notify,
 }
 
 impl ClusterClock {
@@ -45,6 +58,9 @@ impl ClusterClock {
             applied_ms: AtomicI64::new(0),
             voters_ms: Mutex::default(),
             heard_ms: AtomicI64::new(UNSET),
+            vouched_ms: AtomicI64::new(UNSET),
+            used_ms: AtomicI64::new(0),
+            late_message: Notify::new(),
         }
     }
 
@@ -72,6 +88,11 @@ impl ClusterClock {
     /// Adopts the leader's time: forwards at once, but backwards only by `BACK_MS` every
     /// `BACK_EVERY_MS`, because messages may be delayed and then arrive in a burst.
     pub(crate) fn follow(&self, leader: UnixMillis) {
+        self.used_ms.fetch_max(ms(leader), Ordering::Relaxed);
+        self.adopt(leader);
+    }
+
+    fn adopt(&self, leader: UnixMillis) {
         if leader.0 == 0 {
             return;
         }
@@ -97,6 +118,47 @@ impl ClusterClock {
         let asked_ms = self.elapsed_ms();
         self.heard_ms.store(UNSET, Ordering::Relaxed);
         let proven = (ms(ask.await?) - asked_ms).max(self.heard_ms.load(Ordering::Relaxed));
+        self.set_back(proven, tolerance)
+    }
+
+    /// Whether this leader's clock may have jumped ahead. A smaller jump than the longest wait for a
+    /// reply passes unnoticed.
+    pub(crate) fn is_doubted(&self, timing: &Timing) -> bool {
+        let unvouched = self.elapsed_ms().saturating_sub(self.vouched_ms.load(Ordering::Relaxed));
+        millis(2 * timing.proof()) < unvouched
+            && self.offset_ms.load(Ordering::Relaxed) != UNSET
+            && !Canary::OwnClockTrusted.is_planted()
+    }
+
+    /// Takes the time of a follower from its reply to a message of `sent_at`. A doubted clock that is
+    /// far ahead of it goes back, and the result says by how much. The whole round trip counts in
+    /// favour of this clock, and it never goes back to a time that a lease may have covered.
+    pub(crate) fn hear_follower(
+        &self,
+        theirs: UnixMillis,
+        sent_at: Instant,
+        timing: &Timing,
+    ) -> Option<Duration> {
+        let (sent_ms, used) = (self.ms_at(sent_at), self.used_ms.load(Ordering::Relaxed));
+        if theirs.0 == 0 {
+            return None;
+        }
+        // A follower that is before a time in use has stood still, and proves nothing.
+        let is_witness = used <= ms(theirs) && self.is_doubted(timing);
+        let proven = ms(theirs).max(used + millis(timing.lease)) - sent_ms;
+        let ahead = is_witness.then(|| self.set_back(proven, timing.late() / 2)).flatten();
+        self.vouch(sent_ms);
+        ahead
+    }
+
+    fn vouch(&self, sent_ms: i64) {
+        self.vouched_ms.fetch_max(sent_ms, Ordering::Relaxed);
+        let used = self.offset_ms.load(Ordering::Relaxed).saturating_add(sent_ms);
+        self.used_ms.fetch_max(used, Ordering::Relaxed);
+    }
+
+    /// Takes the offset `proven` if the own one is more than `tolerance` ahead of it.
+    fn set_back(&self, proven: i64, tolerance: Duration) -> Option<Duration> {
         let ahead = self.offset_ms.load(Ordering::Relaxed).saturating_sub(proven);
         let ahead = Duration::from_millis(ahead.try_into().ok()?);
         (tolerance < ahead).then(|| {
@@ -137,11 +199,13 @@ impl ClusterClock {
     }
 
     /// Makes the guess the cluster time. A leader calls this once it has applied all entries of
-    /// earlier terms.
-    pub fn settle(&self) {
+    /// earlier terms, and a quorum has `confirmed` it. That vouches for the clock as well, because
+    /// there may be no follower that knows the time.
+    pub fn settle(&self, confirmed: Instant) {
         if self.known().is_none() {
-            self.follow(self.now());
+            self.adopt(self.now());
         }
+        self.vouch(self.ms_at(confirmed));
     }
 
     /// How far cluster time is ahead of the wall clock, which a recovered cluster goes on with.
@@ -158,7 +222,7 @@ impl ClusterClock {
     pub fn slew(&self) {
         if let Some(now) = self.known().map(ms) {
             let step = (self.wall_ms() - now).clamp(-SLEW_MS_PER_S, SLEW_MS_PER_S);
-            self.follow(unix(now + step));
+            self.adopt(unix(now + step));
         }
     }
 
@@ -167,8 +231,16 @@ impl ClusterClock {
     }
 
     fn elapsed_ms(&self) -> i64 {
-        i64::try_from(self.started.elapsed().as_millis()).unwrap_or(i64::MAX)
+        self.ms_at(Instant::now())
     }
+
+    fn ms_at(&self, at: Instant) -> i64 {
+        millis(at.saturating_duration_since(self.started))
+    }
+}
+
+fn millis(time: Duration) -> i64 {
+    i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
 }
 
 fn ms(time: UnixMillis) -> i64 {
@@ -255,7 +327,7 @@ mod tests {
         assert_eq!(clock.now().0, 9_000_000, "what was applied is not in the future");
         clock.slew();
         assert_eq!(clock.for_peers().0, 0, "it is a guess");
-        clock.settle();
+        clock.settle(Instant::now());
         let now = clock.for_peers().0;
         assert!((9_000_000..9_010_000).contains(&now), "{now}");
     }
@@ -280,6 +352,34 @@ mod tests {
         clock.slew();
         let after = clock.now().0;
         assert!(after > before && after < before + 1_000, "{before} {after}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_compares_its_clock_after_a_long_silence() {
+        let timing = Timing::default();
+        // A minute passes on the leader's clock. The follower's time and its round trip follow.
+        let cases = [
+            ("a pause", 1_060_000, 0, 1_060_000),
+            ("a pause, and a slow reply", 1_060_000, 5000, 1_065_000),
+            ("a jump", 1_000_500, 2, 1_000_502),
+            ("a jump within the lease", 1_000_010, 0, 1_000_075),
+            ("a follower that has stood still", 999_000, 0, 1_060_000),
+        ];
+        for (case, theirs, round_trip_ms, want) in cases {
+            let clock = ClusterClock::new(transport::env::world::system_wall());
+            clock.follow(UnixMillis(1_000_000));
+            assert!(clock.is_doubted(&timing), "a new leader");
+            clock.settle(Instant::now());
+            assert!(!clock.is_doubted(&timing));
+            tokio::time::advance(Duration::from_secs(60)).await;
+            let sent_at = Instant::now();
+            clock.hear_follower(UnixMillis(0), sent_at, &timing);
+            assert!(clock.is_doubted(&timing), "that follower does not know the time");
+            tokio::time::advance(Duration::from_millis(round_trip_ms)).await;
+            clock.hear_follower(UnixMillis(theirs), sent_at, &timing);
+            assert_eq!(clock.now().0, want, "{case}");
+            assert_eq!(clock.is_doubted(&timing), 1000 < round_trip_ms, "{case}");
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,9 +1,9 @@
-//! Decides what a leader has to do for its group, from its view of the group.
+//! Decides what a leader has to do for its group, from its view and the members' records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use consensus::raft::disk_space::DiskSpace;
+use consensus::raft::peers::Records;
 use consensus::raft::quorum::spare_voters;
 use consensus::raft::view::RaftView;
 use transport::peer::member::ReplicaId;
@@ -23,20 +23,21 @@ pub(super) enum Duty {
     Transfer { to: Option<String>, why: &'static str },
 }
 
-/// The leader's next duty, if any. `successor` takes over from a leader whose disk fails, and comes
+/// The leader's next duty, if any. `heir` takes over from a leader whose disk fails, and comes
 /// with the reason. A learner that has not answered within `lately` is not promoted.
 pub(super) fn due(
     view: &RaftView,
-    successor: Option<(String, &'static str)>,
+    records: &Records,
+    heir: Option<(String, &'static str)>,
     lately: Duration,
 ) -> Option<Duty> {
     if !view.leads() {
         return None;
     }
-    if let Some((to, why)) = successor {
+    if let Some((to, why)) = heir {
         return Some(Duty::Transfer { to: Some(to), why });
     }
-    let voters = due_voters(view, lately)?;
+    let voters = due_voters(view, records, lately)?;
     // The next leader completes the change that is under way.
     let is_replaced = !voters.contains(&view.id());
     let transfer = Duty::Transfer { to: None, why: "this node is being replaced" };
@@ -58,7 +59,7 @@ pub(super) fn due_removal(view: &RaftView, seats: &Seats, voters_max: usize) -> 
 
 /// The new set of voters, if a change is due. A caught-up learner replaces its predecessor, or
 /// becomes an additional voter. A change that was interrupted in its joint phase is completed.
-fn due_voters(view: &RaftView, lately: Duration) -> Option<BTreeSet<ReplicaId>> {
+fn due_voters(view: &RaftView, records: &Records, lately: Duration) -> Option<BTreeSet<ReplicaId>> {
     if !view.is_settled() {
         return None;
     }
@@ -68,7 +69,7 @@ fn due_voters(view: &RaftView, lately: Duration) -> Option<BTreeSet<ReplicaId>> 
     // While there are no writes, a dead replica does not lag behind.
     let is_ready = |id: &ReplicaId| {
         view.lag(*id).is_some_and(|lag| lag <= CAUGHT_UP_ENTRIES)
-            && view.answered_within(*id, lately)
+            && records.is(*id, |record| record.answered_within(lately))
     };
     let caught_up = view.learners().find(is_ready)?;
     let member = view.member(caught_up)?;
@@ -83,29 +84,30 @@ fn due_voters(view: &RaftView, lately: Duration) -> Option<BTreeSet<ReplicaId>> 
     Some(voters)
 }
 
-/// The name of a voter that has answered `lately`, and is known to have room on its disk.
-pub(super) fn successor(view: &RaftView, space: &DiskSpace, lately: Duration) -> Option<String> {
-    let has_room = |id: &ReplicaId| space.has_room(*id, view.id(), false);
-    let voters = view.voters();
-    let id = voters.iter().find(|id| has_room(id) && view.answered_within(**id, lately))?;
-    view.member(*id).map(|member| member.name.clone())
-}
-
-/// The name of the voter with the longest log, if the voters that have stored more than this
-/// leader's `durable` entries are a quorum without it. Otherwise all disks may be stuck, and reads
-/// go on only if the leader stays.
-pub(super) fn successor_of_stuck(
+/// The name of the voter that takes over from a leader whose disk fails. `stores` says whether the
+/// disk of a member works, given its last entry.
+///
+/// Such voters must be a quorum, together with those that only the heir reaches. Otherwise nobody
+/// could commit, and reads go on only if this leader stays.
+pub(super) fn heir(
     view: &RaftView,
-    durable: u64,
+    records: &Records,
     lately: Duration,
+    stores: impl Fn(ReplicaId, u64) -> bool,
 ) -> Option<String> {
-    let is_ahead = |(id, matched): &(ReplicaId, u64)| {
-        *id != view.id() && durable < *matched && view.answered_within(*id, lately)
-    };
-    let ahead: BTreeMap<_, _> = view.replicas().filter(is_ahead).collect();
-    spare_voters(view.voter_sets(), |id| ahead.contains_key(&id))?;
-    let id = view.voters().into_iter().max_by_key(|id| ahead.get(id))?;
-    view.member(id).map(|member| member.name.clone())
+    let answers = |id| id == view.id() || records.is(id, |it| it.answered_within(lately));
+    let able =
+        view.replicas().filter(|(id, last)| *id != view.id() && answers(*id) && stores(*id, *last));
+    let able: BTreeMap<_, _> = able.collect();
+    let heir = view
+        .voters()
+        .into_iter()
+        .max_by_key(|id| able.get(id))
+        .filter(|id| able.contains_key(id))?;
+    let links = records.get(heir)?.said.as_ref().map_or(&[][..], |said| &said.links);
+    let is_hidden = |id| !answers(id) && links.iter().any(|it| it.id == id && it.failure.is_none());
+    spare_voters(view.voter_sets(), |id| able.contains_key(&id) || is_hidden(id))?;
+    view.member(heir).map(|member| member.name.clone())
 }
 
 /// A learner that lags by at most this many entries needs no snapshot and counts as caught up.
@@ -113,24 +115,31 @@ const CAUGHT_UP_ENTRIES: u64 = 64;
 
 #[cfg(test)]
 mod tests {
+    use consensus::raft::peers::Peers;
     use consensus::raft::view::testing::{LAST, leading};
+    use transport::pb;
     use transport::peer::member::Member;
 
     use super::*;
 
     /// A leader's view: its sets of voters, and each member's name and last entry.
     fn view(sets: &[&[ReplicaId]], members: &[(ReplicaId, &str, u64)]) -> RaftView {
-        let ids: Vec<_> = members.iter().map(|(id, ..)| *id).collect();
         let members = members.iter().map(|(id, name, matched)| {
             (*id, Member { name: (*name).to_owned(), ..Member::default() }, *matched)
         });
-        leading(sets, &members.collect::<Vec<_>>()).heard_from(&ids)
+        leading(sets, &members.collect::<Vec<_>>())
+    }
+
+    fn heard_from(ids: &[ReplicaId]) -> Peers {
+        let (peers, now) = (Peers::default(), Some(tokio::time::Instant::now()));
+        ids.iter().for_each(|id| peers.edit(*id, |record| record.answered_at = now));
+        peers
     }
 
     const LATELY: Duration = Duration::from_secs(1);
 
     fn voters(view: &RaftView) -> Option<Vec<ReplicaId>> {
-        match due(view, None, LATELY)? {
+        match due(view, &heard_from(&[1, 2, 3, 4]).of(view), None, LATELY)? {
             Duty::Voters(voters) => Some(voters.into_iter().collect()),
             other @ (Duty::WithoutDead(_) | Duty::WithoutLearner(_) | Duty::Transfer { .. }) => {
                 panic!("{other:?}")
@@ -157,7 +166,7 @@ mod tests {
             let replaces = if id == 4 { "n2" } else { "" }.to_owned();
             (id, Member { name: name.to_owned(), replaces, ..Member::default() }, matched)
         });
-        let view = leading(&[&[1, 2, 3]], &members).heard_from(&[1, 2, 3, 4]);
+        let view = leading(&[&[1, 2, 3]], &members);
         assert_eq!(voters(&view), Some(vec![1, 3, 4]));
     }
 
@@ -171,7 +180,8 @@ mod tests {
     #[test]
     fn a_learner_that_has_died_gets_no_vote() {
         let members = [(1, "n1", LAST), (2, "n2", LAST)];
-        assert_eq!(voters(&view(&[&[1]], &members).heard_from(&[1])), None);
+        let view = view(&[&[1]], &members);
+        assert_eq!(due(&view, &heard_from(&[]).of(&view), None, LATELY), None);
     }
 
     /// A leader may be deposed between the two steps. Unless a later leader ends the joint phase,
@@ -204,31 +214,35 @@ mod tests {
     #[test]
     fn a_leader_that_is_replaced_hands_over_first() {
         let members = [(1, "n1", LAST), (2, "n2", LAST), (3, "n1", LAST)];
-        let due = due(&view(&[&[1, 2]], &members), None, LATELY);
+        let view = view(&[&[1, 2]], &members);
+        let due = due(&view, &heard_from(&[2, 3]).of(&view), None, LATELY);
         assert!(matches!(due, Some(Duty::Transfer { to: None, .. })), "{due:?}");
     }
 
     #[test]
-    fn a_leader_whose_disk_is_stuck_hands_over_only_if_a_quorum_stores_without_it() {
-        let successor = |n2, n3| {
-            let members = [(1, "n1", 7), (2, "n2", n2), (3, "n3", n3)];
-            successor_of_stuck(&view(&[&[1, 2, 3]], &members), 8, LATELY)
-        };
-        assert_eq!(successor(20, 19).as_deref(), Some("n2"));
-        assert_eq!([successor(20, 7), successor(7, 7)], [None, None]);
-    }
-
-    #[test]
-    fn a_leader_without_space_hands_over_to_one_that_has_some() {
-        let members = [(1, "n1", LAST), (2, "n2", LAST), (3, "n3", LAST)];
-        let view = view(&[&[1, 2, 3]], &members).heard_from(&[2, 3]);
-        let space = DiskSpace::default();
-        let successor = |space| successor(&view, space, LATELY);
-        assert_eq!(successor(&space), None, "nobody has said so");
-        space.heard(2, true);
-        space.heard(3, false);
-        assert_eq!(successor(&space).as_deref(), Some("n3"));
-        let due = due(&view, successor(&space).map(|to| (to, "disk full")), LATELY);
-        assert!(matches!(due, Some(Duty::Transfer { to: Some(to), .. }) if to == "n3"));
+    fn a_leader_whose_disk_fails_hands_over_only_if_a_quorum_stores_without_it() {
+        // The last entries of n2 and n3, of which more than 8 show a working disk; the members that
+        // answer the leader; whether n2 reaches n3.
+        let cases: [(u64, u64, &[_], bool, _); 6] = [
+            (20, 19, &[2, 3], true, Some("n2")),
+            (19, 20, &[2, 3], true, Some("n3")),
+            (20, 7, &[2, 3], true, None),
+            (20, 7, &[2], true, Some("n2")),
+            (20, 7, &[2], false, None),
+            (20, 20, &[], true, None),
+        ];
+        for case @ (n2, n3, answering, reaches, want) in cases {
+            let view = view(&[&[1, 2, 3]], &[(1, "n1", 7), (2, "n2", n2), (3, "n3", n3)]);
+            let peers = heard_from(answering);
+            let link =
+                pb::PeerLink { id: 3, failure: (!reaches).then(String::new), ..Default::default() };
+            let said = pb::StatusReply { links: vec![link], ..Default::default() };
+            peers.edit(2, |record| record.said = Some(said.into()));
+            let records = peers.of(&view);
+            let heir = heir(&view, &records, LATELY, |_, last| 8 < last);
+            assert_eq!(heir.as_deref(), want, "{case:?}");
+            let transfer = heir.clone().map(|to| Duty::Transfer { to: Some(to), why: "why" });
+            assert_eq!(due(&view, &records, heir.map(|to| (to, "why")), LATELY), transfer);
+        }
     }
 }

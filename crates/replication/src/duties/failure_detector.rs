@@ -53,11 +53,11 @@ async fn is_refused(replica: &Replica, peer: &Peer) -> bool {
 /// Stands for election until another replica than `dead` leads, or the timers have taken over.
 async fn campaign(replica: &Replica, dead: &Peer) {
     let lease = replica.timing.lease;
-    let handicap = if replica.signals.vitals.was_slow() { lease / 2 } else { Duration::ZERO };
+    let handicap = if replica.vitals.was_slow() { lease / 2 } else { Duration::ZERO };
     let turn = STAGGER * rank(&replica.view(), dead.id) + handicap;
     sleep_until(replica.contact.heard() + lease + MARGIN + turn).await;
     let give_up = Instant::now() + lease * 4;
-    while Instant::now() < give_up && !replica.signals.is_retiring() {
+    while Instant::now() < give_up && !replica.is_retiring() {
         match replica.leader.current() {
             Leader::Me => return,
             Leader::Peer(peer) if peer.id != dead.id => return,

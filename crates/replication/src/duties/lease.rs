@@ -9,22 +9,22 @@ use tokio::time::Instant;
 
 /// Updates the lease, the quorum and the right to stand for election from `view`, taken at `now`.
 pub(super) fn renew(replica: &Replica, view: &RaftView, now: Instant) {
-    let Replica { signals, contact, timing, .. } = replica;
+    let Replica { leading, patience, vitals, contact, timing, .. } = replica;
     // A node that has been slow lets the timers of the others run out first.
-    let handicap = if signals.vitals.was_slow() { timing.lease * 3 } else { Duration::ZERO };
-    replica.allow_elections(signals.patience.limit() + handicap <= contact.heard().elapsed());
+    let handicap = if vitals.was_slow() { timing.lease * 3 } else { Duration::ZERO };
+    replica.allow_elections(patience.limit() + handicap <= contact.heard().elapsed());
     match replica.confirmed_at(view, now) {
         Some(confirmed) => {
-            replica.clock.settle();
+            replica.clock.settle(confirmed);
             let granted = replica.granted_lease(view, timing.lease);
-            signals.lease.renew(confirmed, read_lease(granted));
-            let queue = if signals.streams.is_loaded() { timing.proof() } else { Duration::ZERO };
-            if now < confirmed + timing.lease + queue + signals.patience.round_trip() {
+            leading.lease.renew(confirmed, read_lease(granted));
+            let queue = if leading.streams.is_loaded() { timing.proof() } else { Duration::ZERO };
+            if now < confirmed + timing.lease + queue + patience.round_trip() {
                 contact.confirm_quorum();
             }
         }
         None => {
-            signals.lease.end();
+            leading.lease.end();
             let is_led = view.leader().is_some_and(|leader| leader != view.id());
             if is_led && contact.heard().elapsed() < timing.leader_gone() {
                 contact.confirm_quorum();

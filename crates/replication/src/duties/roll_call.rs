@@ -1,48 +1,162 @@
-//! Asks all members for their status once a second, and acts on the answers.
+//! The one loop that polls other members, and acts on their answers.
 //!
-//! This is the loop that keeps `members::roster` up to date. Every node runs it, because each may
-//! lead later, and because a link between two followers must work before the leader fails.
+//! Every node runs it, because each may lead later, and because a link between two followers must
+//! work before the leader fails. A healthy cluster makes one call per second and pair of nodes.
+//! Errands run beside each other, so that a peer or a name server that hangs delays only one.
 
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use client::write::writer::Writer;
-use consensus::raft::removals::Removal;
-use tokio::time::timeout;
+use consensus::raft::replica::Replica;
+use consensus::raft::view::RaftView;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
 use transport::env::fatal::Fatal;
 
+use crate::duties::looks::Looks;
 use crate::duties::settings::SettingsKeeper;
+use crate::members::heard::MemberStatus;
 use crate::status::Reporter;
-use crate::status::heard::MemberStatus;
 
-/// Runs until raft stops.
-pub(crate) async fn roll_call(reporter: Arc<Reporter>, writer: Arc<Writer>) {
-    let (members, replica) = (&reporter.members, &reporter.members.replica);
-    let (mut changes, mut view) = (replica.watch_members(), replica.view());
-    let (mut settings, mut logged) = (SettingsKeeper::default(), String::new());
-    loop {
-        let is_given_up = |id| replica.signals.removals.reason(id) == Some(Removal::Silent);
-        let gone = view.members().filter(|(id, _)| is_given_up(*id));
-        gone.for_each(|(_, member)| members.given_up.note(&member.name));
-        view = replica.view();
-        reporter
-            .lacks_descriptors
-            .store(!replica.channels.net.has_descriptors(), Ordering::Relaxed);
+/// The task, with what its errands remember.
+pub(crate) struct RollCall {
+    reporter: Arc<Reporter>,
+    writer: Arc<Writer>,
+    /// Further addresses at which members may be.
+    join: Vec<String>,
+    settings: SettingsKeeper,
+    logged: Mutex<String>,
+    removed_since: OnceLock<Instant>,
+}
 
-        let answers = reporter.ask_members().await;
-        let round_trips =
-            view.voters().into_iter().filter_map(|id| members.roster.get(id).round_trip());
-        let round_trip = round_trips.max().unwrap_or_default().min(replica.timing.round_trip_max());
-        replica.signals.patience.set_round_trip(round_trip);
-        compare_copies(&reporter, &answers);
-        log_isolation(&reporter, &answers, &mut logged);
-        let pause = settings.keep(&reporter, &writer, &answers).await.unwrap_or(ASK_EVERY);
+/// One round of calls.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Errand {
+    AskStatus,
+    CallBack,
+    AskForRemoval,
+    AnnounceAddresses,
+}
 
-        // A new member is asked at once, because it may be the next one to die.
-        if matches!(timeout(pause, changes.changed()).await, Ok(Err(_))) {
-            return;
+/// The facts that decide which errands are needed.
+#[derive(Debug, Clone, Copy, Default)]
+struct Situation {
+    leads: bool,
+    /// This leader's disk is stuck or full.
+    needs_heir: bool,
+    /// A member does not answer this leader, or this node has no leader.
+    has_silent: bool,
+    misses_former: bool,
+    /// This node has been a member, and hears nothing.
+    is_out_of_touch: bool,
+    is_isolated: bool,
+    /// The log lacks addresses that this node has to report, or to write as the leader.
+    has_moved: bool,
+}
+
+impl Errand {
+    const ALL: [Self; 4] =
+        [Self::AskStatus, Self::CallBack, Self::AskForRemoval, Self::AnnounceAddresses];
+
+    /// The time between the beginnings of two rounds; `None` if none is needed.
+    fn period(self, now: Situation) -> Option<Duration> {
+        match self {
+            Self::AskStatus => Some(if now.needs_heir && now.has_silent { OFTEN } else { SELDOM }),
+            Self::CallBack => (now.has_silent || now.misses_former).then_some(OFTEN),
+            // In a long outage, name servers are spared.
+            Self::AskForRemoval => {
+                now.is_out_of_touch.then_some(if now.is_isolated { SELDOM } else { OFTEN })
+            }
+            Self::AnnounceAddresses if now.has_moved => Some(OFTEN),
+            // A node that lags behind may not know its addresses in the log.
+            Self::AnnounceAddresses => (now.is_out_of_touch && !now.leads).then_some(SELDOM),
         }
+    }
+}
+
+impl RollCall {
+    pub(crate) fn new(reporter: Arc<Reporter>, writer: Arc<Writer>, join: Vec<String>) -> Self {
+        let (settings, logged, removed_since) = Default::default();
+        Self { reporter, writer, join, settings, logged, removed_since }
+    }
+
+    /// Runs until raft stops.
+    pub(crate) async fn run(self, looks: Looks) {
+        let replica = &self.reporter.members.replica;
+        let (mut changes, mut was_member) = (replica.watch_members(), false);
+        let (mut begun, mut under_way) = (BTreeMap::new(), BTreeSet::new());
+        let (mut errands, mut look_at) = (FuturesUnordered::new(), Instant::now());
+        loop {
+            let (view, now) = (replica.view(), Instant::now());
+            was_member |= view.member(view.id()).is_some();
+            let situation = self.situation(&view, was_member);
+            for errand in Errand::ALL {
+                let is_due = |period| begun.get(&errand).is_none_or(|at| *at + period <= now);
+                if errand.period(situation).is_some_and(is_due) && under_way.insert(errand) {
+                    begun.insert(errand, now);
+                    errands.push(self.perform(errand, view.clone()).boxed());
+                }
+            }
+            if look_at <= now {
+                look_at = now + OFTEN;
+            }
+            tokio::select! {
+                biased;
+                Some(errand) = errands.next() => drop(under_way.remove(&errand)),
+                // A new member is asked at once, because it may be the next one to die.
+                changed = changes.changed() => if changed.is_ok() { begun.clear() } else { return },
+                () = replica.peers.moved() => begun.clear(),
+                () = looks.from(look_at) => {}
+            }
+        }
+    }
+
+    fn situation(&self, view: &RaftView, was_member: bool) -> Situation {
+        let (members, replica) = (&self.reporter.members, &self.reporter.members.replica);
+        Situation {
+            leads: view.leads(),
+            needs_heir: replica.needs_heir(),
+            has_silent: !members.silent(view).is_empty(),
+            misses_former: !replica.peers.missed().is_empty(),
+            is_out_of_touch: was_member && members.is_out_of_touch(),
+            is_isolated: replica.contact.is_isolated(&replica.timing),
+            has_moved: members.moved(view).keys().any(|id| view.leads() || *id == view.id()),
+        }
+    }
+
+    async fn perform(&self, errand: Errand, view: RaftView) -> Errand {
+        let members = &self.reporter.members;
+        match errand {
+            Errand::AskStatus => {
+                while let Some(pause) = self.ask_status().await {
+                    sleep(pause).await;
+                }
+            }
+            Errand::CallBack => members.call_back(&view).await,
+            Errand::AskForRemoval => members.check_removal(&self.join, &self.removed_since).await,
+            Errand::AnnounceAddresses => members.announce_addresses(&view, &self.join).await,
+        }
+        errand
+    }
+
+    /// Returns the time after which to ask again, if that is soon.
+    async fn ask_status(&self) -> Option<Duration> {
+        let (reporter, replica) = (&*self.reporter, &self.reporter.members.replica);
+        let Replica { channels, patience, peers, timing, .. } = &**replica;
+        reporter.lacks_descriptors.store(!channels.net.has_descriptors(), Ordering::Relaxed);
+        let answers = reporter.ask_members().await;
+        let voters =
+            answers.iter().filter(|answer| answer.voter && answer.id != channels.identity.id);
+        let round_trip = voters.filter_map(|voter| peers.get(voter.id).round_trip()).max();
+        patience.set_round_trip(round_trip.unwrap_or_default().min(timing.round_trip_max()));
+        compare_copies(reporter, &answers);
+        log_isolation(reporter, &answers, &mut self.logged.lock());
+        self.settings.keep(reporter, &self.writer, &answers).await
     }
 }
 
@@ -71,4 +185,33 @@ fn log_isolation(reporter: &Reporter, answers: &[MemberStatus], logged: &mut Str
     }
 }
 
-const ASK_EVERY: Duration = Duration::from_secs(1);
+/// With the timeout of a call, this is less than a restarted node listens for its cluster.
+const OFTEN: Duration = Duration::from_millis(100);
+const SELDOM: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_trouble_causes_more_than_one_call_per_second() {
+        let calm = Situation::default();
+        let lost = Situation { has_silent: true, is_out_of_touch: true, ..calm };
+        // The period of each of `Errand::ALL`, in milliseconds; 0: not needed.
+        let cases = [
+            (calm, [1000, 0, 0, 0]),
+            (Situation { misses_former: true, ..calm }, [1000, 100, 0, 0]),
+            (Situation { has_moved: true, ..calm }, [1000, 0, 0, 100]),
+            (Situation { needs_heir: true, ..calm }, [1000, 0, 0, 0]),
+            (Situation { needs_heir: true, has_silent: true, ..calm }, [100, 100, 0, 0]),
+            (lost, [1000, 100, 100, 1000]),
+            (Situation { is_isolated: true, ..lost }, [1000, 100, 1000, 1000]),
+            (Situation { leads: true, ..lost }, [1000, 100, 100, 0]),
+        ];
+        for (situation, want) in cases {
+            let periods =
+                Errand::ALL.map(|it| it.period(situation).unwrap_or_default().as_millis());
+            assert_eq!(periods, want, "{situation:?}");
+        }
+    }
+}

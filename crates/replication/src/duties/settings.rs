@@ -4,23 +4,24 @@ use std::time::Duration;
 
 use client::write::writer::Writer;
 use engine::Command;
+use parking_lot::Mutex;
 use tokio::time::sleep;
 
+use crate::members::heard::MemberStatus;
 use crate::status::Reporter;
-use crate::status::heard::MemberStatus;
 use crate::status::options::differences;
 
 /// Remembers the differences between the options that this leader has logged.
 #[derive(Debug, Default)]
 pub(super) struct SettingsKeeper {
-    told: Vec<String>,
+    told: Mutex<Vec<String>>,
 }
 
 impl SettingsKeeper {
     /// Acts on the answers of `members`, whose options change when they restart. Returns the time
     /// after which to try again, if that is soon.
     pub(super) async fn keep(
-        &mut self,
+        &self,
         reporter: &Reporter,
         writer: &Writer,
         members: &[MemberStatus],
@@ -28,7 +29,7 @@ impl SettingsKeeper {
         let replica = &reporter.members.replica;
         let (reader, mut pause) = (&replica.reader, None);
         if !replica.view().leads() {
-            self.told.clear();
+            self.told.lock().clear();
             return None;
         }
         // Reserves come first, because a lower memory limit evicts items.
@@ -53,9 +54,8 @@ impl SettingsKeeper {
         }
         let notes = reporter.is_serving().then(|| reporter.reserve_notes(members));
         let differ = [differences(reader.settings(), members), notes.unwrap_or_default()].concat();
-        if differ != self.told {
+        if std::mem::replace(&mut *self.told.lock(), differ.clone()) != differ {
             differ.iter().for_each(|line| tracing::warn!("{line}"));
-            self.told = differ;
         }
         pause
     }

@@ -26,11 +26,13 @@ use transport::pb::slowness::Cause;
 use transport::peer::member::{Peer, ReplicaId};
 
 use self::decide::{Decision, Strikes, decide};
+use crate::duties::looks::Looks;
 use crate::members::Members;
 
 /// The task of a leader that checks the voters.
 pub(crate) struct SlowNodes {
     members: Arc<Members>,
+    looks: Looks,
     /// No trial or transfer begins before this time.
     rests_until: Instant,
     /// The last transfer, and the rest after it.
@@ -45,8 +47,8 @@ struct Load {
 }
 
 impl SlowNodes {
-    pub(crate) fn new(members: Arc<Members>) -> Self {
-        Self { members, rests_until: Instant::now(), last_transfer: None }
+    pub(crate) fn new(members: Arc<Members>, looks: Looks) -> Self {
+        Self { members, looks, rests_until: Instant::now(), last_transfer: None }
     }
 
     /// Runs until raft stops.
@@ -55,7 +57,7 @@ impl SlowNodes {
         while replica.wait_until(|view| view.leads()).await {
             let mut strikes = Strikes::new();
             while replica.view().leads() {
-                if strikes.is_empty() && !has_symptoms(&replica).await {
+                if strikes.is_empty() && !has_symptoms(&replica, &self.looks).await {
                     continue;
                 }
                 let Decision { strikes: next, is_settled, .. } = self.check(&strikes).await;
@@ -87,7 +89,7 @@ impl SlowNodes {
             ))
         };
         join_all(decision.slow.iter().filter_map(tell)).await;
-        let has_room = |id: &&ReplicaId| replica.signals.disk_space.has_room(**id, view.id(), true);
+        let has_room = |id: &&ReplicaId| replica.peers.get(**id).is_short != Some(true);
         if let Some(finding) = decision.slow.get(&view.id())
             && let Some(successor) =
                 decision.successors.iter().find(has_room).and_then(|id| peer(*id))
@@ -132,20 +134,20 @@ fn rest_after_transfer(last: Option<(Duration, Duration)>) -> Duration {
 }
 
 /// Watches replies, timers and the own disk for a while.
-async fn has_symptoms(replica: &Replica) -> bool {
-    let (vitals, writes) = (&replica.signals.vitals, replica.log.writes());
+async fn has_symptoms(replica: &Replica, looks: &Looks) -> bool {
+    let (vitals, writes) = (&replica.vitals, replica.log.writes());
     vitals.take_symptoms();
-    replica.signals.next_look(replica.timing.check()).await;
+    looks.from(Instant::now() + replica.timing.check()).await;
     let is_disk_slow = replica.log.writes().mean_since(&writes) >= Some(replica.timing.heartbeat);
     (is_disk_slow || SYMPTOMS_MIN <= vitals.take_symptoms()) && replica.view().leads()
 }
 
 /// The other voters, but for those that are silent or catching up.
 fn examinees(replica: &Replica) -> Vec<Peer> {
-    let (Replica { signals, timing, .. }, mut peers) = (replica, replica.other_voters());
+    let mut peers = replica.other_voters();
     peers.retain(|peer| {
-        signals.confirmations.has_heard(peer.id, timing.voter_gone())
-            && !signals.catch_ups.any(|id| id == peer.id)
+        let record = replica.peers.get(peer.id);
+        record.answered_within(replica.timing.voter_gone()) && !record.is_catching_up()
     });
     peers
 }

@@ -23,8 +23,7 @@ pub(crate) async fn tick(replica: Arc<Replica>, writer: Arc<Writer>) {
         }
         if replica.view().leads() {
             replica.clock.slew();
-            if replica.applied.index() == applied_before && !replica.signals.disk_space.is_closed()
-            {
+            if replica.applied.index() == applied_before && !replica.disk_space.is_closed() {
                 writer.settle(&Command::Tick).await;
             }
             reclaim(&replica, &writer).await;

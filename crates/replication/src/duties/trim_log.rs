@@ -34,7 +34,7 @@ impl MemoryTrimmer {
                 continue;
             }
             let common = self.replica.log.purge_point(self.bytes_usual / 2);
-            let common = common.filter(|point| *point <= self.replica.signals.common());
+            let common = common.filter(|point| *point <= self.replica.peers.common());
             if let Some(point) = common
                 && self.purge(point).await.is_err()
             {
@@ -66,9 +66,8 @@ impl MemoryTrimmer {
     /// The limit of the log. A snapshot is of no use without the entries that follow it, so during a
     /// catch-up, the log may have half the size of the cache.
     fn limit(&self) -> usize {
-        let Replica { signals, reader, timing, .. } = &*self.replica;
-        if !signals.catch_ups.any(|id| self.replica.view().answered_within(id, timing.voter_gone()))
-        {
+        let Replica { peers, reader, timing, .. } = &*self.replica;
+        if !peers.any(|it| it.is_catching_up() && it.answered_within(timing.voter_gone())) {
             return self.bytes_max;
         }
         usize::try_from(reader.settings().memory_limit / 2)
@@ -88,9 +87,9 @@ impl MemoryTrimmer {
     /// have answered this leader.
     async fn wait_for_followers(&self, point: u64) {
         let hold = self.backpressure.slow_down();
+        let lately = self.replica.timing.alive_within();
         let may_be_there = |view: &RaftView, id| {
-            let streams = &self.replica.signals.streams;
-            streams.may_be_alive(id, view.leader_id()) || self.is_live(view, id)
+            self.replica.peers.get(id).takes_entries(lately, Some(view.leader_id()))
         };
         let too_long = async {
             while self.replica.log.bytes() < self.limit() {
@@ -103,7 +102,7 @@ impl MemoryTrimmer {
             () = too_long => {}
         }
         self.backpressure.stop(&hold);
-        self.caught_up(point, |view, id| self.is_live(view, id)).await;
+        self.caught_up(point, |_, id| self.is_live(id)).await;
     }
 
     /// Waits until every follower for which `counts` is true has the entries up to `index`.
@@ -122,7 +121,7 @@ impl MemoryTrimmer {
     /// Logs which followers need entries up to `point`, which are about to be purged.
     fn report_laggards(&self, view: &RaftView, point: u64) {
         let laggards = view.replicas().filter(|(id, matched)| *id != view.id() && *matched < point);
-        for (id, matched) in laggards.filter(|(id, _)| self.is_live(view, *id)) {
+        for (id, matched) in laggards.filter(|(id, _)| self.is_live(*id)) {
             let name = view.member(id).map(|member| member.name.as_str()).unwrap_or_default();
             let lag = view.last_index().saturating_sub(matched);
             tracing::warn!(
@@ -132,9 +131,8 @@ impl MemoryTrimmer {
     }
 
     /// Whether `id` receives entries at the moment.
-    fn is_live(&self, view: &RaftView, id: ReplicaId) -> bool {
-        self.replica.signals.streams.expects(id)
-            || view.answered_within(id, self.replica.timing.alive_within())
+    fn is_live(&self, id: ReplicaId) -> bool {
+        self.replica.peers.get(id).takes_entries(self.replica.timing.alive_within(), None)
     }
 }
 
@@ -182,7 +180,7 @@ pub(crate) async fn trim_disk_log(
         let cut = DISK_LOG_BYTES_MAX.max(2 * saved.bytes) < log.disk_bytes();
         if !cut {
             let (view, lately) = (replica.view(), replica.timing.leader_gone());
-            let counts = |id| id == view.id() || view.answered_within(id, lately);
+            let counts = |id| id == view.id() || replica.peers.get(id).answered_within(lately);
             point = point.min(slowest_matched(&view, counts));
         }
         if replica.purge(point).await.is_err() {

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 /// Runs until the task is dropped.
 pub(crate) async fn verify_clock(replica: Arc<Replica>, barrier: Arc<Barrier>) {
     loop {
-        replica.signals.late_message.notified().await;
+        replica.clock.late_message.notified().await;
         let ask = async { barrier.pass().await.ok().filter(|_| !replica.view().leads()) };
         if let Some(ahead) = replica.clock.verify(replica.timing.late() / 2, ask).await {
             tracing::warn!(?ahead, "this node's clock was ahead: adopting the leader's time");

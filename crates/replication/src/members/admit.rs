@@ -8,9 +8,7 @@ use std::collections::BTreeSet;
 use canary::Canary;
 use consensus::raft::membership::Change;
 use consensus::raft::view::RaftView;
-use tokio::time::Instant;
 use transport::peer::member::{Member, ReplicaId};
-use transport::peer::trouble::why;
 
 use crate::members::Members;
 
@@ -61,14 +59,14 @@ impl Members {
             .filter(|(_, other)| other.name == member.name || other.peer == member.peer)
             .collect();
         for (old, other) in &earlier {
-            if other.peer != member.peer && self.is_alive(*old, other).await {
+            if other.peer != member.peer && self.finds(*old, other).await {
                 return Err(NotAdmitted::Never(format!(
                     "the name `{}` is in use by a live node at {}: give this node another name",
                     other.name, other.peer
                 )));
             }
         }
-        if !self.is_alive(id, &member).await {
+        if !self.finds(id, &member).await {
             // An unreachable node could never catch up, and must not get a vote by claiming an
             // address.
             return Err(NotAdmitted::Unreachable);
@@ -116,26 +114,6 @@ impl Members {
 
     pub(crate) fn voter_count(&self) -> u32 {
         u32::try_from(self.replica.view().voters().len()).unwrap_or(u32::MAX)
-    }
-
-    /// Whether the replica with this id answers at its address now.
-    pub(crate) async fn is_alive(&self, id: ReplicaId, member: &Member) -> bool {
-        let reply = self.replica.channels.hello(&member.peer, Some(&member.name)).await;
-        reply.is_ok_and(|reply| reply.id == id)
-    }
-
-    /// As [`Members::is_alive`], for a member at its address in the membership, whose record gets
-    /// the result.
-    pub(crate) async fn probe(&self, id: ReplicaId, member: &Member) -> bool {
-        let begun = Instant::now();
-        let result = match self.replica.channels.hello(&member.peer, Some(&member.name)).await {
-            Ok(reply) if reply.id == id => Ok(()),
-            Ok(_) => Err("another replica has its address".to_owned()),
-            Err(status) => Err(why(&status)),
-        };
-        let is_alive = result.is_ok();
-        self.roster.note(id, begun, result);
-        is_alive
     }
 }
 

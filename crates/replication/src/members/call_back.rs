@@ -1,8 +1,6 @@
 //! Calls silent members, because a member that has lost its memory may not know its cluster. Also
 //! finds out whether this replica's cluster has a successor.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
 use std::time::Duration;
 
 use canary::Canary;
@@ -14,65 +12,32 @@ use transport::peer::member::{Member, ReplicaId};
 
 use crate::members::Members;
 
-/// Invites silent members back. A member that has lost its memory is at its old address with a new
-/// id, and may not know its cluster: a first node, restarted with its original options, would form
-/// a second cluster.
-///
-/// A former member is invited too, but only under its old name, because an operator may have given
-/// its address to another node. A former member that never forms a cluster is left to the operator,
-/// whose invitation may name a voter to replace.
-pub(crate) async fn call_back(members: Arc<Members>) {
-    let mut former = FormerMembers::default();
-    loop {
-        members.replica.signals.next_look(CALL_EVERY).await;
-        let view = members.replica.view();
-        former.look(&view);
-        let silent = members.silent(&view);
-        let silent = silent.iter().map(|(id, member)| members.call(*id, member, false));
+impl Members {
+    /// Invites silent members back. A member that has lost its memory is at its old address with a
+    /// new id, and may not know its cluster: a first node, restarted with its original options, would
+    /// form a second cluster.
+    ///
+    /// A former member is invited too, but only under its old name, because an operator may have
+    /// given its address to another node. A former member that never forms a cluster is left to the
+    /// operator, whose invitation may name a voter to replace.
+    pub(crate) async fn call_back(&self, view: &RaftView) {
+        let (silent, left) = (self.silent(view), self.replica.peers.missed());
+        let silent = silent.iter().map(|(id, member)| self.call(*id, member, false));
         // Every node calls former members, because the leader may have joined after they left.
-        let left = former.left.iter().map(|(id, member)| members.call(*id, member, true));
+        let left = left.iter().take(FORMER_MAX).map(|(id, member)| self.call(*id, member, true));
         tokio::join!(join_all(silent), join_all(left));
     }
-}
 
-/// Members that have left since this node started.
-#[derive(Default)]
-struct FormerMembers {
-    /// The members at the last look.
-    members: BTreeMap<ReplicaId, Member>,
-    left: VecDeque<(ReplicaId, Member)>,
-}
-
-impl FormerMembers {
-    fn look(&mut self, view: &RaftView) {
-        let members: BTreeMap<_, _> =
-            view.members().map(|(id, member)| (id, member.clone())).collect();
-        if !members.contains_key(&view.id()) {
-            return;
-        }
-        let gone = std::mem::take(&mut self.members).into_iter();
-        self.left.extend(gone.filter(|(id, _)| !members.contains_key(id)));
-        let is_back = |left: &Member| {
-            members.values().any(|member| member.peer == left.peer || member.name == left.name)
-        };
-        self.left.retain(|(_, left)| !is_back(left));
-        self.left.drain(..self.left.len().saturating_sub(FORMER_MAX));
-        self.members = members;
-    }
-}
-
-impl Members {
     /// The members that this node has to call: a leader calls those that do not answer; a node that
     /// has heard of no leader lately, all others.
-    fn silent(&self, view: &RaftView) -> Vec<(ReplicaId, Member)> {
+    pub(crate) fn silent(&self, view: &RaftView) -> Vec<(ReplicaId, Member)> {
         let call_after = self.replica.timing.alive_within();
         let is_led = !view.leads() && self.replica.contact.heard().elapsed() < call_after;
         if view.member(view.id()).is_none() || is_led {
             return Vec::new();
         }
-        let silent = view.members().filter(|(id, _)| {
-            *id != view.id() && !(view.leads() && view.answered_within(*id, call_after))
-        });
+        let answers = |id| view.leads() && self.replica.peers.get(id).answered_within(call_after);
+        let silent = view.members().filter(|(id, _)| *id != view.id() && !answers(*id));
         silent.map(|(id, member)| (id, member.clone())).collect()
     }
 
@@ -135,4 +100,3 @@ impl Members {
 
 /// How many nodes that have left are called.
 const FORMER_MAX: usize = 16;
-const CALL_EVERY: Duration = Duration::from_millis(100);

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use consensus::raft::membership::{Change, NotChanged};
-use consensus::raft::replica::Replica;
+use consensus::raft::peers::{Record, Removal};
 use consensus::raft::view::MembershipId;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
@@ -15,6 +15,7 @@ use transport::peer::member::{InvalidMessage, Member, Peer, ReplicaId, required}
 
 use crate::members::Members;
 use crate::members::error::MemberError;
+use crate::members::fitness::Fitness;
 use crate::members::plan::{Action, MemberChange, MemberRow, MemberTable, Plan, plan};
 
 /// The progress of a change that this node was asked for.
@@ -97,7 +98,9 @@ impl Members {
         };
         let mut done = Vec::new();
         loop {
-            let Some((view, decided_on)) = self.survey().await else { return later() };
+            let Some((view, decided_on, fitness)) = self.survey(change).await else {
+                return later();
+            };
             let leaver = self.leaving_member(change);
             let Plan { steps, action } = match plan(&view, change) {
                 Err(MemberError::Unknown(_)) if let Some(name) = self.absent_member(change) => {
@@ -107,7 +110,7 @@ impl Members {
                     let step = format!("{name} is removed: it had left, and is not expected back");
                     return Ok(ChangeProgress::Begun(vec![step]));
                 }
-                planned => planned?,
+                planned => planned.map_err(|error| fitness.explain(error))?,
             };
             let goes_on = matches!(action, Action::Forget { then_voter: true, .. }) && !dry_run;
             let change = match action {
@@ -168,50 +171,46 @@ impl Members {
     fn absent_member<'a>(&self, change: &'a MemberChange) -> Option<&'a str> {
         let MemberChange::Remove { name } = change else { return None };
         let absent = self.absent.list(&self.replica.view());
-        (absent.iter().any(|member| member.name == *name) || self.given_up.has(name))
+        let was_given_up = |it: &Record| {
+            it.removal == Some(Removal::Silent) && it.member.iter().any(|it| it.name == *name)
+        };
+        (absent.iter().any(|member| member.name == *name) || self.replica.peers.any(was_given_up))
             .then_some(name)
     }
 
-    /// Probes each member, and returns the results with the id of the membership; `None` if this
-    /// node does not lead.
+    /// Probes each member, and returns the results for a plan of `change`; `None` if this node does
+    /// not lead.
     ///
     /// A heartbeat that was answered a moment ago is not enough: a node that died since would be
     /// counted, and a change that needs it could never be committed.
-    async fn survey(&self) -> Option<(MemberTable, MembershipId)> {
+    async fn survey(&self, change: &MemberChange) -> Option<(MemberTable, MembershipId, Fitness)> {
         let view = self.replica.view();
         if !view.leads() {
             return None;
         }
-        let voters = view.voters();
-        let seats = view.members().map(|(id, member)| {
-            let (votes, lag) = (voters.contains(&id), view.lag(id));
-            let lag = lag.unwrap_or_else(|| view.last_index().saturating_sub(1));
-            async move {
-                MemberRow {
-                    id,
-                    name: member.name.clone(),
-                    peer: member.peer.clone(),
-                    votes,
-                    alive: id == self.identity().id || self.probe(id, member).await,
-                    is_impaired: self.is_impaired(id),
-                    lag,
-                }
+        let (voters, others) = (view.voters(), view.members().filter(|(id, _)| *id != view.id()));
+        join_all(others.map(|(id, member)| self.probe(id, member))).await;
+        let fitness = self.fitness().await;
+        let goes = |(id, member): &(ReplicaId, &Member)| match change {
+            MemberChange::Add { .. } => false,
+            MemberChange::Leave { id: leaver } => id == leaver,
+            MemberChange::Remove { name } | MemberChange::Replace { old: name, .. } => {
+                member.name == *name && voters.contains(id)
             }
+        };
+        let counted = fitness.counted(view.members().find(goes).map(|(id, _)| id));
+        let seats = view.members().map(|(id, member)| MemberRow {
+            id,
+            name: member.name.clone(),
+            peer: member.peer.clone(),
+            votes: voters.contains(&id),
+            alive: self.replica.peers.get(id).failure.is_none(),
+            is_impaired: !counted.contains(&id),
+            lag: view.lag(id).unwrap_or_else(|| view.last_index().saturating_sub(1)),
         });
-        let seats = join_all(seats).await;
         let settled = view.is_settled() && view.voter_sets().len() == 1;
-        Some((MemberTable { leader: view.id(), seats, settled }, view.membership_id()))
-    }
-
-    /// Whether a member, which may be this node, cannot store entries or open connections.
-    pub(crate) fn is_impaired(&self, id: ReplicaId) -> bool {
-        let Replica { signals, channels, .. } = &*self.replica;
-        if id != self.identity().id {
-            return self.roster.get(id).is_impaired;
-        }
-        signals.disk_space.is_short()
-            || self.replica.disk_stuck().is_some()
-            || !channels.net.has_descriptors()
+        let table = MemberTable { leader: view.id(), seats: seats.collect(), settled };
+        Some((table, view.membership_id(), fitness))
     }
 
     /// The id of the node at `peer`, if that node is blank and is called `name`.

@@ -1,6 +1,7 @@
 //! The state of a node without a cluster: why it waits, and which node has invited it.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use engine::HolderId;
@@ -29,6 +30,8 @@ pub(crate) struct JoinState {
     expected_as: Mutex<Option<(HolderId, Instant)>>,
     /// Replicas reached at the addresses that the operator gave.
     met: Mutex<BTreeSet<ReplicaId>>,
+    /// Whether the options let this node form a cluster without any other.
+    pub(crate) needs_nobody: AtomicBool,
 }
 
 /// An invitation to join a cluster.

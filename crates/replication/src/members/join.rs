@@ -13,6 +13,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use canary::Canary;
@@ -40,6 +41,13 @@ pub(crate) struct Formation {
     /// How many blank nodes make a new cluster; 0: this node never forms one; `None`: as many as
     /// `join` has addresses.
     pub(crate) expect: Option<usize>,
+}
+
+impl Formation {
+    /// Whether a blank node forms a cluster alone, if no other answers or calls.
+    fn needs_nobody(&self, lists_me: bool) -> bool {
+        self.expect.unwrap_or(self.join.len().max(1)) == 1 && (self.join.is_empty() || lists_me)
+    }
 }
 
 /// The node that answered at an address.
@@ -93,6 +101,10 @@ impl Members {
     pub(crate) async fn enter_cluster(&self, formation: &Formation) -> Result<bool, Fatal> {
         let (mut promised, mut leaderless, mut has_formed) = (None, None, false);
         let listens_until = Instant::now() + self.listening_time(formation);
+        let note_risk = |lists_me| {
+            self.waiting.needs_nobody.fetch_or(formation.needs_nobody(lists_me), Ordering::Relaxed)
+        };
+        note_risk(formation.join.contains(&self.identity().me().peer));
         loop {
             if let Some(cluster) = self.known_cluster() {
                 self.identity().enter(cluster);
@@ -102,6 +114,7 @@ impl Members {
             let invited = self.waiting.invitation().map(|invitation| invitation.join);
             let addresses = formation.join.iter().chain(&invited);
             let round = self.greet_all(addresses).await;
+            note_risk(round.lists_me && (formation.expect.is_some() || round.shared.is_none()));
             if round.others.iter().any(|found| found.gave_me_up) {
                 let why = "the other nodes have removed this node, because it was silent for too long \
                            while it joined";
@@ -140,13 +153,6 @@ impl Members {
     /// The cluster that this replica is part of, by its log.
     pub(crate) fn known_cluster(&self) -> Option<u64> {
         self.replica.view().member(self.identity().id).map(|me| me.cluster)
-    }
-
-    /// Resolves once this replica is part of a cluster that exists.
-    pub(crate) async fn entered(&self) {
-        if !self.replica.wait_until(|_| self.is_member()).await {
-            std::future::pending::<()>().await;
-        }
     }
 
     /// Resolves once this replica votes, which it does when it has caught up.
@@ -312,7 +318,7 @@ impl Members {
         if let Some(refused) = accepted.await.iter().position(|accepted| !accepted) {
             self.identity().leave(cluster);
             if let Some(FoundPeer { id, member, .. }) = found.get(refused)
-                && !self.is_alive(*id, member).await
+                && !self.finds(*id, member).await
             {
                 let Member { name, peer, .. } = member;
                 self.waiting.explain(format!(
@@ -497,6 +503,16 @@ mod tests {
             let join = if *case == "no --join" { vec![] } else { vec!["n1:1".to_owned()] };
             let have = may_form(&Formation { join, expect: *expect }, &round(*lists_me, who));
             assert_eq!(have.is_ok(), *want, "case: {case}: {have:?}");
+        }
+        for (expect, entries, lists_me) in
+            [None, Some(0), Some(1), Some(2)].into_iter().flat_map(|expect| {
+                [(expect, 0, false), (expect, 1, true), (expect, 1, false), (expect, 3, true)]
+            })
+        {
+            let formation = Formation { join: vec!["n:1".to_owned(); entries], expect };
+            let unheard = round(lists_me, &"?".repeat(entries - usize::from(lists_me)));
+            let forms = may_form(&formation, &unheard).is_ok();
+            assert_eq!(formation.needs_nobody(lists_me), forms, "{formation:?}");
         }
         let shared = Round { shared: Some("nodes:1".to_owned()), ..round(true, "--") };
         let mut formation = Formation { join: vec!["nodes:1".to_owned()], expect: None };

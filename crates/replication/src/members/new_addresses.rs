@@ -11,7 +11,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use canary::Canary;
 use consensus::raft::membership::Change;
@@ -28,35 +27,14 @@ use crate::members::Members;
 use crate::members::admit::NotAdmitted;
 use crate::members::error::MemberError;
 
-/// Keeps the addresses of this node in the log up to date, and on the leader those of all members.
-/// `join` has further addresses at which members may be. Runs until raft stops.
-pub(crate) async fn announce_addresses(members: Arc<Members>, join: Vec<String>) {
-    let mut changes = members.replica.watch_members();
-    loop {
-        let view = members.replica.view();
-        let pause =
-            if members.announce_addresses(&view, &join).await { TELL_AGAIN } else { LOOK_AGAIN };
-        tokio::select! {
-            () = sleep(pause) => {}
-            () = members.replica.signals.addresses.noted() => {}
-            changed = changes.changed() => if changed.is_err() { return },
-        }
-    }
-}
-
 impl Members {
-    /// Tells other members the addresses that the log lacks, and says whether there are any.
-    async fn announce_addresses(&self, view: &RaftView, join: &[String]) -> bool {
+    /// Tells other members the addresses of this node, or on the leader writes those that the log
+    /// lacks. `join` has further addresses at which members may be.
+    pub(crate) async fn announce_addresses(&self, view: &RaftView, join: &[String]) {
         let moved = self.moved(view);
-        let (has_moved, is_moved) = (!moved.is_empty(), moved.contains_key(&view.id()));
         if !view.leads() {
-            // A node that lags behind may not know its addresses in the log.
-            let is_lost =
-                self.replica.timing.leader_silence() < self.replica.contact.heard().elapsed();
-            if is_moved || is_lost {
-                self.announce_own_addresses(view, join).await;
-            }
-        } else if has_moved && view.is_settled() && view.voter_sets().len() == 1 {
+            self.announce_own_addresses(view, join).await;
+        } else if !moved.is_empty() && view.is_settled() && view.voter_sets().len() == 1 {
             for member in moved.values() {
                 tracing::info!("{} has moved to {}", member.name, member.peer);
             }
@@ -64,16 +42,17 @@ impl Members {
             let change = self.replica.change_members(view.membership_id(), Change::Move(moved));
             let _ = timeout(self.replica.timing.relayed_call(), change).await;
         }
-        has_moved
     }
 
     /// The members whose newest addresses the log does not have, at these addresses.
-    fn moved(&self, view: &RaftView) -> BTreeMap<ReplicaId, Member> {
-        let own = (self.identity().id, self.identity().me());
-        let said = self.replica.signals.addresses.moved().into_iter().chain([own]);
-        let moved = said.filter_map(|(id, now)| {
-            let known = view.member(id).filter(|known| !known.is_at_addresses_of(&now))?;
-            Some((id, known.clone().at_addresses_of(&now)))
+    pub(crate) fn moved(&self, view: &RaftView) -> BTreeMap<ReplicaId, Member> {
+        let moved = view.members().filter_map(|(id, known)| {
+            let now = if id == view.id() {
+                self.identity().me()
+            } else {
+                Arc::unwrap_or_clone(self.replica.peers.get(id).moved?)
+            };
+            (!known.is_at_addresses_of(&now)).then(|| (id, known.clone().at_addresses_of(&now)))
         });
         moved.collect()
     }
@@ -94,14 +73,14 @@ impl Members {
     pub(crate) async fn move_to(&self, peer: String) -> Result<(), MemberError> {
         let id = self.identity().id;
         let me = Member { peer, ..self.identity().me() };
-        if !self.is_alive(id, &me).await {
+        if !self.finds(id, &me).await {
             return Err(MemberError::Refused(format!(
                 "this node is not reached at {}: correct --advertise-peer, and try again",
                 me.peer
             )));
         }
         self.identity().move_to(me.peer.clone());
-        self.replica.signals.addresses.note(id, me.clone());
+        self.replica.peers.note_move(id, me.clone());
         let is_here = |known: &Member| known.is_at_addresses_of(&me);
         let is_in_log = self.replica.wait_until(|view| view.member(id).is_some_and(is_here));
         match timeout(self.replica.timing.relayed_call(), is_in_log).await {
@@ -136,11 +115,11 @@ impl Members {
         view: &RaftView,
         join: &[String],
     ) -> BTreeSet<String> {
-        let book = &self.replica.signals.addresses;
+        let peers = &self.replica.peers;
         let others = view.members().filter(|(id, _)| *id != view.id());
-        // The address book is empty until the log has been read.
+        // The records are empty until the log has been read.
         let others =
-            others.map(|(id, member)| book.find(id).unwrap_or_else(|| member.clone()).peer);
+            others.map(|(id, member)| peers.find(id).unwrap_or_else(|| member.clone()).peer);
         let listed = join_all(join.iter().map(|entry| self.resolve(entry))).await;
         let mut addresses: BTreeSet<_> = others.chain(listed.into_iter().flatten()).collect();
         addresses.remove(&self.identity().me().peer);
@@ -154,18 +133,18 @@ impl Members {
         id: ReplicaId,
         member: &Member,
     ) -> Result<(), NotAdmitted> {
-        let book = &self.replica.signals.addresses;
+        let peers = &self.replica.peers;
         // A node must not speak for another name.
         let is_moved =
             |known: &Member| known.name == member.name && !known.is_at_addresses_of(member);
-        let Some(known) = book.find(id).filter(is_moved) else { return Ok(()) };
+        let Some(known) = peers.find(id).filter(is_moved) else { return Ok(()) };
         if known.peer != member.peer {
             self.check_gone(id, &known).await?;
         }
-        if !self.is_alive(id, member).await {
+        if !self.finds(id, member).await {
             return Err(NotAdmitted::Unreachable);
         }
-        book.note(id, known.at_addresses_of(member));
+        peers.note_move(id, known.at_addresses_of(member));
         Ok(())
     }
 
@@ -179,7 +158,7 @@ impl Members {
             if let NotAdmitted::Never(why) = error {
                 return self.replica.fatal.raise(Fatal::Refused(why));
             }
-            sleep(LOOK_AGAIN).await;
+            sleep(self.replica.timing.leader_gone()).await;
         }
     }
 
@@ -215,7 +194,3 @@ impl Members {
         Ok(())
     }
 }
-
-/// The pause between two reports while the log lacks an address.
-const TELL_AGAIN: Duration = Duration::from_millis(100);
-const LOOK_AGAIN: Duration = Duration::from_secs(1);

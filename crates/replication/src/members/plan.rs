@@ -56,7 +56,7 @@ pub(crate) struct MemberRow {
     pub(crate) peer: String,
     pub(crate) votes: bool,
     pub(crate) alive: bool,
-    /// Whether the member cannot store entries or open connections, although it answers.
+    /// Whether the cluster could not count on the member after the change, even if it answers.
     pub(crate) is_impaired: bool,
     /// Number of log entries that the member lacks.
     pub(crate) lag: u64,

@@ -9,6 +9,7 @@
 //! `seats`. Such a replica starts again as a new one, and so does a removed one if no peer knows
 //! the reason.
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use consensus::raft::replica::Replica;
@@ -21,37 +22,19 @@ use crate::members::Members;
 use crate::members::disks::is_complete;
 
 impl Members {
-    /// Resolves once an operator has removed this replica. `join` are addresses at which there may
-    /// be others: the members may all have moved since.
-    pub(crate) async fn removed(&self, join: &[String]) {
-        let mut removed_since = None;
-        loop {
-            let silence = self.replica.contact.heard().elapsed();
-            let pause = if silence < SILENT_FOR_LONG { ASK_EVERY } else { ASK_LATER };
-            self.replica.signals.next_look(pause).await;
-            if self.is_out_of_touch()
-                && let Some(removal) = self.ask_for_removal(join).await
-            {
-                if removal.removed_you || self.identity().on_disk && !removal.gave_you_up {
-                    return;
-                }
-                let since = *removed_since.get_or_insert_with(Instant::now);
-                if !removal.gave_you_up && since.elapsed() < EXPLAINED_WITHIN {
-                    // The node that has made the change knows the reason, and may be out of reach.
-                    continue;
-                }
-                if !removal.gave_you_up && !is_complete(&removal) {
-                    // A leader of that version gives no reason, and removes no node by itself.
-                    return;
-                }
-                let why = "the other nodes have removed this node, because it was silent for too long or \
-                     no vote was left for it";
-                self.replica.fatal.raise(Fatal::Strayed(why.to_owned()));
-            }
+    /// Asks whether this replica was removed, and ends it if so. `join` are addresses at which there
+    /// may be others: the members may all have moved since. `proven` keeps the time of the first
+    /// proof between calls.
+    pub(crate) async fn check_removal(&self, join: &[String], proven: &OnceLock<Instant>) {
+        let Some(proof) = self.ask_for_removal(join).await else { return };
+        let waited = proven.get_or_init(Instant::now).elapsed();
+        if let Some(end) = consequence(&proof, self.identity().on_disk, waited) {
+            self.replica.fatal.raise(end);
         }
     }
 
-    fn is_out_of_touch(&self) -> bool {
+    /// Whether this replica has heard nothing for so long that it may have been removed.
+    pub(crate) fn is_out_of_touch(&self) -> bool {
         let Replica { contact, timing, .. } = &*self.replica;
         if self.replica.view().leader() == Some(self.identity().id) {
             // A leader that has begun a transfer sends no heartbeats, so no reply deposes it.
@@ -75,6 +58,21 @@ impl Members {
     }
 }
 
+/// How a removed replica ends, when it has `waited` so long for the reason; `None`: it waits on.
+fn consequence(proof: &pb::HelloReply, on_disk: bool, waited: Duration) -> Option<Fatal> {
+    let why = "the other nodes have removed this node, because it was silent for too long or no vote \
+               was left for it";
+    match (proof.removed_you, proof.gave_you_up) {
+        (true, _) => Some(Fatal::Removed),
+        (false, false) if on_disk => Some(Fatal::Removed),
+        // The node that has made the change knows the reason, and may be out of reach.
+        (false, false) if waited < EXPLAINED_WITHIN => None,
+        // A leader of that version gives no reason, and removes no node by itself.
+        (false, false) if !is_complete(proof) => Some(Fatal::Removed),
+        (false, _) => Some(Fatal::Strayed(why.to_owned())),
+    }
+}
+
 /// Whether a peer's reply proves that this replica of `cluster`, whose last membership is at index
 /// `known`, was removed.
 ///
@@ -86,14 +84,30 @@ fn says_removed(reply: &pb::HelloReply, cluster: u64, known: u64) -> bool {
 
 /// An operator's removal is explained at once, unless its leader dies in that moment.
 const EXPLAINED_WITHIN: Duration = Duration::from_secs(10);
-const ASK_EVERY: Duration = Duration::from_millis(100);
-/// After this time of silence, name servers and peers are asked less often.
-const SILENT_FOR_LONG: Duration = Duration::from_secs(10);
-const ASK_LATER: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_replica_that_no_operator_has_removed_starts_again() {
+        // The reason, the peer's protocol, a disk, the seconds waited; and whether it starts again.
+        let cases = [
+            ("wanted", 3, false, 0, Some(false)),
+            ("silent", 3, true, 0, Some(true)),
+            ("", 3, true, 0, Some(false)),
+            ("", 3, false, 9, None),
+            ("", 3, false, 10, Some(true)),
+            ("", 2, false, 10, Some(false)),
+        ];
+        for case @ (reason, version_max, on_disk, seconds, want) in cases {
+            let (removed_you, gave_you_up) = (reason == "wanted", reason == "silent");
+            let proof =
+                pb::HelloReply { removed_you, gave_you_up, version_max, ..Default::default() };
+            let end = consequence(&proof, on_disk, Duration::from_secs(seconds));
+            assert_eq!(end.map(|end| end != Fatal::Removed), want, "{case:?}");
+        }
+    }
 
     #[test]
     fn what_proves_a_removal() {

@@ -6,13 +6,14 @@
 //! membership change, so that a majority agrees and no write is lost. A node that joins takes such
 //! a vote much sooner, because the cluster loses nothing by that.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
+use consensus::raft::peers::Records;
 use consensus::raft::quorum::majority;
 use consensus::raft::view::RaftView;
 use futures_util::future::join_all;
-use parking_lot::Mutex;
 use transport::peer::member::ReplicaId;
 
 use crate::members::Members;
@@ -84,25 +85,37 @@ impl Seats {
     }
 }
 
+/// A silent member is dead after `gone`, and is waited for until `given_up`.
+fn presence(
+    records: &Records,
+    id: ReplicaId,
+    votes: bool,
+    (gone, given_up): (Duration, Duration),
+) -> Presence {
+    let Some(record) = records.get(id) else { return Presence::Here };
+    let leaves = record.said.as_ref().is_some_and(|said| said.leaves);
+    match record.failure {
+        None if leaves => Presence::Leaving,
+        None => Presence::Here,
+        Some(_) if votes && record.on_disk != Some(false) => Presence::Here,
+        Some(_) if records.is_silent_for(id, given_up) => Presence::GivenUp,
+        Some(_) if !records.is_silent_for(id, gone) => Presence::Silent,
+        // Nobody expects these back.
+        Some(_) if leaves || !votes && record.on_disk != Some(true) => Presence::GivenUp,
+        Some(_) => Presence::Gone,
+    }
+}
+
 impl Members {
     /// The members by their records. Only a leader finds any of them dead.
     pub(crate) fn seats(&self, view: &RaftView) -> Seats {
-        let (voters, gone) = (view.voters(), self.replica.timing.voter_gone());
+        let (voters, records) = (view.voters(), self.replica.peers.of(view));
+        let limits = (self.replica.timing.voter_gone(), self.rules.silent_max);
         let seat = |(id, _)| {
-            let (votes, record) = (voters.contains(&id), self.roster.get(id));
-            let is_silent_for = |time| self.roster.is_silent_for(view, id, time);
-            // Nobody expects these back.
-            let is_passing = record.leaves || !votes && record.on_disk != Some(true);
-            let presence = match record.failure {
-                None if record.leaves => Presence::Leaving,
-                None if id == view.id() && self.leaves.load(Ordering::Relaxed) => Presence::Leaving,
-                None => Presence::Here,
-                Some(_) if votes && record.on_disk != Some(false) => Presence::Here,
-                Some(_) if is_silent_for(self.rules.silent_max) => Presence::GivenUp,
-                Some(_) if !is_silent_for(gone) => Presence::Silent,
-                Some(_) if is_passing => Presence::GivenUp,
-                Some(_) => Presence::Gone,
-            };
+            let votes = voters.contains(&id);
+            let leaves = id == view.id() && self.leaves.load(Ordering::Relaxed);
+            let presence =
+                if leaves { Presence::Leaving } else { presence(&records, id, votes, limits) };
             Seat { id, votes, presence }
         };
         Seats(view.members().map(seat).collect())
@@ -112,7 +125,8 @@ impl Members {
     /// answer is not enough, because a replacement may start within milliseconds.
     pub(crate) async fn probe_seats(&self, view: &RaftView) -> Seats {
         let voters = view.voters();
-        let may_go = |id| !voters.contains(&id) || self.roster.get(id).on_disk == Some(false);
+        let may_go =
+            |id| !voters.contains(&id) || self.replica.peers.get(id).on_disk == Some(false);
         let members = view.members().filter(|(id, _)| *id != view.id() && may_go(*id));
         join_all(members.map(|(id, member)| self.probe(id, member))).await;
         self.seats(&self.replica.view())
@@ -124,29 +138,47 @@ impl Members {
     }
 }
 
-/// The names of the last voters that were given up, newest first.
-#[derive(Debug, Default)]
-pub(crate) struct GivenUp(Mutex<VecDeque<String>>);
-
-impl GivenUp {
-    pub(crate) fn note(&self, name: &str) {
-        let mut names = self.0.lock();
-        names.retain(|known| known != name);
-        names.push_front(name.to_owned());
-        names.truncate(GIVEN_UP_MAX);
-    }
-
-    /// Whether a voter of this name was given up lately. An operator may still ask to remove it.
-    pub(super) fn has(&self, name: &str) -> bool {
-        self.0.lock().iter().any(|known| known == name)
-    }
-}
-
-const GIVEN_UP_MAX: usize = 16;
-
 #[cfg(test)]
 mod tests {
+    use consensus::raft::peers::Peers;
+    use consensus::raft::view::testing::{LAST, leading};
+    use tokio::time::{Instant, advance};
+    use transport::pb;
+    use transport::peer::member::Member;
+
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_member_without_a_disk_or_a_vote_can_lose_its_place() {
+        use Presence::{GivenUp, Gone, Here, Leaving, Silent};
+        // Whether it votes, has a disk, and leaves; and for how many seconds it has been silent.
+        let cases = [
+            (true, Some(false), false, None, Here),
+            (true, Some(false), true, None, Leaving),
+            (true, Some(true), false, Some(99), Here),
+            (true, None, false, Some(99), Here),
+            (true, Some(false), false, Some(1), Silent),
+            (true, Some(false), false, Some(2), Gone),
+            (true, Some(false), false, Some(60), GivenUp),
+            (true, Some(false), true, Some(2), GivenUp),
+            (false, None, false, Some(2), GivenUp),
+            (false, Some(true), false, Some(2), Gone),
+            (false, Some(true), false, Some(60), GivenUp),
+        ];
+        let view = leading(&[&[1, 2]], &[1, 2].map(|id| (id, Member::default(), LAST)));
+        for case @ (votes, on_disk, leaves, silence, want) in cases {
+            let (peers, seconds) = (Peers::default(), Duration::from_secs);
+            peers.read_logs(&view, seconds(1));
+            peers.edit(2, |record| {
+                record.said = Some(pb::StatusReply { leaves, ..Default::default() }.into());
+                record.failure = silence.map(|_| (Instant::now(), String::new()));
+                record.on_disk = on_disk;
+            });
+            advance(seconds(silence.unwrap_or(0))).await;
+            let have = presence(&peers.of(&view), 2, votes, (seconds(2), seconds(60)));
+            assert_eq!(have, want, "{case:?}");
+        }
+    }
 
     /// A letter for each member, a capital one for a voter: here, leaving, silent, gone, or given
     /// up (x).

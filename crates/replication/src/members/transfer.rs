@@ -22,12 +22,12 @@ impl Members {
         // This node must answer no read once the successor can be elected.
         let timing = self.replica.timing;
         if Canary::LeaseBackTooSoon.is_planted() {
-            self.replica.signals.lease.withhold(timing.late());
+            self.replica.leading.lease.withhold(timing.late());
         } else if !Canary::LeaseKeptInTransfer.is_planted() {
-            self.replica.signals.lease.withhold(timing.transfer());
+            self.replica.leading.lease.withhold(timing.transfer());
         }
         let leader = self.wait_for_move(target).await?;
-        self.replica.signals.lease.stop_withholding();
+        self.replica.leading.lease.stop_withholding();
         let view = self.replica.view();
         Ok(view.member(leader).map_or(name, |member| member.name.clone()))
     }
@@ -104,7 +104,10 @@ impl Members {
             // A dead voter must not be chosen because its log was long.
             voters.sort_by_key(|id| {
                 let replica = view.replicas().find(|(replica, _)| replica == id);
-                Reverse((view.answered_within(*id, lately), replica.map(|(_, matched)| matched)))
+                Reverse((
+                    self.replica.peers.get(*id).answered_within(lately),
+                    replica.map(|(_, matched)| matched),
+                ))
             });
         }
         let voters = voters.into_iter().filter_map(|id| Some((id, view.member(id)?.clone())));

@@ -100,10 +100,10 @@ impl Parts {
 
 impl Target for Parts {
     fn propose(&self, command: &Command<'_>, source: Source) -> Result<Proposal, Full> {
-        let signals = &self.lead.replica.signals;
-        signals.quiet.end();
+        let replica = &self.lead.replica;
+        replica.leading.quiet.end();
         // The leader decides, but one of version 0.1 relies on its followers to refuse.
-        if signals.disk_space.is_closed() && !is_essential(command, &self.writer.reader) {
+        if replica.disk_space.is_closed() && !is_essential(command, &self.writer.reader) {
             return Ok(Proposal::refused(Unavailable::NoSpace));
         }
         if let Some(refusal) = self.reporter.refuse(command) {

@@ -44,11 +44,6 @@ pub(super) async fn watch_life(node: Node, formation: Formation, state: watch::S
         wait_for_map(reporter).await;
         Ok::<(), Fatal>(())
     };
-    let removed = async {
-        // A learner has to notice its removal as well.
-        members.entered().await;
-        members.removed(&formation.join).await;
-    };
     let broken = async {
         tokio::select! {
             biased;
@@ -60,11 +55,10 @@ pub(super) async fn watch_life(node: Node, formation: Formation, state: watch::S
             died = members.replica.died() => node.storage.reason(died).await,
         }
     };
-    let (mut removed, mut broken) = (std::pin::pin!(removed), std::pin::pin!(broken));
+    let mut broken = std::pin::pin!(broken);
     let begun = tokio::select! {
         biased;
         fatal = &mut broken => Err(fatal),
-        () = &mut removed => Err(Fatal::Removed),
         begun = begun => begun,
     };
     match begun {
@@ -78,15 +72,11 @@ pub(super) async fn watch_life(node: Node, formation: Formation, state: watch::S
             return;
         }
     }
-    let fatal = tokio::select! {
-        biased;
-        fatal = broken => fatal,
-        () = removed => {
-            reporter.set_serving(false);
-            members.replica.retire();
-            Fatal::Removed
-        }
-    };
+    let fatal = broken.await;
+    if fatal == Fatal::Removed {
+        reporter.set_serving(false);
+        members.replica.retire();
+    }
     let _ = state.send(NodeState::Dead(fatal));
 }
 

@@ -9,10 +9,10 @@ use consensus::apply::applied::AppliedIndex;
 use consensus::apply::applier::Applier;
 use consensus::raft::StartError;
 use consensus::raft::leader::publish_leader;
+use consensus::raft::lease::Lease;
 use consensus::raft::network::Network;
 use consensus::raft::replica::Replica;
 use consensus::raft::serve::RaftService;
-use consensus::raft::signals::Signals;
 use consensus::raft::state_machine::StateMachine;
 use consensus::raft::storage::Storage;
 use consensus::raft::storage::snapshot_file::LoadedSnapshot;
@@ -36,17 +36,16 @@ use transport::peer::refusals::Refusals;
 use transport::peer::stream::PeerStream;
 
 use crate::duties::failure_detector::replace_dead_leader;
+use crate::duties::looks::Looks;
 use crate::duties::report_uses::report_uses;
-use crate::duties::roll_call::roll_call;
+use crate::duties::roll_call::RollCall;
 use crate::duties::slow_nodes::SlowNodes;
 use crate::duties::trim_log::{MemoryTrimmer, trim_disk_log};
 use crate::duties::verify_clock::verify_clock;
 use crate::duties::{Duties, tick};
 use crate::members::Members;
-use crate::members::call_back::call_back;
 use crate::members::invitation::Invitation;
 use crate::members::join::Formation;
-use crate::members::new_addresses::announce_addresses;
 use crate::node::Node;
 use crate::node::client::{Client, Parts};
 use crate::node::config::NodeConfig;
@@ -183,13 +182,9 @@ async fn open(
         state_machine.install(&found.meta, found.restored);
     }
     storage.outlast_leases(timing.lease).await?;
-    let network = Network {
-        channels: Arc::new(channels),
-        signals: Arc::new(Signals::new(&timing, !config.quorum_reads)),
-        clock,
-        offload: world.offload.clone(),
-        log: storage.log.clone(),
-    };
+    let lease = Lease::new(!config.quorum_reads, Arc::clone(&world.uptime));
+    let (offload, log) = (world.offload.clone(), storage.log.clone());
+    let network = Network::new(Arc::new(channels), clock, offload, log, lease);
     let (replica, leader) =
         Replica::open(&storage, network, state_machine, config.loading.clone()).await?;
     Ok((Arc::new(replica), storage, leader))
@@ -297,14 +292,14 @@ fn spawn_duties(tasks: &mut JoinSet<()>, node: &Node, config: &NodeConfig) {
     tasks.spawn(replace_dead_leader(replica()).boxed());
     tasks.spawn(tick::tick(replica(), Arc::clone(writer)).boxed());
     tasks.spawn(report_uses(Arc::clone(writer)).boxed());
-    tasks.spawn(roll_call(Arc::clone(reporter), Arc::clone(writer)).boxed());
-    tasks.spawn(Duties { members: Arc::clone(members) }.run().boxed());
+    let looks = Looks::default();
+    let roll_call = RollCall::new(Arc::clone(reporter), Arc::clone(writer), config.join.clone());
+    tasks.spawn(roll_call.run(looks.clone()).boxed());
+    tasks.spawn(Duties { members: Arc::clone(members), looks: looks.clone() }.run().boxed());
     if config.detects_slow_nodes {
-        tasks.spawn(SlowNodes::new(Arc::clone(members)).run().boxed());
+        tasks.spawn(SlowNodes::new(Arc::clone(members), looks).run().boxed());
     }
     tasks.spawn(node.map_keeper().run(node.offload.clone()).boxed());
-    tasks.spawn(call_back(Arc::clone(members)).boxed());
-    tasks.spawn(announce_addresses(Arc::clone(members), config.join.clone()).boxed());
 }
 
 /// Starts the servers for peers and agents, which hold all calls until they are sent their gate.

@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 use transport::env::world::Offload;
 
 use crate::members::error::MemberError;
+use crate::members::heard::MemberStatus;
 use crate::recover::image;
 use crate::status::Reporter;
-use crate::status::heard::MemberStatus;
 
 /// The state that one node holds of a cluster that has lost its majority.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

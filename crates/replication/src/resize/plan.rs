@@ -1,11 +1,12 @@
 //! Plans a move as an operator has asked.
 
-use engine::{HolderId, KeyMap, STATE_VERSION_OF_MAPS, STATE_VERSION_OF_RESERVES};
+use engine::{ALL_PPM, HolderId, KeyMap, STATE_VERSION_OF_MAPS, STATE_VERSION_OF_RESERVES};
 
 use super::preconditions::{check_agents, check_newcomer, holder};
 use super::request::{Resize, ResizeAction, ResizePlan};
 use super::situation::Situation;
 use crate::status::keys::{mebibytes, part_of, percent};
+use crate::status::risks;
 
 impl Situation {
     /// The cluster that joins or leaves: the last one that the request names.
@@ -99,7 +100,7 @@ impl Situation {
         let Some(party) = party else {
             return Ok(request.action == ResizeAction::Cancel || map.holders.len() == 1);
         };
-        let is_only = map.share_ppm(party) == engine::ALL_PPM;
+        let is_only = map.share_ppm(party) == ALL_PPM;
         if is_only && request.action == ResizeAction::Shrink {
             return Err(
                 "--cluster names the only cluster there is, so no other one can take its keys"
@@ -166,6 +167,9 @@ impl Situation {
                     "warning: {peers} has no --data-dir, and keeps its items in memory only"
                 ));
             }
+            let cluster = self.clusters.get(&holder.id).filter(|_| (1..ALL_PPM).contains(&then));
+            let risk = cluster.and_then(|cluster| risks::of_forgetting(cluster.nodes()));
+            steps.extend(risk.map(|risk| format!("warning: at {peers}: {risk}")));
         }
         let bytes = part_of(planned.planned_bytes, planned.left_ppm());
         let rate = planned.limits.bytes_per_second.max(1);

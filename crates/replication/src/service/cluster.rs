@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use client::route::target::Target;
 use consensus::lead::Lead;
-use consensus::raft::removals::Removal;
+use consensus::raft::peers::Removal;
 use consensus::read::barrier::Barrier;
 use futures_util::{Stream, StreamExt};
 use tokio::runtime::Handle;
@@ -107,8 +107,8 @@ impl ClusterService {
         let pb::HelloRequest { id: asking, past, .. } = request.into_inner();
         self.members.note_caller(asking);
         let (view, identity) = (self.members.replica.view(), self.members.identity());
-        let had_more =
-            past.is_some_and(|past| self.members.replica.signals.pasts.had_more(asking, &past));
+        let record = self.members.replica.peers.get(asking);
+        let (had_more, removal) = (past.is_some_and(|past| record.had_more(&past)), record.removal);
         let mut member = identity.member();
         let known = view.member(identity.id);
         if known.is_none() {
@@ -117,7 +117,6 @@ impl ClusterService {
         }
         member.succeeds = known.map_or(0, |member| member.succeeds);
         let (membership, knows_you) = view.committed_membership(asking);
-        let removal = self.members.replica.signals.removals.reason(asking);
         Ok(pb::HelloReply {
             name: member.name.clone(),
             id: identity.id,
@@ -131,8 +130,8 @@ impl ClusterService {
             only_joins: identity.only_joins,
             had_more,
             on_disk: identity.on_disk,
-            leaves: self.members.replica.signals.is_retiring(),
-            was_slow: self.members.replica.signals.vitals.was_slow(),
+            leaves: self.members.replica.is_retiring(),
+            was_slow: self.members.replica.vitals.was_slow(),
             gave_you_up: removal == Some(Removal::Silent),
             removed_you: removal == Some(Removal::Wanted),
         })
@@ -262,7 +261,7 @@ impl ClusterService {
         let (mut end, replies) =
             LeadersEnd::of_peer(requests, from, finds_outcomes, hears_progress, is_restricted);
         let replica = Arc::clone(&self.lead.replica);
-        end.requests = end.requests.inspect(move |_| replica.signals.quiet.end()).boxed();
+        end.requests = end.requests.inspect(move |_| replica.leading.quiet.end()).boxed();
         self.runtime.spawn(self.lead.clone().serve(end));
         let mut reply = Response::new(replies.map(Ok));
         write_versions(reply.metadata_mut());

@@ -5,11 +5,13 @@ use transport::pb;
 use transport::peer::member::{Member, ReplicaId};
 
 use crate::members::error::MemberError;
+use crate::members::fitness::Fitness;
+use crate::members::heard::{Heard, MemberStatus, on_disk, sort_by_name};
 use crate::members::{Members, plan};
-use crate::status::fitness::Fitness;
-use crate::status::heard::{Heard, MemberStatus, on_disk, sort_by_name};
 use crate::status::options::differences;
+use crate::status::overall::some_of;
 use crate::status::reserves::eviction_note;
+use crate::status::risks;
 use crate::status::verdict::{Severity, names, verdict};
 use crate::status::{
     ClientFigures, ClusterStatus, NodeStatus, ReplicaStatus, Reporter, ShardStatus, Slowness,
@@ -50,6 +52,15 @@ impl Reporter {
             replica.clock.now(),
         ));
         notes.extend(self.upgrade_note());
+        let said = || answers.iter().filter_map(MemberStatus::reply);
+        notes.extend(risks::of_forming(said()).filter(|_| 1 < answers.len()));
+        let is_shard = replica.reader.share().is_some_and(|share| 1 < share.map.holders.len());
+        notes.extend(risks::of_forgetting(said()).filter(|_| is_shard));
+        let standbys = self.members.standbys.waiting(&replica.view());
+        if !standbys.is_empty() {
+            let standbys = some_of(&standbys);
+            notes.push(format!("Waiting for a free vote, and serving as agents: {standbys}."));
+        }
         notes.extend(self.members.waiting.missed());
         if self.members.is_member() && !self.members.waiting.reason().is_empty() {
             notes.push(format!("This node is waiting {}.", self.members.waiting.reason()));
@@ -74,10 +85,7 @@ impl Reporter {
             let counts = (set.iter().filter(is_up).count(), set.intersection(&left).count());
             plan::check_end(&identity.me().name, set.len(), counts, leaves)
         });
-        checked.map_err(|error| match fitness.faults().next() {
-            Some(fault) => MemberError::Refused(format!("{error}; {fault}")),
-            None => error,
-        })
+        checked.map_err(|error| fitness.explain(error))
     }
 
     /// The members that have left and are expected back, if fewer than `wanted` nodes vote.
@@ -108,7 +116,7 @@ impl Reporter {
     /// Figures that this node knows by itself.
     pub(crate) fn cluster_stats(&self, each: &mut dyn FnMut(&str, &dyn std::fmt::Display)) {
         let (own, identity) = (self.own(), self.members.identity());
-        let lease = &self.members.replica.signals.lease;
+        let lease = &self.members.replica.leading.lease;
         each("cluster_id", &identity.cluster());
         each("node_name", &identity.me().name);
         each("replica_id", &identity.id);

@@ -4,8 +4,8 @@ use consensus::raft::quorum::majority;
 use transport::pb;
 use transport::peer::member::ReplicaId;
 
+use crate::members::heard::MemberStatus;
 use crate::status::Reporter;
-use crate::status::heard::MemberStatus;
 
 impl Reporter {
     /// The log index at which this replica differs from its cluster, according to the replies in

@@ -9,7 +9,7 @@ use canary::Canary;
 use client::link::survey::Survey;
 use engine::{Reserves, Settings};
 
-use crate::status::heard::MemberStatus;
+use crate::members::heard::MemberStatus;
 use crate::status::{Reporter, prefix_text};
 
 impl Reporter {
@@ -130,7 +130,7 @@ mod tests {
     use transport::peer::member::Member;
 
     use super::*;
-    use crate::status::heard::Heard;
+    use crate::members::heard::Heard;
 
     const fn started(mebibytes: u64, evict: bool, item_len_max: u64) -> Settings {
         Settings { memory_limit: mebibytes << 20, evict, item_len_max }
@@ -163,7 +163,7 @@ mod tests {
             id: 1,
             member: Member { name: name.to_owned(), ..Member::default() },
             voter: name != "learner",
-            said: Heard::Status(Box::new(pb::StatusReply {
+            said: Heard::Status(std::sync::Arc::new(pb::StatusReply {
                 started_with: options.map(pb::Limits::from),
                 ..pb::StatusReply::default()
             })),

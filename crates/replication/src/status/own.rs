@@ -96,16 +96,18 @@ impl Reporter {
     fn answered(&self, view: &RaftView) -> Vec<ReplicaId> {
         let lately = self.members.replica.timing.alive_within();
         let members = view.members().map(|(id, _)| id).filter(|_| view.leads());
-        members.filter(|id| view.answered_within(*id, lately)).collect()
+        members.filter(|id| self.members.replica.peers.get(*id).answered_within(lately)).collect()
     }
 
     /// This node's part of the status.
     pub(crate) fn own(&self) -> pb::StatusReply {
-        let Replica { signals, applied, reader, contact, timing, .. } = &*self.members.replica;
+        let Replica { leading, vitals, disk_space, applied, reader, contact, timing, .. } =
+            &*self.members.replica;
         let (view, identity) = (self.members.replica.view(), self.members.identity());
         let (stats, digests) = (reader.stats(), applied.digests().into_iter());
         let Reach { reached, unreached } = self.reach();
-        let stuck = self.members.replica.disk_stuck();
+        let (stuck, snapshots) =
+            (self.members.replica.disk_stuck(), &self.members.replica.snapshots);
         pb::StatusReply {
             id: identity.id,
             member: Some((&identity.member()).into()),
@@ -120,19 +122,14 @@ impl Reporter {
             serving: self.is_serving(),
             digests: digests.map(|(index, digest)| pb::DigestAt { index, digest }).collect(),
             waiting: self.members.waiting.reason(),
-            short_of_space: signals.disk_space.is_short(),
-            snapshot_blocked: self
-                .members
-                .replica
-                .snapshots
-                .as_ref()
-                .is_some_and(|it| it.lacks_space()),
+            short_of_space: disk_space.is_short(),
+            snapshot_blocked: snapshots.as_ref().is_some_and(|it| it.lacks_space()),
             members: view
                 .members()
                 .map(|(id, member)| pb::MemberOf { id, member: Some(member.into()) })
                 .collect(),
             memory_limit: stats.memory_limit,
-            gap_ms: signals.gap_ms(),
+            gap_ms: leading.gap_ms(),
             clients: self.clients.get().map(|count| {
                 let ClientFigures { connections, gets, hits, sets } = count();
                 pb::ClientFigures { connections, gets, hits, sets }
@@ -158,15 +155,18 @@ impl Reporter {
             agents: String::new(),
             client_options: self.options.of_clients.clone(),
             flush_in_ms: reader.flush_in_ms().unwrap_or_default(),
-            slow: signals.vitals.finding(),
+            slow: vitals.finding(),
             loading: self.members.replica.loading.report().unwrap_or_default(),
             reached,
             unreached,
             disk_stuck_ms: stuck.map_or(0, |stuck| micros(stuck) / 1000),
             lacks_descriptors: self.lacks_descriptors.load(Ordering::Relaxed),
             leaves: self.members.leaves.load(Ordering::Relaxed),
-            links: self.members.roster.links(),
+            links: self.members.links(),
             calls_standby_up: false,
+            forms_alone: !identity.on_disk
+                && self.members.waiting.needs_nobody.load(Ordering::Relaxed),
+            forgets_map: !identity.on_disk && !self.options.waits_for_map,
             move_obstacle: self.moves.obstacle.lock().unwrap_or_default().to_owned(),
         }
     }

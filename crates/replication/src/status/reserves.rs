@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use engine::{Evictions, ReserveStats, Reserves, STATE_VERSION_OF_RESERVES, UnixMillis};
 use serde::{Deserialize, Serialize};
 
+use crate::members::heard::MemberStatus;
 use crate::status::Reporter;
-use crate::status::heard::MemberStatus;
 use crate::status::options::difference;
 
 /// The memory that is reserved for the keys with one prefix.

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 
 use engine::{Command, STATE_VERSION_FIRST, Unavailable};
 
+use crate::members::heard::MemberStatus;
 use crate::status::Reporter;
-use crate::status::heard::MemberStatus;
 
 /// The next thing that an operator has to do for an upgrade.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -130,7 +130,7 @@ mod tests {
     use transport::peer::member::Member;
 
     use super::*;
-    use crate::status::heard::Heard;
+    use crate::members::heard::Heard;
 
     #[test]
     fn an_upgrade_ends_with_the_word_of_the_operator() {
@@ -139,7 +139,10 @@ mod tests {
             member: Member { name: name.to_owned(), ..Member::default() },
             voter: true,
             said: version.map_or(Heard::Replaced, |state_version| {
-                Heard::Status(Box::new(pb::StatusReply { state_version, ..Default::default() }))
+                Heard::Status(std::sync::Arc::new(pb::StatusReply {
+                    state_version,
+                    ..Default::default()
+                }))
             }),
         };
         let install = |names: &str| Some(UpgradeStep::Install(names.to_owned()));

@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use transport::peer::member::Member;
 
 use crate::members::Members;
+use crate::members::fitness::Fitness;
+use crate::members::heard::{Heard, MemberStatus};
 use crate::members::plan::tolerance;
 use crate::status::ClusterStatus;
-use crate::status::fitness::Fitness;
-use crate::status::heard::{Heard, MemberStatus};
 
 /// The kinds of verdicts, from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -65,8 +65,7 @@ fn with_quorum(
     let full = names(answers, |it| is_full(it) || it.reply().is_some_and(|it| it.snapshot_blocked));
     let full_voters = answers.iter().filter(|answer| answer.voter && is_full(answer)).count();
     // The leader refuses writes already, or is about to.
-    let closed =
-        here.replica.signals.disk_space.is_closed() || voters - full_voters < majority(voters);
+    let closed = here.replica.disk_space.is_closed() || voters - full_voters < majority(voters);
     if closed {
         let text = format!("READ ONLY: no space on the disks of {full}, writes are refused");
         return (Severity::ReadOnly, text);

@@ -56,7 +56,7 @@ impl Reporter {
             learners: view.learners().collect(),
             settled: !view.is_changing(),
             serving: self.is_serving(),
-            was_slow: replica.signals.vitals.has_finding(),
+            was_slow: replica.vitals.has_finding(),
         }
     }
 }

@@ -22,10 +22,14 @@ pub(super) fn draw(cluster: &Cluster, draw: &mut Draw) -> Option<Vec<Planned>> {
             partition(cluster, node, draw.between(4000, 8000))
         }
         Some(Drill::ClockAhead) => {
-            let mut faults = partition(cluster, leader, 1200);
-            let jump = Fault::JumpAhead { node: leader, by_ms: 60_000 };
-            faults.push((draw.between(10, 1100), jump));
-            faults.push((draw.between(3500, 4500), Fault::MoveLeaderTo { node: leader }));
+            // The leader is cut off, all nodes are, or none is. Only in the first case is there a new
+            // leader whose messages could correct the clock.
+            let (node, cuts) = (draw.pick(&[leader, follower])?, draw.between(0, 2));
+            let cut_off = [leader, follower].into_iter().take(usize::try_from(cuts).ok()?);
+            let mut faults: Vec<_> = cut_off.flat_map(|it| partition(cluster, it, 1200)).collect();
+            faults.push((draw.between(10, 1100), Fault::JumpAhead { node, by_ms: 60_000 }));
+            faults.push((draw.between(3500, 4500), Fault::MoveLeaderTo { node }));
+            faults.sort_by_key(|(ms, _)| *ms);
             faults
         }
         Some(Drill::Sick) => {

@@ -12,9 +12,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::future::BoxFuture;
+use rustix::time::{ClockId, clock_gettime};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
@@ -28,6 +29,8 @@ pub struct World {
     pub net: Arc<dyn Net>,
     /// The wall clock.
     pub wall: WallClock,
+    /// The clock of the read lease.
+    pub uptime: Uptime,
     /// The file system that holds data directories.
     pub files: Arc<dyn Files>,
     /// Runs long work.
@@ -36,6 +39,9 @@ pub struct World {
 
 /// Milliseconds since 1970, as a wall clock shows them: it may jump, in both directions.
 pub type WallClock = Arc<dyn Fn() -> u64 + Send + Sync>;
+
+/// A monotonic clock that, unlike tokio's, goes on while the machine is suspended.
+pub type Uptime = Arc<dyn Fn() -> Duration + Send + Sync>;
 
 /// Makes connections to peers.
 pub trait Net: Send + Sync {
@@ -133,6 +139,7 @@ impl World {
         Self {
             net: Arc::new(RealNet),
             wall: system_wall(),
+            uptime: Arc::new(|| clock_gettime(ClockId::Boottime).try_into().unwrap_or_default()),
             files: Arc::new(RealFiles),
             offload: Offload::Threads,
         }

@@ -76,7 +76,10 @@ impl Channels {
         what: Option<pb::check_request::What>,
         limit: Duration,
     ) -> Result<pb::CheckReply, Status> {
-        let channel = self.channel_to(&of.member, Traffic::Checks)?;
+        // A leader that hears nothing cannot open a connection, but that of its heartbeats is open.
+        let is_urgent = matches!(what, Some(pb::check_request::What::FallsSilent(_)));
+        let traffic = if is_urgent { Traffic::Urgent } else { Traffic::Checks };
+        let channel = self.channel_to(&of.member, traffic)?;
         let request = self.identity.envelope(of.id).wrap(pb::CheckRequest { what });
         self.within(limit, pb::CHECK.ask(channel, request)).await
     }

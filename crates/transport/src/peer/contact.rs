@@ -20,6 +20,8 @@ pub struct LeaderContact {
     quorum_us: AtomicU64,
     lost: Mutex<Option<ReplicaId>>,
     lost_changed: Notify,
+    /// Notified at each heartbeat of a leader.
+    pub heartbeat: Notify,
 }
 
 impl Default for LeaderContact {
@@ -37,6 +39,7 @@ impl LeaderContact {
             quorum_us: AtomicU64::new(0),
             lost: Mutex::new(None),
             lost_changed: Notify::new(),
+            heartbeat: Notify::new(),
         }
     }
 

@@ -214,25 +214,24 @@ const FAULTS: &[Fault] = &[
     fault("15", "clients cut off", Needs::Nothing, network::cut_clients).unaudited(INVISIBLE),
     fault("16", "clock an hour off", Needs::Clocks, clocks::step),
     fault("16", "clock strobe", Needs::Clocks, clocks::strobe),
-    fault("18", "disk of one full", Needs::Disks, disks::one_full).unaudited(APART),
+    fault("18", "disk of one full", Needs::Disks, disks::one_full),
     fault("18", "all disks full", Needs::Disks, disks::all_full).unaudited(KNOWN),
     fault("19", "sync fails", Needs::Directories, disks::sync_fails),
     fault("20", "sync slow", Needs::Directories, disks::sync_slow),
-    fault("20", "sync hangs", Needs::Directories, disks::sync_hangs).unaudited(APART),
+    fault("20", "sync hangs", Needs::Directories, disks::sync_hangs),
     fault("20", "disk of one slow", Needs::SlowSyncs, disks::one_slow),
     fault("20", "all disks slow", Needs::SlowSyncs, disks::all_slow),
     fault("23", "directory wiped", Needs::Directories, disks::wipe),
     fault("29", "starved of processor", Needs::Nothing, processes::starve),
-    fault("30", "no descriptors", Needs::Nothing, processes::no_descriptors).unaudited(APART),
+    fault("30", "no descriptors", Needs::Nothing, processes::no_descriptors),
     fault("-", "crowd", Needs::Nothing, clients::crowd),
     fault("-", "silent connections", Needs::Nothing, clients::silence),
     fault("-", "renamed", Needs::Memory, processes::rename),
     fault("-", "removed", Needs::Memory, processes::remove),
 ];
 
-/// An endpoint is ready although its writes fail, because it misses the leader or all disks are full.
+/// An agent is ready although its writes fail, because it misses the leader or all disks are full.
 const KNOWN: &str = "a known issue, see docs/guarantees.md";
-const APART: &str = "cluster:verdict makes the checks under this fault alone";
 const INVISIBLE: &str = "no endpoint can see what its clients lose";
 
 /// The time after which most faults are over, unless they linger or wait for each other.

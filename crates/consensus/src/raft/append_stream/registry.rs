@@ -1,8 +1,7 @@
 //! The register of the streams to all followers: which of them answer, and how to end or hurry
 //! them.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -13,6 +12,7 @@ use tokio::time::{Duration, Instant};
 use transport::env::flow::Progress;
 use transport::peer::member::ReplicaId;
 
+use crate::raft::peers::Peers;
 use crate::raft::types::LeaderId;
 
 /// The streams to all followers.
@@ -23,12 +23,7 @@ use crate::raft::types::LeaderId;
 pub struct AppendStreams {
     /// The index, counted from 0, up to which the log is about to be purged.
     cut: watch::Sender<u64>,
-    /// The number of open streams on which each follower has answered. A stream without an answer
-    /// does not count, because its follower may have died long ago.
-    answered: Mutex<BTreeMap<ReplicaId, usize>>,
-    /// The followers whose stream broke before the first answer, each with the leader of that
-    /// stream.
-    broken: Mutex<BTreeMap<ReplicaId, LeaderId>>,
+    peers: Arc<Peers>,
     /// The two followers, if one answer makes a quorum and both can give it.
     pair: Mutex<Pair>,
     /// The index that a reader on some follower waits for.
@@ -50,6 +45,11 @@ struct Pair {
 }
 
 impl AppendStreams {
+    pub(crate) fn new(peers: Arc<Peers>) -> Self {
+        let (pair, urgent, hurried, progress, load) = Default::default();
+        Self { cut: watch::Sender::new(0), peers, pair, urgent, hurried, progress, load }
+    }
+
     /// Notes that this node receives or sends a message of `len` bytes for an endpoint.
     pub fn note_load(&self, len: usize) {
         if LOAD_LEN_MIN <= len {
@@ -76,17 +76,6 @@ impl AppendStreams {
         self.cut.send_replace(index);
     }
 
-    /// Whether `target` may answer soon: it has answered on a stream that has not failed so far.
-    pub fn expects(&self, target: ReplicaId) -> bool {
-        self.answered.lock().contains_key(&target)
-    }
-
-    /// Whether `target` may be alive: it has answered, or no stream of `leader` to it has broken
-    /// before the first answer.
-    pub fn may_be_alive(&self, target: ReplicaId, leader: LeaderId) -> bool {
-        self.expects(target) || self.broken.lock().get(&target) != Some(&leader)
-    }
-
     /// Sends the commit of `index` without delay, because a reader on a follower waits for it.
     pub(crate) fn hurry(&self, index: u64) {
         if self.urgent.fetch_max(index, Ordering::AcqRel) < index {
@@ -102,21 +91,6 @@ impl AppendStreams {
     /// Resolves when [`AppendStreams::urgent`] grows.
     pub(super) fn hurried(&self) -> Notified<'_> {
         self.hurried.notified()
-    }
-}
-
-impl Default for AppendStreams {
-    fn default() -> Self {
-        Self {
-            cut: watch::Sender::new(0),
-            answered: Mutex::default(),
-            broken: Mutex::default(),
-            pair: Mutex::default(),
-            urgent: AtomicU64::new(0),
-            hurried: Notify::new(),
-            progress: Arc::default(),
-            load: Progress::default(),
-        }
     }
 }
 
@@ -170,7 +144,8 @@ impl Registration {
         self.is_spare(oldest);
         if !self.has_answer {
             self.has_answer = true;
-            *self.streams.answered.lock().entry(self.target).or_default() += 1;
+            // A stream without an answer does not count, because its follower may have died long ago.
+            self.streams.peers.edit(self.target, |record| record.streams += 1);
         }
         self.matched = self.matched.max(matched);
     }
@@ -195,17 +170,13 @@ impl Drop for Registration {
             pair.first = None;
         }
         drop(pair);
-        if !self.has_answer {
-            self.streams.broken.lock().insert(self.target, self.leader);
-            return;
-        }
-        let mut answered = self.streams.answered.lock();
-        if let Entry::Occupied(mut streams) = answered.entry(self.target) {
-            *streams.get_mut() -= 1;
-            if *streams.get() == 0 {
-                streams.remove();
+        self.streams.peers.edit(self.target, |record| {
+            if self.has_answer {
+                record.streams = record.streams.saturating_sub(1);
+            } else {
+                record.broken = Some(self.leader);
             }
-        }
+        });
     }
 }
 
@@ -223,9 +194,13 @@ mod tests {
 
     const LEADER: LeaderId = LeaderId { term: 1, node_id: 1 };
 
+    fn takes_entries(streams: &AppendStreams, id: ReplicaId, leader: Option<LeaderId>) -> bool {
+        streams.peers.get(id).takes_entries(Duration::ZERO, leader)
+    }
+
     #[tokio::test]
     async fn only_a_cut_behind_a_follower_outruns_it() {
-        let streams = Arc::new(AppendStreams::default());
+        let streams = Arc::new(AppendStreams::new(Arc::default()));
         streams.cut(9);
         let mut stream = Registration::new(&streams, 2, LEADER);
         assert!(stream.outrun().now_or_never().is_none(), "an earlier one");
@@ -242,20 +217,20 @@ mod tests {
     /// Otherwise, writers would wait again and again for a dead follower.
     #[test]
     fn an_answer_is_expected_of_who_has_answered_on_an_open_stream() {
-        let streams = Arc::new(AppendStreams::default());
+        let streams = Arc::new(AppendStreams::new(Arc::default()));
         let [mut one, mut again] = [(); 2].map(|()| Registration::new(&streams, 2, LEADER));
-        assert!(!streams.expects(2), "nothing has been answered");
+        assert!(!takes_entries(&streams, 2, None), "nothing has been answered");
         one.answered(None, None);
         again.answered(Some(7), None);
         drop(one);
-        assert!(streams.expects(2) && !streams.expects(3));
+        assert!(takes_entries(&streams, 2, None) && !takes_entries(&streams, 3, None));
         drop(again);
-        assert!(!streams.expects(2));
+        assert!(!takes_entries(&streams, 2, None));
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_follower_that_is_not_needed_is_spared() {
-        let streams = Arc::new(AppendStreams::default());
+        let streams = Arc::new(AppendStreams::new(Arc::default()));
         let [one, other, learner] = [2, 3, 4].map(|id| Registration::new(&streams, id, LEADER));
         let sent_now = || Some(Instant::now());
         assert!(!one.is_spare(None) && !other.is_spare(None), "nobody knows who votes");
@@ -281,13 +256,15 @@ mod tests {
     /// twice.
     #[test]
     fn there_is_hope_until_a_stream_breaks_without_an_answer() {
-        let streams = Arc::new(AppendStreams::default());
+        let streams = Arc::new(AppendStreams::new(Arc::default()));
         let next = LeaderId { term: 2, node_id: 3 };
-        assert!(streams.may_be_alive(2, LEADER));
+        assert!(takes_entries(&streams, 2, Some(LEADER)));
         drop(Registration::new(&streams, 2, LEADER));
-        assert!(!streams.may_be_alive(2, LEADER) && streams.may_be_alive(2, next));
+        assert!(
+            !takes_entries(&streams, 2, Some(LEADER)) && takes_entries(&streams, 2, Some(next))
+        );
         let mut stream = Registration::new(&streams, 2, LEADER);
         stream.answered(None, None);
-        assert!(streams.may_be_alive(2, LEADER));
+        assert!(takes_entries(&streams, 2, Some(LEADER)));
     }
 }

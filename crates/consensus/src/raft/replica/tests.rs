@@ -7,18 +7,18 @@ use transport::peer::identity::Identity;
 
 use super::*;
 use crate::apply::applier::Applier;
+use crate::raft::lease::Lease;
 use crate::raft::types::{Entry, SnapshotMeta};
 
 /// Replica 1, which has no peers.
 async fn open(log: ReplicaLog) -> Arc<Replica> {
-    let (World { net, wall, offload, .. }, timing) = (World::real(), Timing::default());
+    let (World { net, wall, uptime, offload, .. }, timing) = (World::real(), Timing::default());
     let identity = Arc::new(Identity::new(1, Member::default(), String::new()));
     let channels = Arc::new(Channels::new(identity, timing, net, None, Arc::default()));
     let (clock, engine) = (Arc::new(ClusterClock::new(wall)), engine::StateMachine::new());
     let applier = Applier::new(engine, Arc::default(), Arc::clone(&clock), offload.clone());
     let state = StateMachine::new(applier, None, offload.clone());
-    let signals = Arc::new(Signals::new(&timing, true));
-    let network = Network { channels, signals, clock, offload, log: log.clone() };
+    let network = Network::new(channels, clock, offload, log.clone(), Lease::new(true, uptime));
     Arc::new(
         Replica::open(&Storage { log, disk: None }, network, state, Loading::default())
             .await

@@ -4,8 +4,8 @@ use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::post;
 use engine::Backend as _;
-use replication::{Agent, MemberError, NoStatus, Node};
-use tokio::time::{Duration, timeout};
+use replication::{Agent, MemberError, NoStatus, Node, NotReady};
+use tokio::time::{Duration, sleep, timeout};
 
 use super::{Admin, FORCE, STRICT, members, move_leader};
 use crate::run::metrics::Cache;
@@ -48,9 +48,7 @@ impl Role for Node {
     }
 
     async fn outage(&self) -> Option<&'static str> {
-        let is_ready = timeout(READY_WITHIN, self.is_ready()).await == Ok(true);
-        let has_quorum = self.is_serving() && self.client().outage().is_none();
-        (!is_ready).then_some(if has_quorum { "reads take too long" } else { "no quorum" })
+        self.readiness(sleep(READY_WITHIN)).await.err().map(NotReady::text)
     }
 
     async fn status(&self) -> Result<String, (StatusCode, String)> {

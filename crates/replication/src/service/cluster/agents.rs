@@ -44,7 +44,7 @@ impl ClusterService {
             },
         };
         let reply = find(&self.members.replica.reader, request, at);
-        self.members.replica.signals.streams.note_load(reply.findings.len());
+        self.members.replica.leading.streams.note_load(reply.findings.len());
         reply
     }
 
@@ -93,7 +93,7 @@ impl ClusterService {
             self.await_leader(request.awaits_term).await;
         }
         if request.checks_links && !is_restricted {
-            self.reporter.check_own_links().await;
+            self.members.check_own_links().await;
         }
         let mut reply = self.reporter.own();
         if !request.standby.is_empty() && !is_restricted {

@@ -1,25 +1,26 @@
 //! Which voters the cluster can count on: those that store entries, and could form a quorum with
 //! each other now. The tolerated failures, the verdict and `drain` all follow from this.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use transport::pb;
 use transport::peer::member::ReplicaId;
 use transport::timing::Timing;
 
-use crate::status::heard::MemberStatus;
+use crate::members::error::MemberError;
+use crate::members::heard::{Heard, MemberStatus};
 
 /// What keeps a member that answers from serving after a failover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Impairment {
+enum Impairment {
     DiskFull,
     DiskStuck { seconds: u64 },
     NoDescriptors,
 }
 
 impl Impairment {
-    pub(super) fn of(said: &pb::StatusReply) -> Option<Self> {
+    fn of(said: &pb::StatusReply) -> Option<Self> {
         // Without room for a snapshot, a voter that has fallen behind cannot catch up.
         if said.short_of_space || said.snapshot_blocked {
             Some(Self::DiskFull)
@@ -43,23 +44,27 @@ impl Impairment {
 
 /// Two voters that both answer, and could not work together.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct BadLink {
-    pub(super) from: ReplicaId,
+struct BadLink {
+    from: ReplicaId,
     to: ReplicaId,
     why: String,
 }
 
 /// The faults of the voters that answer.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Fitness {
+pub(crate) struct Fitness {
     /// The voters that answer, and are not impaired.
     sound: BTreeSet<ReplicaId>,
     impaired: Vec<String>,
-    pub(super) bad_links: Vec<BadLink>,
+    bad_links: Vec<BadLink>,
+    /// The voters that would first have to catch up, each with the text for the operator.
+    lagging: BTreeMap<ReplicaId, String>,
+    /// A voter that does not answer, with the cause.
+    silent: Option<String>,
 }
 
 impl Fitness {
-    pub(super) fn of(members: &[MemberStatus], timing: &Timing) -> Self {
+    pub(crate) fn of(members: &[MemberStatus], timing: &Timing) -> Self {
         let voters =
             || members.iter().filter(|it| it.voter).filter_map(|it| Some((it, it.reply()?)));
         let mut fitness = Self::default();
@@ -75,14 +80,30 @@ impl Fitness {
             });
             fitness.bad_links.extend(bad);
         }
+        // A deposed leader does not know what its successor has sent.
+        let term = voters().map(|(_, said)| said.term).max();
+        let links = voters().filter(|(_, said)| Some(said.term) == term).flat_map(|it| &it.1.links);
+        let lagging = links.filter_map(|link| {
+            let (pb::Lag { entries, per_second }, id) = (link.lag?, link.id);
+            let name = &voters().find(|(voter, _)| voter.id == id)?.0.member.name;
+            Some((
+                id,
+                format!("{name} lacks {entries} log entries, and stores {per_second} per second"),
+            ))
+        });
+        fitness.lagging = lagging.collect();
+        fitness.silent = members.iter().filter(|it| it.voter).find_map(|it| {
+            let Heard::Unreachable { why, .. } = &it.said else { return None };
+            Some(format!("{} does not answer: {why}", it.member.name))
+        });
         fitness
     }
 
     /// Sound voters other than `stopping`, of which each two work together. Voters with the most
     /// bad links are left out first, which may count too few, but never too many.
-    pub(super) fn counted(&self, stopping: Option<ReplicaId>) -> BTreeSet<ReplicaId> {
+    pub(crate) fn counted(&self, stopping: Option<ReplicaId>) -> BTreeSet<ReplicaId> {
         let mut counted = self.sound.clone();
-        counted.retain(|id| Some(*id) != stopping);
+        counted.retain(|id| Some(*id) != stopping && !self.lagging.contains_key(id));
         loop {
             let is_within = |it: &&BadLink| counted.contains(&it.from) && counted.contains(&it.to);
             let links = || self.bad_links.iter().filter(is_within);
@@ -95,8 +116,24 @@ impl Fitness {
     }
 
     /// For the operator, the worst first.
-    pub(super) fn faults(&self) -> impl Iterator<Item = &String> {
-        self.impaired.iter().chain(self.bad_links.iter().map(|link| &link.why))
+    pub(crate) fn faults(&self) -> impl Iterator<Item = &String> {
+        let links = self.bad_links.iter().map(|link| &link.why);
+        self.impaired.iter().chain(links).chain(self.lagging.values())
+    }
+
+    /// Adds the worst fault to a refusal.
+    pub(crate) fn explain(&self, error: MemberError) -> MemberError {
+        match (error, self.faults().chain(&self.silent).next()) {
+            (MemberError::Refused(why), Some(fault)) => {
+                MemberError::Refused(format!("{why}; {fault}"))
+            }
+            (error, _) => error,
+        }
+    }
+
+    /// The voters that report a bad link.
+    pub(super) fn reporters(&self) -> BTreeSet<ReplicaId> {
+        self.bad_links.iter().map(|link| link.from).collect()
     }
 }
 
@@ -122,7 +159,6 @@ mod tests {
     use transport::peer::member::Member;
 
     use super::*;
-    use crate::status::heard::Heard;
 
     type Change = fn(&mut [pb::StatusReply]);
 
@@ -151,6 +187,10 @@ mod tests {
         pb::PeerLink { id, round_trip_us: ms * 1000, ..Default::default() }
     }
 
+    fn lags(id: ReplicaId) -> pb::PeerLink {
+        pb::PeerLink { id, lag: Some(pb::Lag { entries: 90, per_second: 7 }), ..Default::default() }
+    }
+
     #[test]
     fn a_voter_counts_if_it_stores_and_works_with_the_others() {
         let cases: &[(u64, Change, usize, &str)] = &[
@@ -167,6 +207,9 @@ mod tests {
                 2,
                 "the round trip from n1 to n3 takes 150 ms",
             ),
+            (3, |it| it[0].links = vec![lags(3)], 2, "n3 lacks 90 log entries, and stores 7 per"),
+            (3, |it| (it[0].links, it[1].term) = (vec![lags(3)], 1), 3, ""),
+            (3, |it| (it[0].links, it[2].state) = (vec![lags(3)], "down".to_owned()), 2, ""),
             (5, |it| it[0].links = vec![cut(2), cut(3), cut(4)], 4, "n1 cannot reach n2"),
             (5, |it| (it[0].links, it[2].links) = (vec![cut(2)], vec![cut(4)]), 3, "n1 cannot"),
             (3, |it| (it[0].links, it[2].state) = (vec![cut(3)], "down".to_owned()), 2, ""),

@@ -1,5 +1,7 @@
 //! The members' replies to a question for their status.
 
+use std::sync::Arc;
+
 use consensus::raft::vitals::CURRENT;
 use engine::Settings;
 use transport::pb;
@@ -12,13 +14,13 @@ pub(crate) struct MemberStatus {
     pub(crate) id: ReplicaId,
     pub(crate) member: Member,
     pub(crate) voter: bool,
-    pub(super) said: Heard,
+    pub(crate) said: Heard,
 }
 
 /// The reply from a member's address.
-pub(super) enum Heard {
+pub(crate) enum Heard {
     /// The member's own report.
-    Status(Box<pb::StatusReply>),
+    Status(Arc<pb::StatusReply>),
     /// A newer replica of that name answers, so this member's memory is lost.
     Replaced,
     /// The member is starting, and has told its progress in words that follow "is".
@@ -36,11 +38,11 @@ pub(super) enum Heard {
 }
 
 impl Heard {
-    pub(super) fn unreachable(why: String, is_gone: bool) -> Self {
+    pub(crate) fn unreachable(why: String, is_gone: bool) -> Self {
         Self::Unreachable { why, is_gone, fails_tls: false, lives: false }
     }
 
-    pub(super) fn of_failed_call(status: &tonic::Status) -> Self {
+    pub(crate) fn of_failed_call(status: &tonic::Status) -> Self {
         let fails_tls = tls_cause(status).is_some();
         Self::Unreachable { why: why(status), is_gone: is_gone(status), fails_tls, lives: false }
     }
@@ -55,11 +57,11 @@ impl MemberStatus {
     }
 
     /// Whether the member is alive but unreachable from this node.
-    pub(super) fn is_alive_but_unreachable(&self) -> bool {
+    pub(crate) fn is_alive_but_unreachable(&self) -> bool {
         matches!(self.said, Heard::Unreachable { lives: true, .. })
     }
 
-    pub(super) fn fails_tls(&self) -> bool {
+    pub(crate) fn fails_tls(&self) -> bool {
         matches!(self.said, Heard::Unreachable { fails_tls: true, .. })
     }
 
@@ -68,13 +70,13 @@ impl MemberStatus {
     }
 
     /// The last finding that the member is slow, and whether it still holds.
-    pub(super) fn slowness(&self) -> Option<(pb::Slowness, bool)> {
+    pub(crate) fn slowness(&self) -> Option<(pb::Slowness, bool)> {
         let finding = self.reply()?.slow?;
         Some((finding, u128::from(finding.age_ms) < CURRENT.as_millis()))
     }
 
     /// For the operator: how far the member has loaded its items, or that it stops or was slow.
-    pub(super) fn note(&self) -> Option<String> {
+    pub(crate) fn note(&self) -> Option<String> {
         let name = &self.member.name;
         match (&self.said, self.slowness()) {
             (Heard::Starting(progress), _) => Some(format!("{name} is {progress}")),
@@ -94,17 +96,17 @@ impl MemberStatus {
     }
 
     /// The options with which the member was started, if it reports them.
-    pub(super) fn started_with(&self) -> Option<Settings> {
+    pub(crate) fn started_with(&self) -> Option<Settings> {
         self.reply()?.started_with.map(Settings::from)
     }
 }
 
 /// Whether the member has a data directory. The first release, which reports no state version in
 /// use, does not say.
-pub(super) fn on_disk(said: &pb::StatusReply) -> Option<bool> {
+pub(crate) fn on_disk(said: &pb::StatusReply) -> Option<bool> {
     (said.state_in_use != 0).then_some(said.on_disk)
 }
 
-pub(super) fn sort_by_name(members: &mut [MemberStatus]) {
+pub(crate) fn sort_by_name(members: &mut [MemberStatus]) {
     members.sort_by(|a, b| (&a.member.name, a.id).cmp(&(&b.member.name, b.id)));
 }
