@@ -85,8 +85,9 @@ impl Poller {
             }
             std::future::pending().await
         };
+        let is_alone = view.borrow().members.len() == 1;
         tokio::select! {
-            () = sleep(ASK_EVERY) => {}
+            () = sleep(if is_alone { ASK_LONE_EVERY } else { ASK_EVERY }) => {}
             () = watch.doubted() => {}
             () = news_for_leader => {}
             _ = health.wait_for(|health| health.outage().is_some()) => {}
@@ -95,6 +96,8 @@ impl Poller {
 }
 
 const ASK_EVERY: Duration = Duration::from_secs(5);
+/// If the only known node dies, nobody can tell of the nodes that have joined it.
+const ASK_LONE_EVERY: Duration = Duration::from_secs(1);
 /// An outage of up to this length is an ordinary change of the leader, which no pause may delay.
 const ELECTION_MAX: Duration = Duration::from_millis(500);
 const OUTAGE_PAUSE_MAX: Duration = Duration::from_millis(500);
