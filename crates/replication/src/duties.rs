@@ -51,7 +51,7 @@ impl Duties {
     pub(crate) async fn run(self) {
         let Replica { contact, leading, patience, vitals, .. } = &*self.members.replica;
         let (mut look_at, mut pause_until) = (Instant::now(), Instant::now());
-        let mut looks: u32 = 0;
+        let (mut looks, mut followed_at) = (0_u32, Instant::now());
         let mut alarm = self.members.replica.channels.alarm();
         let mut under_way: Option<BoxFuture<'static, Duration>> = None;
         loop {
@@ -75,7 +75,10 @@ impl Duties {
             let view = self.members.replica.view();
             looks = looks.saturating_add(1);
             let is_due = leading.quiet.interval().is_some() || LOOKS_PER_HEARTBEAT <= looks;
-            if self.keep_leading(&view, is_due).await {
+            let followed =
+                if view.leads() { self.members.replica.followed_at(&view, now) } else { Some(now) };
+            followed_at = followed.map_or(followed_at, |at| at.max(followed_at));
+            if self.keep_leading(&view, is_due, followed_at).await {
                 looks = 0;
             }
             lease::renew(&self.members.replica, &view, now);
@@ -103,10 +106,10 @@ impl Duties {
 
     /// Sends the heartbeat of a leader if it is due and needed, and returns whether it has. A
     /// follower's election timer runs from when the next heartbeat is overdue.
-    async fn keep_leading(&self, view: &RaftView, is_due: bool) -> bool {
+    async fn keep_leading(&self, view: &RaftView, is_due: bool, followed_at: Instant) -> bool {
         let replica = &self.members.replica;
         replica.watch_timers(!view.leads() && replica.overdue() <= Instant::now());
-        let is_silent = view.leads() && self.is_silent();
+        let is_silent = view.leads() && self.is_silent(followed_at);
         replica.set_silent(is_silent);
         if !view.leads() || !is_due {
             return false;
@@ -123,14 +126,17 @@ impl Duties {
     /// Whether this leader suspends its heartbeats after a long time without a quorum. Followers
     /// that hear heartbeats vote for no other candidate, although they may form a quorum with other
     /// nodes. Heartbeats resume periodically, because this leader's log may be the longest.
-    fn is_silent(&self) -> bool {
+    ///
+    /// `followed_at` is the leader's election, or the last heartbeat that a quorum has accepted. A
+    /// leader that is followed goes on although it cannot commit yet, because each election would
+    /// cancel the snapshot for which it waits.
+    fn is_silent(&self, followed_at: Instant) -> bool {
         let Replica { contact, timing, patience, .. } = &*self.members.replica;
         if Canary::LeaderNeverSilent.is_planted() {
             return false;
         }
-        let Some(lost) = contact.without_quorum().checked_sub(timing.quorum_lost()) else {
-            return false;
-        };
+        let alone = contact.without_quorum().min(followed_at.elapsed());
+        let Some(lost) = alone.checked_sub(timing.quorum_lost()) else { return false };
         let call = timing.heartbeat * CALL_HEARTBEATS;
         // The silence must outlast the longest time for which followers wait for a late leader.
         let silence = patience.most() + timing.quorum_lost();

@@ -183,6 +183,9 @@ pub struct AppendReply {
     /// The replica's cluster time; 0: unknown.
     #[prost(uint64, tag = "7")]
     pub clock: u64,
+    /// How often the replica has been started; 0: not reported.
+    #[prost(uint64, tag = "8")]
+    pub boots: u64,
     #[prost(oneof = "append_reply::Result", tags = "1, 2, 3")]
     pub result: ::core::option::Option<append_reply::Result>,
 }

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use transport::peer::member::ReplicaId;
 
 use crate::raft::quorum::majority;
-use crate::raft::types::{LeaderId, Metrics};
+use crate::raft::types::{LeaderId, LogId, Metrics};
 
 /// The latest confirmation of each follower.
 #[derive(Debug, Default)]
@@ -99,11 +99,14 @@ impl Confirmations {
     /// The latest send time up to which a quorum has confirmed this leader; `None` if this node
     /// does not lead, or has not applied an entry of its own term.
     pub(crate) fn quorum(&self, metrics: &Metrics, now: Instant) -> Option<Instant> {
-        let leads = metrics.state == ServerState::Leader && metrics.vote.committed;
+        let is_own = |last: LogId| last.leader_id == metrics.vote.leader_id;
+        metrics.last_applied.is_some_and(is_own).then(|| self.followed(metrics, now))?
+    }
+
+    /// As [`Confirmations::quorum`], also while the leader waits for its first commit.
+    pub(crate) fn followed(&self, metrics: &Metrics, now: Instant) -> Option<Instant> {
+        (metrics.state == ServerState::Leader && metrics.vote.committed).then_some(())?;
         let leader = metrics.vote.leader_id;
-        if !leads || metrics.last_applied.is_none_or(|last| last.leader_id != leader) {
-            return None;
-        }
         let last = self.last.lock();
         let sent_at = |id: &ReplicaId| match last.get(id) {
             _ if *id == metrics.id => Some(now),

@@ -93,7 +93,7 @@ impl Network {
         answered: Option<Message>,
         from: ReplicaId,
     ) -> AppendResult {
-        let (is_short, clock) = (reply.short_of_space, UnixMillis(reply.clock));
+        let (is_short, clock, boots) = (reply.short_of_space, UnixMillis(reply.clock), reply.boots);
         let lease = Duration::from_millis(reply.lease_ms.into());
         let promise = Promise { lease, awaits_next: reply.awaits_next };
         let result = convert::append_result_from(reply).map_err(invalid)?;
@@ -101,8 +101,8 @@ impl Network {
         if !matches!(result, Err(StreamAppendError::HigherVote(_)))
             && let Some(answered) = answered
         {
-            let now = Some(Instant::now());
-            self.peers.edit(from, |it| (it.answered_at, it.is_short) = (now, Some(is_short)));
+            let heard = (Some(Instant::now()), Some(is_short), boots);
+            self.peers.edit(from, |it| (it.answered_at, it.is_short, it.boots) = heard);
             let ahead = self.clock.hear_follower(clock, answered.sent_at, &self.channels.timing);
             if let Some(ahead) = ahead {
                 tracing::warn!(?ahead, "this node's clock was ahead: adopting a follower's time");
@@ -110,6 +110,16 @@ impl Network {
             self.leading.confirmations.confirm(from, answered, promise);
         }
         Ok(result)
+    }
+
+    /// Resolves when a process of `follower` answers that has not answered before. A connection to
+    /// its predecessor may not break for a minute, if the machine has lost power.
+    async fn restarted(&self, follower: ReplicaId) {
+        let boots = || self.peers.edit(follower, |record| record.boots);
+        let before = boots();
+        while boots() == before {
+            self.leading.confirmations.changed().await;
+        }
     }
 
     /// Converts an append for the wire, and adds what the leader tells its followers.
@@ -356,6 +366,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         let reply = tokio::select! {
             reply = send => reply.map_err(unreachable)?,
             closed = cancelled => return Err(closed.into()),
+            () = self.network.restarted(self.target) => return Err(unreachable(Closed).into()),
         };
         fence().map_err(unreachable)?;
         let vote = convert::vote_from(reply.vote).map_err(unreachable)?;

@@ -337,6 +337,11 @@ impl Replica {
         self.leading.confirmations.quorum(&view.0, now)
     }
 
+    /// As [`Replica::confirmed_at`], also before the first commit. It proves nothing to a reader.
+    pub fn followed_at(&self, view: &RaftView, now: Instant) -> Option<Instant> {
+        self.leading.confirmations.followed(&view.0, now)
+    }
+
     /// The shortest lease that a follower grants, and at most `own`.
     pub fn granted_lease(&self, view: &RaftView, own: Duration) -> Duration {
         self.leading.confirmations.lease(&view.0, own)

@@ -106,7 +106,8 @@ impl RaftService {
             Ok(result) => {
                 let is_short = replica.disk_space.is_short();
                 let reply = convert::append_result_to(result, is_short, replica.timing.lease);
-                Ok(pb::AppendReply { clock: replica.clock.for_peers().0, ..reply })
+                let (clock, boots) = (replica.clock.for_peers().0, replica.channels.identity.boots);
+                Ok(pb::AppendReply { clock, boots, ..reply })
             }
             Err(error) => Err(fatal(error)),
         });

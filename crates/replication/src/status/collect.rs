@@ -79,7 +79,7 @@ impl Reporter {
         let (answers, identity) = (self.ask_with_links().await, self.members.identity());
         let fitness = Fitness::of(&answers, &self.members.replica.timing);
         let (view, left) = (self.members.replica.view(), fitness.counted(Some(identity.id)));
-        let is_up = |id: &&u64| answers.iter().any(|it| it.id == **id && it.reply().is_some());
+        let is_up = |id: &&u64| answers.iter().any(|it| it.id == **id && it.is_alive());
         let mut sets = view.voter_sets().iter().filter(|set| set.contains(&identity.id));
         let checked = sets.try_for_each(|set| {
             let counts = (set.iter().filter(is_up).count(), set.intersection(&left).count());

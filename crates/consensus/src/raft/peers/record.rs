@@ -44,6 +44,8 @@ pub struct Record {
     pub(super) lag: Option<Lag>,
     /// How often a heartbeat has found that it lacks entries that it had acknowledged.
     pub(in crate::raft) reversions: u64,
+    /// How often it has been started, as it has told this leader; 0: unknown.
+    pub(in crate::raft) boots: u64,
     /// The open streams on which it has answered.
     pub(in crate::raft) streams: usize,
     /// The leader whose stream to it broke before the first answer.
