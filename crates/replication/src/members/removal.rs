@@ -28,7 +28,11 @@ impl Members {
     pub(crate) async fn check_removal(&self, join: &[String], proven: &OnceLock<Instant>) {
         let Some(proof) = self.ask_for_removal(join).await else { return };
         let waited = proven.get_or_init(Instant::now).elapsed();
-        if let Some(end) = consequence(&proof, self.identity().on_disk, waited) {
+        // The leader also removes a silent node with a disk, as long as it is joining.
+        let (view, identity) = (self.replica.view(), self.identity());
+        let lacks_vote = view.voter_sets().first().is_some_and(|old| !old.contains(&identity.id));
+        let is_joining = lacks_vote && view.member(identity.id).is_some();
+        if let Some(end) = consequence(&proof, identity.on_disk && !is_joining, waited) {
             self.replica.fatal.raise(end);
         }
     }
@@ -59,12 +63,13 @@ impl Members {
 }
 
 /// How a removed replica ends, when it has `waited` so long for the reason; `None`: it waits on.
-fn consequence(proof: &pb::HelloReply, on_disk: bool, waited: Duration) -> Option<Fatal> {
+/// A replica that `keeps_vote` is removed by an operator alone.
+fn consequence(proof: &pb::HelloReply, keeps_vote: bool, waited: Duration) -> Option<Fatal> {
     let why = "the other nodes have removed this node, because it was silent for too long or no vote \
                was left for it";
     match (proof.removed_you, proof.gave_you_up) {
         (true, _) => Some(Fatal::Removed),
-        (false, false) if on_disk => Some(Fatal::Removed),
+        (false, false) if keeps_vote => Some(Fatal::Removed),
         // The node that has made the change knows the reason, and may be out of reach.
         (false, false) if waited < EXPLAINED_WITHIN => None,
         // A leader of that version gives no reason, and removes no node by itself.
