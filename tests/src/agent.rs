@@ -47,16 +47,6 @@ impl Agent {
         Self::start_under(&Partitions::wrapper(node), &binary()?, peers, dir, options)
     }
 
-    /// As [`Self::start`], on the CPU time that other processes leave, so that hundreds of agents do
-    /// not starve the nodes, which would have machines of their own.
-    ///
-    /// # Errors
-    ///
-    /// When the agent does not accept clients within a minute.
-    pub fn start_behind(peers: &str, dir: &Path) -> Result<Self> {
-        Self::start_under("chrt --idle 0", &binary()?, peers, dir, "")
-    }
-
     fn start_under(
         wrapper: &str,
         binary: &Path,

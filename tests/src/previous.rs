@@ -16,11 +16,10 @@ pub fn last_release() -> &'static str {
 }
 
 /// The commits that this run upgrades from, newest first: all releases, or only the last one under
-/// `QUICK=1`, because each costs a build. `ALL_VERSIONS=1` adds the unreleased versions.
+/// `QUICK=1`, because each costs a build. `ALL_VERSIONS=1` overrides that.
 pub fn releases() -> Vec<&'static str> {
     let takes_all = env::var_os("ALL_VERSIONS").is_some();
     versions()
-        .filter(|(_, name)| takes_all || name.starts_with(char::is_numeric))
         .take(if quick() && !takes_all { 1 } else { usize::MAX })
         .map(|(commit, _)| commit)
         .collect()

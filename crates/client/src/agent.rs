@@ -26,8 +26,8 @@ use transport::env::world::Net;
 use transport::peer::tls::{PeerTls, reload_on_change};
 use transport::timing::Timing;
 
-use crate::link::fetcher::Fetched;
 use crate::link::{Dialer, Link, NoStatus};
+use crate::read::fetcher::Fetched;
 use crate::route::directory::Directory;
 use crate::route::router::{Reach, Router};
 use crate::route::target::Target;
@@ -112,10 +112,29 @@ impl Agent {
 
     /// Whether a replica answers reads.
     pub async fn reaches_cluster(&self) -> bool {
-        // No item has this key.
-        let wanted = || vec![Wanted { key: Box::default(), is_use: false }];
-        let routes = self.writes.router().routes();
-        select_ok(routes.targets.iter().map(|target| target.fetch(wanted()))).await.is_ok()
+        self.probe(false).await.is_ok()
+    }
+
+    /// Whether a cluster answers a read and applies a write.
+    ///
+    /// # Errors
+    ///
+    /// What a client would get.
+    pub async fn readiness(&self) -> Result<(), Unavailable> {
+        self.probe(true).await
+    }
+
+    async fn probe(&self, writes: bool) -> Result<(), Unavailable> {
+        let probe = |target: Arc<dyn Target>| async move {
+            // No item has this key. The write follows the read, so that an outage causes none.
+            target.fetch(vec![Wanted { key: Box::default(), is_use: false }]).await?;
+            if writes {
+                target.enqueue(&Command::Tick, None).await.await?;
+            }
+            Ok(())
+        };
+        let targets = self.writes.router().routes().targets.clone();
+        select_ok(targets.into_iter().map(|target| probe(target).boxed())).await.map(drop)
     }
 
     /// As [`engine::Backend::propose`]. A command that concerns no item goes to all clusters.
@@ -201,7 +220,17 @@ impl Agent {
     /// Has the clusters list this agent with `status`, until the next call.
     pub fn report(&self, status: AgentStatus) {
         let Reach { reached, unreached } = self.writes.router().reach();
-        let report = serde_json::to_string(&AgentStatus { reached, unreached, ..status });
+        let mut misses = Vec::new();
+        for link in &self.writes.router().routes().links {
+            let (silent, view) = (link.health.borrow().silent.clone(), link.heard.borrow());
+            let lasts = |name: &String| {
+                silent.iter().any(|it| it.0 == *name && self.budget() <= it.1.elapsed())
+            };
+            misses.extend(
+                view.members.values().filter(|it| lasts(&it.name)).map(|it| it.peer.clone()),
+            );
+        }
+        let report = serde_json::to_string(&AgentStatus { reached, unreached, misses, ..status });
         let report = report.unwrap_or_default();
         self.dialer.report.send_if_modified(|last| std::mem::replace(last, report) != *last);
     }

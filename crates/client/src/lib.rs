@@ -1,8 +1,8 @@
 //! The way to a cluster's leader and to the cluster that holds a key: all that an agent needs.
 //!
 //! ```text
-//!   Agent, or a node's Client ──▶ route ──▶ write: Batcher ──▶ Proposer ──▶ leader
-//!                                   └─────▶ link: Fetcher ────────────────▶ a replica
+//!   Agent, or a node's Client ──▶ route ──▶ write: Batcher ─────────┬─▶ dispatch ──▶ nodes
+//!                                   └─────▶ read: Fetcher, Barrier ─┘
 //! ```
 //!
 //! # Invariants
@@ -23,6 +23,8 @@
 //! | `agent` | an endpoint without a copy: what it reads is fetched |
 //! | `route` | requests on their way to the cluster that holds the key |
 //! | `link` | the way to a cluster from outside |
+//! | `dispatch` | what is sent when and to which node, without I/O; and the task that does it |
+//! | `read` | reads, gathered into requests |
 //! | `write` | commands, gathered into batches |
 //!
 //! # Source
@@ -30,6 +32,8 @@
 //! Raft dissertation 6.3 (sessions).
 
 pub mod agent;
+pub mod dispatch;
 pub mod link;
+pub mod read;
 pub mod route;
 pub mod write;

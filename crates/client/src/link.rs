@@ -1,30 +1,21 @@
 //! The connection to a cluster from outside: for agents, and for nodes of other clusters.
-//!
-//! ```text
-//!  commands ──▶ Batcher ──▶ Proposer ──▶ leader
-//!  reads ─────▶ Fetcher ───────────────▶ leader, or another replica
-//!                           Lookout ───▶ all nodes: members, leader, map of the keys
-//! ```
 
-pub mod fetcher;
-mod health;
 mod listing;
-pub mod lookout;
-mod poller;
-mod replicas;
 pub mod survey;
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use engine::{Command, Holder, Listing, Outcome, Scope, Unavailable};
-use futures_util::FutureExt;
+use engine::{Command, Holder, Outcome, Unavailable};
 use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, StreamExt, stream};
 use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
+use tokio_stream::wrappers::UnboundedReceiverStream;
 use transport::env::random;
 use transport::env::world::{Net, Wire};
 use transport::forward::stream::Forward;
@@ -32,19 +23,20 @@ use transport::pb;
 use transport::peer::accept::AGENT;
 use transport::peer::channels::Channels;
 use transport::peer::identity::Identity;
-use transport::peer::leader::{Leader, LeaderWatch};
+use transport::peer::leader::Leader;
 use transport::peer::member::Member;
 use transport::peer::tls::PeerTls;
 use transport::timing::Timing;
 
-use self::fetcher::{FetchKeeper, Fetcher};
-use self::health::Health;
-use self::lookout::{ClusterView, Lookout, Sought};
-use self::replicas::Replicas;
+use crate::dispatch::driver::Driver;
+use crate::dispatch::health::Health;
+use crate::dispatch::lookout::Lookout;
+use crate::dispatch::view::{ClusterView, Sought};
+use crate::dispatch::{Dispatcher, Event};
+use crate::read::fetcher::Fetcher;
 use crate::write::batcher::Batcher;
-use crate::write::proposer::Proposer;
 
-/// The queues and tasks for one cluster. Requests wait until `Link::use_if` allows them.
+/// The queues and the task for one cluster. Requests wait until `Link::use_if` allows them.
 pub struct Link {
     pub(crate) batcher: Arc<Batcher>,
     pub(crate) fetcher: Arc<Fetcher>,
@@ -52,13 +44,12 @@ pub struct Link {
     pub(crate) heard: watch::Receiver<ClusterView>,
     pub(crate) sought: Arc<Mutex<Sought>>,
     pub(crate) health: watch::Receiver<Health>,
-    /// [`LeaderWatch::doubt`] makes the lookout ask the nodes again.
-    pub(crate) watch: LeaderWatch,
     pub(crate) channels: Arc<Channels>,
-    /// The same as `heard` while the cluster may be used, otherwise empty.
-    usable: watch::Sender<ClusterView>,
-    leader: watch::Sender<Leader>,
-    tasks: Mutex<JoinSet<()>>,
+    /// The cluster to which requests may go; 0: none.
+    allowed: AtomicU64,
+    /// The task takes all events in each turn, so that few wait.
+    events: mpsc::UnboundedSender<Event>,
+    task: Mutex<JoinSet<()>>,
 }
 
 impl Link {
@@ -70,84 +61,61 @@ impl Link {
         holder: Option<Holder>,
         news: &Arc<Notify>,
     ) -> Arc<Self> {
-        let channels = Arc::new(dialer.channels());
-        let (leader, watch) = LeaderWatch::new(Leader::Nobody);
-        let (hear, heard) = watch::channel(ClusterView::default());
-        let (usable, view) = watch::channel(ClusterView::default());
-        let (batcher, fetcher) =
-            (Arc::new(Batcher::new(dialer.timing.budget)), Arc::<Fetcher>::default());
+        let (channels, timing, now) = (Arc::new(dialer.channels()), dialer.timing, Instant::now());
+        let ((hear, heard), (judge, health)) =
+            (watch::channel(ClusterView::default()), watch::channel(Health::new(now)));
+        let (batcher, fetcher) = (Arc::new(Batcher::new(timing.budget)), Arc::<Fetcher>::default());
         let sought =
             Arc::new(Mutex::new(Sought { given: given.to_vec(), holder, ..Sought::default() }));
+        let lookout = Lookout::new(Arc::clone(&sought), (hear, judge), Arc::clone(news), now);
+        let (identity, queues) =
+            (Arc::clone(&channels.identity), (Arc::clone(&batcher), Arc::clone(&fetcher)));
+        let dispatcher = Dispatcher::of_guest(identity, timing, queues, lookout, now);
 
-        let lookout =
-            Lookout::new(dialer, Arc::clone(&channels), Arc::clone(&sought), watch.clone(), hear);
-        let health = lookout.health();
-        let keeper =
-            FetchKeeper::new(Arc::clone(&fetcher), Arc::clone(&channels), watch.clone(), view);
-        let proposer = propose_to(Arc::clone(&channels), watch.clone(), Arc::clone(&batcher));
-        let tasks =
-            [lookout.run(Arc::clone(news)).boxed(), keeper.run().boxed(), proposer.run().boxed()];
-        let tasks = Mutex::new(tasks.into_iter().collect());
-        Arc::new(Self {
-            batcher,
-            fetcher,
-            heard,
-            sought,
-            health,
-            watch,
-            channels,
-            usable,
-            leader,
-            tasks,
-        })
+        let (events, told) = mpsc::unbounded_channel();
+        let mut reports = dialer.report.subscribe();
+        reports.mark_changed();
+        let reports = stream::unfold(reports, async |mut reports| {
+            reports.changed().await.ok()?;
+            let report = reports.borrow_and_update().clone();
+            Some((Event::Report(report), reports))
+        });
+        let all = stream::select(UnboundedReceiverStream::new(told), reports).boxed();
+        let task = Driver::run(dispatcher, from_outside(Arc::clone(&channels)), all).boxed();
+        let (task, allowed) = (Mutex::new(JoinSet::from_iter([task])), AtomicU64::new(0));
+        Arc::new(Self { batcher, fetcher, heard, sought, health, channels, allowed, events, task })
     }
 
-    /// Ends the link's tasks. A request that still waits is never answered.
+    /// Ends the link's task. A request that still waits is never answered.
     pub(crate) fn close(&self) {
         self.batcher.drain();
-        self.tasks.lock().abort_all();
+        self.task.lock().abort_all();
         self.channels.forget_all();
     }
 
     /// Lets requests go to the cluster that `view` describes, or to no cluster.
     pub(crate) fn use_if(&self, is_usable: bool, view: &ClusterView) {
-        let view = if is_usable { view.clone() } else { ClusterView::default() };
-        let leader = view.leader();
-        self.leader.send_if_modified(|known| {
-            let is_new = *known != leader;
-            if is_new && let Leader::Peer(peer) = &leader {
-                tracing::info!(
-                    at = peer.member.peer,
-                    "{} leads (term {})",
-                    peer.member.name,
-                    view.term
-                );
-            }
-            *known = leader;
-            is_new
-        });
-        self.usable.send_replace(view);
+        let cluster = if is_usable { view.cluster } else { 0 };
+        if self.allowed.swap(cluster, Ordering::Relaxed) != cluster {
+            self.tell(Event::Allow(cluster));
+        }
     }
 
-    /// Lists this cluster's items.
-    pub(crate) fn listing(&self, scope: Scope) -> Listing {
-        let (channels, leader) = (Arc::clone(&self.channels), self.watch.clone());
-        Replicas { channels, leader, view: self.usable.subscribe() }.list(scope)
+    /// Has the nodes asked again.
+    pub(crate) fn doubt(&self) {
+        self.tell(Event::Doubt);
+    }
+
+    fn tell(&self, event: Event) {
+        // A link that is closed needs no news.
+        let _ = self.events.send(event);
     }
 
     /// The figures of the leader at this moment, or else the last known ones.
     pub(crate) async fn fresh_view(&self) -> ClusterView {
         let (asked_at, mut heard) = (Instant::now(), self.heard.clone());
-        let is_fresh = |view: &ClusterView| Some(asked_at) <= view.counted_at;
-        let fresh = async {
-            loop {
-                // A lookout does not hear a doubt while it waits for a reply.
-                self.watch.doubt();
-                if timeout(lookout::ASK_AGAIN, heard.wait_for(is_fresh)).await.is_ok() {
-                    return;
-                }
-            }
-        };
+        self.doubt();
+        let fresh = heard.wait_for(|view| Some(asked_at) <= view.counted_at);
         let _ = timeout(2 * self.channels.timing.call(), fresh).await;
         self.heard.borrow().clone()
     }
@@ -222,22 +190,20 @@ impl Dialer {
     ) -> Result<Outcome, Unavailable> {
         let (channels, batcher) = (self.channels(), Arc::new(Batcher::new(self.timing.budget)));
         channels.identity.enter(cluster);
-        let (_leader, leader) = LeaderWatch::new(leader);
-        let proposer = propose_to(Arc::new(channels), leader, Arc::clone(&batcher));
+        let (identity, queue) = (Arc::clone(&channels.identity), Arc::clone(&batcher));
+        let dispatcher = Dispatcher::of_writer(identity, self.timing, queue, Instant::now());
+        let events = stream::iter([Event::Leader(leader)]).boxed();
         let proposal = batcher.propose(command, 0).map_err(|_| Unavailable::Timeout)?;
         tokio::select! {
-            () = proposer.run() => Err(Unavailable::Draining),
+            () = Driver::run(dispatcher, from_outside(Arc::new(channels)), events) => Err(Unavailable::Draining),
             outcome = proposal => outcome,
         }
     }
 }
 
-/// Sends the batches of `batcher` to the leader. An agent never leads, and has no copy in which to
-/// find outcomes: the leader sends all outcomes.
-fn propose_to(channels: Arc<Channels>, leader: LeaderWatch, batcher: Arc<Batcher>) -> Proposer {
-    let forward =
-        Forward { channels, leader, serve_here: Arc::new(|_| Box::pin(std::future::ready(()))) };
-    Proposer::new(batcher, forward, None)
+/// Opens streams for an endpoint that never leads the cluster.
+fn from_outside(channels: Arc<Channels>) -> Forward {
+    Forward { channels, serve_here: Arc::new(|_| Box::pin(std::future::ready(()))) }
 }
 
 /// Begins each connection with the byte that identifies an agent.

@@ -1,13 +1,10 @@
-//! Commands on their way to the leader: gathered into batches, sent until each has an outcome.
+//! Commands that wait to be sent, gathered into batches.
 //!
 //! ```text
-//!   connections ──▶ batcher ──▶ proposer ──▶ leader
+//!   connections ──▶ batcher ──▶ dispatch ──▶ leader
 //! ```
 
 pub mod batcher;
 pub mod proposal;
-pub mod proposer;
 pub mod queue;
-mod refusals;
-mod upload;
 pub mod writer;

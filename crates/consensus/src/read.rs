@@ -1,5 +1,4 @@
-//! Linearizable reads of this node's copy, behind a barrier: for nodes without the leader's lease.
+//! Reads of this node's copy for agents and listings, once a lease or a barrier allows them.
 
-pub mod barrier;
 pub mod evictions;
 pub mod findings;

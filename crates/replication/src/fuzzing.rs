@@ -11,14 +11,14 @@ pub use consensus::fuzzing::{
     entry, identity, leader, log_id, mend_snapshot, snapshot, unpack, vote,
 };
 
-/// Decodes one message of `proto/peer.proto`, chosen by `kind`. Returns whether it was valid.
+/// Decodes one message of `proto/peer.proto`, or frames, chosen by `kind`. Returns whether it was valid.
 ///
 /// # Panics
 ///
 /// If a valid message does not survive a round trip.
 pub fn peer_message(kind: u8, bytes: &[u8]) -> bool {
     type Check = fn(&[u8]) -> Option<()>;
-    const CHECKS: [Check; 11] = [
+    const CHECKS: [Check; 12] = [
         append,
         append_reply,
         vote_request,
@@ -30,6 +30,7 @@ pub fn peer_message(kind: u8, bytes: &[u8]) -> bool {
         forwarded,
         forward_reply,
         page,
+        transport::fuzzing::frames,
     ];
     CHECKS.get(usize::from(kind) % CHECKS.len()).is_some_and(|check| check(bytes).is_some())
 }

@@ -1,7 +1,7 @@
 //! A node of a replicated cache: its start and stop, membership, resharding and status.
 //!
 //! ```text
-//!   Client ──propose──▶ Batcher ──▶ Proposer ──▶ leader's raft ──▶ followers
+//!   Client ──propose──▶ Batcher ─▶ Dispatcher ─▶ leader's raft ──▶ followers
 //!      │                                              │ commit
 //!      │                                              ▼
 //!      └─read_now / read_barrier──▶ engine::Reader ◀─ StateMachine::apply
@@ -52,7 +52,7 @@ pub mod status;
 pub use client::agent::standby::Standby;
 pub use client::agent::{Agent, AgentConfig};
 pub use client::link::NoStatus;
-pub use client::link::fetcher::Fetched;
+pub use client::read::fetcher::Fetched;
 pub use client::route::reads::Prefetched;
 pub use client::route::writes::RoutedProposal;
 pub use consensus::raft::StartError;

@@ -270,11 +270,10 @@ impl Node {
     }
 
     fn forward(&self) -> Forward {
-        let replica = &self.members.replica;
-        let (channels, leader) = (Arc::clone(&replica.channels), replica.leader.clone());
+        let channels = Arc::clone(&self.members.replica.channels);
         let lead = self.client.parts.lead.clone();
         let serve_here = Arc::new(move |end| lead.clone().serve(end).boxed());
-        Forward { channels, leader, serve_here }
+        Forward { channels, serve_here }
     }
 
     fn reporter(&self) -> &Arc<Reporter> {

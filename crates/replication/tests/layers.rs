@@ -11,9 +11,10 @@ use std::path::Path;
 const CRATES: &[&str] = &["replication", "client", "consensus", "transport"];
 
 /// The layers, from the top down. The `lib.rs` of its crate describes each of them.
-const LAYERS: [&str; 20] = [
-    "node", "service", "duties", "resize", "recover", "status", "members", "lead", "read", "agent",
-    "route", "link", "write", "raft", "apply", "forward", "peer", "time", "timing", "env",
+const LAYERS: [&str; 21] = [
+    "node", "service", "duties", "resize", "recover", "status", "members", "lead", "agent",
+    "route", "link", "dispatch", "read", "write", "raft", "apply", "forward", "peer", "time",
+    "timing", "env",
 ];
 
 /// The only folder that may name openraft, so that an upgrade of openraft touches one folder.

@@ -1,7 +1,7 @@
 //! `cargo sim --seed N`: searches for a lost write, a stale read, an outage that does not end or
 //! a wrong verdict, and prints the command that replays what it found.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
@@ -17,8 +17,8 @@ use clap::Parser;
 use oracle::Operation;
 use oracle::porcupine::{Judgement, Porcupine};
 use sim::canaries::is_promising;
-use sim::known::{Known, Promise};
 use sim::panics;
+use sim::promise::Promise;
 use sim::run::{Report, count_answers, run};
 use sim::scenario::{Drill, Regression, Scenario};
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -172,7 +172,7 @@ fn search(scenarios: &[Scenario], options: &Options) -> Result<ExitCode> {
     let begun = Instant::now();
     let canary = options.canary.as_deref().map(canary_named).transpose()?;
     let (mut operations, mut failed, mut histories) = (0, 0, BTreeMap::new());
-    let (mut saved, mut tally) = (Ok(()), Tally::default());
+    let (mut saved, mut tested) = (Ok(()), BTreeMap::<Promise, usize>::new());
     let examine = |scenario: &Scenario| examine(scenario, canary, options.twice);
     run_all(scenarios, jobs(options), examine, |scenario, report| {
         if scenarios.len() == 1 {
@@ -182,7 +182,7 @@ fn search(scenarios: &[Scenario], options: &Options) -> Result<ExitCode> {
             failed += 1;
             print_violation(scenario, violation);
         }
-        tally.add(scenario, &report);
+        report.tested.iter().for_each(|promise| *tested.entry(*promise).or_default() += 1);
         if let Some(file) = &options.save {
             saved = save(scenario, &report, file);
         }
@@ -200,35 +200,10 @@ fn search(scenarios: &[Scenario], options: &Options) -> Result<ExitCode> {
     failed += refuted;
     let (count, seconds) = (scenarios.len(), begun.elapsed().as_secs_f64());
     println!("{count} runs, {operations} operations, {seconds:.0} s");
-    println!("promises tested: {:?}", tally.tested);
-    for (known, count) in &tally.known {
-        println!("known issue {known}: {count} runs");
-    }
-    let passed = count.saturating_sub(failed + skipped + tally.expected_count);
+    println!("promises tested: {:?}", tested);
+    let passed = count.saturating_sub(failed + skipped);
     println!("{passed} passed, {failed} failed");
     Ok(if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-}
-
-/// Counts the runs that have tested each promise, and those that each known issue has failed.
-#[derive(Default)]
-struct Tally {
-    tested: BTreeMap<Promise, usize>,
-    known: BTreeMap<Known, usize>,
-    /// The runs without a violation that have not passed.
-    expected_count: usize,
-}
-
-impl Tally {
-    /// Counts a run, and prints it if it is an expected failure.
-    fn add(&mut self, scenario: &Scenario, report: &Report) {
-        report.tested.iter().for_each(|promise| *self.tested.entry(*promise).or_default() += 1);
-        let known: BTreeSet<_> = report.expected.iter().map(|(known, _)| *known).collect();
-        known.into_iter().for_each(|known| *self.known.entry(known).or_default() += 1);
-        if let (None, Some((known, text))) = (&report.violation, report.expected.first()) {
-            self.expected_count += 1;
-            println!("EXPECTED FAILURE: {}: {known}: {text}", scenario.options);
-        }
-    }
 }
 
 /// Examines scenarios on `jobs` threads, and passes each report to `take` on the calling thread,
@@ -320,8 +295,7 @@ fn commit() -> Option<String> {
 
 /// Writes the faults of a run to a file, which must give the same history.
 fn save(scenario: &Scenario, report: &Report, file: &Path) -> Result<()> {
-    let expected = report.expected.first().map(|(_, text)| text.as_str());
-    let violation = report.violation.as_deref().or(expected).unwrap_or("no violation");
+    let violation = report.violation.as_deref().unwrap_or("no violation");
     let regression = Regression {
         story: violation.lines().next().unwrap_or_default().to_owned(),
         commit: commit().unwrap_or_default(),

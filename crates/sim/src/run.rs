@@ -18,10 +18,10 @@ use oracle::{Input, Limits, Operation, Verdict};
 
 use crate::client::{Client, Reader};
 use crate::cluster::TICK_US;
-use crate::known::{Breach, Known, Promise};
 use crate::network::Network;
 use crate::panics;
 use crate::plan::{Fault, Planned};
+use crate::promise::Promise;
 use crate::resizer::Resizer;
 use crate::rng::Draw;
 use crate::scenario::{Load, Scenario, Setup};
@@ -45,9 +45,6 @@ pub struct Report {
     pub clock_slack_us: Option<u64>,
     /// The invariant that does not hold, if there is one.
     pub violation: Option<String>,
-    /// The known issues that have broken a promise, each with its description. A run with any has
-    /// not passed.
-    pub expected: Vec<(Known, String)>,
     /// The promises that the run could put to the test.
     pub tested: BTreeSet<Promise>,
 }
@@ -62,7 +59,6 @@ struct Run {
     now_us: u64,
     /// Makes the choices that follow the last drawn fault.
     draw: Draw,
-    expected: Vec<(Known, String)>,
     tested: BTreeSet<Promise>,
 }
 
@@ -93,9 +89,8 @@ fn run_whole(scenario: &Scenario) -> Result<Report> {
     let sites = (0..).zip(networks).map(|(number, hosts)| Site::start(scenario, number, hosts));
     let sites = sites.collect::<Result<_, _>>()?;
     let resizer = setup.moves.map(|_| Resizer::new(&setup, network.clone()));
-    let (draw, (history, expected, tested)) = (Draw::new(setup.seed, 0x656e), Default::default());
-    let mut run =
-        Run { setup, network, sites, resizer, history, now_us: 0, draw, expected, tested };
+    let (draw, (history, tested)) = (Draw::new(setup.seed, 0x656e), Default::default());
+    let mut run = Run { setup, network, sites, resizer, history, now_us: 0, draw, tested };
     let lived = run.live();
     let (mut faults, mut log) = (Vec::new(), Vec::new());
     for (name, site) in ('A'..).zip(&mut run.sites) {
@@ -117,7 +112,6 @@ fn run_whole(scenario: &Scenario) -> Result<Report> {
         clock_slack_us: run.clock_slack_us(),
         violation: lived.err().or_else(|| run.judge()),
         history: run.history,
-        expected: run.expected,
         tested: run.tested,
     })
 }
@@ -172,16 +166,9 @@ impl Run {
         self.sites.first_mut().expect("`run_whole` starts at least one cluster")
     }
 
-    /// Records a broken promise. It is a violation unless a known issue explains it.
-    fn report(&mut self, breach: &Breach) -> Result<(), String> {
-        let site = self.site();
-        let text = format!("{breach}");
-        let Some(known) = Known::explaining(breach, &site.cluster) else {
-            return Err(format!("{text}\n{}", site.describe()));
-        };
-        site.faults.note(&site.cluster, format!("expected failure, {known}: {text}"));
-        self.expected.push((known, text));
-        Ok(())
+    /// The violation of `promise`.
+    fn breach(&mut self, promise: Promise, text: &str) -> String {
+        format!("{promise:?}: {text}\n{}", self.site().describe())
     }
 
     /// Adds an event to the log of the first cluster.

@@ -22,6 +22,8 @@
 
 pub mod env;
 pub mod forward;
+#[cfg(fuzzing)]
+pub mod fuzzing;
 #[rustfmt::skip]
 pub mod pb;
 pub mod peer;

@@ -694,7 +694,7 @@ pub struct UploadPart {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ForwardReply {
-    #[prost(oneof = "forward_reply::What", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "forward_reply::What", tags = "1, 2, 3, 4, 5")]
     pub what: ::core::option::Option<forward_reply::What>,
 }
 /// Nested message and enum types in `ForwardReply`.
@@ -711,6 +711,9 @@ pub mod forward_reply {
         /// The sender's requests wait behind bytes that are moving. Since version 4.
         #[prost(bool, tag = "4")]
         Progress(bool),
+        /// The leader's cluster time in milliseconds, every few seconds. Since version 5.
+        #[prost(uint64, tag = "5")]
+        Clock(u64),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -939,6 +942,9 @@ pub struct StatusReply {
     /// The node has no data directory and no --wait-for-map.
     #[prost(bool, tag = "49")]
     pub forgets_map: bool,
+    /// The newest version of the peer protocol that the node speaks; 0: one before 5.
+    #[prost(uint32, tag = "50")]
+    pub protocol: u32,
 }
 /// What one member knows of another.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -47,10 +47,15 @@ impl Timing {
         self.at_least(300)
     }
 
-    /// The timeout of a call to a silent member. A node that has come back listens for three times
-    /// as long before it begins a cluster of its own.
+    /// The timeout of a call to a silent member.
     pub fn call_back(&self) -> Duration {
         self.at_least(170)
+    }
+
+    /// How long a node that starts empty waits for a call before it serves. The call would come
+    /// from a cluster that misses the node, or from an endpoint that misses its shard.
+    pub fn listening(&self) -> Duration {
+        3 * self.call_back()
     }
 
     /// A follower that has not heard of its leader for so long asks whether it was removed.

@@ -1,12 +1,15 @@
 //! Many agents on one cluster: what operators see of them, and what they cost the leader.
 
+use std::path::Path;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use cluster_tests::{
-    Agent, ClientError, Cluster, Figures, TextClient, alone, count, http, wait_for,
+    Agent, ClientError, Cluster, ClusterOptions, Durability, Figures, TextClient, alone, count,
+    http, wait_for,
 };
 use nix::sys::signal::Signal;
 use serde_json::Value;
@@ -72,7 +75,9 @@ fn a_fleet_rides_out_the_death_of_the_leader() -> Result<()> {
     let _alone = alone();
     let size = usize::try_from(count("AGENTS", 500, 50))?;
     let cluster = Cluster::start(3)?;
-    let agents = (0..size).map(|_| join_fleet(&cluster, size)).collect::<Result<Vec<_>>>()?;
+    let agents = (0..size)
+        .map(|_| join_fleet(&cluster.peers(3), cluster.dir()))
+        .collect::<Result<Vec<_>>>()?;
     let (stop, clicks) = (AtomicBool::new(false), AtomicU64::new(0));
     let play_round = || {
         let goal = clicks.load(Ordering::SeqCst) + u64::try_from(size)?;
@@ -134,11 +139,78 @@ fn a_fleet_rides_out_the_death_of_the_leader() -> Result<()> {
     cluster.finish()
 }
 
-/// Starts one agent of a fleet of `size`, and waits until it serves.
-fn join_fleet(cluster: &Cluster, size: usize) -> Result<Agent> {
-    let (peers, dir) = (cluster.peers(3), cluster.dir());
-    let agent =
-        if size <= 50 { Agent::start(&peers, dir, "")? } else { Agent::start_behind(&peers, dir)? };
+/// Method: two of three nodes are killed for `SECONDS`, and come back with their disks; the second
+/// time in one of two shards. Each agent's client tries a session every four seconds. The figures
+/// count all connections of this machine.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_fleet_is_served_soon_after_a_loss_of_the_quorum() -> Result<()> {
+    let _alone = alone();
+    let (size, outage) = (count("AGENTS", 500, 20), Duration::from_secs(count("SECONDS", 30, 1)));
+    for shard_count in 1..=2 {
+        let start = |_| {
+            Cluster::start_with(ClusterOptions { data: Some(Durability::Os), ..Default::default() })
+        };
+        let shards = (0..shard_count).map(start).collect::<Result<Vec<_>>>()?;
+        let (cluster, peers) =
+            (shards.first().context("no shard")?, shards.iter().map(|it| it.peers(3)));
+        let peers = peers.collect::<Vec<_>>().join(";");
+        let agents = (0..size).map(|_| join_fleet(&peers, cluster.dir()));
+        let agents = agents.collect::<Result<Vec<_>>>()?;
+        // Some of these keys are in each shard.
+        let keys: Vec<_> = (0..8).map(|number| format!("session:{number}")).collect();
+        let visit = |port| TextClient::connect(port)?.store_sessions(&keys, 1000);
+        wait_for("all shards to serve", SOON, || Ok(visit(agents[0].port())?))?;
+        let (leader, back) = (cluster.leader()?, OnceLock::new());
+        let victims = [leader, (leader + 1) % 3];
+        victims.iter().try_for_each(|node| cluster.kill(*node))?;
+        let (began, opened, visits) = (Instant::now(), connections_opened()?, AtomicU64::new(0));
+        let user = |port| {
+            while began.elapsed() < outage + SOON {
+                visits.fetch_add(1, Ordering::SeqCst);
+                if visit(port).is_ok() {
+                    return back.get().map(Instant::elapsed).context("served without a quorum");
+                }
+                thread::sleep(if back.get().is_some() { TRY_AGAIN } else { CLICK_EVERY / 2 });
+            }
+            anyhow::bail!("the agent at port {port} is not served again")
+        };
+        let (attempts, waits) = thread::scope(|scope| {
+            let ports = agents.iter().map(Agent::port);
+            let users: Vec<_> = ports.map(|port| scope.spawn(move || user(port))).collect();
+            // The length of the fault, not a wait for a condition.
+            thread::sleep(outage);
+            let attempts =
+                (connections_opened()? - opened).saturating_sub(visits.load(Ordering::SeqCst));
+            back.get_or_init(Instant::now);
+            victims.iter().try_for_each(|node| cluster.restart(*node))?;
+            let waits = users.into_iter().map(|it| it.join().map_err(|_| anyhow!("a panic"))?);
+            anyhow::Ok((attempts, waits.collect::<Result<Vec<_>>>()?))
+        })?;
+        let rate = attempts as f64 / outage.as_secs_f64() / size as f64;
+        let longest = waits.into_iter().max().unwrap_or_default();
+        println!(
+            "{size} agents, {shard_count} shards: {rate:.1} connection attempts per agent and \
+             second; all served {longest:.1?} after the restart began"
+        );
+        shards.into_iter().try_for_each(Cluster::finish)?;
+    }
+    Ok(())
+}
+
+/// The TCP connections that this machine has tried to open.
+fn connections_opened() -> Result<u64> {
+    let counters = std::fs::read_to_string("/proc/net/snmp")?;
+    let mut lines =
+        counters.lines().filter(|line| line.starts_with("Tcp:")).map(|it| it.split(' '));
+    let (names, values) = lines.next().zip(lines.next()).context("no counters of TCP")?;
+    let opened = names.zip(values).find(|(name, _)| *name == "ActiveOpens");
+    Ok(opened.context("no ActiveOpens")?.1.parse()?)
+}
+
+/// Starts one agent of a fleet, and waits until it serves.
+fn join_fleet(peers: &str, dir: &Path) -> Result<Agent> {
+    let agent = Agent::start(peers, dir, "")?;
     TextClient::connect(agent.port())?.get("first")?;
     Ok(agent)
 }
@@ -188,4 +260,5 @@ fn cpu_time(pid: u32) -> Result<Duration> {
 const SOCKETS_PER_AGENT: usize = 3;
 const SOCKETS_OF_NODES: usize = 40;
 const CLICK_EVERY: Duration = Duration::from_secs(4);
+const TRY_AGAIN: Duration = Duration::from_secs(1);
 const SOON: Duration = Duration::from_secs(30);

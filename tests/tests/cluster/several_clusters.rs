@@ -41,6 +41,22 @@ fn items(cluster: &Cluster) -> Result<usize> {
         .parse()?)
 }
 
+/// Method: each of two clusters has an item in turn, because their ids decide which is asked first.
+#[test]
+#[ignore = "run by tests/run"]
+fn an_agent_that_is_refused_leaves_the_empty_cluster_as_it_was() -> Result<()> {
+    let _alone = alone();
+    let (first, second) = (Cluster::start(1)?, Cluster::start(1)?);
+    for (full, empty) in [(&first, &second), (&second, &first)] {
+        full.client(0)?.set("session", 0, 0, b"here")?;
+        let said = refusal(&first, &[&first, &second])?;
+        ensure!(said.contains("has items"), "{said}");
+        ensure!(found(empty.client_port(0))? == 0, "the empty cluster has items");
+        full.client(0)?.delete("session")?;
+    }
+    first.finish().and(second.finish())
+}
+
 /// Method: an agent of two clusters writes forty items, which every node and an agent with any list
 /// must find. Then one cluster dies with all its items. Only its keys may fail, and they must work
 /// again after its restart, although the first agent has ended.

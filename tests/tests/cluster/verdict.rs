@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use cluster_tests::{
-    Agent, Bed, BedOptions, FileSystem, Fleet, Hosts, Link, LoopDisk, Partitions, Rng, Rule,
-    Strace, TextClient, alone, count, free_port, lacks, lacks_root, wait_for,
+    Agent, Bed, BedOptions, Certificates, FileSystem, Fleet, Hosts, Link, LoopDisk, Partitions,
+    Rng, Rule, Strace, TextClient, alone, count, free_port, http, lacks, lacks_root, wait_for,
 };
 
 use crate::chaos::promises::{Endpoint, NOTICED_WITHIN, Operator, Stop};
@@ -195,21 +195,49 @@ fn status_does_not_count_on_a_voter_without_descriptors() -> Result<()> {
     fleet.finish()
 }
 
-/// Method: a firewall drops the packets between an agent and the leader.
+/// Method: with TLS, a firewall drops the packets between an agent and a follower. That one then
+/// leads, and the agent counts, also while each of the other followers is out of its reach in turn.
 #[test]
 #[ignore = "run by tests/run"]
-fn an_agent_that_misses_the_leader_serves_or_is_not_ready() -> Result<()> {
+fn an_agent_that_misses_a_voter_is_named_and_writes_through_a_follower() -> Result<()> {
     let _alone = alone();
     let Some(partitions) = Partitions::prepare_if_possible(4) else { return Ok(()) };
     let (fleet, host, admin_port) = (Fleet::apart(3)?, 3, free_port()?);
-    form(&fleet, |_| String::new())?;
-    let options = format!("--admin-listen 127.0.0.1:{admin_port}");
+    let certificates = Certificates::init(&fleet.dir().join("certs"))?;
+    for node in fleet.all() {
+        certificates.issue_for(fleet.name(node), &Partitions::host(node).to_string())?;
+    }
+    certificates.issue_to_agent("shop")?;
+    form(&fleet, |node| certificates.options(fleet.name(node)))?;
+    let tls = certificates.options("shop");
+    let options = format!("--name shop --admin-listen 127.0.0.1:{admin_port} {tls}");
     let agent = Agent::start_apart(host, &fleet.peers(3), fleet.dir(), &options)?;
-    let port = agent.port();
-    wait_for("the agent to serve", SOON, || Ok(TextClient::connect(port)?.delete("session")?))?;
-    separate(&partitions, LEADER, host)?;
-    thread::sleep(NOTICED_WITHIN);
-    let agents = [Endpoint { name: "the agent".to_owned(), host, port, admin_port }];
+    let mut client = TextClient::connect(agent.port())?;
+    client.set("visits", 0, 0, b"0")?;
+    let status_names_agent = || {
+        let said = fleet.run(&format!("status --cluster 127.0.0.1:{}", fleet.admin_port(OTHER)))?;
+        said.check(0, "agent shop (").and(said.check(0, "cannot reach n3 at"))
+    };
+    separate(&partitions, SICK, host)?;
+    wait_for("status to name the agent", SOON, status_names_agent)?;
+
+    fleet.move_leader(OTHER, SICK)?;
+    let mut visits = 0;
+    let mut visit = || {
+        visits += 1;
+        ensure!(client.incr("visits", 1)? == Some(visits), "visit {visits} was not counted once");
+        Ok(())
+    };
+    visit()?;
+    for follower in [LEADER, OTHER] {
+        separate(&partitions, follower, host)?;
+        (0..3).try_for_each(|_| visit())?;
+        partitions.end(&Rule::cut(follower, host))?;
+        partitions.end(&Rule::cut(host, follower))?;
+    }
+    status_names_agent()?;
+    let agents = [Endpoint { name: "the agent".to_owned(), host, port: agent.port(), admin_port }];
+    ensure!(http::get(admin_port, "/readyz")?.code == 200, "the agent is not ready");
     operator(&fleet, &agents).check_ready_endpoints()?;
     fleet.finish()
 }

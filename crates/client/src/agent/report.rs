@@ -30,6 +30,9 @@ pub struct AgentStatus {
     /// The clusters that it has not reached for an operation budget.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unreached: Vec<String>,
+    /// The peer addresses of the nodes that have not answered it for an operation budget.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub misses: Vec<String>,
 }
 
 /// Counts of an agent's requests.

@@ -1,7 +1,7 @@
 //! Makes the first map of the clusters that an agent's list names.
 //!
 //! ```text
-//!  Lookout of each cluster ──what it hears──▶ Sharing ──what may be used──▶ Proposer, FetchKeeper
+//!  Lookout of each cluster ──what it hears──▶ Sharing ──what may be used──▶ its Dispatcher
 //! ```
 //!
 //! First each cluster gets the part that is its own in this agent's list, and may be used from then
@@ -27,7 +27,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 use transport::peer::member::peers_of;
 
-use crate::link::lookout::ClusterView;
+use crate::dispatch::view::ClusterView;
 use crate::link::{Dialer, Link};
 
 /// The task that decides which clusters are used.
@@ -98,7 +98,7 @@ impl Sharing {
             }
             let stale =
                 self.clusters.iter().zip(&views).filter(|(_, view)| looks && !is_fresh(view));
-            stale.for_each(|(cluster, _)| cluster.watch.doubt());
+            stale.for_each(|(cluster, _)| cluster.doubt());
             tokio::select! {
                 () = news.notified() => {}
                 Some(held) = holding.next() => if let Err(why) = held {
@@ -159,7 +159,7 @@ impl Sharing {
             let join =
                 Command::Map(MapCommand::Join { id: view.cluster, role: JoinAs::Founder, map });
             let _ = self.dialer.propose_once(view.cluster, view.leader(), &join).await;
-            link.watch.doubt();
+            link.doubt();
         };
         let joins: Vec<_> = self.clusters.iter().zip(views).map(join).collect();
         join_all(joins).await;
@@ -169,24 +169,20 @@ impl Sharing {
     /// Assigns `part`, and no other keys, to the cluster. Fails if the cluster has items.
     fn assign_part(
         &self,
-        cluster: &Link,
+        cluster: &Arc<Link>,
         part: Part,
     ) -> impl Future<Output = Result<(), String>> + Send + use<> {
-        let (view, watch) = (cluster.heard.borrow().clone(), cluster.watch.clone());
+        let (view, link) = (cluster.heard.borrow().clone(), Arc::clone(cluster));
         let dialer = self.dialer.clone();
         async move {
             let outcome =
                 dialer.propose_once(view.cluster, view.leader(), &Command::AssignKeys(part)).await;
             if outcome == Ok(Outcome::NotStored) {
-                return Err(format!(
-                    "the cluster at {} has items: clusters can begin to share the keys only while \
-                     all of them are empty; raftcached grow adds a cluster to one that has items",
-                    view.addresses()
-                ));
+                return Err(has_items(&view));
             }
             // The next look at the nodes shows whether the command took effect. If not, it is sent
             // again.
-            watch.doubt();
+            link.doubt();
             sleep(LOOK_AGAIN_AFTER).await;
             Ok(())
         }
@@ -272,11 +268,20 @@ fn part_of(views: &[ClusterView], whole: u64, number: u16) -> Part {
     Part { whole, number, count: u16::try_from(views.len()).unwrap_or(u16::MAX) }
 }
 
+fn has_items(view: &ClusterView) -> String {
+    format!(
+        "the cluster at {} has items: clusters can begin to share the keys only while all of them \
+         are empty; raftcached grow adds a cluster to one that has items",
+        view.addresses()
+    )
+}
+
 /// The first cluster without a part, in an order that is the same for every list, and its part.
+/// Clusters with items come first: one that refuses its part then leaves all others as they are.
 fn next_to_assign(views: &[ClusterView], whole: u64) -> Option<(usize, Part)> {
     let free =
         views.iter().enumerate().filter(|(_, view)| view.cluster != 0 && view.part.is_none());
-    let (place, _) = free.min_by_key(|(_, view)| view.cluster)?;
+    let (place, _) = free.min_by_key(|(_, view)| (view.stats.items == 0, view.cluster))?;
     Some((place, part_of(views, whole, u16::try_from(place).ok()?)))
 }
 
@@ -337,6 +342,15 @@ mod tests {
         }
         assert_eq!(whole_of(&[unknown.clone(), view(6, None)], None), Ok(None));
         assert_eq!(whole_of(&[first, unknown], None), Ok(None));
+    }
+
+    #[test]
+    fn a_cluster_with_items_is_asked_before_an_empty_one_is_changed() {
+        let stats = engine::EngineStats { items: 1, ..Default::default() };
+        for (full, empty) in [(5, 6), (6, 5)] {
+            let views = [view(empty, None), ClusterView { stats, ..view(full, None) }];
+            assert_eq!(next_to_assign(&views, 1).map(|(place, _)| place), Some(1));
+        }
     }
 
     /// An agent that starts while one cluster comes back empty must not exit, because the keys of

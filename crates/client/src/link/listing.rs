@@ -2,27 +2,26 @@
 //! leaves the link to clients.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use engine::{Listing, Page, Scope, Unavailable};
 use futures_util::{StreamExt, TryFutureExt, stream};
-use tokio::sync::mpsc;
-use tokio::time::{Duration, sleep, timeout};
-use tokio_stream::wrappers::ReceiverStream;
+use tokio::time::{sleep, timeout};
 use transport::pb;
-use transport::peer::call::Messages;
+use transport::peer::exchange::Exchange;
 use transport::peer::member::Peer;
 
-use super::replicas::Replicas;
+use super::Link;
 
 /// A listing of one replica. No other replica can continue it, because each has its own order.
 struct ListStream {
     request: pb::ListRequest,
-    requests: mpsc::Sender<pb::ListRequest>,
-    replies: Messages<pb::ListReply>,
+    exchange: Exchange<pb::ListRequest, pb::ListReply>,
 }
 
-impl Replicas {
-    pub(super) fn list(self, scope: Scope) -> Listing {
+impl Link {
+    /// Lists this cluster's items.
+    pub(crate) fn listing(self: Arc<Self>, scope: Scope) -> Listing {
         let opened = async move {
             let opening = timeout(self.channels.timing.budget, self.open_any(scope));
             let (first, rest) = opening.await.map_err(|_| Unavailable::Timeout)??;
@@ -36,28 +35,38 @@ impl Replicas {
 
     /// Asks the replicas in turn, until one has proven that it is up to date.
     async fn open_any(&self, scope: Scope) -> Result<(Page, ListStream), Unavailable> {
-        let mut count = 0;
+        let timing = self.channels.timing;
         loop {
-            if let Some(replica) = self.choose(count) {
-                if !self.view.borrow().lists {
+            for replica in self.replicas() {
+                if !self.heard.borrow().lists {
                     return Err(Unavailable::NoListing);
                 }
-                let patience = self.channels.timing.budget / 4;
-                if let Ok(Some(opened)) = timeout(patience, self.open(replica, scope)).await {
+                if let Ok(Some(opened)) =
+                    timeout(timing.budget / 4, self.open_at(replica, scope)).await
+                {
                     return Ok(opened);
                 }
             }
-            self.leader.doubt();
-            count += 1;
-            sleep(RETRY_AFTER).await;
+            self.doubt();
+            sleep(timing.alive_within()).await;
         }
     }
 
-    async fn open(&self, replica: Arc<Peer>, scope: Scope) -> Option<(Page, ListStream)> {
-        let (requests, outbound) = mpsc::channel(1);
-        let replies = self.channels.list(&replica, ReceiverStream::new(outbound)).await.ok()?;
+    /// The members that answer polls, the leader first; none during an outage.
+    fn replicas(&self) -> Vec<Peer> {
+        let (view, health) = (self.heard.borrow().clone(), self.health.borrow().clone());
+        let serves =
+            health.outage().is_none() && view.cluster == self.allowed.load(Ordering::Relaxed);
+        let members = view.members.into_iter().map(|(id, member)| Peer { id, member });
+        let answers = |it: &Peer| health.silent.iter().all(|(name, _)| *name != it.member.name);
+        let mut replicas: Vec<_> = members.filter(|it| serves && answers(it)).collect();
+        replicas.sort_by_key(|replica| replica.id != view.leader);
+        replicas
+    }
+
+    async fn open_at(&self, replica: Peer, scope: Scope) -> Option<(Page, ListStream)> {
         let request = pb::ListRequest { evictions: scope == Scope::Evictions };
-        let mut stream = ListStream { request, requests, replies };
+        let mut stream = ListStream { request, exchange: self.channels.list(&replica).await.ok()? };
         Some((stream.next().await.ok()??, stream))
     }
 }
@@ -65,13 +74,11 @@ impl Replicas {
 impl ListStream {
     /// Needs no timeout, because the connection fails when the replica sends no keep-alives.
     async fn next(&mut self) -> Result<Option<Page>, Unavailable> {
-        self.requests.try_send(self.request).map_err(|_| Unavailable::Timeout)?;
-        let reply = self.replies.message().await.ok().flatten().ok_or(Unavailable::Timeout)?;
+        self.exchange.send(self.request);
+        let reply = self.exchange.reply(|| ()).await.ok().flatten().ok_or(Unavailable::Timeout)?;
         if reply.page.is_empty() {
             return Ok(None);
         }
         Page::decode(&reply.page).map(Some).ok_or(Unavailable::Timeout)
     }
 }
-
-const RETRY_AFTER: Duration = Duration::from_millis(20);

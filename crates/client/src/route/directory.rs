@@ -94,7 +94,6 @@ impl Directory {
             sought.hinted.retain(|address| !holder.peers.contains(address));
             sought.holder = Some(holder.clone());
             drop(sought);
-            link.watch.be_vigilant();
             link.use_if(true, &link.heard.borrow());
         }
         let unused = self.spare.extract_if(.., |(_, until)| *until <= Instant::now());

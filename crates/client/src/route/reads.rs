@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
 use super::router::{Router, Routes};
-use crate::link::fetcher::Fetched;
+use crate::read::fetcher::Fetched;
 
 impl Router {
     /// Fetches keys for a linearizable read that starts now: the first one at least, and as many

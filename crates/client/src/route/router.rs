@@ -129,7 +129,7 @@ impl Router {
             let mut sought = link.sought.lock();
             if sought.holder.as_ref().is_some_and(|holder| holder.id == id) {
                 sought.hinted = addresses.to_vec();
-                link.watch.doubt();
+                link.doubt();
             }
         }
     }

@@ -12,7 +12,7 @@ use transport::env::lanes::Lane;
 use transport::peer::member::peers_of;
 
 use crate::link::Link;
-use crate::link::fetcher::Fetched;
+use crate::read::fetcher::Fetched;
 use crate::write::proposal::Proposal;
 use crate::write::queue::Source;
 
@@ -125,6 +125,6 @@ impl Target for Link {
     }
 
     fn refresh(&self) {
-        self.watch.doubt();
+        self.doubt();
     }
 }

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use transport::env::lanes::Lane;
 
 use super::target::Target;
-use crate::link::fetcher::Fetched;
+use crate::read::fetcher::Fetched;
 use crate::write::batcher::Batcher;
 use crate::write::proposal::{Answer, Proposal, Returned};
 use crate::write::queue::{Source, UnderWay};
@@ -38,7 +38,7 @@ impl Target for Scripted {
     fn propose(&self, command: &Command<'_>, _: Source) -> Result<Proposal, Full> {
         let batcher = Arc::<Batcher>::default();
         let proposal = batcher.propose(command, 0);
-        let batch = batcher.take(UnderWay::default()).unwrap();
+        let batch = batcher.take(UnderWay::default(), tokio::time::Instant::now()).unwrap();
         let tag = self.tags.lock().pop_front().expect("one command too many");
         let outcomes = Outcomes::decode(&[&[0; 8][..], &[1, 0, 0, 0, tag]].concat()).unwrap();
         let body = batch.builder.finish(Origin::default(), 1, 0).into();

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use engine::{BatchBuilder, Command, Full, Outcome, Outcomes, Unavailable};
+use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Duration, Instant, timeout};
@@ -20,16 +21,17 @@ use transport::env::lanes::Lane;
 use crate::write::proposal::{BatchCell, Proposal, Run};
 use crate::write::queue::{OpenBatch, Queue, Source, UnderWay, len_of};
 
-/// The queue between connections and the proposer.
+/// The queue between connections and the dispatcher.
 #[derive(Debug, Default)]
 pub struct Batcher {
     queue: Mutex<Queue>,
-    filled: Notify,
+    /// Woken when a batch may be ready to take.
+    pub(crate) filled: AtomicWaker,
     room: Notify,
     /// Connections wait for room in the order of their arrival: for the open batch, and for each lane.
     lines: [tokio::sync::Mutex<()>; 1 + Lane::COUNT],
     /// Renews the budgets of all commands, because they wait for the bytes ahead of them.
-    pub(super) progress: Arc<Progress>,
+    pub(crate) progress: Progress,
     /// Whether a batch that was given up may still take effect.
     unsettled: AtomicBool,
     /// Whether a reader waits until no batch that was given up can take effect.
@@ -40,18 +42,18 @@ pub struct Batcher {
 
 /// A batch in flight, as flow control sees it.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Flight {
+pub(crate) struct Flight {
     departure: Departure,
     len: usize,
-    pub(super) command_count: usize,
+    pub(crate) command_count: usize,
     /// Whether the batch came from a lane. It then takes no room of other batches.
-    pub(super) is_large: bool,
+    pub(crate) is_large: bool,
 }
 
 impl Batcher {
     /// A queue whose commands have the operation budget `budget`.
     pub fn new(budget: Duration) -> Self {
-        Self { progress: Arc::new(Progress::renewing(budget)), ..Self::default() }
+        Self { progress: Progress::renewing(budget), ..Self::default() }
     }
 
     /// Queues a command. `cost` is the number of stored bytes that the command rewrites or returns.
@@ -93,7 +95,7 @@ impl Batcher {
             let proposal = Proposal::new(Arc::clone(&batch.cell), position, Some(lane));
             queue.large.push(lane, batch.builder.body_len(), batch);
             drop(queue);
-            self.filled.notify_one();
+            self.filled.wake();
             return Ok(proposal);
         }
         let (open, position) = queue.push(command, cost, source);
@@ -102,7 +104,7 @@ impl Batcher {
         proposal.run = Run { batcher, number: queue.run };
         drop(queue);
         if position == 0 || is_full {
-            self.filled.notify_one();
+            self.filled.wake();
         }
         Ok(proposal)
     }
@@ -137,13 +139,13 @@ impl Batcher {
         };
         let cell = Arc::clone(&batch.cell);
         self.queue.lock().push_batch(batch);
-        self.filled.notify_one();
+        self.filled.wake();
         cell
     }
 
     fn end_round(&self) {
         if self.queue.lock().pace.ends_round() {
-            self.filled.notify_one();
+            self.filled.wake();
         }
     }
 
@@ -151,34 +153,38 @@ impl Batcher {
     ///
     /// # Errors
     ///
-    /// When the held batch leaves at the latest; [`Batcher::filled`] may let it leave earlier.
-    pub(crate) fn take(&self, under_way: UnderWay) -> Result<OpenBatch, Option<Instant>> {
+    /// When the held batch leaves at the latest; `filled` may let it leave earlier.
+    pub(crate) fn take(
+        &self,
+        under_way: UnderWay,
+        now: Instant,
+    ) -> Result<OpenBatch, Option<Instant>> {
         let mut queue = self.queue.lock();
-        queue.check(under_way)?;
+        queue.check(under_way, now)?;
         let mut batch = queue.pop().ok_or(None)?;
-        queue.pace.leave(std::mem::take(&mut batch.shares));
+        queue.pace.leave(std::mem::take(&mut batch.shares), now);
         drop(queue);
         self.room.notify_waiters();
         Ok(batch)
     }
 
     /// The next batch of the lanes.
-    pub(super) fn take_large(&self) -> Option<OpenBatch> {
+    pub(crate) fn take_large(&self) -> Option<OpenBatch> {
         let batch = self.queue.lock().large.pop()?;
         self.room.notify_waiters();
         Some(batch)
     }
 
     /// Notes that a batch has got its number.
-    pub(super) fn depart(&self, batch: &BatchBuilder, is_large: bool) -> Flight {
+    pub(crate) fn depart(&self, batch: &BatchBuilder, is_large: bool, now: Instant) -> Flight {
         let (mut queue, len) = (self.queue.lock(), batch.body_len());
         queue.sent_len += if is_large { 0 } else { len };
-        let departure = queue.window.depart();
+        let departure = queue.window.depart(now);
         Flight { departure, len, command_count: batch.command_count(), is_large }
     }
 
     /// Notes the answer to a batch. `received` are its outcomes, if their items crossed the link.
-    pub(super) fn answered(&self, flight: Flight, received: Option<&Outcomes>) {
+    pub(crate) fn answered(&self, flight: Flight, received: Option<&Outcomes>, now: Instant) {
         let mut queue = self.queue.lock();
         let returned_len = received.map_or(0, Outcomes::item_bytes);
         if let Some(outcomes) = received.filter(|_| returned_len != 0) {
@@ -187,16 +193,11 @@ impl Batcher {
             queue.returned_len = (returned_len / count as u64).max(queue.returned_len / 2);
         }
         let len = flight.len + usize::try_from(returned_len).unwrap_or(0);
-        self.progress.note_delivery(len);
-        queue.window.deliver(flight.departure, len);
+        self.progress.note_delivery(len, now);
+        queue.window.deliver(flight.departure, len, now);
         if !flight.is_large {
             queue.sent_len -= flight.len;
         }
-    }
-
-    /// Waits until a batch may be ready to take. May wake spuriously.
-    pub(crate) async fn filled(&self) {
-        self.filled.notified().await;
     }
 
     /// Waits until `lane` has room, or else the open batch.
@@ -282,7 +283,7 @@ impl Batcher {
                     return read.await;
                 }
                 self.settling.store(true, Ordering::Release);
-                self.filled.notify_one();
+                self.filled.wake();
                 settled.await;
             }
         };
@@ -290,7 +291,7 @@ impl Batcher {
     }
 
     /// Fails the batches that were never sent and that `is_late` selects by their birth.
-    pub(super) fn expire(&self, is_late: impl Fn(Instant) -> bool) {
+    pub(crate) fn expire(&self, is_late: impl Fn(Instant) -> bool) {
         let late = self.queue.lock().remove(is_late);
         if !late.is_empty() {
             self.note_failure();
@@ -299,7 +300,7 @@ impl Batcher {
     }
 
     /// Tells the connections that wait for room that commands ahead of them have timed out.
-    pub(super) fn note_failure(&self) {
+    pub(crate) fn note_failure(&self) {
         self.queue.lock().failure_count += 1;
         self.room.notify_waiters();
     }
@@ -393,7 +394,11 @@ mod tests {
     /// Three commands of this thread, of which the first two have just been answered.
     fn answered_and_waiting(batcher: &Arc<Batcher>) -> [Proposal; 3] {
         let [first, second] = [touch(batcher).unwrap(), touch(batcher).unwrap()];
-        batcher.take(UnderWay::default()).unwrap().cell.complete(Err(Unavailable::Timeout));
+        batcher
+            .take(UnderWay::default(), Instant::now())
+            .unwrap()
+            .cell
+            .complete(Err(Unavailable::Timeout));
         [first, second, touch(batcher).unwrap()]
     }
 
@@ -401,13 +406,18 @@ mod tests {
     async fn a_batch_leaves_after_the_round_of_the_one_before() {
         let batcher = Arc::new(Batcher::default());
         let [_first, second, _third] = answered_and_waiting(&batcher);
-        assert!(batcher.take(UnderWay::default()).is_err(), "others have not been answered yet");
+        assert!(
+            batcher.take(UnderWay::default(), Instant::now()).is_err(),
+            "others have not been answered yet"
+        );
         assert!(second.await.is_err());
         let _fourth = touch(&batcher).unwrap();
-        while batcher.take(UnderWay::default()).map(|batch| batch.builder.command_count()) != Ok(2)
-        {
-            batcher.filled().await;
-        }
+        let taken = std::future::poll_fn(|context| {
+            batcher.filled.register(context.waker());
+            let batch = batcher.take(UnderWay::default(), Instant::now());
+            batch.map_or(std::task::Poll::Pending, std::task::Poll::Ready)
+        });
+        assert_eq!(taken.await.builder.command_count(), 2);
     }
 
     #[tokio::test]
@@ -415,9 +425,12 @@ mod tests {
         let batcher = Arc::new(Batcher::default());
         let _proposal = batcher.propose(&Command::Tick, EXPENSIVE).unwrap();
         let under_way = |cost| UnderWay { batches: 1, commands: 100, cost };
-        assert!(matches!(batcher.take(under_way(BATCH_COST_MAX)), Err(None)));
-        assert!(matches!(batcher.take(under_way(0)), Err(Some(_))), "many commands are unanswered");
-        assert!(batcher.take(UnderWay::default()).is_ok());
+        assert!(matches!(batcher.take(under_way(BATCH_COST_MAX), Instant::now()), Err(None)));
+        assert!(
+            matches!(batcher.take(under_way(0), Instant::now()), Err(Some(_))),
+            "many commands are unanswered"
+        );
+        assert!(batcher.take(UnderWay::default(), Instant::now()).is_ok());
     }
 
     #[tokio::test]
@@ -425,7 +438,11 @@ mod tests {
         let batcher = Arc::new(Batcher::default());
         for _ in 0..3 {
             let _proposal = touch(&batcher).unwrap();
-            batcher.take(UnderWay::default()).unwrap().cell.complete(Err(Unavailable::Timeout));
+            batcher
+                .take(UnderWay::default(), Instant::now())
+                .unwrap()
+                .cell
+                .complete(Err(Unavailable::Timeout));
         }
     }
 
@@ -433,9 +450,9 @@ mod tests {
     async fn a_thread_that_stands_still_holds_up_others_for_a_moment() {
         let batcher = Arc::new(Batcher::default());
         let _proposals = answered_and_waiting(&batcher);
-        assert!(matches!(batcher.take(UnderWay::default()), Err(Some(_))));
+        assert!(matches!(batcher.take(UnderWay::default(), Instant::now()), Err(Some(_))));
         std::thread::sleep(Duration::from_millis(1));
-        assert!(batcher.take(UnderWay::default()).is_ok());
+        assert!(batcher.take(UnderWay::default(), Instant::now()).is_ok());
     }
 
     #[tokio::test]
@@ -451,7 +468,7 @@ mod tests {
         let ready = batcher.ready(None);
         tokio::pin!(ready);
         assert!(futures_util::poll!(ready.as_mut()).is_pending());
-        batcher.take(UnderWay::default()).unwrap();
+        batcher.take(UnderWay::default(), Instant::now()).unwrap();
         ready.await.unwrap();
         assert!(batcher.propose(&store, 0).is_ok());
     }

@@ -34,7 +34,7 @@ pub(crate) struct Returned {
 #[derive(Debug, Clone)]
 pub struct Proposal {
     cell: Arc<BatchCell>,
-    pub(super) position: usize,
+    pub(crate) position: usize,
     place: Option<usize>,
     /// The lane, if the command waits for an upload.
     pub(crate) lane: Option<Lane>,
@@ -46,12 +46,12 @@ pub struct Proposal {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Run {
     /// The address of the batcher.
-    pub(super) batcher: usize,
-    pub(super) number: u64,
+    pub(crate) batcher: usize,
+    pub(crate) number: u64,
 }
 
 impl Proposal {
-    pub(super) fn new(cell: Arc<BatchCell>, position: usize, lane: Option<Lane>) -> Self {
+    pub(crate) fn new(cell: Arc<BatchCell>, position: usize, lane: Option<Lane>) -> Self {
         Self { cell, position, place: None, lane, run: Run::default() }
     }
 

@@ -24,23 +24,23 @@ use transport::env::shared_result::Cell;
 use crate::write::proposal::{Answer, BatchCell, Run};
 
 #[derive(Debug, Default)]
-pub(super) struct Queue {
+pub(crate) struct Queue {
     /// Oldest first. Commands join the last batch until it is full.
-    pub(super) batches: VecDeque<OpenBatch>,
+    pub(crate) batches: VecDeque<OpenBatch>,
     /// The number of the [`Run`] at the end of the last batch.
-    pub(super) run: u64,
+    pub(crate) run: u64,
     /// Bytes in `batches`.
-    pub(super) queued_len: usize,
+    pub(crate) queued_len: usize,
     /// Bytes that were taken from `batches` and have no answer.
-    pub(super) sent_len: usize,
-    pub(super) large: Lanes<OpenBatch>,
-    pub(super) window: ByteWindow,
+    pub(crate) sent_len: usize,
+    pub(crate) large: Lanes<OpenBatch>,
+    pub(crate) window: ByteWindow,
     /// The usual size of the items that commands return.
-    pub(super) returned_len: u64,
+    pub(crate) returned_len: u64,
     /// How often commands have timed out.
-    pub(super) failure_count: u64,
-    pub(super) draining: bool,
-    pub(super) pace: Pace<Result<Answer, Unavailable>>,
+    pub(crate) failure_count: u64,
+    pub(crate) draining: bool,
+    pub(crate) pace: Pace<Result<Answer, Unavailable>>,
 }
 
 /// The circumstances in which a command is proposed. The default is for the node's own commands.
@@ -85,8 +85,8 @@ pub(crate) struct OpenBatch {
     pub(crate) cost: u64,
     /// When the batch's first command arrived.
     pub(crate) born: Instant,
-    pub(super) is_full: bool,
-    pub(super) shares: ThreadCells<Result<Answer, Unavailable>>,
+    pub(crate) is_full: bool,
+    pub(crate) shares: ThreadCells<Result<Answer, Unavailable>>,
 }
 
 impl OpenBatch {
@@ -96,7 +96,7 @@ impl OpenBatch {
     }
 
     /// Adds a command, and returns its position.
-    pub(super) fn push(&mut self, command: &Command<'_>, cost: u64, source: Source) -> usize {
+    pub(crate) fn push(&mut self, command: &Command<'_>, cost: u64, source: Source) -> usize {
         self.cost = self.cost.saturating_add(cost);
         self.born = source.since.map_or(self.born, |since| since.min(self.born));
         self.builder.push(command)
@@ -106,7 +106,7 @@ impl OpenBatch {
 impl Queue {
     /// The lane for a command of `len` bytes; `None` for the open batch. `is_awaited` tells whether
     /// connections without a backlog wait for room there, which others must leave to them.
-    pub(super) fn admit(
+    pub(crate) fn admit(
         &self,
         len: usize,
         cost: u64,
@@ -128,7 +128,7 @@ impl Queue {
     }
 
     /// Whether `lane`, or else the open batch, takes any command of a connection without a backlog.
-    pub(super) fn has_room(&self, lane: Option<Lane>) -> bool {
+    pub(crate) fn has_room(&self, lane: Option<Lane>) -> bool {
         let cost = || self.batches.iter().map(|batch| batch.cost).fold(0, u64::saturating_add);
         match lane {
             Some(lane) => self.large.len_of(lane) < LANE_BYTES_MAX,
@@ -137,7 +137,7 @@ impl Queue {
     }
 
     /// Adds a command to the open batch. Returns the batch, and the command's position in it.
-    pub(super) fn push(
+    pub(crate) fn push(
         &mut self,
         command: &Command<'_>,
         cost: u64,
@@ -157,20 +157,24 @@ impl Queue {
         (open, position)
     }
 
-    pub(super) fn push_batch(&mut self, batch: OpenBatch) {
+    pub(crate) fn push_batch(&mut self, batch: OpenBatch) {
         self.queued_len += batch.builder.body_len();
         self.run += 1;
         self.batches.push_back(batch);
     }
 
     /// Whether the next command would join the run with this number.
-    pub(super) fn continues(&self, run: u64) -> bool {
+    pub(crate) fn continues(&self, run: u64) -> bool {
         run == self.run && self.batches.back().is_some_and(|last| !last.is_full)
     }
 
     /// Checks whether the oldest batch may leave now. The error is the time until which it is held;
     /// `None` if it waits for an answer, or there is no batch.
-    pub(super) fn check(&mut self, under_way: UnderWay) -> Result<(), Option<Instant>> {
+    pub(crate) fn check(
+        &mut self,
+        under_way: UnderWay,
+        now: Instant,
+    ) -> Result<(), Option<Instant>> {
         let oldest = self.batches.front().ok_or(None)?;
         // The cost in flight is limited, because clients on all nodes wait while a batch is
         // applied, and because after a failover the cluster must still have the outcomes of all
@@ -180,18 +184,18 @@ impl Queue {
         if 0 < under_way.batches && (is_costly || is_congested) {
             return Err(None);
         }
-        if oldest.is_full { Ok(()) } else { self.pace.check(under_way.commands).map_err(Some) }
+        if oldest.is_full { Ok(()) } else { self.pace.check(under_way.commands, now).map_err(Some) }
     }
 
     /// Takes the oldest batch, even if it is held.
-    pub(super) fn pop(&mut self) -> Option<OpenBatch> {
+    pub(crate) fn pop(&mut self) -> Option<OpenBatch> {
         let batch = self.batches.pop_front()?;
         self.queued_len -= batch.builder.body_len();
         Some(batch)
     }
 
     /// Removes the batches that `is_late` selects by their birth, and returns their cells.
-    pub(super) fn remove(&mut self, is_late: impl Fn(Instant) -> bool) -> Vec<Arc<BatchCell>> {
+    pub(crate) fn remove(&mut self, is_late: impl Fn(Instant) -> bool) -> Vec<Arc<BatchCell>> {
         let mut cells = Vec::new();
         let mut stays = |batch: &OpenBatch| {
             let is_late = is_late(batch.born);
@@ -207,19 +211,19 @@ impl Queue {
 
     /// The cost of a command that returns an item of unknown size: the replies in flight fill one
     /// window, and are at most sixteen.
-    pub(super) fn fetch_cost(&self) -> u64 {
+    pub(crate) fn fetch_cost(&self) -> u64 {
         let cost = self.returned_len.saturating_mul(BATCH_COST_MAX) / self.window.limit() as u64;
         cost.clamp(BATCH_COST_MAX / 16, BATCH_COST_MAX)
     }
 }
 
-pub(super) const BATCH_COMMANDS_MAX: usize = 256;
-pub(super) const BATCH_BYTES_MAX: usize = 256 * 1024;
+pub(crate) const BATCH_COMMANDS_MAX: usize = 256;
+pub(crate) const BATCH_BYTES_MAX: usize = 256 * 1024;
 /// This many bytes are copied in a few milliseconds.
-pub(super) const BATCH_COST_MAX: u64 = 4 * 1024 * 1024;
+pub(crate) const BATCH_COST_MAX: u64 = 4 * 1024 * 1024;
 /// From this cost on, a command counts as expensive: it costs as much as hundreds of usual
 /// commands.
-pub(super) const EXPENSIVE: u64 = 64 * 1024;
+pub(crate) const EXPENSIVE: u64 = 64 * 1024;
 
 /// The limits for waiting batches and for each lane, in bytes. One command may exceed each.
 const QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;

@@ -9,12 +9,9 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use transport::env::shared_result::Cell;
-use transport::forward::copy::OwnCopy;
-use transport::forward::message::Verdict;
+use transport::forward::copy::{OwnCopy, ReadCell};
+use transport::forward::message::{Proof, Verdict};
 use transport::peer::member::ReplicaId;
-
-/// The result that readers behind a barrier wait for: the time at which they judge expiry.
-pub(crate) type ReadCell = Cell<Result<UnixMillis, Unavailable>>;
 
 /// The progress of this replica: written by the applier, read by all threads.
 #[derive(Debug, Default)]
@@ -170,16 +167,19 @@ impl OwnCopy for AppliedIndex {
         self.epochs.lock().get(&sender).copied()
     }
 
-    fn find(
-        self: Arc<Self>,
-        index: u64,
-        origin: Origin,
-        seq: u64,
-    ) -> BoxFuture<'static, (u64, Verdict)> {
+    fn find(self: Arc<Self>, index: u64, origin: Origin, seq: u64) -> BoxFuture<'static, Verdict> {
         Box::pin(async move {
             let found = self.outcomes(index, origin, seq).await;
-            (seq, found.map_or(Verdict::Forgotten, Verdict::Done))
+            found.map_or(Verdict::Forgotten, Verdict::Done)
         })
+    }
+
+    fn admit_readers(&self, Proof { index, at }: Proof, born: Instant, cell: Arc<ReadCell>) {
+        self.wait(Waiter { index, at, born, cell });
+    }
+
+    fn expire_readers(&self, before: Instant) -> bool {
+        self.expire(before)
     }
 }
 

@@ -7,10 +7,10 @@ use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Duration, Instant, MissedTickBehavior, interval, interval_at};
 use transport::env::flow::PROGRESS_EVERY;
 use transport::forward::message::{Reply, Request, Verdict, check_batch};
-use transport::forward::stream::LeadersEnd;
+use transport::forward::stream::{LeadersEnd, Sender};
 
 use crate::lead::Lead;
 use crate::lead::upload::Upload;
@@ -36,6 +36,10 @@ impl ForwardedStream {
     async fn run(mut self) -> Option<()> {
         let mut ticks = interval(PROGRESS_EVERY);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut clock = interval_at(Instant::now() + CLOCK_EVERY, CLOCK_EVERY);
+        clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let Sender { id, protocol, .. } = self.end.sender;
+        let needs_clock = 5 <= protocol && id != self.lead.replica.channels.identity.id;
         loop {
             let has_room = self.pending.len() < PENDING_MAX;
             let is_busy = !self.pending.is_empty() || self.upload.len() != 0;
@@ -43,6 +47,9 @@ impl ForwardedStream {
                 Some(reply) = self.pending.next() => Some(reply),
                 () = self.upload.turn() => Some(Reply::PartReceived),
                 _ = ticks.tick(), if is_busy => self.tick(),
+                _ = clock.tick(), if needs_clock => {
+                    Some(self.lead.replica.clock.for_peers()).filter(|at| at.0 != 0).map(Reply::Clock)
+                }
                 request = self.end.requests.next(), if has_room => match request? {
                     Request::Batch { seq, body, until } => {
                         self.batch(seq, body, until, None);
@@ -57,7 +64,7 @@ impl ForwardedStream {
                     }
                     Request::Uploaded { header, until } => {
                         let (body, room) = self.upload.finish(&header)?;
-                        self.batch(check_batch(&body, self.end.sender)?, body, until, room);
+                        self.batch(check_batch(&body, id)?, body, until, room);
                         None
                     }
                 }
@@ -77,8 +84,8 @@ impl ForwardedStream {
     fn tick(&mut self) -> Option<Reply> {
         self.upload.expire_turn();
         let sources = [&self.lead.progress, &self.lead.replica.leading.streams.progress];
-        let moves = sources.iter().any(|progress| progress.is_within(PROGRESS_EVERY * 3 / 2));
-        (moves && self.end.hears_progress && self.can_commit()).then_some(Reply::Progress)
+        let moves = sources.iter().any(|it| it.is_within(PROGRESS_EVERY * 3 / 2, Instant::now()));
+        (moves && 4 <= self.end.sender.protocol && self.can_commit()).then_some(Reply::Progress)
     }
 
     fn batch(
@@ -88,15 +95,15 @@ impl ForwardedStream {
         until: Option<UnixMillis>,
         room: Option<OwnedSemaphorePermit>,
     ) {
-        let (lead, finds_outcomes) = (self.lead.clone(), self.end.finds_outcomes);
-        let is_restricted = self.end.is_restricted;
+        let (lead, Sender { finds_outcomes, is_restricted, .. }) =
+            (self.lead.clone(), self.end.sender);
         self.pending.push(Box::pin(async move {
             let len = body.len();
             lead.replica.leading.streams.note_load(len);
             let mut verdict = lead.propose(body, until, is_restricted).await;
             drop(room);
             if let Verdict::Done(_) = verdict {
-                lead.progress.note_delivery(len);
+                lead.progress.note_delivery(len, Instant::now());
             }
             if let Verdict::Done(outcomes) = &verdict
                 && finds_outcomes
@@ -130,6 +137,9 @@ impl ForwardedStream {
 
 /// Outcomes with more item bytes are not sent to a node that can find them in its own replica.
 const ITEMS_SENT_MAX: u64 = 64 * 1024;
+
+/// Senders state deadlines in cluster time, which slews.
+const CLOCK_EVERY: Duration = Duration::from_secs(5);
 
 /// Batches and barriers of one node under way on the leader.
 const PENDING_MAX: usize = 64;

@@ -1,7 +1,7 @@
 //! The stream on which a leader replicates its log to one follower: one loop for both directions.
 //!
 //! ```text
-//!   openraft ──request──▶ window ──▶ gRPC ──▶ follower
+//!   openraft ──request──▶ window ──▶ wire ──▶ follower
 //!       ▲                   │ what has no answer yet
 //!       └──────result───────┴◀─────reply──────┘
 //! ```
@@ -14,14 +14,13 @@
 #![expect(clippy::result_large_err, reason = "openraft defines the error type")]
 
 use futures_util::{Stream, StreamExt};
-use tokio::sync::mpsc;
 use tokio::time::Instant;
 use transport::env::alarm::{Alarm, ring};
 use transport::pb;
-use transport::peer::call::Messages;
+use transport::peer::exchange::Exchange;
 use transport::peer::member::ReplicaId;
 
-use crate::raft::network::{AppendResult, Closed, Network, Outrun, RpcError, refused, unreachable};
+use crate::raft::network::{AppendResult, Network, Outrun, RpcError, refused, unreachable};
 use crate::raft::types::AppendRequest;
 
 mod lag;
@@ -42,10 +41,10 @@ pub(super) struct AppendStream<S> {
     alarm: Alarm,
     /// openraft's requests; `None` after the last one.
     input: Option<S>,
-    /// The sender of messages; `None` once all requests have been sent.
-    requests: Option<mpsc::Sender<pb::AppendRequest>>,
-    replies: Messages<pb::AppendReply>,
+    exchange: Appends,
 }
+
+type Appends = Exchange<pb::AppendRequest, pb::AppendReply>;
 
 /// The event that woke the loop.
 enum Event {
@@ -57,19 +56,14 @@ enum Event {
 }
 
 impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
-    /// Opens a stream that begins with the request `first`. `call` is the gRPC call; it gets the
-    /// messages and returns the follower's replies.
-    pub(super) async fn open<C>(
+    /// Opens a stream that begins with the request `first`. `connect` makes its connection.
+    pub(super) async fn open(
         network: Network,
         target: ReplicaId,
         first: AppendRequest,
         input: S,
-        call: impl FnOnce(mpsc::Receiver<pb::AppendRequest>) -> C,
-    ) -> Result<Self, RpcError>
-    where
-        C: Future<Output = Result<Messages<pb::AppendReply>, RpcError>>,
-    {
-        let (requests, outbound) = mpsc::channel(REQUESTS_MAX);
+        connect: impl Future<Output = Result<Appends, tonic::Status>>,
+    ) -> Result<Self, RpcError> {
         let streams = &network.leading.streams;
         let mut registration = Registration::new(streams, target, first.vote.leader_id);
         // A log in memory is only long behind a snapshot; a throttle would make it grow.
@@ -79,30 +73,29 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
         window.offer(first);
         // Whether more entries follow is not known yet, so the first append leaves at once.
         window.release();
-        send(&mut window, &registration, &network, &requests)?;
+        let mut messages = Vec::new();
+        send(&mut window, &registration, &network, |message| messages.push(message))?;
         // A probe has no second request, and raft sends the next probe only when its stream ends.
         window.end_rest();
-        let replies = tokio::select! {
-            replies = call(outbound) => replies?,
+        let mut exchange = tokio::select! {
+            exchange = connect => exchange.map_err(refused)?,
             () = registration.outrun() => return Err(unreachable(Outrun).into()),
         };
-        let (input, requests) = (Some(input), Some(requests));
-        let alarm = Alarm::coarse();
-        Ok(Self { network, target, registration, window, lag, alarm, input, requests, replies })
+        messages.into_iter().for_each(|message| exchange.send(message));
+        let (input, alarm) = (Some(input), Alarm::coarse());
+        Ok(Self { network, target, registration, window, lag, alarm, input, exchange })
     }
 
     /// The next result, and the stream unless it is given up.
     pub(super) async fn next(stream: Option<Self>) -> Option<(AppendResult, Option<Self>)> {
         let mut stream = stream?;
         loop {
-            if let Some(requests) = &stream.requests
-                && let Err(error) =
-                    send(&mut stream.window, &stream.registration, &stream.network, requests)
-            {
+            let Self { window, registration, network, exchange, .. } = &mut stream;
+            if let Err(error) = send(window, registration, network, |it| exchange.send(it)) {
                 return Some((Err(error), None));
             }
             if stream.input.is_none() && stream.window.is_drained() {
-                stream.requests = None;
+                stream.exchange.finish();
             }
             let reply = match stream.event().await {
                 Event::Reply(reply) => reply?,
@@ -134,7 +127,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
     }
 
     async fn event(&mut self) -> Event {
-        let Self { window, alarm, input, replies, registration, .. } = self;
+        let Self { window, alarm, input, exchange, registration, .. } = self;
         let (now, urgent) = (Instant::now(), registration.streams.urgent());
         let (waits, rests_until) = (window.waits(now, urgent), window.rests_until(now, urgent));
         let streams = std::sync::Arc::clone(&registration.streams);
@@ -160,7 +153,9 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
         };
         tokio::select! {
             biased;
-            reply = replies.next() => Event::Reply(reply),
+            reply = exchange.reply(|| streams.progress.note(Instant::now())) => {
+                Event::Reply(reply.transpose())
+            }
             () = registration.outrun() => Event::Outrun,
             request = request => Event::Request(request),
             () = released => Event::Released,
@@ -174,7 +169,7 @@ fn send(
     window: &mut Window,
     registration: &Registration,
     network: &Network,
-    requests: &mpsc::Sender<pb::AppendRequest>,
+    mut send: impl FnMut(pb::AppendRequest),
 ) -> Result<(), RpcError> {
     let now = Instant::now();
     while let Some(request) = window.take(network.leading.streams.urgent()) {
@@ -182,14 +177,12 @@ fn send(
         if prev < network.log.purged().map(|purged| purged.index) {
             return Err(unreachable(Outrun).into());
         }
-        let sent = requests.try_send(network.message(request));
-        sent.map_err(|_| unreachable(Closed))?;
+        let message = network.message(request);
+        network.announce(&message);
+        send(message);
         if registration.is_spare(window.oldest()) {
             window.rest(now);
         }
     }
     Ok(())
 }
-
-/// More messages than the window ever has in flight.
-const REQUESTS_MAX: usize = 64;

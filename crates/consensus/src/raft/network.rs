@@ -1,4 +1,4 @@
-//! openraft's calls to a peer, over persistent gRPC streams.
+//! openraft's calls to a peer, over persistent streams.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -24,6 +24,8 @@ use tonic::transport::Channel;
 use transport::env::world::Offload;
 use transport::pb;
 use transport::peer::channels::{Channels, Envelope, Traffic};
+use transport::peer::dial::Dial;
+use transport::peer::exchange::Exchange;
 use transport::peer::member::{InvalidMessage, Member, ReplicaId};
 
 use crate::raft::append_stream::AppendStream;
@@ -143,17 +145,10 @@ impl Network {
         }
     }
 
-    /// The body of a stream of appends. A commit index counts as announced only when the connection
-    /// takes its message, because this node has usually applied the entries by then.
-    fn outbound(
-        &self,
-        messages: mpsc::Receiver<pb::AppendRequest>,
-    ) -> impl Stream<Item = pb::AppendRequest> + Send + use<> {
-        let leading = Arc::clone(&self.leading);
-        ReceiverStream::new(messages).inspect(move |message| {
-            // openraft counts from 0.
-            leading.announce(message.commit.map_or(0, |commit| commit.index + 1));
-        })
+    /// Notes that `message` leaves, so that a follower may soon apply what it commits.
+    pub(super) fn announce(&self, message: &pb::AppendRequest) {
+        // openraft counts from 0.
+        self.leading.announce(message.commit.map_or(0, |commit| commit.index + 1));
     }
 }
 
@@ -231,17 +226,11 @@ impl Link {
             fence().map_err(unreachable)?;
             return Ok(Box::pin(stream::iter([Ok(Ok(first.prev_log_id))])));
         }
-        let progress = &self.network.leading.streams.progress;
-        let connection =
-            self.network.channels.own_connection_to(&self.peer(), Traffic::Urgent, progress);
-        let mut connection = connection.map_err(unreachable)?;
-        connection.dial.throttle = Some(self.network.leading.catch_ups.throttle(self.target));
-        let (envelope, network) = (self.envelope(), &self.network);
-        let call = |outbound| async move {
-            let request = envelope.wrap(network.outbound(outbound));
-            Ok(pb::APPEND.open(connection, request).await.map_err(refused)?.into_inner())
-        };
-        let open = AppendStream::open(self.network.clone(), self.target, first, input, call);
+        let (channels, throttle) =
+            (&self.network.channels, self.network.leading.catch_ups.throttle(self.target));
+        let dial = Dial { throttle: Some(throttle), ..channels.dial_to(&self.peer()) };
+        let connect = Exchange::open(&pb::APPEND, dial, self.envelope(), channels.patience);
+        let open = AppendStream::open(self.network.clone(), self.target, first, input, connect);
         let limit = option.soft_ttl().max(self.network.channels.timing.stalled());
         let open = tokio::time::timeout(limit, open).await.map_err(unreachable)??;
         let replies = Box::pin(stream::unfold(Some(open), AppendStream::next));
@@ -268,7 +257,11 @@ impl Link {
 
     async fn open_heartbeats(&self) -> Result<Heartbeats, RpcError> {
         let (requests, outbound) = mpsc::channel(HEARTBEATS_MAX);
-        let request = self.envelope().wrap(self.network.outbound(outbound));
+        // A commit index counts as announced only when the connection takes its message, because
+        // this node has usually applied the entries by then.
+        let network = self.network.clone();
+        let outbound = ReceiverStream::new(outbound).inspect(move |it| network.announce(it));
+        let request = self.envelope().wrap(outbound);
         let replies =
             pb::APPEND.open(self.channel(Traffic::Urgent)?, request).await.map_err(refused)?;
         Ok(Heartbeats::new(requests, replies.into_inner()))

@@ -61,7 +61,9 @@ impl Stamps {
         let now = self.clock.now();
         let oldest = self.oldest.load(Ordering::SeqCst);
         let is_usable = now.0 <= oldest.saturating_add(AGE_MAX_MS)
-            || self.replication.is_within(Duration::from_millis(AGE_MAX_MS));
+            || self
+                .replication
+                .is_within(Duration::from_millis(AGE_MAX_MS), tokio::time::Instant::now());
         is_usable.then_some(now.min(UnixMillis(oldest)))
     }
 

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
+use client::read::barrier::Barrier;
 use consensus::raft::replica::Replica;
-use consensus::read::barrier::Barrier;
 use tokio::time::sleep;
 
 /// Runs until the task is dropped.

@@ -142,7 +142,7 @@ impl Members {
     fn listening_time(&self, formation: &Formation) -> Duration {
         let peer: Result<SocketAddr, _> = self.identity().me().peer.parse();
         let is_single = formation.join.is_empty() && peer.is_ok_and(|peer| peer.ip().is_loopback());
-        if is_single { Duration::ZERO } else { 3 * self.replica.timing.call_back() }
+        if is_single { Duration::ZERO } else { self.replica.timing.listening() }
     }
 
     /// Whether this replica is part of a cluster that exists.

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use canary::Canary;
-use client::link::fetcher::Fetched;
+use client::read::barrier::Barrier;
+use client::read::fetcher::Fetched;
 use client::route::reads::{Prefetched, is_elsewhere};
 use client::route::router::Router;
 use client::route::target::Target;
@@ -17,7 +18,6 @@ use client::write::queue::Source;
 use client::write::writer::Writer;
 use consensus::lead::Lead;
 use consensus::lead::admission::is_essential;
-use consensus::read::barrier::Barrier;
 use consensus::read::evictions::Evictions;
 use engine::{
     Backend, Command, EngineStats, Full, Listing, Lookup, Part, Scope, Share, Unavailable,

@@ -4,7 +4,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::write::proposer::Proposer;
+use client::dispatch::Dispatcher;
+use client::dispatch::driver::Driver;
 use consensus::apply::applied::AppliedIndex;
 use consensus::apply::applier::Applier;
 use consensus::raft::StartError;
@@ -17,12 +18,12 @@ use consensus::raft::state_machine::StateMachine;
 use consensus::raft::storage::Storage;
 use consensus::raft::storage::snapshot_file::LoadedSnapshot;
 use consensus::raft::view::RaftView;
-use consensus::read::barrier::BarrierKeeper;
 use consensus::time::clock::ClusterClock;
 use futures_util::{FutureExt, Stream, StreamExt};
 use tokio::runtime::Handle;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 use tonic::transport::Server;
 use transport::env::random;
 use transport::env::world::{Listener, World};
@@ -31,7 +32,7 @@ use transport::peer::channels::{Channels, WINDOW_LEN};
 use transport::peer::identity::Identity;
 use transport::peer::leader::Leader;
 use transport::peer::member::{Member, ReplicaId};
-use transport::peer::own_connection;
+use transport::peer::own_call::OwnCall;
 use transport::peer::refusals::Refusals;
 use transport::peer::stream::PeerStream;
 
@@ -52,6 +53,7 @@ use crate::node::config::NodeConfig;
 use crate::node::life::{NodeState, watch_life};
 use crate::recover::image::RecoveryImage;
 use crate::service::cluster::ClusterService;
+use crate::service::cluster::forward::RELAYS_MAX;
 use crate::service::door::Door;
 use crate::service::gate::Gate;
 
@@ -265,11 +267,12 @@ async fn recall_cluster(members: &Members, storage: &Storage, join: &[String]) {
 fn spawn_duties(tasks: &mut JoinSet<()>, node: &Node, config: &NodeConfig) {
     let Parts { barrier, lead, reporter, writer, .. } = &*node.client.parts;
     let (members, forward) = (&node.members, node.forward());
-    let (batcher, applied) = (Arc::clone(&writer.batcher), &members.replica.applied);
-    let (copy, barrier) = (Some(Arc::clone(applied) as _), Arc::clone(barrier));
-    tasks.spawn(Proposer::new(batcher, forward.clone(), copy).run().boxed());
-    tasks.spawn(verify_clock(Arc::clone(&members.replica), Arc::clone(&barrier)).boxed());
-    tasks.spawn(BarrierKeeper::new(barrier, Arc::clone(applied), forward).run().boxed());
+    let Replica { channels, timing, applied, leader, .. } = &*members.replica;
+    let (identity, copy) = (Arc::clone(&channels.identity), Arc::clone(applied));
+    let queues = (Arc::clone(&writer.batcher), Arc::clone(barrier));
+    let dispatcher = Dispatcher::of_member(identity, *timing, queues, copy, Instant::now());
+    tasks.spawn(Driver::follow(dispatcher, forward, leader.clone()).boxed());
+    tasks.spawn(verify_clock(Arc::clone(&members.replica), Arc::clone(barrier)).boxed());
     let (replica, limits) = (|| Arc::clone(&members.replica), config.log_limits);
     match &node.storage.disk {
         None => {
@@ -333,6 +336,7 @@ impl Node {
             barrier: Arc::clone(barrier),
             home: Arc::clone(&self.client.parts) as _,
             runtime: self.runtime.clone(),
+            relays: Arc::new(Semaphore::new(RELAYS_MAX)),
         };
         let raft = RaftService { replica: Arc::clone(&members.replica) };
         Gate { members: Arc::clone(members), raft, cluster }
@@ -345,10 +349,10 @@ async fn serve_peers(
 ) {
     let of_calls = door.clone();
     let streams = streams.filter_map(move |Ok(stream)| {
-        if !own_connection::begins(&stream) {
+        if !OwnCall::begins(&stream) {
             return std::future::ready(Some(Ok::<_, Infallible>(stream)));
         }
-        tokio::spawn(own_connection::serve(stream, of_calls.clone()).boxed());
+        tokio::spawn(of_calls.clone().serve_own(stream).boxed());
         std::future::ready(None)
     });
     let served = Server::builder()

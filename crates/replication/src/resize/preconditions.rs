@@ -1,6 +1,6 @@
 //! The conditions under which a move begins. Each error is a sentence for the operator.
 
-use client::link::lookout::part_from;
+use client::dispatch::view::part_from;
 use client::link::survey::Survey;
 use engine::{Holder, KeyMap};
 

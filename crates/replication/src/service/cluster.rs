@@ -3,18 +3,16 @@
 
 use std::sync::Arc;
 
+use client::read::barrier::Barrier;
 use client::route::target::Target;
 use consensus::lead::Lead;
 use consensus::raft::peers::Removal;
-use consensus::read::barrier::Barrier;
-use futures_util::{Stream, StreamExt};
 use tokio::runtime::Handle;
-use tonic::{Request, Response, Status};
+use tokio::sync::Semaphore;
+use tonic::{Request, Status};
 use transport::env::fatal::Fatal;
-use transport::forward::stream::LeadersEnd;
 use transport::pb;
-use transport::peer::call::Messages;
-use transport::peer::channels::{CalledBy, versions, write_clock, write_versions};
+use transport::peer::channels::CalledBy;
 use transport::peer::leader::Leader;
 use transport::peer::member::member_from;
 use transport::peer::refusals::RefusalKind;
@@ -30,6 +28,7 @@ use crate::members::join::unreachable;
 use crate::status::Reporter;
 
 mod agents;
+pub(crate) mod forward;
 
 /// The service `Cluster` of `proto/peer.proto`; cheap to clone.
 #[derive(Clone)]
@@ -42,6 +41,8 @@ pub(crate) struct ClusterService {
     pub(crate) home: Arc<dyn Target>,
     /// The runtime of the raft thread.
     pub(crate) runtime: Handle,
+    /// Limits the streams that this follower passes on to its leader.
+    pub(crate) relays: Arc<Semaphore>,
 }
 
 impl ClusterService {
@@ -241,32 +242,6 @@ impl ClusterService {
             Err(MemberError::Undecided(why)) => R::Undecided(why),
         };
         Ok(pb::ChangeMemberReply { result: Some(result) })
-    }
-
-    pub(crate) async fn forward(
-        &self,
-        request: Request<Messages<pb::ForwardRequest>>,
-    ) -> Result<Response<impl Stream<Item = Result<pb::ForwardReply, Status>> + use<>>, Status>
-    {
-        self.check_member(&request)?;
-        if is_agent(&request) && self.reporter.is_stale() {
-            return Err(Status::unavailable("this cluster may have been written off"));
-        }
-        let CalledBy(from) = CalledBy::of(&request)?;
-        let theirs = versions(request.metadata().as_ref());
-        let finds_outcomes = !is_agent(&request) && theirs.is_some_and(|theirs| 2 <= theirs.max);
-        let hears_progress = theirs.is_some_and(|theirs| 4 <= theirs.max);
-        let is_restricted = request.extensions().get::<Caller>().is_some_and(Caller::is_restricted);
-        let requests = request.into_inner();
-        let (mut end, replies) =
-            LeadersEnd::of_peer(requests, from, finds_outcomes, hears_progress, is_restricted);
-        let replica = Arc::clone(&self.lead.replica);
-        end.requests = end.requests.inspect(move |_| replica.leading.quiet.end()).boxed();
-        self.runtime.spawn(self.lead.clone().serve(end));
-        let mut reply = Response::new(replies.map(Ok));
-        write_versions(reply.metadata_mut());
-        write_clock(reply.metadata_mut(), self.lead.replica.clock.for_peers());
-        Ok(reply)
     }
 
     pub(crate) async fn move_leader(

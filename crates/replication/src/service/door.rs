@@ -15,7 +15,8 @@ use tonic::body::Body;
 use tower_service::Service;
 use transport::env::loading::Loading;
 use transport::pb;
-use transport::peer::stream::Caller;
+use transport::peer::own_call::OwnCall;
+use transport::peer::stream::{Caller, PeerStream};
 
 use crate::service::gate::{Gate, undated};
 
@@ -37,11 +38,25 @@ impl Door {
         {
             return Ok(undated(Status::aborted(progress).into_http()));
         }
-        let opened = async { self.gate.wait_for(Option::is_some).await.ok()?.clone() };
-        match timeout(self.patience, opened).await {
-            Ok(Some(mut gate)) => gate.call(request).await,
-            Ok(None) | Err(_) => Ok(undated(Status::deadline_exceeded("not started").into_http())),
+        match self.opened().await {
+            Ok(mut gate) => gate.call(request).await,
+            Err(status) => Ok(undated(status.into_http())),
         }
+    }
+
+    /// Serves the call of a connection that does not speak HTTP/2.
+    pub(crate) async fn serve_own(mut self, stream: PeerStream) {
+        let Some(call) = OwnCall::accept(stream).await else { return };
+        match self.opened().await {
+            Ok(gate) => gate.serve_own(call).await,
+            Err(status) => call.refuse(status).await,
+        }
+    }
+
+    async fn opened(&mut self) -> Result<Gate, Status> {
+        let opened = async { self.gate.wait_for(Option::is_some).await.ok()?.clone() };
+        let gate = timeout(self.patience, opened).await.ok().flatten();
+        gate.ok_or_else(|| Status::deadline_exceeded("not started"))
     }
 }
 

@@ -16,13 +16,15 @@ use std::task::{Context as TaskContext, Poll};
 use consensus::raft::check::PADDING_LEN_MAX;
 use consensus::raft::serve::RaftService;
 use futures_util::FutureExt;
-use http::{HeaderMap, HeaderValue, Request, Response};
+use http::{Extensions, HeaderMap, HeaderValue, Request, Response};
 use tonic::Status;
 use tonic::body::Body;
 use tower_service::Service;
 use transport::pb;
 use transport::peer::channels::{CalledBy, Envelope, versions};
-use transport::peer::member::ReplicaId;
+use transport::peer::leader::Leader;
+use transport::peer::member::{Peer, ReplicaId};
+use transport::peer::own_call::OwnCall;
 use transport::peer::refusals::RefusalKind;
 use transport::peer::stream::Caller;
 use transport::peer::version::Versions;
@@ -98,18 +100,81 @@ impl Gate {
             path if path == pb::MOVE_LEADER.path => {
                 pb::MOVE_LEADER.reply(request, small, |it| cluster.move_leader(it)).await
             }
-            _ => Status::unimplemented("this version does not know the call").into_http(),
+            _ => unknown_call().into_http(),
         }
     }
 
-    fn admit(&self, request: &mut Request<Body>) -> Result<(), Refused> {
-        let headers = request.headers();
+    /// Serves a call that has a connection of its own.
+    pub(crate) async fn serve_own(self, mut call: OwnCall) {
+        let leader = self.leader_to_relay_to(&call);
+        let to = leader.as_ref().map_or(self.members.identity().id, |leader| leader.id);
+        if let Err(status) = self.admit(&call.path, &call.metadata, &mut call.extensions, to) {
+            return call.refuse(status).await;
+        }
+        let Self { raft, cluster, .. } = &self;
+        match (call.path.as_str(), leader) {
+            (_, Some(leader)) => cluster.relay(call, &leader).await,
+            (path, _) if path == pb::FORWARD.path => cluster.forward_own(call, LARGE_LEN_MAX),
+            (path, _) if path == pb::APPEND.path => {
+                let (requests, replies) = call.split(LARGE_LEN_MAX);
+                replies.send_all(raft.append(requests).await).await;
+            }
+            (path, _) if path == pb::READ.path => {
+                let (requests, replies) = call.split(SMALL_LEN_MAX);
+                replies.send_all(cluster.read(requests).await).await;
+            }
+            (path, _) if path == pb::LIST.path => {
+                let (requests, replies) = call.split(SMALL_LEN_MAX);
+                replies.send_all(cluster.list(requests).await).await;
+            }
+            _ => call.refuse(unknown_call()).await,
+        }
+    }
+
+    /// This follower's leader, if an agent has brought a stream of batches for it.
+    fn leader_to_relay_to(&self, call: &OwnCall) -> Option<Arc<Peer>> {
+        let Leader::Peer(leader) = self.members.replica.leader.current() else { return None };
+        let is_agent = call.extensions.get::<Caller>().is_some_and(Caller::is_agent);
+        let is_for_it = Envelope::read(&call.metadata)?.to == leader.id;
+        (is_agent && is_for_it && call.path == pb::FORWARD.path).then_some(leader)
+    }
+
+    /// Checks a call for the replica `to`, and adds the caller to `extensions`. Logs a refusal.
+    fn admit(
+        &self,
+        path: &str,
+        headers: &HeaderMap,
+        extensions: &mut Extensions,
+        to: ReplicaId,
+    ) -> Result<(), Status> {
+        let called_by =
+            self.check(path, headers, extensions.get(), to).map_err(|(kind, status)| {
+                // The cluster calls a joining node before that node has learned the members.
+                if self.members.identity().cluster() != 0 || kind != RefusalKind::Envelope {
+                    let (refusals, why) =
+                        (&self.members.replica.channels.refusals, status.message());
+                    refusals.log(kind, format_args!("call {path} refused: {why}"));
+                }
+                status
+            });
+        if let Some(called_by) = called_by? {
+            extensions.insert(called_by);
+        }
+        Ok(())
+    }
+
+    fn check(
+        &self,
+        path: &str,
+        headers: &HeaderMap,
+        caller: Option<&Caller>,
+        to: ReplicaId,
+    ) -> Result<Option<CalledBy>, Refused> {
         check_version(headers)?;
-        let Some(caller) = request.extensions().get::<Caller>() else {
+        let Some(caller) = caller else {
             let why = Status::internal("the connection has no caller");
             return Err((RefusalKind::Name, why));
         };
-        let path = request.uri().path();
         if caller.is_agent() && !AGENTS.contains(&path) {
             let why = Status::permission_denied("the call is not for agents");
             return Err((RefusalKind::Name, why));
@@ -117,26 +182,24 @@ impl Gate {
         // Agents ask for the status to learn the members of the cluster, so they have no envelope
         // yet.
         if OPEN.contains(&path) || caller.is_agent() && path == pb::STATUS.path {
-            return Ok(());
+            return Ok(None);
         }
-        let envelope = self.check_envelope(headers)?;
+        let envelope = self.check_envelope(headers, to)?;
         self.check_name(caller, envelope.from)?;
-        if request.uri().path().starts_with(RAFT) {
+        if path.starts_with(RAFT) {
             self.check_replica(caller, envelope.from)?;
             self.members.note_caller(envelope.from);
         }
-        request.extensions_mut().insert(CalledBy(envelope.from));
-        Ok(())
+        Ok(Some(CalledBy(envelope.from)))
     }
 
-    /// Checks that the call is for this replica in this cluster.
-    fn check_envelope(&self, headers: &HeaderMap) -> Result<Envelope, Refused> {
+    /// Checks that the call is for the replica `id` in this cluster.
+    fn check_envelope(&self, headers: &HeaderMap, id: ReplicaId) -> Result<Envelope, Refused> {
         let refused = |status| Err((RefusalKind::Envelope, status));
         let Some(envelope) = Envelope::read(headers) else {
             return refused(Status::invalid_argument("the call has no raftcached envelope"));
         };
-        let identity = self.members.identity();
-        let (id, cluster) = (identity.id, identity.cluster());
+        let cluster = self.members.identity().cluster();
         if envelope.to != id {
             let why = format!("the call is for replica {}, this is replica {id}", envelope.to);
             return refused(Status::not_found(why));
@@ -189,6 +252,10 @@ impl Gate {
     }
 }
 
+fn unknown_call() -> Status {
+    Status::unimplemented("this version does not know the call")
+}
+
 fn check_version(headers: &HeaderMap) -> Result<(), Refused> {
     let Some(theirs) = versions(headers) else {
         let why = Status::failed_precondition("the call has no version of the peer protocol");
@@ -209,20 +276,12 @@ impl Service<Request<Body>> for Gate {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        if let Err((kind, status)) = self.admit(&mut request) {
-            // The cluster calls a joining node before that node has learned the members.
-            if self.members.identity().cluster() != 0 || kind != RefusalKind::Envelope {
-                let (path, why) = (request.uri().path(), status.message());
-                self.members
-                    .replica
-                    .channels
-                    .refusals
-                    .log(kind, format_args!("call {path} refused: {why}"));
-            }
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let ((mut head, body), id) = (request.into_parts(), self.members.identity().id);
+        if let Err(status) = self.admit(head.uri.path(), &head.headers, &mut head.extensions, id) {
             return Box::pin(std::future::ready(Ok(undated(status.into_http()))));
         }
-        Box::pin(self.clone().answer(request).map(undated).map(Ok))
+        Box::pin(self.clone().answer(Request::from_parts(head, body)).map(undated).map(Ok))
     }
 }
 

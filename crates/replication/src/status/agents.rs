@@ -5,10 +5,11 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use client::link::survey::first_reply;
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use transport::pb;
-use transport::peer::leader::Leader;
+use transport::peer::member::{Member, Peer, ReplicaId};
 
 use crate::status::{AgentStatus, Rates, Reporter};
 
@@ -35,6 +36,7 @@ impl Agents {
                 version: printable(&said.version),
                 reached: printable_all(&said.reached),
                 unreached: printable_all(&said.unreached),
+                misses: printable_all(&said.misses),
                 address,
                 ..said
             },
@@ -42,7 +44,7 @@ impl Agents {
             Err(_) if PROTOCOL_OF_REPORTS <= protocol => return,
             Err(_) => AgentStatus { name: address.clone(), address, ..AgentStatus::default() },
         };
-        let key = [&status.name, &status.address, &status.client].map(String::clone);
+        let key = key_of(&status);
         let mut agents = self.0.lock();
         if AGENTS_MAX <= agents.len() {
             agents.retain(|_, report| report.is_recent());
@@ -79,7 +81,8 @@ impl Report {
 }
 
 impl Reporter {
-    /// The leader's agents, because the leader gets each report; this node's, if it does not reply.
+    /// The agents that have called any member. The leader has the newest report of each agent
+    /// that reaches it.
     pub(crate) async fn gather_agents(&self) -> Vec<AgentStatus> {
         let replica = &self.members.replica;
         // Agents call only the clusters of the map.
@@ -89,15 +92,29 @@ impl Reporter {
             let reply = first_reply(self.outside(), &peers, request, replica.timing.call()).await;
             return reply.as_ref().and_then(agents_in).unwrap_or_default();
         }
-        if let Leader::Peer(leader) = replica.leader.current()
-            && let request = (pb::StatusRequest { wants_agents: true, ..Default::default() })
-            && let Ok(reply) = replica.channels.status_with(&leader, request).await
-            && let Some(agents) = agents_in(&reply)
-        {
-            return agents;
-        }
-        self.agents.list()
+        let view = replica.view();
+        let mut members: Vec<_> = view.members().collect();
+        members.sort_by_key(|(id, _)| Some(*id) == view.leader());
+        let ask = async |(id, member): (ReplicaId, &Member)| {
+            if id == view.id() {
+                return Some(self.agents.list());
+            }
+            let request = pb::StatusRequest { wants_agents: true, ..Default::default() };
+            let peer = Peer { id, member: member.clone() };
+            agents_in(&replica.channels.status_with(&peer, request).await.ok()?)
+        };
+        let lists = join_all(members.into_iter().map(ask)).await;
+        let mut all: Vec<_> = lists.into_iter().flatten().flatten().collect();
+        let leader = view.leader().and_then(|id| view.member(id));
+        all.sort_by_key(|agent| leader.is_some_and(|leader| agent.misses.contains(&leader.peer)));
+        // The last report of each agent stays.
+        let all = all.into_iter().map(|agent| (key_of(&agent), agent));
+        all.collect::<BTreeMap<_, _>>().into_values().collect()
     }
+}
+
+fn key_of(agent: &AgentStatus) -> [String; 3] {
+    [&agent.name, &agent.address, &agent.client].map(String::clone)
 }
 
 /// The agents that `reply` lists; `None` if its node is too old to list them.

@@ -31,6 +31,7 @@ impl Reporter {
         let (mut status, (keys, agents)) = tokio::join!(self.gather_own(), others);
         status.agents = agents;
         keys.into_iter().for_each(|keys| status.add_keys(keys));
+        status.notes.extend(status.missed_nodes());
         status
     }
 

@@ -3,7 +3,7 @@
 use engine::ALL_PPM;
 
 use crate::status::keys::RECEIVER_IS_FULL;
-use crate::status::{ClusterStatus, HolderStatus, KeysStatus, Severity, percent};
+use crate::status::{ClusterStatus, HolderStatus, KeysStatus, NodeStatus, Severity, percent};
 
 impl ClusterStatus {
     /// The other clusters that share the keys and have reported their nodes, with their addresses.
@@ -82,6 +82,25 @@ impl ClusterStatus {
             self.worsen(Severity::Degraded, format!("DEGRADED: {note}"));
             self.notes.extend((!self.verdict.ends_with(&note)).then_some(note));
         }
+    }
+
+    /// A note for each voter that is up, and that agents cannot reach.
+    pub(super) fn missed_nodes(&self) -> Vec<String> {
+        let clusters = self.others().map(|(_, status)| status).chain([self]);
+        let voters = clusters.flat_map(|it| &it.nodes).filter(|it| it.voter && it.state != "down");
+        let note = |NodeStatus { name, peer, .. }: &NodeStatus| {
+            let agents = self.agents.iter().filter(|agent| agent.misses.contains(peer));
+            let agents: Vec<_> =
+                agents.map(|it| format!("agent {} ({})", it.name, it.address)).collect();
+            (!agents.is_empty()).then(|| {
+                format!(
+                    "{} cannot reach {name} at {peer}: check the firewall; while {name} leads, \
+                     requests take a detour through a follower",
+                    some_of(&agents)
+                )
+            })
+        };
+        voters.filter_map(note).collect()
     }
 
     /// Takes `verdict` if it is worse. A verdict of this cluster that it replaces becomes a note.

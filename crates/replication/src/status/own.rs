@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use transport::pb;
 use transport::peer::member::ReplicaId;
+use transport::peer::version::Versions;
 
 use crate::members::Members;
 use crate::status::ClientFigures;
@@ -85,7 +86,7 @@ impl Reporter {
     pub(crate) fn awaits_map(&self) -> bool {
         let Replica { reader, timing, .. } = &*self.members.replica;
         let Options { named, waits_for_map, .. } = self.options;
-        let listens = waits_for_map || named != 0 && self.started_at.elapsed() < timing.call_back();
+        let listens = waits_for_map || named != 0 && self.started_at.elapsed() < timing.listening();
         !self.serving.load(Ordering::Acquire)
             && (listens || self.members.waiting.replaces_holder(self.members.identity().cluster()))
             && reader.share().is_none()
@@ -167,6 +168,7 @@ impl Reporter {
             forms_alone: !identity.on_disk
                 && self.members.waiting.needs_nobody.load(Ordering::Relaxed),
             forgets_map: !identity.on_disk && !self.options.waits_for_map,
+            protocol: Versions::OURS.max,
             move_obstacle: self.moves.obstacle.lock().unwrap_or_default().to_owned(),
         }
     }

@@ -6,14 +6,14 @@ use replication::status::ClusterStatus;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::service::{Outage, allow, names};
+use super::service::{allow, names};
 use super::{Run, text};
 use crate::cluster::TICK_US;
 use crate::faults::has_usable_links;
-use crate::known::{Breach, Promise};
 use crate::network::HostId;
 use crate::plan::{Fault, Name};
 use crate::process::poll_task;
+use crate::promise::Promise;
 use crate::scenario::Storage;
 
 impl Run {
@@ -65,7 +65,9 @@ impl Run {
             host.ask(|node| async move { timeout(READY_WITHIN, node.is_ready()).await })
         });
         let agent = cluster.agent.iter().map(|agent| {
-            agent.ask(|agent| async move { timeout(READY_WITHIN, agent.reaches_cluster()).await })
+            agent.ask(|agent| async move {
+                timeout(READY_WITHIN, agent.readiness()).await.map(|it| it.is_ok())
+            })
         });
         let asked: Vec<_> = (0..).zip(nodes.chain(agent)).collect();
         let mut ready = Vec::new();
@@ -81,8 +83,7 @@ impl Run {
         if let Some(why) = failures.values().next() {
             let endpoints: Vec<_> = failures.keys().copied().collect();
             let text = format!("ready, but {why}: {}", names(&self.site().cluster, &endpoints));
-            self.report(&Breach { promise: Promise::Readiness, endpoints, text })?;
-            return Ok(Vec::new());
+            return Err(self.breach(Promise::Readiness, &text));
         }
         Ok(ready)
     }
@@ -159,10 +160,10 @@ impl Run {
             return Ok(());
         }
         self.tested.insert(promise);
-        let Some(Outage { endpoints, text }) = outage else { return Ok(()) };
+        let Some(text) = outage else { return Ok(()) };
         let text =
             format!("{because}, but without {}, {text}", names(&self.site().cluster, &stopped));
-        self.report(&Breach { promise, endpoints, text })
+        Err(self.breach(promise, &text))
     }
 
     /// Checks that the first cluster says OK at the latest [`ALL_CLEAR_US`] after it has become whole.
@@ -179,7 +180,7 @@ impl Run {
             if due_us <= self.now_us {
                 let text =
                     format!("the cluster is healthy, but {:?} says `{verdict}`", Name(asked));
-                return self.report(&Breach { promise: Promise::AllClear, endpoints: nodes, text });
+                return Err(self.breach(Promise::AllClear, &text));
             }
             (0..LOOK_EVERY_US / TICK_US).try_for_each(|_| self.step(false))?;
         }

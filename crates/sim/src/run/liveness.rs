@@ -3,12 +3,12 @@
 //!
 //! Source: the liveness mode of TigerBeetle's simulator.
 
-use super::service::{Outage, allow, names};
+use super::service::{allow, names};
 use super::{Run, text};
 use crate::cluster::{Cluster, TICK_US};
-use crate::known::{Breach, Promise};
 use crate::network::HostId;
 use crate::plan::{Fault, Name};
+use crate::promise::Promise;
 use crate::rng::Draw;
 use crate::site::Site;
 
@@ -48,9 +48,9 @@ impl Run {
         }
         let healed = names(cluster, &endpoints);
         self.tested.insert(Promise::Recovery);
-        let Some(Outage { endpoints, text }) = outage else { return Ok(()) };
+        let Some(text) = outage else { return Ok(()) };
         let text = format!("{healed} can talk, but {text}");
-        self.report(&Breach { promise: Promise::Recovery, endpoints, text })
+        Err(self.breach(Promise::Recovery, &text))
     }
 
     /// Checks that a group with enough machines gets all its voters within [`RENEWAL_US`].
@@ -67,11 +67,7 @@ impl Run {
             let Some(missing) = site.unmet_condition() else { return Ok(()) };
             if due_us <= now_us {
                 let text = format!("all faults have ended, but {missing}");
-                return self.report(&Breach {
-                    promise: Promise::AllVoters,
-                    endpoints: Vec::new(),
-                    text,
-                });
+                return Err(self.breach(Promise::AllVoters, &text));
             }
             (0..LOOK_EVERY_US / TICK_US).try_for_each(|_| self.step(false))?;
         }

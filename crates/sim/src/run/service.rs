@@ -10,12 +10,7 @@ use crate::client::Probe;
 use crate::cluster::{Cluster, TICK_US};
 use crate::network::{HostId, WINDOW_LEN};
 use crate::plan::Name;
-
-/// Endpoints that have not served in time, and the first one's reason.
-pub(super) struct Outage {
-    pub(super) endpoints: Vec<HostId>,
-    pub(super) text: String,
-}
+use crate::scenario::Load;
 
 /// One endpoint under observation.
 struct Watched {
@@ -33,7 +28,7 @@ impl Run {
         endpoints: &[HostId],
         within_us: u64,
         hold_us: u64,
-    ) -> Result<Option<Outage>, String> {
+    ) -> Result<Option<String>, String> {
         let (due_us, ms) = (self.now_us + within_us, within_us / 1000);
         let watch = |at: &HostId| {
             let trouble = "a request gets no reply".to_owned();
@@ -54,16 +49,18 @@ impl Run {
             if newest != term.0 {
                 term = (newest, now_us);
             }
+            if due_us < now_us && watched.iter().any(|it| it.served_us.is_some()) {
+                watched
+                    .retain(|it| it.served_us.is_some() || !cannot_keep_up(cluster, it.probe.at));
+            }
             let failing: Vec<_> = watched.iter().filter(|it| it.served_us.is_none()).collect();
             if let Some(first) = failing.first().filter(|_| due_us < now_us) {
                 let endpoints: Vec<_> = failing.iter().map(|it| it.probe.at).collect();
                 let (names, why) = (names(cluster, &endpoints), &first.trouble);
-                let text = format!("no service on {names} after {ms} ms: {why}");
-                return Ok(Some(Outage { endpoints, text }));
+                return Ok(Some(format!("no service on {names} after {ms} ms: {why}")));
             }
             if due_us < term.1 && hold_us != 0 {
-                let text = format!("term {newest} begins after more than {ms} ms");
-                return Ok(Some(Outage { endpoints: endpoints.to_vec(), text }));
+                return Ok(Some(format!("term {newest} begins after more than {ms} ms")));
             }
             let has_held = |it: &Watched| {
                 let since_us = |first: u64| if hold_us == 0 { first } else { first.max(term.1) };
@@ -106,6 +103,16 @@ impl Watched {
             None => {}
         }
     }
+}
+
+/// Whether `host` has a node whose copy cannot follow a leader that serves others: the link between
+/// them is cut, or a flood takes all the CPU time that it needs to catch up. Agents have no copy.
+fn cannot_keep_up(cluster: &Cluster, host: HostId) -> bool {
+    let Some(node) = cluster.hosts.get(host).and_then(|host| host.node()) else { return false };
+    let (network, setup, view) = (&cluster.network, &cluster.setup, node.view());
+    let is_cut = |leader| network.is_cut(host, leader) || network.is_cut(leader, host);
+    let is_saturated = setup.load == Load::Flood && setup.nanos_per_byte != 0;
+    cluster.leader().is_some_and(is_cut) || is_saturated && view.applied < view.committed
 }
 
 /// Microseconds for something that takes `time` on fast machines with the default timeouts. Adds

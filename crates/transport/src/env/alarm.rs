@@ -7,7 +7,9 @@
 //! machine and back, and wake a thread twice for each wait of some milliseconds. A timer of the
 //! kernel does neither.
 
+use std::future::poll_fn;
 use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use rustix::time::{
@@ -45,17 +47,29 @@ impl Alarm {
 
     /// Returns at `until`, or at once if that has passed.
     pub async fn wait(&mut self, until: Instant) {
-        while Instant::now() < until {
+        poll_fn(|context| self.poll_wait(until, Instant::now(), context)).await;
+    }
+
+    /// As [`Alarm::wait`], for a caller that has just read the clock.
+    pub fn poll_wait(
+        &mut self,
+        until: Instant,
+        mut now: Instant,
+        context: &mut Context<'_>,
+    ) -> Poll<()> {
+        while now < until {
             match self {
-                Self::Precise(precise) => precise.wait(until).await,
+                Self::Precise(precise) => ready!(precise.poll_wait(until, now, context)),
                 Self::Coarse(timer) => {
                     if timer.is_elapsed() || until < timer.deadline() {
                         timer.as_mut().reset(until);
                     }
-                    timer.as_mut().await;
+                    ready!(timer.as_mut().poll(context));
                 }
             }
+            now = Instant::now();
         }
+        Poll::Ready(())
     }
 }
 
@@ -67,10 +81,10 @@ impl Precise {
     }
 
     /// May return before `until`.
-    async fn wait(&mut self, until: Instant) {
+    fn poll_wait(&mut self, until: Instant, now: Instant, context: &mut Context<'_>) -> Poll<()> {
         if self.rings_at.is_none_or(|at| until < at || at + EARLY_MAX < until) {
             // A time of zero would stop the timer.
-            let left = until.saturating_duration_since(Instant::now()).max(Duration::from_nanos(1));
+            let left = until.saturating_duration_since(now).max(Duration::from_nanos(1));
             let tv_sec = i64::try_from(left.as_secs()).unwrap_or(i64::MAX);
             let it_value = Timespec { tv_sec, tv_nsec: left.subsec_nanos().into() };
             let once = Itimerspec { it_interval: Timespec { tv_sec: 0, tv_nsec: 0 }, it_value };
@@ -78,10 +92,11 @@ impl Precise {
             let _ = timerfd_settime(&self.timer, TimerfdTimerFlags::empty(), &once);
             self.rings_at = Some(until);
         }
-        let _ = self.timer.readable().await;
+        let _ = ready!(self.timer.poll_read_ready(context));
         if self.timer.try_read(&mut [0; 8]).is_ok() {
             self.rings_at = None;
         }
+        Poll::Ready(())
     }
 }
 
@@ -132,7 +147,8 @@ mod tests {
 
             let until = Instant::now() + EARLY_MAX;
             let Alarm::Precise(precise) = &mut alarm else { panic!("no timerfd") };
-            precise.wait(until - EARLY_MAX / 2).now_or_never();
+            poll_fn(|context| precise.poll_wait(until - EARLY_MAX / 2, Instant::now(), context))
+                .now_or_never();
             let left = rustix::time::timerfd_gettime(&precise.timer).unwrap().it_value;
             assert!(Duration::try_from(left).unwrap() <= EARLY_MAX / 2, "set to the earlier time");
 

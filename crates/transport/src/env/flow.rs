@@ -39,14 +39,14 @@ impl ByteWindow {
 
     /// The state to pass to [`Self::deliver`] for a message that leaves now.
     #[inline]
-    pub fn depart(&self) -> Departure {
-        Departure { at: Instant::now(), delivered: self.delivered }
+    pub fn depart(&self, now: Instant) -> Departure {
+        Departure { at: now, delivered: self.delivered }
     }
 
     /// Notes the end of an exchange that carried `len` bytes.
-    pub fn deliver(&mut self, departure: Departure, len: usize) {
+    pub fn deliver(&mut self, departure: Departure, len: usize, now: Instant) {
         self.delivered += len as u64;
-        let (took, bytes) = (departure.at.elapsed(), self.delivered - departure.delivered);
+        let (took, bytes) = (now - departure.at, self.delivered - departure.delivered);
         // Only a light load may raise the idle time, or the window would follow its own queue.
         let idle = match self.idle {
             Some(idle) if idle < took && bytes <= WINDOW_MIN as u64 => (idle * 3 + took) / 4,
@@ -92,29 +92,24 @@ impl Progress {
     }
 
     /// Records that bytes have moved now.
-    pub fn note(&self) {
-        let (mut moves, now) = (self.moves.lock(), Instant::now());
+    pub fn note(&self, now: Instant) {
+        let mut moves = self.moves.lock();
         let earlier = moves.filter(|moves| now <= moves.last + self.budget);
         *moves = Some(Moves { first: earlier.map_or(now, |moves| moves.first), last: now });
     }
 
-    /// Forgets all moves.
-    pub fn clear(&self) {
-        *self.moves.lock() = None;
-    }
-
     /// Notes a finished exchange of `len` bytes, if it was large enough to explain a wait.
     #[inline]
-    pub fn note_delivery(&self, len: usize) {
+    pub fn note_delivery(&self, len: usize, now: Instant) {
         if SMALL_LEN_MAX / 2 <= len {
-            self.note();
+            self.note(now);
         }
     }
 
     /// Whether bytes have moved within the last `period`.
     #[inline]
-    pub fn is_within(&self, period: Duration) -> bool {
-        self.moves.lock().is_some_and(|moves| moves.last.elapsed() <= period)
+    pub fn is_within(&self, period: Duration, now: Instant) -> bool {
+        self.moves.lock().is_some_and(|moves| now - moves.last <= period)
     }
 
     /// The time from which the budget of a request counts that waits for this transfer since `born`.
@@ -162,12 +157,15 @@ mod tests {
             while in_flight.len() * LEN < window.limit() {
                 free_at =
                     free_at.max(Instant::now()) + Duration::from_micros(LEN as u64 * 1000 / per_ms);
-                in_flight.push_back((window.depart(), free_at + Duration::from_millis(delay_ms)));
+                in_flight.push_back((
+                    window.depart(Instant::now()),
+                    free_at + Duration::from_millis(delay_ms),
+                ));
             }
             let (departure, due) = in_flight.pop_front().unwrap();
             sleep_until(due).await;
             took = departure.at.elapsed();
-            window.deliver(departure, LEN);
+            window.deliver(departure, LEN, Instant::now());
         }
         ((window.delivered - before) * 100 / (per_ms * 20_000), took)
     }
@@ -186,9 +184,9 @@ mod tests {
     async fn one_very_slow_transfer_closes_a_wide_window() {
         let mut window = ByteWindow::default();
         for (took_ms, want) in [(1, WINDOW_MAX), (1000, WINDOW_MIN)] {
-            let departure = window.depart();
+            let departure = window.depart(Instant::now());
             advance(Duration::from_millis(took_ms)).await;
-            window.deliver(departure, 1_000_000);
+            window.deliver(departure, 1_000_000, Instant::now());
             assert_eq!(window.limit(), want);
         }
     }
@@ -200,13 +198,13 @@ mod tests {
         for has_moved_before in [false, true] {
             let (progress, old) = (Progress::renewing(BUDGET), Instant::now());
             if has_moved_before {
-                progress.note();
+                progress.note(Instant::now());
             }
             advance(BUDGET / 2).await;
             let young = Instant::now();
             for _ in 0..3 {
                 advance(BUDGET * 3 / 4).await;
-                progress.note();
+                progress.note(Instant::now());
                 assert_eq!((progress.renew(old), progress.renew(young)), (old, Instant::now()));
             }
         }
@@ -216,13 +214,13 @@ mod tests {
     async fn progress_renews_a_budget_up_to_a_limit() {
         let (progress, born) = (Progress::renewing(BUDGET), Instant::now());
         advance(BUDGET).await;
-        progress.note_delivery(100);
+        progress.note_delivery(100, Instant::now());
         assert_eq!(progress.renew(born), born);
-        progress.note();
+        progress.note(Instant::now());
         assert_eq!(progress.renew(born), Instant::now());
         while born.elapsed() <= RENEWAL_MAX {
             advance(BUDGET).await;
-            progress.note();
+            progress.note(Instant::now());
         }
         assert_eq!(progress.renew(born), born + RENEWAL_MAX);
     }

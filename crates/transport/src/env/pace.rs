@@ -29,15 +29,13 @@ impl<T> Pace<T> {
     /// # Errors
     ///
     /// The time until which the dispatch is held, unless an answer or the end of a round releases it.
-    pub fn check(&mut self, unanswered: usize) -> Result<(), Instant> {
+    pub fn check(&mut self, unanswered: usize, now: Instant) -> Result<(), Instant> {
         let until = match unanswered {
-            0 if self.served.are_in_round() => {
-                *self.round_until.get_or_insert_with(|| Instant::now() + WAIT_MAX)
-            }
+            0 if self.served.are_in_round() => *self.round_until.get_or_insert(now + WAIT_MAX),
             ..FEW => return Ok(()),
             _ => self.left_at + WAIT_MAX,
         };
-        if Instant::now() < until { Err(until) } else { Ok(()) }
+        if now < until { Err(until) } else { Ok(()) }
     }
 
     /// Whether a dispatch waits for the threads that were served last, and these are done.
@@ -46,8 +44,8 @@ impl<T> Pace<T> {
     }
 
     /// Notes that a dispatch leaves with requests of the threads in `served`.
-    pub fn leave(&mut self, served: ThreadCells<T>) {
-        *self = Self { served, ..Self::default() };
+    pub fn leave(&mut self, served: ThreadCells<T>, now: Instant) {
+        *self = Self { served, left_at: now, round_until: None };
     }
 }
 
@@ -70,13 +68,13 @@ mod tests {
     async fn only_many_unanswered_requests_hold_a_dispatch_and_not_for_long() {
         let mut pace = Pace::<()>::default();
         tokio::time::advance(Duration::from_secs(1)).await;
-        pace.leave(ThreadCells::default());
+        pace.leave(ThreadCells::default(), Instant::now());
         let held = Err(Instant::now() + WAIT_MAX);
         assert_eq!(
-            [0, FEW - 1, FEW, 1000].map(|count| pace.check(count)),
+            [0, FEW - 1, FEW, 1000].map(|count| pace.check(count, Instant::now())),
             [Ok(()), Ok(()), held, held]
         );
         tokio::time::advance(WAIT_MAX).await;
-        assert_eq!(pace.check(1000), Ok(()));
+        assert_eq!(pace.check(1000, Instant::now()), Ok(()));
     }
 }

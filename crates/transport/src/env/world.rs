@@ -92,9 +92,9 @@ pub enum Wire {
 }
 
 /// A stream of bytes in both directions.
-pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait Duplex: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
+impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Duplex for T {}
 
 /// Directories, each a [`wal::Disk`].
 pub trait Files: Send + Sync {
@@ -189,15 +189,16 @@ impl Wire {
     }
 
     /// Registers the connection with the runtime of `handle`.
-    pub(crate) fn moved_to(self, handle: &Handle) -> io::Result<Self> {
-        match self {
+    pub(crate) fn move_to(&mut self, handle: &Handle) -> io::Result<()> {
+        *self = match std::mem::replace(self, Self::Other(Box::new(tokio::io::empty()))) {
             Self::Tcp(stream) => {
                 let stream = stream.into_std()?;
                 let _runtime = handle.enter();
-                Ok(Self::Tcp(TcpStream::from_std(stream)?))
+                Self::Tcp(TcpStream::from_std(stream)?)
             }
-            Self::Other(stream) => Ok(Self::Other(stream)),
-        }
+            Self::Other(stream) => Self::Other(stream),
+        };
+        Ok(())
     }
 }
 

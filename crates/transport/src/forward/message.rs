@@ -62,6 +62,8 @@ pub enum Reply {
     PartReceived,
     /// The sender's batches wait behind bytes that are moving.
     Progress,
+    /// The leader's cluster time.
+    Clock(UnixMillis),
 }
 
 /// The fate of a batch, as far as its sender must know.
@@ -166,6 +168,7 @@ impl From<Reply> for pb::ForwardReply {
             }
             Reply::PartReceived => What::PartReceived(true),
             Reply::Progress => What::Progress(true),
+            Reply::Clock(at) => What::Clock(at.0),
             Reply::Barrier { number, proof } => {
                 let proven = proof.is_some();
                 let (index, at) = proof.map_or((0, 0), |proof| (proof.index, proof.at.0));
@@ -177,6 +180,12 @@ impl From<Reply> for pb::ForwardReply {
 }
 
 impl Reply {
+    /// The bytes of the items in this reply.
+    pub fn item_bytes(&self) -> u64 {
+        let Self::Batch { verdict: Verdict::Done(outcomes), .. } = self else { return 0 };
+        outcomes.item_bytes()
+    }
+
     /// Reads a reply from another node.
     pub(crate) fn read(reply: pb::ForwardReply) -> Option<Self> {
         use pb::batch_reply::Result as R;
@@ -195,6 +204,7 @@ impl Reply {
             }
             What::PartReceived(_) => Some(Self::PartReceived),
             What::Progress(_) => Some(Self::Progress),
+            What::Clock(at) => Some(Self::Clock(UnixMillis(at))),
             What::Barrier(pb::BarrierReply { number, proven, index, at }) => {
                 let proof = proven.then_some(Proof { index, at: UnixMillis(at) });
                 Some(Self::Barrier { number, proof })

@@ -1,50 +1,59 @@
 //! A stream of batches and barriers to the leader, in this process or another.
 
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use engine::UnixMillis;
-use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
+use futures_util::{FutureExt, StreamExt};
 use tokio::sync::mpsc;
-use tokio::time::{Duration, Instant};
-use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::wrappers::{ReceiverStream, UnboundedReceiverStream};
 
-use crate::env::flow::Progress;
 use crate::forward::message::{Reply, Request};
 use crate::pb;
 use crate::peer::call::Messages;
 use crate::peer::channels::{Channels, read_clock, versions};
-use crate::peer::leader::{Leader, LeaderWatch};
-use crate::peer::member::ReplicaId;
+use crate::peer::exchange::{Exchange, Heard};
+use crate::peer::leader::Leader;
+use crate::peer::member::{Peer, ReplicaId};
+use crate::peer::version::Versions;
 
 /// Opens streams to the leader; cheap to clone.
 #[derive(Clone)]
 pub struct Forward {
     /// The connections to a leader in another process.
     pub channels: Arc<Channels>,
-    /// Tells where the next stream goes.
-    pub leader: LeaderWatch,
     /// Serves a stream on this node until either end is closed.
     pub serve_here: Arc<dyn Fn(LeadersEnd) -> BoxFuture<'static, ()> + Send + Sync>,
 }
 
-/// The sender's end of a stream.
-pub struct Stream {
-    requests: mpsc::Sender<Request>,
-    replies: Replies,
-    /// The leader's cluster time, and the local moment at which it came, if another process leads.
-    clock: Option<(UnixMillis, Instant)>,
-    /// Whether the leader knows [`Request::Part`].
-    pub takes_uploads: bool,
-    progress: Arc<Progress>,
+/// The way to a leader.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Route {
+    /// The leader.
+    pub to: Leader,
+    /// The follower that passes the stream on, if the sender cannot reach the leader.
+    pub via: Option<Arc<Peer>>,
 }
 
-enum Replies {
+/// What a leader says when a stream opens.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Greeting {
+    /// Its cluster time, if another process leads and knows it.
+    pub clock: Option<UnixMillis>,
+    /// Whether it knows [`Request::Part`].
+    pub takes_uploads: bool,
+}
+
+/// The sender's end of a stream. The sender limits its requests in flight.
+pub struct Stream(Ends);
+
+enum Ends {
     /// The task that waits for replies serves the leader's end: another task would be woken for
     /// each of them.
-    Here(mpsc::Receiver<Reply>, BoxFuture<'static, ()>),
-    Elsewhere(Box<Messages<pb::ForwardReply>>),
+    Here(mpsc::UnboundedSender<Request>, mpsc::Receiver<Reply>, BoxFuture<'static, ()>),
+    Elsewhere(Box<Exchange<pb::ForwardRequest, pb::ForwardReply>>),
 }
 
 /// The leader's end of a stream.
@@ -53,88 +62,83 @@ pub struct LeadersEnd {
     pub requests: BoxStream<'static, Request>,
     /// The way back to the sender.
     pub replies: mpsc::Sender<Reply>,
-    /// Whether the sender has a replica in which it finds the outcomes of a batch. Otherwise,
-    /// outcomes are sent, however large they are.
+    /// Who sends.
+    pub sender: Sender,
+}
+
+/// The replica or agent at the other end of a stream.
+#[derive(Debug, Clone, Copy)]
+pub struct Sender {
+    /// Its id, which is the origin of its batches.
+    pub id: ReplicaId,
+    /// The newest version of the peer protocol that it speaks.
+    pub protocol: u32,
+    /// Whether it has a replica in which it finds the outcomes of a batch. Otherwise, outcomes are
+    /// sent, however large they are.
     pub finds_outcomes: bool,
-    /// Whether the sender knows [`Reply::Progress`].
-    pub hears_progress: bool,
-    /// Whether the sender has only the rights of an agent's certificate.
+    /// Whether it has only the rights of an agent's certificate.
     pub is_restricted: bool,
-    /// The replica or agent at the other end.
-    pub sender: ReplicaId,
 }
 
 impl Forward {
-    /// Opens a stream to `leader`; `None` if it cannot be reached, or there is none. The stream
-    /// notes `progress` while its requests wait for bytes that are moving.
-    pub async fn open(&self, leader: &Leader, progress: &Arc<Progress>) -> Option<Stream> {
-        let (requests, outbound) = mpsc::channel(REQUESTS_MAX);
-        let outbound = ReceiverStream::new(outbound);
-        let (replies, clock, takes_uploads) = match leader {
+    /// Opens a stream; `None` if the leader cannot be reached, or there is none.
+    pub async fn open(&self, route: &Route) -> Option<(Stream, Greeting)> {
+        let link = &self.channels.leader_link;
+        let (ends, greeting) = match &route.to {
             Leader::Nobody => return None,
-            Leader::Me => {
-                self.channels.leader_link.restore();
-                let (replies, inbound) = mpsc::channel(REPLIES_MAX);
-                let serving = (self.serve_here)(LeadersEnd {
-                    requests: outbound.boxed(),
-                    replies,
-                    finds_outcomes: false,
-                    hears_progress: true,
-                    is_restricted: false,
-                    sender: self.channels.identity.id,
-                });
-                (Replies::Here(inbound, serving), None, true)
-            }
-            Leader::Peer(peer) => {
-                let outbound = outbound.map(pb::ForwardRequest::from);
-                let (channels, member) = (&self.channels, &peer.member);
-                let opened = channels.forward(peer, progress, outbound).await;
-                let opened = opened.inspect_err(|why| channels.leader_link.fail(member, why));
-                let (metadata, replies, _) = opened.ok()?.into_parts();
-                channels.leader_link.restore();
-                let clock = read_clock(&metadata).map(|at| (at, Instant::now()));
-                let takes_uploads = versions(metadata.as_ref()).is_some_and(|it| 4 <= it.max);
-                (Replies::Elsewhere(Box::new(replies)), clock, takes_uploads)
+            Leader::Me => (self.open_here(), Greeting { clock: None, takes_uploads: true }),
+            Leader::Peer(leader) => {
+                let at = &route.via.as_ref().unwrap_or(leader).member;
+                let opened = self.channels.forward(leader.id, at).await;
+                let exchange = opened.inspect_err(|why| link.fail(&leader.member, why)).ok()?;
+                let takes_uploads = versions(exchange.metadata()).is_some_and(|it| 4 <= it.max);
+                let greeting = Greeting { clock: read_clock(exchange.metadata()), takes_uploads };
+                (Ends::Elsewhere(Box::new(exchange)), greeting)
             }
         };
-        Some(Stream { requests, replies, clock, takes_uploads, progress: Arc::clone(progress) })
+        link.restore();
+        Some((Stream(ends), greeting))
+    }
+
+    fn open_here(&self) -> Ends {
+        let (requests, outbound) = mpsc::unbounded_channel();
+        let (replies, inbound) = mpsc::channel(REPLIES_MAX);
+        let (id, protocol) = (self.channels.identity.id, Versions::OURS.max);
+        let sender = Sender { id, protocol, finds_outcomes: false, is_restricted: false };
+        let outbound = UnboundedReceiverStream::new(outbound).boxed();
+        let serving = (self.serve_here)(LeadersEnd { requests: outbound, replies, sender });
+        Ends::Here(requests, inbound, serving)
     }
 }
 
 impl Stream {
-    /// Cluster time at `moment`, or a little less, because the message of the leader took some
-    /// time.
-    pub fn cluster_time(&self, moment: Instant) -> Option<UnixMillis> {
-        let (said, heard_at) = self.clock?;
-        let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        let later = ms(moment.saturating_duration_since(heard_at));
-        let earlier = ms(heard_at.saturating_duration_since(moment));
-        Some(UnixMillis((said.0 + later).saturating_sub(earlier)))
-    }
-
-    /// Sends a request. Returns `false` if the stream is broken or its queue is full.
-    pub fn send(&self, request: Request) -> bool {
-        self.requests.try_send(request).is_ok()
-    }
-
-    /// The next reply; `None`: the stream is broken. Cancel safe.
-    pub async fn next(&mut self) -> Option<Reply> {
-        loop {
-            match self.receive().await {
-                Some(Reply::Progress) => self.progress.note(),
-                reply => return reply,
-            }
+    /// Queues a request, which leaves when the stream is flushed or polled.
+    pub fn send(&mut self, request: Request) {
+        match &mut self.0 {
+            // The next poll reports a leader's end that has gone.
+            Ends::Here(requests, ..) => drop(requests.send(request)),
+            Ends::Elsewhere(exchange) => exchange.send(request.into()),
         }
     }
 
-    async fn receive(&mut self) -> Option<Reply> {
-        match &mut self.replies {
-            Replies::Here(replies, serving) => tokio::select! {
-                biased;
-                () = serving => None,
-                reply = replies.recv() => reply,
+    /// Sends the queued requests as far as the connection takes them. False if it is broken.
+    pub fn flush(&mut self, context: &mut Context<'_>) -> bool {
+        let Ends::Elsewhere(exchange) = &mut self.0 else { return true };
+        !matches!(exchange.poll_send(context), Poll::Ready(Err(_)))
+    }
+
+    /// The next reply; `None`: the stream is broken, and must not be polled again.
+    pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Reply>> {
+        match &mut self.0 {
+            Ends::Here(_, replies, serving) => match serving.poll_unpin(context) {
+                Poll::Ready(()) => Poll::Ready(None),
+                Poll::Pending => replies.poll_recv(context),
             },
-            Replies::Elsewhere(replies) => Reply::read(replies.message().await.ok()??),
+            Ends::Elsewhere(exchange) => Poll::Ready(match ready!(exchange.poll_next(context)) {
+                Ok(Some(Heard::Reply(reply))) => Reply::read(reply),
+                Ok(Some(Heard::Progress)) => Some(Reply::Progress),
+                Ok(None) | Err(_) => None,
+            }),
         }
     }
 }
@@ -143,26 +147,16 @@ impl LeadersEnd {
     /// The leader's end of the stream of `sender`, and the replies to be sent there.
     pub fn of_peer(
         requests: Messages<pb::ForwardRequest>,
-        sender: ReplicaId,
-        finds_outcomes: bool,
-        hears_progress: bool,
-        is_restricted: bool,
-    ) -> (Self, BoxStream<'static, pb::ForwardReply>) {
+        sender: Sender,
+    ) -> (Self, ReceiverStream<Reply>) {
         let (replies, outbound) = mpsc::channel(REPLIES_MAX);
         // The stream ends with the first request that cannot be read.
-        let read = move |request| Request::read(request, sender);
+        let read = move |request| Request::read(request, sender.id);
         let requests =
             requests.scan((), move |(), request| std::future::ready(request.ok().and_then(read)));
-        let outbound = ReceiverStream::new(outbound).map(pb::ForwardReply::from).boxed();
-        let requests = requests.boxed();
-        (
-            Self { requests, replies, finds_outcomes, hears_progress, is_restricted, sender },
-            outbound,
-        )
+        (Self { requests: requests.boxed(), replies, sender }, ReceiverStream::new(outbound))
     }
 }
 
-/// Room for all requests that a node has in flight, and a few retries of each.
-const REQUESTS_MAX: usize = 64;
 /// Replies that wait for the network.
 const REPLIES_MAX: usize = 64;

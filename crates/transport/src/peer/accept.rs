@@ -318,7 +318,7 @@ async fn handshake(
         check_user(address, stream.local_addr()?)?;
     }
     if is_agent {
-        stream = stream.moved_to(agents)?;
+        stream.move_to(agents)?;
     }
     let mut stream = match tls {
         None => PeerStream::plain(stream),

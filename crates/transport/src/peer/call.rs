@@ -15,11 +15,12 @@ use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt, stream};
 use http::uri::PathAndQuery;
 use prost::Message;
 use tonic::body::Body;
-use tonic::client::GrpcService;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::server::{StreamingService, UnaryService};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
+
+use crate::peer::own_call::Requests;
 
 /// A call with requests `Q` and replies `R`.
 pub struct Call<Q, R> {
@@ -50,14 +51,11 @@ impl<Q: Message + Default + 'static, R: Message + Default + 'static> Call<Q, R> 
     }
 
     /// Sends requests, and returns the replies as they come.
-    pub async fn open<P>(
+    pub async fn open(
         &self,
-        peer: P,
+        peer: Channel,
         requests: Request<impl Stream<Item = Q> + Send + 'static>,
-    ) -> Result<Response<Messages<R>>, Status>
-    where
-        P: GrpcService<Body, ResponseBody = Body, Error: Into<BoxError>>,
-    {
+    ) -> Result<Response<Messages<R>>, Status> {
         let mut client = ready(peer).await?.max_decoding_message_size(usize::MAX);
         let path = PathAndQuery::from_static(self.path);
         Ok(client.streaming(requests.map(encoded), path, AsBytes).await?.map(Messages::new))
@@ -106,10 +104,7 @@ impl<Q: Message + Default + 'static, R: Message + Default + 'static> Call<Q, R> 
     }
 }
 
-async fn ready<P>(peer: P) -> Result<tonic::client::Grpc<P>, Status>
-where
-    P: GrpcService<Body, ResponseBody = Body, Error: Into<BoxError>>,
-{
+async fn ready(peer: Channel) -> Result<tonic::client::Grpc<Channel>, Status> {
     let mut client = tonic::client::Grpc::new(peer);
     client.ready().await.map_err(|error| Status::from_error(error.into()))?;
     Ok(client)
@@ -125,19 +120,28 @@ fn encoded<M: Message + 'static>(
     messages.map(Outgoing::new).boxed()
 }
 
-fn decode<M: Message + Default>(message: Bytes) -> Result<M, Status> {
+pub(super) fn decode<M: Message + Default>(message: Bytes) -> Result<M, Status> {
     M::decode(message).map_err(|error| Status::internal(error.to_string()))
 }
 
 /// The messages that the other side of a call sends.
 pub struct Messages<M> {
-    received: Streaming<Bytes>,
+    received: Received,
     kind: PhantomData<fn() -> M>,
+}
+
+enum Received {
+    Http2(Box<Streaming<Bytes>>),
+    Own(Requests),
 }
 
 impl<M: Message + Default> Messages<M> {
     fn new(received: Streaming<Bytes>) -> Self {
-        Self { received, kind: PhantomData }
+        Self { received: Received::Http2(Box::new(received)), kind: PhantomData }
+    }
+
+    pub(super) fn own(requests: Requests) -> Self {
+        Self { received: Received::Own(requests), kind: PhantomData }
     }
 
     /// The next message; none at the end.
@@ -150,7 +154,10 @@ impl<M: Message + Default> Stream for Messages<M> {
     type Item = Result<M, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let message = ready!(self.received.poll_next_unpin(context));
+        let message = match &mut self.received {
+            Received::Http2(messages) => ready!(messages.poll_next_unpin(context)),
+            Received::Own(requests) => ready!(requests.poll_next(context)).transpose(),
+        };
         Poll::Ready(message.map(|message| message.and_then(decode)))
     }
 }
@@ -235,5 +242,3 @@ impl<'a> StreamingService<Bytes> for AnswerAll<'a> {
         (self.0)(requests)
     }
 }
-
-type BoxError = Box<dyn std::error::Error + Send + Sync>;

@@ -2,19 +2,18 @@
 //!
 //! A failure to connect, a refusal and silence are all a [`Status`]; silence is `DeadlineExceeded`.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use engine::STATE_VERSION;
-use futures_util::Stream;
+use prost::Message;
 use tokio::time::timeout;
-use tonic::{Code, Response, Status};
+use tonic::{Code, Status};
 
-use crate::env::flow::Progress;
 use crate::pb;
-use crate::peer::call::Messages;
+use crate::peer::call::Call;
 use crate::peer::channels::{BadAddress, Channels, Traffic, greeting};
-use crate::peer::member::{Member, Peer};
+use crate::peer::exchange::Exchange;
+use crate::peer::member::{Member, Peer, ReplicaId};
 
 impl Channels {
     /// Asks the node at `address` for its identity. With TLS and a `name`, only the node of that
@@ -132,24 +131,16 @@ impl Channels {
     pub async fn list(
         &self,
         replica: &Peer,
-        requests: impl Stream<Item = pb::ListRequest> + Send + 'static,
-    ) -> Result<Messages<pb::ListReply>, Status> {
-        let connection =
-            self.own_connection_to(&replica.member, Traffic::Forward, &Arc::default())?;
-        let request = self.identity.envelope(replica.id).wrap(requests);
-        Ok(self.within(self.timing.call(), pb::LIST.open(connection, request)).await?.into_inner())
+    ) -> Result<Exchange<pb::ListRequest, pb::ListReply>, Status> {
+        self.exchange(&pb::LIST, replica.id, &replica.member).await
     }
 
     /// Opens a stream on which an agent reads items.
     pub async fn read(
         &self,
         replica: &Peer,
-        progress: &Arc<Progress>,
-        requests: impl Stream<Item = pb::ReadRequest> + Send + 'static,
-    ) -> Result<Messages<pb::ReadReply>, Status> {
-        let connection = self.own_connection_to(&replica.member, Traffic::Forward, progress)?;
-        let request = self.identity.envelope(replica.id).wrap(requests);
-        Ok(self.within(self.open_limit(), pb::READ.open(connection, request)).await?.into_inner())
+    ) -> Result<Exchange<pb::ReadRequest, pb::ReadReply>, Status> {
+        self.exchange(&pb::READ, replica.id, &replica.member).await
     }
 
     /// Asks the leader to hand leadership over to the voter called `to`; empty: to the best one.
@@ -175,16 +166,23 @@ impl Channels {
         self.within(CHANGE_LIMIT, pb::CHANGE_MEMBER.ask(channel, request)).await
     }
 
-    /// Opens a stream to the leader for batches or read barriers.
+    /// Opens a stream for batches or read barriers. `at` is the leader, or a follower that passes
+    /// the stream on.
     pub(crate) async fn forward(
         &self,
-        leader: &Peer,
-        progress: &Arc<Progress>,
-        requests: impl Stream<Item = pb::ForwardRequest> + Send + 'static,
-    ) -> Result<Response<Messages<pb::ForwardReply>>, Status> {
-        let connection = self.own_connection_to(&leader.member, Traffic::Forward, progress)?;
-        let request = self.identity.envelope(leader.id).wrap(requests);
-        self.within(self.open_limit(), pb::FORWARD.open(connection, request)).await
+        leader: ReplicaId,
+        at: &Member,
+    ) -> Result<Exchange<pb::ForwardRequest, pb::ForwardReply>, Status> {
+        self.exchange(&pb::FORWARD, leader, at).await
+    }
+
+    async fn exchange<Q: Message, R: Message + Default>(
+        &self,
+        call: &Call<Q, R>,
+        to: ReplicaId,
+        at: &Member,
+    ) -> Result<Exchange<Q, R>, Status> {
+        Exchange::open(call, self.dial_to(at), self.identity.envelope(to), self.open_limit()).await
     }
 
     /// The reply, if it comes within `limit`.

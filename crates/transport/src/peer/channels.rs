@@ -12,13 +12,11 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
 use crate::env::alarm::Alarm;
-use crate::env::flow::Progress;
 use crate::env::throttle::Throttle;
 use crate::env::world::Net;
 use crate::peer::dial::Dial;
 use crate::peer::identity::Identity;
 use crate::peer::member::{Member, ReplicaId};
-use crate::peer::own_connection::OwnConnection;
 use crate::peer::refusals::Refusals;
 use crate::peer::tls::PeerTls;
 use crate::peer::trouble::LeaderLink;
@@ -41,7 +39,7 @@ pub struct Channels {
     /// The map is ordered, so that a simulation closes the channels in the same order in each run.
     channels: Mutex<BTreeMap<Target, Channel>>,
     /// The timeout for connecting, and for the answer to a keepalive ping.
-    patience: Duration,
+    pub patience: Duration,
     is_of_agent: bool,
 }
 
@@ -59,7 +57,7 @@ struct Target {
 pub enum Traffic {
     /// Appends, heartbeats, votes.
     Urgent,
-    /// Batches and read barriers for the leader, and the other calls of the service `Cluster`.
+    /// The calls of the service `Cluster`.
     Forward,
     /// Snapshots.
     Bulk,
@@ -134,16 +132,9 @@ impl Channels {
         self.open(&member.peer, Some(&member.name), traffic)
     }
 
-    /// A dedicated connection to `member`, for a long-lived call with many small messages.
-    pub fn own_connection_to(
-        &self,
-        member: &Member,
-        traffic: Traffic,
-        progress: &Arc<Progress>,
-    ) -> Result<OwnConnection, BadAddress> {
-        let http2 = self.channel_to(member, traffic)?;
-        let dial = self.dial(member.peer.clone(), Some(member.name.clone()));
-        Ok(OwnConnection { dial, patience: self.patience, http2, progress: Arc::clone(progress) })
+    /// Connects to `member` for a call that has a connection of its own.
+    pub fn dial_to(&self, member: &Member) -> Dial {
+        self.dial(member.peer.clone(), Some(member.name.clone()))
     }
 
     fn dial(&self, address: String, name: Option<String>) -> Dial {
@@ -180,8 +171,7 @@ impl Channels {
         member: &Member,
         throttle: Arc<Throttle>,
     ) -> Result<Channel, BadAddress> {
-        let dial = self.dial(member.peer.clone(), Some(member.name.clone()));
-        self.connect(Dial { throttle: Some(throttle), ..dial }, Traffic::Bulk)
+        self.connect(Dial { throttle: Some(throttle), ..self.dial_to(member) }, Traffic::Bulk)
     }
 
     fn connect(&self, dial: Dial, traffic: Traffic) -> Result<Channel, BadAddress> {
@@ -273,7 +263,7 @@ pub fn write_clock(metadata: &mut MetadataMap, clock: UnixMillis) {
 
 /// The cluster time from [`write_clock`]; `None` if the callee did not know the time, or is too old
 /// to send it.
-pub(crate) fn read_clock(metadata: &MetadataMap) -> Option<UnixMillis> {
+pub(crate) fn read_clock(metadata: &HeaderMap) -> Option<UnixMillis> {
     let clock = metadata.get(CLOCK)?.to_str().ok()?.parse().ok()?;
     (clock != 0).then_some(UnixMillis(clock))
 }

@@ -12,7 +12,7 @@ use tokio_rustls::TlsConnector;
 use tower_service::Service;
 
 use crate::env::throttle::Throttle;
-use crate::env::world::Net;
+use crate::env::world::{Net, Wire};
 use crate::peer::plaintext::Plaintext;
 use crate::peer::refusals::{RefusalKind, Refusals};
 use crate::peer::stream::{Caller, PeerStream};
@@ -50,7 +50,9 @@ impl Dial {
         let stream = self.net.connect(&self.address).await?;
         let Some(tls) = &self.tls else {
             let (address, refusals) = (self.address.clone(), Arc::clone(&self.refusals));
-            return Ok(PeerStream::plain(Plaintext::new(stream, address, refusals)));
+            return Ok(PeerStream::plain(Wire::Other(Box::new(Plaintext::new(
+                stream, address, refusals,
+            )))));
         };
         let nobody = ServerName::IpAddress(std::net::Ipv4Addr::UNSPECIFIED.into());
         let connected = TlsConnector::from(tls.client()).connect(nobody, stream).await;

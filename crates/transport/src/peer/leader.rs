@@ -1,9 +1,8 @@
 //! The leader, as far as this process knows.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
 use crate::peer::member::Peer;
 
@@ -22,15 +21,13 @@ pub enum Leader {
 #[derive(Clone)]
 pub struct LeaderWatch {
     leader: watch::Receiver<Leader>,
-    doubted: Arc<Notify>,
-    is_vigilant: Arc<AtomicBool>,
 }
 
 impl LeaderWatch {
     /// A watch, and the sender that updates it.
     pub fn new(leader: Leader) -> (watch::Sender<Leader>, Self) {
         let (sender, leader) = watch::channel(leader);
-        (sender, Self { leader, doubted: Arc::default(), is_vigilant: Arc::default() })
+        (sender, Self { leader })
     }
 
     /// The leader now.
@@ -53,27 +50,5 @@ impl LeaderWatch {
             // Raft has stopped; nothing will ever change again.
             std::future::pending::<()>().await;
         }
-    }
-
-    /// Reports that the leader does not answer. An agent then polls the nodes; a node learns the
-    /// leader from raft anyway.
-    pub fn doubt(&self) {
-        self.doubted.notify_waiters();
-    }
-
-    /// Ends all backing off, for a cluster that shares the keys with others. Its nodes may come back
-    /// empty, and must be called within `Timing::call_back`, or they would report false misses.
-    pub fn be_vigilant(&self) {
-        self.is_vigilant.store(true, Ordering::Relaxed);
-    }
-
-    /// Whether [`Self::be_vigilant`] was called.
-    pub fn is_vigilant(&self) -> bool {
-        self.is_vigilant.load(Ordering::Relaxed)
-    }
-
-    /// Waits until a caller doubts that the leader is alive.
-    pub async fn doubted(&self) {
-        self.doubted.notified().await;
     }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_rustls::TlsStream;
 use tonic::transport::server::Connected;
@@ -18,11 +19,27 @@ use crate::peer::tls::{agent_name, node_name};
 
 /// A connection to or from a peer.
 pub struct PeerStream {
-    io: Box<dyn Duplex>,
+    io: Io,
     caller: Caller,
     /// The first byte, if it has been peeked and not yet read.
     first: Option<u8>,
     _permit: Option<OwnedSemaphorePermit>,
+}
+
+enum Io {
+    Plain(Wire),
+    Tls(Box<TlsStream<Wire>>),
+    Wrapped(Box<dyn Duplex>),
+}
+
+impl Io {
+    fn pinned(&mut self) -> Pin<&mut dyn Duplex> {
+        Pin::new(match self {
+            Self::Plain(wire) => wire,
+            Self::Tls(stream) => &mut **stream,
+            Self::Wrapped(stream) => &mut **stream,
+        })
+    }
 }
 
 /// The peer at the other end.
@@ -73,8 +90,8 @@ impl Caller {
 }
 
 impl PeerStream {
-    pub(crate) fn plain(stream: impl Duplex + 'static) -> Self {
-        Self { io: Box::new(stream), caller: Caller::Anybody, first: None, _permit: None }
+    pub(crate) fn plain(wire: Wire) -> Self {
+        Self { io: Io::Plain(wire), caller: Caller::Anybody, first: None, _permit: None }
     }
 
     /// Wraps a connection after its handshake. The certificate determines the caller.
@@ -88,7 +105,7 @@ impl PeerStream {
             // node.
             Caller::Certified(certificate.and_then(node_name).unwrap_or_default())
         };
-        Self { io: Box::new(stream), caller, first: None, _permit: None }
+        Self { io: Io::Tls(Box::new(stream)), caller, first: None, _permit: None }
     }
 
     /// Marks the connection as opened by an agent.
@@ -99,7 +116,21 @@ impl PeerStream {
 
     /// Lets writes keep to `throttle`.
     pub(crate) fn throttled(self, throttle: Arc<Throttle>) -> Self {
-        Self { io: Box::new(Throttled::new(self.io, throttle)), ..self }
+        let stream: Box<dyn Duplex> = match self.io {
+            Io::Plain(wire) => Box::new(wire),
+            Io::Tls(stream) => stream,
+            Io::Wrapped(stream) => stream,
+        };
+        Self { io: Io::Wrapped(Box::new(Throttled::new(stream, throttle))), ..self }
+    }
+
+    /// Registers an accepted connection with the runtime of `handle`.
+    pub(crate) fn move_to(&mut self, handle: &Handle) -> io::Result<()> {
+        match &mut self.io {
+            Io::Plain(wire) => wire.move_to(handle),
+            Io::Tls(stream) => stream.get_mut().0.move_to(handle),
+            Io::Wrapped(_) => Ok(()),
+        }
     }
 
     /// Counts the connection against a limit, until the stream is dropped.
@@ -144,7 +175,7 @@ impl AsyncRead for PeerStream {
             buffer.put_slice(&[first]);
             return Poll::Ready(Ok(()));
         }
-        Pin::new(&mut self.io).poll_read(context, buffer)
+        self.io.pinned().poll_read(context, buffer)
     }
 }
 
@@ -154,7 +185,7 @@ impl AsyncWrite for PeerStream {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write(context, bytes)
+        self.io.pinned().poll_write(context, bytes)
     }
 
     fn poll_write_vectored(
@@ -162,18 +193,22 @@ impl AsyncWrite for PeerStream {
         context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write_vectored(context, slices)
+        self.io.pinned().poll_write_vectored(context, slices)
     }
 
     fn is_write_vectored(&self) -> bool {
-        self.io.is_write_vectored()
+        match &self.io {
+            Io::Plain(wire) => wire.is_write_vectored(),
+            Io::Tls(stream) => stream.is_write_vectored(),
+            Io::Wrapped(stream) => stream.is_write_vectored(),
+        }
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_flush(context)
+        self.io.pinned().poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_shutdown(context)
+        self.io.pinned().poll_shutdown(context)
     }
 }

@@ -15,8 +15,9 @@ pub struct Versions {
 impl Versions {
     /// The versions of this program. Version 2 has `applied_at` in the reply to a batch. An agent
     /// of version 3 follows a map of the keys. Version 4 uploads large batches in parts, and reports
-    /// progress.
-    pub const OURS: Self = Self { min: 1, max: 4 };
+    /// progress. In version 5, followers pass streams on to the leader, the leader repeats its
+    /// clock, and empty nodes listen for [`Timing::listening`](crate::timing::Timing::listening).
+    pub const OURS: Self = Self { min: 1, max: 5 };
 
     /// The newest version that both sides speak.
     ///

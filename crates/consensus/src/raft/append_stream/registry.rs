@@ -53,13 +53,14 @@ impl AppendStreams {
     /// Notes that this node receives or sends a message of `len` bytes for an endpoint.
     pub fn note_load(&self, len: usize) {
         if LOAD_LEN_MIN <= len {
-            self.load.note();
+            self.load.note(Instant::now());
         }
     }
 
     /// Whether this node's own traffic may be what delays the replies of followers.
     pub fn is_loaded(&self) -> bool {
-        self.load.is_within(LOAD_LASTS) || self.progress.is_within(LOAD_LASTS)
+        let now = Instant::now();
+        self.load.is_within(LOAD_LASTS, now) || self.progress.is_within(LOAD_LASTS, now)
     }
 
     /// Sets the voting followers; `None` while the voters change.

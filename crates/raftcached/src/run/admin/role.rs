@@ -96,8 +96,13 @@ impl Role for Agent {
     }
 
     async fn outage(&self) -> Option<&'static str> {
-        let is_reached = timeout(READY_WITHIN, self.reaches_cluster()).await == Ok(true);
-        (!is_reached).then(|| self.outage().map_or("the cluster does not answer", |it| it.text()))
+        let ready = timeout(READY_WITHIN, self.readiness()).await.ok();
+        let why = match ready {
+            Some(Ok(())) => return None,
+            Some(Err(why)) => Some(why),
+            None => None,
+        };
+        Some(self.outage().or(why).map_or("the cluster does not answer", |it| it.text()))
     }
 
     async fn status(&self) -> Result<String, (StatusCode, String)> {

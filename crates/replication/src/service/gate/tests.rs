@@ -18,9 +18,8 @@ use transport::env::fatal::Fatal;
 use transport::env::world::{Listener, Wire, World};
 use transport::pb;
 use transport::peer::dial::Dial;
-use transport::peer::leader::Leader;
-use transport::peer::member::{Member, Peer};
-use transport::peer::own_connection::OwnConnection;
+use transport::peer::exchange::Connection;
+use transport::peer::member::Member;
 use transport::peer::stream::PeerStream;
 use transport::peer::tls::testing::{TestCa, client_with};
 use transport::peer::tls::{PeerTls, agent_uri};
@@ -122,15 +121,7 @@ impl Under {
             net: World::real().net,
         };
         let http2 = self.endpoint().connect_with_connector_lazy(dial.clone());
-        // No server listens at this address, so that a call cannot fall back to HTTP/2 unnoticed.
-        let nobody = Endpoint::from_static("http://127.0.0.1:1").connect_lazy();
-        let own = OwnConnection {
-            dial,
-            patience: Duration::from_secs(5),
-            http2: nobody,
-            progress: Arc::default(),
-        };
-        Ways { http2, own: Some(own) }
+        Ways { http2, own: Some(dial) }
     }
 
     fn endpoint(&self) -> Endpoint {
@@ -145,7 +136,7 @@ impl Under {
 /// The ways to make a call: each must have the same answer.
 struct Ways {
     http2: Channel,
-    own: Option<OwnConnection>,
+    own: Option<Dial>,
 }
 
 impl From<Channel> for Ways {
@@ -187,17 +178,20 @@ async fn call(ways: &Ways, path: &str, headers: HeaderMap, message: &[u8]) -> Op
         line.contains(&format!("rpc {name}(stream ")) && line.contains("returns (stream ")
     });
     if let Some(own) = ways.own.as_ref().filter(|_| answers_first) {
-        assert_eq!(
-            call_on(own, path, headers, message).await,
-            have,
-            "{path} on its own connection"
-        );
+        let mut metadata = headers;
+        metadata.insert("raftcached-path", path.parse().unwrap());
+        let opened = Connection::open(own.clone(), &metadata, Duration::from_secs(10)).await;
+        let code = opened.map_or_else(|refusal| refusal.code(), |_| Code::Ok);
+        // Without a connection there is no status. A message is judged after the call has opened.
+        let want =
+            have.map_or(Code::Unavailable, |it| if it == Code::OutOfRange { Code::Ok } else { it });
+        assert_eq!(code, want, "{path} on its own connection");
     }
     have
 }
 
 async fn call_on(
-    service: &(impl Service<Request<Body>, Response = Response<Body>> + Clone),
+    service: &Channel,
     path: &str,
     headers: HeaderMap,
     message: &[u8],

@@ -1,59 +1,49 @@
 //! Chooses what the stream to the leader carries next: resent batches first, then new batches and
 //! the parts of one upload side by side.
-//!
-//! Functions that return `None` have found the stream broken.
 
 use std::sync::Arc;
 
 use canary::Canary;
 use engine::BatchBuilder;
-use tokio::time::Instant;
 use transport::forward::message::Request;
 
-use super::{InFlight, Proposer};
+use super::{Batches, InFlight};
+use crate::dispatch::outside::Outside;
+use crate::dispatch::timers::Timer;
 use crate::write::proposal::Answer;
 use crate::write::queue::{BATCH_BYTES_MAX, OpenBatch, UnderWay};
 
-impl Proposer {
-    /// Sends all that may leave. Returns the time until which the next batch is held, if it is.
-    pub(super) fn fill(&mut self) -> Option<Instant> {
-        let held_until = self.send_all();
-        if held_until.is_none() {
-            self.stream = None;
+impl Batches {
+    /// Sends all that may leave.
+    pub(super) fn send_all(&mut self, outside: &mut Outside) {
+        if self.line.open().is_some() {
+            self.resend(outside);
+            // Small batches go first, or they would wait for a large entry that is ready, too.
+            self.send_batches(outside);
+            self.upload(outside);
         }
-        held_until.flatten()
-    }
-
-    fn send_all(&mut self) -> Option<Option<Instant>> {
-        self.resend()?;
-        // Small batches go first, or they would wait for a large entry that is ready, too.
-        let held_until = self.send_batches()?;
-        self.upload()?;
-        Some(held_until)
     }
 
     /// Whether a new batch could be sent at once.
-    pub(super) fn may_number(&self) -> bool {
-        self.stream.is_some() && self.unsent_count == 0 && !self.refusals.is_void(self.next_seq)
+    fn may_number(&self) -> bool {
+        self.unsent_count == 0 && !self.refusals.is_void(self.next_seq)
     }
 
-    fn resend(&mut self) -> Option<()> {
-        let stream = self.stream.as_ref()?;
+    fn resend(&mut self, outside: &mut Outside) {
         while let Some(batch) = self.in_flight.get(self.in_flight.len() - self.unsent_count) {
             if !batch.done {
                 // In one message, a large batch could arrive after its deadline.
-                let in_parts = stream.takes_uploads && 2 * BATCH_BYTES_MAX < batch.body.len();
-                if in_parts && !self.uploader.advance(&batch.body, stream)? {
+                let in_parts = self.takes_uploads && 2 * BATCH_BYTES_MAX < batch.body.len();
+                if in_parts && !self.uploader.advance(&batch.body, &self.line, outside) {
                     break;
                 }
-                self.send(batch, in_parts)?;
+                self.send(batch, in_parts, outside);
             }
             self.unsent_count -= 1;
         }
-        Some(())
     }
 
-    fn send_batches(&mut self) -> Option<Option<Instant>> {
+    fn send_batches(&mut self, outside: &mut Outside) {
         while self.may_number()
             && let under_way = self.under_way()
             && under_way.batches < IN_FLIGHT_MAX
@@ -61,33 +51,31 @@ impl Proposer {
             // An empty batch settles earlier writes at once, so that a reader does not wait behind
             // new ones.
             let settles = self.next_seq == 1 && self.batcher.wants_settling();
-            match if settles { Ok(OpenBatch::new()) } else { self.batcher.take(under_way) } {
-                Ok(batch) => self.number(batch, false),
-                Err(until) => return Some(until),
+            let take = || self.batcher.take(under_way, outside.now);
+            match if settles { Ok(OpenBatch::new()) } else { take() } {
+                Ok(batch) => self.number(batch, false, outside),
+                Err(Some(until)) => return outside.timers.set(Timer::Hold, until),
+                Err(None) => return,
             }
-            self.send(self.in_flight.back()?, false)?;
+            self.in_flight.back().into_iter().for_each(|batch| self.send(batch, false, outside));
         }
-        Some(None)
     }
 
-    fn upload(&mut self) -> Option<()> {
+    fn upload(&mut self, outside: &mut Outside) {
         while self.may_number() {
-            let stream = self.stream.as_ref()?;
             // An older leader gets each large batch whole, when the one before has its answer.
-            let in_parts = stream.takes_uploads;
+            let in_parts = self.takes_uploads;
             let large_count = self.in_flight.iter().filter(|batch| batch.flight.is_large).count();
             if self.large.is_none() && large_count < if in_parts { IN_FLIGHT_MAX } else { 1 } {
                 self.large = self.batcher.take_large();
             }
-            let Some(large) = &self.large else { break };
-            if in_parts && !self.uploader.advance(large.builder.body(), stream)? {
-                break;
-            }
-            let large = self.large.take()?;
-            self.number(large, true);
-            self.send(self.in_flight.back()?, in_parts)?;
+            let is_there = |large: &mut OpenBatch| {
+                !in_parts || self.uploader.advance(large.builder.body(), &self.line, outside)
+            };
+            let Some(large) = self.large.take_if(is_there) else { return };
+            self.number(large, true, outside);
+            self.in_flight.back().into_iter().for_each(|batch| self.send(batch, in_parts, outside));
         }
-        Some(())
     }
 
     fn under_way(&self) -> UnderWay {
@@ -100,26 +88,25 @@ impl Proposer {
         }
     }
 
-    fn send(&self, batch: &InFlight, is_uploaded: bool) -> Option<()> {
+    fn send(&self, batch: &InFlight, is_uploaded: bool, outside: &mut Outside) {
         if Canary::AckBeforeQuorum.is_planted()
             && let Some(outcomes) = engine::assumed_outcomes(&batch.body)
         {
             batch.cell.complete(Ok(Answer { outcomes: Arc::new(outcomes), returned: None }));
         }
-        let (stream, budget) = (self.stream.as_ref()?, self.forward.channels.timing.budget);
-        let until = stream.cluster_time(self.batcher.progress.renew(batch.born) + budget);
+        let until = self.clock.at(self.batcher.progress.renew(batch.born) + outside.timing.budget);
         let request = if is_uploaded {
             Request::Uploaded { header: batch.body.slice(..BatchBuilder::HEADER_LEN), until }
         } else {
             Request::Batch { seq: batch.seq, body: batch.body.clone(), until }
         };
-        stream.send(request).then_some(())
+        self.line.send(request, outside);
     }
 
-    /// Sends an empty batch under the number `seq` (`write::refusals`). `false`: the stream is broken.
-    pub(super) fn send_empty(&self, seq: u64) -> bool {
+    /// Sends an empty batch under the number `seq` (`refusals`).
+    pub(super) fn send_empty(&self, seq: u64, outside: &mut Outside) {
         let body = BatchBuilder::new().finish(self.origin, seq.max(1), 0).into();
-        self.stream.as_ref().is_some_and(|it| it.send(Request::Batch { seq, body, until: None }))
+        self.line.send(Request::Batch { seq, body, until: None }, outside);
     }
 }
 

@@ -9,7 +9,9 @@ use bytes::Bytes;
 use tokio::time::Instant;
 use transport::env::flow::{ByteWindow, Departure, PROGRESS_EVERY, Progress};
 use transport::forward::message::Request;
-use transport::forward::stream::Stream;
+
+use crate::dispatch::line::Line;
+use crate::dispatch::outside::Outside;
 
 /// The uploads of one stream, one at a time.
 #[derive(Default)]
@@ -23,30 +25,31 @@ pub(super) struct Uploader {
 
 impl Uploader {
     /// Sends as many parts of `body` as the window allows. Returns whether the upload is complete,
-    /// in which case the header must follow; `None` if the stream is broken.
-    pub(super) fn advance(&mut self, body: &[u8], stream: &Stream) -> Option<bool> {
-        let (_, left) = self.current.get_or_insert_with(|| (Instant::now(), body.len()));
+    /// in which case the header must follow.
+    pub(super) fn advance(&mut self, body: &[u8], line: &Line, outside: &mut Outside) -> bool {
+        let (_, left) = self.current.get_or_insert((outside.now, body.len()));
         while *left != 0 && self.parts.len() < PARTS_MAX {
             let len = (self.window.limit() / PARTS_MAX).min(PART_LEN_MAX).min(*left);
-            let bytes = Bytes::copy_from_slice(body.get(body.len() - *left..)?.get(..len)?);
+            let start = body.len() - *left;
+            let bytes = Bytes::copy_from_slice(body.get(start..start + len).unwrap_or_default());
             *left -= len;
-            stream.send(Request::Part { bytes, left: *left as u64 }).then_some(())?;
-            self.parts.push_back((self.window.depart(), len));
+            line.send(Request::Part { bytes, left: *left as u64 }, outside);
+            self.parts.push_back((self.window.depart(outside.now), len));
         }
-        Some(self.current.take_if(|_| self.parts.is_empty()).is_some())
+        self.current.take_if(|_| self.parts.is_empty()).is_some()
     }
 
     /// Notes that the leader has confirmed the oldest part.
-    pub(super) fn confirm(&mut self, progress: &Progress) {
+    pub(super) fn confirm(&mut self, progress: &Progress, now: Instant) {
         let Some(((departure, len), (begun, left))) = self.parts.pop_front().zip(self.current)
         else {
             return;
         };
         // The last part has waited for the log, which says nothing about the link.
         if left != 0 || !self.parts.is_empty() {
-            self.window.deliver(departure, len);
-            if PROGRESS_EVERY <= begun.elapsed() {
-                progress.note();
+            self.window.deliver(departure, len, now);
+            if PROGRESS_EVERY <= now - begun {
+                progress.note(now);
             }
         }
     }

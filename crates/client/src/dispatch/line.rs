@@ -1,0 +1,85 @@
+//! A stream that follows the leader. Writes have one, and barriers another, so that reads do not
+//! wait behind large batches.
+
+use transport::forward::message::Request;
+use transport::forward::stream::Route;
+
+use super::nodes::NodeKey;
+use super::outside::Outside;
+use super::timers::Timer;
+use super::{Action, StreamId};
+
+#[derive(Default)]
+pub(super) struct Line(Option<Stream>);
+
+struct Stream {
+    id: StreamId,
+    route: Route,
+    node: NodeKey,
+    is_open: bool,
+}
+
+impl Line {
+    pub(super) fn is(&self, stream: StreamId) -> bool {
+        self.0.as_ref().is_some_and(|own| own.id == stream)
+    }
+
+    /// The stream, if it is open.
+    pub(super) fn open(&self) -> Option<StreamId> {
+        self.0.as_ref().filter(|stream| stream.is_open).map(|stream| stream.id)
+    }
+
+    /// The follower that passes the open stream on, if one does.
+    pub(super) fn relay(&self) -> Option<NodeKey> {
+        self.0.as_ref().filter(|it| it.is_open && it.route.via.is_some()).map(|it| it.node)
+    }
+
+    pub(super) fn note_opened(&mut self) {
+        self.0.iter_mut().for_each(|stream| stream.is_open = true);
+    }
+
+    /// Closes a stream that takes the wrong way, and opens one when its node may be tried.
+    pub(super) fn follow_leader(&mut self, is_idle: bool, outside: &mut Outside) {
+        let (now, in_use) = (outside.now, self.0.as_ref().map(|stream| stream.node));
+        let Some((route, node)) = outside.nodes.route(in_use, outside.timing.call(), now) else {
+            return self.close(outside);
+        };
+        if self.0.as_ref().is_some_and(|it| it.node == node.key && it.route == route) {
+            return;
+        }
+        let (node, due) = (node.key, outside.nodes.due(node, is_idle, now));
+        self.close(outside);
+        match due {
+            Some(due) if due <= now => {
+                let id = outside.open(node, |id| Action::OpenForward(id, route.clone()));
+                self.0 = Some(Stream { id, route, node, is_open: false });
+            }
+            Some(due) => outside.timers.set(Timer::Backoff, due),
+            None => {}
+        }
+    }
+
+    /// Does nothing while no stream is open: the next one carries all that has no reply.
+    pub(super) fn send(&self, request: Request, outside: &mut Outside) {
+        outside.actions.extend(self.open().map(|stream| Action::Forward(stream, request)));
+    }
+
+    pub(super) fn served(&self, outside: &mut Outside) {
+        self.open().into_iter().for_each(|stream| outside.served(stream));
+    }
+
+    /// Closes the stream because of its node. An idle endpoint does not poll the nodes before its
+    /// next attempt has failed, because all agents lose their streams at once.
+    pub(super) fn fail(&mut self, is_idle: bool, outside: &mut Outside) {
+        match &self.0 {
+            Some(stream) if is_idle => outside.pause(stream.id),
+            Some(stream) => outside.refused(stream.id),
+            None => {}
+        }
+        self.close(outside);
+    }
+
+    pub(super) fn close(&mut self, outside: &mut Outside) {
+        self.0.take().into_iter().for_each(|stream| outside.close(stream.id));
+    }
+}

@@ -1,0 +1,96 @@
+//! Decides when each node is asked for its status.
+//!
+//! Nodes are polled every few seconds, at once after a doubt, and with growing pauses while requests
+//! wait or no leader answers. A node then holds its reply until it knows the next leader, so that
+//! hundreds of agents do not take its CPU time.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+use transport::pb;
+
+use super::Lookout;
+use crate::dispatch::Action;
+use crate::dispatch::backoff::PAUSE_MIN;
+use crate::dispatch::health::NodeHealth;
+use crate::dispatch::nodes::{Node, NodeKey, Nodes};
+use crate::dispatch::outside::Outside;
+use crate::dispatch::timers::Timer;
+
+impl Lookout {
+    /// `waiting_since` is the time since which a request has had no progress. `relay` is the
+    /// follower that passes writes on.
+    pub(in crate::dispatch) fn advance(
+        &mut self,
+        waiting_since: Option<Instant>,
+        is_busy: bool,
+        relay: Option<NodeKey>,
+        outside: &mut Outside,
+    ) {
+        if outside.nodes.all.is_empty() {
+            self.update_nodes(outside);
+        }
+        if std::mem::replace(&mut self.relay, relay) != relay {
+            self.update_health(outside);
+            if let Some(node) = relay.and_then(|key| outside.nodes.get(key)) {
+                let through = node.contact.1.as_deref().unwrap_or_default();
+                tracing::warn!("cannot reach the leader: writes go through {through}");
+            }
+        }
+        for place in 0..outside.nodes.all.len() {
+            let Some(node) = outside.nodes.all.get(place).filter(|it| !it.is_asked) else {
+                continue;
+            };
+            match self.due(node, &outside.nodes, waiting_since, is_busy) {
+                Some(due) if outside.now < due => outside.timers.set(Timer::Poll, due),
+                Some(_) | None => self.poll(node.key, is_busy, outside),
+            }
+        }
+    }
+
+    /// When `node` is polled next; `None` if it never was.
+    fn due(
+        &self,
+        node: &Node,
+        nodes: &Nodes,
+        waiting_since: Option<Instant>,
+        is_busy: bool,
+    ) -> Option<Instant> {
+        let (asked_at, pauses) = (node.asked_at?, nodes.pauses(node, !is_busy && !node.is_doubted));
+        let due = match (self.outage_since, waiting_since) {
+            (Some(since), _) => pauses.after(asked_at, since.max(self.news_at)),
+            (None, _) if node.is_doubted => asked_at + PAUSE_MIN,
+            (None, Some(since)) => pauses.after(asked_at, since).max(since + DOUBT_AFTER),
+            (None, None) if nodes.all.len() == 1 => asked_at + ASK_LONE_EVERY,
+            (None, None) => asked_at + ASK_EVERY,
+        };
+        let is_silent = node.health() == Some(NodeHealth::Silent);
+        Some(node.backoff.due(pauses).filter(|_| is_silent).map_or(due, |pause| pause.max(due)))
+    }
+
+    fn poll(&self, key: NodeKey, is_busy: bool, outside: &mut Outside) {
+        let Outside { now, timing, nodes, actions, .. } = outside;
+        let awaits_term =
+            self.outage_since.filter(|_| nodes.term != 0).map_or(0, |_| nodes.term + 1);
+        let request = pb::StatusRequest {
+            expected_holder: self.sought.lock().holder.as_ref().map_or(0, |holder| holder.id),
+            awaits_term,
+            agent: self.report.clone(),
+            ..Default::default()
+        };
+        // The calls of hundreds of agents may be the cause of an outage, and each timeout costs a new
+        // connection. So it is short only for requests that wait, and grows with the outage.
+        let outage = self.outage_since.map_or(Duration::ZERO, |since| *now - since);
+        let least = if is_busy { Duration::ZERO } else { timing.budget / 2 };
+        let limit = least.max(outage / 2).min(timing.budget).max(timing.call());
+        let Some(node) = nodes.get(key) else { return };
+        (node.asked_at, node.is_asked, node.is_doubted) = (Some(*now), true, false);
+        actions.push_back(Action::Poll(node.contact.clone(), Box::new(request), limit));
+    }
+}
+
+const ASK_EVERY: Duration = Duration::from_secs(5);
+/// If the only known node dies, nobody can tell of the nodes that have joined it.
+const ASK_LONE_EVERY: Duration = Duration::from_secs(1);
+/// A healthy leader answers a request sooner.
+const DOUBT_AFTER: Duration = Duration::from_millis(100);

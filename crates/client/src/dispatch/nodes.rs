@@ -1,0 +1,182 @@
+//! One record of each node that an endpoint calls, and the choices that follow from the records.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use transport::forward::stream::Route;
+use transport::peer::leader::Leader;
+use transport::peer::member::{Peer, ReplicaId};
+
+use super::backoff::{Backoff, PAUSE_MAX_OF_OLD_SHARDS, PAUSE_MAX_OF_SHARDS, Pauses};
+use super::health::NodeHealth;
+
+/// An address, and the node that must answer there, if it is known.
+pub(crate) type Contact = (String, Option<String>);
+
+/// Names a record for as long as it exists.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct NodeKey(u64);
+
+#[derive(Debug, Default)]
+pub(super) struct Node {
+    pub(super) key: NodeKey,
+    pub(super) contact: Contact,
+    /// The member at this address, while requests may go to its cluster.
+    pub(super) peer: Option<Arc<Peer>>,
+    pub(super) backoff: Backoff,
+    /// Since when no new connection has succeeded, and no stream has carried a message.
+    pub(super) unreached_since: Option<Instant>,
+    /// When a stream last carried a message of the node.
+    pub(super) heard_at: Option<Instant>,
+
+    /// The result of the last poll that has ended.
+    pub(super) said: Option<Said>,
+    /// When the last poll began, and whether it is under way.
+    pub(super) asked_at: Option<Instant>,
+    pub(super) is_asked: bool,
+    /// Whether something has happened since then that the node may know more about.
+    pub(super) is_doubted: bool,
+    /// The id and the newest peer protocol of the last reply; 0 for a protocol before 5.
+    pub(super) speaks: Option<(ReplicaId, u32)>,
+}
+
+/// The result of a poll.
+#[derive(Debug, Clone)]
+pub(super) struct Said {
+    pub(super) health: NodeHealth,
+    /// Whether the node has answered as a member of the known cluster.
+    pub(super) is_member: bool,
+    /// The newest term that was known then. The result says nothing about a later one.
+    pub(super) term: u64,
+    pub(super) asked_at: Instant,
+    /// Since when the node has not answered, or has waited for its map; and the cause.
+    pub(super) trouble: Option<(Instant, String)>,
+}
+
+/// The records, and the leader among them.
+#[derive(Debug)]
+pub(super) struct Nodes {
+    pub(super) all: Vec<Node>,
+    keys: u64,
+    pub(super) leader: Leader,
+    leader_key: Option<NodeKey>,
+    pub(super) term: u64,
+    /// Whether the cluster shares the keys with others.
+    pub(super) is_shard: bool,
+    longest_pause: Duration,
+}
+
+impl Node {
+    pub(super) fn health(&self) -> Option<NodeHealth> {
+        self.said.as_ref().map(|said| said.health)
+    }
+
+    /// Whether a request could succeed. Otherwise only polls go to the node.
+    fn is_promising(&self, term: u64) -> bool {
+        match self.said.as_ref().filter(|said| term <= said.term).map(|said| said.health) {
+            Some(NodeHealth::Silent) => self.unreached_since.is_none(),
+            Some(NodeHealth::WithoutQuorum) => false,
+            Some(NodeHealth::Follows | NodeHealth::Leads) | None => true,
+        }
+    }
+}
+
+impl Nodes {
+    pub(super) fn new(longest_pause: Duration) -> Self {
+        let (all, leader, leader_key) = (Vec::new(), Leader::Nobody, None);
+        Self { all, keys: 0, leader, leader_key, term: 0, is_shard: false, longest_pause }
+    }
+
+    pub(super) fn add(&mut self, contact: Contact) -> Node {
+        self.keys += 1;
+        Node { key: NodeKey(self.keys), contact, ..Node::default() }
+    }
+
+    pub(super) fn get(&mut self, key: NodeKey) -> Option<&mut Node> {
+        self.all.iter_mut().find(|node| node.key == key)
+    }
+
+    /// Takes a leader that no poll has found. It is then the only node.
+    pub(super) fn follow(&mut self, leader: Leader) {
+        let node = self.add(Contact::default());
+        (self.leader_key, self.leader) = ((leader != Leader::Nobody).then_some(node.key), leader);
+        self.all = vec![node];
+    }
+
+    /// Takes the leader of `term` from a poll.
+    pub(super) fn elect(&mut self, leader: Leader, term: u64) {
+        let is_at = |node: &&mut Node| match (&leader, &node.contact) {
+            (Leader::Peer(peer), (address, Some(name))) => {
+                (&peer.member.peer, &peer.member.name) == (address, name)
+            }
+            _ => false,
+        };
+        let node = self.all.iter_mut().find(is_at);
+        self.leader_key = node.as_ref().map(|node| node.key);
+        if (&leader, term) != (&self.leader, self.term) {
+            node.into_iter().for_each(|node| node.backoff.reset());
+            (self.leader, self.term) = (leader, term);
+        }
+    }
+
+    /// Has all nodes polled again.
+    pub(super) fn doubt(&mut self) {
+        self.all.iter_mut().for_each(|node| node.is_doubted = true);
+    }
+
+    pub(super) fn pauses(&self, node: &Node, is_idle: bool) -> Pauses {
+        // While one member answers, the shard has not been lost, and the others can wait.
+        let has_map = |node: &Node| node.said.as_ref().is_some_and(|said| said.is_member);
+        let may_wait = || node.health() == Some(NodeHealth::Silent) && self.all.iter().any(has_map);
+        let longest = match node.speaks {
+            _ if !self.is_shard || may_wait() => self.longest_pause,
+            Some((_, 0)) => PAUSE_MAX_OF_OLD_SHARDS,
+            Some(_) | None => PAUSE_MAX_OF_SHARDS,
+        };
+        Pauses { longest, is_idle }
+    }
+
+    /// When `node` may get a request; `None`: not before a poll has changed its record.
+    pub(super) fn due(&self, node: &Node, is_idle: bool, now: Instant) -> Option<Instant> {
+        let due = || node.backoff.due(self.pauses(node, is_idle)).unwrap_or(now);
+        node.is_promising(self.term).then(due)
+    }
+
+    pub(super) fn leader_node(&self) -> Option<&Node> {
+        self.all.iter().find(|node| Some(node.key) == self.leader_key)
+    }
+
+    /// The members that can be asked for items, the leader first.
+    pub(super) fn replicas(&self) -> impl Iterator<Item = (&Node, &Arc<Peer>)> {
+        let others = self.all.iter().filter(|node| Some(node.key) != self.leader_key);
+        let all = self.leader_node().into_iter().chain(others);
+        all.filter_map(|node| Some((node, node.peer.as_ref()?)))
+    }
+
+    /// The way for writes, and its first node. `in_use` is the first node of the present way.
+    ///
+    /// A follower is used if it still followed the leader `patience` after this endpoint had lost
+    /// it. By then, the follower would have noticed a dead leader.
+    pub(super) fn route(
+        &self,
+        in_use: Option<NodeKey>,
+        patience: Duration,
+        now: Instant,
+    ) -> Option<(Route, &Node)> {
+        let leader = self.leader_node()?;
+        let relay = leader.unreached_since.and_then(|since| {
+            let follows = |said: &Said| {
+                (said.health, said.term) == (NodeHealth::Follows, self.term)
+                    && since + patience <= said.asked_at
+            };
+            let relays = |node: &Node| node.speaks.is_some_and(|(_, protocol)| 5 <= protocol);
+            let able = self.replicas().filter(|(node, _)| {
+                node.key != leader.key && relays(node) && node.said.as_ref().is_some_and(follows)
+            });
+            able.min_by_key(|(node, _)| (Some(node.key) != in_use, self.due(node, false, now)))
+        });
+        let route = Route { to: self.leader.clone(), via: relay.map(|(_, peer)| Arc::clone(peer)) };
+        Some((route, relay.map_or(leader, |(node, _)| node)))
+    }
+}

@@ -1,0 +1,102 @@
+//! What the parts of a dispatcher share: the time, the nodes, the open streams, and the way out.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use tokio::time::Instant;
+use transport::peer::identity::Identity;
+use transport::timing::Timing;
+
+use super::backoff::longest_pause;
+use super::nodes::{Node, NodeKey, Nodes};
+use super::timers::Timers;
+use super::{Action, StreamEvent, StreamId};
+
+pub(super) struct Outside {
+    pub(super) now: Instant,
+    pub(super) identity: Arc<Identity>,
+    pub(super) timing: Timing,
+    pub(super) nodes: Nodes,
+    pub(super) timers: Timers,
+    pub(super) actions: VecDeque<Action>,
+    streams: Vec<Stream>,
+    stream_count: u64,
+}
+
+struct Stream {
+    id: StreamId,
+    node: NodeKey,
+    /// When it was asked for, until it is open.
+    opening_since: Option<Instant>,
+}
+
+impl Outside {
+    pub(super) fn new(identity: Arc<Identity>, timing: Timing, now: Instant) -> Self {
+        let nodes = Nodes::new(longest_pause(identity.id));
+        let (timers, actions, streams, stream_count) = Default::default();
+        Self { now, identity, timing, nodes, timers, actions, streams, stream_count }
+    }
+
+    /// Has a stream to `node` opened by the action that `open` makes.
+    pub(super) fn open(
+        &mut self,
+        node: NodeKey,
+        open: impl FnOnce(StreamId) -> Action,
+    ) -> StreamId {
+        self.stream_count += 1;
+        let id = StreamId(self.stream_count);
+        self.streams.push(Stream { id, node, opening_since: Some(self.now) });
+        self.actions.push_back(open(id));
+        self.attempt(node);
+        id
+    }
+
+    /// Notes that `node` is tried now.
+    pub(super) fn attempt(&mut self, node: NodeKey) {
+        self.nodes.get(node).into_iter().for_each(|node| node.backoff.attempt(self.now));
+    }
+
+    pub(super) fn close(&mut self, stream: StreamId) {
+        self.streams.retain(|known| known.id != stream);
+        self.actions.push_back(Action::Close(stream));
+    }
+
+    /// Notes that the node of `stream` has served a request.
+    pub(super) fn served(&mut self, stream: StreamId) {
+        self.node_of(stream).into_iter().for_each(|node| node.backoff.reset());
+    }
+
+    /// Notes that the node of `stream` has failed a request, which another node may serve.
+    pub(super) fn refused(&mut self, stream: StreamId) {
+        self.pause(stream);
+        self.nodes.doubt();
+    }
+
+    /// Pauses the attempts at the node of `stream`.
+    pub(super) fn pause(&mut self, stream: StreamId) {
+        let now = self.now;
+        self.node_of(stream).into_iter().for_each(|node| node.backoff.fail(now));
+    }
+
+    /// Notes what `event` says about the node's reachability. False if the stream was closed before.
+    pub(super) fn note(&mut self, stream: StreamId, event: &StreamEvent) -> bool {
+        let Some(known) = self.streams.iter_mut().find(|known| known.id == stream) else {
+            return false;
+        };
+        let (opening_since, Some(node)) = (known.opening_since.take(), self.nodes.get(known.node))
+        else {
+            return true;
+        };
+        if !matches!(event, StreamEvent::Broken) {
+            (node.heard_at, node.unreached_since) = (Some(self.now), None);
+        } else if let Some(since) = opening_since {
+            node.unreached_since.get_or_insert(since);
+            self.nodes.doubt();
+        }
+        true
+    }
+
+    fn node_of(&mut self, stream: StreamId) -> Option<&mut Node> {
+        self.nodes.get(self.streams.iter().find(|known| known.id == stream)?.node)
+    }
+}

@@ -1,0 +1,158 @@
+//! Finding the leader, reaching it through a follower, and the traffic during an outage.
+
+use engine::Holder;
+
+use super::*;
+
+impl Script {
+    fn make_shard(&mut self) {
+        self.sought.lock().holder = Some(Holder { id: CLUSTER, peers: Vec::new(), leaves: false });
+        self.tell(Event::Doubt);
+    }
+
+    /// Lets `clients` begin a read and a write every 100 ms.
+    async fn load(&mut self, clients: usize, time: Duration) {
+        for _ in 0..time.as_millis() / 100 {
+            let _requests: Vec<_> = (0..clients).map(|_| (self.set(), self.get())).collect();
+            self.pass(ms(100)).await;
+        }
+    }
+
+    fn outage(&self) -> Option<Unavailable> {
+        self.health.borrow().outage().map(|(why, _)| why)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_reaches_the_next_leader_without_a_detour() {
+    let mut script = Script::agent();
+    let (_set, _) = (script.set(), script.batch());
+    script.connections.clear();
+    script.set_state(1, Node::Killed);
+    script.pass(ms(80)).await;
+    assert_eq!(script.outage(), Some(Unavailable::LeaderUnreachable));
+    (script.status.term, script.status.leader) = (2, 3);
+    script.pass(ms(40)).await;
+    assert_eq!((script.batch().at, script.outage(), script.streams.len()), (3, None, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn traffic_without_a_quorum_depends_neither_on_clients_nor_on_sharding() {
+    for (clients, is_shard) in [(0, false), (8, false), (64, false), (0, true), (8, true)] {
+        let mut script = Script::agent();
+        if is_shard {
+            script.make_shard();
+        }
+        (script.status.leader, script.status.lacks_quorum) = (0, true);
+        [1, 2].into_iter().for_each(|id| script.set_state(id, Node::Killed));
+        script.load(clients, ms(4000)).await;
+        script.connections.clear();
+        script.load(clients, ms(8000)).await;
+        assert_eq!(script.connections.len(), 20, "{clients} clients, sharded: {is_shard}");
+        assert_eq!(script.outage(), Some(Unavailable::NoQuorum));
+
+        script.status =
+            pb::StatusReply { term: 2, leader: 3, lacks_quorum: false, ..script.status };
+        script.pass(PAUSE_MAX).await;
+        assert!(script.streams.iter().any(|it| it.1 == 3) && script.outage().is_none());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_address_of_a_lost_shard_is_called_while_an_empty_node_listens() {
+    for (protocol, listening) in [(5, Timing::default().listening()), (0, ms(170))] {
+        let mut script = Script::agent();
+        script.status.protocol = protocol;
+        script.make_shard();
+        script.pass(ms(1000)).await;
+        let lost_at = script.now;
+        [1, 2, 3].into_iter().for_each(|id| script.set_state(id, Node::Killed));
+        script.pass(ms(60_000)).await;
+        for id in [1, 2, 3] {
+            let polls = script.polls.iter().filter(|it| it.1 == id && lost_at <= it.0);
+            let times: Vec<_> = [lost_at].into_iter().chain(polls.map(|it| it.0)).collect();
+            let longest = times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap();
+            assert!(longest < listening && script.now - times[times.len() - 1] < listening);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_agent_that_misses_the_leader_writes_through_a_follower() {
+    let mut script = Script::agent();
+    script.set_state(1, Node::Dropped);
+    let (set, lost) = (script.set(), script.batch());
+    script.pass(ms(800)).await;
+    let relayed = script.batch();
+    assert_eq!((relayed.at, &relayed.body, script.outage()), (2, &lost.body, None));
+    script.apply(&relayed);
+    assert_eq!(set.now_or_never(), Some(STORED));
+    let silent = |script: &Script| script.health.borrow().silent.first().map(|it| it.0.clone());
+    assert_eq!(silent(&script).as_deref(), Some("n1"));
+    let _get = script.get();
+    assert_eq!(script.asked[0].1, 2, "reads do not wait for the leader first");
+    script.find(script.asked[0].0, true);
+
+    script.set_state(2, Node::Killed);
+    let _set = script.set();
+    let relayed = script.batch();
+    assert_eq!(relayed.at, 3);
+    script.apply(&relayed);
+
+    script.set_state(1, Node::Up);
+    script.pass(ms(6000)).await;
+    let _set = script.set();
+    assert_eq!(script.batch().at, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_follower_is_not_asked_to_relay() {
+    let mut script = Script::agent();
+    script.status.protocol = 0;
+    script.set_state(1, Node::Dropped);
+    let _set = script.set();
+    script.pass(ms(1900)).await;
+    assert_eq!((script.batch().at, script.outage()), (1, Some(Unavailable::LeaderUnreachable)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_request_goes_to_a_cluster_that_is_not_allowed() {
+    let mut script = Script::agent();
+    script.tell(Event::Allow(0));
+    let _requests = (script.set(), script.get());
+    script.pass(ms(1000)).await;
+    assert_eq!((script.sent.len(), script.asked.len()), (0, 0));
+    script.tell(Event::Allow(CLUSTER));
+    assert_eq!((script.sent.len(), script.asked.len()), (1, 1));
+}
+
+/// Has the node `name` answer the next poll of the member `at` as a node of `cluster`. Returns the
+/// cluster that the agent follows then.
+fn answer_as(script: &mut Script, at: ReplicaId, name: &str, cluster: u64) -> u64 {
+    let contact = (format!("n{at}"), Some(format!("n{at}")));
+    let nodes = &mut script.dispatcher.outside.nodes.all;
+    nodes.iter_mut().filter(|node| node.contact == contact).for_each(|node| node.is_asked = true);
+    let member = Some(pb::Member { name: name.to_owned(), cluster, ..Default::default() });
+    let reply = Box::new(pb::StatusReply { member, ..script.status.clone() });
+    script.dispatcher.handle(Event::Polled(contact, Ok(reply)), script.now);
+    script.view.borrow().cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_of_the_map_is_never_exchanged_for_a_stranger() {
+    let mut script = Script::agent();
+    script.make_shard();
+    let follows = [1, 2, 3].map(|id| answer_as(&mut script, id, &format!("n{id}"), 6));
+    assert_eq!(follows, [CLUSTER; 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_cluster_is_followed_when_it_has_all_nodes() {
+    let mut script = Script::agent();
+    let mut hear = |at, name, cluster| answer_as(&mut script, at, name, cluster);
+    assert_eq!([hear(1, "n1", 6), hear(3, "n3", 6)], [5, 5], "n2 may have the items");
+    assert_eq!(hear(2, "other", 6), 5, "n2 may live elsewhere");
+    assert_eq!(hear(2, "n2", 5), 5);
+    assert_eq!(hear(2, "n2", 7), 5, "the nodes are in different clusters");
+    assert_eq!(hear(2, "n2", 6), 6);
+}

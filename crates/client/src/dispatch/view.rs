@@ -1,0 +1,106 @@
+//! A cluster as its nodes describe it to an endpoint outside of it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use engine::{EngineStats, Evictions, Holder, HolderId, Part, Share};
+use tokio::time::Instant;
+use transport::pb;
+use transport::peer::leader::Leader;
+use transport::peer::member::{Member, Peer, ReplicaId, peers_of};
+
+/// The cluster, as the nodes described it last.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct ClusterView {
+    /// The cluster id; 0 if no node has answered yet.
+    pub(crate) cluster: u64,
+    pub(crate) term: u64,
+    /// The leader of this term; 0: not known.
+    pub(crate) leader: ReplicaId,
+    pub(crate) members: BTreeMap<ReplicaId, Member>,
+    /// The leader's counters, as far as nodes report them, and when it was asked for them.
+    pub(crate) stats: EngineStats,
+    pub(crate) counted_at: Option<Instant>,
+    /// The leader's `-m`; 0: not known.
+    pub(crate) memory_limit_max: u64,
+    /// Whether the leader evicts items when the memory is full.
+    pub(crate) evicts: bool,
+    /// Whether the nodes know the call `List`.
+    pub(crate) lists: bool,
+    /// The part of the keys that the cluster holds, if other clusters hold the rest.
+    pub(crate) part: Option<Part>,
+    /// The cluster's copy of the map of the keys, if any, as of the log index `share_at`.
+    pub(crate) share: Option<Arc<Share>>,
+    pub(crate) share_at: u64,
+    /// The state version that the cluster may write, or a lower one.
+    pub(crate) state_version: u8,
+    /// Whether agents call that cannot follow a map of the keys.
+    pub(crate) has_old_agents: bool,
+    /// When a node reported this view; `None`: no node has answered yet.
+    pub(crate) heard_at: Option<Instant>,
+}
+
+impl ClusterView {
+    pub(crate) fn leader(&self) -> Leader {
+        let leads = |member: &Member| Peer { id: self.leader, member: member.clone() };
+        let peer = self.members.get(&self.leader).map(leads);
+        peer.map_or(Leader::Nobody, |peer| Leader::Peer(Arc::new(peer)))
+    }
+
+    /// The cluster's name in a map of the keys.
+    pub(crate) fn holder_id(&self) -> HolderId {
+        self.share.as_ref().map_or(self.cluster, |share| share.id)
+    }
+
+    /// The peer addresses of the nodes, for messages.
+    pub(crate) fn addresses(&self) -> String {
+        peers_of(self.members.values()).join(",")
+    }
+}
+
+/// The cluster that a lookout looks for.
+#[derive(Default)]
+pub(crate) struct Sought {
+    /// Addresses that the operator gave.
+    pub(crate) given: Vec<String>,
+    /// The cluster's entry in the map of the keys. Other clusters at its addresses are ignored.
+    pub(crate) holder: Option<Holder>,
+    /// Addresses at which the cluster is said to be, which `holder` lacks.
+    pub(crate) hinted: Vec<String>,
+    /// Set when a node without a map has replied, which may belong to a cluster that came back
+    /// empty.
+    pub(crate) is_unmapped: bool,
+}
+
+pub(super) fn stats_of(reply: &pb::StatusReply) -> EngineStats {
+    let pb::StatusReply { items, bytes, memory_limit, .. } = *reply;
+    let pb::Counters {
+        total_items,
+        evictions,
+        evicted_unexpired,
+        reclaimed,
+        flushed,
+        out_of_memory,
+        evicted_in_use: in_use,
+        evicted_unused: unused,
+    } = reply.counters.unwrap_or_default();
+    EngineStats {
+        items,
+        total_items,
+        bytes,
+        memory_limit,
+        evictions,
+        evicted_unexpired,
+        reclaimed,
+        flushed,
+        out_of_memory,
+        unreserved_evictions: Evictions { in_use, unused, ..Evictions::default() },
+        ..EngineStats::default()
+    }
+}
+
+/// Decodes a part; `None` if its numbers are out of range.
+pub fn part_from(part: &pb::Part) -> Option<Part> {
+    let (number, count) = (part.number.try_into().ok()?, part.count.try_into().ok()?);
+    Some(Part { whole: part.whole, number, count })
+}

@@ -1,0 +1,299 @@
+//! Sends an endpoint's batches to the leader until each has an outcome.
+//!
+//! Batches are numbered; the state machine applies each number of an origin once and in order
+//! (crate `engine`, invariants). So everything in flight is simply sent again when the leader
+//! changes, a stream breaks, or an answer says `Retry` or `Gap`.
+//!
+//! A batch fails when a budget has passed since its birth, and since the last progress of the bytes
+//! that it waits for.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use canary::Canary;
+use engine::{Origin, Outcome, Unavailable};
+use rand::RngExt;
+use tokio::time::{Duration, Instant};
+use transport::env::random;
+use transport::forward::copy::OwnCopy;
+use transport::forward::message::{Reply, Verdict};
+use transport::peer::identity::Identity;
+
+use self::clock::LeaderClock;
+use self::refusals::Refusals;
+use self::upload::Uploader;
+use super::line::Line;
+use super::outside::Outside;
+use super::timers::Timer;
+use super::{Action, StreamEvent};
+use crate::write::batcher::{Batcher, Flight};
+use crate::write::proposal::{Answer, BatchCell, Returned};
+use crate::write::queue::OpenBatch;
+
+mod clock;
+mod refusals;
+mod send;
+mod upload;
+
+/// All batches in flight.
+pub(super) struct Batches {
+    pub(super) batcher: Arc<Batcher>,
+    /// This node's replica; an agent has none.
+    copy: Option<Arc<dyn OwnCopy>>,
+    origin: Origin,
+    next_seq: u64,
+    refusals: Refusals,
+    /// The batches in flight, with consecutive numbers, oldest in front.
+    in_flight: VecDeque<InFlight>,
+    /// The batches at the back of `in_flight` that the current stream has yet to carry.
+    unsent_count: usize,
+    /// The batch that is being uploaded, and has no number yet.
+    large: Option<OpenBatch>,
+    uploader: Uploader,
+    pub(super) line: Line,
+    /// What the leader at the other end of `line` has said.
+    clock: LeaderClock,
+    takes_uploads: bool,
+    /// When the newest batch was numbered, and for which cluster.
+    numbered_at: Instant,
+    numbered_for: u64,
+    /// When to look for late batches next.
+    expire_at: Instant,
+    /// Since when batches have waited for a stream.
+    blocked_since: Option<Instant>,
+}
+
+struct InFlight {
+    seq: u64,
+    body: Bytes,
+    cell: Arc<BatchCell>,
+    flight: Flight,
+    cost: u64,
+    born: Instant,
+    done: bool,
+}
+
+impl Batches {
+    /// Starts a new epoch.
+    pub(super) fn new(
+        batcher: Arc<Batcher>,
+        identity: &Identity,
+        copy: Option<Arc<dyn OwnCopy>>,
+        now: Instant,
+    ) -> Self {
+        let Identity { id, boots, .. } = *identity;
+        // The epoch must exceed all epochs of earlier starts. Its low bits are random, because a
+        // restored image of the data directory repeats the same `boots`.
+        let is_planted = Canary::OldImageTrusted.is_planted();
+        let drawn = if is_planted { 0 } else { u64::from(random::rng().random::<u32>() >> 1) };
+        let origin = Origin { node: id, epoch: (boots << 32) + drawn };
+        Self {
+            batcher,
+            copy,
+            origin,
+            next_seq: 1,
+            refusals: Refusals::default(),
+            in_flight: VecDeque::new(),
+            unsent_count: 0,
+            large: None,
+            uploader: Uploader::default(),
+            line: Line::default(),
+            clock: LeaderClock::default(),
+            takes_uploads: false,
+            numbered_at: now,
+            numbered_for: 0,
+            expire_at: now,
+            blocked_since: None,
+        }
+    }
+
+    pub(super) fn handle(&mut self, event: StreamEvent, outside: &mut Outside) {
+        let now = outside.now;
+        match event {
+            StreamEvent::Opened(greeting) => {
+                // Expired batches must not be resent: after a stall of many minutes, the cluster has
+                // forgotten that it applied them.
+                self.expire(outside);
+                self.line.note_opened();
+                self.refusals.note_resending(self.next_seq);
+                // Each batch gets one verdict, and only after this stream has carried all of it.
+                (self.uploader, self.clock) = Default::default();
+                (self.unsent_count, self.takes_uploads) =
+                    (self.in_flight.len(), greeting.takes_uploads);
+                greeting.clock.into_iter().for_each(|said| self.clock.hear(said, now));
+            }
+            StreamEvent::Reply(Reply::Batch { seq, verdict }) => {
+                self.on_verdict(seq, verdict, outside);
+            }
+            StreamEvent::Reply(Reply::PartReceived) => {
+                self.uploader.confirm(&self.batcher.progress, now);
+            }
+            StreamEvent::Reply(Reply::Progress) => self.batcher.progress.note(now),
+            StreamEvent::Reply(Reply::Clock(said)) => self.clock.hear(said, now),
+            StreamEvent::Reply(Reply::Barrier { .. })
+            | StreamEvent::Found(_)
+            | StreamEvent::Broken => self.line.fail(self.is_idle(), outside),
+        }
+    }
+
+    /// `is_busy` is the opposite of [`Batches::is_idle`].
+    pub(super) fn advance(&mut self, is_busy: bool, outside: &mut Outside) {
+        // After a pause of the process, this comes before anything is sent.
+        if is_busy && self.expire_at <= outside.now {
+            self.expire(outside);
+        }
+        self.line.follow_leader(!is_busy, outside);
+        let is_blocked = is_busy && self.line.open().is_none();
+        self.blocked_since = is_blocked.then(|| self.blocked_since.unwrap_or(outside.now));
+        if is_busy {
+            outside.timers.set(Timer::Expiry, self.expire_at);
+            self.send_all(outside);
+        }
+    }
+
+    /// Since when the oldest batch has waited without progress, or for a stream.
+    pub(super) fn waiting_since(&self) -> Option<Instant> {
+        let oldest = self.in_flight.front().map(|it| it.born);
+        let oldest = oldest.or(self.large.as_ref().map(|it| it.born));
+        oldest.map(|born| self.batcher.progress.renew(born)).or(self.blocked_since)
+    }
+
+    fn number(&mut self, batch: OpenBatch, is_large: bool, outside: &Outside) {
+        let silence = outside.now - std::mem::replace(&mut self.numbered_at, outside.now);
+        // A cluster that has come back empty does not know the earlier numbers either.
+        let cluster = outside.identity.cluster();
+        let is_other =
+            std::mem::replace(&mut self.numbered_for, cluster) != cluster && self.next_seq != 1;
+        if (SILENCE_MAX <= silence || is_other) && self.in_flight.is_empty() {
+            self.begin_epoch();
+        }
+        if self.next_seq == 1 && !Canary::OldImageTrusted.is_planted() {
+            // A restored image of the data directory does not know the epochs that came after it.
+            let newest = self.copy.as_ref().and_then(|copy| copy.newest_epoch(self.origin.node));
+            self.origin.epoch = self.origin.epoch.max(newest.map_or(0, |newest| newest + 1));
+        }
+        let seq = self.next_seq;
+        self.next_seq += 1;
+        let acked = self.in_flight.front().map_or(seq, |oldest| oldest.seq) - 1;
+        let flight = self.batcher.depart(&batch.builder, is_large, outside.now);
+        let body = Bytes::from(batch.builder.finish(self.origin, seq, acked));
+        self.in_flight.push_back(InFlight {
+            seq,
+            body,
+            cell: batch.cell,
+            flight,
+            cost: batch.cost,
+            born: batch.born,
+            done: false,
+        });
+    }
+
+    fn on_verdict(&mut self, seq: u64, verdict: Verdict, outside: &mut Outside) {
+        if let Verdict::NoSpace = verdict {
+            self.refusals.note_refusal(seq);
+        }
+        let result = match verdict {
+            _ if self.refusals.is_void(seq) => Err(Unavailable::NoSpace),
+            Verdict::NoSpace => return self.send_empty(seq, outside),
+            Verdict::Done(outcomes) => {
+                self.batcher.settle();
+                self.line.served(outside);
+                Ok(outcomes)
+            }
+            Verdict::ReadLocally { index } if self.copy.is_some() => {
+                let origin = self.origin;
+                let find = |stream| Action::Find { stream, index, origin, seq };
+                return outside.actions.extend(self.line.open().map(find));
+            }
+            Verdict::Forgotten | Verdict::ReadLocally { .. } => Err(Unavailable::OutcomeUnknown),
+            Verdict::Gap { next_seq } => {
+                let oldest = self.in_flight.front().map_or(self.next_seq, |batch| batch.seq);
+                self.line.fail(false, outside);
+                if next_seq < oldest {
+                    // The cluster has forgotten this origin, so the fate of its batches is unknown.
+                    self.abandon(outside);
+                }
+                return;
+            }
+            Verdict::Retry => return self.line.fail(false, outside),
+        };
+        if let Some(batch) = self.in_flight.iter_mut().find(|batch| batch.seq == seq && !batch.done)
+        {
+            batch.done = true;
+            let received = result.as_deref().ok().filter(|_| self.copy.is_none());
+            self.batcher.answered(batch.flight, received, outside.now);
+            let is_emptied = result.as_ref().is_ok_and(|it| it.as_slice().is_empty())
+                && batch.flight.command_count != 0;
+            let result = if is_emptied { Err(Unavailable::NoSpace) } else { result };
+            batch.cell.complete(result.map(|outcomes| {
+                let is_returned =
+                    outcomes.as_slice().iter().any(|it| matches!(it, Outcome::Elsewhere));
+                let returned = || {
+                    Box::new(Returned {
+                        body: batch.body.clone(),
+                        born: self.batcher.progress.renew(batch.born),
+                    })
+                };
+                Answer { outcomes, returned: is_returned.then(returned) }
+            }));
+        }
+        while self.in_flight.front().is_some_and(|batch| batch.done) {
+            self.in_flight.pop_front();
+        }
+        self.unsent_count = self.unsent_count.min(self.in_flight.len());
+        if self.in_flight.is_empty() && self.refusals.is_void(self.next_seq) {
+            self.begin_epoch();
+        }
+    }
+
+    /// Fails all batches that have waited longer than the budget.
+    fn expire(&mut self, outside: &mut Outside) {
+        let (now, budget) = (outside.now, outside.timing.budget);
+        self.expire_at = now + EXPIRE_EVERY;
+        let is_late = |born| self.batcher.progress.renew(born) + budget < now;
+        // Batches without a number have had no effect.
+        self.batcher.expire(is_late);
+        if let Some(large) = self.large.take_if(|large| is_late(large.born)) {
+            // The leader drops the parts together with the stream.
+            self.line.close(outside);
+            self.batcher.note_failure();
+            large.cell.complete(Err(Unavailable::Timeout));
+        }
+        if self.in_flight.iter().any(|batch| !batch.done && is_late(batch.born)) {
+            self.abandon(outside);
+        }
+    }
+
+    /// Gives up all batches in flight. Once a batch of the new epoch is applied, no leader accepts
+    /// a batch of the old epoch; until then, reads have to wait (`Batcher::read`).
+    ///
+    /// The stream is dropped, because numbers restart with the epoch: a late answer would be taken
+    /// for the answer to the new batch of the same number.
+    fn abandon(&mut self, outside: &mut Outside) {
+        self.line.close(outside);
+        self.batcher.unsettle();
+        for batch in self.in_flight.drain(..) {
+            batch.cell.complete(Err(Unavailable::OutcomeUnknown));
+        }
+        self.begin_epoch();
+    }
+
+    fn begin_epoch(&mut self) {
+        self.origin.epoch += 1;
+        self.next_seq = 1;
+        self.refusals = Refusals::default();
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.in_flight.is_empty()
+            && self.large.is_none()
+            && self.batcher.is_empty()
+            && !self.batcher.wants_settling()
+    }
+}
+
+/// After this much silence, a new epoch begins. The cluster forgets an origin, and which of its
+/// batches were applied, after twice as long. Only agents are silent for so long.
+const SILENCE_MAX: Duration = Duration::from_secs(300);
+const EXPIRE_EVERY: Duration = Duration::from_millis(50);

@@ -1,0 +1,18 @@
+//! The promises about service and the verdict.
+
+/// A promise that a run puts to the test after its faults.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Promise {
+    /// An endpoint that is ready serves reads and writes.
+    Readiness,
+    /// As many voters as `status` tolerates may stop.
+    Tolerance,
+    /// A drain that is allowed keeps the quorum.
+    Drain,
+    /// Service resumes soon after a quorum can talk, and the term then stays.
+    Recovery,
+    /// A group that has enough machines gets all its voters without an operator.
+    AllVoters,
+    /// A healthy cluster says OK.
+    AllClear,
+}

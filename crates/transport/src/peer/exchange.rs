@@ -1,0 +1,199 @@
+//! The caller's end of a call that has a connection of its own (`frames`).
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::io;
+use std::marker::PhantomData;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use http::header::{CONTENT_TYPE, TE};
+use http::{HeaderMap, HeaderValue};
+use prost::Message;
+use tokio::io::AsyncWrite;
+use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
+use tonic::{Code, Status};
+
+use crate::peer::call::{Call, decode};
+use crate::peer::channels::Envelope;
+use crate::peer::dial::Dial;
+use crate::peer::frames::{Frame, PATH, Reader, SIGN_OF_LIFE_EVERY, Writer, broken};
+use crate::peer::stream::PeerStream;
+
+/// Sends requests `Q` and receives replies `R`. Requests leave while the exchange is polled.
+pub struct Exchange<Q, R> {
+    connection: Connection,
+    /// Requests that are not encoded yet. The caller limits their number.
+    unsent: VecDeque<Q>,
+    sending: Sending,
+    /// Ticks of `watch` since the last frame, and their limit.
+    silent_ticks: u128,
+    silent_ticks_max: u128,
+    watch: Interval,
+    replies: PhantomData<fn() -> R>,
+}
+
+/// A connection on which the callee has answered the caller's metadata.
+pub struct Connection {
+    pub(super) stream: PeerStream,
+    pub(super) reader: Reader,
+    writer: Writer,
+    /// The callee's metadata.
+    pub metadata: HeaderMap,
+}
+
+#[derive(PartialEq, Eq)]
+enum Sending {
+    Open,
+    Ending,
+    Ended,
+}
+
+/// What a caller hears.
+#[derive(Debug)]
+pub enum Heard<R> {
+    /// The next reply.
+    Reply(R),
+    /// Bytes of a long message have arrived, at either end.
+    Progress,
+}
+
+impl Connection {
+    /// Connects, and sends `metadata`, which names the call.
+    ///
+    /// # Errors
+    ///
+    /// If the callee refuses the call, or has not answered within `patience`.
+    pub async fn open(
+        dial: Dial,
+        metadata: &HeaderMap,
+        patience: Duration,
+    ) -> Result<Self, Status> {
+        let open = async {
+            let mut stream = dial.connect().await.map_err(broken)?;
+            let (mut reader, mut writer) = (Reader::new(usize::MAX), Writer::default());
+            writer.put_metadata(metadata);
+            poll_fn(|context| writer.poll_flush(&mut stream, context)).await.map_err(broken)?;
+            let metadata = reader.metadata(&mut stream).await?;
+            let refusal = Status::from_header_map(&metadata);
+            refusal.map_or(Ok(Self { stream, reader, writer, metadata }), Err)
+        };
+        timeout(patience, open).await.map_err(|_| broken(io::ErrorKind::TimedOut.into()))?
+    }
+}
+
+impl<Q: Message, R: Message + Default> Exchange<Q, R> {
+    /// Begins `call` on a new connection. `patience` is the time that a connection may take.
+    ///
+    /// # Errors
+    ///
+    /// As [`Connection::open`].
+    pub async fn open(
+        call: &Call<Q, R>,
+        dial: Dial,
+        envelope: Envelope,
+        patience: Duration,
+    ) -> Result<Self, Status> {
+        let mut metadata = envelope.wrap(()).into_parts().0.into_headers();
+        metadata.insert(TE, HeaderValue::from_static("trailers"));
+        metadata.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+        metadata.insert(PATH, HeaderValue::from_static(call.path));
+        let connection = Connection::open(dial, &metadata, patience).await?;
+        let mut watch = interval(SIGN_OF_LIFE_EVERY);
+        watch.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        Ok(Self {
+            connection,
+            unsent: VecDeque::new(),
+            sending: Sending::Open,
+            silent_ticks: 0,
+            // The first tick may come just after a frame, and the second before the next sign.
+            silent_ticks_max: 2 + patience.as_millis().div_ceil(SIGN_OF_LIFE_EVERY.as_millis()),
+            watch,
+            replies: PhantomData,
+        })
+    }
+
+    /// The callee's metadata.
+    pub fn metadata(&self) -> &HeaderMap {
+        &self.connection.metadata
+    }
+
+    /// Queues a request.
+    pub fn send(&mut self, request: Q) {
+        self.unsent.push_back(request);
+    }
+
+    /// Tells the callee after the queued requests that no more will come.
+    pub fn finish(&mut self) {
+        if self.sending == Sending::Open {
+            self.sending = Sending::Ending;
+        }
+    }
+
+    /// Sends the queued requests.
+    pub fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        let Connection { stream, writer, .. } = &mut self.connection;
+        loop {
+            while writer.has_room()
+                && let Some(request) = self.unsent.pop_front()
+            {
+                writer.put(&request);
+            }
+            ready!(writer.poll_flush(stream, context)).map_err(broken)?;
+            if self.unsent.is_empty() {
+                break;
+            }
+        }
+        if self.sending == Sending::Ending {
+            ready!(Pin::new(stream).poll_shutdown(context)).map_err(broken)?;
+            self.sending = Sending::Ended;
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    /// Sends the queued requests, and returns what comes next; `None` at the end of the call.
+    pub fn poll_next(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Result<Option<Heard<R>>, Status>> {
+        let _ = self.poll_send(context)?;
+        let Connection { stream, reader, .. } = &mut self.connection;
+        while let Poll::Ready(frame) = reader.poll_frame(stream, context)? {
+            self.silent_ticks = 0;
+            let heard = match frame {
+                Some(Frame::Message(body)) => Some(Heard::Reply(decode(body)?)),
+                Some(Frame::Progress | Frame::Partial) => Some(Heard::Progress),
+                Some(Frame::Metadata(sign)) if sign.is_empty() => continue,
+                Some(Frame::Metadata(last)) => match Status::from_header_map(&last) {
+                    Some(status) if status.code() != Code::Ok => return Poll::Ready(Err(status)),
+                    Some(_) | None => None,
+                },
+                None => None,
+            };
+            return Poll::Ready(Ok(heard));
+        }
+        while self.watch.poll_tick(context).is_ready() {
+            self.silent_ticks += 1;
+            if self.silent_ticks_max <= self.silent_ticks {
+                return Poll::Ready(Err(Status::unavailable("the peer sends no keep-alive")));
+            }
+        }
+        Poll::Pending
+    }
+
+    /// The next reply; `None` at the end of the call. Cancel safe.
+    ///
+    /// # Errors
+    ///
+    /// The callee's error, or that of the connection.
+    pub async fn reply(&mut self, mut on_progress: impl FnMut()) -> Result<Option<R>, Status> {
+        loop {
+            match poll_fn(|context| self.poll_next(context)).await? {
+                Some(Heard::Progress) => on_progress(),
+                Some(Heard::Reply(reply)) => return Ok(Some(reply)),
+                None => return Ok(None),
+            }
+        }
+    }
+}
