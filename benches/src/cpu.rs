@@ -30,6 +30,21 @@ pub(crate) fn cpu_time(pids: &[Pid]) -> anyhow::Result<Duration> {
     Ok(sum)
 }
 
+/// How often the threads of a process have gone to sleep, and so were woken.
+///
+/// # Errors
+///
+/// If the process has ended.
+pub(crate) fn wake_ups(pid: Pid) -> anyhow::Result<u64> {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).context("listing threads")?;
+    let count = |thread: std::fs::DirEntry| {
+        let status = std::fs::read_to_string(thread.path().join("status")).ok()?;
+        let line = status.lines().find_map(|it| it.strip_prefix("voluntary_ctxt_switches:"))?;
+        line.trim().parse::<u64>().ok()
+    };
+    Ok(threads.flatten().filter_map(count).sum())
+}
+
 /// Returns the CPU time of this program.
 ///
 /// # Errors

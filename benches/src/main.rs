@@ -70,6 +70,9 @@ fn main() -> ExitCode {
 
 /// Measures the parts that the options name. False: `--assert` was given, and a limit was exceeded.
 fn run(options: &Options) -> anyhow::Result<bool> {
+    if let Some(peers) = &options.floor {
+        return pages::floor::run(peers).map(|()| true);
+    }
     interrupt::watch()?;
     let (mut figures, mut met) = (serde_json::Map::new(), true);
     let mut show = |name: &str, report: &dyn Report, meets_goals: bool| {

@@ -106,6 +106,10 @@ pub(crate) struct Options {
     #[arg(long, conflicts_with = "assert")]
     pub(crate) control: bool,
 
+    /// Runs as one process of the floor of the part `pages`, which calls these hosts
+    #[arg(long, hide = true, num_args = 0..)]
+    pub(crate) floor: Option<Vec<std::net::Ipv4Addr>>,
+
     /// The raftcached binary [default: raftcached beside this program]
     #[arg(long, value_name = "FILE", env = "RAFTCACHED_BIN")]
     pub(crate) raftcached: Option<PathBuf>,

@@ -1,6 +1,7 @@
 //! Part `pages`: the latency and the CPU time of a page view in the reference deployment, beside
 //! memcached and Redis, at rising rates.
 
+pub(crate) mod floor;
 mod report;
 mod stores;
 
@@ -42,11 +43,13 @@ struct Case {
     write: Operation,
 }
 
-#[derive(Debug, Clone, Copy, Serialize)]
+#[derive(Debug, Clone, Serialize)]
 struct Round {
     views: Views,
     /// CPU time of all processes but the application, per page view.
     cpu_us: f64,
+    /// How often the threads of each process have been woken, per page view.
+    wake_ups: Vec<f64>,
 }
 
 /// Measures each case that `--case` selects, and writes the results where the options say.
@@ -125,10 +128,14 @@ fn measure(
         // Each connection is used before the clock starts.
         let warm_up = Duration::from_secs(CONNECTIONS as u64 + 20) / rate;
         application::run(load, items, warm_up)?;
-        let before = cpu::cpu_time(&way.pids)?;
+        let woken = || way.pids.iter().map(|pid| cpu::wake_ups(*pid)).collect::<Result<Vec<_>>>();
+        let (woken_before, before) = (woken()?, cpu::cpu_time(&way.pids)?);
         let views = application::run(load, items, length)?;
         let used = cpu::cpu_time(&way.pids)?.saturating_sub(before);
-        Ok(Round { views, cpu_us: used.as_secs_f64() * 1e6 / views.count.max(1) as f64 })
+        let count = views.count.max(1) as f64;
+        let per_view = |(after, before): (u64, u64)| after.saturating_sub(before) as f64 / count;
+        let wake_ups = woken()?.into_iter().zip(woken_before).map(per_view).collect();
+        Ok(Round { views, cpu_us: used.as_secs_f64() * 1e6 / count, wake_ups })
     })
 }
 

@@ -98,7 +98,7 @@ impl Pages {
             }
         }
         for (place, (way, style)) in ways(rows).into_iter().zip(STYLES).enumerate() {
-            let (x, y) = (40 + 230 * (place / 2), 338 + 22 * (place % 2));
+            let (x, y) = (40 + 190 * (place / 2), 338 + 22 * (place % 2));
             writeln!(out, r#"<polyline {style} points="{x},{y} {},{y}"/>"#, x + 28)?;
             writeln!(out, r#"<text x="{}" y="{}">{way}</text>"#, x + 36, y + 4)?;
         }
@@ -130,11 +130,12 @@ impl fmt::Display for Pages {
 const SVG_HEAD: &str = r#"<svg xmlns="http://www.w3.org/2000/svg" width="760" height="376" font-family="system-ui, sans-serif" font-size="13">
 <style>text { fill: #24292f } .grid { stroke: #8c959f55 } polyline { fill: none; stroke-width: 2 }
 @media (prefers-color-scheme: dark) { text { fill: #e6edf3 } }</style>"#;
-const STYLES: [&str; 6] = [
+const STYLES: [&str; 7] = [
     r##"stroke="#8c959f""##,
     r##"stroke="#8c959f" stroke-dasharray="5 3""##,
     r##"stroke="#d1491f""##,
     r##"stroke="#d1491f" stroke-dasharray="5 3""##,
     r##"stroke="#1a7f37" style="stroke-width: 4""##,
     r##"stroke="#1a7f37" stroke-dasharray="2 3""##,
+    r##"stroke="#0969da" stroke-dasharray="2 3""##,
 ];

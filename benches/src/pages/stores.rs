@@ -72,6 +72,9 @@ pub(super) fn start(
     {
         stores.extend(program.map(|it| raftcached(name, &it, has_tls, session_len)).transpose()?);
     }
+    if !has_tls {
+        stores.push(site()?.floor().context("starting the floor")?);
+    }
     Ok(stores)
 }
 
@@ -158,6 +161,25 @@ impl Site<'_> {
         self.store(servers.collect::<Result<_>>()?, [REDIS, PROXIED_REDIS], Dialect::Redis)
     }
 
+    /// The skeleton of `floor`: two followers, a leader and an agent.
+    fn floor(&self) -> Result<Store> {
+        let program = std::env::current_exe().context("finding this program")?;
+        let launch = |(host, peers): (usize, &[usize])| {
+            let peers = peers.iter().map(|peer| format!(" {}", self.hosts.address(*peer)));
+            let words = format!("{} --floor{}", program.display(), peers.collect::<String>());
+            self.launch(host, &words, &format!("floor{host}"))
+        };
+        let hosts: [(usize, &[usize]); 4] = [(2, &[]), (1, &[]), (0, &[1, 2]), (NODE_COUNT, &[0])];
+        let processes = hosts.into_iter().map(launch).collect::<Result<Vec<_>>>()?;
+        let (hosts, address) = (self.hosts.clone(), loopback(PORT));
+        let endpoint = Endpoint { hosts, host: NODE_COUNT, address, tls: None };
+        let sessions = application::sessions(Dialect::Text, SESSIONS, self.session_len);
+        let items = endpoint.store(sessions, 1)?;
+        let pids = processes.iter().rev().map(|it| pid(it.id())).collect();
+        let ways = vec![Way { name: "floor", endpoint, pids }];
+        Ok(Store { ways, items, bed: None, _processes: processes })
+    }
+
     /// Puts a HAProxy beside the application, and fills the store through it.
     fn store(
         &self,
@@ -234,5 +256,5 @@ fn trust(certificates: &Certificates) -> Result<Arc<ClientConfig>> {
 pub(super) const OURS: &str = "raftcached, agent";
 pub(super) const REDIS: &str = crate::redis::NAME;
 pub(super) const PROXIED_REDIS: &str = "Redis, WAIT 1, HAProxy";
-const PORT: u16 = 11211;
+pub(super) const PORT: u16 = 11211;
 const SESSIONS: usize = 4000;
