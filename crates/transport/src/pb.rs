@@ -966,7 +966,7 @@ pub struct PeerLink {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Lag {
-    /// The committed entries that the member lacks.
+    /// The committed entries that the member lacks; 0: it has not told this leader.
     #[prost(uint64, tag = "1")]
     pub entries: u64,
     /// The entries that it has stored per second since it began to lag.

@@ -215,9 +215,13 @@ impl Lookout {
         let health = Health { outage: why.zip(self.outage_since), silent: silent.collect() };
         self.health.send_if_modified(|known| std::mem::replace(known, health) != *known);
 
+        if why.is_none() && !std::mem::take(&mut self.told).is_empty() {
+            tracing::info!("reached the cluster");
+        }
         // In the first seconds, the nodes may still be starting.
-        if self.outage_since.is_none_or(|since| outside.now < since + SILENT_AFTER) {
-            return self.told.clear();
+        let since = self.outage_since.map(|since| since.max(self.news_at));
+        if since.is_none_or(|since| outside.now < since + SILENT_AFTER) {
+            return;
         }
         let causes = nodes().filter_map(|(node, said)| {
             let (address, (_, why)) = (&node.contact.0, said.trouble.as_ref()?);

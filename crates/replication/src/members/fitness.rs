@@ -86,10 +86,13 @@ impl Fitness {
         let lagging = links.filter_map(|link| {
             let (pb::Lag { entries, per_second }, id) = (link.lag?, link.id);
             let name = &voters().find(|(voter, _)| voter.id == id)?.0.member.name;
-            Some((
-                id,
-                format!("{name} lacks {entries} log entries, and stores {per_second} per second"),
-            ))
+            let text = match entries {
+                0 => format!("{name} has stored no log entry of this leader"),
+                _ => format!(
+                    "{name} lacks {entries} log entries, and stores {per_second} per second"
+                ),
+            };
+            Some((id, text))
         });
         fitness.lagging = lagging.collect();
         fitness.silent = members.iter().filter(|it| it.voter).find_map(|it| {

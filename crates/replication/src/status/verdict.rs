@@ -100,6 +100,9 @@ fn without_quorum(answers: &[MemberStatus], here: &Members) -> String {
     if !waiting.is_empty() {
         return format!("NO QUORUM: {me} is waiting {waiting}");
     }
+    if here.identity().cluster() != 0 && here.replica.view().members().next().is_none() {
+        return format!("NO QUORUM: {me} is joining and knows no member yet; the others may serve");
+    }
     let down = names(answers, |answer| answer.reply().is_none());
     if down.is_empty() {
         return "NO QUORUM: no leader is elected yet".to_owned();

@@ -35,6 +35,8 @@ impl Lookout {
             if let Some(node) = relay.and_then(|key| outside.nodes.get(key)) {
                 let through = node.contact.1.as_deref().unwrap_or_default();
                 tracing::warn!("cannot reach the leader: writes go through {through}");
+            } else {
+                tracing::info!("writes no longer go through that follower");
             }
         }
         for place in 0..outside.nodes.all.len() {

@@ -147,7 +147,8 @@ impl Record {
             self.lag.filter(|_| leads).map(|Lag { since: (at, first), stored, committed }| {
                 let stored_since = stored.saturating_sub(first).saturating_mul(1_000_000);
                 let per_second = stored_since / micros(at.elapsed()).max(1);
-                pb::Lag { entries: committed.saturating_sub(stored), per_second }
+                let entries = if stored == 0 { 0 } else { committed.saturating_sub(stored) };
+                pb::Lag { entries, per_second }
             });
         pb::PeerLink {
             id,
