@@ -1,6 +1,6 @@
 //! One cluster of a run, with its faults, its clients, and the checks of each step.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use oracle::{Input, Operation};
 use replication::View;
@@ -25,6 +25,8 @@ pub(crate) struct Site {
     /// fence.
     replicas: BTreeSet<u64>,
     given_up: BTreeSet<u64>,
+    /// The host on which each replica ran first.
+    homes: BTreeMap<u64, usize>,
     pub(crate) cluster: Cluster,
     pub(crate) faults: Faults,
     pub(crate) clients: Vec<Client>,
@@ -71,6 +73,7 @@ impl Site {
             recoveries: 0,
             replicas: BTreeSet::new(),
             given_up: BTreeSet::new(),
+            homes: BTreeMap::new(),
             faults: match &scenario.faults {
                 Some(planned) => Faults::planned(planned.clone()),
                 None => Faults::drawn(Drawn::new(&setup)),
@@ -134,6 +137,7 @@ impl Site {
             let hosts = &self.cluster.hosts;
             let is_stuck = |id: usize| hosts.get(id).is_some_and(|it| !it.stores());
             self.invariants.check(&views, is_stuck)?;
+            self.check_learners(&views)?;
             self.watch_time(&views);
             self.check_service()?;
             self.check_reads()?;
@@ -141,6 +145,20 @@ impl Site {
                 self.settling.check(&self.faults.done, self.cluster.now_ms(), &views)?;
             }
             self.note_roles(&views);
+        }
+        Ok(())
+    }
+
+    /// Checks that a node which joins again takes the place of its earlier learner. In a group that
+    /// is renewed, a host may have had other names.
+    fn check_learners(&mut self, views: &[(usize, View)]) -> Result<(), String> {
+        for (host, view) in views.iter().filter(|_| !self.setup.renews()) {
+            self.homes.entry(view.replica).or_insert(*host);
+            let mut seen = BTreeSet::new();
+            let mut homes = view.learners.iter().filter_map(|id| self.homes.get(id));
+            if let Some(twice) = homes.find(|home| !seen.insert(**home)) {
+                return Err(format!("n{} sees n{} as two learners", host + 1, twice + 1));
+            }
         }
         Ok(())
     }
