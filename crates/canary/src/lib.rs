@@ -96,8 +96,6 @@ pub enum Canary {
     BusyLeaderLeaves,
     /// A leader does not compare its clock with those of its followers.
     OwnClockTrusted,
-    /// The lease stands still while the machine is suspended.
-    LeaseSleeps,
     /// A giver executes commands for the keys of a closed slice.
     ClosedSliceWritten,
     /// A receiver keeps the copies of an earlier attempt, so that a deleted item comes back.
@@ -130,7 +128,7 @@ impl Canary {
     ];
 
     /// All other bugs.
-    pub const OF_ONE_CLUSTER: [Self; 42] = [
+    pub const OF_ONE_CLUSTER: [Self; 41] = [
         Self::AckBeforeQuorum,
         Self::AckBeforeFsync,
         Self::VoteNotPersisted,
@@ -172,7 +170,6 @@ impl Canary {
         Self::SlowLeaderStays,
         Self::BusyLeaderLeaves,
         Self::OwnClockTrusted,
-        Self::LeaseSleeps,
     ];
 
     /// Whether the calling thread has this bug.

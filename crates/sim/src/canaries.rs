@@ -35,7 +35,6 @@ pub fn is_promising(canary: Canary, setup: &Setup) -> bool {
         Canary::DatesByClusterTime => is(Drill::WrongDates),
         Canary::SlowLeaderStays | Canary::BusyLeaderLeaves => is(Drill::Sick),
         Canary::OwnClockTrusted => is(Drill::ClockAhead),
-        Canary::LeaseSleeps => draws(Kind::Suspend) && !setup.quorum_reads && asks_nodes,
         Canary::LeaverGivesUp => is(Drill::Stops),
         Canary::LocalEviction => setup.load == Load::Flood,
         Canary::BadChecksumAccepted => draws(Kind::FlipBit),

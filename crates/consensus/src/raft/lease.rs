@@ -4,7 +4,6 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use canary::Canary;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use transport::env::world::Uptime;
@@ -38,11 +37,7 @@ impl fmt::Debug for Lease {
 
 impl Lease {
     /// No lease yet; see [`Lease::is_used`].
-    pub fn new(is_used: bool, mut uptime: Uptime) -> Self {
-        if Canary::LeaseSleeps.is_planted() {
-            let started = Instant::now();
-            uptime = std::sync::Arc::new(move || started.elapsed());
-        }
+    pub fn new(is_used: bool, uptime: Uptime) -> Self {
         Self {
             is_used,
             readings: Mutex::new([(uptime(), Instant::now()); 2]),

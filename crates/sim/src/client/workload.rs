@@ -87,7 +87,14 @@ impl Workload {
             Some(Drill::Heir | Drill::Transfer) if 2 <= self.id => ("key0".to_owned(), Input::Get),
             Some(Drill::StaleMap) => (format!("burst{}", self.count), set(value)),
             Some(Drill::NarrowLink) if self.id < BULK_CLIENTS => self.bulk(setup, &value),
-            Some(Drill::Backlog | Drill::ClockAhead) => self.session(key, value),
+            Some(Drill::Backlog) => self.session(key, value),
+            // The item outlasts the run, but not the jump of the clock.
+            Some(Drill::ClockAhead) => match self.session(key, value) {
+                (key, Input::Set { value, .. }) => {
+                    (key, Input::Set { value, ttl: Ttl::Millis(50_000) })
+                }
+                request => request,
+            },
             // One client watches an item expire while the `touch` of another waits for the disks.
             Some(Drill::SlowDisks) if self.id == 0 => self.hurry(1, value, fraction_ms),
             Some(Drill::SlowDisks) if self.id == 2 => ("key1".to_owned(), Input::Get),
