@@ -119,7 +119,7 @@ impl Agent {
     ///
     /// # Errors
     ///
-    /// What a client would get.
+    /// The error that a client would get for the same read or write.
     pub async fn readiness(&self) -> Result<(), Unavailable> {
         self.probe(true).await
     }

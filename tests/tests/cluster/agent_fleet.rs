@@ -140,8 +140,8 @@ fn a_fleet_rides_out_the_death_of_the_leader() -> Result<()> {
 }
 
 /// Method: two of three nodes are killed for `SECONDS`, and come back with their disks; the second
-/// time in one of two shards. Each agent's client tries a session every four seconds. The figures
-/// count all connections of this machine.
+/// time in one of two shards. Each agent's client retries after two seconds, and after one
+/// once the nodes restart. The figures count all connections of this machine.
 #[test]
 #[ignore = "run by tests/run"]
 fn a_fleet_is_served_soon_after_a_loss_of_the_quorum() -> Result<()> {

@@ -4,7 +4,7 @@ use engine::Unavailable;
 use tokio::time::Instant;
 use transport::pb;
 
-/// What other tasks know of a link.
+/// A link's outage and its silent members, published for other tasks.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Health {
     /// The reason why the cluster does not serve, and since when it has not.

@@ -22,7 +22,7 @@ use super::view::{ClusterView, Sought, part_from, stats_of};
 
 mod polls;
 
-/// What an endpoint knows of a cluster from outside. Other tasks read `view` and `health`.
+/// Leader discovery for an endpoint outside of a cluster. Other tasks read `view` and `health`.
 pub(crate) struct Lookout {
     sought: Arc<Mutex<Sought>>,
     view: watch::Sender<ClusterView>,
@@ -43,7 +43,7 @@ pub(crate) struct Lookout {
     outage_since: Option<Instant>,
     /// When a new term became known, with which the pauses between polls begin anew.
     news_at: Instant,
-    /// The causes of that outage, as they were logged last.
+    /// The causes of the present outage, as they were logged last.
     told: String,
 }
 

@@ -1,4 +1,4 @@
-//! What the parts of a dispatcher share: the time, the nodes, the open streams, and the way out.
+//! The shared state of a dispatcher's parts: the time, nodes, open streams, timers and actions.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -52,7 +52,7 @@ pub(super) struct Batches {
     large: Option<OpenBatch>,
     uploader: Uploader,
     pub(super) line: Line,
-    /// What the leader at the other end of `line` has said.
+    /// The clock of the leader at the other end of `line`, and whether it takes uploads.
     clock: LeaderClock,
     takes_uploads: bool,
     /// When the newest batch was numbered, and for which cluster.

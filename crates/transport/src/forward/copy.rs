@@ -14,7 +14,7 @@ use crate::peer::member::ReplicaId;
 /// The result that readers behind a barrier wait for: the time at which they judge expiry.
 pub type ReadCell = Cell<Result<UnixMillis, Unavailable>>;
 
-/// What a sender of batches and barriers asks its own replica. An agent has none.
+/// A node's own replica, as its dispatcher uses it. An agent has none.
 pub trait OwnCopy: Send + Sync {
     /// The newest epoch of which a batch of `sender` was applied; `None` after a long silence.
     fn newest_epoch(&self, sender: ReplicaId) -> Option<u64>;

@@ -37,7 +37,7 @@ pub struct Route {
     pub via: Option<Arc<Peer>>,
 }
 
-/// What a leader says when a stream opens.
+/// The leader's metadata at the start of a stream.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Greeting {
     /// Its cluster time, if another process leads and knows it.
@@ -62,7 +62,7 @@ pub struct LeadersEnd {
     pub requests: BoxStream<'static, Request>,
     /// The way back to the sender.
     pub replies: mpsc::Sender<Reply>,
-    /// Who sends.
+    /// The replica or agent that has opened the stream.
     pub sender: Sender,
 }
 

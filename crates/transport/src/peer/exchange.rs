@@ -50,7 +50,7 @@ enum Sending {
     Ended,
 }
 
-/// What a caller hears.
+/// A reply to the caller, or a sign of progress.
 #[derive(Debug)]
 pub enum Heard<R> {
     /// The next reply.

@@ -28,7 +28,7 @@ use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tonic::Status;
 
-/// What has arrived.
+/// A received frame, or a part of one.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Frame {
     Message(Bytes),
@@ -267,7 +267,7 @@ pub(super) const SIGN_OF_LIFE_EVERY: Duration = Duration::from_secs(1);
 const METADATA_LEN_MAX: usize = 8 * 1024;
 const READ_LEN: usize = 16 * 1024;
 const GATHER_LEN: usize = 32 * 1024;
-/// So many bytes are copied and encrypted in less than a millisecond.
+/// The limit for one burst, which takes less than a millisecond to copy and encrypt.
 const BURST_LEN: usize = 256 * 1024;
 /// A larger buffer is freed after use.
 const KEPT_LEN_MAX: usize = 1024 * 1024;

@@ -92,7 +92,7 @@ impl Lookout {
 }
 
 const ASK_EVERY: Duration = Duration::from_secs(5);
-/// If the only known node dies, nobody can tell of the nodes that have joined it.
+/// A lone node is polled more often, because only it can name the nodes that join it.
 const ASK_LONE_EVERY: Duration = Duration::from_secs(1);
 /// A healthy leader answers a request sooner.
 const DOUBT_AFTER: Duration = Duration::from_millis(100);
