@@ -138,11 +138,12 @@ impl Members {
         let is_moved =
             |known: &Member| known.name == member.name && !known.is_at_addresses_of(member);
         let Some(known) = peers.find(id).filter(is_moved) else { return Ok(()) };
-        if known.peer != member.peer {
+        // A joining node also reports the address of its invitation, which may be an alias or
+        // outdated. So only a second process proves a copy.
+        let there = self.replica.channels.hello(&member.peer, Some(&member.name)).await;
+        let there = there.ok().filter(|there| there.id == id).ok_or(NotAdmitted::Unreachable)?;
+        if known.peer != member.peer && there.member.is_none_or(|there| there.peer != known.peer) {
             self.check_gone(id, &known).await?;
-        }
-        if !self.finds(id, member).await {
-            return Err(NotAdmitted::Unreachable);
         }
         peers.note_move(id, known.at_addresses_of(member));
         Ok(())
