@@ -88,7 +88,7 @@ impl StateMachine {
     /// The cost of evicting items down to `memory_limit`, in bytes copied.
     fn cost_of_limit(&self, memory_limit: u64) -> u64 {
         let excess = self.cache.store.bytes().saturating_sub(memory_limit);
-        excess.saturating_mul(EVICTION)
+        excess.saturating_mul(EVICTION_COST)
     }
 }
 
@@ -103,6 +103,6 @@ impl Reader {
 }
 
 /// Evicting a small item takes as long as copying its bytes this many times.
-const EVICTION: u64 = 16;
+pub const EVICTION_COST: u64 = 16;
 /// Scanning an item and perhaps dropping it takes as long as copying this many bytes.
 const SCAN: u64 = 256;

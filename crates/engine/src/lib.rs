@@ -95,6 +95,7 @@ pub use batch::{BatchBuilder, BatchHeader, CorruptBatch, command_at, commands_of
 pub use canaries::assumed_outcomes;
 pub use closed_slice::ClosedSlice;
 pub use command::{Command, Settings};
+pub use cost::EVICTION_COST;
 pub use eviction::Evictions;
 pub use hash::{HashSecret, set_hash_secret};
 pub use ids::{LogIndex, LogPosition, Origin};

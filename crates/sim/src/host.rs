@@ -199,11 +199,10 @@ impl Host {
             detects_slow_nodes: true,
             loading: replication::Loading::default(),
             settings: engine::Settings {
-                memory_limit: match setup.load {
+                memory_limit: match setup.drill {
                     // One node's tiny limit must not cause evictions when that node leads.
-                    _ if setup.drill == Some(Drill::Transfer) && self.id == 1 => 500,
-                    Load::Mixed => 64 * 1024 * 1024,
-                    Load::Flood => 200_000,
+                    Some(Drill::Transfer) if self.id == 1 => 500,
+                    _ => setup.load.memory_limit(),
                 },
                 ..engine::Settings::default()
             },

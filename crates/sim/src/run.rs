@@ -193,21 +193,24 @@ impl Run {
         asking: bool,
         mut missing: impl FnMut(&mut Self) -> Option<String>,
     ) -> Result<(), String> {
-        let give_up = self.now_us + self.heal_us();
+        let heal_us = self.heal_us();
+        let give_up = self.now_us + heal_us;
         while let Some(missing) = missing(self) {
             if give_up < self.now_us && !missing.is_empty() {
-                return Err(format!(
-                    "not healed after {} s: {missing}",
-                    self.heal_us() / 1_000_000
-                ));
+                return Err(format!("not healed after {} s: {missing}", heal_us / 1_000_000));
             }
             self.step(asking)?;
         }
         Ok(())
     }
 
+    /// Includes the time for which a slow machine evicts, if a voter that returns lowers the limit.
     fn heal_us(&self) -> u64 {
-        if self.setup.far { 3 * HEAL_US } else { HEAL_US }
+        let hosts = self.sites.iter().flat_map(|site| &site.cluster.hosts);
+        let held = hosts.filter_map(|host| Some(host.node()?.client().engine_stats().bytes)).max();
+        let excess = held.unwrap_or(0).saturating_sub(self.setup.load.memory_limit());
+        let evicting_us = excess * engine::EVICTION_COST * self.setup.nanos_per_byte / 1000;
+        evicting_us + if self.setup.far { 3 * HEAL_US } else { HEAL_US }
     }
 
     /// Reads every key through every node, when there are no other requests.

@@ -44,6 +44,16 @@ pub enum Load {
     Flood,
 }
 
+impl Load {
+    /// The nodes' `-m`, in bytes.
+    pub fn memory_limit(self) -> u64 {
+        match self {
+            Self::Mixed => 64 * 1024 * 1024,
+            Self::Flood => 200_000,
+        }
+    }
+}
+
 /// A setup and its faults.
 #[derive(Debug, Clone)]
 pub struct Scenario {
