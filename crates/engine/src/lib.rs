@@ -73,6 +73,7 @@ mod origins;
 mod outcome;
 mod part;
 mod reader;
+mod refused_flush;
 mod reserves;
 mod share;
 mod shared;
@@ -111,6 +112,7 @@ pub use operation::{
 pub use outcome::{Applied, CorruptOutcomes, MetaOutcome, Outcome, Outcomes, SharedOutcomes};
 pub use part::{Part, map_hash};
 pub use reader::Reader;
+pub use refused_flush::{has_flush, without_flushes};
 pub use reserves::{ReserveStats, Reserves};
 pub use share::{Share, Slice};
 pub use snapshot::{Chunk, CorruptSnapshot, Frozen, Restored, Restorer};
