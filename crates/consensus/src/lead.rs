@@ -29,6 +29,8 @@ pub struct Lead {
     pub replica: Arc<Replica>,
     /// Slows writers down for followers that are behind.
     pub backpressure: Arc<Backpressure>,
+    /// This node's options, as in `StatusReply::client_options`.
+    client_options: Arc<[String]>,
     given_up: Arc<GivenUp>,
     window: Arc<ProposalWindow>,
     stamps: Arc<Stamps>,
@@ -41,10 +43,20 @@ pub struct Lead {
 
 impl Lead {
     /// Takes the leader's role for `replica`.
-    pub fn new(replica: Arc<Replica>) -> Self {
+    pub fn new(replica: Arc<Replica>, client_options: Arc<[String]>) -> Self {
         let replication = Arc::clone(&replica.leading.streams.progress);
         let stamps = Arc::new(Stamps::new(Arc::clone(&replica.clock), replication));
         let (backpressure, given_up, window, log_room, held, progress) = Default::default();
-        Self { replica, backpressure, given_up, window, stamps, log_room, held, progress }
+        Self {
+            replica,
+            backpressure,
+            client_options,
+            given_up,
+            window,
+            stamps,
+            log_room,
+            held,
+            progress,
+        }
     }
 }

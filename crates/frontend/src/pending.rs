@@ -252,6 +252,11 @@ where
                 }
                 self.answer(*answer, result, output, counters);
             }
+            (PendingReply::Tell { reply_to, kind: Kind::Flush }, Ok(outcome))
+                if outcome.refuses_flush() =>
+            {
+                reply_to.error(ProtocolError::FlushNotAllowed, output.bytes());
+            }
             (PendingReply::Tell { reply_to, kind }, Ok(outcome)) => {
                 let outcome = match (kind, outcome) {
                     // A `cas` that became a `replace` (`-C`) has not found its item.

@@ -20,7 +20,10 @@ impl Router {
         after_ms: u64,
         since: Instant,
     ) -> Result<Outcome, Unavailable> {
-        let (routes, map) = self.pause(since).await.ok_or(Unavailable::Timeout)?;
+        let (routes, map) = match self.pause(since).await.ok_or(Unavailable::Timeout)? {
+            Ok(paused) => paused,
+            Err(refusal) => return Ok(refusal),
+        };
         let author = routes.holder(map.author()).ok_or(Unavailable::Timeout)?;
         let others = routes.targets.iter().filter(|target| !Arc::ptr_eq(target, author));
         let flush = |target| flush_one(target, &map, after_ms, since);
@@ -33,8 +36,8 @@ impl Router {
         Err(Unavailable::OutcomeUnknown)
     }
 
-    /// Stops all changes of the map, and returns the map.
-    async fn pause(&self, since: Instant) -> Option<(Arc<Routes>, Arc<KeyMap>)> {
+    /// Stops all changes of the map, and returns the map, or the outcome that forbids the flush.
+    async fn pause(&self, since: Instant) -> Option<Result<(Arc<Routes>, Arc<KeyMap>), Outcome>> {
         let for_ms = u64::try_from(self.budget.as_millis()).ok()?;
         let (pause, until) = (Command::Map(MapCommand::Pause { for_ms }), self.last_try(since));
         loop {
@@ -47,7 +50,11 @@ impl Router {
             if let Outcome::Number { value: step, cas: CasUnique(generation) } = outcome {
                 return self
                     .learn(until, |_, map| map.version == MapVersion { generation, step })
-                    .await;
+                    .await
+                    .map(Ok);
+            }
+            if outcome.refuses_flush() {
+                return Some(Err(outcome));
             }
             author.refresh();
             self.await_retry(&[], since).await;

@@ -62,7 +62,7 @@ impl Client {
         };
         let parts = Arc::new(Parts {
             barrier: Arc::default(),
-            lead: Lead::new(Arc::clone(replica)),
+            lead: Lead::new(Arc::clone(replica), options.of_clients.as_slice().into()),
             reporter: Arc::new(Reporter::new(Arc::clone(members), options)),
             writer: Arc::new(writer),
             evictions: Evictions::default(),
