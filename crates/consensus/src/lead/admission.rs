@@ -1,5 +1,6 @@
 //! Decides which batches may enter the log. Every write passes here, whichever endpoint sent it.
 
+use bytes::Bytes;
 use engine::{BatchHeader, Command, JoinAs, KeyMap, MapCommand, Reader, commands_of};
 use transport::forward::message::Verdict;
 use transport::peer::refusals::RefusalKind;
@@ -7,9 +8,30 @@ use transport::peer::refusals::RefusalKind;
 use crate::lead::Lead;
 
 impl Lead {
-    /// The verdict for a batch that must stay out of the log; `None` admits the batch. A sender that
+    /// The batch as it may enter the log, or the verdict for one that must stay out. A sender that
     /// `is_restricted` has an agent's certificate.
-    pub(super) async fn refusal(&self, body: &[u8], is_restricted: bool) -> Option<Verdict> {
+    pub(super) async fn admit(&self, body: Bytes, is_restricted: bool) -> Result<Bytes, Verdict> {
+        if let Some(refusal) = self.refusal(&body, is_restricted).await {
+            return Err(refusal);
+        }
+        if !engine::has_flush(&body) || !self.forbids_flush() {
+            return Ok(body);
+        }
+        let admitted = engine::without_flushes(&body, &self.replica.reader);
+        admitted.map(Bytes::from).ok_or(Verdict::Forgotten)
+    }
+
+    /// Whether any voter has `-F`, so that the rule is the same under every leader. A voter that is
+    /// down counts with the options that it has reported last.
+    fn forbids_flush(&self) -> bool {
+        let has_option = |options: &[String]| options.iter().any(|it| it == FORBIDS_FLUSH);
+        let said = |id| self.replica.peers.get(id).said;
+        let voters = self.replica.view().voters();
+        has_option(&self.client_options)
+            || voters.into_iter().filter_map(said).any(|said| has_option(&said.client_options))
+    }
+
+    async fn refusal(&self, body: &[u8], is_restricted: bool) -> Option<Verdict> {
         self.objection(body, is_restricted)?;
         // A deposed leader, or one that has not applied its whole log, judges by an old state.
         if self.prove().await.is_none() {
@@ -113,5 +135,7 @@ pub fn is_essential(command: &Command<'_>, state: &Reader) -> bool {
     }
 }
 
+/// The option in `StatusReply::client_options`.
+pub const FORBIDS_FLUSH: &str = "-F";
 /// The largest operation budget, which is the time that a flush may take.
 const PAUSE_MAX_MS: u64 = 60_000;

@@ -20,9 +20,10 @@ impl Lead {
         until: Option<UnixMillis>,
         is_restricted: bool,
     ) -> Verdict {
-        if let Some(refusal) = self.refusal(&body, is_restricted).await {
-            return refusal;
-        }
+        let body = match self.admit(body, is_restricted).await {
+            Ok(body) => body,
+            Err(refusal) => return refusal,
+        };
         let turn = self.window.join().await;
         self.await_heartbeats().await;
         // The log may have a batch of the same origin with a newer epoch, from an earlier leader.
