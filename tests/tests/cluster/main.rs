@@ -52,6 +52,7 @@ mod out_of_reach;
 mod outcomes;
 mod peer_tls;
 mod power_loss;
+mod protections;
 mod readme;
 mod recache;
 mod recovery;
