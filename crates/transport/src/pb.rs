@@ -945,6 +945,23 @@ pub struct StatusReply {
     /// The newest version of the peer protocol that the node speaks; 0: one before 5.
     #[prost(uint32, tag = "50")]
     pub protocol: u32,
+    /// Absent without TLS, or if the node is too old to report it.
+    #[prost(message, optional, tag = "60")]
+    pub trust: ::core::option::Option<Trust>,
+}
+/// The secrets or CAs of a process. Each is named by eight hexadecimal digits of a hash of its
+/// public key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Trust {
+    /// The one that has signed the certificate of the process.
+    #[prost(string, tag = "1")]
+    pub uses: ::prost::alloc::string::String,
+    /// Those whose certificates the process accepts.
+    #[prost(string, repeated, tag = "2")]
+    pub trusts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// When the certificate of the process expires, in seconds since 1970.
+    #[prost(uint64, tag = "3")]
+    pub expires: u64,
 }
 /// What one member knows of another.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

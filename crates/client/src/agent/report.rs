@@ -1,6 +1,7 @@
 //! An agent's report about itself and its clients, which the status of the cluster lists.
 
 use serde::{Deserialize, Serialize};
+use transport::pb;
 
 /// One agent. Agents of earlier releases have only an address, which is also their name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +34,30 @@ pub struct AgentStatus {
     /// The peer addresses of the nodes that have not answered it for an operation budget.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub misses: Vec<String>,
+    /// The agent's secrets or CAs; `None` without TLS, or if it is too old to report them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tls: Option<TlsStatus>,
+    /// The options that change what its clients may do, each as `-X` or `no -X`; empty: unknown.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub options: Vec<String>,
+}
+
+/// The secrets or CAs of a node or an agent, each named by eight hexadecimal digits.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TlsStatus {
+    /// The one that has signed the certificate of the process.
+    pub uses: String,
+    /// Those whose certificates the process accepts.
+    pub trusts: Vec<String>,
+    /// When the certificate of the process expires, in seconds since 1970.
+    pub expires: u64,
+}
+
+impl From<pb::Trust> for TlsStatus {
+    fn from(pb::Trust { uses, trusts, expires }: pb::Trust) -> Self {
+        Self { uses, trusts, expires }
+    }
 }
 
 /// Counts of an agent's requests.

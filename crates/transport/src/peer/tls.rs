@@ -17,8 +17,10 @@
 mod authority;
 mod certificate;
 mod files;
+pub(crate) mod pem;
 mod reload;
 mod secret;
+mod trust;
 mod verifier;
 
 use std::sync::Arc;
@@ -38,7 +40,9 @@ pub use certificate::{agent_uri, reason};
 pub use files::{BadFile, PeerTlsFiles, SecretText, TlsError, TlsFile};
 pub use reload::reload_on_change;
 pub use secret::Secrets;
+pub use trust::expiry;
 
+use crate::pb;
 use files::FileBytes;
 use verifier::NodeVerifier;
 
@@ -59,6 +63,7 @@ pub struct PeerTls {
 struct Material {
     /// Contents of the files, to notice that they have changed.
     bytes: FileBytes,
+    trust: pb::Trust,
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
 }
@@ -81,6 +86,11 @@ impl PeerTls {
     /// The paths of the certificate, the key and the CA.
     pub fn files(&self) -> &PeerTlsFiles {
         &self.files
+    }
+
+    /// The secrets or CAs that new connections use and trust.
+    pub fn trust(&self) -> pb::Trust {
+        self.current.lock().trust.clone()
     }
 
     /// The configuration for new incoming connections.
@@ -106,8 +116,9 @@ impl PeerTls {
         }
         let name = self.name.as_deref();
         let material = Material::new(bytes, &self.files, name, UnixTime::now())?;
+        let (uses, trusts) = (material.trust.uses.clone(), material.trust.trusts.join(","));
         *self.current.lock() = Arc::new(material);
-        tracing::info!("new certificates loaded for connections to peers");
+        tracing::info!(%uses, %trusts, "new certificates loaded for connections to peers");
         Ok(true)
     }
 
@@ -127,8 +138,8 @@ impl Material {
     ) -> Result<Self, TlsError> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let (roots, key) = files.credentials(&bytes, name, &provider)?;
-        let verifier =
-            verifier(Arc::new(roots), &provider).map_err(|why| files.bad(TlsFile::Ca, why))?;
+        let verifier = verifier(Arc::new(roots.clone()), &provider)
+            .map_err(|why| files.bad(TlsFile::Ca, why))?;
         let wrong = |why| files.bad(TlsFile::Certificate, why);
         let (own, intermediates) = key.cert.split_first().ok_or(wrong(BadFile::Empty))?;
         verifier
@@ -144,9 +155,10 @@ impl Material {
                 }
             }));
         }
+        let trust = trust::describe(&roots, (own, intermediates), &provider, now);
         let (server, client) =
             configs(verifier, key, provider).map_err(|error| wrong(BadFile::unusable(&error)))?;
-        Ok(Self { bytes, server, client })
+        Ok(Self { bytes, trust, server, client })
     }
 }
 

@@ -1,11 +1,13 @@
 //! Reads and validates the files of the CA, the certificate and the key.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::File;
 use std::io::{self, Read as _};
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
+use parking_lot::Mutex;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -13,6 +15,7 @@ use rustls::sign::CertifiedKey;
 use rustls::{InconsistentKeys, RootCertStore};
 
 use super::certificate::reason;
+use super::pem;
 use super::secret::{self, Opened};
 
 /// The paths of a node's TLS files, all in PEM.
@@ -68,6 +71,24 @@ pub struct TlsError {
 /// The defect of a file.
 #[derive(Debug, thiserror::Error)]
 pub enum BadFile {
+    /// The file has no content.
+    #[error("the content is empty: check the command or template that provides it")]
+    Blank,
+    /// A PEM section has no end.
+    #[error("PEM section {number} has no END line: copy the whole file again")]
+    Cut {
+        /// The place of the section in the file, from 1.
+        number: usize,
+    },
+    /// A PEM section is not base64.
+    #[error("PEM section {number} is not valid base64: copy the whole file again")]
+    Damaged {
+        /// The place of the section in the file, from 1.
+        number: usize,
+    },
+    /// The key needs a passphrase.
+    #[error("the key is encrypted: remove the passphrase with `openssl pkey`")]
+    Encrypted,
     /// The file contains no certificate or key in PEM.
     #[error("the file contains no usable certificate or key: expected PEM")]
     Empty,
@@ -152,6 +173,10 @@ impl PeerTlsFiles {
     }
 
     pub(super) fn read(&self) -> Result<FileBytes, TlsError> {
+        if self.is_secret {
+            let key = self.read_one(TlsFile::Key)?;
+            return Ok(FileBytes { ca: Vec::new(), certificate: Vec::new(), key });
+        }
         Ok(FileBytes {
             ca: self.read_one(TlsFile::Ca)?,
             certificate: self.read_one(TlsFile::Certificate)?,
@@ -249,29 +274,43 @@ impl PeerTlsFiles {
     }
 
     fn read_one(&self, file: TlsFile) -> Result<Vec<u8>, TlsError> {
-        let read = || {
-            if let Some(SecretText(text)) = &self.text {
-                return Ok(text.clone());
-            }
-            // The mode is read from the open file, so that the file cannot be swapped after the
-            // check.
-            let mut open = File::open(self.path(file)).map_err(BadFile::Read)?;
-            let metadata = open.metadata().map_err(BadFile::Read)?;
-            let mode = metadata.mode() & 0o7777;
-            if file == TlsFile::Key && KeyAccess::of(metadata.uid(), mode) == KeyAccess::Exposed {
-                return Err(BadFile::Exposed { mode });
-            }
-            let mut bytes = Vec::new();
-            open.by_ref().take(FILE_LEN_MAX + 1).read_to_end(&mut bytes).map_err(BadFile::Read)?;
-            if FILE_LEN_MAX < bytes.len() as u64 {
-                return Err(BadFile::Long);
-            }
-            Ok(bytes)
+        let bytes = match &self.text {
+            Some(SecretText(text)) => Ok(text.clone()),
+            None => read_file(self.path(file), self.path(file) == self.key),
         };
-        let bytes = read().map_err(|why| self.bad(file, why))?;
-        // The PEM parser skips a section that a byte order mark precedes.
-        Ok(String::from_utf8_lossy(&bytes).replace('\u{feff}', "").into_bytes())
+        let text = bytes.and_then(|bytes| pem::restore(&bytes));
+        text.map(String::into_bytes).map_err(|why| self.bad(file, why))
     }
+}
+
+/// Reads a file. A pipe or a terminal is read only once in the life of the process, because a second
+/// read would find nothing, or wait for ever.
+fn read_file(path: &Path, has_key: bool) -> Result<Vec<u8>, BadFile> {
+    static STREAMS: Mutex<BTreeMap<PathBuf, Vec<u8>>> = Mutex::new(BTreeMap::new());
+    if let Some(bytes) = STREAMS.lock().get(path) {
+        return Ok(bytes.clone());
+    }
+    if std::fs::metadata(path).is_ok_and(|it| it.file_type().is_fifo()) {
+        tracing::info!("waiting for the content of the pipe {}", path.display());
+    }
+    // The mode is read from the open file, so that the file cannot be swapped after the check.
+    let open = File::open(path).map_err(BadFile::Read)?;
+    let metadata = open.metadata().map_err(BadFile::Read)?;
+    let (mode, is_device) = (metadata.mode() & 0o7777, metadata.file_type().is_char_device());
+    let is_exposed = KeyAccess::of(metadata.uid(), mode) == KeyAccess::Exposed;
+    if has_key && is_exposed && !is_device && !metadata.is_dir() {
+        return Err(BadFile::Exposed { mode });
+    }
+    let mut bytes = Vec::new();
+    open.take(FILE_LEN_MAX + 1).read_to_end(&mut bytes).map_err(BadFile::Read)?;
+    if FILE_LEN_MAX < bytes.len() as u64 {
+        return Err(BadFile::Long);
+    }
+    // A daemon's standard input is replaced, whatever it was.
+    if !metadata.is_file() || path == Path::new("/dev/stdin") {
+        STREAMS.lock().insert(path.to_owned(), bytes.clone());
+    }
+    Ok(bytes)
 }
 
 /// Who has access to a key file.

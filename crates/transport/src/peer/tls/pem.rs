@@ -1,0 +1,140 @@
+//! Restores PEM text that editors, terminals and templates have changed without changing its meaning.
+//!
+//! The PEM parser silently skips a section that does not begin in the first column, so a CA would
+//! be dropped from a file that is otherwise accepted.
+
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+
+use super::files::BadFile;
+
+/// Every section of `bytes`, in the strict form of RFC 7468 but with one line of base64. Sections
+/// that are commented out with `#` are left out.
+///
+/// The text may be UTF-16, indented, on one line, written with `\n`, or encoded in base64 as a whole.
+pub(crate) fn restore(bytes: &[u8]) -> Result<String, BadFile> {
+    let mut text = decode(bytes);
+    if text.trim().is_empty() {
+        return Err(BadFile::Blank);
+    }
+    if !text.contains(BEGIN)
+        && let Some(inner) = from_base64(&text)
+    {
+        text = decode(&inner);
+    }
+    let text = text.replace("\\r", "\n").replace("\\n", "\n");
+    let mut parts = text.split(BEGIN);
+    let (mut before, mut restored) = (parts.next().unwrap_or_default(), String::new());
+    for (part, number) in parts.zip(1..) {
+        let line = before.rsplit(['\r', '\n']).next().unwrap_or_default().trim();
+        let is_comment = !line.is_empty() && line.chars().all(|it| it == '#');
+        before = part;
+        if is_comment {
+            continue;
+        }
+        let (label, rest) = part.split_once(DASHES).ok_or(BadFile::Cut { number })?;
+        let end = format!("{DASHES}END {label}{DASHES}");
+        let (body, after) = rest.split_once(&end).ok_or(BadFile::Cut { number })?;
+        before = after;
+        if body.trim_start().starts_with('#') {
+            continue;
+        }
+        if label.starts_with("ENCRYPTED") || body.contains("ENCRYPTED") && body.contains(':') {
+            return Err(BadFile::Encrypted);
+        }
+        let body: String = body.split_whitespace().collect();
+        if from_base64(&body).is_none() || !label.chars().all(is_in_label) {
+            return Err(BadFile::Damaged { number });
+        }
+        restored.extend([BEGIN, label, DASHES, "\n", &body, "\n", &end, "\n"]);
+    }
+    Ok(restored)
+}
+
+/// PEM is ASCII, so dropping zero bytes and byte order marks decodes UTF-16 of either byte order.
+/// That also holds for a file to which text of another encoding was appended.
+fn decode(bytes: &[u8]) -> String {
+    let bytes: Vec<_> = bytes.iter().copied().filter(|it| ![0, 0xfe, 0xff].contains(it)).collect();
+    String::from_utf8_lossy(&bytes).replace('\u{feff}', "")
+}
+
+fn from_base64(text: &str) -> Option<Vec<u8>> {
+    let text: String = text.split_whitespace().collect();
+    text.chars().all(|it| it.is_ascii_alphanumeric() || "+/=".contains(it)).then_some(())?;
+    let section = format!("{BEGIN}CERTIFICATE{DASHES}\n{text}\n{DASHES}END CERTIFICATE{DASHES}\n");
+    Some(CertificateDer::from_pem_slice(section.as_bytes()).ok()?.to_vec())
+}
+
+fn is_in_label(letter: char) -> bool {
+    letter.is_ascii_alphanumeric() || " .".contains(letter)
+}
+
+const BEGIN: &str = "-----BEGIN ";
+const DASHES: &str = "-----";
+
+#[cfg(test)]
+mod tests {
+    use super::super::Secrets;
+    use super::*;
+
+    #[test]
+    fn two_secrets_keep_their_meaning_in_every_form() {
+        let [one, other] = [(); 2].map(|()| Secrets::create().unwrap().node);
+        let text = format!("{one}{other}");
+        let want = restore(text.as_bytes()).unwrap();
+        assert_eq!(want.matches(BEGIN).count(), 4);
+        let wide = |text: &str, order: fn(u16) -> [u8; 2]| {
+            format!("\u{feff}{text}").encode_utf16().flat_map(order).collect::<Vec<_>>()
+        };
+        let bare = other.split_once('\n').unwrap().1;
+        let comment: String = one.lines().map(|line| format!("# {line}\n")).collect();
+        let cases = [
+            ("indented", text.replace('\n', "\n\t  ").into_bytes()),
+            ("one line", text.replace('\n', " ").into()),
+            ("no line ends", text.replace('\n', "").into()),
+            ("JSON", format!("{:?}", text.replace('\n', "\r\n")).into()),
+            ("CR", text.replace('\n', "\r").into()),
+            ("joined", format!("{}{bare}", one.trim_end()).into()),
+            ("joined with its comment", format!("{}{other}", one.trim_end()).into()),
+            ("commented out", format!("{comment}{text}").into()),
+            ("UTF-16LE", wide(&text, u16::to_le_bytes)),
+            ("UTF-16BE", wide(&text, u16::to_be_bytes)),
+            ("UTF-16 appended", [one.clone().into(), wide(bare, u16::to_le_bytes)].concat()),
+            ("restored", want.clone().into()),
+        ];
+        for (name, bytes) in cases {
+            assert!(restore(&bytes).unwrap() == want, "case: {name}");
+        }
+    }
+
+    #[test]
+    fn base64_of_the_whole_file_is_decoded() {
+        let encoded = b"LS0tLS1CRUdJTiBYLS0tLS0K\nUVVKRAotLS0tLUVORCBYLS0tLS0K";
+        assert_eq!(restore(encoded).unwrap(), "-----BEGIN X-----\nQUJD\n-----END X-----\n");
+    }
+
+    #[test]
+    fn no_cut_or_changed_byte_gives_a_text_that_changes_again() {
+        let text = Secrets::create().unwrap().node.into_bytes();
+        for at in 0..text.len() {
+            let changed = b"#-\\ \n\0\xff".map(|it| [&text[..at], &[it], &text[at + 1..]].concat());
+            for bytes in changed.iter().map(Vec::as_slice).chain([&text[..at], &text[at..]]) {
+                if let Some(once) = restore(bytes).ok().filter(|once| !once.is_empty()) {
+                    assert!(restore(once.as_bytes()).unwrap() == once, "byte {at}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_damaged_section_is_never_skipped() {
+        let text = Secrets::create().unwrap().node;
+        let cause = |text: String| restore(text.as_bytes()).err().unwrap();
+        let cut = &text[..text.len() - 40];
+        assert!(matches!(cause(cut.to_owned()), BadFile::Cut { number: 2 }));
+        assert!(matches!(cause(format!("{cut}{text}")), BadFile::Cut { number: 2 }));
+        assert!(matches!(cause(text.replace("\nM", "\n*")), BadFile::Damaged { number: 1 }));
+        assert!(matches!(cause(text.replace("PRIVATE", "ENCRYPTED PRIVATE")), BadFile::Encrypted));
+        assert!(matches!(cause(" \n".to_owned()), BadFile::Blank));
+    }
+}
