@@ -11,6 +11,8 @@ pub use consensus::fuzzing::{
     entry, identity, leader, log_id, mend_snapshot, snapshot, unpack, vote,
 };
 
+pub use transport::fuzzing::pem;
+
 /// Decodes one message of `proto/peer.proto`, or frames, chosen by `kind`. Returns whether it was valid.
 ///
 /// # Panics

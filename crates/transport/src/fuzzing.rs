@@ -5,6 +5,7 @@ use std::task::{Context, Poll, Waker};
 use tokio::io::AsyncReadExt;
 
 use crate::peer::frames::{Frame, Reader};
+use crate::peer::tls::pem;
 
 /// Reads the frames of a call, whole and in two pieces. `None` if they end in an error.
 ///
@@ -27,4 +28,15 @@ pub fn frames(bytes: &[u8]) -> Option<()> {
     let whole = read(0);
     assert_eq!(whole, read(bytes.len() / 2));
     whole.1.then_some(())
+}
+
+/// Restores the PEM of a secret or certificate. `None` if it is refused.
+///
+/// # Panics
+///
+/// If restoring the result again changes it.
+pub fn pem(bytes: &[u8]) -> Option<()> {
+    let once = pem::restore(bytes).ok().filter(|text| !text.is_empty())?;
+    assert_eq!(pem::restore(once.as_bytes()).ok(), Some(once));
+    Some(())
 }
