@@ -1,12 +1,13 @@
 //! `raftcached status`: shows the state of the cluster, for people and for monitoring.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use replication::status::{
     AgentStatus, ClusterStatus, HolderStatus, NodeStatus, ReserveStatus, Severity, ShardStatus,
-    percent,
+    TlsStatus, percent,
 };
 
 use crate::commands::http;
@@ -145,6 +146,7 @@ fn cluster_tables(out: &mut String, status: &ClusterStatus) {
         table(out, &[vec![head.map(str::to_owned)], rows.collect()].concat());
     }
     agents_table(out, &status.agents);
+    secrets_table(out, status);
     if !status.reserves.is_empty() {
         line(out, format_args!(""));
         let head = ["prefix", "reserved", "bytes", "items", "evictions"];
@@ -200,6 +202,26 @@ pub(crate) fn agents_table(out: &mut String, agents: &[AgentStatus]) {
     };
     line(out, format_args!(""));
     table(out, &[vec![head.map(str::to_owned)], agents.iter().map(row).collect()].concat());
+}
+
+/// Appends a row for each combination of secrets, with the nodes and agents that have it.
+fn secrets_table(out: &mut String, status: &ClusterStatus) {
+    let nodes = status.nodes.iter().map(|it| (it.name.clone(), &it.tls));
+    let agents = status.agents.iter().map(|it| (format!("agent {}", it.name), &it.tls));
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for (name, tls) in nodes.chain(agents) {
+        if let Some(TlsStatus { uses, trusts, .. }) = tls {
+            groups.entry((uses, trusts)).or_default().push(name);
+        }
+    }
+    if groups.is_empty() {
+        return;
+    }
+    let rows = groups
+        .into_iter()
+        .map(|((uses, trusts), names)| [uses.clone(), trusts.join(","), names.join(", ")]);
+    line(out, format_args!(""));
+    table(out, &[vec![["secret", "trusts", "on"].map(str::to_owned)], rows.collect()].concat());
 }
 
 fn cluster_row(cluster: &HolderStatus) -> [String; 5] {

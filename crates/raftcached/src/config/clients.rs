@@ -66,7 +66,7 @@ impl Clients {
         Ok(Self { frontend, auth, may_shut_down, tls: tls(options)? })
     }
 
-    /// The options in which the clusters of a map must agree, because any node serves all keys.
+    /// The options in which endpoints should agree, because each of them serves all keys.
     pub(crate) fn visible_options(&self) -> Vec<String> {
         let options = [
             ("passwords", self.auth != AuthFile::None),
@@ -74,6 +74,7 @@ impl Clients {
             ("-C", self.frontend.cas_disabled),
             ("-F", self.frontend.flush_all_refused),
             ("-X", self.frontend.dump_refused),
+            ("-W", self.frontend.watch_refused),
         ];
         options.map(|(name, is_on)| format!("{}{name}", if is_on { "" } else { "no " })).into()
     }

@@ -15,11 +15,13 @@ pub(crate) struct Sample {
     pub(crate) waits: Waits,
 }
 
-/// Reports the clients that `count` knows, every second. Never resolves.
+/// Reports the clients that `count` knows, every second, with the agent's `options` as in
+/// [`AgentStatus::options`]. Never resolves.
 pub(crate) async fn keep_reporting(
     agent: &Agent,
     name: &str,
     client: &str,
+    options: &[String],
     count: impl Fn() -> Sample,
 ) {
     // Newest first.
@@ -37,6 +39,7 @@ pub(crate) async fn keep_reporting(
             per_second: rates(last.total, now.total, took.max(REPORT_EVERY)),
             latency_us_p50: percentile_us(&oldest.waits, &now.waits, 50),
             latency_us_p99: percentile_us(&oldest.waits, &now.waits, 99),
+            options: options.to_vec(),
             ..AgentStatus::default()
         });
         earlier.rotate_right(1);

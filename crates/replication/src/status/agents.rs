@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use transport::pb;
 use transport::peer::member::{Member, Peer, ReplicaId};
 
-use crate::status::{AgentStatus, Rates, Reporter};
+use crate::status::{AgentStatus, Rates, Reporter, TlsStatus};
 
 /// The last report of each agent, by name, address and client address. A restarted agent therefore
 /// takes the place of its predecessor.
@@ -37,6 +37,12 @@ impl Agents {
                 reached: printable_all(&said.reached),
                 unreached: printable_all(&said.unreached),
                 misses: printable_all(&said.misses),
+                tls: said.tls.as_ref().map(|tls| TlsStatus {
+                    uses: printable(&tls.uses),
+                    trusts: printable_words(&tls.trusts),
+                    expires: tls.expires,
+                }),
+                options: printable_words(&said.options),
                 address,
                 ..said
             },
@@ -134,6 +140,11 @@ fn printable_all(clusters: &[String]) -> Vec<String> {
     clusters.map(|peers| printable_up_to(peers, PEERS_LEN_MAX)).collect()
 }
 
+/// As [`printable`], for the names of secrets or options.
+fn printable_words(words: &[String]) -> Vec<String> {
+    words.iter().take(WORDS_MAX).map(|word| printable_up_to(word, WORD_LEN_MAX)).collect()
+}
+
 fn printable_up_to(text: &str, len: usize) -> String {
     let is_plain = |it: char| it == ' ' || it.is_ascii_graphic() && !['"', '\\'].contains(&it);
     text.chars().take(len).map(|it| if is_plain(it) { it } else { '?' }).collect()
@@ -149,6 +160,9 @@ const RATES_HOLD_FOR: Duration = Duration::from_secs(3);
 /// A node has connections for fewer agents.
 const AGENTS_MAX: usize = 4096;
 const TEXT_LEN_MAX: usize = 128;
+/// More than the CAs of a public bundle.
+const WORDS_MAX: usize = 256;
+const WORD_LEN_MAX: usize = 32;
 /// Nine host names of the greatest length, with their ports.
 const PEERS_LEN_MAX: usize = 9 * 260;
 /// Enough addresses for one message to the operator.

@@ -108,7 +108,9 @@ fn visible_options(cluster: &Survey) -> BTreeMap<usize, BTreeSet<String>> {
             reserves.iter().map(|(prefix, _)| format!("--reserve {}", prefix_text(prefix)));
         let prefixes = prefixes.reduce(|all, next| format!("{all} {next}"));
         let values = limits.chain([prefixes.unwrap_or_else(|| "no --reserve".to_owned())]);
-        for (place, value) in values.chain(node.client_options.iter().cloned()).enumerate() {
+        // `watch` shows the events of one endpoint, so shards need not agree on `-W`.
+        let of_clients = node.client_options.iter().filter(|option| !option.ends_with("-W"));
+        for (place, value) in values.chain(of_clients.cloned()).enumerate() {
             options.entry(place).or_default().insert(value);
         }
     }

@@ -169,6 +169,7 @@ impl Reporter {
                 && self.members.waiting.needs_nobody.load(Ordering::Relaxed),
             forgets_map: !identity.on_disk && !self.options.waits_for_map,
             protocol: Versions::OURS.max,
+            trust: self.members.replica.channels.tls().map(|tls| tls.trust()),
             move_obstacle: self.moves.obstacle.lock().unwrap_or_default().to_owned(),
         }
     }
