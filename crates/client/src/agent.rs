@@ -230,7 +230,9 @@ impl Agent {
                 view.members.values().filter(|it| lasts(&it.name)).map(|it| it.peer.clone()),
             );
         }
-        let report = serde_json::to_string(&AgentStatus { reached, unreached, misses, ..status });
+        let tls = self.dialer.tls.as_ref().map(|tls| tls.trust().into());
+        let status = AgentStatus { reached, unreached, misses, tls, ..status };
+        let report = serde_json::to_string(&status);
         let report = report.unwrap_or_default();
         self.dialer.report.send_if_modified(|last| std::mem::replace(last, report) != *last);
     }

@@ -3,6 +3,7 @@
 pub(crate) mod agents;
 pub(crate) mod collect;
 pub(crate) mod copies;
+mod endpoints;
 pub(crate) mod keys;
 pub(crate) mod options;
 pub(crate) mod overall;
@@ -18,7 +19,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub use client::agent::report::{AgentStatus, Rates};
+pub use client::agent::report::{AgentStatus, Rates, TlsStatus};
 pub use keys::{HolderStatus, KeysStatus, MoveStatus, percent};
 pub(crate) use own::Reporter;
 pub use reserves::{ReserveStatus, prefix_text};
@@ -95,6 +96,12 @@ pub struct NodeStatus {
     /// The last finding, if the node has been much slower than the others within ten minutes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slow: Option<Slowness>,
+    /// The node's secrets or CAs; `None` without TLS, or if they are not known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tls: Option<TlsStatus>,
+    /// As [`AgentStatus::options`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub options: Vec<String>,
 }
 
 /// The figure in which a node is far behind the others.

@@ -127,10 +127,11 @@ async fn serve(
         tracing::info!("ready for clients");
         std::future::pending().await
     };
+    let (options, count) = (config.clients.visible_options(), || server.figures().into());
     let successor = tokio::select! {
         ending = life.next_ending() => ending.map(|_| None)?,
         successor = handover.taken_over() => Some(successor),
-        () = keep_reporting(agent, &config.name, &client, || server.figures().into()) => None,
+        () = keep_reporting(agent, &config.name, &client, &options, count) => None,
         () = announcing => None,
         leader = called_up(&mut standby) => {
             tracing::info!("a vote is free: restarting with a copy of the items");

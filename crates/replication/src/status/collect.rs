@@ -32,6 +32,7 @@ impl Reporter {
         status.agents = agents;
         keys.into_iter().for_each(|keys| status.add_keys(keys));
         status.notes.extend(status.missed_nodes());
+        status.compare_endpoints();
         status
     }
 
@@ -216,6 +217,8 @@ fn node_status(answer: &MemberStatus, leader: Option<ReplicaId>, quorum: bool) -
             best_us: finding.best_us,
             is_current,
         }),
+        tls: said.trust.map(Into::into),
+        options: said.client_options,
     }
 }
 

@@ -104,7 +104,7 @@ impl ClusterStatus {
     }
 
     /// Takes `verdict` if it is worse. A verdict of this cluster that it replaces becomes a note.
-    fn worsen(&mut self, severity: Severity, verdict: String) {
+    pub(super) fn worsen(&mut self, severity: Severity, verdict: String) {
         let before = self.severity();
         if before < severity {
             self.severity = Some(severity);
