@@ -2,11 +2,13 @@
 
 mod directory;
 mod os;
+mod sync_times;
 
 use std::io;
 
 pub use directory::{create_dir, sync_parent};
 pub use os::OsDisk;
+pub use sync_times::SyncTimes;
 
 /// One directory. Names are plain file names; all calls block, and fail with the error of the
 /// operating system.

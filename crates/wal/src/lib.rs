@@ -67,7 +67,7 @@ mod window;
 mod writer;
 
 pub use appender::Appender;
-pub use disk::{Disk, File, OsDisk, create_dir, sync_parent};
+pub use disk::{Disk, File, OsDisk, SyncTimes, create_dir, sync_parent};
 pub use error::{Error, is_storage_full};
 pub use state::{DroppedTail, Recovered};
 pub use steps::Steps;

@@ -5,11 +5,12 @@ use std::io::{self, Read, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use rustix::fs::{AtFlags, FallocateFlags, FlockOperation, Mode, OFlags};
 use rustix::io::Errno;
 
-use super::{Disk, File, create_dir};
+use super::{Disk, File, SyncTimes, create_dir};
 use crate::error::{Error, is_storage_full};
 
 /// A directory of the operating system, held by this process alone.
@@ -128,7 +129,10 @@ impl File for fs::File {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        Self::sync_data(self)
+        let begun = Instant::now();
+        let result = Self::sync_data(self);
+        SyncTimes::note(begun.elapsed());
+        result
     }
 }
 
