@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use frontend::{ClientTls, Credentials};
 use parking_lot::Mutex;
-use replication::tls::{PeerTls, PeerTlsFiles};
+use replication::tls::{PeerTls, PeerTlsFiles, expiry};
 use serde::Serialize;
 use tokio::signal::unix::Signal;
 
@@ -36,6 +36,13 @@ impl Certificates {
     /// Peers are shown this certificate from now on.
     pub(crate) fn set_peers(&self, tls: Option<Arc<PeerTls>>) {
         *self.peers.lock() = tls;
+    }
+
+    /// When each certificate in use expires, in seconds since 1970, by the port that shows it.
+    pub(crate) fn expiries(&self) -> Vec<(&'static str, u64)> {
+        let peer = self.peers().map(|tls| ("peer", tls.trust().expires));
+        let client = self.clients.as_ref().and_then(|tls| expiry(&tls.certificate()));
+        peer.into_iter().chain(client.map(|at| ("client", at))).collect()
     }
 
     fn peers(&self) -> Option<Arc<PeerTls>> {

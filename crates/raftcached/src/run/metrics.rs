@@ -6,12 +6,13 @@
 //!
 //! Each scrape reads the figures that are already counted for `stats` and `/v1/status`.
 //! `memcached_*` are the metrics of memcached's exporter (`exporter.rs`), and `raftcached_*` those
-//! that memcached does not have (`cluster.rs`).
+//! that memcached does not have (`cluster.rs`, `machine.rs`).
 
 mod agents;
 mod cluster;
 mod exporter;
 mod families;
+mod machine;
 
 use std::fmt;
 
@@ -28,6 +29,7 @@ use crate::run::process::unix_s;
 use crate::streams::STDERR;
 use families::Families;
 
+pub(crate) use machine::{DiskMeter, Machine};
 pub(crate) use prometheus_text::CONTENT_TYPE;
 
 /// The figures of one scrape.
@@ -47,6 +49,7 @@ pub(crate) struct Metrics {
     engine: EngineStats,
     cluster: ClusterStatus,
     process: Process,
+    machine: Machine,
 }
 
 /// The fields of [`Metrics`] that come from the replicated cache.
@@ -71,7 +74,12 @@ struct Process {
 
 impl Metrics {
     /// Adds the figures of the clients and of the process to those of the cluster.
-    pub(crate) fn gather(name: String, cache: Cache, clients: &frontend::Server) -> Self {
+    pub(crate) fn gather(
+        name: String,
+        cache: Cache,
+        machine: Machine,
+        clients: &frontend::Server,
+    ) -> Self {
         let Cache { serving, accepting, lease_valid, engine, cluster } = cache;
         Self {
             name,
@@ -83,6 +91,7 @@ impl Metrics {
             engine,
             cluster,
             process: Process::now(),
+            machine,
         }
     }
 
@@ -105,6 +114,7 @@ impl Collector for Metrics {
         let mut families = Families(encoder);
         exporter::encode(self, &mut families)?;
         cluster::encode(self, &mut families)?;
+        self.machine.encode(&mut families)?;
         agents::encode(&self.cluster.agents, &mut families)
     }
 }

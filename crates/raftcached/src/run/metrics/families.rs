@@ -5,7 +5,7 @@ use std::fmt;
 use frontend::{WAIT_BOUNDS_US, Waits};
 use prometheus_client::encoding::{
     DescriptorEncoder, EncodeCounterValue, EncodeGaugeValue, EncodeLabelValue, EncodeMetric,
-    NoLabelSet,
+    MetricEncoder, NoLabelSet,
 };
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
@@ -44,18 +44,24 @@ impl Families<'_> {
         samples: impl IntoIterator<Item = ([(&'static str, &'static str); 1], Waits)>,
     ) -> fmt::Result {
         let mut encoder = self.0.encode_descriptor(name, help, None, MetricType::Histogram)?;
-        #[expect(clippy::cast_precision_loss, reason = "exact for 285 years")]
-        let seconds = |us: u64| us as f64 / 1e6;
         for (labels, waits) in samples {
-            // The last bucket has no bound, and follows from the total count.
-            let buckets: Vec<_> =
-                WAIT_BOUNDS_US.map(seconds).into_iter().zip(waits.counts).collect();
-            let (sum, count) = (seconds(waits.sum_us), waits.counts.iter().sum());
-            encoder
-                .encode_family(&labels)?
-                .encode_histogram::<NoLabelSet>(sum, count, &buckets, None)?;
+            let figures = (waits.counts.as_slice(), waits.sum_us);
+            encode_histogram(encoder.encode_family(&labels)?, &WAIT_BOUNDS_US, figures)?;
         }
         Ok(())
+    }
+
+    /// Writes a histogram in seconds. `figures` are the count of each bucket, and the sum in
+    /// microseconds.
+    pub(super) fn histogram(
+        &mut self,
+        name: &str,
+        help: &str,
+        bounds_us: &[u64],
+        figures: (&[u64], u64),
+    ) -> fmt::Result {
+        let encoder = self.0.encode_descriptor(name, help, None, MetricType::Histogram)?;
+        encode_histogram(encoder, bounds_us, figures)
     }
 
     /// One [`Self::gauge`] for each set of labels, of which no two may be equal.
@@ -100,4 +106,17 @@ impl Families<'_> {
         }
         Ok(())
     }
+}
+
+fn encode_histogram(
+    mut encoder: MetricEncoder<'_>,
+    bounds_us: &[u64],
+    (counts, sum_us): (&[u64], u64),
+) -> fmt::Result {
+    #[expect(clippy::cast_precision_loss, reason = "exact for 285 years")]
+    let seconds = |us: u64| us as f64 / 1e6;
+    // The last bucket has no bound, and follows from the total count.
+    let buckets: Vec<_> =
+        bounds_us.iter().zip(counts).map(|(us, it)| (seconds(*us), *it)).collect();
+    encoder.encode_histogram::<NoLabelSet>(seconds(sum_us), counts.iter().sum(), &buckets, None)
 }

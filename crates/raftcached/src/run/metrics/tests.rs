@@ -72,6 +72,7 @@ fn leader() -> Metrics {
             ..EngineStats::default()
         },
         cluster: cluster(),
+        machine: Machine::default(),
         process: Process {
             unix_s: 1_700_000_000,
             user_s: 1.25,
