@@ -111,6 +111,8 @@ struct Material {
     bytes: FileBytes,
     config: Arc<ServerConfig>,
     /// When the files were last read without an error.
+    /// The first certificate of the chain, in DER.
+    certificate: Vec<u8>,
     read_at: Instant,
 }
 
@@ -149,6 +151,11 @@ impl ClientTls {
         Ok(true)
     }
 
+    /// The certificate that new connections are shown, in DER.
+    pub fn certificate(&self) -> Vec<u8> {
+        self.current.lock().certificate.clone()
+    }
+
     /// How long ago the files were read without an error (`time_since_server_cert_refresh`).
     pub fn since_refresh(&self) -> Duration {
         self.current.lock().read_at.elapsed()
@@ -177,6 +184,7 @@ impl Material {
             ciphers::restrict(&mut provider.cipher_suites, names)?;
         }
         let key = bytes.certified_key(options, &provider)?;
+        let certificate = key.cert.first().map(|der| der.to_vec()).unwrap_or_default();
         let roots = bytes.roots(options)?;
         let provider = Arc::new(provider);
         let verifier = verifier(options, roots, &provider)?;
@@ -191,7 +199,7 @@ impl Material {
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
         }
-        Ok(Self { bytes, config: Arc::new(config), read_at: Instant::now() })
+        Ok(Self { bytes, config: Arc::new(config), certificate, read_at: Instant::now() })
     }
 }
 

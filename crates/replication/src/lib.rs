@@ -72,4 +72,4 @@ pub use transport::peer::local_user::LocalUser;
 pub use transport::peer::tls;
 pub use transport::timing::Timing;
 pub use wal::SEGMENT_LEN_DEFAULT;
-pub use wal::{create_dir, sync_parent};
+pub use wal::{SyncTimes, create_dir, sync_parent};

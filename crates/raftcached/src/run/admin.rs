@@ -144,7 +144,8 @@ async fn status<R: Role>(State(admin): State<Admin<R>>) -> Response {
 async fn metrics<R: Role>(State(admin): State<Admin<R>>) -> Response {
     let mut cache = admin.role.figures(&admin.name).await;
     cache.accepting &= admin.phase.now() == Phase::OPEN;
-    match Metrics::gather(admin.name, cache, &admin.clients).text() {
+    let machine = metrics::Machine::gather(&admin.disk, &admin.certificates).await;
+    match Metrics::gather(admin.name, cache, machine, &admin.clients).text() {
         Ok(text) => ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response(),
         Err(error) => failed(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
     }

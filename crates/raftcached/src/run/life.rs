@@ -26,6 +26,7 @@ use crate::run::admin::{self, Admin, Phase, ReadConfig, Role};
 use crate::run::certificates::{Certificates, reload_on_hangup};
 use crate::run::clients::Clients;
 use crate::run::ending::{Ending, Endings, Request};
+use crate::run::metrics::DiskMeter;
 use crate::run::{process, runtime_files, service};
 
 /// The main thread's runtime, and its tasks that never end.
@@ -118,6 +119,7 @@ impl Life {
             name,
             hosts,
             scratch,
+            disk: DiskMeter::new(config.data_dir.as_ref().map(|dir| dir.path.clone())),
             requests,
             certificates,
             read_config,

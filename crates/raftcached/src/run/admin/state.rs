@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 use crate::config::Config;
 use crate::run::certificates::Certificates;
 use crate::run::ending;
+use crate::run::metrics::DiskMeter;
 
 /// The state that all handlers share.
 #[derive(Clone)]
@@ -23,6 +24,7 @@ pub(crate) struct Admin<R = Node> {
     pub(crate) hosts: Arc<[String]>,
     /// The directory for the recovery file, which is as large as all items.
     pub(crate) scratch: PathBuf,
+    pub(crate) disk: DiskMeter,
     pub(crate) requests: mpsc::Sender<ending::Request>,
     pub(crate) certificates: Certificates,
     /// `None` for an endpoint without a copy of the items.
