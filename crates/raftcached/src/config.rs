@@ -76,6 +76,7 @@ pub(crate) struct Config {
     /// 1 KiB to 1 GiB, and at most half of `memory_limit`.
     pub(crate) item_len_max: u64,
     pub(crate) verbosity: u8,
+    pub(crate) log_format: values::LogFormat,
     pub(crate) exit_on_stdin_eof: bool,
     /// Words of the command line that are not options.
     pub(crate) ignored: Vec<String>,
@@ -121,6 +122,7 @@ impl TryFrom<Options> for Config {
             evict: !options.disable_evictions.unwrap_or(false),
             item_len_max,
             verbosity: options.verbose,
+            log_format: options.log_format.unwrap_or_default(),
             exit_on_stdin_eof: options.exit_on_stdin_eof,
             ignored: options.ignored,
             advertise_client: advertise("--advertise-client", options.advertise_client)?,

@@ -12,11 +12,12 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
+use tracing::Level;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
 
@@ -192,8 +193,17 @@ pub(crate) fn print_line(line: fmt::Arguments<'_>) {
 
 /// Writes one line to standard error, which may be closed.
 pub(crate) fn print_error(line: fmt::Arguments<'_>) {
-    STDERR.print(format!("{line}\n").as_bytes());
+    let formatted = FORMAT.get().map(|format| format(Level::ERROR, &line.to_string()));
+    STDERR.print(formatted.unwrap_or_else(|| format!("{line}\n")).as_bytes());
 }
+
+/// Has `format` make the lines, with their ends, of the messages that bypass the log: fatal errors,
+/// panics and notices of dropped lines.
+pub(crate) fn format_messages(format: fn(Level, &str) -> String) {
+    FORMAT.get_or_init(|| format);
+}
+
+static FORMAT: OnceLock<fn(Level, &str) -> String> = OnceLock::new();
 
 /// Waits until all queued lines are written. Gives up on a reader that takes nothing for
 /// [`STALL_LIMIT`], and on any reader after [`FLUSH_LIMIT`].
@@ -216,12 +226,14 @@ pub(crate) fn across_fork(fork: impl FnOnce() -> nix::Result<()>) -> nix::Result
 
 /// Has the form of a log line, but bypasses the filter, so that no level hides a gap.
 fn notice(lines: u64) -> String {
+    let text = format!("log lines dropped, because they were not read lines={lines}");
+    if let Some(format) = FORMAT.get() {
+        return format(Level::WARN, &text);
+    }
     let mut time = String::new();
     // Writing to a string does not fail.
     let _ = SystemTime.format_time(&mut Writer::new(&mut time));
-    format!(
-        "{time}  WARN raftcached: log lines dropped, because they were not read lines={lines}\n"
-    )
+    format!("{time}  WARN raftcached: {text}\n")
 }
 
 /// About 7,000 lines.

@@ -186,6 +186,11 @@ pub(crate) struct Options {
     #[arg(short = 'v', long, action = clap::ArgAction::Count, help_heading = "Logging")]
     pub(crate) verbose: u8,
 
+    /// Format of the log [default: text]
+    #[arg(long, value_name = "FORMAT", env = "RAFTCACHED_LOG_FORMAT", hide_env_values = true)]
+    #[arg(help_heading = "Logging")]
+    pub(crate) log_format: Option<values::LogFormat>,
+
     /// Require SASL authentication (binary protocol only)
     #[arg(short = 'S', long, value_name = "BOOL", env = "RAFTCACHED_ENABLE_SASL")]
     #[arg(hide_env_values = true, help_heading = "Authentication and TLS for clients")]
@@ -661,7 +666,7 @@ impl Options {
             voters, advertise_client, advertise_peer, advertise_admin, data_dir, durability, peer_ca,
             peer_cert, peer_key, insecure_peers, heartbeat, election_timeout, operation_budget,
             isolation_close, quorum_reads, detect_slow_nodes, drain_time, drain_delay, reserve,
-            redis_listen, secret_file, secret
+            redis_listen, secret_file, secret, log_format
         }
     }
 }

@@ -3,24 +3,34 @@
 //! A release has nothing below `info` compiled in: openraft traces every step of every request. So
 //! `-v` adds messages of more parts of the program.
 
+mod json;
+
 use std::io::{self, IsTerminal as _};
 
+use tracing::Level;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-use crate::streams::STDERR;
+use crate::config::values::LogFormat;
+use crate::streams::{self, STDERR};
 
 /// Starts logging to standard error. `RUST_LOG` wins over `-v`.
-pub(crate) fn init(verbosity: u8) {
+pub(crate) fn init(verbosity: u8, format: LogFormat) {
     let told = std::env::var("RUST_LOG").ok().and_then(|told| told.parse().ok());
     let filter: Targets = told.map_or_else(|| targets(verbosity), with_parts_of_replication);
-    let output = tracing_subscriber::fmt::layer()
-        .with_writer(|| LogWriter)
-        .with_ansi(io::stderr().is_terminal());
-    let subscriber = tracing_subscriber::registry().with(output).with(filter);
+    let output = tracing_subscriber::fmt::layer().with_writer(|| LogWriter);
+    let subscriber = tracing_subscriber::registry().with(filter);
     // Initialization fails only if a subscriber is already installed.
-    let _ = subscriber.try_init();
+    let _ = match format {
+        LogFormat::Text => subscriber.with(output.with_ansi(io::stderr().is_terminal())).try_init(),
+        LogFormat::Json => {
+            streams::format_messages(|level: Level, text| {
+                json::line(level, "raftcached", text.into(), serde_json::Map::new())
+            });
+            subscriber.with(output.event_format(json::Json)).try_init()
+        }
+    };
 }
 
 /// Extends each directive for `replication` to the crates that it is built from, unless they have

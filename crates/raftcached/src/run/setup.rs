@@ -37,7 +37,7 @@ pub(crate) fn prepare(
 
 /// Starts the log of the node called `name`, or of an agent, with warnings about its options.
 pub(crate) fn begin_log(config: &Config, name: Option<&str>) {
-    crate::run::logging::init(config.verbosity);
+    crate::run::logging::init(config.verbosity, config.log_format);
     crate::config::environment::warn(name.is_some());
     if matches!(&config.peer_security, PeerSecurity::Tls(files) if files.text.is_none())
         && std::env::var_os(SECRET_VARIABLE).is_some()
