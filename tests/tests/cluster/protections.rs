@@ -86,6 +86,26 @@ fn no_agent_flushes_shards_that_forbid_it() -> Result<()> {
     fleet.finish()
 }
 
+/// Method: a node has `-X`, `-W` and `-F`; one agent has none of them, and another one has all.
+#[test]
+#[ignore = "run by tests/run"]
+fn status_names_an_agent_with_fewer_protections() -> Result<()> {
+    let fleet = Fleet::new(1)?;
+    fleet.start(0, &format!("{} -X -W -F", fleet.join(1)))?;
+    fleet.wait_ready(0, PATIENCE)?;
+    let _open = Agent::start(&fleet.peers(1), fleet.dir(), "--name open")?;
+    let _same = Agent::start(&fleet.peers(1), fleet.dir(), "--name same -X -W -F")?;
+    wait_for("the notes", PATIENCE, || {
+        let status = fleet.run(&format!("status --cluster 127.0.0.1:{}", fleet.admin_port(0)))?;
+        status.check(0, "  same  ")?;
+        status.check(0, "-X on n1; no -X on agent open (127.0.0.1). Each")?;
+        status.check(0, "-W on n1; no -W on agent open (127.0.0.1). Each")?;
+        ensure!(!status.text.contains("-F"), "{}", status.text);
+        Ok(())
+    })?;
+    fleet.finish()
+}
+
 fn connect(port: u16, requests: &[u8]) -> Result<TcpStream> {
     let mut stream = TcpStream::connect(("127.0.0.1", port))?;
     stream.set_read_timeout(Some(PATIENCE))?;

@@ -1,0 +1,133 @@
+//! `status` follows a rotation of the secrets, and secrets load in the forms in which people pass them.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use cluster_tests::{Agent, Fleet, TextClient, alone, binary, wait_for};
+use nix::sys::signal::Signal;
+
+/// Method: each process has a directory, in which the steps of `docs/security.md` run as written.
+/// The agent `shop2` is left out of the first two steps, until `status` has named it.
+#[test]
+#[ignore = "run by tests/run"]
+fn status_names_an_overlooked_agent_before_a_request_fails() -> Result<()> {
+    let _alone = alone();
+    let fleet = Fleet::new(3)?;
+    shell(fleet.dir(), "$R secret --dir old && $R secret --dir new")?;
+    let home = |name: &str, kind: &str| -> Result<(PathBuf, String)> {
+        let copy = format!("cp old/{kind}.secret {name}; cp new/{kind}.secret {name}/new");
+        shell(fleet.dir(), &format!("mkdir -p {name}/new; {copy}"))?;
+        let dir = fleet.dir().join(name);
+        Ok((dir.clone(), format!("--secret-file {}/{kind}.secret", dir.display())))
+    };
+    let mut nodes = Vec::new();
+    for node in fleet.all() {
+        let (dir, secret) = home(&format!("home{node}"), "node")?;
+        fleet.start(node, &format!("{} {secret}", fleet.join(3)))?;
+        nodes.push(dir);
+    }
+    fleet.wait_members(&fleet.all(), PATIENCE)?;
+    let start = |name: &str| -> Result<_> {
+        let (dir, secret) = home(name, "agent")?;
+        Ok((Agent::start(&fleet.peers(3), &dir, &format!("--name {name} {secret}"))?, dir))
+    };
+    let (mut shop1, mut shop2) = (start("shop1")?, start("shop2")?);
+    let mut client = TextClient::connect(shop2.0.port())?;
+    let mut expect = |code, text: &str| {
+        let status = format!("status --cluster 127.0.0.1:{}", fleet.admin_port(0));
+        wait_for(text, PATIENCE, || fleet.run(&status)?.check(code, text))?;
+        client.set("clicks", 0, 0, b"1").map(drop).context("a request has failed")
+    };
+    let on_nodes = |number| {
+        nodes.iter().enumerate().try_for_each(|(node, dir)| {
+            shell(dir, step(number)?)?;
+            fleet.signal(node, Signal::SIGHUP)
+        })
+    };
+    let on_agent = |(agent, dir): &mut (Agent, PathBuf), number| {
+        shell(dir, &step(number)?.replace("node.secret", "agent.secret"))?;
+        agent.signal(Signal::SIGHUP)
+    };
+    expect(0, ALL)?;
+    on_nodes(1).and_then(|()| on_agent(&mut shop1, 1))?;
+    expect(0, "is trusted by all but agent shop2 (127.0.0.1), and used by none")?;
+    on_nodes(2).and_then(|()| on_agent(&mut shop1, 2))?;
+    expect(1, "DEGRADED: a new connection between agent shop2 (127.0.0.1) and n1, n2, n3 would")?;
+    on_agent(&mut shop2, 1).and_then(|()| on_agent(&mut shop2, 2))?;
+    expect(0, "is trusted by all, and used by none")?;
+    on_nodes(3).and_then(|()| on_agent(&mut shop1, 3)).and_then(|()| on_agent(&mut shop2, 3))?;
+    expect(0, ALL)?;
+    for dir in nodes.iter().chain([&shop1.1, &shop2.1]) {
+        let keys = shell(dir, "grep -r 'BEGIN PRIVATE KEY' .")?;
+        ensure!(keys.lines().count() == 1, "{keys}");
+    }
+    fleet.kill(fleet.leader(0)?)?;
+    client.set("clicks", 0, 0, b"2")?;
+    fleet.finish()
+}
+
+/// Method: `--check` reads each form of a file with two secrets. Then a node reads them from a named
+/// pipe, and must trust both.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_secret_loads_as_people_pass_it() -> Result<()> {
+    let fleet = Fleet::new(1)?;
+    let dir = fleet.dir();
+    shell(dir, "$R secret --dir a && $R secret --dir b && cat a/node.secret b/node.secret >two")?;
+    let check = "timeout 20 $R server --check -p 0 --secret-file";
+    for form in [
+        "sed 's/^/    /' two",
+        "tr '\\n' ' ' <two",
+        "base64 two",
+        "base64 -w0 two",
+        "iconv -t UTF-16 two",
+        "awk '{ printf \"%s\\\\n\", $0 }' two",
+    ] {
+        shell(dir, &format!("{form} >form.secret; {check} form.secret"))?;
+    }
+    shell(dir, &format!("cat two | {check} /dev/stdin; {check} <(cat two)"))?;
+    for (form, cause) in [(":", "is empty"), ("head -c -40 two", "section 4 has no END line")] {
+        let said = shell(dir, &format!("{form} >form.secret; ! {check} form.secret 2>&1"))?;
+        ensure!(said.contains(cause), "{said}");
+    }
+
+    // The two secrets are joined without a line end, and come from a named pipe.
+    let joined = shell(dir, "grep -hv '#' a/node.secret")?.trim_end().to_owned()
+        + &shell(dir, "grep -hv '#' b/node.secret; mkfifo pipe.secret")?;
+    let pipe = dir.join("pipe.secret");
+    fs::set_permissions(&pipe, fs::Permissions::from_mode(0o600))?;
+    let option = format!("--secret-file {}", pipe.display());
+    let writer = std::thread::spawn(move || fs::write(pipe, joined));
+    fleet.start(0, &option)?;
+    fleet.wait_ready(0, PATIENCE)?;
+    writer.join().ok().context("the writer has panicked")??;
+    fleet.signal(0, Signal::SIGHUP)?;
+    fleet.wait_log(0, "SIGHUP: certificates for peers reloaded")?;
+    let status = fleet.run(&format!("status --cluster 127.0.0.1:{}", fleet.admin_port(0)))?;
+    status.check(0, "is trusted by all, and used by none")?;
+    fleet.finish()
+}
+
+/// The command of a numbered step in the manual.
+fn step(number: u32) -> Result<&'static str> {
+    let mut lines = include_str!("../../../docs/security.md").lines();
+    let line = lines.find(|line| line.starts_with(&format!("{number}. ")));
+    line.and_then(|line| line.split('`').nth(1)).context("the manual lacks the step")
+}
+
+/// Runs `script` in `dir`, with the binary as `$R`, and returns its output.
+fn shell(dir: &Path, script: &str) -> Result<String> {
+    let mut bash = Command::new("bash");
+    bash.args(["-ec", &format!("umask 077; {script}")]).current_dir(dir).env("R", binary()?);
+    let output = bash.output()?;
+    ensure!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+/// The end of a row in the table of secrets.
+const ALL: &str = "  n1, n2, n3, agent shop1, agent shop2\n";
+const PATIENCE: Duration = Duration::from_secs(30);
