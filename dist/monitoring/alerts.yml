@@ -120,6 +120,14 @@ groups:
           action: "repair the machine's CPU, disk or link; a healthy node leads meanwhile"
           runbook: docs/operating/slow-node.md
 
+      - alert: RaftcachedCertificateExpires
+        expr: raftcached_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.port }} certificate of {{ $labels.instance }} expires within 14 days"
+          action: "issue a new certificate and replace the files"
+          runbook: docs/operating/certificate-expires.md
+
       - alert: RaftcachedDiverged
         # The node that differs copies the items of the others within seconds.
         expr: max_over_time(raftcached_diverged[10m]) == 1

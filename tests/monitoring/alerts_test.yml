@@ -189,3 +189,14 @@ tests:
         exp_samples:
           - {labels: '{alertname="RaftcachedShardDown", instance="n1"}', value: 1}
           - {labels: '{alertname="RaftcachedMoveWaits", instance="n1"}', value: 1}
+
+  # The certificate of n1 expires in ten days, and that of n2 in twenty.
+  - name: a certificate expires
+    interval: 15s
+    input_series:
+      - {series: 'raftcached_certificate_expiry_timestamp_seconds{job="raftcached", instance="n1", port="peer"}', values: "864000x8"}
+      - {series: 'raftcached_certificate_expiry_timestamp_seconds{job="raftcached", instance="n2", port="peer"}', values: "1728000x8"}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="RaftcachedCertificateExpires", alertstate="firing"})
+        eval_time: 1m
+        exp_samples: [{labels: '{instance="n1"}', value: 1}]
