@@ -16,7 +16,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use subtle::{Choice, ConstantTimeEq as _};
+use subtle::{Choice, ConditionallySelectable as _, ConstantTimeEq as _};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::client_state::LoginId;
 
 /// The users of one password file: lines `user:password`.
 #[derive(Debug)]
@@ -103,9 +106,19 @@ impl Credentials {
         Ok(())
     }
 
-    /// Whether `user` exists and has this password. The running time reveals neither how much of
+    /// The login with which an inherited connection continues; `None` if its user has been removed
+    /// or has another password. An unknown user stays logged in until any user is changed.
+    pub(crate) fn renew(&self, login: LoginId) -> Option<LoginId> {
+        let users = self.current.lock();
+        if login == LoginId::UNKNOWN || login == users.anyone {
+            return Some(users.anyone);
+        }
+        users.logins.iter().any(|known| known.id == login).then_some(login)
+    }
+
+    /// The login of `user`, if the password is right. The running time reveals neither how much of
     /// the name or password is right nor which user matched.
-    pub(crate) fn check(&self, user: &[u8], password: &[u8]) -> bool {
+    pub(crate) fn find(&self, user: &[u8], password: &[u8]) -> Option<LoginId> {
         if self.format == Format::Sasl {
             // Check the file at each login, because memcached reads it each time.
             let stamp = Stamp::of(&self.path);
@@ -122,13 +135,15 @@ impl Credentials {
             }
         }
         let users = Arc::clone(&self.current.lock());
-        users.has(user, password, self.format)
+        users.find(user, password, self.format)
     }
 }
 
 /// The contents of a password file.
 struct Users {
     logins: Vec<Login>,
+    /// A digest of all users, for connections whose user is unknown.
+    anyone: LoginId,
     stamp: Option<Stamp>,
 }
 
@@ -136,6 +151,7 @@ struct Users {
 struct Login {
     /// The line number, from 1.
     line: usize,
+    id: LoginId,
     name: Vec<u8>,
     /// The line after the first colon.
     rest: Vec<u8>,
@@ -217,7 +233,8 @@ impl Users {
                     return Err(malformed(line, "a password must not contain a NUL byte"));
                 }
                 Some((name, rest)) => {
-                    logins.push(Login { line, name: name.to_vec(), rest: rest.to_vec() });
+                    let id = LoginId(xxh3_64(text));
+                    logins.push(Login { line, id, name: name.to_vec(), rest: rest.to_vec() });
                 }
                 None => return Err(malformed(line, "expected `user:password`")),
             }
@@ -225,7 +242,8 @@ impl Users {
         if logins.is_empty() {
             return Err(malformed(1, "no users defined: every login would fail"));
         }
-        Ok(Self { logins, stamp })
+        let anyone = LoginId(logins.iter().fold(1, |sum, login| login.id.0.wrapping_add(sum)));
+        Ok(Self { logins, anyone, stamp })
     }
 
     /// Admits each `user@REALM` also as `user`, if the realm is the short or full name of `host`.
@@ -238,6 +256,7 @@ impl Users {
             let (user, realm) = login.user_and_realm()?;
             (is_short_for(host, realm) || is_short_for(realm, host)).then(|| Login {
                 line: login.line,
+                id: login.id,
                 name: user.into(),
                 rest: login.rest.clone(),
             })
@@ -263,17 +282,19 @@ impl Users {
     }
 
     /// Compares with every user, so that the time does not show which one matched.
-    fn has(&self, user: &[u8], password: &[u8], format: Format) -> bool {
-        let mut found = Choice::from(0);
-        for Login { name, rest, .. } in &self.logins {
+    fn find(&self, user: &[u8], password: &[u8], format: Format) -> Option<LoginId> {
+        let (mut found, mut found_id) = (Choice::from(0), 0);
+        for Login { id, name, rest, .. } in &self.logins {
             let secret = rest.get(..password.len()).unwrap_or_default();
             let ends = match (rest.get(password.len()), format) {
                 (None, _) | (Some(b':'), Format::Sasl) => Choice::from(1),
                 (Some(_), _) => Choice::from(0),
             };
-            found |= name.ct_eq(user) & secret.ct_eq(password) & ends;
+            let is_it = name.ct_eq(user) & secret.ct_eq(password) & ends;
+            found_id.conditional_assign(&id.0, is_it);
+            found |= is_it;
         }
-        found.into()
+        bool::from(found).then_some(LoginId(found_id))
     }
 }
 
@@ -307,7 +328,7 @@ fn split(line: &[u8]) -> Option<(&[u8], &[u8])> {
 #[cfg(fuzzing)]
 pub fn accepts_login(text: &[u8], user: &[u8], password: &[u8]) -> Option<(bool, bool)> {
     let users = Users::new(text, None, Path::new("file")).ok()?;
-    let has = |format| users.has(user, password, format);
+    let has = |format| users.find(user, password, format).is_some();
     Some((has(Format::Ascii), has(Format::Sasl)))
 }
 
@@ -321,6 +342,29 @@ mod tests {
     use std::io::Write as _;
 
     use super::*;
+
+    impl Credentials {
+        fn check(&self, user: &[u8], password: &[u8]) -> bool {
+            self.find(user, password).is_some()
+        }
+    }
+
+    #[test]
+    fn a_login_is_renewed_only_with_the_same_name_and_password() {
+        let users = |text: &[u8]| Credentials::ascii(file(text).path()).unwrap();
+        let old = users(b"ann:a\nbob:b\n");
+        let (ann, anyone) = (old.find(b"ann", b"a").unwrap(), old.renew(LoginId::UNKNOWN).unwrap());
+        let cases: [(&[u8], bool, bool); 4] = [
+            (b"bob:b\r\nann:a", true, true),
+            (b"ann:a\n", true, false),
+            (b"ann:new\nbob:b\n", false, false),
+            (b"bob:b\n", false, false),
+        ];
+        for (text, keeps_ann, keeps_anyone) in cases {
+            let kept = [ann, anyone].map(|login| users(text).renew(login).is_some());
+            assert_eq!(kept, [keeps_ann, keeps_anyone], "{}", text.escape_ascii());
+        }
+    }
 
     fn file(text: &[u8]) -> tempfile::NamedTempFile {
         let mut file = tempfile::NamedTempFile::new().unwrap();

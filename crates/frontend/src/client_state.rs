@@ -16,8 +16,25 @@ pub struct OpenConnection {
 /// The state of a connection between two requests.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ClientState {
-    /// Whether the client has given a password.
-    pub is_authenticated: bool,
+    /// `None` until the client has given a password.
+    pub login: Option<LoginId>,
     /// The version of the Redis protocol; `None` for a memcached client.
     pub resp: Option<RespVersion>,
+}
+
+/// A digest of a user's name and password, by which the next process finds the user in its own
+/// password file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct LoginId(pub u64);
+
+impl LoginId {
+    /// A login from a process of version 0.2, which does not name the user.
+    pub const UNKNOWN: Self = Self(0);
+}
+
+/// Omits the digest, against which a reader of the log could test passwords.
+impl std::fmt::Debug for LoginId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("LoginId").finish_non_exhaustive()
+    }
 }

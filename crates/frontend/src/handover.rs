@@ -10,21 +10,24 @@ use socket2::Socket;
 use tokio::sync::mpsc;
 
 use crate::acceptor::Placer;
-use crate::client_state::OpenConnection;
+use crate::client_state::{ClientState, OpenConnection};
 use crate::listener::{Accepted, Address};
+use crate::options::Auth;
 use crate::registry::SocketRecord;
 
 /// A listener without TLS, and whether it is for Redis clients.
 pub(crate) type PlaintextListener = (Arc<SocketRecord>, bool);
 
 /// Serves each connection of `arrivals` that one of the plaintext `listeners` could have accepted.
-/// Others are closed, because the options of this process do not allow them.
+/// Others are closed, because the options of this process do not allow them, and so are the
+/// connections of users that this process does not admit.
 pub(crate) async fn adopt(
     mut arrivals: mpsc::UnboundedReceiver<OpenConnection>,
     listeners: Vec<PlaintextListener>,
     placer: Placer,
 ) {
     while let Some(OpenConnection { socket, client }) = arrivals.recv().await {
+        let Some(client) = admitted(client, &placer.shared.options.auth) else { continue };
         let Some((local, stream)) = accepted(socket.into()) else { continue };
         let fits = |(listener, is_redis): &&PlaintextListener| {
             covers(listener.address(), &local) && *is_redis == client.resp.is_some()
@@ -34,6 +37,15 @@ pub(crate) async fn adopt(
             placer.place(stream, listener, (standstills_past, client), false).await;
         }
     }
+}
+
+/// The state with which a client continues under `auth`; `None` if its login is no longer valid.
+fn admitted(client: ClientState, auth: &Auth) -> Option<ClientState> {
+    let login = match (client.login, auth) {
+        (Some(login), Auth::Ascii(users) | Auth::Sasl(users)) => Some(users.renew(login)?),
+        (None, _) | (_, Auth::None) => None,
+    };
+    Some(ClientState { login, ..client })
 }
 
 /// The local address of a connection, and the connection; `None` if the client has gone.

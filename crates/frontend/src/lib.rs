@@ -89,7 +89,7 @@ mod waits;
 mod watch;
 
 pub use auth::{Credentials, CredentialsError};
-pub use client_state::{ClientState, OpenConnection};
+pub use client_state::{ClientState, LoginId, OpenConnection};
 pub use counters::Totals;
 pub use listener::{Address, ListenError, Listener};
 pub use options::{Auth, DRAIN_AT_ONCE, FrontendConfig, Shutdown};

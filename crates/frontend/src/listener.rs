@@ -69,9 +69,10 @@ pub enum ListenError {
 }
 
 impl Listener {
-    /// Takes a non-blocking socket that is bound to `address`, and may be open already.
+    /// Takes a non-blocking socket that is bound to `address`, and may be open already. The file
+    /// of a Unix socket is not removed, because another process may still serve there.
     pub fn of(socket: Socket, address: Address) -> Self {
-        Self { socket, address, tls: false, redis: false, keeps_file: false }
+        Self { socket, address, tls: false, redis: false, keeps_file: true }
     }
 
     /// A second handle of the socket, with which another process can go on. The caller removes the
@@ -150,7 +151,7 @@ impl Listener {
             Ok(socket)
         };
         match bind() {
-            Ok(socket) => Ok(Self::of(socket, address)),
+            Ok(socket) => Ok(Self { socket, address, tls: false, redis: false, keeps_file: false }),
             Err(error) => Err(error_at(error, address)),
         }
     }

@@ -169,7 +169,7 @@ impl<B: Backend> Session<B> {
         let limits = Limits { item_len_max: options.item_len_max as u64, compat: options.compat };
         let output = Output::new(options.cas_disabled, context.open_account());
         let mut parser = parser(options, context.client);
-        if context.client.is_authenticated {
+        if context.client.login.is_some() {
             parser.mark_authenticated();
         }
         Self {
@@ -211,9 +211,8 @@ impl<B: Backend> Session<B> {
 
     /// The state that another process needs to go on with the client.
     pub(crate) fn client_state(&self) -> ClientState {
-        let is_authenticated = !matches!(self.context.shared.options.auth, Auth::None)
-            && !self.parser.awaits_authentication();
-        ClientState { is_authenticated, resp: self.parser.resp_version() }
+        let login = self.context.client.login.filter(|_| !self.parser.awaits_authentication());
+        ClientState { login, resp: self.parser.resp_version() }
     }
 
     /// True while some write is not answered.

@@ -2,6 +2,7 @@
 //! same with systemd.
 
 use std::io::{Read, Write};
+use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -135,12 +136,6 @@ fn a_unix_socket_keeps_its_file_and_its_clients() -> Result<()> {
         program.display(),
         path.display()
     );
-    let is_served = |mut stream: &UnixStream| -> Result<bool> {
-        let mut reply = [0; 5];
-        stream.write_all(b"get none\r\n")?;
-        stream.read_exact(&mut reply)?;
-        Ok(reply == *b"END\r\n")
-    };
     let mut old = Process::start(&command, &log)?;
     let client = wait_for("the socket", SOON, || Ok(UnixStream::connect(&path)?))?;
     ensure!(is_served(&client)?);
@@ -166,6 +161,77 @@ fn an_agent_that_misses_the_cluster_leaves_the_old_one_in_place() -> Result<()> 
     agent.take_over()?;
     ensure!(client.get("session")?.is_some());
     cluster.finish()
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn a_removed_user_and_an_old_password_lose_their_connections() -> Result<()> {
+    let _alone = alone();
+    let cluster = Cluster::start(1)?;
+    let users = cluster.dir().join("users");
+    std::fs::write(&users, "stays:a\nleaves:b\nchanges:c\n")?;
+    let options = format!("-Y {}", users.display());
+    let mut agent = Agent::start(&cluster.peers(1), cluster.dir(), &options)?;
+    let mut clients = Vec::new();
+    for login in ["stays a", "leaves b", "changes c"] {
+        let mut client = TextClient::connect(agent.port())?;
+        client.set("login", 0, 0, login.as_bytes())?;
+        clients.push((login, client));
+    }
+    // The user must still be known after a restart that changes nothing.
+    agent.take_over()?;
+    std::fs::write(&users, "changes:new\nstays:a\n")?;
+    agent.take_over()?;
+    for (login, mut client) in clients {
+        let writes = client.set("session", 0, 0, b"here").is_ok();
+        ensure!(writes == (login == "stays a"), "`{login}` writes: {writes}");
+    }
+    cluster.finish()
+}
+
+/// Method: each successor fails at another step of its start, the last one succeeds, and all have a
+/// narrower `-a`.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_successor_changes_nothing_until_it_succeeds() -> Result<()> {
+    let _alone = alone();
+    let cluster = Cluster::start(1)?;
+    let [path, pid, log] = ["socket", "pid", "agent.log"].map(|name| cluster.dir().join(name));
+    let (program, peers, admin) = (binary()?, cluster.peers(1), free_port()?);
+    let start = |variables: &str, options: &str| {
+        let (program, path) = (program.display(), path.display());
+        let agent = format!("agent -s {path} --admin-listen 127.0.0.1:{admin} --cluster {peers}");
+        Process::start(&format!("env {variables} {program} {agent} --take-over {options}"), &log)
+    };
+    let mode = || anyhow::Ok(std::fs::metadata(&path)?.permissions().mode() & 0o777);
+    let mut old = start("", &format!("-a 777 -P {}", pid.display()))?;
+    let client = wait_for("the socket", SOON, || Ok(UnixStream::connect(&path)?))?;
+    ensure!(is_served(&client)?);
+    let taken = std::net::TcpListener::bind("127.0.0.1:0")?;
+    let narrower = format!("-a 700 -P {}", pid.display());
+    for (variables, options) in [
+        ("MEMCACHED_PORT_FILENAME=/nonexistent/ports", narrower.clone()),
+        ("", format!("{narrower} --metrics-listen {}", taken.local_addr()?)),
+        ("", "-a 700 -P /nonexistent/pid".to_owned()),
+    ] {
+        let case = format!("{variables} {options}");
+        ensure!(!start(variables, &options)?.wait(SOON)?.success(), "{case} starts");
+        let new_client = UnixStream::connect(&path).context(case.clone())?;
+        ensure!(is_served(&client)? && is_served(&new_client)? && mode()? == 0o777, "{case}");
+        ensure!(std::fs::read_to_string(&pid)?.trim() == old.id().to_string(), "{case}");
+    }
+    let _new = start("", &narrower)?;
+    ensure!(old.wait(SOON)?.success(), "{}", old.output()?);
+    ensure!(mode()? == 0o700 && is_served(&client)?, "mode {:o}", mode()?);
+    cluster.finish()
+}
+
+fn is_served(mut stream: &UnixStream) -> Result<bool> {
+    let mut reply = [0; 5];
+    stream.set_read_timeout(Some(SOON))?;
+    stream.write_all(b"get none\r\n")?;
+    stream.read_exact(&mut reply)?;
+    Ok(reply == *b"END\r\n")
 }
 
 const SOON: Duration = Duration::from_secs(30);

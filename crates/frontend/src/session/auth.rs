@@ -47,13 +47,14 @@ impl<B: Backend> Session<B> {
     /// Checks the credentials, and marks the connection as authenticated if they are right. A
     /// failure does not undo an earlier login.
     pub(super) fn check_password(&mut self, user: &[u8], password: &[u8]) -> bool {
-        let right = match &self.context.shared.options.auth {
-            Auth::Ascii(credentials) | Auth::Sasl(credentials) => credentials.check(user, password),
-            Auth::None => false,
+        let login = match &self.context.shared.options.auth {
+            Auth::Ascii(credentials) | Auth::Sasl(credentials) => credentials.find(user, password),
+            Auth::None => None,
         };
         let counters = &self.context.counters;
         counters.auth_cmds.add(1);
-        if right {
+        if login.is_some() {
+            self.context.client.login = login;
             self.parser.mark_authenticated();
         } else {
             counters.auth_errors.add(1);
@@ -61,7 +62,7 @@ impl<B: Backend> Session<B> {
             // Close after many failures, so that guessing passwords costs new connections.
             self.closing |= LOGINS_FAILED_MAX <= self.logins_failed;
         }
-        right
+        login.is_some()
     }
 }
 

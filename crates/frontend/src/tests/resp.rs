@@ -18,10 +18,7 @@ fn encode(commands: &str) -> Vec<u8> {
 
 impl Fixture {
     fn connect_resp(&self, width: usize) -> DuplexStream {
-        self.connect_as(
-            ClientState { is_authenticated: false, resp: Some(RespVersion::Two) },
-            width,
-        )
+        self.connect_as(ClientState { login: None, resp: Some(RespVersion::Two) }, width)
     }
 
     /// The replies to `commands`, with a space for each line end.

@@ -112,14 +112,21 @@ async fn serve(
             "--take-over: this agent does not reach the cluster, so the running one stays",
         )?;
     }
-    let _pidfile = process::write_pidfile(config)?;
     let mut life = Life::begin(config, agent.clone(), &clients, admin)?;
     let addresses: Vec<_> = clients.listeners.iter().map(|it| it.address().clone()).collect();
     let (server, listeners) = (life.server.clone(), clients.listeners);
     let serving = endpoint::open_agent(server.clone(), listeners, agent.clone(), old_servers);
     let mut serving = serving.context("clients")?;
-    let mut handover = Handover::offer(inherited, sockets, &addresses, &mut serving)?;
-    life.open()?;
+    // No client is accepted before the next `.await`, so a failure until then costs no connection.
+    let pidfile = process::write_pidfile(config)?;
+    let (addresses, has_predecessor) = (addresses.as_slice(), inherited.has_predecessor());
+    let offered = life.open().and_then(|()| {
+        Handover::offer(inherited, sockets, (addresses, config.listen.unix_mode), &mut serving)
+    });
+    if let (Err(_), true, Some(pidfile)) = (&offered, has_predecessor, &pidfile) {
+        pidfile.restore();
+    }
+    let mut handover = offered?;
     tracing::info!("listening for clients, looking for the cluster");
     let client = addresses.first().map(ToString::to_string).unwrap_or_default();
     let announcing = async {
@@ -149,7 +156,7 @@ async fn serve(
         life.finish(successor.take(serving)).await;
     } else {
         let closing = async {
-            match handover.store(config.timing.budget) {
+            match handover.store(config.timing.budget).await {
                 Some(systemd) => systemd.take(serving).await,
                 None => serving.end_after(async {}).await,
             }

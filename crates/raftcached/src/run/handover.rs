@@ -10,6 +10,9 @@
 
 mod channel;
 mod inherited;
+mod next_program;
+mod parcel;
+mod socket_mode;
 
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
@@ -18,11 +21,14 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use frontend::{Address, Listener, OpenConnection, Serving};
+use frontend::{Address, Listener, LoginId, OpenConnection, Serving};
+use socket2::SockRef;
 use tokio::sync::mpsc;
 
 use channel::{Channel, Kind};
-pub(crate) use inherited::Inherited;
+pub(crate) use inherited::{Inherited, release_stored};
+use next_program::Takes;
+use socket_mode::Narrowed;
 
 /// The listening sockets of an agent, which it keeps for a successor.
 pub(crate) struct Handover {
@@ -35,8 +41,9 @@ pub(crate) struct Handover {
 /// A process, or systemd, that has got the listening sockets and waits for the connections.
 pub(crate) struct Successor {
     channel: Channel,
-    /// The time within which the connections have to be passed on, if no process serves meanwhile.
-    limit: Option<Duration>,
+    /// `None` for a running agent. For systemd, the sockets that the next process takes, and the time
+    /// within which they have to be stored, because no process serves meanwhile.
+    store: Option<(Takes, Duration)>,
 }
 
 impl Handover {
@@ -51,26 +58,41 @@ impl Handover {
     }
 
     /// Takes the connections of the predecessor, if there is one, and then waits for a successor.
+    /// This must be the last step of the start that can fail, because the predecessor stops.
     ///
     /// # Errors
     ///
-    /// If no thread can be started.
+    /// If a Unix socket cannot get `unix_mode`, or no thread can be started.
     pub(crate) fn offer(
         inherited: Inherited,
         listeners: Vec<OwnedFd>,
-        addresses: &[Address],
+        (addresses, unix_mode): (&[Address], u32),
         serving: &mut Serving,
     ) -> anyhow::Result<Self> {
+        let files = addresses.iter().filter_map(|address| match address {
+            Address::Unix(path) => Some(path.clone()),
+            Address::Tcp(_) | Address::Udp(_) => None,
+        });
+        let (files, mut narrowed, mut waiting) = (files.collect::<Vec<_>>(), vec![], vec![]);
+        for path in &files {
+            let what = || format!("-a (--unix-mask): cannot set the mode of {}", path.display());
+            if let Some(file) = Narrowed::by_setting(path, unix_mode).with_context(what)? {
+                waiting.extend(listeners.iter().flat_map(|it| file.waiting(&SockRef::from(it))));
+                narrowed.push(file);
+            }
+        }
         let (arrived, arrivals) = mpsc::unbounded_channel();
         serving.adopt(arrivals);
-        let (door, receive) = inherited.into_arrivals(arrived);
+        let (door, connections) = inherited.into_arrivals();
         let listeners = Arc::<[OwnedFd]>::from(listeners);
         // The thread cannot be ended, and must not keep the addresses open during a drain.
         let offered = Arc::downgrade(&listeners);
         let (found, successors) = mpsc::channel(1);
         let wait = move || {
             // A successor must not come while connections are still on their way here.
-            receive();
+            (waiting.into_iter().chain(connections))
+                .filter(|connection| !narrowed.iter().any(|file| file.excludes(connection)))
+                .for_each(|connection| drop(arrived.send(connection)));
             if let Some(successor) = door.and_then(|door| door.wait_for_successor(&offered)) {
                 let _ = found.blocking_send(successor);
             }
@@ -79,11 +101,7 @@ impl Handover {
             .name("handover".into())
             .spawn(wait)
             .context("cannot start a thread")?;
-        let files = addresses.iter().filter_map(|address| match address {
-            Address::Unix(path) => Some(path.clone()),
-            Address::Tcp(_) | Address::Udp(_) => None,
-        });
-        Ok(Self { listeners, files: files.collect(), successors })
+        Ok(Self { listeners, files, successors })
     }
 
     /// Resolves when another agent has begun to accept clients in the place of this one.
@@ -92,16 +110,18 @@ impl Handover {
             return std::future::pending().await;
         };
         self.files.clear();
-        Successor { channel, limit: None }
+        Successor { channel, store: None }
     }
 
     /// Gives the listening sockets to systemd, which keeps them during a restart and closes them
-    /// after a stop. Without systemd, closes them.
-    pub(crate) fn store(mut self, limit: Duration) -> Option<Successor> {
+    /// after a stop. Without systemd, or if the next program would not take them, closes them.
+    pub(crate) async fn store(mut self, limit: Duration) -> Option<Successor> {
+        std::env::var_os("NOTIFY_SOCKET")?;
+        let takes = Some(next_program::takes().await).filter(|it| *it != Takes::Nothing)?;
         let channel = Channel::to_service_manager()?;
         self.listeners.iter().try_for_each(|socket| channel.send(Kind::Listener, socket)).ok()?;
         self.files.clear();
-        Some(Successor { channel, limit: Some(limit) })
+        Some(Successor { channel, store: Some((takes, limit)) })
     }
 }
 
@@ -116,13 +136,21 @@ impl Successor {
     pub(crate) async fn take(self, serving: Serving) {
         let (parted, mut connections) = mpsc::unbounded_channel();
         serving.hand_over_to(parted);
-        let mut count = 0;
-        let mut pass = |OpenConnection { socket, client }| {
-            count += u64::from(self.channel.send(Kind::Client(client), &socket).is_ok());
+        let (mut count, mut packed) = (0, Vec::new());
+        let mut pass = |connection: OpenConnection| {
+            let mut client = connection.client;
+            match self.store {
+                Some((Takes::Parcels, _)) => return packed.push(connection),
+                Some(_) if SINGLE_SOCKETS_MAX <= count => return,
+                // systemd has no use for the digest of a password.
+                Some(_) => client.login = client.login.and(Some(LoginId::UNKNOWN)),
+                None => {}
+            }
+            count +=
+                usize::from(self.channel.send(Kind::Client(client), &connection.socket).is_ok());
         };
-        let ended =
-            tokio::time::timeout(self.limit.unwrap_or(Duration::MAX), serving.end_after(async {}));
-        let mut ended = std::pin::pin!(ended);
+        let limit = self.store.map_or(Duration::MAX, |(_, limit)| limit);
+        let mut ended = std::pin::pin!(tokio::time::timeout(limit, serving.end_after(async {})));
         loop {
             tokio::select! {
                 Some(connection) = connections.recv() => pass(connection),
@@ -130,6 +158,17 @@ impl Successor {
             }
         }
         std::iter::from_fn(|| connections.try_recv().ok()).for_each(pass);
+        if !packed.is_empty() {
+            let store =
+                |(parcel, count)| self.channel.send(Kind::Listener, &parcel).map(|()| count);
+            match parcel::pack(packed).and_then(store) {
+                Ok(stored) => count = stored,
+                Err(error) => tracing::warn!(%error, "cannot store connections: closing them"),
+            }
+        }
         tracing::info!(connections = count, "sockets handed over");
     }
 }
+
+/// systemd needs about two seconds to store this many, and the time grows with the square.
+const SINGLE_SOCKETS_MAX: usize = 1000;

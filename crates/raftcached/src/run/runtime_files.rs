@@ -13,6 +13,7 @@ use anyhow::Context as _;
 pub(crate) struct Pidfile {
     path: PathBuf,
     text: String,
+    replaced: Option<String>,
 }
 
 impl Pidfile {
@@ -24,9 +25,23 @@ impl Pidfile {
     pub(crate) fn write(path: &Path) -> anyhow::Result<Self> {
         let text = format!("{}\n", std::process::id());
         let what = || format!("-P (--pidfile) {}", path.display());
+        let replaced = read_pid(path).map(|pid| format!("{pid}\n"));
         replace(path, ".tmp", &text).with_context(what)?;
-        Ok(Self { path: path.to_owned(), text })
+        Ok(Self { path: path.to_owned(), text, replaced })
     }
+
+    /// Gives the file back to the process that this one has failed to replace.
+    pub(crate) fn restore(&self) {
+        if let Some(text) = &self.replaced {
+            let _ = replace(&self.path, ".tmp", text);
+        }
+    }
+}
+
+/// Reads only a regular file, because a named pipe would block.
+fn read_pid(path: &Path) -> Option<u32> {
+    std::fs::symlink_metadata(path).ok().filter(std::fs::Metadata::is_file)?;
+    std::fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
 impl Drop for Pidfile {

@@ -1,7 +1,8 @@
-//! Sends sockets to another process, one for each message, in the words of `sd_notify(3)`.
+//! Sends sockets to another process, in the words of `sd_notify(3)`.
 //!
 //! A socket's name is its [`Kind`], a dot, and the time at which its sender stopped accepting
-//! clients, in milliseconds since boot. Two agents talk like this:
+//! clients, in milliseconds since boot. A line `LOGIN=` precedes the name, where version 0.2
+//! ignores it. Two agents talk like this:
 //!
 //! ```text
 //!   old ── listeners, READY ──▶ new;   new ── READY, when it accepts clients ──▶ old;
@@ -10,12 +11,12 @@
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStringExt as _;
 use std::sync::Weak;
 use std::time::Duration;
 
-use frontend::{ClientState, RespVersion};
+use frontend::{ClientState, LoginId, OpenConnection, RespVersion};
 use nix::time::{ClockId, clock_gettime};
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
@@ -31,7 +32,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    /// The names are short, because systemd passes all of them in one environment variable.
+    /// Version 0.2 knows these names and no others.
     const NAMES: [(Self, &str); 7] = [
         (Self::Listener, "l"),
         (Self::client(false, None), "c"),
@@ -43,7 +44,28 @@ impl Kind {
     ];
 
     const fn client(is_authenticated: bool, resp: Option<RespVersion>) -> Self {
-        Self::Client(ClientState { is_authenticated, resp })
+        let login = if is_authenticated { Some(LoginId::UNKNOWN) } else { None };
+        Self::Client(ClientState { login, resp })
+    }
+
+    fn to_message(self, stopped_ms: u128) -> String {
+        let (named, login) = match self {
+            Self::Client(ClientState { login: Some(id), resp }) if id != LoginId::UNKNOWN => {
+                (Self::client(true, resp), format!("LOGIN={}\n", id.0))
+            }
+            Self::Client(_) | Self::Listener => (self, String::new()),
+        };
+        let name = Self::NAMES.into_iter().find(|known| known.0 == named).map_or("", |it| it.1);
+        format!("FDSTORE=1\n{login}FDNAME={name}.{stopped_ms}")
+    }
+
+    fn from_message(text: &str) -> Option<Self> {
+        let field = |name| text.lines().find_map(|line| line.strip_prefix(name));
+        let (mut kind, _) = Self::parse(field("FDNAME=")?)?;
+        if let (Self::Client(client), Some(id)) = (&mut kind, field("LOGIN=")) {
+            client.login = Some(LoginId(id.parse().ok()?));
+        }
+        Some(kind)
     }
 
     /// The kind in a socket's name, and the time since its last process stopped accepting clients.
@@ -132,18 +154,22 @@ impl Channel {
         Self::new(socket)
     }
 
-    fn new(socket: Socket) -> io::Result<Self> {
+    pub(super) fn new(socket: Socket) -> io::Result<Self> {
         socket.set_read_timeout(Some(RECEIVE_WITHIN))?;
         socket.set_write_timeout(Some(SEND_WITHIN))?;
         Ok(Self { socket, opened_ms: since_boot().as_millis() })
     }
 
     pub(super) fn send(&self, kind: Kind, socket: &impl AsFd) -> io::Result<()> {
-        let name = Kind::NAMES.into_iter().find(|known| known.0 == kind).map_or("", |it| it.1);
-        let text = format!("FDSTORE=1\nFDNAME={name}.{}", self.opened_ms);
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-        let (mut control, sockets) = (SendAncillaryBuffer::new(&mut space), [socket.as_fd()]);
-        control.push(SendAncillaryMessage::ScmRights(&sockets));
+        self.send_many(kind, &[socket.as_fd()])
+    }
+
+    /// Sends up to [`SOCKETS_PER_MESSAGE`] sockets, of which version 0.2 would take only the first.
+    pub(super) fn send_many(&self, kind: Kind, sockets: &[BorrowedFd<'_>]) -> io::Result<()> {
+        let text = kind.to_message(self.opened_ms);
+        let mut space = [MaybeUninit::uninit(); CONTROL_LEN];
+        let mut control = SendAncillaryBuffer::new(&mut space);
+        control.push(SendAncillaryMessage::ScmRights(sockets));
         let text = [IoSlice::new(text.as_bytes())];
         rustix::io::retry_on_intr(|| {
             sendmsg(&self.socket, &text, &mut control, SendFlags::NOSIGNAL)
@@ -161,13 +187,28 @@ impl Channel {
     }
 
     pub(super) fn receive_until_ready(&self) -> io::Result<Vec<OwnedFd>> {
-        std::iter::from_fn(|| self.receive().transpose()).map(|it| Ok(it?.1)).collect()
+        let mut all = Vec::new();
+        while let Some((_, sockets)) = self.receive()? {
+            all.extend(sockets);
+        }
+        Ok(all)
     }
 
-    /// The next socket; `None` for `READY`. The end of the stream is an error.
-    pub(super) fn receive(&self) -> io::Result<Option<(Kind, OwnedFd)>> {
-        let (mut text, mut space) =
-            ([0; 256], [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))]);
+    /// The connections that arrive until the stream ends or fails.
+    pub(super) fn into_connections(self) -> impl Iterator<Item = OpenConnection> {
+        let messages = std::iter::from_fn(move || self.receive().ok()?);
+        let of_clients = messages.filter_map(|(kind, sockets)| match kind {
+            Kind::Client(client) => Some((client, sockets)),
+            Kind::Listener => None,
+        });
+        of_clients.flat_map(|(client, sockets)| {
+            sockets.into_iter().map(move |socket| OpenConnection { socket, client })
+        })
+    }
+
+    /// The sockets of the next message; `None` for `READY`. The end of the stream is an error.
+    fn receive(&self) -> io::Result<Option<(Kind, Vec<OwnedFd>)>> {
+        let (mut text, mut space) = ([0; 256], [MaybeUninit::uninit(); CONTROL_LEN]);
         let mut control = RecvAncillaryBuffer::new(&mut space);
         let received = rustix::io::retry_on_intr(|| {
             let text = &mut [IoSliceMut::new(&mut text)];
@@ -177,10 +218,9 @@ impl Channel {
         if text == READY {
             return Ok(None);
         }
-        let kind = text.split_once("FDNAME=").and_then(|(_, name)| Kind::parse(name));
-        match (kind, control.drain().next()) {
-            (Some((kind, _)), Some(RecvAncillaryMessage::ScmRights(mut sockets))) => {
-                Ok(Some((kind, sockets.next().ok_or(io::ErrorKind::InvalidData)?)))
+        match (Kind::from_message(&text), control.drain().next()) {
+            (Some(kind), Some(RecvAncillaryMessage::ScmRights(sockets))) => {
+                Ok(Some((kind, sockets.collect())))
             }
             _ => Err(io::ErrorKind::UnexpectedEof.into()),
         }
@@ -191,6 +231,9 @@ fn since_boot() -> Duration {
     clock_gettime(ClockId::CLOCK_BOOTTIME).map_or(Duration::ZERO, Duration::from)
 }
 
+/// `SCM_MAX_FD` of Linux.
+pub(super) const SOCKETS_PER_MESSAGE: usize = 253;
+const CONTROL_LEN: usize = rustix::cmsg_space!(ScmRights(SOCKETS_PER_MESSAGE));
 const READY: &str = "READY=1";
 /// Longer than a new agent may look for the cluster, and than an old one may drain.
 const RECEIVE_WITHIN: Duration = Duration::from_secs(20);

@@ -8,15 +8,16 @@ use anyhow::Context as _;
 use frontend::OpenConnection;
 use listenfd::ListenFd;
 use socket2::{SockAddr, Socket, Type};
-use tokio::sync::mpsc;
 
 use super::channel::{Channel, Door, Kind};
+use super::parcel;
 
 /// The default has no sockets, and offers none to a successor.
 #[derive(Default)]
 pub(crate) struct Inherited {
     listeners: Vec<Socket>,
     connections: Vec<OpenConnection>,
+    parcels: Vec<Socket>,
     predecessor: Option<Channel>,
     door: Option<SockAddr>,
 }
@@ -52,21 +53,21 @@ impl Inherited {
     fn stored(age_max: Duration) -> Self {
         let names = std::env::var("LISTEN_FDNAMES").unwrap_or_default();
         let (mut sockets, mut stored) = (ListenFd::from_env(), Self::default());
-        let (mut ours, mut old_count) = (BTreeSet::new(), 0);
+        let mut old_count = 0;
         for (index, name) in names.split(':').enumerate() {
             let Some(((kind, age), socket)) = Kind::parse(name).zip(take(&mut sockets, index))
             else {
                 continue;
             };
-            ours.insert(name);
+            let socket = Socket::from(socket);
             match kind {
                 _ if age_max < age => old_count += 1,
-                Kind::Listener => stored.listeners.push(socket.into()),
-                Kind::Client(client) => stored.connections.push(OpenConnection { socket, client }),
+                Kind::Listener if parcel::is_parcel(&socket) => stored.parcels.push(socket),
+                Kind::Listener => stored.listeners.push(socket),
+                Kind::Client(client) => {
+                    stored.connections.push(OpenConnection { socket: socket.into(), client });
+                }
             }
-        }
-        if let Some(manager) = Channel::to_service_manager() {
-            ours.into_iter().for_each(|name| drop(manager.release(name)));
         }
         if old_count != 0 {
             tracing::warn!(
@@ -95,11 +96,8 @@ impl Inherited {
     }
 
     /// Closes the listeners that no option has asked for. Returns the door for a successor, and a
-    /// blocking function that sends all inherited connections to `arrived`.
-    pub(super) fn into_arrivals(
-        mut self,
-        arrived: mpsc::UnboundedSender<OpenConnection>,
-    ) -> (Option<Door>, impl FnOnce() + Send) {
+    /// blocking iterator of all inherited connections, which tells the predecessor to stop.
+    pub(super) fn into_arrivals(mut self) -> (Option<Door>, impl Iterator<Item = OpenConnection>) {
         let door = self.door.take().and_then(|address| {
             let door = self
                 .take(&address, Type::SEQPACKET)
@@ -108,17 +106,23 @@ impl Inherited {
             door.inspect_err(|error| tracing::warn!(%error, "--take-over will not find this agent"))
                 .ok()
         });
-        let Self { connections, predecessor, .. } = self;
-        let receive = move || {
-            let predecessor = predecessor.filter(|channel| channel.send_ready().is_ok());
-            let passed = std::iter::from_fn(|| predecessor.as_ref()?.receive().ok()?);
-            let passed = passed.filter_map(|(kind, socket)| match kind {
-                Kind::Client(client) => Some(OpenConnection { socket, client }),
-                Kind::Listener => None,
-            });
-            connections.into_iter().chain(passed).for_each(|it| drop(arrived.send(it)));
-        };
-        (door, receive)
+        let Self { connections, parcels, predecessor, .. } = self;
+        let stored = connections.into_iter().chain(parcels.into_iter().flat_map(parcel::unpack));
+        let stopped = predecessor.into_iter().filter(|channel| channel.send_ready().is_ok());
+        (door, stored.chain(stopped.flat_map(Channel::into_connections)))
+    }
+}
+
+/// Has systemd close its own handles of the sockets that it has passed to this process. They then
+/// end with the process, so that clients are refused at once however its start fails.
+pub(crate) fn release_stored() {
+    if std::env::var("LISTEN_PID") != Ok(std::process::id().to_string()) {
+        return;
+    }
+    let names = std::env::var("LISTEN_FDNAMES").unwrap_or_default();
+    let ours: BTreeSet<_> = names.split(':').filter(|name| Kind::parse(name).is_some()).collect();
+    if let Some(manager) = Channel::to_service_manager() {
+        ours.into_iter().for_each(|name| drop(manager.release(name)));
     }
 }
 
