@@ -31,7 +31,7 @@ use crate::commands::{
 };
 use crate::config::options::Options;
 use crate::failure::{EX_USAGE, Failure};
-use crate::run::{process, service};
+use crate::run::{handover, process, service};
 use crate::streams::{STDERR, print_error};
 
 /// The fuzz targets call these functions.
@@ -47,6 +47,7 @@ pub fn main() -> ExitCode {
     process::do_without_huge_pages();
     abort_on_panic();
     process::take_name();
+    handover::release_stored();
     let status = run_command();
     streams::flush();
     status
