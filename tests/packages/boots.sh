@@ -302,6 +302,57 @@ agent_is_restarted() {
     fails bash -c ': <> /dev/tcp/127.0.0.1/11210'
 }
 
+agent_is_refused() { fails bash -c ': <> /dev/tcp/127.0.0.1/11210'; }
+agent_starts() { journalctl --unit raftcached-agent --since "$began" | grep --count "Starting "; }
+agent_has_started() { [ "$(agent_starts)" -ge "$1" ]; }
+
+# A mistake in an option, in the unit or in its files. A client that waits would get the status of a
+# timeout, which is above 128.
+agent_fails_to_start() {
+    local client mistake status since before own=/etc/systemd/system/raftcached-agent.service.d
+    mkdir "$own"
+    systemctl start raftcached-agent
+    for mistake in "ExecStart=\nExecStart=/usr/bin/raftcached agent --secret-file /mistyped" \
+        "ExecStart=\nExecStart=/usr/bin/mistyped agent" EnvironmentFile=/mistyped; do
+        soon has kept 11210
+        exec {client}<> /dev/tcp/127.0.0.1/11210
+        printf '[Service]\n%b\n' "$mistake" > "$own/mistake.conf"
+        systemctl daemon-reload
+        fails systemctl restart raftcached-agent
+        read -r -t 10 _ <&"$client" || status=$?
+        [ "$status" = 1 ]
+        agent_is_refused
+        if [[ $mistake = *--secret-file* ]]; then
+            since=$SECONDS before=$(agent_starts)
+            soon agent_has_started $((before + 2))
+            [ $(($(agent_starts) - before)) -le $((SECONDS - since + 2)) ]
+        fi
+        # The agent comes back by itself.
+        rm "$own/mistake.conf"
+        systemctl daemon-reload
+    done
+    soon has kept 11210
+}
+
+agent_crashes() {
+    local signal process
+    for signal in KILL ABRT TERM; do
+        process=$(property MainPID raftcached-agent)
+        kill "-$signal" "$process"
+        soon test ! -e "/proc/$process"
+        soon has kept 11210
+        [ "$(systemctl is-active raftcached-agent-retry)" != failed ]
+    done
+    [ "$(property NRestarts raftcached-agent)" -ge 3 ]
+}
+
+agent_keeps_many_connections() {
+    echo RAFTCACHED_CONN_LIMIT=5000 >> /etc/raftcached/agent.env
+    systemctl restart raftcached-agent
+    (ulimit -n 8192 && python3 connections.py 11210 4000 systemctl restart raftcached-agent)
+    systemctl stop raftcached-agent
+}
+
 all_is_typed() { diff <(sort commands) <(sort --unique /tmp/typed-commands); }
 
 # Packages are upgraded on all machines at once, so this must not restart a node.
@@ -337,6 +388,7 @@ play() {
     status=$?
     if [ "$status" = 0 ]; then
         echo "ok: systemd: $what ($((SECONDS - before)) s)"
+        sed -n 's/^figure: /    /p' "/tmp/$2"
     else
         failed=1
         echo "FAILED: systemd: $what"
@@ -371,6 +423,9 @@ play "docs: a machine is replaced" machine_is_replaced
 play "docs: the journal names each leader" leader_changes
 play "docs: the journal says that items differ" memory_breaks
 play "docs: an agent is restarted 20 times, and no request fails" agent_is_restarted
+play "an agent that cannot start refuses clients, and is tried once a second" agent_fails_to_start
+play "an agent that is killed comes back" agent_crashes
+play "4000 connections survive a restart of the agent" agent_keeps_many_connections
 play "docs: each command of this stage has run" all_is_typed
 play "an upgrade of the package leaves the node alone" upgraded
 play "the package is removed, comes back and is purged" removed

@@ -55,7 +55,7 @@ booted() {
     mkdir -p "$1/said/target/packages" && rm -f "$1/said/log"
     # systemd empties /tmp at boot, where the target folder may be.
     cp "$target"/packages/raftcached_*.deb "$1/said/target/packages"
-    cp "$scratch/commands" tests/shared/processes.py "$1/said"
+    cp "$scratch/commands" tests/shared/processes.py tests/packages/connections.py "$1/said"
     unshare --mount --net --pid --uts --ipc --cgroup --fork --kill-child bash -eu -c '
         said=$1/said machine=$1/machine script=$2
         mount --make-rprivate / && mkdir -p "$machine" && mount -t tmpfs tmpfs "$machine"
