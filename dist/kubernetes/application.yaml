@@ -26,6 +26,11 @@ spec:
           image: shop
           env:
             - {name: MEMCACHED, value: "localhost:11211"}
+          securityContext:
+            runAsNonRoot: true
+            allowPrivilegeEscalation: false
+            capabilities: {drop: [ALL]}
+            seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: raftcached-agent
           restartPolicy: Always
@@ -61,6 +66,7 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
+            seccompProfile: {type: RuntimeDefault}
           #secret volumeMounts:
           #secret   - {name: secret, mountPath: /secret, readOnly: true}
           #certificates volumeMounts:

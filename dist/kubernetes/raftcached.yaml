@@ -35,6 +35,18 @@ spec:
     - {name: peers, port: 21211, targetPort: peers}
     - {name: metrics, port: 31212, targetPort: metrics}
 ---
+# Resolves while a node is ready and is not being deleted: see the hook of the StatefulSet.
+apiVersion: v1
+kind: Service
+metadata:
+  name: raftcached-ready
+  labels: {app: raftcached}
+spec:
+  clusterIP: None
+  selector: {app: raftcached}
+  ports:
+    - {name: peers, port: 21211, targetPort: peers}
+---
 # Without TLS, every pod that reaches the port for peers can read and change all items. The
 # policy admits nodes and agents only. If the network plugin of the cluster ignores policies, use
 # the secret.
@@ -89,18 +101,29 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "31212"
     spec:
-      # Two nodes on one machine would die together.
+      # Two nodes on one machine would die together. Zones are no spread constraint, because the
+      # scheduler would then not spread over machines without a zone label.
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app: raftcached}
-        - topologyKey: topology.kubernetes.io/zone
-          maxSkew: 1
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels: {app: raftcached}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 20
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {app: raftcached}
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                labelSelector:
+                  matchLabels: {app: raftcached}
+      # The longest time that a node waits in its hook for another node to return.
+      terminationGracePeriodSeconds: 86400
       # A service link would set RAFTCACHED_PORT to the address of the service.
       enableServiceLinks: false
       securityContext:
@@ -148,6 +171,7 @@ spec:
             periodSeconds: 1
             timeoutSeconds: 3
             failureThreshold: 3600
+            terminationGracePeriodSeconds: 30
           readinessProbe:
             exec: {command: [raftcached, health]}
             periodSeconds: 2
@@ -158,6 +182,22 @@ spec:
             exec: {command: [raftcached, health, --live]}
             periodSeconds: 5
             timeoutSeconds: 3
+            terminationGracePeriodSeconds: 30
+          # The StatefulSet controller replaces a pod even while another one is down, so a node waits
+          # until the others have a quorum without it. It stops waiting if no pod is left that is ready
+          # and stays, as when the StatefulSet is deleted.
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - sh
+                  - -c
+                  - |
+                    misses=0
+                    while raftcached drain --strict-quorum-check; [ $? = 4 ] && [ $misses -lt 5 ]; do
+                      if getent ahosts raftcached-ready; then misses=0; else misses=$((misses + 1)); fi
+                      sleep 1
+                    done > /dev/null
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -80,6 +80,7 @@ def check_chart() -> None:
     check_redis()
     check_usual_values()
     check_refusals()
+    check_backup()
     with tempfile.TemporaryDirectory() as directory:
         parent = pathlib.Path(directory)
         copy = shutil.copytree(CHART, parent / "charts/raftcached")
@@ -166,6 +167,20 @@ def check_usual_values() -> None:
     check_schema("the chart with the usual values", found, "1.25")
 
 
+def check_backup() -> None:
+    """quorum.py runs the job."""
+    backup = {"schedule": "@daily", "disk": "9Gi", "secret": "login"}
+    found = render({"backup": backup, "fullnameOverride": "x" * 52})
+    check_schema("the chart with backups", found, "1.25")
+    kinds = {each["kind"]: each for each in found}
+    name = kinds["CronJob"]["metadata"]["name"]
+    REPORT.check("chart: the name of the CronJob fits", len(name) <= 52, len(name))
+    kept = kinds["PersistentVolumeClaim"]["metadata"]["annotations"]["helm.sh/resource-policy"]
+    expect("backups outlive the release", "keep", kept)
+    own = render({"backup": backup | {"existingClaim": "own"}})
+    expect("backup.existingClaim creates no claim", len(found) - 1, len(own))
+
+
 def check_refusals() -> None:
     cases: list[tuple[Manifest, str]] = [
         ({"memory": 4096, "disk": "1Gi"}, "too small"),
@@ -174,6 +189,10 @@ def check_refusals() -> None:
         ({"memory": 512, "disk": "1664Mi"}, ""),
         ({"memory": 512, "disk": "1.7Gi"}, ""),
         ({"memory": 100_000, "disk": "1T"}, ""),
+        ({"memory": 512, "disk": "1Gi"}, "allowSmallDisk=true"),
+        ({"memory": 512, "disk": "1Gi", "allowSmallDisk": True}, ""),
+        ({"backup": {"schedule": "@daily"}}, "backup.disk"),
+        ({"backup": {"keep": 0}}, "keep"),
         ({"disk": "4GB"}, "disk"),
         ({"secret": "raftcached", "certificates": True}, "exclude each other"),
         ({"fullnameOverride": "x" * 46, "shards": 2}, "52 characters"),
@@ -189,9 +208,13 @@ def check_refusals() -> None:
 def check_subchart(parent: pathlib.Path) -> None:
     """Names and global values. page.py checks the name of a subchart that is already installed."""
     (parent / "Chart.yaml").write_text("apiVersion: v2\nname: shop\nversion: 1.0.0\n")
+    said = helm({}, parent, "shop").stderr
+    remedies = ("raftcached.fullnameOverride=shop ", "raftcached.fullnameOverride=shop-raftcached")
+    holds = all(each in said for each in remedies)
+    REPORT.check("chart: a subchart without a cluster asks for its name", holds, said[-70:].strip())
     own: Manifest = {"certificates": True, "shards": 2, "enabled": True}
     for name, override in (
-        ("shop-raftcached", {}),
+        ("shop", {"fullnameOverride": "shop"}),
         ("shop-cache", {"nameOverride": "cache"}),
         ("cache", {"fullnameOverride": "cache"}),
     ):
@@ -201,5 +224,7 @@ def check_subchart(parent: pathlib.Path) -> None:
     own = {"disk": "4Gi", "agentImage": "b.example/raftcached"}
     same = {"image": "a.example/raftcached", "imagePullSecrets": [{"name": "login"}]}
     expected = render(own | same | {"storageClass": "fast"}, release="shop-raftcached")
-    found = render({"global": shared, "raftcached": own}, parent, "shop")
+    found = render(
+        {"global": shared, "raftcached": own | {"nameOverride": "raftcached"}}, parent, "shop"
+    )
     expect("a subchart uses the global values", expected, found)

@@ -9,6 +9,7 @@ import ssl
 import subprocess
 import urllib.request
 
+from clients import Endpoint
 from cluster import Process, wait_until
 from kubelet import Manifest
 from network import NAMESPACE, WORK
@@ -63,6 +64,17 @@ def api(path: str, method: str = "GET", body: Manifest | None = None) -> Manifes
     trust = ssl.create_default_context(cafile=CERTIFICATE)
     with urllib.request.urlopen(request, timeout=START_S, context=trust) as reply:
         return json.load(reply)
+
+
+def endpoints(service: str) -> list[Endpoint]:
+    """The ready pods that Kubernetes has put behind a service."""
+    path = f"/apis/discovery.k8s.io/v1/namespaces/{NAMESPACE}/endpointslices"
+    return [
+        (each["addresses"][0], part["ports"][0]["port"])
+        for part in api(f"{path}?labelSelector=kubernetes.io/service-name={service}")["items"]
+        for each in part["endpoints"] or []
+        if each["conditions"]["ready"]
+    ]
 
 
 def listed(kind: str, key: str = "name") -> dict[str, Manifest]:

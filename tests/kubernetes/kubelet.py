@@ -228,6 +228,10 @@ class Container:
             return False
         return ended.returncode == 0
 
+    def run_stop_hook(self, timeout_s: float) -> None:
+        if hook := self.spec.get("lifecycle", {}).get("preStop"):
+            self.execute(hook["exec"]["command"], timeout_s)
+
     def signal(self, number: signal.Signals) -> None:
         try:
             os.kill(self.pid, number)
@@ -319,6 +323,8 @@ class Pod:
             group.mkdir(exist_ok=True)
         except OSError:
             return None
+        if "limits" not in container["resources"]:
+            return None
         limit = mebibytes(container["resources"]["limits"]["memory"]) << 20
         for name in ("memory.max", "memory.limit_in_bytes"):
             if (group / name).exists():
@@ -348,6 +354,8 @@ class Pod:
             run("ip", "-n", self.id, "link", "set", "eth0", "down")
         deadline = time.monotonic() + grace_s
         for container in self.containers:
+            if grace_s:
+                container.run_stop_hook(grace_s)
             container.signal(signal.SIGTERM if grace_s else signal.SIGKILL)
         for container in self.containers:
             try:

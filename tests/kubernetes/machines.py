@@ -6,7 +6,7 @@ import base64
 import threading
 import time
 
-from control_plane import CORE, api, listed
+from control_plane import CORE, api, endpoints, listed
 from controllers import StatefulSet
 from kubelet import Manifest, Pod, Surroundings
 from terminal import PORT
@@ -24,6 +24,8 @@ class Machines:
         self.pods: dict[str, Pod] = {}
         self.by_uid: dict[str, Manifest] = {}
         self.dead: set[str] = set()
+        # Pods with these names are not started, as if their image could not be pulled.
+        self.held: set[str] = set()
         for number in range(MACHINES):
             name = f"machine-{number}"
             labels = {"kubernetes.io/hostname": name, "topology.kubernetes.io/zone": name}
@@ -47,6 +49,10 @@ class Machines:
             for name, secret in listed("secrets").items():
                 files = secret["data"].items()
                 self.around.secrets[name] = {file: base64.b64decode(text) for file, text in files}
+            for name in ("raftcached", "raftcached-ready"):
+                address = next((address for address, _ in endpoints(name)), None)
+                if self.around.network.names.get(name) != address:
+                    self.around.network.publish(name, address)
             for uid, manifest in self.by_uid.items():
                 if uid not in started and manifest["spec"].get("nodeName"):
                     started.add(uid)
@@ -55,6 +61,8 @@ class Machines:
 
     def run_pod(self, uid: str, manifest: Manifest) -> None:
         name, spec = manifest["metadata"]["name"], manifest["spec"]
+        while name in self.held:
+            time.sleep(POLL_S)
         claims = {}
         for volume in spec.get("volumes", []):
             if source := volume.get("persistentVolumeClaim"):
@@ -67,7 +75,7 @@ class Machines:
             if spec["nodeName"] in self.dead:
                 self.pods.pop(name).delete(grace_s=0)
             elif "deletionTimestamp" in self.by_uid[uid]["metadata"]:
-                pod.delete(spec["terminationGracePeriodSeconds"])
+                pod.delete(self.by_uid[uid]["metadata"]["deletionGracePeriodSeconds"])
             elif reported != pod.ready:
                 reported = pod.ready
                 now = time.strftime("%FT%TZ", time.gmtime())

@@ -9,12 +9,12 @@ import subprocess
 import sys
 import time
 
-from clients import KEYS, Client, Endpoint
+from clients import KEYS, Client
 from cluster import Report, wait_until
-from control_plane import api, listed, start_control_plane
+from control_plane import endpoints, listed, start_control_plane
 from kubelet import ROOT, Image, Surroundings
 from machines import MACHINES, Machines
-from network import NAMESPACE, WORK, Network, run
+from network import WORK, Network, run
 from shown import commands_in
 from terminal import serve_exec
 
@@ -34,17 +34,6 @@ def shell(command: str, keys: str = "") -> str:
     output = ended.stdout + ended.stderr
     assert not ended.returncode and "Warning:" not in output, f"{command}\n{output}"
     return output
-
-
-def endpoints(service: str) -> list[Endpoint]:
-    """The ready pods that Kubernetes has put behind a service."""
-    path = f"/apis/discovery.k8s.io/v1/namespaces/{NAMESPACE}/endpointslices"
-    return [
-        (each["addresses"][0], part["ports"][0]["port"])
-        for part in api(f"{path}?labelSelector=kubernetes.io/service-name={service}")["items"]
-        for each in part["endpoints"] or []
-        if each["conditions"]["ready"]
-    ]
 
 
 def pods(app: str) -> dict[str, str]:
@@ -230,15 +219,21 @@ def show_logs() -> None:
     print(subprocess.getoutput(f"tail -n {LINES_SHOWN} $(ls -t *.log | head)"))
 
 
-def main() -> int:
+def start_machines() -> Machines:
+    """Starts a control plane with machines, and enters a folder from which `dist` is seen."""
     run("mount", "-t", "tmpfs", "tmpfs", "/run")
     around = Surroundings(Image(), Network((4,)), [], {})
     os.environ["PATH"] = f"{around.image.layer}/usr/local/bin:{os.environ['PATH']}"
     os.chdir(WORK)
     os.symlink(ROOT / "dist", "dist")
     start_control_plane()
-    reader, report = Reader(Machines(around)), Report()
-    serve_exec(reader.machines.pods)
+    machines = Machines(around)
+    serve_exec(machines.pods)
+    return machines
+
+
+def main() -> int:
+    reader, report = Reader(start_machines()), Report()
     steps = (
         reader.start,
         reader.recover_from_one_node,

@@ -3,10 +3,11 @@
 # pods are replaced, upgraded, and end at the same moment.
 #
 # usage: tests/kubernetes/run.sh [CHECK...]
-#        tests/kubernetes/run.sh page
+#        tests/kubernetes/run.sh page | quorum
 #
 # `page` types the commands of docs/kubernetes.md against a real control plane, which micromamba
-# installs. This check takes minutes, and is not among the default checks.
+# installs. `quorum` checks there that the scheduler and updates keep the quorum. Both take minutes,
+# and are not among the default checks.
 #
 # All processes, networks and files are in namespaces that end with the test. It needs root,
 # iproute2, python3 and pip, compares the Helm chart if there is helm, and ends with "N passed, N
@@ -23,7 +24,7 @@ skip() {
 }
 unshare --mount --net --pid --fork true 2> /dev/null || skip "this machine gives no namespaces"
 
-if [ "$*" = page ]; then
+if [ "$*" = page ] || [ "$*" = quorum ]; then
     tools=$(realpath -m "$target/tools/control-plane")
     if [ ! -x "$tools/bin/kube-apiserver" ]; then
         command -v micromamba > /dev/null || skip "micromamba is not installed"
@@ -36,7 +37,7 @@ if [ "$*" = page ]; then
     # The environment is empty, so that no variable points kubectl or helm to another cluster.
     environment=(-i "PATH=$tools/bin:$PATH" "RAFTCACHED_BIN=$RAFTCACHED_BIN"
         "PYTHONPATH=$tools/python:tests/shared:tests/machines")
-    script=page.py
+    script=$1.py
 else
     schemas="$target/tools/kubernetes-validate"
     if ! PYTHONPATH="$schemas" python3 -c "import kubernetes_validate" 2> /dev/null; then

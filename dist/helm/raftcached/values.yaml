@@ -21,6 +21,9 @@ reserve: []
 # when all pods end. Choose before the first start: Kubernetes cannot change this value later.
 disk: ""
 
+# Whether a disk below three times `memory` is accepted, for a release that already has one. It may fill up.
+allowSmallDisk: false
+
 # Storage class of the disks; "-" is the empty class. Default: global.storageClass, or the cluster's.
 storageClass: ""
 
@@ -37,8 +40,26 @@ agents: true
 # Whether nodes and agents also serve Redis session stores, on port 6379: see docs/redis.md.
 redis: false
 
+# The longest time that a pod waits for other nodes to return, if its end would cost the quorum.
+quorumWaitSeconds: 86400
+
+backup:
+  # When a CronJob saves all items, such as "0 3 * * *". Default: never.
+  schedule: ""
+  # Number of files to keep.
+  keep: 7
+  # Size and class of the claim NAME-backup, which outlives the release; or the name of your own claim.
+  disk: ""
+  storageClass: ""
+  existingClaim: ""
+  # Further options of `raftcached backup`, and a Secret with their files, which is mounted at /secret.
+  extraArgs: []
+  secret: ""
+  resources: {}
+
 # NAME, the name of the objects, is the release's, and RELEASE-raftcached in a subchart. nameOverride makes it
 # RELEASE-OVERRIDE, and fullnameOverride replaces it. Do not change it later: a new name is a new, empty cluster.
+# A subchart that is rendered without access to the cluster needs one of the two.
 nameOverride: ""
 fullnameOverride: ""
 
@@ -50,8 +71,9 @@ podLabels: {}
 priorityClassName: ""
 serviceAccountName: ""
 
-# For the pods of nodes. `resources` is merged into those that follow from `memory`, and
-# topologySpreadConstraints replaces the spread over machines and zones.
+# For the pods of nodes. `resources` is merged into those that follow from `memory`,
+# topologySpreadConstraints replaces the spread over machines and zones, and affinity.podAntiAffinity that
+# over zones.
 affinity: {}
 extraEnv: []
 nodeSelector: {}

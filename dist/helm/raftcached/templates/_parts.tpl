@@ -65,6 +65,19 @@ enableServiceLinks: false
 {{- end }}
 {{- end -}}
 
+{{/* Keeps the nodes of a shard apart, from its name. Zones are no spread constraint, because the scheduler would
+then not spread over machines without a zone label. */}}
+{{- define "raftcached.anti-affinity" -}}
+preferredDuringSchedulingIgnoredDuringExecution:
+{{- range list (list 20 "kubernetes.io/hostname") (list 100 "topology.kubernetes.io/zone") }}
+  - weight: {{ first . }}
+    podAffinityTerm:
+      topologyKey: {{ last . }}
+      labelSelector:
+        matchLabels: {app: {{ $ }}}
+{{- end }}
+{{- end -}}
+
 {{- define "raftcached.container-security" -}}
 allowPrivilegeEscalation: false
 readOnlyRootFilesystem: true
@@ -91,8 +104,28 @@ ignores the global class, because Kubernetes refuses to change it. */}}
 {{- divf (mulf $number (get $units (trimPrefix $number .))) 1048576 | int64 -}}
 {{- end -}}
 
+{{/* Refuses a name under which the nodes of an installed release could start anew, without their items. */}}
+{{- define "raftcached.check-name" -}}
+{{- $name := include "raftcached.name" . -}}
+{{- if not (contains "/charts/" .Template.BasePath) -}}
+{{- if and .Release.IsUpgrade (not (lookup "apps/v1" "StatefulSet" .Release.Namespace $name)) -}}
+{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items -}}
+{{- if and .spec.replicas (eq $.Release.Name (dig "metadata" "annotations" "meta.helm.sh/release-name" "" .)) -}}
+{{- fail (printf "the nodes run as %s, and would start empty as %s: set fullnameOverride=%s, or scale them to 0 to give their items up" .metadata.name $name .metadata.name) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- else if not (or .Values.fullnameOverride .Values.nameOverride) -}}
+{{- /* With a cluster, even an empty list has fields. */ -}}
+{{- if not (lookup "apps/v1" "StatefulSet" .Release.Namespace "") -}}
+{{- fail (printf "without access to the cluster, a subchart cannot see the name of its nodes, and under another name they would start empty: set %s.fullnameOverride=%s if a StatefulSet of that name has the nodes (installed with version 0.1), and otherwise %s.fullnameOverride=%s" .Chart.Name .Release.Name .Chart.Name $name) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{/* Refuses values that cannot work, or that would lose items. */}}
 {{- define "raftcached.check" -}}
+{{- include "raftcached.check-name" . -}}
 {{- $name := include "raftcached.name" . -}}
 {{- $shards := int (.Values.shards | default 1) -}}
 {{- $next := include "raftcached.shard" (list $name $shards) -}}
@@ -109,13 +142,13 @@ ignores the global class, because Kubernetes refuses to change it. */}}
 {{- /* A release that already runs with this memory stays upgradable, and an expanded volume counts. */ -}}
 {{- $memory := int .Values.memory -}}
 {{- $running := toJson (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) -}}
-{{- if and .Values.disk (not (contains (printf `"RAFTCACHED_MEMORY_LIMIT","value":"%d"` $memory) $running)) -}}
+{{- if and .Values.disk (not .Values.allowSmallDisk) (not (contains (printf `"RAFTCACHED_MEMORY_LIMIT","value":"%d"` $memory) $running)) -}}
 {{- $claim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-0" $name) -}}
 {{- $disk := dig "spec" "resources" "requests" "storage" .Values.disk $claim -}}
 {{- /* Two snapshots, the log between them, and two segments: see docs/design/disks.md. */ -}}
 {{- $needed := add (mul 3 $memory) 128 -}}
 {{- if lt (int64 (include "raftcached.mebibytes" $disk)) $needed -}}
-{{- fail (printf "a disk of %s is too small for memory=%d, which needs %dMi: plan four times the memory" $disk $memory $needed) -}}
+{{- fail (printf "a disk of %s is too small for memory=%d, which needs %dMi: plan four times the memory, or set allowSmallDisk=true for a release that already has this disk" $disk $memory $needed) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

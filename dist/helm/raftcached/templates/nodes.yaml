@@ -31,6 +31,18 @@ spec:
     - {name: peers, port: 21211, targetPort: peers}
     - {name: metrics, port: 31212, targetPort: metrics}
 ---
+# Resolves while a node is ready and is not being deleted: see the hook of the StatefulSet.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-ready
+  labels: {app: {{ $name }}}
+spec:
+  clusterIP: None
+  selector: {app: {{ $name }}}
+  ports:
+    - {name: peers, port: 21211, targetPort: peers}
+---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -87,15 +99,18 @@ spec:
         {{- with $.Values.topologySpreadConstraints }}
         {{- toYaml . | nindent 8 }}
         {{- else }}
-        {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
-        - topologyKey: {{ . }}
+        - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app: {{ $name }}}
         {{- end }}
-        {{- end }}
-      {{- $own := dict "nodeSelector" $.Values.nodeSelector "tolerations" $.Values.tolerations "affinity" $.Values.affinity }}
+      terminationGracePeriodSeconds: {{ $.Values.quorumWaitSeconds | default 86400 | int }}
+      {{- $affinity := deepCopy ($.Values.affinity | default dict) }}
+      {{- if not (or $.Values.topologySpreadConstraints $affinity.podAntiAffinity) }}
+      {{- $_ := set $affinity "podAntiAffinity" (include "raftcached.anti-affinity" $name | fromYaml) }}
+      {{- end }}
+      {{- $own := dict "nodeSelector" $.Values.nodeSelector "tolerations" $.Values.tolerations "affinity" $affinity }}
       {{- include "raftcached.pod-fields" (list $.Values $own) | nindent 6 }}
       securityContext:
         runAsNonRoot: true
@@ -157,6 +172,7 @@ spec:
             periodSeconds: 1
             timeoutSeconds: 3
             failureThreshold: 3600
+            terminationGracePeriodSeconds: 30
           readinessProbe:
             exec: {command: [raftcached, health]}
             periodSeconds: 2
@@ -167,6 +183,24 @@ spec:
             exec: {command: [raftcached, health, --live]}
             periodSeconds: 5
             timeoutSeconds: 3
+            terminationGracePeriodSeconds: 30
+          {{- if ge (int $.Values.replicas) 3 }}
+          # The StatefulSet controller replaces a pod even while another one is down, so a node waits
+          # until the others have a quorum without it. It stops waiting if no pod is left that is ready
+          # and stays, as when the StatefulSet is deleted.
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - sh
+                  - -c
+                  - |
+                    misses=0
+                    while raftcached drain --strict-quorum-check; [ $? = 4 ] && [ $misses -lt 5 ]; do
+                      if getent ahosts {{ $name }}-ready; then misses=0; else misses=$((misses + 1)); fi
+                      sleep 1
+                    done > /dev/null
+          {{- end }}
           securityContext:
             {{- include "raftcached.container-security" . | nindent 12 }}
           volumeMounts:
