@@ -101,6 +101,13 @@ def version(program: str) -> str:
     return subprocess.check_output([program, "--version"], text=True).split()[1]
 
 
+def for_program(line: str, program: str) -> str:
+    """Omits the option of `drain` that the first release lacks, as the page says."""
+    option = " --strict-quorum-check"
+    has_it = option in subprocess.check_output([program, "drain", "--help"], text=True)
+    return line if has_it else line.replace(option, "")
+
+
 class Upgrade:
     """Each step leaves the machines as the next step in `main` needs them."""
 
@@ -136,7 +143,7 @@ class Upgrade:
 
     def build_both_packages(self) -> None:
         self.source.mkdir()
-        files = "dist docs/examples Cargo.lock CHANGELOG.md LICENSE-MIT"
+        files = "dist docs/examples Cargo.lock CHANGELOG.md LICENSE-MIT LICENSE-APACHE"
         export = f"git archive {os.environ['OLD_COMMIT']} {files} | tar -x -C {self.source}"
         run("bash", "-o", "pipefail", "-c", export)
         self.packages[self.old] = package(self.source, self.old, "old")
@@ -187,6 +194,8 @@ class Upgrade:
         edits = f"/^join/!s/n1/{name}/; s/^#data-dir/data-dir/"
         if self.is_from_0_1():
             files = ["certs/ca.crt", f"certs/{name}.crt", f"certs/{name}.key"]
+            # The first release needs this option, because a machine's name has two addresses.
+            edits += "; s/^#bootstrap-expect/bootstrap-expect/"
         else:
             files = ["node.secret"]
             edits += r"; s/^#secret-file/secret-file/; /^peer-\(ca\|cert\|key\)/d"
@@ -204,7 +213,7 @@ class Upgrade:
         machine = self.machines[name]
         self.copy_package(machine, program)
         machine.type_in_time(install + options)
-        machine.type_in_time(restart)
+        machine.type_in_time(for_program(restart, program))
         self.wait_version(name, status, program)
         self.check_clients()
 
@@ -219,7 +228,7 @@ class Upgrade:
         before = n1.type(pid, ROOT_USER)
         self.machines["n3"].type("sudo systemctl stop raftcached")
         n1.until(f"! {status}", "n3 is down")
-        n1.type_in_time(f"{restart}; [ $? = 4 ]")
+        n1.type_in_time(f"{for_program(restart, self.old)}; [ $? = 4 ]")
         assert n1.type(pid, ROOT_USER) == before
         self.machines["n3"].type_in_time("sudo systemctl start raftcached")
         self.wait_version("n3", status, self.old)
@@ -241,6 +250,19 @@ class Upgrade:
         self.check_clients(errors_allowed=self.is_from_0_1())
         self.shop.type_in_time(restart)
         self.check_clients()
+
+    def roll_the_agent_back_and_forth(self) -> None:
+        install, _, _, restart, status = commands("Agents", PAGE)
+        for program in (self.old, self.new):
+            self.copy_package(self.shop, program)
+            package = commands("Nodes", PAGE)[0] + " --allow-downgrades --yes"
+            self.shop.type_in_time(install if self.is_from_0_1() else package)
+            self.shop.type_in_time(restart)
+            self.shop.until("raftcached health")
+            running = "/proc/$(systemctl show --property MainPID --value raftcached-agent)/exe"
+            assert version(program) in self.shop.type(f"{running} --version", ROOT_USER)
+            self.check_clients(errors_allowed=self.is_from_0_1())
+        self.wait_version("shop", status, self.new)
 
     def finish_the_upgrade(self) -> None:
         (finish,) = commands("Finish or roll back", PAGE)
@@ -266,6 +288,7 @@ def main() -> int:
         upgrade.refuse_while_another_node_is_down,
         upgrade.upgrade_the_nodes,
         upgrade.upgrade_the_agent,
+        upgrade.roll_the_agent_back_and_forth,
         upgrade.finish_the_upgrade,
     )
     try:

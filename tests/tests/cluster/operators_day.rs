@@ -61,13 +61,13 @@ fn two_of_three_are_down() -> Result<()> {
 
 /// Method: `tests/machines/upgrade.py` installs the package of the last release on four machines
 /// with systemd. An ordinary user types the page there, while a client uses the agent. The full
-/// form also upgrades from the release before, whose agents need other commands.
+/// form also upgrades from the releases before, whose agents need other commands.
 #[test]
 #[ignore = "run by tests/run"]
 fn an_upgrade() -> Result<()> {
     let _alone = alone();
     ensure!(!Page::read("upgrade")?.commands.is_empty(), "the page has no commands");
-    releases().into_iter().take(2).try_for_each(|commit| upgrade_from(commit).context(commit))
+    releases().into_iter().try_for_each(|commit| upgrade_from(commit).context(commit))
 }
 
 fn upgrade_from(commit: &str) -> Result<()> {
