@@ -249,8 +249,8 @@ impl ReplyTo {
 
     /// One key of `stats cachedump`; `deadline_s` is in unix seconds, 0 for none.
     ///
-    /// Control bytes and spaces are sent as `%XX`, because a key from the binary protocol may
-    /// contain line ends, with which one client could forge replies to another.
+    /// Keys are sent as they are, so that a client can name them in its next command. Only spaces,
+    /// line ends and NUL are sent as `%XX`, because one client could forge replies to another.
     pub fn cachedump_item(
         self,
         key: &[u8],

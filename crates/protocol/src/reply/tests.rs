@@ -84,7 +84,7 @@ fn lines_of_reads() {
         (
             false,
             |r, out| r.cachedump_item(b"a b\r\nEND%\x7f\xff", 0, 0, out),
-            b"ITEM a%20b%0D%0AEND%25%7F\xff [0 b; 0 s]\r\n",
+            b"ITEM a%20b%0D%0AEND%\x7f\xff [0 b; 0 s]\r\n",
         ),
     ];
     for (with_cas, method, want) in cases {

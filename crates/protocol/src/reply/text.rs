@@ -68,7 +68,7 @@ pub(super) fn put_cachedump_item(
 ) {
     out.put_slice(b"ITEM ");
     for byte in key {
-        if *byte <= b' ' || *byte == 0x7f || *byte == b'%' {
+        if matches!(byte, b' ' | b'\r' | b'\n' | 0) {
             out.put_slice(&[b'%', hex_digit(byte >> 4), hex_digit(byte & 0xf)]);
         } else {
             out.put_slice(&[*byte]);
