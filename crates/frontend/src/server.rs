@@ -13,6 +13,7 @@ use crate::client_state::OpenConnection;
 use crate::handover::{PlaintextListener, adopt};
 use crate::io_thread::{IoThread, Job};
 use crate::listener::{Address, ListenError, Listener};
+use crate::operator::{self, OperatorSocket};
 use crate::options::FrontendConfig;
 use crate::state::{Figures, IoThreadState, ServerState};
 use crate::stats::settings::idle_setting;
@@ -37,6 +38,11 @@ impl Server {
     /// it.
     pub fn idle_setting(&self, name: &str) -> Option<&str> {
         idle_setting(&self.0.options, name)
+    }
+
+    /// The socket for an operator's tools; `None` before [`Server::open`].
+    pub fn operator_socket(&self) -> Option<&OperatorSocket> {
+        self.0.operator_socket.get()
     }
 
     /// Opens `listeners` and serves clients. To be called once, when the node can answer.
@@ -75,6 +81,10 @@ impl Server {
 
         let (mut acceptors, mut plaintext) = (JoinSet::new(), Vec::new());
         let placer = Placer { shared: Arc::clone(&shared), inboxes };
+        match operator::open(&listeners, placer.clone()) {
+            Ok(accepting) => drop(acceptors.spawn(accepting)),
+            Err(error) => tracing::warn!(%error, "no socket for backups: they need a client port"),
+        }
         for (number, listener) in listeners.into_iter().enumerate() {
             if let Some(socket) = listener.datagrams()? {
                 let address = listener.address().clone();

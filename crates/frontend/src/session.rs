@@ -168,7 +168,8 @@ impl<B: Backend> Session<B> {
         let options = &context.shared.options;
         let limits = Limits { item_len_max: options.item_len_max as u64, compat: options.compat };
         let output = Output::new(options.cas_disabled, context.open_account());
-        let mut parser = parser(options, context.client);
+        let mut parser =
+            if context.is_operator { Parser::new() } else { parser(options, context.client) };
         if context.client.login.is_some() {
             parser.mark_authenticated();
         }

@@ -1,6 +1,6 @@
 //! The state that all I/O threads and acceptors of a server share, and its statistics.
 
-use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -10,6 +10,7 @@ use tokio::sync::{Notify, mpsc};
 use crate::budget::{Account, Budget};
 use crate::client_state::{ClientState, OpenConnection};
 use crate::counters::{AllCounters, Counters, Totals};
+use crate::operator::OperatorSocket;
 use crate::options::{DRAIN_AT_ONCE, FrontendConfig};
 use crate::prefixes::Prefixes;
 use crate::refusals::Refusals;
@@ -36,6 +37,8 @@ pub struct Figures {
     pub admissions: Admissions,
     /// Bytes that connections hold in buffers.
     pub buffers_len: usize,
+    /// The time of the last `backup_done`, in seconds since 1970; 0 if there was none.
+    pub last_backup_s: u64,
     /// Counters of the requests on all connections.
     pub totals: Totals,
     /// How long clients have waited, as in [`RequestKind::ALL`].
@@ -79,6 +82,9 @@ pub(crate) struct ServerState {
     pub(crate) standstills: Standstills,
     /// Takes the connections at the drain, if another process goes on with them.
     pub(crate) successor: OnceLock<mpsc::UnboundedSender<OpenConnection>>,
+    pub(crate) operator_socket: OnceLock<OperatorSocket>,
+    /// See [`Figures::last_backup_s`].
+    pub(crate) last_backup_s: AtomicU64,
     drain: Notify,
     draining: OnceLock<Draining>,
 }
@@ -110,6 +116,8 @@ impl ServerState {
             registry: Arc::default(),
             refusals: Refusals::default(),
             successor: OnceLock::new(),
+            operator_socket: OnceLock::new(),
+            last_backup_s: AtomicU64::new(0),
             drain: Notify::new(),
             draining: OnceLock::new(),
         }
@@ -124,6 +132,7 @@ impl ServerState {
             connections_open: self.open_count(),
             admissions: *self.admissions.lock(),
             buffers_len: self.budget.total(),
+            last_backup_s: self.last_backup_s.load(Ordering::Relaxed),
             totals: self.counters.totals(),
             waits: self.counters.waits(),
         }
@@ -195,6 +204,8 @@ pub(crate) struct IoThreadState {
     pub(crate) client: ClientState,
     /// Whether the socket alone is enough for another process to go on with the client.
     pub(crate) is_movable: bool,
+    /// Whether the client has come through the [`OperatorSocket`].
+    pub(crate) is_operator: bool,
 }
 
 impl IoThreadState {
@@ -202,7 +213,7 @@ impl IoThreadState {
         let standstills_past = shared.standstills.count();
         let counters = shared.counters.of(thread);
         let (shared, client, is_movable) = (Arc::clone(shared), ClientState::default(), false);
-        Self { shared, counters, thread, standstills_past, client, is_movable }
+        Self { shared, counters, thread, standstills_past, client, is_movable, is_operator: false }
     }
 
     /// Opens the budget account of a new connection on this thread.

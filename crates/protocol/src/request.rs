@@ -98,6 +98,9 @@ pub enum Admin<'a> {
         /// The user's password.
         password: &'a [u8],
     },
+    /// `backup_done`, which memcached lacks: a scheduled backup has succeeded; answered by
+    /// [`crate::ReplyTo::done`].
+    BackupDone,
     /// `mn`: answer ([`crate::ReplyTo::done`]) once everything before it has been answered.
     MetaNoop,
     /// Binary only: answer once everything before it has been answered.

@@ -22,6 +22,7 @@ use operation::{
 };
 
 use self::arguments::Arguments;
+use self::meta::Width;
 use self::number::{parse_i32, parse_i64, parse_u32, parse_u64};
 use crate::step::Step;
 use crate::words::{Words, without_cr};
@@ -91,7 +92,10 @@ impl<'a> CommandLine<'a, '_> {
         match name {
             b"get" | b"bget" => return self.get(words, false),
             b"gets" => return self.get(words, true),
-            [b'm', letter] => return self.meta(*letter, words),
+            [b'm', letter] => return self.meta(*letter, words, Width::Memcached),
+            [b'x', letter @ (b'd' | b'g' | b'n' | b's')] => {
+                return self.meta(*letter, words, Width::Full);
+            }
             _ => {}
         }
         let arguments = Arguments::new(&words);
@@ -100,6 +104,7 @@ impl<'a> CommandLine<'a, '_> {
             (b"set", 4 | 5) => self.store(StoreMode::Set, false, &arguments),
             (b"add", 4 | 5) => self.store(StoreMode::Add, false, &arguments),
             (b"append", 4 | 5) => self.store(StoreMode::Append, false, &arguments),
+            (b"backup_done", 0) => self.done(Request::Admin(Admin::BackupDone), REPLY),
             (b"cache_memlimit", 1 | 2) => self.answer(admin::cache_memlimit(&arguments), reply),
             (b"cas", 5 | 6) => self.store(StoreMode::Set, true, &arguments),
             (b"cas", 4) if self.limits.compat == Compat::V1_6_45 => {

@@ -16,6 +16,11 @@ impl<B: Backend> Session<B> {
             Admin::NoEffect | Admin::MetaNoop | Admin::Noop | Admin::Verbosity { .. } => {
                 reply_to.done(self.output.bytes())
             }
+            Admin::BackupDone => {
+                let now_s = crate::clock::wall_clock().0 / 1000;
+                shared.last_backup_s.store(now_s, std::sync::atomic::Ordering::Relaxed);
+                reply_to.done(self.output.bytes());
+            }
             Admin::Authenticate { user, password } => {
                 self.authenticate(user, password, reply_to);
             }

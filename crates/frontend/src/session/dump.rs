@@ -42,7 +42,7 @@ impl<B: Backend> Session<B> {
     ) -> Result<(), Need> {
         self.in_order()?;
         let options = &self.context.shared.options;
-        if options.dump_refused {
+        if options.dump_refused && !self.context.is_operator {
             reply_to.error(ProtocolError::MetaDumpNotAllowed, self.output.bytes());
             return Ok(());
         }

@@ -12,6 +12,8 @@
 //! and `ma` notice while they write the reply), and `me` takes a `b` as 1.6.18 does (1.6.45
 //! does so only if another word follows it).
 //!
+//! `xg`, `xs`, `xd` and `xn` are not memcached's: see [`Width::Full`].
+//!
 //! Source: memcached 1.6.18, `proto_text.c`, and its successor `proto_parser.c`.
 
 mod flags;
@@ -28,19 +30,30 @@ use crate::step::Step;
 use crate::words::Words;
 use crate::{Admin, Compat, MetaReply, ProtocolError, ReplyTo, Request, base64};
 
+/// The keys and lifetimes that a command can express.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Width {
+    /// `m<letter>`: base64 keys of up to 186 bytes, and dates up to January 2038.
+    Memcached,
+    /// `x<letter>`, for tools that copy items: all that the binary and Redis protocols can store.
+    /// The limit of a key applies after decoding, an exptime is a lifetime of 64 bits and never a
+    /// date, and a value that is too large does not delete the old item.
+    Full,
+}
+
 impl<'a> CommandLine<'a, '_> {
     /// Parses `m<letter>`.
-    pub(super) fn meta(&self, letter: u8, words: Words<'a>) -> Step<'a> {
+    pub(super) fn meta(&self, letter: u8, words: Words<'a>, width: Width) -> Step<'a> {
         let answered = match letter {
             b'a' => arithmetic(words).map(|(request, reply)| {
                 let quiet_if_made = self.limits.compat == Compat::V1_6_45;
                 (request, MetaReply { quiet_if_made, ..reply })
             }),
-            b'd' => delete(words),
+            b'd' => delete(words, width),
             b'e' => debug(words),
-            b'g' => get(words),
+            b'g' => get(words, width),
             b'n' => Ok((Request::Admin(Admin::MetaNoop), MetaReply::new(MetaCommand::Noop))),
-            b's' => return self.meta_store(words),
+            b's' => return self.meta_store(words, width),
             _ => return self.unknown(&[b'm', letter]),
         };
         match answered {
@@ -49,14 +62,14 @@ impl<'a> CommandLine<'a, '_> {
         }
     }
 
-    fn meta_store(&self, mut words: Words<'a>) -> Step<'a> {
+    fn meta_store(&self, mut words: Words<'a>, width: Width) -> Step<'a> {
         let (key, value_len) = (words.next(), words.next());
         let value_len = value_len.and_then(parse_i64).and_then(|len| usize::try_from(len).ok());
         let (Some(key), Some(value_len @ ..=VALUE_LEN_MAX)) = (key, value_len) else {
             return self.refused(ProtocolError::BadFormat, REPLY);
         };
         let consumed = self.consumed.saturating_add(value_len).saturating_add(2);
-        let (store, reply) = match store(key, value_len, words) {
+        let (store, reply) = match store(key, value_len, words, width) {
             Err(error) => return Step::refused(error, ReplyTo::Text(REPLY), consumed),
             Ok(line) => line,
         };
@@ -64,7 +77,8 @@ impl<'a> CommandLine<'a, '_> {
         let key_len = key_len.unwrap_or(key.len());
         if self.limits.item_len_max < item_len(key_len, store.flags, value_len as u64) {
             // `ms` deletes the old item in every mode; among classic commands only `set` does.
-            return Step::too_large(ReplyTo::Meta(reply), consumed, Some(key), store.base64);
+            let deleted = (width == Width::Memcached).then_some(key);
+            return Step::too_large(ReplyTo::Meta(reply), consumed, deleted, store.base64);
         }
         self.with_block(value_len, ReplyTo::Meta(reply), store)
     }
@@ -73,8 +87,8 @@ impl<'a> CommandLine<'a, '_> {
 /// A parsed meta request with the form of its reply.
 type MetaResult<'a> = Result<(Request<'a>, MetaReply), ProtocolError>;
 
-fn get<'a>(words: Words<'a>) -> MetaResult<'a> {
-    let flags = key_and_flags(words)?;
+fn get<'a>(words: Words<'a>, width: Width) -> MetaResult<'a> {
+    let flags = key_and_flags(words, width)?;
     let get = MetaGet {
         key: flags.key,
         base64: flags.base64,
@@ -87,8 +101,8 @@ fn get<'a>(words: Words<'a>) -> MetaResult<'a> {
     Ok((request, reply(MetaCommand::Get, &flags)?))
 }
 
-fn delete<'a>(words: Words<'a>) -> MetaResult<'a> {
-    let flags = key_and_flags(words)?;
+fn delete<'a>(words: Words<'a>, width: Width) -> MetaResult<'a> {
+    let flags = key_and_flags(words, width)?;
     let stays = flags.invalidate || flags.drop_value;
     let delete = Delete {
         meta: true,
@@ -105,9 +119,10 @@ fn delete<'a>(words: Words<'a>) -> MetaResult<'a> {
 
 fn arithmetic<'a>(mut words: Words<'a>) -> MetaResult<'a> {
     let key = words.next().ok_or(ProtocolError::BadFormat)?;
-    check(key, &words, TOKENS_MAX - 2)?;
+    check(key, &words, TOKENS_MAX - 2, Width::Memcached)?;
     // `ma` has one error text for all bad flags.
-    let flags = Flags::parse(key, words).map_err(|_| ProtocolError::BadMetaArithmeticFlag)?;
+    let flags = Flags::parse(key, words, Width::Memcached)
+        .map_err(|_| ProtocolError::BadMetaArithmeticFlag)?;
     let direction = match flags.mode {
         None | Some(Some(b'I' | b'+')) => Direction::Increment,
         Some(Some(b'D' | b'-')) => Direction::Decrement,
@@ -144,9 +159,10 @@ fn store<'a>(
     key: &'a [u8],
     value_len: usize,
     words: Words<'a>,
+    width: Width,
 ) -> Result<(Store<'a>, MetaReply), ProtocolError> {
-    check(key, &words, TOKENS_MAX - 3)?;
-    let flags = Flags::parse(key, words)?;
+    check(key, &words, TOKENS_MAX - 3, width)?;
+    let flags = Flags::parse(key, words, width)?;
     let (mode, cas) = match (flags.mode, flags.cas) {
         (None | Some(Some(b'S')), cas) => (StoreMode::Set, cas),
         (Some(Some(b'A')), cas) => (StoreMode::Append, cas.filter(|cas| cas.0 != 0)),
@@ -175,16 +191,23 @@ fn store<'a>(
 }
 
 /// Parses the key and the flags of `mg` and `md`.
-fn key_and_flags<'a>(mut words: Words<'a>) -> Result<Flags<'a>, ProtocolError> {
+fn key_and_flags<'a>(mut words: Words<'a>, width: Width) -> Result<Flags<'a>, ProtocolError> {
     let key = words.next().ok_or(ProtocolError::BadFormat)?;
-    check(key, &words, TOKENS_MAX - 2)?;
-    Flags::parse(key, words)
+    check(key, &words, TOKENS_MAX - 2, width)?;
+    Flags::parse(key, words, width)
 }
 
 /// Checks the length of the key and the number of flags, which memcached does before it reads the
 /// flags.
-fn check(key: &[u8], flags: &Words<'_>, count_max: usize) -> Result<(), ProtocolError> {
-    if KEY_LEN_MAX < key.len() {
+fn check(
+    key: &[u8],
+    flags: &Words<'_>,
+    count_max: usize,
+    width: Width,
+) -> Result<(), ProtocolError> {
+    let is_encoded = width == Width::Full && flags.clone().any(|flag| flag == b"b");
+    let len_max = if is_encoded { KEY_LEN_MAX.div_ceil(3) * 4 } else { KEY_LEN_MAX };
+    if len_max < key.len() {
         return Err(ProtocolError::BadFormat);
     }
     if count_max < flags.clone().count() {

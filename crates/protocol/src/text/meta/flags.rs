@@ -5,7 +5,8 @@
 
 use operation::{CasUnique, Expiry};
 
-use super::super::number::{parse_i32, parse_u64};
+use super::super::number::{parse_i32, parse_i64, parse_u64};
+use super::Width;
 use crate::reply::{Returned, Returns};
 use crate::words::Words;
 use crate::{ProtocolError, base64};
@@ -59,7 +60,11 @@ impl<'a> Flags<'a> {
     ///
     /// As in memcached, the first unknown or repeated letter is reported, or else the last invalid
     /// argument.
-    pub(super) fn parse(key: &'a [u8], words: Words<'a>) -> Result<Self, ProtocolError> {
+    pub(super) fn parse(
+        key: &'a [u8],
+        words: Words<'a>,
+        width: Width,
+    ) -> Result<Self, ProtocolError> {
         let mut flags = Self { key, ..Self::default() };
         let mut letters = Letters::default();
         let mut before_ttl = letters;
@@ -72,7 +77,7 @@ impl<'a> Flags<'a> {
             if !letters.insert(*letter) {
                 return Err(ProtocolError::DuplicateMetaFlag);
             }
-            flags.read(*letter, argument, &mut bad)?;
+            flags.read(*letter, argument, width, &mut bad)?;
         }
         let setter = if letters.has(b'T') { b'T' } else { b'N' };
         flags.ttl_before = letters.has(b't') && letters.has(setter) && !before_ttl.has(setter);
@@ -85,12 +90,10 @@ impl<'a> Flags<'a> {
         &mut self,
         letter: u8,
         argument: &'a [u8],
+        width: Width,
         bad: &mut Option<ProtocolError>,
     ) -> Result<(), ProtocolError> {
-        let expiry = || {
-            let exptime = parse_i32(argument).ok_or(ProtocolError::BadMetaToken)?;
-            Ok(Expiry::from_exptime(exptime.into()))
-        };
+        let expiry = || expiry(argument, width).ok_or(ProtocolError::BadMetaToken);
         let cas = || parse_u64(argument).map(CasUnique).ok_or(ProtocolError::BadMetaToken);
         match letter {
             b'b' if base64::decoded_len(self.key).is_some() => self.base64 = true,
@@ -135,6 +138,16 @@ impl<'a> Flags<'a> {
         }
         Ok(())
     }
+}
+
+fn expiry(argument: &[u8], width: Width) -> Option<Expiry> {
+    Some(match width {
+        Width::Memcached => Expiry::from_exptime(parse_i32(argument)?.into()),
+        Width::Full => match parse_i64(argument)? {
+            seconds @ 1.. => Expiry::AfterMillis(seconds.saturating_mul(1000).cast_unsigned()),
+            exptime => Expiry::from_exptime(exptime),
+        },
+    })
 }
 
 /// Returns the value, or records its error in `bad`.

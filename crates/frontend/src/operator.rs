@@ -1,0 +1,75 @@
+//! The socket through which tools on this machine copy items, whatever clients are allowed to do.
+//!
+//! Only root and the user of this process are served. Both can read its memory and its password
+//! file, so they need no password or TLS, and `-B`, `-X` and `-c` do not apply to them.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::io;
+use std::net::SocketAddr;
+use std::os::fd::AsRawFd as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use nix::unistd::geteuid;
+use tokio::net::{UnixListener, UnixStream};
+
+use crate::acceptor::Placer;
+use crate::io_thread::Job;
+use crate::listener::{Accepted, Address, Listener};
+use crate::registry::SocketRecord;
+use crate::slot::ConnectionPermit;
+use crate::state::IoThreadState;
+
+/// The way for an operator's tools into a running endpoint.
+#[derive(Debug, Clone)]
+pub struct OperatorSocket {
+    /// The name of an abstract Unix socket. It is random, so that no other process can take it first.
+    pub name: String,
+    /// The TCP addresses for memcached clients, by which a tool recognizes the endpoint.
+    pub clients: Vec<SocketAddr>,
+}
+
+/// Opens the socket beside `listeners`, and returns the task that accepts its connections.
+pub(crate) fn open(
+    listeners: &[Listener],
+    placer: Placer,
+) -> io::Result<impl Future<Output = ()> + use<>> {
+    let name = format!("raftcached-operator-{:016x}", RandomState::new().hash_one(()));
+    let socket = UnixListener::bind(format!("\0{name}"))?;
+    let clients = listeners.iter().filter_map(|listener| match listener.address() {
+        Address::Tcp(address) if !listener.is_redis() => Some(*address),
+        Address::Tcp(_) | Address::Udp(_) | Address::Unix(_) => None,
+    });
+    let record = SocketRecord::new(socket.as_raw_fd(), Address::Unix("operator".into()), None);
+    let record = Arc::new(record);
+    // Setting fails only for a server that is opened twice.
+    let _ = placer.shared.operator_socket.set(OperatorSocket { name, clients: clients.collect() });
+    Ok(async move {
+        loop {
+            match socket.accept().await {
+                Ok((stream, _)) if is_operator(&stream) => place(stream, &record, &placer).await,
+                Ok(_) => {}
+                Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
+            }
+        }
+    })
+}
+
+/// An abstract socket has no file mode, so every user can connect.
+fn is_operator(stream: &UnixStream) -> bool {
+    stream.peer_cred().is_ok_and(|peer| [0, geteuid().as_raw()].contains(&peer.uid()))
+}
+
+async fn place(stream: UnixStream, listener: &Arc<SocketRecord>, placer: &Placer) {
+    let (Ok(stream), Some(inbox)) = (stream.into_std(), placer.inboxes.first()) else { return };
+    let stream = Accepted::Unix(stream);
+    let (fd, address) = stream.endpoint();
+    let registered = placer.shared.registry.add(fd, address, Some(Arc::clone(listener)));
+    let context = IoThreadState { is_operator: true, ..IoThreadState::new(&placer.shared, 0) };
+    let permit = ConnectionPermit::take(context, registered, false);
+    // Fails only if the thread has ended, at shutdown; the connection is closed then.
+    let _ = inbox.send(Job::Connection(stream, permit)).await;
+}
+
+/// The pause after a failure to accept, such as a lack of descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
