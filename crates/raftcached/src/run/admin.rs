@@ -88,6 +88,7 @@ fn all<R: Role>(admin: Admin<R>) -> Router {
         .route("/v1/status", get(status))
         .route("/v1/drain", post(drain_node))
         .route("/v1/certs/reload", post(reload_certificates))
+        .route("/v1/operator-socket", post(operator_socket))
         .merge(R::routes())
         .layer(axum::middleware::from_fn_with_state(hosts, hosts::refuse_others))
         .merge(monitoring());
@@ -194,6 +195,14 @@ async fn reload_certificates<R: Role>(State(admin): State<Admin<R>>) -> Response
     match admin.certificates.reload().await {
         Ok(loaded) => Json(loaded).into_response(),
         Err(error) => failed(StatusCode::CONFLICT, &format!("{error:#}")),
+    }
+}
+
+/// Names the socket for `backup`, `restore` and `import`. A POST, so that only operators get a reply.
+async fn operator_socket<R: Role>(State(admin): State<Admin<R>>) -> Response {
+    match admin.clients.operator_socket() {
+        Some(it) => Json(json!({ "name": it.name, "clients": it.clients })).into_response(),
+        None => failed(StatusCode::SERVICE_UNAVAILABLE, "this process does not serve clients yet"),
     }
 }
 

@@ -115,6 +115,13 @@ impl Collector for Metrics {
         exporter::encode(self, &mut families)?;
         cluster::encode(self, &mut families)?;
         self.machine.encode(&mut families)?;
+        if self.clients.last_backup_s != 0 {
+            families.gauge(
+                "raftcached_last_backup_timestamp_seconds",
+                "Time of the last successful backup --dir through this process",
+                self.clients.last_backup_s.cast_signed(),
+            )?;
+        }
         agents::encode(&self.cluster.agents, &mut families)
     }
 }
