@@ -6,6 +6,7 @@
 //! `Cargo.toml`.
 
 mod backend;
+mod connection;
 mod moving;
 mod old_server;
 
@@ -18,6 +19,8 @@ use rustls::ClientConfig;
 
 use crate::backend::AgentBackend;
 use crate::moving::Migration;
+
+pub use connection::{BlockingConnection, Route};
 
 /// The memcached servers that items are moved out of, and how to connect to them.
 #[derive(Debug, Clone, Default)]

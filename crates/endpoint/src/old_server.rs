@@ -8,23 +8,19 @@ use std::time::Duration;
 
 use engine::Expiry;
 use parking_lot::Mutex;
-use protocol::client::{Dialect, Found, Ttl, parse_delete};
-use rustls::pki_types::ServerName;
-use tokio::io::{
-    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
-};
-use tokio::net::TcpStream;
+use protocol::client::{Found, Ttl, parse_delete};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
-use tokio_rustls::TlsConnector;
 
 use crate::OldServers;
+use crate::connection::{Connection, Route};
 
 /// One old server, with its queue of requests.
 pub(crate) struct OldServer {
     /// `HOST:PORT`.
     pub(crate) address: String,
-    options: OldServers,
+    route: Route,
+    value_len_max: u64,
     queue: Mutex<Queue>,
 }
 
@@ -61,18 +57,11 @@ pub(crate) struct OldItem {
     pub(crate) value: Option<Vec<u8>>,
 }
 
-struct Connection {
-    stream: BufReader<Box<dyn Duplex>>,
-    dialect: Dialect,
-}
-
-/// A connection, encrypted or not.
-trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
-
 impl OldServer {
     pub(crate) fn new(address: String, options: OldServers) -> Arc<Self> {
-        Arc::new(Self { address, options, queue: Mutex::default() })
+        let OldServers { login, tls, value_len_max, .. } = options;
+        let route = Route::Client { address: address.clone(), login, tls };
+        Arc::new(Self { address, route, value_len_max, queue: Mutex::default() })
     }
 
     /// Returns the reply, or the reason why there is none.
@@ -129,7 +118,7 @@ impl OldServer {
         let exchange = async {
             let mut connection = match kept.take() {
                 Some(connection) => connection,
-                None => self.connect().await?,
+                None => Connection::open(&self.route).await?,
             };
             let (dialect, mut requests) = (connection.dialect, Vec::new());
             for Asked { request, key, .. } in batch.iter().filter(|it| dialect.can_name(&it.key)) {
@@ -142,39 +131,13 @@ impl OldServer {
             }
             connection.send(&requests).await?;
             while let Some(Asked { request, key, .. }) = batch.front() {
-                let item = connection.reply(*request, key, self.options.value_len_max).await?;
+                let item = connection.reply(*request, key, self.value_len_max).await?;
                 batch.pop_front().map(|asked| asked.reply.send(Ok(item)));
             }
             *kept = Some(connection);
             Ok(())
         };
         timeout(REPLY_WITHIN, exchange).await?
-    }
-
-    async fn connect(&self) -> io::Result<Connection> {
-        let stream = TcpStream::connect(&self.address).await?;
-        stream.set_nodelay(true)?;
-        let stream: Box<dyn Duplex> = match &self.options.tls {
-            Some(tls) => {
-                let host = self.address.rsplit_once(':').map_or("", |(host, _)| host);
-                let host = host.trim_matches(['[', ']']).to_owned();
-                let name = ServerName::try_from(host).map_err(io::Error::other)?;
-                Box::new(TlsConnector::from(Arc::clone(tls)).connect(name, stream).await?)
-            }
-            None => Box::new(stream),
-        };
-        let mut connection =
-            Connection { stream: BufReader::new(stream), dialect: Dialect::Classic };
-        if let Some(login) = &self.options.login {
-            connection.send(login).await?;
-            if connection.line().await? != b"STORED" {
-                return Err(io::Error::other("the server refuses the password"));
-            }
-        }
-        connection.send(Dialect::PROBE).await?;
-        // A proxy may answer an unknown command with any error.
-        connection.dialect = Dialect::of(&connection.line().await?).unwrap_or(Dialect::Classic);
-        Ok(connection)
     }
 }
 
@@ -206,32 +169,6 @@ impl Connection {
         let after = |left: Duration| Expiry::AfterMillis(left.as_secs().saturating_mul(1000));
         Ok(Some(OldItem { flags, expiry: left.map_or(Expiry::Never, after), value }))
     }
-
-    async fn value(&mut self, len: u64, is_kept: bool) -> io::Result<Option<Vec<u8>>> {
-        let (mut value, mut bytes) = (Vec::new(), (&mut self.stream).take(len));
-        if is_kept {
-            bytes.read_to_end(&mut value).await?;
-        } else {
-            tokio::io::copy(&mut bytes, &mut tokio::io::sink()).await?;
-        }
-        let mut end = self.dialect.value_end().to_vec();
-        self.stream.read_exact(&mut end).await?;
-        if end != self.dialect.value_end() {
-            return Err(io::Error::other("a value has another length than announced"));
-        }
-        Ok(is_kept.then_some(value))
-    }
-
-    async fn send(&mut self, requests: &[u8]) -> io::Result<()> {
-        self.stream.write_all(requests).await?;
-        self.stream.flush().await
-    }
-
-    async fn line(&mut self) -> io::Result<Vec<u8>> {
-        let mut line = Vec::new();
-        (&mut self.stream).take(Dialect::LINE_LEN_MAX).read_until(b'\n', &mut line).await?;
-        Ok(line.strip_suffix(b"\r\n").ok_or(io::ErrorKind::UnexpectedEof)?.to_vec())
-    }
 }
 
 /// The connections of one agent to one old server.
@@ -245,6 +182,8 @@ const REPLY_WITHIN: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+
     use super::*;
 
     /// Method: a server that knows no meta commands, as those of version 1.5, and closes

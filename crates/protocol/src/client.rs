@@ -1,4 +1,4 @@
-//! The client's side of the text protocol, as far as moving items out of a memcached needs it.
+//! The client's side of the text protocol, as far as copying items needs it.
 //!
 //! Servers from version 1.6 on are asked with meta commands, which report TTLs and can name any key.
 //! Older ones get `gets` and `delete`.
@@ -17,6 +17,8 @@ pub enum Dialect {
     Classic,
     /// The meta commands, too.
     Meta,
+    /// Also `xg`, `xs` and `xd` of raftcached, which express every key and lifetime.
+    Full,
 }
 
 /// The first line of the reply to [`Dialect::put_get`].
@@ -52,8 +54,12 @@ pub struct Unexpected(pub Vec<u8>);
 impl Dialect {
     /// The request whose reply [`Dialect::of`] reads.
     pub const PROBE: &[u8] = b"mn\r\n";
+    /// The request to which a server with meta commands replies `MN` if it is [`Dialect::Full`].
+    pub const FULL_PROBE: &[u8] = b"xn\r\n";
     /// The longest reply line: a key of 250 bytes in percent encoding, and numbers.
     pub const LINE_LEN_MAX: u64 = 4096;
+    /// memcached reads an exptime above these 30 days as a date.
+    pub const RELATIVE_S_MAX: u64 = 30 * 86_400;
     /// memcached's own limit for `-I`.
     const VALUE_LEN_MAX: u64 = 1 << 30;
 
@@ -72,7 +78,11 @@ impl Dialect {
 
     /// Whether a request can name `key`. Spaces and control bytes need base64, which is longer.
     pub fn can_name(self, key: &[u8]) -> bool {
-        is_plain(key) || self == Self::Meta && key.len().div_ceil(3) * 4 <= KEY_LEN_MAX
+        match self {
+            Self::Classic => is_plain(key),
+            Self::Meta => is_plain(key) || key.len().div_ceil(3) * 4 <= KEY_LEN_MAX,
+            Self::Full => true,
+        }
     }
 
     /// Appends a request for an item whose key [`Dialect::can_name`]. The classic dialect always
@@ -80,7 +90,9 @@ impl Dialect {
     pub fn put_get(self, key: &[u8], wants_value: bool, out: &mut Vec<u8>) {
         match self {
             Self::Classic => out.extend([b"gets ", key, b"\r\n"].concat()),
-            Self::Meta => put_meta("mg", key, if wants_value { "v f t c" } else { "t c" }, out),
+            Self::Meta | Self::Full => {
+                self.put_meta(b'g', key, if wants_value { "v f t c" } else { "t c" }, out);
+            }
         }
     }
 
@@ -89,7 +101,34 @@ impl Dialect {
         if is_plain(key) {
             out.extend([b"delete ", key, b"\r\n"].concat());
         } else {
-            put_meta("md", key, "", out);
+            self.put_meta(b'd', key, "", out);
+        }
+    }
+
+    /// Appends the line of the meta command `letter`, with the key in base64 if it needs that.
+    pub fn put_meta(self, letter: u8, key: &[u8], arguments: &str, out: &mut Vec<u8>) {
+        out.extend([if self == Self::Full { b'x' } else { b'm' }, letter, b' ']);
+        if is_plain(key) {
+            out.extend_from_slice(key);
+        } else {
+            base64::encode(key, out);
+        }
+        if !arguments.is_empty() {
+            out.extend([b" ", arguments.as_bytes()].concat());
+        }
+        out.extend_from_slice(if is_plain(key) { b"\r\n" } else { b" b\r\n" });
+    }
+
+    /// The exptime for the flag `T` of an item that has `left` seconds, on a server whose clock
+    /// shows `time`. `None` if that is a date after January 2038, which memcached cannot express.
+    pub fn exptime(self, left: u64, time: u64) -> Option<i64> {
+        match left {
+            // An exptime of 0 would never expire.
+            0 => Some(-1),
+            _ if self == Self::Full || left <= Self::RELATIVE_S_MAX => {
+                Some(i64::try_from(left).unwrap_or(i64::MAX))
+            }
+            _ => i32::try_from(time.saturating_add(left)).ok().map(i64::from),
         }
     }
 
@@ -101,11 +140,11 @@ impl Dialect {
     pub fn parse_get(self, key: &[u8], line: &[u8]) -> Result<Option<Found>, Unexpected> {
         let mut words = Words::new(line);
         let found = match (self, words.next().unwrap_or_default()) {
-            (Self::Classic, b"END") | (Self::Meta, b"EN") => return Ok(None),
-            _ if lacks_base64(key, line) => return Ok(None),
+            (Self::Classic, b"END") | (Self::Meta | Self::Full, b"EN") => return Ok(None),
+            _ if self != Self::Full && lacks_base64(key, line) => return Ok(None),
             (Self::Classic, b"VALUE") => classic_item(words),
-            (Self::Meta, b"HD") => meta_item(None, words),
-            (Self::Meta, b"VA") => {
+            (Self::Meta | Self::Full, b"HD") => meta_item(None, words),
+            (Self::Meta | Self::Full, b"VA") => {
                 words.next().and_then(number).and_then(|len| meta_item(Some(len), words))
             }
             _ => None,
@@ -118,7 +157,7 @@ impl Dialect {
     pub fn value_end(self) -> &'static [u8] {
         match self {
             Self::Classic => b"\r\nEND\r\n",
-            Self::Meta => b"\r\n",
+            Self::Meta | Self::Full => b"\r\n",
         }
     }
 }
@@ -131,20 +170,6 @@ impl Dialect {
 pub fn parse_delete(key: &[u8], line: &[u8]) -> Result<(), Unexpected> {
     let is_gone = matches!(line, b"DELETED" | b"HD" | b"NOT_FOUND" | b"NF");
     if is_gone || lacks_base64(key, line) { Ok(()) } else { Err(Unexpected(line.into())) }
-}
-
-/// Appends the line of a meta command, with the key in base64 if it needs that.
-pub fn put_meta(command: &str, key: &[u8], arguments: &str, out: &mut Vec<u8>) {
-    out.extend([command.as_bytes(), b" "].concat());
-    if is_plain(key) {
-        out.extend_from_slice(key);
-    } else {
-        base64::encode(key, out);
-    }
-    if !arguments.is_empty() {
-        out.extend([b" ", arguments.as_bytes()].concat());
-    }
-    out.extend_from_slice(if is_plain(key) { b"\r\n" } else { b" b\r\n" });
 }
 
 /// Reads a decimal number.
@@ -208,6 +233,33 @@ mod tests {
             for dialect in [Dialect::Classic, Dialect::Meta] {
                 assert!(dialect.parse_get(b"k", line.as_bytes()).is_err(), "{line}");
             }
+        }
+    }
+
+    #[test]
+    fn exptimes() {
+        let time = 1_800_000_000;
+        for (left, meta, full) in [
+            (0, Some(-1), -1),
+            (2_592_000, Some(2_592_000), 2_592_000),
+            (2_592_001, Some(1_802_592_001), 2_592_001),
+            (1 << 31, None, 1 << 31),
+            (u64::MAX, None, i64::MAX),
+        ] {
+            let have = [Dialect::Meta, Dialect::Full].map(|dialect| dialect.exptime(left, time));
+            assert_eq!(have, [meta, Some(full)], "{left} s");
+        }
+    }
+
+    #[test]
+    fn only_the_full_dialect_names_the_longest_key() {
+        for (dialect, len, want) in
+            [(Dialect::Full, 250, true), (Dialect::Full, 251, false), (Dialect::Meta, 187, false)]
+        {
+            let mut out = Vec::new();
+            dialect.put_get(&vec![b' '; len], true, &mut out);
+            let parsed = crate::Parser::new().parse(&out, &crate::Limits::default());
+            assert_eq!(parsed.is_ok(), want, "{dialect:?}, {len} bytes");
         }
     }
 

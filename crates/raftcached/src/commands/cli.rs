@@ -105,7 +105,8 @@ pub(crate) enum CliCommand {
     /// Save all items to a file
     ///
     /// Items keep their expiration times. The file is not a point-in-time snapshot, and only its
-    /// owner can read it. Exit status: 0 done, 1 failed, 2 usage.
+    /// owner can read it. On the machine of a node or an agent, root needs no password or TLS
+    /// option. Exit status: 0 done, 1 failed, 2 usage.
     Backup(BackupOptions),
     /// Load the items of a backup into the cluster
     ///

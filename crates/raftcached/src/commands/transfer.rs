@@ -10,23 +10,28 @@
 //! memcacheds of other versions, and while other clients use the servers.
 
 pub(crate) mod access;
-mod connection;
 mod file;
 mod import;
+mod retention;
+mod server;
 mod spool;
 
-use std::path::PathBuf;
+use std::num::NonZeroUsize;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
 
 use crate::commands::progress::{EXIT_INTERRUPTED, Progress, catch_interrupt, is_interrupted};
 use crate::config::values::HostPort;
 use crate::run::process::unix_s;
 use crate::streams::{print_error, print_line};
 
-use access::Access;
-use connection::{Condition, Connection, ListedItem, Stored};
-use file::{Reader, Writer};
+use access::{Source, Target};
+use file::{Contents, Reader, Writer};
+use server::{Condition, ListedItem, Server, Stored};
 use spool::Spool;
 
 pub(crate) use import::{ImportOptions, run as import};
@@ -35,19 +40,34 @@ pub(crate) use import::{ImportOptions, run as import};
 #[derive(Debug, clap::Args)]
 pub(crate) struct BackupOptions {
     /// File to create; an existing one is not overwritten
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
+    #[arg(value_name = "FILE", required_unless_present = "dir")]
+    file: Option<PathBuf>,
 
-    /// Replace an existing file, once all items are saved
+    /// Replace an existing file, unless it has over twice as many unexpired items
     #[arg(long)]
     replace: bool,
 
-    /// Client address of a node, an agent or a memcached
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:11211")]
-    from: HostPort,
+    /// Create a file with the date in its name in this directory, instead of FILE
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["file", "replace"])]
+    dir: Option<PathBuf>,
+
+    /// Number of backups to keep in --dir [default: all]
+    ///
+    /// An older file stays while it has over twice as many unexpired items as the new one.
+    #[arg(long, value_name = "COUNT", conflicts_with = "file")]
+    keep: Option<NonZeroUsize>,
+
+    /// Client address of a node, agent or memcached [default: the one on port 11211 here]
+    #[arg(long, value_name = "HOST:PORT")]
+    from: Option<HostPort>,
 
     #[command(flatten)]
-    access: Access,
+    source: Source,
+
+    /// Admin address of a local node or agent, instead of --from; needs no password
+    #[arg(long, value_name = "HOST:PORT")]
+    #[arg(conflicts_with_all = ["from", "from_password", "from_ca"])]
+    admin: Option<HostPort>,
 }
 
 /// Options of `restore`.
@@ -57,9 +77,12 @@ pub(crate) struct RestoreOptions {
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
-    /// Client address of a node or an agent
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:11211")]
-    to: HostPort,
+    /// Only verify the file and count its items; needs no cluster
+    #[arg(long)]
+    check: bool,
+
+    #[command(flatten)]
+    target: Target,
 }
 
 /// One version of an item.
@@ -74,16 +97,48 @@ struct Item {
     cas: u64,
 }
 
-/// Writes the items of a server to a file.
+/// Writes the items of a server to a file, and removes the backups that the new one replaces.
 pub(crate) fn backup(options: &BackupOptions) -> anyhow::Result<u8> {
     let began = Instant::now();
-    let mut server = Connection::open_source(&options.from, &options.access)?;
+    let access = options.source.at(options.from.clone(), options.admin.clone());
+    let mut server = Server::open_source(&access)?;
     server.check_lists_all()?;
     catch_interrupt()?;
-    let mut writer = Writer::create(&options.file, options.replace)?;
-    let mut spool = Spool::beside(&options.file)?;
+    let path = match &options.dir {
+        Some(dir) => {
+            let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
+            created.with_context(|| format!("cannot create {}", dir.display()))?;
+            file::remove_abandoned(dir);
+            dir.join(retention::file_name(time::OffsetDateTime::now_utc()))
+        }
+        None => options.file.clone().context("name a file, or a directory with --dir")?,
+    };
+    let mut writer = Writer::create(&path, options.replace)?;
+    let unnamed = save(&mut server, &mut writer, &path)?;
+    if options.replace {
+        retention::check_replace(&path, writer.count())?;
+    }
+    let count = writer.finish()?;
+    let seconds = began.elapsed().as_secs_f64();
+    print_line(format_args!("{count} items saved to {} in {seconds:.1} s", path.display()));
+    if 0 < unnamed {
+        print_error(format_args!("{unnamed} items not saved: {UNNAMED}"));
+        return Ok(1);
+    }
+    if options.dir.is_some() && !server.report_backup().unwrap_or(false) {
+        print_error(format_args!("warning: the server's metrics do not show this backup"));
+    }
+    if let Some(keep) = options.keep {
+        retention::prune(&path, count, keep.get())?;
+    }
+    Ok(0)
+}
+
+/// Passes all items to `writer`. Returns the number of items that no request can name.
+fn save(server: &mut Server, writer: &mut Writer, path: &Path) -> anyhow::Result<u64> {
+    let mut spool = Spool::beside(path)?;
     let check_interrupt = || {
-        let file = options.file.display();
+        let file = path.display();
         anyhow::ensure!(!is_interrupted(), "interrupted: {file} is not written");
         Ok(())
     };
@@ -96,23 +151,22 @@ pub(crate) fn backup(options: &BackupOptions) -> anyhow::Result<u8> {
             server.read(batch)?.iter().flatten().try_for_each(|item| writer.push(item))
         })
     })?;
-    let count = writer.finish()?;
-    let seconds = began.elapsed().as_secs_f64();
-    print_line(format_args!("{count} items saved to {} in {seconds:.1} s", options.file.display()));
-    if 0 < unnamed {
-        print_error(format_args!("{unnamed} items not saved: {UNNAMED}"));
-    }
-    Ok(u8::from(0 < unnamed))
+    Ok(unnamed)
 }
 
 /// Stores the items of a file, except where there is an item already.
 pub(crate) fn restore(options: &RestoreOptions) -> anyhow::Result<u8> {
     let began = Instant::now();
     // Check the whole file first, so that a damaged file changes nothing.
-    let count = file::check(&options.file)?;
+    let Contents { count, live } = file::check(&options.file)?;
+    if options.check {
+        let file = options.file.display();
+        print_line(format_args!("{file} is intact: {count} items, of which {live} are unexpired"));
+        return Ok(0);
+    }
     let mut progress = Progress::new(count, "restored");
     catch_interrupt()?;
-    let mut server = Connection::open(&options.to)?;
+    let mut server = Server::open(&options.target.access())?;
     let before = server.stats()?;
     let mut tally = Tally::default();
     let (mut batch, mut len) = (Vec::new(), 0);
@@ -130,6 +184,7 @@ pub(crate) fn restore(options: &RestoreOptions) -> anyhow::Result<u8> {
     }
     restore_batch(&mut server, &mut batch, &mut tally)?;
     tally.evicted = server.stats()?.evictions.saturating_sub(before.evictions);
+    tally.shortened = server.shortened;
     print_line(format_args!("{}", tally.text("restored", began.elapsed())));
     if is_interrupted() {
         print_error(format_args!("interrupted: to restore the other items, run the command again"));
@@ -139,7 +194,7 @@ pub(crate) fn restore(options: &RestoreOptions) -> anyhow::Result<u8> {
 }
 
 fn restore_batch(
-    server: &mut Connection,
+    server: &mut Server,
     batch: &mut Vec<Item>,
     tally: &mut Tally,
 ) -> anyhow::Result<()> {
@@ -167,6 +222,8 @@ struct Tally {
     example: Option<String>,
     /// Items that the cluster evicted during the transfer.
     evicted: u64,
+    /// See [`Server::shortened`].
+    shortened: u64,
 }
 
 impl Tally {
@@ -195,7 +252,7 @@ impl Tally {
     }
 
     fn text(&self, done: &str, took: Duration) -> String {
-        let Self { stored, kept, expired, refused, failed, evicted, .. } = self;
+        let Self { stored, kept, expired, refused, failed, evicted, shortened, .. } = self;
         let mut lines = vec![format!("{stored} items {done} in {:.1} s", took.as_secs_f64())];
         if 0 < *kept {
             lines.push(format!(
@@ -204,6 +261,11 @@ impl Tally {
         }
         if 0 < *expired {
             lines.push(format!("{expired} items had expired"));
+        }
+        if 0 < *shortened {
+            lines.push(format!(
+                "{shortened} items will expire early, in January 2038: the server accepts no later date"
+            ))
         }
         if let Some(example) = &self.example {
             let missing = refused + failed;
@@ -241,7 +303,8 @@ fn batches(listed: &[ListedItem]) -> impl Iterator<Item = &[ListedItem]> {
     })
 }
 
-const UNNAMED: &str = "their keys contain spaces or control bytes, and cannot be sent in base64";
+const UNNAMED: &str =
+    "this version of the server cannot be asked for long keys with spaces or control bytes";
 /// Requests that are sent before their replies are read.
 const BATCH_COUNT: usize = 500;
 const BATCH_LEN: usize = 4 * 1024 * 1024;

@@ -1,20 +1,24 @@
-//! Password and TLS for the connection to a source server.
+//! The way to a server: its client port with password and TLS, or its operator socket.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
+use endpoint::Route;
+use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use rustls::{ClientConfig, RootCertStore};
 
+use crate::commands::http;
+use crate::config::values::HostPort;
+use crate::config::{ADMIN_PORT_OFFSET, CLIENT_PORT, LOOPBACK};
 use crate::streams::print_error;
 
 /// Password and TLS options for the server at `--from`.
-#[derive(Debug, Clone, Default, clap::Args)]
-pub(crate) struct Access {
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct Source {
     /// File with the line `user:password` for the server at --from
     #[arg(long, value_name = "FILE")]
     from_password: Option<PathBuf>,
@@ -26,24 +30,113 @@ pub(crate) struct Access {
     from_ca: Option<PathBuf>,
 }
 
-/// A connection, encrypted or not.
-pub(super) trait Duplex: Read + Write + Send {}
-impl<T: Read + Write + Send> Duplex for T {}
+/// The options that select the cluster to which items are written.
+#[derive(Debug, Clone, clap::Args)]
+pub(crate) struct Target {
+    /// Client address of a node or an agent [default: the one on port 11211 here]
+    #[arg(long, value_name = "HOST:PORT")]
+    to: Option<HostPort>,
 
-impl Access {
-    /// Wraps a connection to `host` in TLS, if `--from-ca` is set.
-    pub(super) fn encrypt(&self, stream: TcpStream, host: &str) -> anyhow::Result<Box<dyn Duplex>> {
-        let Some(ca) = &self.from_ca else { return Ok(Box::new(stream)) };
-        let name = ServerName::try_from(host.to_owned()).context("TLS")?;
-        let connection = ClientConnection::new(tls("--from-ca", ca)?, name).context("TLS")?;
-        Ok(Box::new(StreamOwned::new(connection, stream)))
-    }
+    /// File with the line `user:password` for the server at --to
+    #[arg(long, value_name = "FILE")]
+    to_password: Option<PathBuf>,
 
-    /// The login request, if `--from-password` is set.
-    pub(super) fn login(&self) -> anyhow::Result<Option<Vec<u8>>> {
-        self.from_password.as_deref().map(|path| login("--from-password", path)).transpose()
+    /// Use TLS with the server at --to, and trust the CAs in this file
+    #[arg(long, value_name = "FILE")]
+    to_ca: Option<PathBuf>,
+
+    /// Admin address of a local node or agent, instead of --to; needs no password
+    #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["to", "to_password", "to_ca"])]
+    admin: Option<HostPort>,
+}
+
+/// One server, as the options name it.
+#[derive(Debug, Clone)]
+pub(super) struct Access {
+    /// `--from` or `--to`.
+    option: &'static str,
+    address: Option<HostPort>,
+    password: Option<PathBuf>,
+    ca: Option<PathBuf>,
+    admin: Option<HostPort>,
+}
+
+impl Source {
+    pub(super) fn at(&self, address: Option<HostPort>, admin: Option<HostPort>) -> Access {
+        let Self { from_password: password, from_ca: ca } = self.clone();
+        Access { option: "--from", address, password, ca, admin }
     }
 }
+
+impl Target {
+    pub(super) fn access(&self) -> Access {
+        let Self { to: address, to_password: password, to_ca: ca, admin } = self.clone();
+        Access { option: "--to", address, password, ca, admin }
+    }
+}
+
+impl Access {
+    /// The server's name for messages, and the way to it. Without any option, the operator socket
+    /// of the default endpoint is preferred, because it works in every configuration.
+    pub(super) fn route(&self) -> anyhow::Result<(String, Route)> {
+        if let Some(admin) = &self.admin {
+            let socket = OperatorSocket::ask(admin).with_context(|| format!("--admin {admin}"))?;
+            return Ok((admin.to_string(), Route::Operator(socket.name)));
+        }
+        let default = HostPort::new(LOOPBACK, CLIENT_PORT);
+        if self.address.is_none() && self.password.is_none() && self.ca.is_none() {
+            let admin = HostPort::new(LOOPBACK, CLIENT_PORT + ADMIN_PORT_OFFSET);
+            if let Some(socket) = OperatorSocket::ask(&admin).ok().filter(|it| it.is_default()) {
+                return Ok((admin.to_string(), Route::Operator(socket.name)));
+            }
+        }
+        let (option, address) = (self.option, self.address.clone().unwrap_or(default).to_string());
+        let login = self.password.as_deref().map(|path| login(&format!("{option}-password"), path));
+        let tls = self.ca.as_deref().map(|path| tls(&format!("{option}-ca"), path));
+        let (login, tls) = (login.transpose()?, tls.transpose()?);
+        Ok((address.clone(), Route::Client { address, login, tls }))
+    }
+
+    /// The remedies for a server that does not let this client in.
+    pub(super) fn advice(&self) -> String {
+        let option = self.option;
+        format!(
+            "for a password use {option}-password, and for TLS {option}-ca; or run this with sudo \
+             on the machine of a node or an agent, with --admin unless its ports are the defaults"
+        )
+    }
+}
+
+/// The reply of `/v1/operator-socket`.
+#[derive(serde::Deserialize)]
+struct OperatorSocket {
+    name: String,
+    clients: Vec<SocketAddr>,
+}
+
+impl OperatorSocket {
+    fn ask(admin: &HostPort) -> anyhow::Result<Self> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let reply = runtime.block_on(http::post(admin, "/v1/operator-socket", "", ASK_WITHIN))?;
+        match reply.status {
+            200 => serde_json::from_slice(&reply.body).context("the reply names no socket"),
+            404 => bail!("this version has no operator socket: upgrade it, or use its client port"),
+            status => bail!("{}", reply.error().unwrap_or_else(|| format!("status {status}"))),
+        }
+    }
+
+    /// Whether the endpoint has the default client address, or only lacks it because of `-l` or
+    /// `-s`. Another server at that address, such as a memcached, takes precedence.
+    fn is_default(&self) -> bool {
+        let default = SocketAddr::from(([127, 0, 0, 1], CLIENT_PORT));
+        let mut on_port = self.clients.iter().filter(|address| address.port() == CLIENT_PORT);
+        let could_be = self.clients.is_empty() || on_port.clone().next().is_some();
+        on_port.any(|address| *address == default || address.ip().is_unspecified())
+            || could_be && TcpStream::connect_timeout(&default, ASK_WITHIN).is_err()
+    }
+}
+
+const ASK_WITHIN: Duration = Duration::from_secs(5);
 
 /// TLS that trusts the CAs in the file that `option` names.
 pub(crate) fn tls(option: &str, ca: &Path) -> anyhow::Result<Arc<ClientConfig>> {

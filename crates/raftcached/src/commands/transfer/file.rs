@@ -39,9 +39,13 @@ impl Writer {
             "{} exists already: to replace it, add --replace",
             path.display()
         );
-        let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-        let file = NamedTempFile::new_in(parent.unwrap_or(Path::new(".")))
+        let file = tempfile::Builder::new()
+            .prefix(PARTIAL_PREFIX)
+            .tempfile_in(directory_of(path))
             .with_context(|| format!("cannot create {}", path.display()))?;
+        // The lock tells `remove_abandoned` that the file is in use. Where a file system has no
+        // locks, that function removes nothing.
+        let _ = file.as_file().try_lock();
         let (file, path) = (BufWriter::with_capacity(BUFFER_LEN, file), path.to_owned());
         let mut writer = Self { file, path, replaces, hash: Xxh3Default::new(), count: 0 };
         writer.write(MAGIC)?;
@@ -62,6 +66,11 @@ impl Writer {
         self.write(value)?;
         self.count += 1;
         Ok(())
+    }
+
+    /// The number of items so far.
+    pub(super) fn count(&self) -> u64 {
+        self.count
     }
 
     /// Ends the file, and returns how many items it has.
@@ -89,18 +98,43 @@ impl Writer {
     }
 }
 
-/// Reads a whole file, and changes nothing. Returns the number of its items.
+/// The directory that holds `path`.
+pub(super) fn directory_of(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Removes the partial files of backups that were killed, so that they cannot fill the disk.
+pub(super) fn remove_abandoned(directory: &Path) {
+    for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
+        if entry.file_name().to_string_lossy().starts_with(PARTIAL_PREFIX)
+            && File::options().write(true).open(entry.path()).is_ok_and(|it| it.try_lock().is_ok())
+        {
+            // The next backup tries again.
+            let _ = std::fs::remove_file(entry.path());
+        }
+    }
+}
+
+/// The numbers of items in a file.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Contents {
+    pub(super) count: usize,
+    /// The items that have not expired, and that a restore would store.
+    pub(super) live: u64,
+}
+
+/// Reads a whole file, and changes nothing.
 ///
 /// # Errors
 ///
 /// If the file is damaged, truncated, or not a backup.
-pub(super) fn check(path: &Path) -> anyhow::Result<usize> {
-    let mut reader = Reader::open(path)?;
-    let mut count = 0;
-    while reader.next()?.is_some() {
-        count += 1;
+pub(super) fn check(path: &Path) -> anyhow::Result<Contents> {
+    let (mut reader, mut contents, now) = (Reader::open(path)?, Contents::default(), super::now());
+    while let Some(item) = reader.next()? {
+        contents.count += 1;
+        contents.live += u64::from(item.ends_at.is_none_or(|at| now < at));
     }
-    Ok(count)
+    Ok(contents)
 }
 
 /// Reads the items of a file one after the other.
@@ -179,6 +213,7 @@ impl Reader {
 }
 
 const MAGIC: &[u8; 16] = b"raftcached items";
+const PARTIAL_PREFIX: &str = ".raftcached-partial-";
 const VERSION: u8 = 1;
 const END: u8 = 0;
 const ITEM: u8 = 1;
@@ -222,6 +257,17 @@ mod tests {
         assert!(refused.ends_with("exists already: to replace it, add --replace"), "{refused}");
         assert_eq!(Writer::create(&path, true).unwrap().finish().unwrap(), 0);
         assert_eq!(read(&path).unwrap(), []);
+    }
+
+    #[test]
+    fn only_partial_files_without_a_writer_are_removed() {
+        let directory = tempfile::tempdir().unwrap();
+        let abandoned = directory.path().join(format!("{PARTIAL_PREFIX}killed"));
+        std::fs::write(&abandoned, MAGIC).unwrap();
+        let writer = Writer::create(&directory.path().join("items"), false).unwrap();
+        remove_abandoned(directory.path());
+        assert!(!abandoned.exists());
+        writer.finish().unwrap();
     }
 
     #[test]

@@ -12,10 +12,10 @@
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
-use super::access::Access;
-use super::connection::Stats;
+use super::access::{Access, Source, Target};
+use super::server::Stats;
 use super::{
-    BATCH_COUNT, Condition, Connection, Item, ListedItem, Stored, Tally, UNNAMED, batches, now,
+    BATCH_COUNT, Condition, Item, ListedItem, Server, Stored, Tally, UNNAMED, batches, now,
 };
 use crate::commands::progress::{
     EXIT_INTERRUPTED, Progress, catch_interrupt, is_interrupted, sleep_unless_interrupted,
@@ -31,11 +31,10 @@ pub(crate) struct ImportOptions {
     from: HostPort,
 
     #[command(flatten)]
-    access: Access,
+    source: Source,
 
-    /// Client address of a node or an agent to copy to
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:11211")]
-    to: HostPort,
+    #[command(flatten)]
+    target: Target,
 
     /// Keep copying changed items until Ctrl-C
     #[arg(long)]
@@ -76,9 +75,9 @@ impl CopiedItem {
 
 /// Both servers, and what has been copied.
 struct Import {
-    from: Connection,
-    to: Connection,
-    to_address: HostPort,
+    from: Server,
+    to: Server,
+    to_access: Access,
     copied: HashMap<Vec<u8>, CopiedItem>,
     /// The figures of the memcached: `removals` before the last listing, the others before the
     /// first.
@@ -88,16 +87,17 @@ struct Import {
 /// Copies everything, and then what has changed meanwhile.
 pub(crate) fn run(options: &ImportOptions) -> anyhow::Result<u8> {
     let began = Instant::now();
-    let mut from = Connection::open_source(&options.from, &options.access)?;
+    let mut from = Server::open_source(&options.source.at(Some(options.from.clone()), None))?;
     from.check_lists_all()?;
-    let mut to = Connection::open(&options.to)?;
+    let to_access = options.target.access();
+    let mut to = Server::open(&to_access)?;
     let (stats, before) = (from.stats()?, to.stats()?);
-    let (to_address, copied) = (options.to.clone(), HashMap::new());
-    let mut import = Import { from, to, to_address, copied, stats };
+    let mut import = Import { from, to, to_access, copied: HashMap::new(), stats };
     let mut tally = Tally::default();
     catch_interrupt()?;
     import.round(&mut tally)?;
     tally.evicted = import.to.stats()?.evictions.saturating_sub(before.evictions);
+    tally.shortened = import.to.shortened;
     print_line(format_args!("{}", tally.text("copied", began.elapsed())));
     if is_interrupted() {
         print_error(format_args!("interrupted: to copy the other items, run the command again"));
@@ -289,7 +289,7 @@ impl Import {
     /// repeats no write, because every write is conditional.
     fn in_cluster<T>(
         &mut self,
-        mut work: impl FnMut(&mut Connection) -> anyhow::Result<T>,
+        mut work: impl FnMut(&mut Server) -> anyhow::Result<T>,
     ) -> anyhow::Result<T> {
         let began = Instant::now();
         loop {
@@ -298,7 +298,7 @@ impl Import {
                 result => return result,
             }
             std::thread::sleep(RETRY_EVERY);
-            if let Ok(to) = Connection::open(&self.to_address) {
+            if let Ok(to) = Server::open(&self.to_access) {
                 self.to = to;
             }
         }

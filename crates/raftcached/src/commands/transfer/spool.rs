@@ -10,7 +10,8 @@ use std::path::Path;
 
 use anyhow::Context as _;
 
-use super::connection::ListedItem;
+use super::file::directory_of;
+use super::server::ListedItem;
 
 pub(super) struct Spool {
     file: BufWriter<File>,
@@ -20,8 +21,7 @@ pub(super) struct Spool {
 impl Spool {
     /// Uses the directory of `backup`, because the one for temporary files may be in memory.
     pub(super) fn beside(backup: &Path) -> anyhow::Result<Self> {
-        let parent = backup.parent().filter(|parent| !parent.as_os_str().is_empty());
-        let file = tempfile::tempfile_in(parent.unwrap_or(Path::new("."))).context(FAILED)?;
+        let file = tempfile::tempfile_in(directory_of(backup)).context(FAILED)?;
         Ok(Self { file: BufWriter::new(file), count: 0 })
     }
 

@@ -1,24 +1,24 @@
-//! A connection to a memcached or a node: lists, reads and writes items by the thousand.
+//! A memcached, a node or an agent: lists, reads and writes items by the thousand.
 //!
 //! Source: `doc/protocol.txt` of memcached, "Meta Commands" and `lru_crawler metadump`.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
-use protocol::client::{Dialect, Found, Ttl, number, put_meta};
+use endpoint::BlockingConnection;
+use protocol::client::{Dialect, Found, Ttl, number};
 
-use super::access::{Access, Duplex};
-use super::{Item, now};
-use crate::config::values::HostPort;
+use super::access::Access;
+use super::{Item, UNNAMED, now};
 
-/// A connection that pipelines its requests.
-pub(super) struct Connection {
-    stream: BufReader<Box<dyn Duplex>>,
+/// A server, to which requests are pipelined.
+pub(super) struct Server {
+    connection: BlockingConnection,
     address: String,
     /// Writing items requires meta commands.
     dialect: Dialect,
+    /// The written items whose deadline was moved to January 2038, the server's last date.
+    pub(super) shortened: u64,
     /// By how many seconds the clock of [`now`] is ahead of the server's.
     ahead_s: i64,
 }
@@ -73,52 +73,31 @@ pub(super) enum Stored {
     Failed(String),
 }
 
-impl Connection {
+impl Server {
     /// Connects to a server that items are written to.
-    pub(super) fn open(address: &HostPort) -> anyhow::Result<Self> {
-        let connection = Self::open_source(address, &Access::default())?;
+    pub(super) fn open(access: &Access) -> anyhow::Result<Self> {
+        let server = Self::open_source(access)?;
         ensure!(
-            connection.dialect == Dialect::Meta,
-            "{address} must be a node, an agent, or a memcached of version 1.6 or later"
+            server.dialect != Dialect::Classic,
+            "{} must be a node, an agent, or a memcached of version 1.6 or later",
+            server.address
         );
-        Ok(connection)
+        Ok(server)
     }
 
     /// Connects to a server that items are read from.
-    pub(super) fn open_source(address: &HostPort, access: &Access) -> anyhow::Result<Self> {
-        let name = address.to_string();
-        let resolved = (address.host.as_str(), address.port).to_socket_addrs();
-        let resolved = resolved.with_context(|| format!("cannot resolve {name}"))?;
-        let mut last = None;
-        for candidate in resolved {
-            match TcpStream::connect_timeout(&candidate, CONNECT_WITHIN) {
-                Ok(stream) => {
-                    stream.set_read_timeout(Some(REPLY_WITHIN))?;
-                    stream.set_write_timeout(Some(REPLY_WITHIN))?;
-                    stream.set_nodelay(true)?;
-                    return Self::begin(access.encrypt(stream, &address.host)?, name, access);
-                }
-                Err(error) => last = Some(error),
-            }
+    pub(super) fn open_source(access: &Access) -> anyhow::Result<Self> {
+        let (address, route) = access.route()?;
+        let refused = |why: String| anyhow::anyhow!("{why}; {}", access.advice());
+        let connection = BlockingConnection::open(&route)
+            .map_err(|error| refused(format!("cannot connect to {address}: {error}")))?;
+        let dialect = connection.dialect();
+        let mut server = Self { connection, address, dialect, shortened: 0, ahead_s: 0 };
+        if dialect == Dialect::Classic {
+            // A server that wants a password has refused the probe, too.
+            server.stats().map_err(|error| refused(format!("{error:#}")))?;
         }
-        Err(last.context("no address")?).with_context(|| format!("cannot connect to {name}"))
-    }
-
-    fn begin(stream: Box<dyn Duplex>, address: String, access: &Access) -> anyhow::Result<Self> {
-        let stream = BufReader::with_capacity(BUFFER_LEN, stream);
-        let mut connection = Self { stream, address, dialect: Dialect::Classic, ahead_s: 0 };
-        if let Some(login) = access.login()? {
-            connection.send(&login)?;
-            let reply = connection.line()?;
-            let shown = reply.escape_ascii();
-            ensure!(reply == b"STORED", "{} refuses the password: {shown}", connection.address);
-        }
-        connection.send(Dialect::PROBE)?;
-        connection.dialect = Dialect::of(&connection.line()?).with_context(|| {
-            let address = &connection.address;
-            format!("{address} must be a memcached or a node; if it wants a password, use --from-password")
-        })?;
-        Ok(connection)
+        Ok(server)
     }
 
     /// Passes each item that the server has to `take`.
@@ -127,7 +106,7 @@ impl Connection {
         mut take: impl FnMut(ListedItem) -> anyhow::Result<()>,
     ) -> anyhow::Result<UnnamedCount> {
         // Prefer a walk of the hash table, where an item does not move when a client uses it.
-        let list = if self.dialect == Dialect::Meta {
+        let list = if self.dialect != Dialect::Classic {
             &b"lru_crawler metadump hash\r\n"[..]
         } else {
             self.ahead_s = now().cast_signed() - self.stats()?.time.cast_signed();
@@ -142,7 +121,7 @@ impl Connection {
                 b"OK" => {}
                 b"END" => return Ok(unnamed),
                 // memcached makes one list at a time.
-                line if line.starts_with(b"BUSY") && began.elapsed() < REPLY_WITHIN => {
+                line if line.starts_with(b"BUSY") && began.elapsed() < BUSY_MAX => {
                     std::thread::sleep(BUSY_PAUSE);
                     self.send(list)?;
                 }
@@ -153,7 +132,9 @@ impl Connection {
                     Some(item) if self.dialect.can_name(&item.key) => take(item)?,
                     Some(_) => unnamed += 1,
                     None => bail!(
-                        "{address} does not list its items: {shown}; if it is a memcached, \
+                        "{address} does not list its items: {shown}; if it is a node or an agent, \
+                         run this with sudo on its machine, with --admin in place of --from; \
+                         if it is a memcached, \
                          raftcached agent --move-from moves them without a list"
                     ),
                 },
@@ -200,45 +181,43 @@ impl Connection {
             Ttl::Left(left) => Some(now().saturating_add(left.as_secs())),
             Ttl::Endless | Ttl::Unknown => None,
         };
-        let value = value_len.map(|len| self.value(len)).transpose()?.unwrap_or_default();
+        let value = value_len.map(|len| self.connection.value(len)).transpose();
+        let value = value.with_context(|| self.lost())?.unwrap_or_default();
         Ok(Some(Item { key: key.to_vec(), flags, ends_at, value, cas }))
-    }
-
-    fn value(&mut self, len: u64) -> anyhow::Result<Vec<u8>> {
-        // Allocate as bytes arrive, because the announced length may be wrong.
-        let (mut value, end) = (Vec::new(), self.dialect.value_end());
-        let read = (&mut self.stream).take(len + end.len() as u64).read_to_end(&mut value);
-        let is_whole = read.with_context(|| self.lost())? as u64 == len + end.len() as u64;
-        ensure!(
-            is_whole && value.ends_with(end),
-            "{} sends a value of another length",
-            self.address
-        );
-        value.truncate(value.len() - end.len());
-        Ok(value)
     }
 
     /// Writes items, each where its condition holds.
     pub(super) fn write(&mut self, writes: &[(&Item, Condition)]) -> anyhow::Result<Vec<Stored>> {
         let now = now();
         let left = |item: &Item| item.ends_at.map(|at| at.saturating_sub(now));
-        let is_long = writes.iter().any(|(item, _)| Some(TTL_MAX) < left(item));
-        let time = if is_long { self.stats()?.time } else { 0 };
-        let mut requests = Vec::new();
-        for (item, condition) in writes {
+        let (dialect, mut requests) = (self.dialect, Vec::new());
+        let is_long = writes.iter().any(|(item, _)| Some(Dialect::RELATIVE_S_MAX) < left(item));
+        let time = if is_long && dialect != Dialect::Full { self.stats()?.time } else { 0 };
+        for (item, condition) in writes.iter().filter(|(item, _)| dialect.can_name(&item.key)) {
             let condition = match condition {
                 Condition::Absent => "ME".to_owned(),
                 Condition::Unchanged(cas) => format!("C{cas}"),
             };
-            let Item { flags, value, .. } = item;
-            let options =
-                format!("{} c F{flags} T{} {condition}", value.len(), ttl(left(item), time));
-            put_meta("ms", &item.key, &options, &mut requests);
+            let exptime = left(item).map_or(Some(0), |left| dialect.exptime(left, time));
+            self.shortened += u64::from(exptime.is_none());
+            let (Item { flags, value, .. }, exptime) = (item, exptime.unwrap_or(i32::MAX.into()));
+            let options = format!("{} c F{flags} T{exptime} {condition}", value.len());
+            dialect.put_meta(b's', &item.key, &options, &mut requests);
             requests.extend_from_slice(value);
             requests.extend_from_slice(b"\r\n");
         }
         self.send(&requests)?;
-        writes.iter().map(|_| self.stored()).collect()
+        let replies = writes.iter().map(|(item, _)| match dialect.can_name(&item.key) {
+            true => self.stored(),
+            false => Ok(Stored::Refused(UNNAMED.to_owned())),
+        });
+        replies.collect()
+    }
+
+    /// Reports a scheduled backup for the server's metrics. Returns whether it knows the command.
+    pub(super) fn report_backup(&mut self) -> anyhow::Result<bool> {
+        self.send(b"backup_done\r\n")?;
+        Ok(self.line()? == b"OK")
     }
 
     fn stored(&mut self) -> anyhow::Result<Stored> {
@@ -261,7 +240,7 @@ impl Connection {
     pub(super) fn delete(&mut self, deletes: &[(&[u8], u64)]) -> anyhow::Result<()> {
         let mut requests = Vec::new();
         for (key, cas) in deletes {
-            put_meta("md", key, &format!("C{cas}"), &mut requests);
+            self.dialect.put_meta(b'd', key, &format!("C{cas}"), &mut requests);
         }
         self.send(&requests)?;
         // All replies are read first, so that the connection can be used for a retry.
@@ -320,19 +299,11 @@ impl Connection {
     }
 
     fn send(&mut self, requests: &[u8]) -> anyhow::Result<()> {
-        self.stream.get_mut().write_all(requests).with_context(|| self.lost())
+        self.connection.send(requests).with_context(|| self.lost())
     }
 
-    /// The next line, without its end.
     fn line(&mut self) -> anyhow::Result<Vec<u8>> {
-        let mut line = Vec::new();
-        let read = (&mut self.stream).take(Dialect::LINE_LEN_MAX).read_until(b'\n', &mut line);
-        read.with_context(|| self.lost())?;
-        ensure!(line.pop() == Some(b'\n'), "{} closed the connection", self.address);
-        if line.last() == Some(&b'\r') {
-            line.pop();
-        }
-        Ok(line)
+        self.connection.line().with_context(|| self.lost())
     }
 
     fn lost(&self) -> String {
@@ -374,45 +345,39 @@ fn decoded(text: &[u8]) -> Option<Vec<u8>> {
     Some(out)
 }
 
-/// The exptime for the flag `T` of an item that expires after `left` seconds. The server reads
-/// numbers above 30 days as dates, so these need its clock `time`.
-fn ttl(left: Option<u64>, time: u64) -> i64 {
-    let Some(left) = left else { return 0 };
-    let number = if left <= TTL_MAX { left } else { time.saturating_add(left) };
-    // An exptime of 0 would never expire.
-    if left == 0 { -1 } else { i64::try_from(number).unwrap_or(i64::MAX) }
-}
-
-const CONNECT_WITHIN: Duration = Duration::from_secs(5);
-const REPLY_WITHIN: Duration = Duration::from_secs(30);
+/// The time for which a memcached may be busy with another client's listing.
+const BUSY_MAX: Duration = Duration::from_secs(30);
 const BUSY_PAUSE: Duration = Duration::from_millis(50);
 /// Errors that the next attempt would get as well.
 const LASTING: [&[u8]; 2] =
     [b"SERVER_ERROR object too large for cache", b"SERVER_ERROR out of memory storing object"];
-/// 30 days in seconds.
-const TTL_MAX: u64 = 30 * 86_400;
-const BUFFER_LEN: usize = 256 * 1024;
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write as _;
+
+    use clap::Parser as _;
+
+    use super::super::access::Target;
     use super::*;
 
-    #[test]
-    fn deadlines() {
-        let time = 1_800_000_000;
-        assert_eq!(ttl(None, time), 0);
-        assert_eq!(ttl(Some(7), time), 7);
-        assert_eq!(ttl(Some(0), time), -1, "0 is never");
-        assert_eq!(ttl(Some(TTL_MAX), time), 2_592_000);
-        assert_eq!(ttl(Some(TTL_MAX + 1), time), 1_802_592_001, "a date");
+    #[derive(clap::Parser)]
+    struct Words {
+        #[command(flatten)]
+        target: Target,
     }
 
     #[test]
     fn a_delete_that_the_server_could_not_execute_is_an_error() {
-        let (stream, mut server) = std::os::unix::net::UnixStream::pair().unwrap();
-        server.write_all(b"MN\r\nSERVER_ERROR no quorum\r\nHD\r\nHD\r\nNF\r\n").unwrap();
-        let mut node =
-            Connection::begin(Box::new(stream), "n1".into(), &Access::default()).unwrap();
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let words = Words::parse_from(["-", "--to", &listener.local_addr().unwrap().to_string()]);
+        let server = std::thread::spawn(move || {
+            let mut stream = listener.accept().unwrap().0;
+            stream.write_all(b"MN\r\nMN\r\nSERVER_ERROR no quorum\r\nHD\r\nHD\r\nNF\r\n").unwrap();
+            stream
+        });
+        let mut node = Server::open(&words.target.access()).unwrap();
+        let _open = server.join().unwrap();
         let deletes = [(&b"a"[..], 1), (b"b", 2)];
         assert!(node.delete(&deletes).unwrap_err().to_string().ends_with("no quorum"));
         node.delete(&deletes).unwrap();

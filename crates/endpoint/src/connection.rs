@@ -1,0 +1,169 @@
+//! A client's connection to a memcached, a node or an agent, for everything that copies items:
+//! `import`, `backup`, `restore` and `--move-from`.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use protocol::client::Dialect;
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use tokio::io::{
+    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
+};
+use tokio::net::{TcpStream, UnixStream};
+use tokio::runtime::Runtime;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+/// The way to a server.
+#[derive(Debug, Clone)]
+pub enum Route {
+    /// A client port.
+    Client {
+        /// `HOST:PORT`, with an IPv6 address in brackets.
+        address: String,
+        /// The request that begins the connection; the server replies `STORED`.
+        login: Option<Vec<u8>>,
+        /// The TLS configuration, or `None` for plaintext.
+        tls: Option<Arc<ClientConfig>>,
+    },
+    /// The name of a [`frontend::OperatorSocket`].
+    Operator(String),
+}
+
+/// An open connection, on which the client has logged in. No method has a timeout.
+pub(crate) struct Connection {
+    stream: BufReader<Box<dyn Duplex>>,
+    pub(crate) dialect: Dialect,
+}
+
+trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
+
+impl Connection {
+    pub(crate) async fn open(route: &Route) -> io::Result<Self> {
+        let stream = BufReader::with_capacity(BUFFER_LEN, connect(route).await?);
+        let mut connection = Self { stream, dialect: Dialect::Classic };
+        if let Route::Client { login: Some(login), .. } = route
+            && connection.ask(login).await? != b"STORED"
+        {
+            return Err(io::Error::other("the server refuses the password"));
+        }
+        // A proxy may answer an unknown command with any error.
+        if Dialect::of(&connection.ask(Dialect::PROBE).await?) == Ok(Dialect::Meta) {
+            let is_full = connection.ask(Dialect::FULL_PROBE).await? == b"MN";
+            connection.dialect = if is_full { Dialect::Full } else { Dialect::Meta };
+        }
+        Ok(connection)
+    }
+
+    async fn ask(&mut self, request: &[u8]) -> io::Result<Vec<u8>> {
+        self.send(request).await?;
+        self.line().await
+    }
+
+    pub(crate) async fn send(&mut self, requests: &[u8]) -> io::Result<()> {
+        self.stream.write_all(requests).await?;
+        self.stream.flush().await
+    }
+
+    /// The next line, without its end.
+    pub(crate) async fn line(&mut self) -> io::Result<Vec<u8>> {
+        let mut line = Vec::new();
+        (&mut self.stream).take(Dialect::LINE_LEN_MAX).read_until(b'\n', &mut line).await?;
+        if line.pop() != Some(b'\n') {
+            return Err(io::Error::other("the server closed the connection"));
+        }
+        line.pop_if(|byte| *byte == b'\r');
+        Ok(line)
+    }
+
+    /// Reads a value of `len` bytes and its end. Drops the value unless it `is_kept`.
+    pub(crate) async fn value(&mut self, len: u64, is_kept: bool) -> io::Result<Option<Vec<u8>>> {
+        // Allocate as bytes arrive, because the announced length may be wrong.
+        let (mut value, mut bytes) = (Vec::new(), (&mut self.stream).take(len));
+        if is_kept {
+            bytes.read_to_end(&mut value).await?;
+        } else {
+            tokio::io::copy(&mut bytes, &mut tokio::io::sink()).await?;
+        }
+        let mut end = self.dialect.value_end().to_vec();
+        self.stream.read_exact(&mut end).await?;
+        if end != self.dialect.value_end() {
+            return Err(io::Error::other("a value has another length than announced"));
+        }
+        Ok(is_kept.then_some(value))
+    }
+}
+
+async fn connect(route: &Route) -> io::Result<Box<dyn Duplex>> {
+    let (address, tls) = match route {
+        Route::Client { address, tls, .. } => (address, tls),
+        Route::Operator(name) => {
+            return Ok(Box::new(UnixStream::connect(format!("\0{name}")).await?));
+        }
+    };
+    let stream = TcpStream::connect(address).await?;
+    stream.set_nodelay(true)?;
+    let Some(tls) = tls else { return Ok(Box::new(stream)) };
+    let host = address.rsplit_once(':').map_or("", |(host, _)| host);
+    let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
+    let name = name.map_err(io::Error::other)?;
+    Ok(Box::new(TlsConnector::from(Arc::clone(tls)).connect(name, stream).await?))
+}
+
+/// The connection for commands without a runtime. Each method fails if the connection does, or if
+/// the server takes too long; the connection is then of no further use.
+pub struct BlockingConnection {
+    connection: Connection,
+    runtime: Runtime,
+}
+
+impl BlockingConnection {
+    /// Connects, logs in, and finds out which commands the server knows.
+    pub fn open(route: &Route) -> io::Result<Self> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let connection = wait(&runtime, OPEN_WITHIN, Connection::open(route))?;
+        Ok(Self { connection, runtime })
+    }
+
+    /// The commands that the server knows.
+    pub fn dialect(&self) -> Dialect {
+        self.connection.dialect
+    }
+
+    /// Sends requests without reading their replies.
+    pub fn send(&mut self, requests: &[u8]) -> io::Result<()> {
+        wait(&self.runtime, time_for(requests.len() as u64), self.connection.send(requests))
+    }
+
+    /// The next line, without its end.
+    pub fn line(&mut self) -> io::Result<Vec<u8>> {
+        wait(&self.runtime, REPLY_WITHIN, self.connection.line())
+    }
+
+    /// The value of `len` bytes that the last line has announced.
+    pub fn value(&mut self, len: u64) -> io::Result<Vec<u8>> {
+        let value = wait(&self.runtime, time_for(len), self.connection.value(len, true));
+        value.map(Option::unwrap_or_default)
+    }
+}
+
+fn wait<T>(
+    runtime: &Runtime,
+    limit: Duration,
+    work: impl Future<Output = io::Result<T>>,
+) -> io::Result<T> {
+    let late = |_| io::Error::other(format!("no reply within {} s", limit.as_secs()));
+    runtime.block_on(async { timeout(limit, work).await.map_err(late)? })
+}
+
+fn time_for(len: u64) -> Duration {
+    REPLY_WITHIN + Duration::from_secs(len / BYTES_PER_SECOND_MIN)
+}
+
+const BUFFER_LEN: usize = 64 * 1024;
+const OPEN_WITHIN: Duration = Duration::from_secs(15);
+const REPLY_WITHIN: Duration = Duration::from_secs(30);
+const BYTES_PER_SECOND_MIN: u64 = 16 * 1024;

@@ -1,0 +1,117 @@
+//! Decides which earlier backups a new one may replace, and names the files of `backup --dir`.
+//!
+//! A cluster that has lost its items is backed up like any other. So a file gives way only to one
+//! with at least half as many items as it could still restore.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, ensure};
+use time::OffsetDateTime;
+
+use super::file;
+use crate::streams::{print_error, print_line};
+
+/// Fails unless a backup of `count` items may replace the file at `path`, if there is one.
+pub(super) fn check_replace(path: &Path, count: u64) -> anyhow::Result<()> {
+    // Nothing can be restored from a file that fails the check.
+    let live = file::check(path).map_or(0, |contents| contents.live);
+    ensure!(
+        !is_far_larger(live, count),
+        "{} is not replaced: it has {live} unexpired items, and the server only {count}; if that \
+         is as it should be, remove the file",
+        path.display()
+    );
+    Ok(())
+}
+
+/// The name of a backup that begins at `time`. Names sort by time.
+pub(super) fn file_name(time: OffsetDateTime) -> String {
+    let (year, month, day) = (time.year(), u8::from(time.month()), time.day());
+    let (hour, minute, second, milli) = time.to_hms_milli();
+    format!(
+        "raftcached-{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}.{milli:03}Z.items"
+    )
+}
+
+fn is_file_name(name: &str) -> bool {
+    let shape = name.replace(|letter: char| letter.is_ascii_digit(), "0");
+    shape == "raftcached-00000000T000000.000Z.items"
+}
+
+/// Removes the backups beside `new`, which has `count` items, except the newest `keep - 1`.
+pub(super) fn prune(new: &Path, mut count: u64, keep: usize) -> anyhow::Result<()> {
+    for path in others(new)?.iter().rev().skip(keep.saturating_sub(1)) {
+        let shown = path.display();
+        match file::check(path) {
+            // The file may be of a later version, or of another user.
+            Err(error) => print_error(format_args!("warning: {shown} is kept: {error:#}")),
+            Ok(old) if is_far_larger(old.live, count) => {
+                print_error(format_args!(
+                    "warning: {shown} is kept: it has {} unexpired items, and a later backup only \
+                     {count}",
+                    old.live
+                ));
+                // Older files compete with this one, so that few are kept beyond `keep`.
+                count = old.live;
+            }
+            Ok(_) => {
+                std::fs::remove_file(path).with_context(|| format!("cannot remove {shown}"))?;
+                print_line(format_args!("{shown} removed"));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The other backups in the directory of `new`, oldest first.
+fn others(new: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let directory = file::directory_of(new);
+    let unread = || format!("cannot list {}", directory.display());
+    let mut paths = Vec::new();
+    for entry in std::fs::read_dir(directory).with_context(unread)? {
+        let name = entry.with_context(unread)?.file_name();
+        if name.to_str().is_some_and(is_file_name) && Some(&*name) != new.file_name() {
+            paths.push(directory.join(name));
+        }
+    }
+    paths.sort();
+    Ok(paths)
+}
+
+fn is_far_larger(old: u64, new: u64) -> bool {
+    new.saturating_mul(2) < old
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Item;
+    use super::*;
+
+    /// Makes one backup for each count, and returns the numbers of the files that are left.
+    fn left_after(counts: &[u64], ends_at: Option<u64>) -> Vec<usize> {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |number: usize| {
+            let time = OffsetDateTime::from_unix_timestamp(number.try_into().unwrap()).unwrap();
+            directory.path().join(file_name(time))
+        };
+        let foreign = directory.path().join("raftcached-before-upgrade.items");
+        file::Writer::create(&foreign, false).unwrap().finish().unwrap();
+        let item = Item { key: b"k".to_vec(), flags: 0, ends_at, value: Vec::new(), cas: 0 };
+        for (number, count) in counts.iter().enumerate() {
+            let mut writer = file::Writer::create(&path(number), false).unwrap();
+            (0..*count).for_each(|_| writer.push(&item).unwrap());
+            prune(&path(number), writer.finish().unwrap(), 2).unwrap();
+        }
+        assert!(foreign.exists());
+        (0..counts.len()).filter(|number| path(*number).exists()).collect()
+    }
+
+    #[test]
+    fn the_last_large_backup_outlasts_any_number_of_small_ones() {
+        assert_eq!(left_after(&[10, 10, 6, 5], None), [2, 3]);
+        assert_eq!(left_after(&[10, 10, 0, 0, 0, 0], None), [1, 4, 5]);
+        assert_eq!(left_after(&[100, 10, 0, 0, 0], None), [0, 1, 3, 4]);
+        assert_eq!(left_after(&[10, 0, 0, 0, 9], None), [3, 4], "the cluster has filled again");
+        assert_eq!(left_after(&[10, 0, 0], Some(1)), [1, 2], "all items have expired");
+    }
+}
