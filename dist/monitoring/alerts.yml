@@ -136,3 +136,12 @@ groups:
           summary: "Two nodes hold different items, which is a defect of raftcached"
           action: "please report it with the logs of all nodes"
           runbook: docs/operating/items-differ.md
+
+      - alert: RaftcachedBackupOld
+        # Only the process that served a backup knows of it, and only until it restarts.
+        expr: time() - max by (job) (max_over_time(raftcached_last_backup_timestamp_seconds[14d])) > 26 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "The last good backup of the job {{ $labels.job }} is {{ $value | humanizeDuration }} old"
+          action: "read the log of the timer or the CronJob"
+          runbook: docs/operating/backup-is-old.md

@@ -11,7 +11,7 @@ set -uo pipefail
 cd "$(dirname "$0")/../.." || exit 1
 export RAFTCACHED_BIN="${RAFTCACHED_BIN:-${CARGO_TARGET_DIR:-$PWD/target}/release/raftcached}"
 promtool check rules dist/monitoring/alerts.yml || exit 1
-promtool test rules tests/monitoring/alerts_test.yml || exit 1
+promtool test rules tests/monitoring/*_test.yml || exit 1
 pages=$(sed -n 's/^ *runbook: //p' dist/monitoring/alerts.yml)
 if [ "$(grep -c 'alert: ' dist/monitoring/alerts.yml)" != "$(wc -l <<< "$pages")" ]; then
     echo "an alert has no runbook"
