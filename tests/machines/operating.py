@@ -223,9 +223,11 @@ class Operator:
         self.kill("shop", *servers)
 
     def back_up_and_restore(self) -> None:
-        self.until("n1", self.pages.take(OPERATING, "raftcached backup"))
+        page = "operating/backups.md"
+        self.until("n1", self.pages.take(page, "sudo raftcached backup"))
+        self.until("n1", self.pages.take(page, "sudo raftcached restore --check"), "is intact")
         self.ask("n1", "flush_all", "OK")
-        self.until("n1", self.pages.take(OPERATING, "raftcached restore"))
+        self.until("n1", self.pages.take(page, "sudo raftcached restore"))
         self.find("n2", "session")
 
     def transfer_the_leadership(self) -> None:

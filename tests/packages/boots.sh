@@ -82,6 +82,15 @@ installed() {
     systemctl daemon-reload
 }
 
+backup_is_scheduled() {
+    typed operating/backups "sudo systemctl enable"
+    typed operating/backups "sudo systemctl start"
+    systemctl is-active raftcached-backup.timer
+    ask 11211 "delete kept" | grep DELETED
+    raftcached restore /var/lib/raftcached-backup/*.items
+    has kept
+}
+
 # Neither the node's name nor its address is there. systemd gives up after five attempts within ten
 # seconds, unless the unit says otherwise.
 address_is_late() {
@@ -416,6 +425,7 @@ else
 fi
 play "a stop may take as long as --drain-time" stop_takes_long
 play "a node that crashes three times comes back" node_crashes
+play "docs: the timer is enabled, and its backup restores" backup_is_scheduled
 play "three nodes are restarted one after the other" cluster_is_restarted
 play "docs: the service is enabled, and two nodes join" two_nodes_join
 play "docs: one, all and two nodes are down" nodes_are_down

@@ -9,6 +9,7 @@ mod agent_as_node;
 mod agent_fleet;
 mod agent_restart;
 mod as_written;
+mod backup;
 mod bad_input;
 mod catch_up;
 mod chaos;
