@@ -107,6 +107,7 @@ pub(crate) enum CliCommand {
     /// Items keep their expiration times. The file is not a point-in-time snapshot, and only its
     /// owner can read it. On the machine of a node or an agent, root needs no password or TLS
     /// option. Exit status: 0 done, 1 failed, 2 usage.
+    #[command(override_usage = "raftcached backup [OPTIONS] <FILE|--dir <DIR>>")]
     Backup(BackupOptions),
     /// Load the items of a backup into the cluster
     ///
@@ -497,6 +498,15 @@ mod tests {
         assert!(help.lines().count() < 24, "{help}");
         assert!(help.lines().all(|line| line.len() <= 80), "{help}");
         assert!(cli.get_subcommands().all(|command| help.contains(command.get_name())), "{help}");
+    }
+
+    #[test]
+    fn a_backup_goes_to_a_file_or_a_directory() {
+        let parses = |words| Cli::try_parse_from(format!("- backup {words}").split(' ')).is_ok();
+        assert!(["f", "f --replace", "--dir d", "--dir d --keep 1"].into_iter().all(parses));
+        for words in ["--replace", "--keep 1", "f --keep 1", "f --dir d", "--dir d --keep 0"] {
+            assert!(!parses(words), "{words}");
+        }
     }
 
     #[test]

@@ -40,7 +40,7 @@ pub(crate) use import::{ImportOptions, run as import};
 #[derive(Debug, clap::Args)]
 pub(crate) struct BackupOptions {
     /// File to create; an existing one is not overwritten
-    #[arg(value_name = "FILE", required_unless_present = "dir")]
+    #[arg(value_name = "FILE", required = true)]
     file: Option<PathBuf>,
 
     /// Replace an existing file, unless it has over twice as many unexpired items
@@ -54,7 +54,7 @@ pub(crate) struct BackupOptions {
     /// Number of backups to keep in --dir [default: all]
     ///
     /// An older file stays while it has over twice as many unexpired items as the new one.
-    #[arg(long, value_name = "COUNT", conflicts_with = "file")]
+    #[arg(long, value_name = "COUNT", requires = "dir", conflicts_with = "file")]
     keep: Option<NonZeroUsize>,
 
     /// Client address of a node, agent or memcached [default: the one on port 11211 here]

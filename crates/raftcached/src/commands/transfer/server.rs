@@ -89,8 +89,11 @@ impl Server {
     pub(super) fn open_source(access: &Access) -> anyhow::Result<Self> {
         let (address, route) = access.route()?;
         let refused = |why: String| anyhow::anyhow!("{why}; {}", access.advice());
-        let connection = BlockingConnection::open(&route)
-            .map_err(|error| refused(format!("cannot connect to {address}: {error}")))?;
+        let connection = BlockingConnection::open(&route).map_err(|error| {
+            let why = format!("cannot connect to {address}: {error}");
+            let is_absent = error.kind() == std::io::ErrorKind::ConnectionRefused;
+            if is_absent { anyhow::anyhow!(why) } else { refused(why) }
+        })?;
         let dialect = connection.dialect();
         let mut server = Self { connection, address, dialect, shortened: 0, ahead_s: 0 };
         if dialect == Dialect::Classic {
