@@ -13,7 +13,6 @@ use transport::forward::message::{Proof, Reply, Request};
 use super::StreamEvent;
 use super::line::Line;
 use super::outside::Outside;
-use super::timers::Timer;
 use crate::read::barrier::{Barrier, ReadGroup};
 
 pub(super) struct Barriers {
@@ -82,18 +81,18 @@ impl Barriers {
                     self.line.send(Request::Barrier { number: self.number }, outside);
                 }
                 Err(until) => {
-                    until.into_iter().for_each(|until| outside.timers.set(Timer::Hold, until));
+                    until.into_iter().for_each(|until| outside.timers.hold_until(until));
                     break;
                 }
             }
         }
         self.line.follow_leader(self.asked.is_empty(), outside);
         let Outside { timers, timing, .. } = outside;
-        self.expire_at.into_iter().for_each(|at| timers.set(Timer::Expiry, at));
+        self.expire_at.into_iter().for_each(|at| timers.wake_at(at));
         if let Some(oldest) = self.asked.front() {
-            timers.set(Timer::Expiry, oldest.readers.born + timing.budget);
+            timers.wake_at(oldest.readers.born + timing.budget);
             if self.line.open().is_some() {
-                timers.set(Timer::Resend, oldest.sent_at + timing.proof());
+                timers.wake_at(oldest.sent_at + timing.proof());
             }
         }
     }

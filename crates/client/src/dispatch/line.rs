@@ -6,7 +6,6 @@ use transport::forward::stream::Route;
 
 use super::nodes::NodeKey;
 use super::outside::Outside;
-use super::timers::Timer;
 use super::{Action, StreamId};
 
 #[derive(Default)]
@@ -54,7 +53,7 @@ impl Line {
                 let id = outside.open(node, |id| Action::OpenForward(id, route.clone()));
                 self.0 = Some(Stream { id, route, node, is_open: false });
             }
-            Some(due) => outside.timers.set(Timer::Backoff, due),
+            Some(due) => outside.timers.wake_at(due),
             None => {}
         }
     }

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use transport::forward::stream::Route;
 use transport::peer::leader::Leader;
 use transport::peer::member::{Peer, ReplicaId};
+use transport::peer::version::Versions;
 
 use super::backoff::{Backoff, PAUSE_MAX_OF_OLD_SHARDS, PAUSE_MAX_OF_SHARDS, Pauses};
 use super::health::NodeHealth;
@@ -170,7 +171,8 @@ impl Nodes {
                 (said.health, said.term) == (NodeHealth::Follows, self.term)
                     && since + patience <= said.asked_at
             };
-            let relays = |node: &Node| node.speaks.is_some_and(|(_, protocol)| 5 <= protocol);
+            let relays =
+                |node: &Node| node.speaks.is_some_and(|(_, protocol)| Versions::RELAYS <= protocol);
             let able = self.replicas().filter(|(node, _)| {
                 node.key != leader.key && relays(node) && node.said.as_ref().is_some_and(follows)
             });

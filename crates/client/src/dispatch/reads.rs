@@ -15,7 +15,6 @@ use transport::peer::member::ReplicaId;
 
 use super::nodes::NodeKey;
 use super::outside::Outside;
-use super::timers::Timer;
 use super::{Action, StreamEvent, StreamId};
 use crate::read::fetcher::Fetcher;
 use crate::read::traffic::{Findings, Round, Traffic};
@@ -109,14 +108,14 @@ impl Reads {
                 Err(until) => break until,
             }
         };
-        held_until.into_iter().for_each(|until| outside.timers.set(Timer::Hold, until));
+        held_until.into_iter().for_each(|until| outside.timers.hold_until(until));
         for request in &mut self.under_way {
-            outside.timers.set(Timer::Expiry, request.since + budget);
+            outside.timers.wake_at(request.since + budget);
             request.ask(&mut self.idle, outside);
         }
         while let [(oldest, used_at), _, ..] = self.idle[..] {
             if now < used_at + IDLE_MAX {
-                return outside.timers.set(Timer::Idle, used_at + IDLE_MAX);
+                return outside.timers.wake_at(used_at + IDLE_MAX);
             }
             outside.close(oldest.id);
             self.idle.remove(0);
@@ -148,13 +147,13 @@ impl Request {
         }
         self.term = nodes.term;
         if now < self.ask_at {
-            return timers.set(Timer::Resend, self.ask_at);
+            return timers.wake_at(self.ask_at);
         }
         let is_new = |node: NodeKey| self.attempts.iter().all(|(stream, _)| stream.node != node);
         let mut replicas = nodes.replicas().filter(|(node, _)| is_new(node.key));
         let next = replicas.find(|(node, _)| match nodes.due(node, false, now) {
             Some(due) if now < due => {
-                timers.set(Timer::Backoff, due);
+                timers.wake_at(due);
                 false
             }
             due => due.is_some(),
@@ -175,7 +174,7 @@ impl Request {
         self.attempts.push((Stream { id, node, replica }, Progress::renewing(budget)));
         // A large reply is costly to ask for twice.
         self.ask_at = now + if self.round.is_large() { budget / 4 } else { ASK_ANOTHER_AFTER };
-        outside.timers.set(Timer::Resend, self.ask_at);
+        outside.timers.wake_at(self.ask_at);
     }
 }
 

@@ -25,7 +25,6 @@ use self::refusals::Refusals;
 use self::upload::Uploader;
 use super::line::Line;
 use super::outside::Outside;
-use super::timers::Timer;
 use super::{Action, StreamEvent};
 use crate::write::batcher::{Batcher, Flight};
 use crate::write::proposal::{Answer, BatchCell, Returned};
@@ -147,7 +146,7 @@ impl Batches {
         let is_blocked = is_busy && self.line.open().is_none();
         self.blocked_since = is_blocked.then(|| self.blocked_since.unwrap_or(outside.now));
         if is_busy {
-            outside.timers.set(Timer::Expiry, self.expire_at);
+            outside.timers.wake_at(self.expire_at);
             self.send_all(outside);
         }
     }

@@ -11,6 +11,7 @@ use tokio::time::{Duration, Instant, MissedTickBehavior, interval, interval_at};
 use transport::env::flow::PROGRESS_EVERY;
 use transport::forward::message::{Reply, Request, Verdict, check_batch};
 use transport::forward::stream::{LeadersEnd, Sender};
+use transport::peer::version::Versions;
 
 use crate::lead::Lead;
 use crate::lead::upload::Upload;
@@ -39,7 +40,8 @@ impl ForwardedStream {
         let mut clock = interval_at(Instant::now() + CLOCK_EVERY, CLOCK_EVERY);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let Sender { id, protocol, .. } = self.end.sender;
-        let needs_clock = 5 <= protocol && id != self.lead.replica.channels.identity.id;
+        let needs_clock =
+            Versions::RELAYS <= protocol && id != self.lead.replica.channels.identity.id;
         loop {
             let has_room = self.pending.len() < PENDING_MAX;
             let is_busy = !self.pending.is_empty() || self.upload.len() != 0;
@@ -85,7 +87,8 @@ impl ForwardedStream {
         self.upload.expire_turn();
         let sources = [&self.lead.progress, &self.lead.replica.leading.streams.progress];
         let moves = sources.iter().any(|it| it.is_within(PROGRESS_EVERY * 3 / 2, Instant::now()));
-        (moves && 4 <= self.end.sender.protocol && self.can_commit()).then_some(Reply::Progress)
+        (moves && Versions::REPORTS <= self.end.sender.protocol && self.can_commit())
+            .then_some(Reply::Progress)
     }
 
     fn batch(

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use transport::pb;
 use transport::peer::member::{Member, Peer, ReplicaId};
+use transport::peer::version::Versions;
 
 use crate::status::{AgentStatus, Rates, Reporter, TlsStatus};
 
@@ -47,7 +48,7 @@ impl Agents {
                 ..said
             },
             // A caller of this release without a report is a node of another cluster.
-            Err(_) if PROTOCOL_OF_REPORTS <= protocol => return,
+            Err(_) if Versions::REPORTS <= protocol => return,
             Err(_) => AgentStatus { name: address.clone(), address, ..AgentStatus::default() },
         };
         let key = key_of(&status);
@@ -75,7 +76,7 @@ impl Agents {
     /// The addresses of some agents that cannot follow a map of the keys.
     pub(super) fn without_maps(&self) -> Vec<String> {
         let agents = self.0.lock();
-        let old = agents.values().filter(|it| it.protocol < PROTOCOL_OF_MAPS && it.is_recent());
+        let old = agents.values().filter(|it| it.protocol < Versions::MAPS && it.is_recent());
         old.take(OLD_AGENTS_MAX).map(|report| report.status.address.clone()).collect()
     }
 }
@@ -150,9 +151,6 @@ fn printable_up_to(text: &str, len: usize) -> String {
     text.chars().take(len).map(|it| if is_plain(it) { it } else { '?' }).collect()
 }
 
-const PROTOCOL_OF_MAPS: u32 = 3;
-/// Callers of this version also read the former clusters of a share.
-pub(crate) const PROTOCOL_OF_REPORTS: u32 = 4;
 /// Agents call every node every five seconds.
 const GONE_AFTER: Duration = Duration::from_secs(12);
 /// A busy agent reports to the leader every second.

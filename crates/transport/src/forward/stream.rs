@@ -91,7 +91,8 @@ impl Forward {
                 let at = &route.via.as_ref().unwrap_or(leader).member;
                 let opened = self.channels.forward(leader.id, at).await;
                 let exchange = opened.inspect_err(|why| link.fail(&leader.member, why)).ok()?;
-                let takes_uploads = versions(exchange.metadata()).is_some_and(|it| 4 <= it.max);
+                let takes_uploads =
+                    versions(exchange.metadata()).is_some_and(|it| Versions::REPORTS <= it.max);
                 let greeting = Greeting { clock: read_clock(exchange.metadata()), takes_uploads };
                 (Ends::Elsewhere(Box::new(exchange)), greeting)
             }

@@ -13,11 +13,17 @@ pub struct Versions {
 }
 
 impl Versions {
-    /// The versions of this program. Version 2 has `applied_at` in the reply to a batch. An agent
-    /// of version 3 follows a map of the keys. Version 4 uploads large batches in parts, and reports
-    /// progress. In version 5, followers pass streams on to the leader, the leader repeats its
-    /// clock, and empty nodes listen for [`Timing::listening`](crate::timing::Timing::listening).
-    pub const OURS: Self = Self { min: 1, max: 5 };
+    /// The versions of this program. Version 2 has `applied_at` in the reply to a batch.
+    pub const OURS: Self = Self { min: 1, max: Self::RELAYS };
+
+    /// From this version on, an agent follows a map of the keys.
+    pub const MAPS: u32 = 3;
+    /// From this version on, large batches are uploaded in parts, the leader reports progress, and
+    /// agents report about themselves.
+    pub const REPORTS: u32 = 4;
+    /// From this version on, followers pass streams on to the leader, the leader repeats its clock,
+    /// and empty nodes listen for [`Timing::listening`](crate::timing::Timing::listening).
+    pub const RELAYS: u32 = 5;
 
     /// The newest version that both sides speak.
     ///

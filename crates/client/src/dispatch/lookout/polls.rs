@@ -15,7 +15,6 @@ use crate::dispatch::backoff::PAUSE_MIN;
 use crate::dispatch::health::NodeHealth;
 use crate::dispatch::nodes::{Node, NodeKey, Nodes};
 use crate::dispatch::outside::Outside;
-use crate::dispatch::timers::Timer;
 
 impl Lookout {
     /// `waiting_since` is the time since which a request has had no progress. `relay` is the
@@ -44,7 +43,7 @@ impl Lookout {
                 continue;
             };
             match self.due(node, &outside.nodes, waiting_since, is_busy) {
-                Some(due) if outside.now < due => outside.timers.set(Timer::Poll, due),
+                Some(due) if outside.now < due => outside.timers.wake_at(due),
                 Some(_) | None => self.poll(node.key, is_busy, outside),
             }
         }

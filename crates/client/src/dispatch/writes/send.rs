@@ -9,7 +9,6 @@ use transport::forward::message::Request;
 
 use super::{Batches, InFlight};
 use crate::dispatch::outside::Outside;
-use crate::dispatch::timers::Timer;
 use crate::write::proposal::Answer;
 use crate::write::queue::{BATCH_BYTES_MAX, OpenBatch, UnderWay};
 
@@ -54,7 +53,7 @@ impl Batches {
             let take = || self.batcher.take(under_way, outside.now);
             match if settles { Ok(OpenBatch::new()) } else { take() } {
                 Ok(batch) => self.number(batch, false, outside),
-                Err(Some(until)) => return outside.timers.set(Timer::Hold, until),
+                Err(Some(until)) => return outside.timers.hold_until(until),
                 Err(None) => return,
             }
             self.in_flight.back().into_iter().for_each(|batch| self.send(batch, false, outside));

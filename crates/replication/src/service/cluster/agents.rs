@@ -13,9 +13,9 @@ use transport::pb;
 use transport::peer::call::Messages;
 use transport::peer::channels::versions;
 use transport::peer::stream::Caller;
+use transport::peer::version::Versions;
 
 use super::ClusterService;
-use crate::status::agents::PROTOCOL_OF_REPORTS;
 
 impl ClusterService {
     pub(crate) async fn read(
@@ -99,7 +99,7 @@ impl ClusterService {
         if !request.standby.is_empty() && !is_restricted {
             reply.calls_standby_up = self.members.has_vote_for(&request.standby);
         }
-        if protocol < Some(PROTOCOL_OF_REPORTS)
+        if protocol < Some(Versions::REPORTS)
             && let Some(mut share) = Share::decode(&reply.share)
         {
             share.former.clear();
