@@ -438,8 +438,8 @@ fn the_text_of_a_secret_works_in_its_variable() -> Result<()> {
     let text = fs::read_to_string(dir.join("node.secret"))?;
     let cut = text.get(..text.len() - 40).context("too short")?;
     for (line, text, want, message) in [
-        ("server", cut, 64, "RAFTCACHED_SECRET: this is not a complete secret"),
-        ("server", "", 64, "RAFTCACHED_SECRET: this is not a complete secret"),
+        ("server", cut, 64, "RAFTCACHED_SECRET: PEM section 2 has no END line"),
+        ("server", "", 64, "RAFTCACHED_SECRET: the content is empty"),
         ("server --insecure-peers", &text, 64, "RAFTCACHED_SECRET: replaces"),
         ("agent --cluster 127.0.0.1:1", &text, 64, "this is the secret of the nodes"),
         ("server --secret-file node.secret", cut, 0, "RAFTCACHED_SECRET ignored"),

@@ -93,7 +93,7 @@ mod tests {
     fn a_directive_for_replication_covers_its_parts() {
         let told = "replication=info,replication::raft=off,client=off".parse().unwrap();
         let filter = with_parts_of_replication(told);
-        let shows = |target| filter.would_enable(target, &tracing::Level::INFO);
+        let shows = |target| filter.would_enable(target, &Level::INFO);
         assert!(
             shows("replication::members") && shows("transport::peer") && shows("consensus::lead")
         );

@@ -206,17 +206,22 @@ impl PeerTlsFiles {
         name: Option<&str>,
         provider: &CryptoProvider,
     ) -> Result<(RootCertStore, CertifiedKey), TlsError> {
+        let restore = |file, bytes| {
+            pem::restore(bytes).map(String::into_bytes).map_err(|why| self.bad(file, why))
+        };
         if self.is_secret {
+            let text = restore(TlsFile::Key, &bytes.key)?;
             let Opened { roots, certificate, key } =
-                secret::open(&bytes.key, name).map_err(|why| self.bad(TlsFile::Key, why))?;
+                secret::open(&text, name).map_err(|why| self.bad(TlsFile::Key, why))?;
             return Ok((
                 self.roots(roots)?,
                 self.certified_key(vec![certificate], &key, provider)?,
             ));
         }
-        let roots = self.roots(self.certificates(TlsFile::Ca, &bytes.ca)?)?;
-        let chain = self.certificates(TlsFile::Certificate, &bytes.certificate)?;
-        Ok((roots, self.certified_key(chain, &bytes.key, provider)?))
+        let certificates = |file, bytes| self.certificates(file, &restore(file, bytes)?);
+        let roots = self.roots(certificates(TlsFile::Ca, &bytes.ca)?)?;
+        let chain = certificates(TlsFile::Certificate, &bytes.certificate)?;
+        Ok((roots, self.certified_key(chain, &restore(TlsFile::Key, &bytes.key)?, provider)?))
     }
 
     fn roots(&self, certificates: Vec<CertificateDer<'_>>) -> Result<RootCertStore, TlsError> {
@@ -276,10 +281,9 @@ impl PeerTlsFiles {
     fn read_one(&self, file: TlsFile) -> Result<Vec<u8>, TlsError> {
         let bytes = match &self.text {
             Some(SecretText(text)) => Ok(text.clone()),
-            None => read_file(self.path(file), self.path(file) == self.key),
+            None => read_file(self.path(file), file == TlsFile::Key),
         };
-        let text = bytes.and_then(|bytes| pem::restore(&bytes));
-        text.map(String::into_bytes).map_err(|why| self.bad(file, why))
+        bytes.map_err(|why| self.bad(file, why))
     }
 }
 

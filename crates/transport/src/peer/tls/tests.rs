@@ -103,8 +103,8 @@ fn a_file_that_cannot_be_used_is_named() {
     let garbage = b"-----BEGIN CERTIFICATE-----\n!\n-----END CERTIFICATE-----\n";
     let cases = [
         (Ca, ca.path("none"), "cannot be read"),
-        (Ca, file("empty", b""), "expected PEM"),
-        (Ca, file("garbage", garbage), "expected PEM"),
+        (Ca, file("empty", b""), "is empty"),
+        (Ca, file("garbage", garbage), "section 1 is not valid base64"),
         (Ca, file("long", &vec![b'x'; 1024 * 1024 + 1]), "longer than"),
         (Ca, ca.path(""), "cannot be read"),
         (Certificate, good.key.clone(), "expected PEM"),
