@@ -14,6 +14,7 @@ use std::panic::AssertUnwindSafe;
 
 use anyhow::{Result, anyhow};
 use canary::Canary;
+use engine::Backend as _;
 use oracle::{Input, Limits, Operation, Verdict};
 
 use crate::client::{Client, Reader};
