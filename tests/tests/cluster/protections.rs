@@ -9,16 +9,16 @@ use cluster_tests::{
     Agent, Fleet, TextClient, alone, free_port, last_release, previous_binary, wait_for,
 };
 
-/// Method: only n2 and n3 have `-F`. Under each kind of leader, clients flush through n1 and through
-/// agents without `-F`, between two writes that are sent at once and so share the flush's batch.
+/// Method: all nodes have `-F`. Under two leaders, clients flush through n1 and through agents
+/// without `-F`, between two writes that are sent at once and so share the flush's batch.
 #[test]
 #[ignore = "run by tests/run"]
 fn no_endpoint_flushes_a_cluster_that_forbids_it() -> Result<()> {
     let _alone = alone();
     let Some(old) = previous_binary(last_release())? else { return Ok(()) };
     let fleet = Fleet::new(3)?;
-    for (node, option) in ["", "-F", "-F"].into_iter().enumerate() {
-        fleet.start(node, &format!("{} {option}", fleet.join(3)))?;
+    for node in fleet.all() {
+        fleet.start(node, &format!("{} -F", fleet.join(3)))?;
     }
     fleet.wait_members(&fleet.all(), PATIENCE)?;
     let redis = free_port()?;
@@ -41,6 +41,28 @@ fn no_endpoint_flushes_a_cluster_that_forbids_it() -> Result<()> {
         ensure!(replies.iter().all(|it| it.starts_with("-NOPERM")), "{replies:?}");
         ensure!(binary_flush(agent.port())? == 0x20);
         fleet.expect(&fleet.all(), b"cart")?;
+    }
+    fleet.finish()
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn a_node_without_the_option_still_flushes() -> Result<()> {
+    let _alone = alone();
+    let fleet = Fleet::new(3)?;
+    for (node, option) in ["", "-F", "-F"].into_iter().enumerate() {
+        fleet.start(node, &format!("{} {option}", fleet.join(3)))?;
+    }
+    fleet.wait_members(&fleet.all(), PATIENCE)?;
+    fleet.move_leader(0, 1)?;
+    wait_for("the leader to know the options", PATIENCE, || {
+        let status = fleet.run(&format!("status --cluster 127.0.0.1:{}", fleet.admin_port(1)))?;
+        status.check(0, "no -F on n1. Other endpoints can flush")
+    })?;
+    let requests = b"set a 0 0 1\r\n1\r\nflush_all\r\nget a\r\n";
+    for (node, want) in [(0, ["STORED", "OK", "END"]), (2, ["STORED", REFUSED, "VALUE a 0 1"])] {
+        let replies = lines(fleet.client_port(node), requests, 3)?;
+        ensure!(replies == want, "{replies:?}");
     }
     fleet.finish()
 }

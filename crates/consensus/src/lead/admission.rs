@@ -21,14 +21,15 @@ impl Lead {
         admitted.map(Bytes::from).ok_or(Verdict::Forgotten)
     }
 
-    /// Whether any voter has `-F`, so that the rule is the same under every leader. A voter that is
-    /// down counts with the options that it has reported last.
+    /// Whether all voters have `-F`: an operator may keep one without it, to flush through that one.
+    /// A voter that is down counts with the options that it has reported last, and one whose options
+    /// are unknown as if it had `-F`.
     fn forbids_flush(&self) -> bool {
-        let has_option = |options: &[String]| options.iter().any(|it| it == FORBIDS_FLUSH);
+        let is_unset = |option: &String| option.strip_prefix("no ") == Some(FORBIDS_FLUSH);
         let said = |id| self.replica.peers.get(id).said;
         let voters = self.replica.view().voters();
-        has_option(&self.client_options)
-            || voters.into_iter().filter_map(said).any(|said| has_option(&said.client_options))
+        self.client_options.iter().any(|it| it == FORBIDS_FLUSH)
+            && !voters.into_iter().filter_map(said).any(|it| it.client_options.iter().any(is_unset))
     }
 
     async fn refusal(&self, body: &[u8], is_restricted: bool) -> Option<Verdict> {

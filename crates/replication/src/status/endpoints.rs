@@ -105,7 +105,7 @@ fn protections(all: &[Endpoint<'_>]) -> Vec<String> {
         let lacking = names(all, |it| it.options.contains(&unset) && (it.is_node || !is_enforced))?;
         let having = names(all, |it| it.is_node && it.options.contains(option))?;
         let effect = if is_enforced {
-            "A cluster refuses flushes if any of its voters has -F"
+            "Other endpoints can flush a cluster until all of its voters have -F"
         } else {
             "Each endpoint applies only its own setting to its clients"
         };
