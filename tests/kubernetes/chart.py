@@ -211,7 +211,7 @@ def check_subchart(parent: pathlib.Path) -> None:
     said = helm({}, parent, "shop").stderr
     remedies = ("raftcached.fullnameOverride=shop ", "raftcached.fullnameOverride=shop-raftcached")
     holds = all(each in said for each in remedies)
-    REPORT.check("chart: a subchart without a cluster asks for its name", holds, said[-70:].strip())
+    REPORT.check("chart: a subchart without a cluster asks for its name", holds, remedies)
     own: Manifest = {"certificates": True, "shards": 2, "enabled": True}
     for name, override in (
         ("shop", {"fullnameOverride": "shop"}),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 
 import kubernetes_validate
@@ -28,7 +29,9 @@ def load(name: str, variants: str = "") -> list[Manifest]:
 def name_of(value: object) -> str:
     if isinstance(value, dict) and "metadata" in value:
         return f"{value.get('kind', 'claim')} {value['metadata']['name']}"
-    return str(value.get("name", value)) if isinstance(value, dict) else str(value)
+    if isinstance(value, dict) and "name" in value:
+        return str(value["name"])
+    return json.dumps(value, sort_keys=True)
 
 
 def check_schemas() -> None:
