@@ -466,7 +466,8 @@ mod tests {
     fn spaces_count_and_draw_a_warning() {
         let text = "ann:a \nbob:b c\n carl:c\ndora: d\nemil:e\u{a0}\n";
         let users = Users::new(text.as_bytes(), None, Path::new("file")).unwrap();
-        assert!(users.has(b"ann", b"a ", Format::Ascii) && !users.has(b"ann", b"a", Format::Ascii));
+        let admits = |password: &[u8]| users.find(b"ann", password, Format::Ascii).is_some();
+        assert!(admits(b"a ") && !admits(b"a"));
         let warnings = users.warnings(Format::Ascii);
         let lines: Vec<_> = warnings.iter().map(|warning| &warning[..6]).collect();
         assert_eq!(lines, ["line 1", "line 3", "line 4", "line 5"]);
