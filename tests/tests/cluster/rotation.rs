@@ -70,6 +70,31 @@ fn status_names_an_overlooked_agent_before_a_request_fails() -> Result<()> {
     fleet.finish()
 }
 
+/// Method: n3 gets the new secret in one step, and keeps its connections.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_voter_with_another_secret_does_not_count() -> Result<()> {
+    let _alone = alone();
+    let fleet = Fleet::new(3)?;
+    let dir = fleet.dir();
+    shell(dir, "$R secret --dir old && $R secret --dir new")?;
+    for node in fleet.all() {
+        shell(dir, &format!("cp old/node.secret {node}.secret"))?;
+        let secret = format!("--secret-file {}/{node}.secret", dir.display());
+        fleet.start(node, &format!("{} {secret}", fleet.join(3)))?;
+    }
+    fleet.wait_members(&fleet.all(), PATIENCE)?;
+    shell(dir, "cat new/node.secret >2.secret")?;
+    fleet.signal(2, Signal::SIGHUP)?;
+    let admin = format!("127.0.0.1:{}", fleet.admin_port(0));
+    wait_for("the verdict", PATIENCE, || {
+        fleet.run(&format!("status --cluster {admin}"))?.check(1, "but not trusted by")
+    })?;
+    let drain = fleet.run(&format!("drain --strict-quorum-check --admin {admin}"))?;
+    drain.check(4, "does not trust the secret")?;
+    fleet.finish()
+}
+
 /// Method: `--check` reads each form of a file with two secrets. Then a node reads them from a named
 /// pipe, and must trust both.
 #[test]

@@ -79,6 +79,14 @@ impl Fitness {
                 Some(BadLink { from: voter.id, to: other.id, why })
             });
             fitness.bad_links.extend(bad);
+            // Open connections outlast a change of secrets, but a new leader opens new ones.
+            let refused =
+                voters().filter(|(other, its)| other.id != voter.id && distrusts(said, its));
+            fitness.bad_links.extend(refused.map(|(other, _)| {
+                let (name, refused) = (&voter.member.name, &other.member.name);
+                let why = format!("{name} does not trust the secret or CA of {refused}");
+                BadLink { from: other.id, to: voter.id, why }
+            }));
         }
         // A deposed leader does not know what its successor has sent.
         let term = voters().map(|(_, said)| said.term).max();
@@ -138,6 +146,11 @@ impl Fitness {
     pub(super) fn reporters(&self) -> BTreeSet<ReplicaId> {
         self.bad_links.iter().map(|link| link.from).collect()
     }
+}
+
+fn distrusts(one: &pb::StatusReply, other: &pb::StatusReply) -> bool {
+    let both = one.trust.as_ref().zip(other.trust.as_ref());
+    both.is_some_and(|(one, other)| !one.trusts.contains(&other.uses))
 }
 
 fn fault_of(link: &pb::PeerLink, from: &str, to: &MemberStatus, timing: &Timing) -> Option<String> {

@@ -22,12 +22,7 @@ impl ClusterStatus {
     /// Adds the findings about all endpoints of all shards.
     pub(super) fn compare_endpoints(&mut self) {
         let all = self.endpoints();
-        let is_split = all.get(..self.nodes.len()).and_then(refusal).is_some();
         let (refusal, notes) = (refusal(&all), [rotation(&all), protections(&all)].concat());
-        if is_split {
-            // A new leader opens new connections to its followers.
-            self.can_lose = 0;
-        }
         self.notes.extend(notes);
         if let Some((fault, note)) = refusal {
             self.notes.push(note);
