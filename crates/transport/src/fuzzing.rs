@@ -5,7 +5,6 @@ use std::task::{Context, Poll, Waker};
 use tokio::io::AsyncReadExt;
 
 use crate::peer::frames::{Frame, Reader};
-use crate::peer::tls::pem;
 
 /// Reads the frames of a call, whole and in two pieces. `None` if they end in an error.
 ///
@@ -36,7 +35,7 @@ pub fn frames(bytes: &[u8]) -> Option<()> {
 ///
 /// If restoring the result again changes it.
 pub fn pem(bytes: &[u8]) -> Option<()> {
-    let once = pem::restore(bytes).ok().filter(|text| !text.is_empty())?;
-    assert_eq!(pem::restore(once.as_bytes()).ok(), Some(once));
+    let once = pem_text::restore(bytes).ok().filter(|text| !text.is_empty())?;
+    assert_eq!(pem_text::restore(once.as_bytes()).ok(), Some(once));
     Some(())
 }

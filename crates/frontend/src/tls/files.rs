@@ -6,6 +6,7 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
+use pem_text::BadPem;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -34,6 +35,9 @@ pub enum BadFile {
     /// The key is not the certificate's.
     #[error("the key does not belong to the certificate")]
     Mismatch,
+    /// A section of the PEM text is damaged.
+    #[error("expected PEM, but {0}")]
+    Pem(BadPem),
     /// The file cannot be read.
     #[error("cannot be read: {0}")]
     Read(#[source] io::Error),
@@ -161,8 +165,15 @@ fn read(path: &Path, is_key: bool) -> Result<Vec<u8>, TlsError> {
         if FILE_LEN_MAX < bytes.len() as u64 {
             return Err(BadFile::Long);
         }
-        // The PEM parser skips a section that a byte order mark precedes.
-        Ok(String::from_utf8_lossy(&bytes).replace('\u{feff}', "").into_bytes())
+        match pem_text::restore(&bytes) {
+            Ok(text) => Ok(text.into_bytes()),
+            Err(BadPem::Blank) => Err(BadFile::Empty),
+            // A file of certificates may also hold an encrypted key, which is not used.
+            Err(BadPem::Encrypted) => {
+                Ok(String::from_utf8_lossy(&bytes).replace('\u{feff}', "").into_bytes())
+            }
+            Err(why) => Err(BadFile::Pem(why)),
+        }
     };
     read().map_err(|why| bad(path, why))
 }

@@ -17,7 +17,6 @@
 mod authority;
 mod certificate;
 mod files;
-pub(crate) mod pem;
 mod reload;
 mod secret;
 mod trust;

@@ -169,7 +169,7 @@ pub(crate) fn login(option: &str, path: &Path) -> anyhow::Result<Vec<u8>> {
 
 fn roots(path: &Path) -> anyhow::Result<RootCertStore> {
     let mut roots = RootCertStore::empty();
-    let pem = String::from_utf8_lossy(&std::fs::read(path)?).replace('\u{feff}', "");
+    let pem = pem_text::restore(&std::fs::read(path)?)?;
     for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
         // The parser's error quotes a line of the file, which may be a whole key.
         roots.add(certificate.ok().context("the file is not valid PEM")?)?;

@@ -15,7 +15,6 @@ use rustls::sign::CertifiedKey;
 use rustls::{InconsistentKeys, RootCertStore};
 
 use super::certificate::reason;
-use super::pem;
 use super::secret::{self, Opened};
 
 /// The paths of a node's TLS files, all in PEM.
@@ -71,24 +70,9 @@ pub struct TlsError {
 /// The defect of a file.
 #[derive(Debug, thiserror::Error)]
 pub enum BadFile {
-    /// The file has no content.
-    #[error("the content is empty: check the command or template that provides it")]
-    Blank,
-    /// A PEM section has no end.
-    #[error("PEM section {number} has no END line: copy the whole file again")]
-    Cut {
-        /// The place of the section in the file, from 1.
-        number: usize,
-    },
-    /// A PEM section is not base64.
-    #[error("PEM section {number} is not valid base64: copy the whole file again")]
-    Damaged {
-        /// The place of the section in the file, from 1.
-        number: usize,
-    },
-    /// The key needs a passphrase.
-    #[error("the key is encrypted: remove the passphrase with `openssl pkey`")]
-    Encrypted,
+    /// The PEM text is damaged.
+    #[error(transparent)]
+    Pem(#[from] pem_text::BadPem),
     /// The file contains no certificate or key in PEM.
     #[error("the file contains no usable certificate or key: expected PEM")]
     Empty,
@@ -207,7 +191,9 @@ impl PeerTlsFiles {
         provider: &CryptoProvider,
     ) -> Result<(RootCertStore, CertifiedKey), TlsError> {
         let restore = |file, bytes| {
-            pem::restore(bytes).map(String::into_bytes).map_err(|why| self.bad(file, why))
+            pem_text::restore(bytes)
+                .map(String::into_bytes)
+                .map_err(|why| self.bad(file, why.into()))
         };
         if self.is_secret {
             let text = restore(TlsFile::Key, &bytes.key)?;

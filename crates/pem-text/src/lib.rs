@@ -6,16 +6,41 @@
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 
-use super::files::BadFile;
+/// The defect of a PEM text. No message quotes the text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum BadPem {
+    /// The file has no content.
+    #[error("the content is empty: check the command or template that provides it")]
+    Blank,
+    /// A PEM section has no end.
+    #[error("PEM section {number} has no END line: copy the whole file again")]
+    Cut {
+        /// The place of the section in the file, from 1.
+        number: usize,
+    },
+    /// A PEM section is not base64.
+    #[error("PEM section {number} is not valid base64: copy the whole file again")]
+    Damaged {
+        /// The place of the section in the file, from 1.
+        number: usize,
+    },
+    /// The key needs a passphrase.
+    #[error("the key is encrypted: remove the passphrase with `openssl pkey`")]
+    Encrypted,
+}
 
 /// Every section of `bytes`, in the strict form of RFC 7468 but with one line of base64. Sections
 /// that are commented out with `#` are left out.
 ///
 /// The text may be UTF-16, indented, on one line, written with `\n`, or encoded in base64 as a whole.
-pub(crate) fn restore(bytes: &[u8]) -> Result<String, BadFile> {
+///
+/// # Errors
+///
+/// If the text is empty, or a section is damaged or encrypted.
+pub fn restore(bytes: &[u8]) -> Result<String, BadPem> {
     let mut text = decode(bytes);
     if text.trim().is_empty() {
-        return Err(BadFile::Blank);
+        return Err(BadPem::Blank);
     }
     if !text.contains(BEGIN)
         && let Some(inner) = from_base64(&text)
@@ -32,19 +57,19 @@ pub(crate) fn restore(bytes: &[u8]) -> Result<String, BadFile> {
         if is_comment {
             continue;
         }
-        let (label, rest) = part.split_once(DASHES).ok_or(BadFile::Cut { number })?;
+        let (label, rest) = part.split_once(DASHES).ok_or(BadPem::Cut { number })?;
         let end = format!("{DASHES}END {label}{DASHES}");
-        let (body, after) = rest.split_once(&end).ok_or(BadFile::Cut { number })?;
+        let (body, after) = rest.split_once(&end).ok_or(BadPem::Cut { number })?;
         before = after;
         if body.trim_start().starts_with('#') {
             continue;
         }
         if label.starts_with("ENCRYPTED") || body.contains("ENCRYPTED") && body.contains(':') {
-            return Err(BadFile::Encrypted);
+            return Err(BadPem::Encrypted);
         }
         let body: String = body.split_whitespace().collect();
         if from_base64(&body).is_none() || !label.chars().all(is_in_label) {
-            return Err(BadFile::Damaged { number });
+            return Err(BadPem::Damaged { number });
         }
         restored.extend([BEGIN, label, DASHES, "\n", &body, "\n", &end, "\n"]);
     }
@@ -74,12 +99,20 @@ const DASHES: &str = "-----";
 
 #[cfg(test)]
 mod tests {
-    use super::super::Secrets;
     use super::*;
+
+    /// A text in the form of `node.secret`, whose base64 consists of `letter`.
+    fn secret(letter: &str) -> String {
+        let line = letter.repeat(63);
+        let section = |label| {
+            format!("{BEGIN}{label}{DASHES}\nM{line}\nM{line}\n{DASHES}END {label}{DASHES}\n")
+        };
+        format!("# The secret of a cluster.\n{}{}", section("CERTIFICATE"), section("PRIVATE KEY"))
+    }
 
     #[test]
     fn two_secrets_keep_their_meaning_in_every_form() {
-        let [one, other] = [(); 2].map(|()| Secrets::create().unwrap().node);
+        let [one, other] = ["a", "b"].map(secret);
         let text = format!("{one}{other}");
         let want = restore(text.as_bytes()).unwrap();
         assert_eq!(want.matches(BEGIN).count(), 4);
@@ -115,7 +148,7 @@ mod tests {
 
     #[test]
     fn no_cut_or_changed_byte_gives_a_text_that_changes_again() {
-        let text = Secrets::create().unwrap().node.into_bytes();
+        let text = secret("a").into_bytes();
         for at in 0..text.len() {
             let changed = b"#-\\ \n\0\xff".map(|it| [&text[..at], &[it], &text[at + 1..]].concat());
             for bytes in changed.iter().map(Vec::as_slice).chain([&text[..at], &text[at..]]) {
@@ -128,13 +161,13 @@ mod tests {
 
     #[test]
     fn a_damaged_section_is_never_skipped() {
-        let text = Secrets::create().unwrap().node;
+        let text = secret("a");
         let cause = |text: String| restore(text.as_bytes()).err().unwrap();
         let cut = &text[..text.len() - 40];
-        assert!(matches!(cause(cut.to_owned()), BadFile::Cut { number: 2 }));
-        assert!(matches!(cause(format!("{cut}{text}")), BadFile::Cut { number: 2 }));
-        assert!(matches!(cause(text.replace("\nM", "\n*")), BadFile::Damaged { number: 1 }));
-        assert!(matches!(cause(text.replace("PRIVATE", "ENCRYPTED PRIVATE")), BadFile::Encrypted));
-        assert!(matches!(cause(" \n".to_owned()), BadFile::Blank));
+        assert!(matches!(cause(cut.to_owned()), BadPem::Cut { number: 2 }));
+        assert!(matches!(cause(format!("{cut}{text}")), BadPem::Cut { number: 2 }));
+        assert!(matches!(cause(text.replace("\nM", "\n*")), BadPem::Damaged { number: 1 }));
+        assert!(matches!(cause(text.replace("PRIVATE", "ENCRYPTED PRIVATE")), BadPem::Encrypted));
+        assert!(matches!(cause(" \n".to_owned()), BadPem::Blank));
     }
 }
