@@ -119,7 +119,7 @@ class Operator(Reader):
         self.machines.held.clear()
         shell("kubectl rollout status statefulset/raftcached")
         self.client.stop()
-        print(f"     {self.client.replies} replies, {len(self.client.errors)} errors")
+        assert not self.client.errors, self.client.errors
         self.expect(image=NEW)
 
     def keep_the_name(self) -> None:

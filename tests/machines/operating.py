@@ -196,7 +196,7 @@ class Operator:
         # The running nodes must accept new connections, which prove only the new secret.
         self.kill("shop", "n3")
         self.start_node("n3")
-        self.start("shop", in_readme("agent").replace("agent.secret", "new/agent.secret"))
+        self.start("shop", in_readme("agent"))
         self.find("shop", "session")
         self.wait_whole()
         self.kill("shop")
@@ -223,7 +223,7 @@ class Operator:
         self.kill("shop", *servers)
 
     def back_up_and_restore(self) -> None:
-        page = "operating/backups.md"
+        page = "backups.md"
         self.until("n1", self.pages.take(page, "sudo raftcached backup"))
         self.until("n1", self.pages.take(page, "sudo raftcached restore --check"), "is intact")
         self.ask("n1", "flush_all", "OK")

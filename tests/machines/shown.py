@@ -44,7 +44,8 @@ ELSEWHERE = {
         "sudo systemctl ": "packages",
     },
     "operating/all-nodes-down.md": {"": "packages"},
-    "operating/backups.md": {"sudo systemctl ": "packages"},
+    "backups.md": {"sudo systemctl ": "packages"},
+    "operating/backup-is-old.md": {"sudo systemctl ": "packages"},
     "operating/certificate-expires.md": {
         "rm certs/": "cluster:operators_day",
         "raftcached cert issue ": "cluster:operators_day",

@@ -83,11 +83,13 @@ installed() {
 }
 
 backup_is_scheduled() {
-    typed operating/backups "sudo systemctl enable"
-    typed operating/backups "sudo systemctl start"
+    typed backups "sudo systemctl enable"
+    typed backups "sudo systemctl start"
     systemctl is-active raftcached-backup.timer
     ask 11211 "delete kept" | grep DELETED
     raftcached restore /var/lib/raftcached-backup/*.items
+    typed operating/backup-is-old "sudo systemctl start"
+    [ "$(find /var/lib/raftcached-backup -name '*.items' | wc -l)" = 2 ]
     has kept
 }
 

@@ -179,13 +179,15 @@ fn every_page_is_played() -> Result<()> {
         "shards.rs",
         "sick.rs",
         "../../monitoring/watch.py",
+        "../../packages/boots.sh",
     ]
     .map(|file| fs::read_to_string(root().join("tests/tests/cluster").join(file)));
     let played = played.into_iter().collect::<Result<String, _>>()?;
     for page in fs::read_dir(root().join("docs/operating"))? {
         let path = page?.path();
         let name = path.file_stem().context("a name")?.to_string_lossy().into_owned();
-        ensure!(played.contains(&format!("(\"{name}\")")), "nobody plays {name}");
+        let calls = [format!("(\"{name}\")"), format!("typed operating/{name} ")];
+        ensure!(calls.iter().any(|call| played.contains(call)), "nobody plays {name}");
     }
     Ok(())
 }
