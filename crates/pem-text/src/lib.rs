@@ -38,16 +38,11 @@ pub enum BadPem {
 ///
 /// If the text is empty, or a section is damaged or encrypted.
 pub fn restore(bytes: &[u8]) -> Result<String, BadPem> {
-    let mut text = decode(bytes);
+    let text = decode(bytes);
     if text.trim().is_empty() {
         return Err(BadPem::Blank);
     }
-    if !text.contains(BEGIN)
-        && let Some(inner) = from_base64(&text)
-    {
-        text = decode(&inner);
-    }
-    let text = text.replace("\\r", "\n").replace("\\n", "\n");
+    let text = unwrap_base64(&text);
     let mut parts = text.split(BEGIN);
     let (mut before, mut restored) = (parts.next().unwrap_or_default(), String::new());
     for (part, number) in parts.zip(1..) {
@@ -80,12 +75,49 @@ pub fn restore(bytes: &[u8]) -> Result<String, BadPem> {
 /// That also holds for a file to which text of another encoding was appended.
 fn decode(bytes: &[u8]) -> String {
     let bytes: Vec<_> = bytes.iter().copied().filter(|it| ![0, 0xfe, 0xff].contains(it)).collect();
-    String::from_utf8_lossy(&bytes).replace('\u{feff}', "")
+    let text = String::from_utf8_lossy(&bytes).replace('\u{feff}', "");
+    text.replace("\\r", "\n").replace("\\n", "\n")
+}
+
+/// Decodes each PEM file in `text` that is encoded in base64. A rotation appends one file to
+/// another, whatever their forms.
+fn unwrap_base64(mut text: &str) -> String {
+    let mut plain = String::new();
+    while let Some(first) = text.chars().next() {
+        let is_in_run = |it: char| is_base64(it) || it.is_whitespace();
+        let len = match first {
+            '#' => text.find(['\r', '\n']),
+            _ if is_in_run(first) => text.find(|it| !is_in_run(it)),
+            _ => Some(first.len_utf8()),
+        };
+        let (mut run, rest) = text.split_at(len.unwrap_or(text.len()));
+        text = rest;
+        if !is_in_run(first) || rest.starts_with("-----END") {
+            plain.push_str(run);
+            continue;
+        }
+        while !run.is_empty() {
+            // Padding ends a file.
+            let after = run.trim_start_matches(|it| it != '=');
+            let after = after.trim_start_matches(|it: char| it == '=' || it.is_whitespace());
+            let file = run.strip_suffix(after).unwrap_or(run);
+            match from_base64(file).map(|it| decode(&it)).filter(|it| it.contains(BEGIN)) {
+                Some(inner) => plain.extend(["\n", &inner, "\n"]),
+                None => plain.push_str(file),
+            }
+            run = after;
+        }
+    }
+    plain
+}
+
+fn is_base64(letter: char) -> bool {
+    letter.is_ascii_alphanumeric() || "+/=".contains(letter)
 }
 
 fn from_base64(text: &str) -> Option<Vec<u8>> {
     let text: String = text.split_whitespace().collect();
-    text.chars().all(|it| it.is_ascii_alphanumeric() || "+/=".contains(it)).then_some(())?;
+    text.chars().all(is_base64).then_some(())?;
     let section = format!("{BEGIN}CERTIFICATE{DASHES}\n{text}\n{DASHES}END CERTIFICATE{DASHES}\n");
     Some(CertificateDer::from_pem_slice(section.as_bytes()).ok()?.to_vec())
 }
@@ -144,6 +176,22 @@ mod tests {
     fn base64_of_the_whole_file_is_decoded() {
         let encoded = b"LS0tLS1CRUdJTiBYLS0tLS0K\nUVVKRAotLS0tLUVORCBYLS0tLS0K";
         assert_eq!(restore(encoded).unwrap(), "-----BEGIN X-----\nQUJD\n-----END X-----\n");
+    }
+
+    #[test]
+    fn files_in_base64_may_be_appended_to_any_other() {
+        let plain = "-----BEGIN X-----\nQUJD\n-----END X-----\n";
+        let forms = [
+            plain,
+            "# a comment\n-----BEGIN X-----\nQUJD\n-----END X-----",
+            "LS0tLS1CRUdJTiBYLS0tLS0KUVVKRAotLS0tLUVORCBYLS0tLS0K",
+            "LS0tLS1CRUdJTiBYLS0tLS0K\nUVVKRAotLS0tLUVORCBYLS0tLS0=\n",
+            "# a comment\nLS0tLS1CRUdJTiBYLS0tLS0KUVVKRAotLS0tLUVORCBYLS0tLS0KCg==",
+        ];
+        for (one, other) in forms.iter().flat_map(|one| forms.map(|other| (one, other))) {
+            let both = format!("{one}{other}");
+            assert_eq!(restore(both.as_bytes()), Ok(plain.repeat(2)), "{both}");
+        }
     }
 
     #[test]

@@ -338,7 +338,7 @@ fn what_cannot_be_used_is_named() {
         let error = ClientTls::load(options).unwrap_err().to_string();
         assert!(error.contains(want), "{want}: {error}");
     }
-    let indented = std::fs::read_to_string(ca.path("ca.crt")).unwrap().replace('\n', "\n  ");
+    let indented = fs::read_to_string(ca.path("ca.crt")).unwrap().replace('\n', "\n  ");
     assert!(ClientTls::load(with_ca(ca.file("indented", indented.as_bytes()))).is_ok());
     let none = TlsOptions { ca: None, ..good };
     assert!(ClientTls::load(none).is_ok());
