@@ -17,7 +17,7 @@ mod server;
 mod spool;
 
 use std::num::NonZeroUsize;
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, FileTypeExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
@@ -158,6 +158,12 @@ fn save(server: &mut Server, writer: &mut Writer, path: &Path) -> anyhow::Result
 pub(crate) fn restore(options: &RestoreOptions) -> anyhow::Result<u8> {
     let began = Instant::now();
     // Check the whole file first, so that a damaged file changes nothing.
+    let is_pipe = options.file.metadata().is_ok_and(|it| it.file_type().is_fifo());
+    anyhow::ensure!(
+        options.check || !is_pipe,
+        "{} is a pipe, and a backup is read twice: save it to a file first",
+        options.file.display()
+    );
     let Contents { count, live } = file::check(&options.file)?;
     if options.check {
         let file = options.file.display();
@@ -202,7 +208,12 @@ fn restore_batch(
     tally.expired +=
         batch.extract_if(.., |item| item.ends_at.is_some_and(|at| at <= now)).count() as u64;
     let writes: Vec<_> = batch.iter().map(|item| (item, Condition::Absent)).collect();
-    let stored = server.write(&writes)?;
+    let stored = server.write(&writes).with_context(|| {
+        format!(
+            "stopped after {} items; to restore the others, run the command again",
+            tally.stored
+        )
+    })?;
     batch.iter().zip(&stored).for_each(|(item, stored)| tally.count(&item.key, stored));
     batch.clear();
     Ok(())

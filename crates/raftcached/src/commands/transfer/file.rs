@@ -190,6 +190,9 @@ impl Reader {
         let hash = self.hash.digest();
         let is_whole = count == self.count && hash == u64::from_le_bytes(self.read()?);
         ensure!(is_whole, "{} is damaged", self.path.display());
+        // Other bytes after the end, such as the padding of a tape, hold no items.
+        let has_more = self.read::<{ MAGIC.len() }>().is_ok_and(|next| next == *MAGIC);
+        ensure!(!has_more, "{} holds several backups: restore each by itself", self.path.display());
         Ok(())
     }
 
@@ -268,6 +271,16 @@ mod tests {
         remove_abandoned(directory.path());
         assert!(!abandoned.exists());
         writer.finish().unwrap();
+    }
+
+    #[test]
+    fn a_second_backup_in_a_file_is_not_ignored() {
+        let fixture = &include_bytes!("file/version-1.items")[..];
+        let file = NamedTempFile::new().unwrap();
+        for (rest, is_accepted) in [(fixture, false), (&[0; 512], true)] {
+            std::fs::write(&file, [fixture, rest].concat()).unwrap();
+            assert_eq!(check(file.path()).is_ok(), is_accepted);
+        }
     }
 
     #[test]
