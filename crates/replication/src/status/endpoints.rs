@@ -65,8 +65,8 @@ fn refusal(all: &[Endpoint<'_>]) -> Option<(String, String)> {
         Some((
             format!("a new connection between {refusing} and {users} would fail"),
             format!(
-                "Secret or CA {secret} is used by {users}, but not trusted by {refusing}. Add it to \
-                 their files before any node or agent restarts."
+                "Secret or CA {secret} is used by {users}, but not trusted by {refusing}. Repeat the \
+                 steps of the rotation where they were left out, before any node or agent restarts."
             ),
         ))
     })

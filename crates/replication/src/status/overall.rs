@@ -94,8 +94,8 @@ impl ClusterStatus {
                 agents.map(|it| format!("agent {} ({})", it.name, it.address)).collect();
             (!agents.is_empty()).then(|| {
                 format!(
-                    "{} cannot reach {name} at {peer}: if this lasts, check the firewall; while \
-                     {name} leads, requests take a detour through a follower",
+                    "{} cannot reach {name} at {peer}: if this lasts, check the firewall and the \
+                     secret; while {name} leads, requests take a detour through a follower",
                     some_of(&agents)
                 )
             })
