@@ -30,6 +30,7 @@ use crate::commands::{
     top, transfer,
 };
 use crate::config::options::Options;
+use crate::config::secrets;
 use crate::failure::{EX_USAGE, Failure};
 use crate::run::{handover, process, service};
 use crate::streams::{STDERR, print_error};
@@ -113,8 +114,9 @@ fn run_command() -> ExitCode {
         Ok(status) => ExitCode::from(status),
         Err(failure) => {
             // `systemctl status` shows no log lines of an attempt that has ended.
-            service::status(&failure.to_string());
-            print_error(format_args!("raftcached: {failure}"));
+            let message = secrets::hide_logins(&failure.to_string());
+            service::status(&message);
+            print_error(format_args!("raftcached: {message}"));
             ExitCode::from(failure.status)
         }
     }
@@ -139,8 +141,10 @@ fn abort_on_panic() {
 /// Prints clap's message and chooses the exit status: 0 for help and version, memcached's 64 for a
 /// bad option of a node, and 2 for the operator's tools, because monitoring systems do not know 64.
 fn refused(error: &clap::Error, words: &[OsString]) -> ExitCode {
-    if error.use_stderr() && !std::io::stderr().is_terminal() {
-        STDERR.print(error.to_string().as_bytes());
+    let text = error.to_string();
+    let hidden = secrets::hide_logins(&text);
+    if error.use_stderr() && (hidden != text || !std::io::stderr().is_terminal()) {
+        STDERR.print(hidden.as_bytes());
     } else {
         // Clap adds colours. Printing fails only if the stream is closed.
         let _ = error.print();

@@ -109,6 +109,7 @@ fn a_secret_loads_as_people_pass_it() -> Result<()> {
         "tr '\\n' ' ' <two",
         "base64 two",
         "base64 -w0 two",
+        "{ base64 -w0 a/node.secret; base64 b/node.secret; }",
         "iconv -t UTF-16 two",
         "awk '{ printf \"%s\\\\n\", $0 }' two",
     ] {
@@ -135,6 +136,22 @@ fn a_secret_loads_as_people_pass_it() -> Result<()> {
     let status = fleet.run(&format!("status --cluster 127.0.0.1:{}", fleet.admin_port(0)))?;
     status.check(0, "is trusted by all, and used by none")?;
     fleet.finish()
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn no_error_quotes_a_login() -> Result<()> {
+    let fleet = Fleet::new(1)?;
+    for words in [
+        "restore --check ",
+        "server --check --config=",
+        "server --check -m ",
+        "server --check -Z -o ssl_chain_cert=",
+    ] {
+        let said = shell(fleet.dir(), &format!("! $R {words}alice:Hunter2x 2>&1"))?;
+        ensure!(said.contains("alice:...") && !said.contains("Hunter2x"), "{said}");
+    }
+    Ok(())
 }
 
 /// The command of a numbered step in the manual.

@@ -2,9 +2,12 @@
 //!
 //! Messages name the value that is wrong, and they end up in logs that many people read. So a value
 //! that holds a secret is refused where it enters, from the command line, the environment or a file,
-//! and the code behind that point may print any option.
+//! and the code behind that point may print any option. A value such as `a:secret` may also be the
+//! name of a new file, so it is accepted, and hidden if an error quotes it.
 
+use std::ffi::OsString;
 use std::path::Path;
+use std::sync::LazyLock;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
@@ -61,6 +64,34 @@ pub(crate) fn up_to_colon(word: &str) -> String {
     word.split_once(':').map_or_else(|| word.to_owned(), |(start, _)| format!("{start}:..."))
 }
 
+/// Shortens each `user:password` of this process's options and variables in an error message.
+pub(crate) fn hide_logins(message: &str) -> String {
+    static LOGINS: LazyLock<Vec<String>> = LazyLock::new(|| {
+        let is_ours = |name: &OsString| name.to_string_lossy().starts_with("RAFTCACHED_");
+        let variables = std::env::vars_os().filter(|(name, _)| is_ours(name)).map(|it| it.1);
+        let words = std::env::args_os().chain(variables);
+        words.flat_map(|word| logins_in(&word.to_string_lossy())).collect()
+    });
+    let hide = |message: String, login: &String| message.replace(login, &up_to_colon(login));
+    LOGINS.iter().fold(message.to_owned(), hide)
+}
+
+/// The parts of a word that look like `user:password`, and not like an address, a time or a file.
+fn logins_in(word: &str) -> Vec<String> {
+    let is_login = |part: &&str| {
+        part.split_once(':').is_some_and(|(user, password)| {
+            !user.is_empty()
+                && !user.contains(['/', '['])
+                && PASSWORD_LEN_MIN <= password.len()
+                && password.contains(char::is_alphabetic)
+                && !password.starts_with('/')
+                && !password.contains(':')
+                && !Path::new(part).exists()
+        })
+    };
+    word.split(['=', ',']).filter(is_login).map(str::to_owned).collect()
+}
+
 /// Removes secrets from an error of clap, which quotes the argument that it refuses.
 pub(crate) fn conceal(mut error: clap::Error) -> clap::Error {
     let part = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
@@ -90,6 +121,8 @@ pub(crate) fn refusal(source: &str) -> String {
 const CONCEALED: &str = "seems to hold a key or a password, so its value is not shown";
 const ADVICE: &str = "keep secrets in files, and give their paths to the options for them";
 const PEM_LINE_LEN: usize = 64;
+/// A shorter text after a colon is taken for a mistyped port.
+const PASSWORD_LEN_MIN: usize = 6;
 
 #[cfg(test)]
 mod tests {
@@ -115,6 +148,16 @@ mod tests {
             "ECDHE-ECDSA-AES128-GCM-SHA256:ECDHE-RSA-AES128-GCM-SHA256:TLS_AES_256_GCM_SHA384",
         ] {
             assert!(!has_key(text), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_login_is_told_from_addresses_and_paths() {
+        for word in ["alice:Hunter2x", "--config=alice:Hunter2x", "a=b,c=alice:Hunter2x,d"] {
+            assert_eq!(logins_in(word), ["alice:Hunter2x"]);
+        }
+        for word in ["n1:21211", "n1:1121x", "[fe80::1]:11211", "tcp://memcached", "a/b:backups"] {
+            assert!(logins_in(word).is_empty(), "{word}");
         }
     }
 
