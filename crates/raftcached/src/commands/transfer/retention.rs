@@ -13,7 +13,7 @@ use crate::streams::{print_error, print_line};
 
 /// Fails unless a backup of `count` items may replace the file at `path`, if there is one.
 pub(super) fn check_replace(path: &Path, count: u64) -> anyhow::Result<()> {
-    // Nothing can be restored from a file that fails the check.
+    // A missing, damaged or foreign file counts as empty, so it may be replaced.
     let live = file::check(path).map_or(0, |contents| contents.live);
     ensure!(
         !is_far_larger(live, count),
