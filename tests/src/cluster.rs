@@ -1,7 +1,7 @@
 //! A cluster of nodes that are all started in the same way.
 
 use std::collections::BTreeSet;
-use std::ops::Deref;
+use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -26,6 +26,12 @@ impl Deref for Cluster {
     }
 }
 
+impl DerefMut for Cluster {
+    fn deref_mut(&mut self) -> &mut Fleet {
+        &mut self.fleet
+    }
+}
+
 impl Cluster {
     /// Starts `nodes` nodes with default options and waits until they are healthy.
     ///
@@ -45,9 +51,6 @@ impl Cluster {
         let mut fleet = Fleet::new(options.nodes)?;
         if let Some(binary) = &options.binary {
             fleet.binary.clone_from(binary);
-        }
-        for (node, port) in options.peer_ports.iter().enumerate() {
-            fleet.set_peer(node, &format!("127.0.0.1:{port}"))?;
         }
         let certificates = match options.peer_tls {
             true => Some(Certificates::init(&fleet.dir().join("certificates"))?),

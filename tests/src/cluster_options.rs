@@ -13,8 +13,6 @@ pub struct ClusterOptions {
     pub args: String,
     /// Whether the nodes have certificates and speak TLS to each other.
     pub peer_tls: bool,
-    /// Ports for peers of the first nodes; the others get free ones.
-    pub peer_ports: Vec<u16>,
     /// Gives every node a data directory with this `--durability`; `None` keeps all data in memory.
     pub data: Option<Durability>,
     /// Data directories of the first nodes; the others get one in the cluster's own directory.
@@ -42,7 +40,7 @@ impl Durability {
 
 impl Default for ClusterOptions {
     fn default() -> Self {
-        let (args, peer_ports, data_dirs) = Default::default();
-        Self { nodes: 3, binary: None, args, peer_tls: false, peer_ports, data: None, data_dirs }
+        let (args, data_dirs) = Default::default();
+        Self { nodes: 3, binary: None, args, peer_tls: false, data: None, data_dirs }
     }
 }

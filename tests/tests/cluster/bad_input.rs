@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Cluster, ClusterOptions, Fleet, Process, Rng, StockMemcached, TextClient, Undisturbed, alone,
-    binary, free_port, http, lacks, pause, seed, wait_for,
+    Cluster, ClusterOptions, Durability, Fleet, Process, Rng, StockMemcached, TextClient,
+    Undisturbed, alone, binary, free_port, http, lacks, pause, seed, wait_for,
 };
 
 /// Method: every input is sent to a node and to stock memcached, followed by `version`; all lines
@@ -499,6 +499,9 @@ fn refused(cluster: &Cluster, name: &str, options: &str) -> Result<(i32, String)
 /// Method: n3 of the first cluster dies, and a node of a second cluster takes its peer address. The
 /// first cluster now talks to a stranger: neither may learn a term, a member or an item from the
 /// other, and once the stranger has gone n3 must find its own cluster again.
+///
+/// The stranger moves there with its data directory. A node that came blank would be invited as the
+/// successor of n3 while its own cluster forms.
 #[test]
 #[ignore = "run by tests/run"]
 fn a_node_of_another_cluster_is_refused() -> Result<()> {
@@ -508,9 +511,13 @@ fn a_node_of_another_cluster_is_refused() -> Result<()> {
     first.kill(2)?;
     let steady = Undisturbed::now();
     let first_terms = first.status(first.leader()?)?.terms();
-    let peer_ports = vec![first.peer(2).rsplit(':').next().context("a port")?.parse()?];
-    let second = Cluster::start_with(ClusterOptions { peer_ports, ..ClusterOptions::default() })?;
+    let data = Some(Durability::Os);
+    let mut second = Cluster::start_with(ClusterOptions { data, ..ClusterOptions::default() })?;
     TextClient::connect(second.client_port(0))?.set("whose", 0, 0, b"second")?;
+    second.kill(0)?;
+    second.set_peer(0, &first.peer(2))?;
+    second.restart(0)?;
+    second.wait_healthy(Duration::from_secs(30)).context("the second cluster after the move")?;
     let second_terms = second.status(0)?.terms();
 
     // Long enough for many election timeouts and attempts to reach the address.
