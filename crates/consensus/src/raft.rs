@@ -27,7 +27,6 @@ mod reversions;
 mod runtime;
 pub mod serve;
 mod snapshots;
-mod stall;
 pub mod state_machine;
 pub mod storage;
 pub(crate) mod types;

@@ -102,9 +102,10 @@ impl Timing {
         self.at_least(300)
     }
 
-    /// An append stream is given up when a small append has had no reply for so long.
+    /// An append stream is given up when an append has made no progress for so long. TCP sends a
+    /// lost packet for the fifth time after 3 s; its next pause would outlast the operation budget.
     pub fn stalled(&self) -> Duration {
-        self.at_least(5000)
+        self.at_least(3000)
     }
 
     /// The timeout of a vote request, including the syncs on both sides.

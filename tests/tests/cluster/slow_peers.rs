@@ -11,7 +11,7 @@ use anyhow::{Result, ensure};
 use cluster_tests::{Fleet, Rng, TextClient, alone, wait_for};
 
 /// Method: the connection that carries a certain value swallows everything from then on, while
-/// keep-alives still come back on it.
+/// keep-alives still come back on it. Large values follow, which must not prolong the wait.
 #[test]
 #[ignore = "run by tests/run"]
 fn a_stuck_append_stream_is_replaced() -> Result<()> {
@@ -20,7 +20,13 @@ fn a_stuck_append_stream_is_replaced() -> Result<()> {
     let proxy = join_through_proxy(&fleet)?;
     fleet.wait_members(&[0, 1], SOON)?;
     let mut client = TextClient::connect(fleet.client_port(0))?;
-    wait_for("a write", SOON, || Ok(client.set("session", 0, 0, POISON)?))?;
+    let large = [POISON, &Rng::new(1).bytes(900_000)].concat();
+    thread::scope(|scope| {
+        // Without the follower there is no quorum, so the outcomes of these writes are unknown.
+        let write = || TextClient::connect(fleet.client_port(0))?.set("large", 0, 0, &large);
+        drop([scope.spawn(write), scope.spawn(write)].map(|writer| writer.join()));
+    });
+    wait_for("a write", SOON / 2, || Ok(client.set("session", 0, 0, b"small")?))?;
     ensure!(proxy.has_stuck.load(Ordering::SeqCst), "no connection was stuck");
     fleet.finish()
 }

@@ -75,7 +75,7 @@ impl ListStream {
     /// Needs no timeout, because the connection fails when the replica sends no keep-alives.
     async fn next(&mut self) -> Result<Option<Page>, Unavailable> {
         self.exchange.send(self.request);
-        let reply = self.exchange.reply(|| ()).await.ok().flatten().ok_or(Unavailable::Timeout)?;
+        let reply = self.exchange.reply().await.ok().flatten().ok_or(Unavailable::Timeout)?;
         if reply.page.is_empty() {
             return Ok(None);
         }

@@ -13,22 +13,28 @@
 
 #![expect(clippy::result_large_err, reason = "openraft defines the error type")]
 
+use std::future::poll_fn;
+
 use futures_util::{Stream, StreamExt};
 use tokio::time::Instant;
 use transport::env::alarm::{Alarm, ring};
 use transport::pb;
-use transport::peer::exchange::Exchange;
+use transport::peer::channels::versions;
+use transport::peer::exchange::{Exchange, Heard};
 use transport::peer::member::ReplicaId;
+use transport::peer::version::Versions;
 
 use crate::raft::network::{AppendResult, Network, Outrun, RpcError, refused, unreachable};
 use crate::raft::types::AppendRequest;
 
 mod lag;
 pub mod registry;
+mod stall;
 mod window;
 
 use lag::Lag;
 use registry::Registration;
+use stall::{Stall, Stalled};
 use window::Window;
 
 /// A stream to a follower that answers.
@@ -38,6 +44,7 @@ pub(super) struct AppendStream<S> {
     registration: Registration,
     window: Window,
     lag: Lag,
+    stall: Stall,
     alarm: Alarm,
     /// openraft's requests; `None` after the last one.
     input: Option<S>,
@@ -48,9 +55,10 @@ type Appends = Exchange<pb::AppendRequest, pb::AppendReply>;
 
 /// The event that woke the loop.
 enum Event {
-    Reply(Option<Result<pb::AppendReply, tonic::Status>>),
+    Heard(Result<Option<Heard<pb::AppendReply>>, tonic::Status>),
     Request(Option<AppendRequest>),
     Outrun,
+    Stalled,
     /// A pause is over: a held message may leave, or raft may be asked again.
     Released,
 }
@@ -83,7 +91,9 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
         };
         messages.into_iter().for_each(|message| exchange.send(message));
         let (input, alarm) = (Some(input), Alarm::coarse());
-        Ok(Self { network, target, registration, window, lag, alarm, input, exchange })
+        let reports = versions(exchange.metadata()).is_some_and(|it| Versions::REPORTS <= it.max);
+        let stall = Stall::new(network.channels.timing.stalled(), reports);
+        Ok(Self { network, target, registration, window, lag, stall, alarm, input, exchange })
     }
 
     /// The next result, and the stream unless it is given up.
@@ -98,7 +108,15 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
                 stream.exchange.finish();
             }
             let reply = match stream.event().await {
-                Event::Reply(reply) => reply?,
+                Event::Heard(heard) => match heard.transpose()? {
+                    Ok(Heard::Reply(reply)) => Ok(reply),
+                    Ok(Heard::Progress) => {
+                        stream.stall.note_progress();
+                        stream.registration.streams.progress.note(Instant::now());
+                        continue;
+                    }
+                    Err(status) => Err(status),
+                },
                 Event::Request(Some(request)) => {
                     stream.lag.send(&request, &stream.network.leading.catch_ups, stream.target);
                     stream.window.offer(request);
@@ -111,7 +129,9 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
                 }
                 Event::Released => continue,
                 Event::Outrun => return Some((Err(unreachable(Outrun).into()), None)),
+                Event::Stalled => return Some((Err(unreachable(Stalled).into()), None)),
             };
+            stream.stall.note_progress();
             let answered = stream.window.answered();
             answered.into_iter().for_each(|it| stream.network.vitals.note(it.sent_at.elapsed()));
             let result = reply
@@ -127,7 +147,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
     }
 
     async fn event(&mut self) -> Event {
-        let Self { window, alarm, input, exchange, registration, .. } = self;
+        let Self { window, stall, alarm, input, exchange, registration, .. } = self;
         let (now, urgent) = (Instant::now(), registration.streams.urgent());
         let (waits, rests_until) = (window.waits(now, urgent), window.rests_until(now, urgent));
         let streams = std::sync::Arc::clone(&registration.streams);
@@ -153,12 +173,11 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
         };
         tokio::select! {
             biased;
-            reply = exchange.reply(|| streams.progress.note(Instant::now())) => {
-                Event::Reply(reply.transpose())
-            }
+            heard = poll_fn(|context| exchange.poll_next(context)) => Event::Heard(heard),
             () = registration.outrun() => Event::Outrun,
             request = request => Event::Request(request),
             () = released => Event::Released,
+            () = poll_fn(|context| stall.poll(window.oldest_len(), context)) => Event::Stalled,
         }
     }
 }

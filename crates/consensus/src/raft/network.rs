@@ -42,7 +42,6 @@ use crate::raft::probe::skip_known_entries;
 use crate::raft::reversions::fence;
 use crate::raft::runtime::extend_limit;
 use crate::raft::snapshots;
-use crate::raft::stall::Unanswered;
 use crate::raft::storage::log::ReplicaLog;
 use crate::raft::types::{AppendRequest, Snapshot, SnapshotData, TypeConfig, Vote};
 use crate::raft::vitals::Vitals;
@@ -206,15 +205,11 @@ impl Link {
     /// Connecting earlier would skip the backoff and retry thousands of times a second.
     async fn replicate<S>(
         &mut self,
-        input: S,
-        option: &RPCOption,
+        mut input: S,
     ) -> Result<BoxStream<'static, AppendResult>, RpcError>
     where
         S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
     {
-        let unanswered = Unanswered::default();
-        let sent = unanswered.clone();
-        let mut input = input.inspect(move |request| sent.note(request));
         let Some(mut first) = input.next().await else {
             return Ok(Box::pin(stream::empty()));
         };
@@ -231,12 +226,10 @@ impl Link {
         let dial = Dial { throttle: Some(throttle), ..channels.dial_to(&self.peer()) };
         let connect = Exchange::open(&pb::APPEND, dial, self.envelope(), channels.patience);
         let open = AppendStream::open(self.network.clone(), self.target, first, input, connect);
-        let limit = option.soft_ttl().max(self.network.channels.timing.stalled());
-        let open = tokio::time::timeout(limit, open).await.map_err(unreachable)??;
-        let replies = Box::pin(stream::unfold(Some(open), AppendStream::next));
+        let replies = stream::unfold(Some(open.await?), AppendStream::next);
         #[expect(clippy::result_large_err, reason = "openraft defines the error type")]
         let fenced = move |reply| fence().map_err(|error| unreachable(error).into()).and(reply);
-        Ok(Box::pin(unanswered.watch(replies, limit).map(fenced)))
+        Ok(Box::pin(replies.map(fenced)))
     }
 
     /// Sends one heartbeat on the persistent stream.
@@ -282,14 +275,14 @@ impl RaftNetworkV2<TypeConfig> for Link {
     fn stream_append<'s, S>(
         &'s mut self,
         mut input: S,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> BoxFuture<'s, Result<BoxStream<'s, AppendResult>, RpcError>>
     where
         S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
             if self.purpose != Purpose::Heartbeat {
-                let replies: BoxStream<'s, _> = self.replicate(input, &option).await?;
+                let replies: BoxStream<'s, _> = self.replicate(input).await?;
                 return Ok(replies);
             }
             let Some(request) = input.next().await else {

@@ -21,7 +21,7 @@ use tonic::{Request, Response, Status};
 use transport::env::fatal::Fatal;
 use transport::pb;
 use transport::peer::call::Messages;
-use transport::peer::channels::CalledBy;
+use transport::peer::channels::{CalledBy, write_versions};
 use transport::peer::member::{InvalidMessage, ReplicaId};
 use transport::peer::refusals::RefusalKind;
 
@@ -111,7 +111,9 @@ impl RaftService {
             }
             Err(error) => Err(fatal(error)),
         });
-        Ok(Response::new(replies))
+        let mut response = Response::new(replies);
+        write_versions(response.metadata_mut());
+        Ok(response)
     }
 
     /// Answers whether this replica would grant a vote, without changing its term.

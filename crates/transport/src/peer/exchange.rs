@@ -187,10 +187,10 @@ impl<Q: Message, R: Message + Default> Exchange<Q, R> {
     /// # Errors
     ///
     /// The callee's error, or that of the connection.
-    pub async fn reply(&mut self, mut on_progress: impl FnMut()) -> Result<Option<R>, Status> {
+    pub async fn reply(&mut self) -> Result<Option<R>, Status> {
         loop {
             match poll_fn(|context| self.poll_next(context)).await? {
-                Some(Heard::Progress) => on_progress(),
+                Some(Heard::Progress) => {}
                 Some(Heard::Reply(reply)) => return Ok(Some(reply)),
                 None => return Ok(None),
             }

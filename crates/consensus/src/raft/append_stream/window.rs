@@ -81,6 +81,11 @@ impl Window {
         self.unanswered.front().map(|(message, _)| message.sent_at)
     }
 
+    /// The bytes that the oldest message without an answer takes of the window.
+    pub(super) fn oldest_len(&self) -> Option<usize> {
+        self.unanswered.front().map(|(_, len)| *len)
+    }
+
     /// Ends the hold, for when no later request is expected to replace the held request.
     pub(super) fn release(&mut self) {
         self.is_held = false;

@@ -19,6 +19,7 @@ use transport::peer::frames::framed;
 use transport::peer::member::Peer;
 use transport::peer::own_call::{Outbound, OwnCall};
 use transport::peer::stream::Caller;
+use transport::peer::version::Versions;
 
 use super::{ClusterService, is_agent};
 
@@ -116,7 +117,8 @@ impl ClusterService {
         let channels = self.reporter.outside();
         let dial = channels.dial_to(&leader.member);
         let connection = Connection::open(dial, &metadata, channels.patience).await?;
-        if is_restricted && versions(&connection.metadata).is_none_or(|theirs| theirs.max < 5) {
+        let is_old = versions(&connection.metadata).is_none_or(|it| it.max < Versions::RELAYS);
+        if is_restricted && is_old {
             return Err(Status::failed_precondition("the leader is too old for a relayed agent"));
         }
         Ok((connection, permit))
