@@ -134,16 +134,13 @@ impl<Q: Message, R: Message + Default> Exchange<Q, R> {
     /// Sends the queued requests.
     pub fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
         let Connection { stream, writer, .. } = &mut self.connection;
-        loop {
+        while !(self.unsent.is_empty() && writer.is_flushed()) {
             while writer.has_room()
                 && let Some(request) = self.unsent.pop_front()
             {
                 writer.put(&request);
             }
             ready!(writer.poll_flush(stream, context)).map_err(broken)?;
-            if self.unsent.is_empty() {
-                break;
-            }
         }
         if self.sending == Sending::Ending {
             ready!(Pin::new(stream).poll_shutdown(context)).map_err(broken)?;

@@ -144,6 +144,12 @@ impl Writer {
         self.buffer.is_empty()
     }
 
+    /// Whether the connection has taken all frames.
+    #[inline]
+    pub(crate) fn is_flushed(&self) -> bool {
+        self.buffer.is_empty() && !self.is_unflushed
+    }
+
     pub(crate) fn put(&mut self, message: &impl Message) {
         frame_into(message, &mut self.buffer);
     }

@@ -96,6 +96,10 @@ impl ClusterService {
             self.members.check_own_links().await;
         }
         let mut reply = self.reporter.own();
+        if !request.agent.is_empty() {
+            // They are half of the reply, and only members compare them.
+            reply.digests.clear();
+        }
         if !request.standby.is_empty() && !is_restricted {
             reply.calls_standby_up = self.members.has_vote_for(&request.standby);
         }
