@@ -174,6 +174,7 @@ impl Lookout {
         }
         let Some(node) = outside.nodes.get(key) else { return };
         (node.is_asked, node.speaks) = (false, speaks.or(node.speaks));
+        node.took = outside.now - asked_at;
         // A node whose streams carry messages is only slow to answer polls.
         if health != NodeHealth::Silent || node.heard_at < Some(asked_at) || node.said.is_none() {
             let before = node.said.take();

@@ -36,6 +36,8 @@ pub(super) struct Node {
     /// When the last poll began, and whether it is under way.
     pub(super) asked_at: Option<Instant>,
     pub(super) is_asked: bool,
+    /// How long the last poll that has ended took.
+    pub(super) took: Duration,
     /// Whether something has happened since then that the node may know more about.
     pub(super) is_doubted: bool,
     /// The id and the newest peer protocol of the last reply; 0 for a protocol before 5.
@@ -138,6 +140,15 @@ impl Nodes {
         Pauses { longest, is_idle }
     }
 
+    /// The time by which the node's last reply was late. It puts off polls and repeated reads, so
+    /// that endpoints ask an overloaded node less, not more. News of another leader is late by one
+    /// pause at worst, and only if all nodes are slow.
+    pub(super) fn slowness(&self, node: &Node) -> Duration {
+        let has_replied = node.health().is_some_and(|health| health != NodeHealth::Silent);
+        let late = if has_replied { node.took.saturating_sub(LATE_AFTER) } else { Duration::ZERO };
+        late.min(self.pauses(node, false).longest)
+    }
+
     /// When `node` may get a request; `None`: not before a poll has changed its record.
     pub(super) fn due(&self, node: &Node, is_idle: bool, now: Instant) -> Option<Instant> {
         let due = || node.backoff.due(self.pauses(node, is_idle)).unwrap_or(now);
@@ -182,3 +193,6 @@ impl Nodes {
         Some((route, relay.map_or(leader, |(node, _)| node)))
     }
 }
+
+/// A healthy node answers sooner, even a poll that waits for the next leader.
+pub(super) const LATE_AFTER: Duration = Duration::from_millis(100);

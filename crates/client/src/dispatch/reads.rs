@@ -13,7 +13,7 @@ use transport::forward::message::Reply;
 use transport::pb;
 use transport::peer::member::ReplicaId;
 
-use super::nodes::NodeKey;
+use super::nodes::{LATE_AFTER, NodeKey};
 use super::outside::Outside;
 use super::{Action, StreamEvent, StreamId};
 use crate::read::fetcher::Fetcher;
@@ -139,9 +139,9 @@ impl Request {
         let Outside { now, timing, nodes, timers, .. } = outside;
         let (now, budget, is_new_term) = (*now, timing.budget, self.term != nodes.term);
         // A lost packet holds a transfer up for hundreds of milliseconds.
-        let patience = if is_new_term { ASK_ANOTHER_AFTER } else { budget / 2 };
+        let patience = if is_new_term { LATE_AFTER } else { budget / 2 };
         if self.attempts.iter().any(|(_, progress)| progress.is_within(patience, now)) {
-            self.ask_at = now + ASK_ANOTHER_AFTER;
+            self.ask_at = now + LATE_AFTER;
         } else if is_new_term {
             self.ask_at = now;
         }
@@ -151,7 +151,12 @@ impl Request {
         }
         let is_new = |node: NodeKey| self.attempts.iter().all(|(stream, _)| stream.node != node);
         let mut replicas = nodes.replicas().filter(|(node, _)| is_new(node.key));
-        let next = replicas.find(|(node, _)| match nodes.due(node, false, now) {
+        // While another replica may still answer, a slow one is asked only well after its own
+        // usual time, because the attempt that loses costs a connection.
+        let has_hope = !self.attempts.is_empty() && !is_new_term;
+        let put_off = |node| has_hope.then(|| self.ask_at + 2 * nodes.slowness(node));
+        let due = |node| Some(nodes.due(node, false, now)?.max(put_off(node).unwrap_or(now)));
+        let next = replicas.find(|(node, _)| match due(node) {
             Some(due) if now < due => {
                 timers.wake_at(due);
                 false
@@ -172,14 +177,11 @@ impl Request {
             None => outside.open(node, |id| Action::OpenRead(id, peer)),
         };
         self.attempts.push((Stream { id, node, replica }, Progress::renewing(budget)));
-        // A large reply is costly to ask for twice.
-        self.ask_at = now + if self.round.is_large() { budget / 4 } else { ASK_ANOTHER_AFTER };
+        // A link that drops packets times out much later. A large reply is costly to ask for twice.
+        self.ask_at = now + if self.round.is_large() { budget / 4 } else { LATE_AFTER };
         outside.timers.wake_at(self.ask_at);
     }
 }
 
-/// Another replica is asked after this time, because a link that drops packets times out much
-/// later.
-const ASK_ANOTHER_AFTER: Duration = Duration::from_millis(100);
 /// All idle streams but one are closed after this time, because each is a connection to a node.
 const IDLE_MAX: Duration = Duration::from_secs(2);

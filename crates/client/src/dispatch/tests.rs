@@ -37,6 +37,8 @@ enum Node {
     Killed,
     /// A firewall drops its packets.
     Dropped,
+    /// It needs this long for a poll or a new stream.
+    Slow(Duration),
 }
 
 /// A dispatcher, and a cluster that replies to its polls and opens its streams. The test replies to
@@ -59,6 +61,8 @@ struct Script {
     /// The requests that have arrived, and that the test has not taken yet.
     sent: Vec<(StreamId, ReplicaId, Request)>,
     asked: Vec<(StreamId, ReplicaId)>,
+    /// How often the dispatcher's own timer has woken it.
+    wake_ups: usize,
     /// The times at which a new connection was tried, and all polls.
     connections: Vec<Instant>,
     polls: Vec<(Instant, ReplicaId)>,
@@ -134,6 +138,7 @@ impl Script {
             later: Vec::new(),
             sent: Vec::new(),
             asked: Vec::new(),
+            wake_ups: 0,
             connections: Vec::new(),
             polls: Vec::new(),
         };
@@ -184,23 +189,28 @@ impl Script {
     }
 
     fn open(&mut self, stream: StreamId, id: ReplicaId) -> Option<Event> {
-        if self.state(id) == Node::Up {
+        if matches!(self.state(id), Node::Up | Node::Slow(_)) {
             self.connections.push(self.now);
             self.streams.push((stream, id));
         }
         let greeting = Greeting { clock: Some(UnixMillis(1_000_000)), takes_uploads: true };
         let [opened, broken] = [StreamEvent::Opened(greeting), StreamEvent::Broken]
             .map(|it| Event::Stream(stream, it));
-        self.call(id, opened, broken, ms(1000))
+        self.call(id, opened, broken, ms(2000))
     }
 
     fn call(&mut self, id: ReplicaId, up: Event, down: Event, limit: Duration) -> Option<Event> {
-        self.connections.extend((self.state(id) != Node::Up).then_some(self.now));
-        match self.state(id) {
-            Node::Up => return Some(up),
-            Node::Killed => return Some(down),
-            Node::Dropped => self.later.push((self.now + limit, down)),
+        let (after, event, has_failed) = match self.state(id) {
+            Node::Up => (Duration::ZERO, up, false),
+            Node::Slow(delay) if delay < limit => (delay, up, false),
+            Node::Killed => (Duration::ZERO, down, true),
+            Node::Dropped | Node::Slow(_) => (limit, down, true),
+        };
+        self.connections.extend(has_failed.then_some(self.now));
+        if after.is_zero() {
+            return Some(event);
         }
+        self.later.push((self.now + after, event));
         None
     }
 
@@ -227,6 +237,7 @@ impl Script {
             assert!(next.is_none_or(|next| self.now < next), "a deadline has passed already");
             self.jump(next.unwrap_or(end).min(end) - self.now).await;
             let now = self.now;
+            self.wake_ups += usize::from(hold == Some(now) || other == Some(now));
             for (_, event) in self.later.extract_if(.., |it| it.0 <= now).collect::<Vec<_>>() {
                 self.dispatcher.handle(event, now);
             }

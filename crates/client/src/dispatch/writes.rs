@@ -57,8 +57,6 @@ pub(super) struct Batches {
     /// When the newest batch was numbered, and for which cluster.
     numbered_at: Instant,
     numbered_for: u64,
-    /// When to look for late batches next.
-    expire_at: Instant,
     /// Since when batches have waited for a stream.
     blocked_since: Option<Instant>,
 }
@@ -102,7 +100,6 @@ impl Batches {
             takes_uploads: false,
             numbered_at: now,
             numbered_for: 0,
-            expire_at: now,
             blocked_since: None,
         }
     }
@@ -139,15 +136,16 @@ impl Batches {
     /// `is_busy` is the opposite of [`Batches::is_idle`].
     pub(super) fn advance(&mut self, is_busy: bool, outside: &mut Outside) {
         // After a pause of the process, this comes before anything is sent.
-        if is_busy && self.expire_at <= outside.now {
+        if is_busy {
             self.expire(outside);
         }
         self.line.follow_leader(!is_busy, outside);
         let is_blocked = is_busy && self.line.open().is_none();
         self.blocked_since = is_blocked.then(|| self.blocked_since.unwrap_or(outside.now));
         if is_busy {
-            outside.timers.wake_at(self.expire_at);
             self.send_all(outside);
+            let deadline = self.next_deadline(outside.timing.budget);
+            deadline.into_iter().for_each(|at| outside.timers.wake_at(at));
         }
     }
 
@@ -246,11 +244,20 @@ impl Batches {
         }
     }
 
-    /// Fails all batches that have waited longer than the budget.
+    /// When the budget of the oldest batch without an answer runs out.
+    fn next_deadline(&self, budget: Duration) -> Option<Instant> {
+        let unanswered = self.in_flight.iter().filter(|batch| !batch.done).map(|batch| batch.born);
+        let unnumbered = self.large.iter().map(|batch| batch.born).chain(self.batcher.oldest());
+        unanswered.chain(unnumbered).min().map(|born| self.batcher.progress.renew(born) + budget)
+    }
+
+    /// Fails all batches that have used up their budget.
     fn expire(&mut self, outside: &mut Outside) {
         let (now, budget) = (outside.now, outside.timing.budget);
-        self.expire_at = now + EXPIRE_EVERY;
-        let is_late = |born| self.batcher.progress.renew(born) + budget < now;
+        if self.next_deadline(budget).is_none_or(|deadline| now < deadline) {
+            return;
+        }
+        let is_late = |born| self.batcher.progress.renew(born) + budget <= now;
         // Batches without a number have had no effect.
         self.batcher.expire(is_late);
         if let Some(large) = self.large.take_if(|large| is_late(large.born)) {
@@ -295,4 +302,3 @@ impl Batches {
 /// After this much silence, a new epoch begins. The cluster forgets an origin, and which of its
 /// batches were applied, after twice as long. Only agents are silent for so long.
 const SILENCE_MAX: Duration = Duration::from_secs(300);
-const EXPIRE_EVERY: Duration = Duration::from_millis(50);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::{Holder, HolderId, JoinAs, KeyMap, Share};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::router::{Router, Routes};
@@ -43,7 +43,9 @@ impl Directory {
 
     /// Runs until the task is dropped.
     pub async fn run(mut self) {
-        let restoring = restore_lost_clusters(Arc::clone(&self.router), self.dialer.clone());
+        let unmapped = Notify::new();
+        let restoring =
+            restore_lost_clusters(Arc::clone(&self.router), self.dialer.clone(), &unmapped);
         let given = self.spare.iter().flat_map(|(link, _)| link.sought.lock().given.clone());
         let asking = ask_given(
             Arc::clone(&self.router),
@@ -56,6 +58,9 @@ impl Directory {
                 self.learn_map();
                 self.keep_links();
                 self.publish();
+                if self.links.values().any(|link| link.sought.lock().is_unmapped) {
+                    unmapped.notify_one();
+                }
                 let is_quiet =
                     timeout(self.router.budget, self.router.news.notified()).await.is_err();
                 // A silent cluster may have been written off, or be at new addresses.
@@ -156,10 +161,11 @@ async fn ask_given(
     }
 }
 
-/// Gives the map to each cluster that has all the addresses of a holder, and no map.
-async fn restore_lost_clusters(router: Arc<Router>, dialer: Dialer) {
+/// Gives the map to each cluster that has all the addresses of a holder, and no map. `unmapped` is
+/// notified when a node without a map has replied.
+async fn restore_lost_clusters(router: Arc<Router>, dialer: Dialer, unmapped: &Notify) {
     loop {
-        sleep(RESTORE_EVERY).await;
+        unmapped.notified().await;
         let routes = router.routes();
         for link in &routes.links {
             let unmapped = {
@@ -170,6 +176,7 @@ async fn restore_lost_clusters(router: Arc<Router>, dialer: Dialer) {
                 restore(link, &dialer, &holder, map).await;
             }
         }
+        sleep(RESTORE_EVERY).await;
     }
 }
 

@@ -98,12 +98,14 @@ impl Batcher {
             self.filled.wake();
             return Ok(proposal);
         }
+        let born = queue.batches.back().map(|open| open.born);
         let (open, position) = queue.push(command, cost, source);
-        let is_full = open.is_full;
+        // The dispatcher needs to know of a new batch, a full one, and an earlier deadline.
+        let is_news = position == 0 || open.is_full || Some(open.born) < born;
         let mut proposal = Proposal::new(self.share(open), position, None);
         proposal.run = Run { batcher, number: queue.run };
         drop(queue);
-        if position == 0 || is_full {
+        if is_news {
             self.filled.wake();
         }
         Ok(proposal)
@@ -223,6 +225,12 @@ impl Batcher {
             }
             room.await;
         }
+    }
+
+    /// When the oldest command arrived that has not been taken.
+    pub(crate) fn oldest(&self) -> Option<Instant> {
+        let queue = self.queue.lock();
+        queue.batches.iter().chain(queue.large.iter()).map(|batch| batch.born).min()
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -70,6 +70,11 @@ impl<T> Lanes<T> {
         Some(next.transfer)
     }
 
+    /// The transfers that wait.
+    pub fn iter(&self) -> impl Iterator<Item = &T> {
+        self.waiting.iter().map(|it| &it.transfer)
+    }
+
     /// Bytes that wait in `lane`.
     pub fn len_of(&self, lane: Lane) -> usize {
         self.waiting.iter().filter(|it| it.lane == lane).map(|it| it.len).sum()

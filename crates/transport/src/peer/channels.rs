@@ -103,7 +103,7 @@ impl Channels {
     /// one that succeeds, and all agents open their streams at once after an election.
     pub(super) fn open_limit(&self) -> Duration {
         let call = self.timing.call();
-        if self.is_of_agent { call.max(self.timing.budget / 2) } else { call }
+        if self.is_of_agent { call.max(self.timing.budget) } else { call }
     }
 
     /// A timer for the periods between messages.

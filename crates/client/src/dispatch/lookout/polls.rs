@@ -2,7 +2,8 @@
 //!
 //! Nodes are polled every few seconds, at once after a doubt, and with growing pauses while requests
 //! wait or no leader answers. A node then holds its reply until it knows the next leader, so that
-//! hundreds of agents do not take its CPU time.
+//! hundreds of agents do not take its CPU time. A node that replies late is asked later, and gets
+//! more time.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use super::Lookout;
 use crate::dispatch::Action;
 use crate::dispatch::backoff::PAUSE_MIN;
 use crate::dispatch::health::NodeHealth;
-use crate::dispatch::nodes::{Node, NodeKey, Nodes};
+use crate::dispatch::nodes::{LATE_AFTER, Node, NodeKey, Nodes};
 use crate::dispatch::outside::Outside;
 
 impl Lookout {
@@ -58,15 +59,21 @@ impl Lookout {
         is_busy: bool,
     ) -> Option<Instant> {
         let (asked_at, pauses) = (node.asked_at?, nodes.pauses(node, !is_busy && !node.is_doubted));
+        let slowness = nodes.slowness(node);
         let due = match (self.outage_since, waiting_since) {
             (Some(since), _) => pauses.after(asked_at, since.max(self.news_at)),
             (None, _) if node.is_doubted => asked_at + PAUSE_MIN,
-            (None, Some(since)) => pauses.after(asked_at, since).max(since + DOUBT_AFTER),
+            (None, Some(since)) => pauses.after(asked_at, since).max(since + LATE_AFTER + slowness),
             (None, None) if nodes.all.len() == 1 => asked_at + ASK_LONE_EVERY,
             (None, None) => asked_at + ASK_EVERY,
         };
         let is_silent = node.health() == Some(NodeHealth::Silent);
-        Some(node.backoff.due(pauses).filter(|_| is_silent).map_or(due, |pause| pause.max(due)))
+        let rested_at = if is_silent {
+            node.backoff.due(pauses)
+        } else {
+            Some(asked_at + node.took + slowness)
+        };
+        Some(rested_at.map_or(due, |at| at.max(due)))
     }
 
     fn poll(&self, key: NodeKey, is_busy: bool, outside: &mut Outside) {
@@ -80,11 +87,12 @@ impl Lookout {
             ..Default::default()
         };
         // The calls of hundreds of agents may be the cause of an outage, and each timeout costs a new
-        // connection. So it is short only for requests that wait, and grows with the outage.
+        // connection. So it is short only for requests that wait, and grows with the outage and with
+        // the time that the node needs.
+        let Some(node) = nodes.get(key) else { return };
         let outage = self.outage_since.map_or(Duration::ZERO, |since| *now - since);
         let least = if is_busy { Duration::ZERO } else { timing.budget / 2 };
-        let limit = least.max(outage / 2).min(timing.budget).max(timing.call());
-        let Some(node) = nodes.get(key) else { return };
+        let limit = least.max(outage / 2).max(3 * node.took).min(timing.budget).max(timing.call());
         (node.asked_at, node.is_asked, node.is_doubted) = (Some(*now), true, false);
         actions.push_back(Action::Poll(node.contact.clone(), Box::new(request), limit));
     }
@@ -93,5 +101,3 @@ impl Lookout {
 const ASK_EVERY: Duration = Duration::from_secs(5);
 /// A lone node is polled more often, because only it can name the nodes that join it.
 const ASK_LONE_EVERY: Duration = Duration::from_secs(1);
-/// A healthy leader answers a request sooner.
-const DOUBT_AFTER: Duration = Duration::from_millis(100);

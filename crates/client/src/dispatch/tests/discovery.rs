@@ -59,6 +59,40 @@ async fn traffic_without_a_quorum_depends_neither_on_clients_nor_on_sharding() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_overloaded_cluster_is_asked_less_and_keeps_its_connections() {
+    let mut script = Script::agent();
+    [1, 2, 3].into_iter().for_each(|id| script.set_state(id, Node::Slow(ms(700))));
+    let mut page_views = async |count| {
+        (script.polls, script.connections) = Default::default();
+        for _ in 0..count {
+            let _requests = (script.set(), script.get());
+            script.pass(ms(700)).await;
+            script.batches().iter().for_each(|batch| script.apply(batch));
+            std::mem::take(&mut script.asked).iter().for_each(|it| script.find(it.0, true));
+        }
+        (script.polls.len(), script.connections.len(), script.outage())
+    };
+    page_views(5).await;
+    let (polls, connections, outage) = page_views(20).await;
+    assert!(polls <= 3 * 11, "{polls} polls in 14 s");
+    assert_eq!((connections, outage), (0, None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_waits_through_an_outage_needs_one_timer() {
+    let mut script = Script::agent();
+    [1, 2, 3].into_iter().for_each(|id| script.set_state(id, Node::Killed));
+    script.pass(ms(4000)).await;
+    (script.wake_ups, script.polls) = Default::default();
+    let mut set = script.set();
+    script.pass(ms(1999)).await;
+    assert!((&mut set).now_or_never().is_none());
+    script.pass(ms(1)).await;
+    assert_eq!(set.now_or_never(), Some(Err(Unavailable::Timeout)));
+    assert!(script.wake_ups <= script.polls.len() + 1, "{} wake-ups", script.wake_ups);
+}
+
+#[tokio::test(start_paused = true)]
 async fn each_address_of_a_lost_shard_is_called_while_an_empty_node_listens() {
     for (protocol, listening) in [(5, Timing::default().listening()), (0, ms(170))] {
         let mut script = Script::agent();

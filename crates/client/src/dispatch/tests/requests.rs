@@ -33,9 +33,9 @@ async fn a_late_verdict_is_not_taken_for_the_next_epoch() {
     let mut script = Script::agent();
     let mut set = script.set();
     let old = script.batch();
-    script.pass(ms(2000)).await;
+    script.pass(ms(1999)).await;
     assert_eq!((&mut set).now_or_never(), None);
-    script.pass(ms(50)).await;
+    script.pass(ms(1)).await;
     assert_eq!(set.now_or_never(), Some(Err(Unavailable::OutcomeUnknown)));
 
     let mut set = script.set();
