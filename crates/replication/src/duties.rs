@@ -167,8 +167,9 @@ impl Duties {
         } else {
             None
         };
-        due(view, &records, heir, lately)
-            .or_else(|| due_removal(view, &self.members.seats(view), self.members.voters_max()))
+        due(view, &records, heir, lately).or_else(|| {
+            due_removal(view, &self.members.seats_by(view, &records), self.members.voters_max())
+        })
     }
 }
 

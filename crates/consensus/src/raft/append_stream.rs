@@ -71,7 +71,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
         first: AppendRequest,
         input: S,
         connect: impl Future<Output = Result<Appends, tonic::Status>>,
-    ) -> Result<Self, RpcError> {
+    ) -> Result<Box<Self>, RpcError> {
         let streams = &network.leading.streams;
         let mut registration = Registration::new(streams, target, first.vote.leader_id);
         // A log in memory is only long behind a snapshot; a throttle would make it grow.
@@ -93,14 +93,19 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
         let (input, alarm) = (Some(input), Alarm::coarse());
         let reports = versions(exchange.metadata()).is_some_and(|it| Versions::REPORTS <= it.max);
         let stall = Stall::new(network.channels.timing.stalled(), reports);
-        Ok(Self { network, target, registration, window, lag, stall, alarm, input, exchange })
+        let stream =
+            Self { network, target, registration, window, lag, stall, alarm, input, exchange };
+        Ok(Box::new(stream))
     }
 
-    /// The next result, and the stream unless it is given up.
-    pub(super) async fn next(stream: Option<Self>) -> Option<(AppendResult, Option<Self>)> {
+    /// The next result, and the stream unless it is given up. The box spares each reply several
+    /// copies of the stream.
+    pub(super) async fn next(
+        stream: Option<Box<Self>>,
+    ) -> Option<(AppendResult, Option<Box<Self>>)> {
         let mut stream = stream?;
         loop {
-            let Self { window, registration, network, exchange, .. } = &mut stream;
+            let Self { window, registration, network, exchange, .. } = &mut *stream;
             if let Err(error) = send(window, registration, network, |it| exchange.send(it)) {
                 return Some((Err(error), None));
             }

@@ -109,13 +109,18 @@ fn presence(
 impl Members {
     /// The members by their records. Only a leader finds any of them dead.
     pub(crate) fn seats(&self, view: &RaftView) -> Seats {
-        let (voters, records) = (view.voters(), self.replica.peers.of(view));
+        self.seats_by(view, &self.replica.peers.of(view))
+    }
+
+    /// As [`Members::seats`], for a caller that has the records.
+    pub(crate) fn seats_by(&self, view: &RaftView, records: &Records) -> Seats {
+        let voters = view.voters();
         let limits = (self.replica.timing.voter_gone(), self.rules.silent_max);
         let seat = |(id, _)| {
             let votes = voters.contains(&id);
             let leaves = id == view.id() && self.leaves.load(Ordering::Relaxed);
             let presence =
-                if leaves { Presence::Leaving } else { presence(&records, id, votes, limits) };
+                if leaves { Presence::Leaving } else { presence(records, id, votes, limits) };
             Seat { id, votes, presence }
         };
         Seats(view.members().map(seat).collect())
