@@ -136,8 +136,9 @@ class Operator:
         options.write_text("memory-limit = 256\n")
         self.start("n1", "raftcached server -u raftcached --config options.toml", ROOT_USER)
         self.store("n1", "session")
-        example = (DOCS / "examples/raftcached.toml").read_text().replace("#secret-", "secret-")
-        options.write_text(re.sub("(?m)^peer-(ca|cert|key) .*", "", example))
+        example = (DOCS / "examples/raftcached.toml").read_text()
+        added = re.findall(r"(?m)^(?:name|join|secret-file) .*\n", example)
+        options.write_text(options.read_text() + "".join(added))
         self.type("n1", self.pages.take(OPERATING, "sudo raftcached member open"), COLLEAGUE)
         for name in NODES[1:]:
             self.start_node(name)

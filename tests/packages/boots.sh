@@ -73,8 +73,7 @@ installed() {
     [ "$(systemctl is-enabled raftcached)" = disabled ]
     as_user "raftcached secret"
     install -o raftcached -m 600 node.secret /etc/raftcached
-    sed -i -e 's/^join = .*/join = ["n1.test:21211"]/' -e '/^peer-/d' -e 's/^#data-dir/data-dir/' \
-        -e 's/^#secret-file/secret-file/' -e '$a peer-listen = "n1.test:21211"' "$config"
+    sed -i -e 's/^join = .*/join = ["n1.test:21211"]/' -e '$a peer-listen = "n1.test:21211"' "$config"
     # A disk that is mounted only when /disk is there, and is full soon.
     printf '%s\n' '[Mount]' What=overlay Type=overlay Where=/var/lib/raftcached \
         Options=lowerdir=/disk/lower,upperdir=/disk/upper,workdir=/disk/work \
@@ -224,7 +223,7 @@ two_nodes_join() {
     local node
     systemctl stop raftcached raftcached-n{1,2,3}
     for node in 2 3; do
-        printf '%s\n' "name = \"n$node\"" "port = 1221$node" "memory-limit = 256" \
+        printf '%s\n' "name = \"n$node\"" "port = 1221$node" "memory-limit = 1024" \
             'join = ["n1.test:21211"]' "peer-listen = \"n1.test:2221$node\"" \
             'secret-file = "/etc/raftcached/node.secret"' \
             "data-dir = \"/var/lib/raftcached-n$node\"" > "/etc/raftcached/n$node.toml"

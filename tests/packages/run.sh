@@ -110,6 +110,21 @@ test ! -e /etc/raftcached
 test ! -e /var/lib/raftcached
 '
 
+# Up to version 0.2, the options of a node were a conffile, with other defaults.
+keep_unedited_options='
+config=/etc/raftcached/raftcached.toml
+older=$(mktemp -d)
+mkdir -p "$older"/root/{DEBIAN,etc/raftcached}
+printf "%s\n" "Package: raftcached" "Version: 0.2.0" "Architecture: all" "Maintainer: none" \
+    "Description: older" > "$older/root/DEBIAN/control"
+echo "$config" > "$older/root/DEBIAN/conffiles"
+echo "memory-limit = 256" > "$older/root$config"
+dpkg-deb --build "$older/root" "$older/older.deb"
+dpkg --no-triggers --install "$older/older.deb"
+dpkg --no-triggers --install "'"$target"'"/packages/raftcached_*.deb
+cmp "$older/root$config" "$config"
+'
+
 # As in a pod of the manifest with a new volume, beside a service that is called raftcached.
 serve_in_a_pod='
 group=$(sed -n "s/^ *fsGroup: //p" "'"$PWD"'/dist/kubernetes/raftcached.yaml")
@@ -148,6 +163,8 @@ mkdir "$scratch/aside"
 if aside "$scratch/aside" true 2> /dev/null; then
     check "the package is installed, serves and is removed" \
         aside "$scratch/aside" "$install_and_remove"
+    check "an upgrade keeps options that were never edited" \
+        aside "$scratch/aside" "$keep_unedited_options"
     check "the manifest's node serves from a new volume" aside "$scratch/aside" "$serve_in_a_pod"
 else
     echo "SKIPPED: this machine gives no copy-on-write view of its files"
