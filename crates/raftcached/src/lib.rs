@@ -12,6 +12,8 @@
 mod commands;
 mod config;
 mod failure;
+#[cfg(test)]
+mod reference;
 mod run;
 mod streams;
 

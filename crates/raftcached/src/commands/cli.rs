@@ -59,7 +59,7 @@ pub(crate) enum CliCommand {
     /// Clients connect to the agent, which holds no items and forwards their requests to the
     /// cluster. Their connections survive the loss of any node. The agent may start before the
     /// cluster. With --cluster, the word `agent` is optional.
-    #[command(args_override_self = true, mut_args = hide_node_option)]
+    #[command(args_override_self = true, mut_args = adapt_to_agent)]
     Agent(AgentOptions),
     /// Show the status of the cluster
     ///
@@ -187,10 +187,17 @@ pub(crate) struct AgentOptions {
     pub(crate) options: Options,
 }
 
-/// Hides an option from the help of `agent` if the option applies only to nodes.
-fn hide_node_option(option: Arg) -> Arg {
-    if option.get_id() == "name" {
-        let help = "Name under which the cluster lists this agent [default: the host name]";
+/// Adapts an option to the help of `agent`: rewords it, or hides it if it applies only to nodes.
+fn adapt_to_agent(option: Arg) -> Arg {
+    let help = match option.get_long() {
+        Some("name") => "Name under which the cluster lists this agent [default: the host name]",
+        Some("config") => "TOML file with options, except --cluster, --take-over and --move-from*",
+        Some("memory-limit") => {
+            "Client buffers get this many MiB plus 96, at most 256 [default: 64]"
+        }
+        _ => "",
+    };
+    if !help.is_empty() {
         return option.help(help).long_help(help);
     }
     let is_hidden = option.is_hide_set() || NodeOptions::includes(&option);

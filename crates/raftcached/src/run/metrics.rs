@@ -118,7 +118,7 @@ impl Collector for Metrics {
         if self.clients.last_backup_s != 0 {
             families.gauge(
                 "raftcached_last_backup_timestamp_seconds",
-                "Time of the last successful backup --dir through this process",
+                "Time of the last successful backup --dir through this process.",
                 self.clients.last_backup_s.cast_signed(),
             )?;
         }
@@ -153,5 +153,7 @@ fn seconds(time: TimeVal) -> f64 {
     time.tv_sec() as f64 + time.tv_usec() as f64 / 1e6
 }
 
+#[cfg(test)]
+mod page;
 #[cfg(test)]
 mod tests;

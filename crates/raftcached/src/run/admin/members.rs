@@ -71,8 +71,11 @@ pub(crate) fn route_of(action: ResizeAction) -> &'static str {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Add {
+    /// The name of the new node.
     name: String,
+    /// The peer address of the new node.
     peer: HostPort,
+    /// Only reports the steps, and changes nothing.
     #[serde(default)]
     dry_run: bool,
 }
@@ -80,7 +83,9 @@ struct Add {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Remove {
+    /// The name of the node to remove.
     name: String,
+    /// Only reports the steps, and changes nothing.
     #[serde(default)]
     dry_run: bool,
 }
@@ -88,9 +93,13 @@ struct Remove {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Replace {
+    /// The name of the node to remove.
     old: String,
+    /// The name of the new node.
     new: String,
+    /// The peer address of the new node.
     peer: HostPort,
+    /// Only reports the steps, and changes nothing.
     #[serde(default)]
     dry_run: bool,
 }
@@ -114,12 +123,15 @@ struct MoveKeys {
     /// The peer addresses of each cluster; see [`ResizeAction`].
     #[serde(default)]
     clusters: Vec<Vec<HostPort>>,
+    /// The rate limit of the move, in MiB per second.
     rate_mib: Option<NonZeroU16>,
     /// Confirms a write-off.
     #[serde(default)]
     lose_items: bool,
+    /// Lets a full target evict items to make room.
     #[serde(default)]
     allow_eviction: bool,
+    /// Only reports the steps, and changes nothing.
     #[serde(default)]
     dry_run: bool,
 }

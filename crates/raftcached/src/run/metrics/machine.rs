@@ -117,4 +117,16 @@ impl Machine {
     }
 }
 
+#[cfg(test)]
+impl Machine {
+    pub(super) fn with_disk() -> Self {
+        let disk = DiskUse { used_bytes: 0, available_bytes: 0, size_bytes: 0 };
+        Self { syncs: Some(SyncTimes::now()), disk: Some(disk), expiries: Vec::new() }
+    }
+
+    pub(super) fn with_certificate() -> Self {
+        Self { expiries: vec![("peer", 0)], ..Self::default() }
+    }
+}
+
 const MEASURE_LIMIT: Duration = Duration::from_millis(500);

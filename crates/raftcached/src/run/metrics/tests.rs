@@ -15,7 +15,7 @@ const ADMISSIONS: Admissions = Admissions {
 };
 
 /// A leader with one peer that is behind and one that is down.
-fn leader() -> Metrics {
+pub(super) fn leader() -> Metrics {
     Metrics {
         serving: true,
         name: "n1".to_owned(),
