@@ -154,7 +154,7 @@ def check_stages() -> None:
 def main() -> int:
     lines = [line for _, line in Pages().take_listed()["developers"]]
     # Stage packages runs this command only with a program that is compiled already.
-    lines.append(Pages().take("operating.md", "dist/build"))
+    lines.append(Pages().take("install.md", "dist/build"))
     only = os.environ.get("ONLY", "")
     lines = [line for line in lines if re.search(only, line)]
     if not lines:

@@ -16,7 +16,8 @@ from machine import COLLEAGUE, DEADLINE_S, HOME, OWNER, ROOT_USER, Machine, conn
 from shown import DOCS, Pages, commands
 
 NODES = ("n1", "n2", "n3")
-OPERATING = "operating.md"
+INSTALL = "install.md"
+CHANGES = "nodes.md"
 MEMCACHED = "from-memcached.md"
 SECURITY = "security.md"
 WHOLE = "OK: 3 voters, tolerates 1 failure"
@@ -131,7 +132,7 @@ class Operator:
         # The user and the directory that the package creates.
         self.type("n1", "id raftcached || sudo useradd --system raftcached")
         self.type("n1", "sudo mkdir -p /etc/raftcached")
-        self.type("n1", self.pages.take(OPERATING, "sudo install -o raftcached -m 600 node"))
+        self.type("n1", self.pages.take(INSTALL, "sudo install -o raftcached -m 600 node"))
         options = self.machines["n1"].root / HOME / "options.toml"
         options.write_text("memory-limit = 256\n")
         self.start("n1", "raftcached server -u raftcached --config options.toml", ROOT_USER)
@@ -139,7 +140,7 @@ class Operator:
         example = (DOCS / "examples/raftcached.toml").read_text()
         added = re.findall(r"(?m)^(?:name|join|secret-file) .*\n", example)
         options.write_text(options.read_text() + "".join(added))
-        self.type("n1", self.pages.take(OPERATING, "sudo raftcached member open"), COLLEAGUE)
+        self.type("n1", self.pages.take(INSTALL, "sudo raftcached member open"), COLLEAGUE)
         for name in NODES[1:]:
             self.start_node(name)
         self.wait_whole()
@@ -148,17 +149,17 @@ class Operator:
             self.type(name, "rm -r raftcached-data")
 
     def start_with_one_machine(self) -> None:
-        self.start("n1", self.pages.take(OPERATING, "raftcached server --name n1"))
+        self.start("n1", self.pages.take(INSTALL, "raftcached server --name n1"))
         self.store("n1", "session")
         for name in NODES[1:]:
             self.start_node(name)
         self.wait_whole()
 
     def add_and_remove_a_machine(self) -> None:
-        self.start("n4", self.pages.take(OPERATING, "raftcached server --name n4"))
+        self.start("n4", self.pages.take(CHANGES, "raftcached server --name n4"))
         self.until("n1", "raftcached status", "OK: 4 voters")
         self.find("n4", "session")
-        self.until("n1", self.pages.take(OPERATING, "sudo raftcached member remove"))
+        self.until("n1", self.pages.take(CHANGES, "sudo raftcached member remove"))
         self.wait_success("n4")
         self.wait_whole()
 
@@ -232,7 +233,7 @@ class Operator:
         self.find("n2", "session")
 
     def transfer_the_leadership(self) -> None:
-        self.until("n1", self.pages.take(OPERATING, "sudo curl"), "n2 leads")
+        self.until("n1", self.pages.take(CHANGES, "sudo curl"), "n2 leads")
 
     def find_a_harmful_client(self) -> None:
         page = "operating/harmful-client.md"
@@ -242,8 +243,8 @@ class Operator:
         self.find("n1", "session")
 
     def drain_and_restart(self) -> None:
-        self.until("n1", self.pages.take(OPERATING, "raftcached status"), WHOLE)
-        self.type("n1", self.pages.take(OPERATING, "sudo raftcached drain"), COLLEAGUE)
+        self.until("n1", self.pages.take(CHANGES, "raftcached status"), WHOLE)
+        self.type("n1", self.pages.take(CHANGES, "sudo raftcached drain"), COLLEAGUE)
         self.wait_success("n1")
         self.start_node("n1")
         self.wait_whole()
@@ -263,7 +264,7 @@ class Operator:
         self.wait_whole()
 
     def measure(self) -> None:
-        self.until("n1", self.pages.take(OPERATING, "raftcached bench"), "p99")
+        self.until("n1", self.pages.take("planning.md", "raftcached bench"), "p99")
 
     def account_for_all_other_commands(self) -> None:
         self.pages.check_rest()

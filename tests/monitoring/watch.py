@@ -30,13 +30,9 @@ class Prometheus:
         with open(f"{directory}/alerts.yml", "w") as rules:
             rules.write(text)
         targets = json.dumps([f"127.0.0.1:{admin}" for admin in admins])
-        with open(f"{directory}/prometheus.yml", "w") as config:
-            config.write(
-                "global: {scrape_interval: 1s, evaluation_interval: 1s}\n"
-                "rule_files: [alerts.yml]\n"
-                "scrape_configs:\n"
-                f"  - {{job_name: raftcached, static_configs: [{{targets: {targets}}}]}}\n"
-            )
+        text = Path("docs/examples/prometheus.yml").read_text().replace(": 15s", ": 1s")
+        text = re.sub(r"targets: \[.*\]", f"targets: {targets}", text)
+        Path(directory, "prometheus.yml").write_text(text)
         with open(f"{directory}/prometheus.log", "w") as log:
             self.process = subprocess.Popen(
                 [

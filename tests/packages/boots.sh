@@ -68,7 +68,7 @@ serves_and_remembers() {
 }
 
 installed() {
-    typed operating "sudo apt install"
+    typed install "sudo apt install"
     # Nothing runs before the operator has edited the options.
     [ "$(systemctl is-enabled raftcached)" = disabled ]
     as_user "raftcached secret"
@@ -229,7 +229,7 @@ two_nodes_join() {
             "data-dir = \"/var/lib/raftcached-n$node\"" > "/etc/raftcached/n$node.toml"
     done
     sed -i 's/^join = .*/join = ["n1.test:21211", "n1.test:22212", "n1.test:22213"]/' "$config"
-    typed operating "sudo systemctl enable"
+    typed install "sudo systemctl enable"
     [ "$(systemctl is-enabled raftcached)" = enabled ]
     serves_and_remembers
     systemctl start raftcached-n{2,3}
@@ -259,9 +259,10 @@ nodes_are_down() {
 }
 
 machine_is_replaced() {
-    systemctl stop raftcached
+    systemctl disable --now raftcached
     find /var/lib/raftcached -mindepth 1 -delete
-    typed replace-a-machine "sudo systemctl start"
+    typed replace-a-machine "sudo systemctl enable"
+    [ "$(systemctl is-enabled raftcached)" = enabled ]
     serves_and_remembers
     soon is_whole
 }
@@ -292,8 +293,8 @@ agent_is_restarted() {
     local client restart reply
     sed -i -e 's/_CLUSTER=.*/_CLUSTER=n1.test:21211/' -e 's/^#RAFTCACHED_PORT/RAFTCACHED_PORT/' \
         /etc/raftcached/agent.env
-    typed operating "sudo install -o"
-    typed operating "sudo systemctl enable --now raftcached-agent"
+    typed agents "sudo install -o"
+    typed agents "sudo systemctl enable --now raftcached-agent"
     soon store count 0 11210
     exec {client}<> /dev/tcp/127.0.0.1/11210
     (set +x; while [ ! -e /tmp/restarted ]; do has kept 11210 > /dev/null || exit 1; done) &

@@ -140,7 +140,7 @@ wait
 '
 
 shown=$(python3 tests/machines/shown.py packages) || exit 1
-build=$(grep --max-count 1 '^operating.md: dist/build' <<< "$shown")
+build=$(grep --max-count 1 '^install.md: dist/build' <<< "$shown")
 grep -vxF "$build" <<< "$shown" > "$scratch/commands"
 # Compress little, because compression takes longer than the installation. Stage developers runs
 # the command without --program, which compiles for minutes.

@@ -13,6 +13,22 @@ use cluster_tests::{
 
 #[test]
 #[ignore = "run by tests/run"]
+fn a_new_cluster_lacks_a_node() -> Result<()> {
+    let _alone = alone();
+    let mut page = Page::read("cluster-does-not-form")?;
+    let fleet = Fleet::new(3)?;
+    for line in &mut page.says {
+        *line = line.replace("n3.example:21211", &fleet.peer(2));
+    }
+    (0..2).try_for_each(|node| start(&fleet, node, &[]))?;
+    page.check_status(&fleet, 0)?;
+    start(&fleet, 2, &[])?;
+    fleet.wait_members(&[0, 1, 2], SOON)?;
+    fleet.finish()
+}
+
+#[test]
+#[ignore = "run by tests/run"]
 fn one_node_is_down() -> Result<()> {
     let _alone = alone();
     let page = Page::read("one-node-down")?;
