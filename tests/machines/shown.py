@@ -21,7 +21,6 @@ BLOCK = re.compile(r"^ *```(?:sh|bash|shell|console)\n(.*?)^ *```$", re.MULTILIN
 # The commands that operating.py does not type: by page and prefix, the stage that takes the
 # commands from their page. The first prefix that fits counts.
 ELSEWHERE = {
-    "../CONTRIBUTING.md": {"": "developers"},
     "../README.md": {
         "cargo ": "developers",
         "tests/": "developers",
@@ -37,7 +36,11 @@ ELSEWHERE = {
         "sed ": "kubectl",
         "helm ": "kubectl",
     },
-    "install.md": {"dist/build": "packages", "sudo apt ": "packages", "sudo systemctl ": "packages"},
+    "install.md": {
+        "dist/build": "packages",
+        "sudo apt ": "packages",
+        "sudo systemctl ": "packages",
+    },
     "agents.md": {"": "packages"},
     "operating/all-nodes-down.md": {"": "packages"},
     "backups.md": {"sudo systemctl ": "packages"},

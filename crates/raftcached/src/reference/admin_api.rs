@@ -79,7 +79,10 @@ fn fields(name: &str, source: &str) -> Option<Vec<[String; 3]>> {
 /// Removes from a doc comment what only readers of Rust can use.
 fn for_json(comment: &str) -> String {
     let text = comment.split_once("; see [`").map_or(comment.into(), |it| format!("{}.", it.0));
-    text.replace("`None`", "absent or `null`").replace("[`", "`").replace("`]", "`").replace("::", ".")
+    text.replace("`None`", "absent or `null`")
+        .replace("[`", "`")
+        .replace("`]", "`")
+        .replace("::", ".")
 }
 
 /// Names a Rust type as JSON has it. A struct becomes `{Name}`, for [`link`].
