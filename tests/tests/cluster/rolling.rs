@@ -4,12 +4,13 @@
 use std::iter;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
+use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use cluster_tests::{
-    Cluster, ClusterOptions, Durability, Figures, Item, TextClient, Undisturbed, Writers, alone,
-    binary, count, http, last_release, previous_binary, releases,
+    Agent, Cluster, ClusterOptions, Durability, Figures, Item, TextClient, Undisturbed, Writers,
+    alone, binary, count, http, last_release, previous_binary, releases,
 };
 use nix::sys::signal::Signal;
 
@@ -49,6 +50,45 @@ fn a_rolling_upgrade_and_downgrade_goes_unnoticed() -> Result<()> {
     Ok(())
 }
 
+/// Method: an agent of each release asks nodes of this version, and the reverse. A client counts up
+/// on one connection while the leader is killed.
+#[test]
+#[ignore = "run by tests/run"]
+fn agents_and_nodes_of_different_releases_work_together() -> Result<()> {
+    let _alone = alone();
+    for commit in releases() {
+        let Some(old) = previous_binary(commit)? else { return Ok(()) };
+        count_through_a_kill(&old, &binary()?).with_context(|| format!("agent of {commit}"))?;
+        count_through_a_kill(&binary()?, &old).with_context(|| format!("nodes of {commit}"))?;
+    }
+    Ok(())
+}
+
+fn count_through_a_kill(agent: &Path, nodes: &Path) -> Result<()> {
+    let binary = Some(nodes.to_owned());
+    let cluster = Cluster::start_with(ClusterOptions { binary, ..ClusterOptions::default() })?;
+    let agent = Agent::start_as(agent, &cluster.peers(3), cluster.dir(), "")?;
+    let stored = store_items(agent.port())?;
+    let (mut client, leader) = (TextClient::connect(agent.port())?, cluster.leader()?);
+    client.set("clicks", 0, 0, b"0")?;
+    thread::scope(|scope| {
+        let mut killed = None;
+        for want in 1..=400 {
+            if want == 100 {
+                killed = Some(scope.spawn(|| cluster.kill(leader)));
+            }
+            if let Some(killed) = killed.take_if(|_| want == 300) {
+                killed.join().map_err(|_| anyhow!("the kill panicked"))??;
+            }
+            let have = client.incr("clicks", 1)?;
+            ensure!(have == Some(want), "click {want} counts as {have:?}");
+        }
+        Ok(())
+    })?;
+    check_items(agent.port(), &stored)?;
+    cluster.finish()
+}
+
 fn rounds(binary: impl Fn(u64) -> PathBuf) -> Vec<PathBuf> {
     (0..count("ROUNDS", 3, 1)).map(binary).collect()
 }
@@ -72,7 +112,7 @@ fn roll(
     let writers = Writers::roaming(cluster.client_ports());
     let Writers { journal, partings, forgiving, .. } = &writers;
     let mut pauses = Figures::default();
-    let stored = store_items(&cluster)?;
+    let stored = store_items(cluster.client_port(0))?;
     let steady = Undisturbed::now();
     writers.during("w", || {
         writers.wait_more(200)?;
@@ -85,7 +125,7 @@ fn roll(
                 writers.wait_more(200)?;
                 forgiving.store(false, Ordering::SeqCst);
                 pauses.push(journal.take_longest());
-                check_items(&cluster, node, &stored)
+                check_items(cluster.client_port(node), &stored)
             })
         })
     })?;
@@ -105,8 +145,8 @@ fn roll(
 }
 
 /// Stores items of 1 byte to 512 KiB, half of them with a TTL, and returns them as they are read.
-fn store_items(cluster: &Cluster) -> Result<Vec<(String, Item)>> {
-    let mut client = TextClient::connect(cluster.client_port(0))?;
+fn store_items(port: u16) -> Result<Vec<(String, Item)>> {
+    let mut client = TextClient::connect(port)?;
     let store = |number: u8| {
         let (key, exptime) = (format!("stored-{number}"), i32::from(number % 2) * 3600);
         client.set(&key, number.into(), exptime, &vec![number; 1 << number])?;
@@ -116,8 +156,8 @@ fn store_items(cluster: &Cluster) -> Result<Vec<(String, Item)>> {
     (0..20).map(store).collect()
 }
 
-fn check_items(cluster: &Cluster, node: usize, stored: &[(String, Item)]) -> Result<()> {
-    let mut client = TextClient::connect(cluster.client_port(node))?;
+fn check_items(port: u16, stored: &[(String, Item)]) -> Result<()> {
+    let mut client = TextClient::connect(port)?;
     for (key, item) in stored {
         let found = client.gets(key)?.with_context(|| format!("{key} is gone"))?;
         ensure!(found == *item, "the value, flags or cas unique of {key} have changed");
