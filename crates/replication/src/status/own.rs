@@ -100,6 +100,16 @@ impl Reporter {
         members.filter(|id| self.members.replica.peers.get(*id).answered_within(lately)).collect()
     }
 
+    /// The members at their newest addresses. A node that is cut off from the leader may be the only
+    /// one that can tell an agent where another node has moved to.
+    fn members_now(&self, view: &RaftView) -> Vec<pb::MemberOf> {
+        let now = |(id, logged)| {
+            let moved = self.members.replica.peers.get(id).moved;
+            pb::MemberOf { id, member: Some(moved.as_deref().unwrap_or(logged).into()) }
+        };
+        view.members().map(now).collect()
+    }
+
     /// This node's part of the status.
     pub(crate) fn own(&self) -> pb::StatusReply {
         let Replica { leading, vitals, disk_space, applied, reader, contact, timing, .. } =
@@ -125,10 +135,7 @@ impl Reporter {
             waiting: self.members.waiting.reason(),
             short_of_space: disk_space.is_short(),
             snapshot_blocked: snapshots.as_ref().is_some_and(|it| it.lacks_space()),
-            members: view
-                .members()
-                .map(|(id, member)| pb::MemberOf { id, member: Some(member.into()) })
-                .collect(),
+            members: self.members_now(&view),
             memory_limit: stats.memory_limit,
             gap_ms: leading.gap_ms(),
             clients: self.clients.get().map(|count| {
