@@ -136,6 +136,8 @@ fn status_does_not_count_on_voters_that_cannot_reach_each_other() -> Result<()> 
     separate(&partitions, LEADER, SICK)?;
     thread::sleep(NOTICED_WITHIN);
     says(&fleet, "n1 cannot reach n3 at ")?;
+    let verdict = fleet.status(SICK)?.verdict;
+    ensure!(verdict.starts_with("NO QUORUM: n3 cannot reach the leader n1"), "{verdict}");
     fleet.member(OTHER, "remove n2")?.check(4, "n3 does not answer: ")?;
     operator(&fleet, &[]).stop_tolerated(&fleet.status(OTHER)?, &[OTHER], Stop::Kill)?;
     fleet.finish()

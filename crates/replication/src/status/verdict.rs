@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use consensus::raft::quorum::majority;
 use serde::{Deserialize, Serialize};
+use transport::pb;
 use transport::peer::member::Member;
 
 use crate::members::Members;
@@ -111,6 +112,18 @@ fn without_quorum(answers: &[MemberStatus], here: &Members) -> String {
     // Only voters count, because a learner that was still joining has no state to recover from.
     let left = voters.clone().filter(|answer| answer.reply().is_some());
     let count = voters.clone().count();
+    let is_followed = |leader: &MemberStatus| {
+        let follows = |said: &pb::StatusReply| said.leader == leader.id && !said.lacks_quorum;
+        let others = left.clone().filter(|answer| answer.id != here.identity().id);
+        leader.reply().is_none() && others.filter_map(MemberStatus::reply).any(follows)
+    };
+    let leader = names(answers, is_followed);
+    if !leader.is_empty() {
+        return format!(
+            "NO QUORUM: {me} cannot reach the leader {leader}, which others still follow; they may \
+             serve"
+        );
+    }
     // A quorum is alive and its leader has just died, so no recovery is needed.
     if majority(count) <= left.clone().count() {
         let is = is_or_are(&down);
