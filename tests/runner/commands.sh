@@ -83,7 +83,7 @@ search_seeds() {
 
 # The variable compiles the planted bugs in; the next build without it removes them.
 search_canaries() {
-    RAFTCACHED_CANARIES=1 checked_sim --canaries --seeds 0..800 &&
+    RAFTCACHED_CANARIES=1 checked_sim --canaries --seeds 0..3000 &&
         RAFTCACHED_CANARIES=1 checked_sim --canaries --seeds 0..2000 --moves
 }
 

@@ -27,6 +27,8 @@ impl Fault {
             Self::Terminate { node, .. } if cluster.is_away(node.0) => return true,
             Self::Terminate { node, .. } => (node, true),
             Self::Launch { node } => return cluster.free_hosts().contains(&node.0),
+            // After a restart, the only voter has no other clock to tell it how long it was down.
+            Self::WallJump { .. } => return !is_new || cluster.intact_voters().len() != 1,
             // Nodes that stop cleanly give up their votes first.
             Self::StopTogether { .. } => return cluster.is_whole(),
             // At least the survivor's disk must be intact.
@@ -46,7 +48,6 @@ impl Fault {
             | Self::ResumeSyncs { .. }
             | Self::Import { .. }
             | Self::Suspend { .. }
-            | Self::WallJump { .. }
             | Self::JumpAhead { .. }
             | Self::DiskPace { .. }
             | Self::FullDisk { .. }
