@@ -55,7 +55,9 @@ fn a_memcached_moves_in_while_it_is_used() -> Result<()> {
     ensure!(new.get("both")?.is_some_and(|item| item.value == b"new"), "overwritten");
     ensure!(log()?.contains("1 items left alone"), "{}", log()?);
     let (old_end, new_end) = (left(&mut old, "ends")?, left(&mut new, "ends")?);
-    ensure!((old_end - new_end).abs() <= 1, "{old_end} s and {new_end} s are left");
+    // memcached's clock has steps of a second, so the copy ends later by up to a second plus its
+    // time in transit, and the cluster's figure is rounded too.
+    ensure!((-1..=2).contains(&(new_end - old_end)), "{old_end} s and {new_end} s are left");
 
     changes_arrive(&mut old, &mut new)?;
     what_memcached_forgets_stays(&mut old, &mut new)?;
