@@ -146,6 +146,11 @@ impl Operator {
         Some(format!("n{new} was to replace n{old}, and both are there"))
     }
 
+    /// Whether a command to remove or replace the node on `host` has not returned yet.
+    pub fn is_removing(&self, host: HostId) -> bool {
+        self.removals.iter().any(|removal| removal.gone == host)
+    }
+
     /// Whether a recovery is in progress, during which no faults are carried out.
     pub fn is_recovering(&self) -> bool {
         self.recovery.is_some()

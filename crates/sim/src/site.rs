@@ -170,8 +170,10 @@ impl Site {
             if let Some(why) = host.take_end() {
                 self.faults.note(&self.cluster, format!("{:?} {why}", Name(id)));
                 let was_given_up = why.contains("silent for too long");
+                // A command that is still under way names the node, and removes its next replica.
+                let is_by_command = was_given_up && !self.faults.operator.is_removing(id);
                 let was_removed =
-                    (why == "removed" || was_given_up) && self.cluster.take_removed(id);
+                    (why == "removed" || is_by_command) && self.cluster.take_removed(id);
                 // The real program restarts itself with an empty state in this case.
                 let has_voted = why.contains("was never formed");
                 let refused_by = why.strip_prefix(TURNED_AWAY);
