@@ -19,10 +19,8 @@ use futures_util::{Stream, StreamExt};
 use tokio::time::Instant;
 use transport::env::alarm::{Alarm, ring};
 use transport::pb;
-use transport::peer::channels::versions;
 use transport::peer::exchange::{Exchange, Heard};
 use transport::peer::member::ReplicaId;
-use transport::peer::version::Versions;
 
 use crate::raft::network::{AppendResult, Network, Outrun, RpcError, refused, unreachable};
 use crate::raft::types::AppendRequest;
@@ -91,8 +89,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
         };
         messages.into_iter().for_each(|message| exchange.send(message));
         let (input, alarm) = (Some(input), Alarm::coarse());
-        let reports = versions(exchange.metadata()).is_some_and(|it| Versions::REPORTS <= it.max);
-        let stall = Stall::new(network.channels.timing.stalled(), reports);
+        let stall = Stall::new(network.channels.timing.stalled(), exchange.reports_progress());
         let stream =
             Self { network, target, registration, window, lag, stall, alarm, input, exchange };
         Ok(Box::new(stream))

@@ -224,7 +224,8 @@ impl Link {
         let (channels, throttle) =
             (&self.network.channels, self.network.leading.catch_ups.throttle(self.target));
         let dial = Dial { throttle: Some(throttle), ..channels.dial_to(&self.peer()) };
-        let connect = Exchange::open(&pb::APPEND, dial, self.envelope(), channels.patience);
+        let patience = channels.patience;
+        let connect = Exchange::open(&pb::APPEND, dial, self.envelope(), patience, patience);
         let open = AppendStream::open(self.network.clone(), self.target, first, input, connect);
         let replies = stream::unfold(Some(open.await?), AppendStream::next);
         #[expect(clippy::result_large_err, reason = "openraft defines the error type")]

@@ -13,7 +13,7 @@ use tokio_stream::wrappers::{ReceiverStream, UnboundedReceiverStream};
 use crate::forward::message::{Reply, Request};
 use crate::pb;
 use crate::peer::call::Messages;
-use crate::peer::channels::{Channels, read_clock, versions};
+use crate::peer::channels::{Channels, read_clock};
 use crate::peer::exchange::{Exchange, Heard};
 use crate::peer::leader::Leader;
 use crate::peer::member::{Peer, ReplicaId};
@@ -91,8 +91,7 @@ impl Forward {
                 let at = &route.via.as_ref().unwrap_or(leader).member;
                 let opened = self.channels.forward(leader.id, at).await;
                 let exchange = opened.inspect_err(|why| link.fail(&leader.member, why)).ok()?;
-                let takes_uploads =
-                    versions(exchange.metadata()).is_some_and(|it| Versions::REPORTS <= it.max);
+                let takes_uploads = exchange.reports_progress();
                 let greeting = Greeting { clock: read_clock(exchange.metadata()), takes_uploads };
                 (Ends::Elsewhere(Box::new(exchange)), greeting)
             }

@@ -182,7 +182,8 @@ impl Channels {
         to: ReplicaId,
         at: &Member,
     ) -> Result<Exchange<Q, R>, Status> {
-        Exchange::open(call, self.dial_to(at), self.identity.envelope(to), self.open_limit()).await
+        let (dial, envelope) = (self.dial_to(at), self.identity.envelope(to));
+        Exchange::open(call, dial, envelope, self.open_limit(), self.timing.call()).await
     }
 
     /// The reply, if it comes within `limit`.

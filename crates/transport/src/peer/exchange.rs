@@ -16,10 +16,11 @@ use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 use tonic::{Code, Status};
 
 use crate::peer::call::{Call, decode};
-use crate::peer::channels::Envelope;
+use crate::peer::channels::{Envelope, versions};
 use crate::peer::dial::Dial;
 use crate::peer::frames::{Frame, PATH, Reader, SIGN_OF_LIFE_EVERY, Writer, broken};
 use crate::peer::stream::PeerStream;
+use crate::peer::version::Versions;
 
 /// Sends requests `Q` and receives replies `R`. Requests leave while the exchange is polled.
 pub struct Exchange<Q, R> {
@@ -84,7 +85,8 @@ impl Connection {
 }
 
 impl<Q: Message, R: Message + Default> Exchange<Q, R> {
-    /// Begins `call` on a new connection. `patience` is the time that a connection may take.
+    /// Begins `call` on a new connection. It must be open within `open_limit`, and breaks when a
+    /// keep-alive is later than `patience`.
     ///
     /// # Errors
     ///
@@ -93,13 +95,14 @@ impl<Q: Message, R: Message + Default> Exchange<Q, R> {
         call: &Call<Q, R>,
         dial: Dial,
         envelope: Envelope,
+        open_limit: Duration,
         patience: Duration,
     ) -> Result<Self, Status> {
         let mut metadata = envelope.wrap(()).into_parts().0.into_headers();
         metadata.insert(TE, HeaderValue::from_static("trailers"));
         metadata.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
         metadata.insert(PATH, HeaderValue::from_static(call.path));
-        let connection = Connection::open(dial, &metadata, patience).await?;
+        let connection = Connection::open(dial, &metadata, open_limit).await?;
         let mut watch = interval(SIGN_OF_LIFE_EVERY);
         watch.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Ok(Self {
@@ -117,6 +120,11 @@ impl<Q: Message, R: Message + Default> Exchange<Q, R> {
     /// The callee's metadata.
     pub fn metadata(&self) -> &HeaderMap {
         &self.connection.metadata
+    }
+
+    /// Whether the callee sends signs of progress while a long request arrives, and takes uploads.
+    pub fn reports_progress(&self) -> bool {
+        versions(self.metadata()).is_some_and(|it| Versions::REPORTS <= it.max)
     }
 
     /// Queues a request.
