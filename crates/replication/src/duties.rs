@@ -109,7 +109,7 @@ impl Duties {
     async fn keep_leading(&self, view: &RaftView, is_due: bool, followed_at: Instant) -> bool {
         let replica = &self.members.replica;
         replica.watch_timers(!view.leads() && replica.overdue() <= Instant::now());
-        let is_silent = view.leads() && self.is_silent(followed_at);
+        let is_silent = view.leads() && self.is_silent(view, followed_at);
         replica.set_silent(is_silent);
         if !view.leads() || !is_due {
             return false;
@@ -125,13 +125,14 @@ impl Duties {
 
     /// Whether this leader suspends its heartbeats after a long time without a quorum. Followers
     /// that hear heartbeats vote for no other candidate, although they may form a quorum with other
-    /// nodes. Heartbeats resume periodically, because this leader's log may be the longest.
+    /// nodes. This leader's log may be the longest, so heartbeats resume periodically, and after a
+    /// partition until its stuck connections have been replaced.
     ///
     /// `followed_at` is the leader's election, or the last heartbeat that a quorum has accepted. A
     /// leader that is followed goes on although it cannot commit yet, because each election would
     /// cancel the snapshot for which it waits.
-    fn is_silent(&self, followed_at: Instant) -> bool {
-        let Replica { contact, timing, patience, .. } = &*self.members.replica;
+    fn is_silent(&self, view: &RaftView, followed_at: Instant) -> bool {
+        let Replica { contact, timing, patience, peers, .. } = &*self.members.replica;
         if Canary::LeaderNeverSilent.is_planted() {
             return false;
         }
@@ -141,6 +142,7 @@ impl Duties {
         // The silence must outlast the longest time for which followers wait for a late leader.
         let silence = patience.most() + timing.quorum_lost();
         lost.as_millis() % (silence + call).as_millis() < silence.as_millis()
+            && !peers.of(view).has_regained_quorum(view, timing.stalled())
     }
 
     /// Publishes whether this node's disk has room. On a leader, also notes which entries the members

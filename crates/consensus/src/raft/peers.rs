@@ -20,13 +20,14 @@ use tokio::time::Instant;
 use transport::pb;
 use transport::peer::member::{Member, ReplicaId};
 
+use crate::raft::quorum::spare_voters;
 use crate::raft::view::RaftView;
 
 mod record;
 #[cfg(test)]
 mod tests;
 
-use record::Standing;
+use record::{CallBacks, Standing};
 pub use record::{Record, Removal};
 
 /// The records of the members, of this replica too, and of the last former members.
@@ -254,6 +255,20 @@ impl Records {
     pub fn is_silent_for(&self, id: ReplicaId, time: Duration) -> bool {
         let has_failed = |it: &Record| it.failure.as_ref().is_some_and(|it| time <= it.0.elapsed());
         self.leads && self.is(id, |it| has_failed(it) && !it.answered_within(time))
+    }
+
+    /// Whether a quorum answers the calls of this replica, and would not without the voters that
+    /// have come back within `time`.
+    pub fn has_regained_quorum(&self, view: &RaftView, time: Duration) -> bool {
+        let is_quorum_for = |least: Duration| {
+            let answers = |record: &Record| match record.call_backs {
+                CallBacks::NeverFailed => true,
+                CallBacks::Failing => false,
+                CallBacks::AnsweredSince(at) => least <= at.elapsed(),
+            };
+            spare_voters(view.voter_sets(), |id| id == view.id() || self.is(id, answers)).is_some()
+        };
+        is_quorum_for(Duration::ZERO) && !is_quorum_for(time)
     }
 
     /// The records of all members but `me`, for other members.

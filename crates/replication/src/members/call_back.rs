@@ -42,10 +42,12 @@ impl Members {
     }
 
     async fn call(&self, id: ReplicaId, member: &Member, has_left: bool) {
-        let Some(hello) = self.look(&member.peer, None, self.replica.timing.call_back()).await
-        else {
-            return;
-        };
+        let hello = self.look(&member.peer, None, self.replica.timing.call_back()).await;
+        if !has_left {
+            let has_answered = hello.as_ref().is_some_and(|hello| hello.id == id);
+            self.replica.peers.edit(id, |record| record.note_call_back(has_answered));
+        }
+        let Some(hello) = hello else { return };
         let cluster = self.identity().cluster();
         if hello.cluster == cluster {
             return;

@@ -33,6 +33,7 @@ pub struct Record {
     pub(super) calls: [Option<Duration>; 2],
     /// When the member last called this replica.
     pub called_at: Option<Instant>,
+    pub(super) call_backs: CallBacks,
 
     /// When the member last accepted an append or a heartbeat of this replica.
     pub answered_at: Option<Instant>,
@@ -60,6 +61,15 @@ pub(super) enum Standing {
     Missed,
     #[default]
     None,
+}
+
+/// The results of the frequent calls to a member that does not answer heartbeats.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum CallBacks {
+    #[default]
+    NeverFailed,
+    Failing,
+    AnsweredSince(Instant),
 }
 
 /// Why a replica is no member any more.
@@ -92,6 +102,15 @@ impl Record {
                 let since = self.failure.take().map_or(begun, |(since, _)| since);
                 self.failure = Some((since, cause));
             }
+        }
+    }
+
+    /// Notes whether the member, which does not answer heartbeats, has answered a call.
+    pub fn note_call_back(&mut self, has_answered: bool) {
+        if !has_answered {
+            self.call_backs = CallBacks::Failing;
+        } else if self.call_backs == CallBacks::Failing {
+            self.call_backs = CallBacks::AnsweredSince(Instant::now());
         }
     }
 

@@ -41,6 +41,29 @@ async fn silence_counts_from_the_first_failure_under_this_leader() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_quorum_is_regained_for_a_while_by_the_voter_that_completes_it() {
+    let view = members(&[(1, "a"), (2, "b"), (3, "c"), (4, "d"), (5, "e")]);
+    let peers = Peers::default();
+    // Each second: the replicas that answer a call, and the result.
+    let steps: [(&[ReplicaId], bool); 9] = [
+        (&[2, 3, 4, 5], false),
+        (&[], false),
+        (&[2], false),
+        (&[2, 3], true),
+        (&[2, 3], true),
+        (&[2, 3], false),
+        (&[2, 3, 4], false),
+        (&[2], false),
+        (&[2, 5], true),
+    ];
+    for (step, (answering, want)) in steps.into_iter().enumerate() {
+        (2..=5).for_each(|id| peers.edit(id, |it| it.note_call_back(answering.contains(&id))));
+        assert_eq!(peers.of(&view).has_regained_quorum(&view, 2 * SECOND), want, "step {step}");
+        advance(SECOND).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_member_lags_while_it_lacks_what_was_committed_a_period_ago() {
     let peers = Peers::default();
     // Each second: the commit index, what replica 2 has, and its lag with the entries per second.
