@@ -86,6 +86,8 @@ impl Barriers {
                 }
             }
         }
+        // This does not use up the node's one attempt per pause. Writes come next and need it,
+        // because a barrier may fail until a write has succeeded.
         self.line.follow_leader(self.asked.is_empty(), outside);
         let Outside { timers, timing, .. } = outside;
         self.expire_at.into_iter().for_each(|at| timers.wake_at(at));

@@ -37,14 +37,20 @@ impl Line {
         self.0.iter_mut().for_each(|stream| stream.is_open = true);
     }
 
-    /// Closes a stream that takes the wrong way, and opens one when its node may be tried.
-    pub(super) fn follow_leader(&mut self, is_idle: bool, outside: &mut Outside) {
+    /// Closes a stream that takes the wrong way, and opens one when its node may be tried. Returns
+    /// that node if it has opened one.
+    pub(super) fn follow_leader(
+        &mut self,
+        is_idle: bool,
+        outside: &mut Outside,
+    ) -> Option<NodeKey> {
         let (now, in_use) = (outside.now, self.0.as_ref().map(|stream| stream.node));
         let Some((route, node)) = outside.nodes.route(in_use, outside.timing.call(), now) else {
-            return self.close(outside);
+            self.close(outside);
+            return None;
         };
         if self.0.as_ref().is_some_and(|it| it.node == node.key && it.route == route) {
-            return;
+            return None;
         }
         let (node, due) = (node.key, outside.nodes.due(node, is_idle, now));
         self.close(outside);
@@ -52,10 +58,12 @@ impl Line {
             Some(due) if due <= now => {
                 let id = outside.open(node, |id| Action::OpenForward(id, route.clone()));
                 self.0 = Some(Stream { id, route, node, is_open: false });
+                return Some(node);
             }
             Some(due) => outside.timers.wake_at(due),
             None => {}
         }
+        None
     }
 
     /// Does nothing while no stream is open: the next one carries all that has no reply.

@@ -47,7 +47,6 @@ impl Outside {
         let id = StreamId(self.stream_count);
         self.streams.push(Stream { id, node, opening_since: Some(self.now) });
         self.actions.push_back(open(id));
-        self.attempt(node);
         id
     }
 

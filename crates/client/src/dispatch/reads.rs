@@ -170,12 +170,12 @@ impl Request {
         let id = match idle.iter().rposition(|(it, _)| (it.node, it.replica) == (node, replica)) {
             Some(position) => {
                 let id = idle.remove(position).0.id;
-                outside.attempt(node);
                 outside.actions.push_back(Action::Read(id, self.message.clone()));
                 id
             }
             None => outside.open(node, |id| Action::OpenRead(id, peer)),
         };
+        outside.attempt(node);
         self.attempts.push((Stream { id, node, replica }, Progress::renewing(budget)));
         // A link that drops packets times out much later. A large reply is costly to ask for twice.
         self.ask_at = now + if self.round.is_large() { budget / 4 } else { LATE_AFTER };

@@ -139,7 +139,7 @@ impl Batches {
         if is_busy {
             self.expire(outside);
         }
-        self.line.follow_leader(!is_busy, outside);
+        self.line.follow_leader(!is_busy, outside).into_iter().for_each(|it| outside.attempt(it));
         let is_blocked = is_busy && self.line.open().is_none();
         self.blocked_since = is_blocked.then(|| self.blocked_since.unwrap_or(outside.now));
         if is_busy {

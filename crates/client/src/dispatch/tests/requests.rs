@@ -114,6 +114,24 @@ async fn a_barrier_is_sent_again_until_it_has_a_proof() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn barriers_that_fail_do_not_take_the_turns_of_writes() {
+    let barrier = Arc::<Barrier>::default();
+    let (mut script, mut read) = (Script::node(&barrier), barrier.pass().boxed());
+    assert_eq!((&mut read).now_or_never(), None);
+    let _write = script.set();
+    for round in 0..8 {
+        script.run();
+        let sent: Vec<_> = script.sent.drain(..).collect();
+        assert_eq!(sent.len(), 2, "round {round}: {sent:?}");
+        sent.into_iter()
+            .for_each(|(stream, ..)| script.tell(Event::Stream(stream, StreamEvent::Broken)));
+        while script.sent.is_empty() {
+            script.pass(ms(1)).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn reads_fail_after_their_budget() {
     let barrier = Arc::<Barrier>::default();
     let (mut node, mut read) = (Script::node(&barrier), barrier.pass().boxed());
