@@ -103,8 +103,6 @@ impl<Q: Message, R: Message + Default> Exchange<Q, R> {
         metadata.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
         metadata.insert(PATH, HeaderValue::from_static(call.path));
         let connection = Connection::open(dial, &metadata, open_limit).await?;
-        let mut watch = interval(SIGN_OF_LIFE_EVERY);
-        watch.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Ok(Self {
             connection,
             unsent: VecDeque::new(),
@@ -112,9 +110,16 @@ impl<Q: Message, R: Message + Default> Exchange<Q, R> {
             silent_ticks: 0,
             // The first tick may come just after a frame, and the second before the next sign.
             silent_ticks_max: 2 + patience.as_millis().div_ceil(SIGN_OF_LIFE_EVERY.as_millis()),
-            watch,
+            watch: ticks(SIGN_OF_LIFE_EVERY),
             replies: PhantomData,
         })
+    }
+
+    /// Looks for keep-alives twice as often. A silent stream then breaks no sooner, but half a period
+    /// less late.
+    pub fn watch_closely(&mut self) {
+        self.watch = ticks(SIGN_OF_LIFE_EVERY / 2);
+        self.silent_ticks_max = 2 * self.silent_ticks_max - 1;
     }
 
     /// The callee's metadata.
@@ -201,4 +206,11 @@ impl<Q: Message, R: Message + Default> Exchange<Q, R> {
             }
         }
     }
+}
+
+/// Ticks are counted, so that a pause of this process is not held against the callee.
+fn ticks(period: Duration) -> Interval {
+    let mut ticks = interval(period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
 }
