@@ -101,6 +101,11 @@ impl Node {
         status.unwrap_or_else(no_status)
     }
 
+    /// What this node waits for before it serves, in words that follow "waiting"; or nothing.
+    pub fn waits(&self) -> String {
+        self.reporter().members.waiting.reason()
+    }
+
     /// As [`Node::status`], with the nodes of all clusters that share the keys, and the agents.
     pub async fn status_of_all(&self) -> ClusterStatus {
         let reporter = Arc::clone(self.reporter());

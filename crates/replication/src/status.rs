@@ -5,6 +5,7 @@ pub(crate) mod collect;
 pub(crate) mod copies;
 mod endpoints;
 pub(crate) mod keys;
+mod last_seen;
 pub(crate) mod options;
 pub(crate) mod overall;
 pub(crate) mod own;
@@ -19,6 +20,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use agents::SilentAgent;
 pub use client::agent::report::{AgentStatus, Rates, TlsStatus};
 pub use keys::{HolderStatus, KeysStatus, MoveStatus, percent};
 pub(crate) use own::Reporter;
@@ -53,6 +55,9 @@ pub struct ClusterStatus {
     /// The agents that have called the cluster lately, ordered by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub agents: Vec<AgentStatus>,
+    /// The agents that have stopped calling within the last hour, the latest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub silent_agents: Vec<SilentAgent>,
 }
 
 /// One node.
@@ -102,6 +107,18 @@ pub struct NodeStatus {
     /// As [`AgentStatus::options`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub options: Vec<String>,
+    /// Why and since when the node is down, if it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub down: Option<Downtime>,
+}
+
+/// The absence of a node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Downtime {
+    /// The reason why the node gives no status.
+    pub cause: String,
+    /// Seconds since its last reply; `None` if that is not known.
+    pub seconds: Option<u64>,
 }
 
 /// The figure in which a node is far behind the others.

@@ -159,7 +159,7 @@ impl Lookout {
         let cluster = reply.as_ref().ok().and_then(|reply| Some(reply.member.as_ref()?.cluster));
         let (health, why) = match reply {
             Ok(reply) => {
-                let why = "it waits for the map of the keys, which raftcached grow gives it";
+                let why = "it is starting, or waits for a shard map";
                 let (health, why) = (NodeHealth::of(&reply), reply.awaits_map.then_some(why));
                 let view = self.update_view(contact.clone(), *reply, asked_at, outside);
                 self.news.notify_one();

@@ -46,7 +46,12 @@ impl SettingsKeeper {
         }
         let settings = reporter.agreed(members);
         if reader.settings() != settings && replica.view().leads() {
-            tracing::info!(?settings, "applying the largest limits of all nodes");
+            let engine::Settings { memory_limit, item_len_max, evict } = settings;
+            tracing::info!(
+                "applying the limits of all nodes: -m {}, -I {item_len_max}{}",
+                memory_limit >> 20,
+                if evict { "" } else { ", -M" }
+            );
             writer.settle(&Command::Configure(settings)).await;
             // Without a pause, this node and a leader of an earlier version, which goes by its own
             // options, could overrule each other in a loop.

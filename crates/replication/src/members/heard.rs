@@ -42,6 +42,16 @@ impl Heard {
         Self::Unreachable { why, is_gone, fails_tls: false, lives: false }
     }
 
+    /// The member's report, or the reason why there is none.
+    pub(crate) fn result(&self) -> Result<&Arc<pb::StatusReply>, String> {
+        match self {
+            Self::Status(said) => Ok(said),
+            Self::Replaced => Err("it has restarted without its items".to_owned()),
+            Self::Starting(progress) => Err(format!("it is {progress}")),
+            Self::Unreachable { why, .. } => Err(why.clone()),
+        }
+    }
+
     pub(crate) fn of_failed_call(status: &tonic::Status) -> Self {
         let fails_tls = tls_cause(status).is_some();
         Self::Unreachable { why: why(status), is_gone: is_gone(status), fails_tls, lives: false }

@@ -370,8 +370,8 @@ fn joinable_member(own: u64, found: &[FoundPeer]) -> Result<Option<&Member>, Fat
 /// Explains the wait of a node that `by` cannot reach at its address `peer`.
 pub(crate) fn unreachable(by: &str, peer: &str) -> String {
     format!(
-        "for {by}, which cannot reach this node at {peer}: give --advertise-peer an address that the \
-         other nodes can reach"
+        "for {by}, which cannot reach this node at {peer}: if another node runs there, give this \
+         one another --name; otherwise give --advertise-peer an address that the others can reach"
     )
 }
 

@@ -99,12 +99,12 @@ async fn wait_for_map(reporter: &Reporter) {
     while reporter.awaits_map() {
         if members.waiting.replaces_holder(members.identity().cluster()) {
             members.waiting.explain(
-                "for the map of the keys: other clusters or agents miss a cluster at this peer \
-                 address, and send the map when a node runs at each of that cluster's addresses"
+                "for the shard map: other shards or agents miss a shard at this peer \
+                 address, and send the map when a node runs at each of that shard's addresses"
                     .to_owned(),
             );
         } else if reporter.options.waits_for_map {
-            let why = "for the map of the keys (--wait-for-map): raftcached grow adds this cluster";
+            let why = "for the shard map (--wait-for-map): raftcached grow adds this cluster";
             members.waiting.explain(why.to_owned());
         }
         tokio::time::sleep(CATCH_UP_EVERY).await;

@@ -29,14 +29,14 @@ impl MapKeeper {
         }
         if request.action == ResizeAction::Cancel {
             self.at_author(map, MapCommand::Cancel(request.limits)).await?;
-            tracing::info!("the move of keys between clusters is cancelled");
+            tracing::info!("the move of keys between shards is cancelled");
         } else if map.receiver().is_some() {
             self.at_author(map, MapCommand::Limit(request.limits)).await?;
         } else {
             let listed = Box::pin(self.list_clusters(&situation, request, party)).await?;
             planned.version = listed.successor().version;
             self.at_author(&listed, MapCommand::Amend { map: &planned.encode() }).await?;
-            tracing::info!(bytes = shown.bytes, "a move of keys between clusters begins");
+            tracing::info!(bytes = shown.bytes, "a move of keys between shards begins");
         }
         Ok(shown)
     }

@@ -69,7 +69,7 @@ impl MapKeeper {
         let nodes = holder.peers.join(",");
         tracing::warn!(
             nodes,
-            "an empty cluster has the addresses of a former one, and now passes requests on"
+            "an empty cluster has the addresses of a former shard, and now passes requests on"
         );
         Some(())
     }
@@ -83,7 +83,7 @@ impl MapKeeper {
         if let Some(holder) = situation.map.holders.iter().find(|it| it.is_at(addresses)) {
             let peers = holder.peers.join(",");
             return Err(Refused(format!(
-                "the cluster at {peers} has not left: see raftcached shrink"
+                "the shard at {peers} has not left: see raftcached shrink"
             )));
         }
         situation.check_replies(&[]).map_err(Refused)?;
@@ -108,7 +108,7 @@ impl MapKeeper {
         }
         steps.sort_unstable();
         steps.dedup();
-        steps.extend(steps.is_empty().then(|| "no former cluster has these addresses".to_owned()));
+        steps.extend(steps.is_empty().then(|| "no former shard has these addresses".to_owned()));
         Ok(ResizePlan { steps, ..ResizePlan::default() })
     }
 
@@ -143,9 +143,7 @@ impl MapKeeper {
         let Some(newest) = maps.max_by_key(|map| map.version) else { return Ok(()) };
         let Some(holder) = newest.holder(share.id) else {
             self.home.confirms(MapCommand::Adopt { map: &newest.encode() }).await;
-            return Err(
-                "for its cluster to drop its items: it is not on the map any more".to_owned()
-            );
+            return Err("for its shard to drop its items: it is not on the map any more".to_owned());
         };
         self.check_no_namesake(holder, &self.home.peers())
             .await
@@ -163,7 +161,7 @@ impl MapKeeper {
         }
         match Survey::of(self.reporter.outside(), &holder.peers).await {
             Ok(other) if other.holder_id() == holder.id && other.peers() != peers => Err(format!(
-                "the cluster at {} has replaced the one at {}, whose items are stale: start that \
+                "the shard at {} has replaced the one at {}, whose items are stale: start that \
                  one's nodes with empty data directories",
                 holder.peers.join(","),
                 peers.join(",")

@@ -43,7 +43,7 @@ impl MapKeeper {
         let worker = match offload.worker("clusters") {
             Ok(worker) => worker,
             Err(error) => {
-                let why = format!("cannot start the thread for other clusters: {error}");
+                let why = format!("cannot start the thread for other shards: {error}");
                 return self.replica().fatal.raise(Fatal::Raft(why));
             }
         };

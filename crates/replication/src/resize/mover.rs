@@ -69,8 +69,8 @@ impl Mover {
             moved == Err(Obstacle::Full) && self.allow_eviction(keeper, share, receiver).await;
         let obstacle = moved.err().and_then(|obstacle| match obstacle {
             Obstacle::Interrupted => None,
-            Obstacle::Silent => Some("the receiving cluster does not respond"),
-            Obstacle::Slow => Some("the receiving cluster is slow: trying a smaller slice"),
+            Obstacle::Silent => Some("the receiving shard does not respond"),
+            Obstacle::Slow => Some("the receiving shard is slow: trying a smaller slice"),
             Obstacle::Full if is_lifted => None,
             Obstacle::Full => Some(RECEIVER_IS_FULL),
         });
@@ -97,7 +97,7 @@ impl Mover {
         let is_done = evicts && stays && !limits.may_evict && keeper.home.confirms(limit).await;
         if is_done {
             tracing::info!(
-                "the receiving cluster evicts items for its clients, and now for the move too"
+                "the receiving shard evicts items for its clients, and now for the move too"
             );
         }
         is_done

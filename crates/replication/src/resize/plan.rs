@@ -13,20 +13,20 @@ impl Situation {
     pub(super) fn party(&self, request: &Resize) -> Result<HolderId, String> {
         let Some(((party, others), peers)) = self.named.split_last().zip(request.clusters.last())
         else {
-            return Err("--cluster must name the cluster that joins or leaves".to_owned());
+            return Err("--cluster must name the shard that joins or leaves".to_owned());
         };
         // A cluster without keys can leave although it is gone.
         let leaves = request.action == ResizeAction::Shrink;
         let gone = self.map.holders.iter().find(|it| leaves && it.is_at(peers));
         let party = party.clone().or_else(|why| gone.map(|holder| holder.id).ok_or(why));
-        let hint = "--cluster takes the addresses that are in that cluster's --join";
+        let hint = "--cluster takes the addresses that are in that shard's --join";
         let party = party.map_err(|why| format!("{why}; {hint}"))?;
         let others = others.iter().cloned().collect::<Result<Vec<_>, _>>()?;
         if leaves && !others.is_empty() && !others.contains(&party) {
-            return Err("clusters leave one at a time: give --cluster once".to_owned());
+            return Err("shards leave one at a time: give --cluster once".to_owned());
         }
         if others.iter().any(|id| *id != party && self.map.holder(*id).is_none()) {
-            return Err("clusters join one at a time: name one new cluster".to_owned());
+            return Err("shards join one at a time: name one new cluster".to_owned());
         }
         Ok(party)
     }
@@ -103,13 +103,13 @@ impl Situation {
         let is_only = map.share_ppm(party) == ALL_PPM;
         if is_only && request.action == ResizeAction::Shrink {
             return Err(
-                "--cluster names the only cluster there is, so no other one can take its keys"
+                "--cluster names the only shard there is, so no other one can take its keys"
                     .to_owned(),
             );
         }
         if is_only && map.holders.len() == 1 {
             return Err(
-                "--cluster names the only cluster there is: to add one, run raftcached grow on \
+                "--cluster names the only shard there is: to add one, run raftcached grow on \
                         a machine of the cluster that is in use, and name the new one"
                     .to_owned(),
             );
@@ -120,7 +120,7 @@ impl Situation {
         let share = self.clusters.get(&party).and_then(|cluster| cluster.share.as_ref());
         if map.holder(party).is_none() && share.is_none_or(|share| share.map.whole != map.whole) {
             return Err(format!(
-                "the cluster at {} does not share the keys with this one: see raftcached status",
+                "the shard at {} does not share the keys with this one: see raftcached status",
                 request.clusters.last().map(|peers| peers.join(",")).unwrap_or_default()
             ));
         }
@@ -139,7 +139,7 @@ impl Situation {
             let free = cluster.leader.memory_limit.saturating_sub(cluster.leader.bytes);
             if free < gained {
                 return Err(format!(
-                    "the cluster at {} would get {} of items and has room for {}: give it more \
+                    "the shard at {} would get {} of items and has room for {}: give it more \
                      memory, or add --allow-eviction",
                     cluster.peers().join(","),
                     mebibytes(gained),

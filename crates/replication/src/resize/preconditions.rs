@@ -35,8 +35,7 @@ pub(super) fn check_agents(cluster: &Survey) -> Result<(), String> {
 pub(super) fn check_newcomer(new: &Survey, own: &Survey, map: &KeyMap) -> Result<(), String> {
     let whole = new.share.as_ref().map(|it| it.map.whole).or(new.leader.part.map(|it| it.whole));
     let problem = if whole.is_some_and(|whole| whole != map.whole) {
-        "shares the keys with other clusters: start its nodes with empty data directories"
-            .to_owned()
+        "shares the keys with other shards: start its nodes with empty data directories".to_owned()
     } else if new.leader.items != 0 {
         format!(
             "has {} items, and a new cluster must be empty: if it is the one in use, run the command \
@@ -48,7 +47,7 @@ pub(super) fn check_newcomer(new: &Survey, own: &Survey, map: &KeyMap) -> Result
     } else if let Some(options) = disagreement(new, own) {
         format!("has other options, which clients would notice: {options}")
     } else if KeyMap::HOLDERS_MAX <= map.holders.len() {
-        format!("cannot be added: at most {} clusters can share the keys", KeyMap::HOLDERS_MAX)
+        format!("cannot be added: at most {} shards can share the keys", KeyMap::HOLDERS_MAX)
     } else {
         return Ok(());
     };

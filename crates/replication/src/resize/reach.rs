@@ -52,7 +52,7 @@ impl MapKeeper {
             }
             if patience < begun.elapsed() {
                 return Err(format!(
-                    "no key has moved, because these do not reach all clusters: {}. Check the \
+                    "no key has moved, because these do not reach all shards: {}. Check the \
                      firewall, the names and the certificates for {}",
                     some_of(&all),
                     new.peers.join(",")

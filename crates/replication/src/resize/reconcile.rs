@@ -71,7 +71,7 @@ impl MapKeeper {
             let until = Instant::now() + self.replica().timing.call();
             self.router.learn(until, |_, known| map.version <= known.version).await;
         }
-        tracing::info!(generation, "all clusters agree on the map of the keys again");
+        tracing::info!(generation, "all shards agree on the shard map again");
         if share.is_fenced && share.former.is_empty() {
             self.recall_former(&clusters).await;
         }

@@ -21,7 +21,7 @@ impl MapKeeper {
     ) -> Result<ResizePlan, MemberError> {
         let lost = situation.lost(request).map_err(Refused)?;
         if lost.is_empty() {
-            let steps = vec!["no cluster at these addresses is on the map any more".to_owned()];
+            let steps = vec!["no shard at these addresses is on the map any more".to_owned()];
             return Ok(ResizePlan { steps, ..ResizePlan::default() });
         }
         let Situation { map, clusters, .. } = situation;
@@ -60,7 +60,7 @@ impl MapKeeper {
         for (found, peers) in named.iter().zip(&request.clusters) {
             if map.holder(found.clone().map_err(Refused)?).is_none() {
                 let peers = peers.join(",");
-                return Err(Refused(format!("the cluster at {peers} holds none of these keys")));
+                return Err(Refused(format!("the shard at {peers} holds none of these keys")));
             }
         }
         let mut steps = Vec::new();
@@ -110,7 +110,7 @@ impl Situation {
                 [] if former.clone().any(|it| it.is_at(addresses)) => continue,
                 _ => {
                     return Err(format!(
-                        "{} are not the addresses of one cluster of the map: see raftcached status",
+                        "{} are not the addresses of one shard of the map: see raftcached status",
                         addresses.join(",")
                     ));
                 }
@@ -119,7 +119,7 @@ impl Situation {
             if !self.silent.contains_key(&holder.id) || nodes.any(|it| it.reached.contains(&peers))
             {
                 return Err(format!(
-                    "the cluster at {peers} has a leader, so it is not lost: raftcached shrink \
+                    "the shard at {peers} has a leader, so it is not lost: raftcached shrink \
                      removes it and keeps its items"
                 ));
             }
@@ -130,7 +130,7 @@ impl Situation {
         self.check_replies(&lost)?;
         if self.map.holders.len() == lost.len() {
             return Err(
-                "no cluster would be left: start an empty one at the same addresses".to_owned()
+                "no shard would be left: start an empty one at the same addresses".to_owned()
             );
         }
         Ok(lost)

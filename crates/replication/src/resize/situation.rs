@@ -34,7 +34,7 @@ impl MapKeeper {
             match self.replica().leader.current() {
                 Leader::Nobody => MemberError::NoLeader,
                 Leader::Me | Leader::Peer(_) => {
-                    Refused(format!("in the cluster of this node, {why}"))
+                    Refused(format!("in the shard of this node, {why}"))
                 }
             }
         })?;
@@ -91,9 +91,9 @@ impl Situation {
             return Ok(());
         };
         Err(format!(
-            "the cluster at {} does not serve its keys: {why}. Start its nodes; if they have new \
+            "the shard at {} does not serve its keys: {why}. Start its nodes; if they have new \
              addresses, see raftcached shard locate; if it is lost for good, see raftcached shard \
-             write-off, which takes all lost clusters at once",
+             write-off, which takes all lost shards at once",
             self.peers_of(*id)
         ))
     }
@@ -102,7 +102,7 @@ impl Situation {
     pub(super) fn check_version(&self, version: u8, task: &str) -> Result<(), String> {
         self.clusters.values().find(|it| !it.has_version(version)).map_or(Ok(()), |old| {
             Err(format!(
-                "the cluster at {} cannot {task} yet: upgrade its nodes, and then run raftcached \
+                "the shard at {} cannot {task} yet: upgrade its nodes, and then run raftcached \
                  member finish-upgrade there",
                 old.peers().join(",")
             ))

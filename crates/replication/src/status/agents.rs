@@ -1,12 +1,13 @@
-//! The agents that have called this node lately.
+//! The agents that call this node, and those that have stopped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
 use client::link::survey::first_reply;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use transport::pb;
 use transport::peer::member::{Member, Peer, ReplicaId};
@@ -18,6 +19,21 @@ use crate::status::{AgentStatus, Rates, Reporter, TlsStatus};
 /// takes the place of its predecessor.
 #[derive(Default)]
 pub(crate) struct Agents(Mutex<BTreeMap<[String; 3], Report>>);
+
+/// An agent that has stopped calling: it has ended, or is cut off.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SilentAgent {
+    /// The agent's `--name`, or its host name.
+    pub name: String,
+    /// The IP address from which the agent has called.
+    pub address: String,
+    /// The agent's first address for clients.
+    pub client: String,
+    /// The version of the program.
+    pub version: String,
+    /// Seconds since its last call.
+    pub seconds: u64,
+}
 
 struct Report {
     status: AgentStatus,
@@ -53,6 +69,10 @@ impl Agents {
         };
         let key = key_of(&status);
         let mut agents = self.0.lock();
+        if !status.version.is_empty() && !agents.contains_key(&key) {
+            // An upgraded agent replaces its row without a name. Another one there returns at once.
+            agents.remove(&[status.address.clone(), status.address.clone(), String::new()]);
+        }
         if AGENTS_MAX <= agents.len() {
             agents.retain(|_, report| report.is_recent());
         }
@@ -64,13 +84,30 @@ impl Agents {
     /// The agents that this node knows, ordered by name.
     pub(crate) fn list(&self) -> Vec<AgentStatus> {
         let mut agents = self.0.lock();
-        agents.retain(|_, report| report.is_recent());
+        agents.retain(|_, report| report.at.elapsed() < FORGOTTEN_AFTER);
         let current = |Report { status, at, .. }: &Report| {
             let per_second =
                 if at.elapsed() < RATES_HOLD_FOR { status.per_second } else { Rates::default() };
             AgentStatus { per_second, ..status.clone() }
         };
-        agents.values().map(current).collect()
+        agents.values().filter(|report| report.is_recent()).map(current).collect()
+    }
+
+    /// The agents that have called this node, and whose names are not among the `live` ones.
+    pub(super) fn silent(&self, live: &[AgentStatus]) -> Vec<SilentAgent> {
+        // An agent that is restarted in a container has another address.
+        let live: BTreeSet<_> = live.iter().map(|agent| (&agent.name, &agent.client)).collect();
+        let is_silent = |it: &&Report| {
+            (GONE_AFTER..FORGOTTEN_AFTER).contains(&it.at.elapsed())
+                && !live.contains(&(&it.status.name, &it.status.client))
+        };
+        let shown = |Report { status, at, .. }: &Report| {
+            let AgentStatus { name, address, client, version, .. } = status.clone();
+            SilentAgent { name, address, client, version, seconds: at.elapsed().as_secs() }
+        };
+        let mut silent: Vec<_> = self.0.lock().values().filter(is_silent).map(shown).collect();
+        silent.sort_by_key(|agent| agent.seconds);
+        silent
     }
 
     /// The addresses of some agents that cannot follow a map of the keys.
@@ -153,6 +190,7 @@ fn printable_up_to(text: &str, len: usize) -> String {
 
 /// Agents call every node every five seconds.
 const GONE_AFTER: Duration = Duration::from_secs(12);
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(3600);
 /// A busy agent reports to the leader every second.
 const RATES_HOLD_FOR: Duration = Duration::from_secs(3);
 /// A node has connections for fewer agents.
@@ -184,6 +222,30 @@ mod tests {
         assert_eq!(rows().pop().map(|row| row.2), Some(0));
         tokio::time::advance(GONE_AFTER).await;
         assert_eq!(rows(), []);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_agent_that_stops_calling_is_remembered_until_it_is_back() {
+        let agents = Agents::default();
+        let silent = |live: &[AgentStatus]| {
+            agents.silent(live).into_iter().map(|it| (it.name, it.seconds)).collect::<Vec<_>>()
+        };
+        agents.note(HOST, 4, r#"{"name":"a"}"#);
+        assert_eq!(silent(&[]), []);
+        tokio::time::advance(GONE_AFTER).await;
+        assert_eq!(silent(&agents.list()), [("a".to_owned(), 12)]);
+        let elsewhere = AgentStatus { name: "a".to_owned(), ..AgentStatus::default() };
+        assert_eq!(silent(&[elsewhere]), []);
+        tokio::time::advance(FORGOTTEN_AFTER).await;
+        assert_eq!(silent(&[]), []);
+    }
+
+    #[test]
+    fn an_upgraded_agent_is_listed_once() {
+        let agents = Agents::default();
+        agents.note(HOST, 3, "");
+        agents.note(HOST, 4, r#"{"name":"a","version":"0.3.0"}"#);
+        assert_eq!(agents.list().into_iter().map(|it| it.name).collect::<Vec<_>>(), ["a"]);
     }
 
     #[test]

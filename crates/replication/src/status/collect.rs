@@ -14,7 +14,8 @@ use crate::status::reserves::eviction_note;
 use crate::status::risks;
 use crate::status::verdict::{Severity, names, verdict};
 use crate::status::{
-    ClientFigures, ClusterStatus, NodeStatus, ReplicaStatus, Reporter, ShardStatus, Slowness,
+    ClientFigures, ClusterStatus, Downtime, NodeStatus, ReplicaStatus, Reporter, ShardStatus,
+    Slowness,
 };
 
 impl Reporter {
@@ -29,6 +30,7 @@ impl Reporter {
     pub(crate) async fn gather_all(&self) -> ClusterStatus {
         let others = Box::pin(async { tokio::join!(self.gather_keys(true), self.gather_agents()) });
         let (mut status, (keys, agents)) = tokio::join!(self.gather_own(), others);
+        status.silent_agents = self.agents.silent(&agents);
         status.agents = agents;
         keys.into_iter().for_each(|keys| status.add_keys(keys));
         status.notes.extend(status.missed_nodes());
@@ -167,15 +169,30 @@ fn summarize(answers: &[MemberStatus], here: &Members) -> ClusterStatus {
         severity: Some(severity),
         quorum,
         can_lose,
-        nodes: answers.iter().map(|answer| node_status(answer, leader_id, quorum)).collect(),
+        nodes: answers.iter().map(|answer| node_status(answer, here, leader_id, quorum)).collect(),
         shards: vec![shard],
         keys: None,
         reserves: Vec::new(),
         agents: Vec::new(),
+        silent_agents: Vec::new(),
     }
 }
 
-fn node_status(answer: &MemberStatus, leader: Option<ReplicaId>, quorum: bool) -> NodeStatus {
+fn downtime(answer: &MemberStatus, here: &Members) -> Option<Downtime> {
+    let cause = answer.said.result().err().filter(|_| !answer.is_alive())?;
+    // A member that has given up its vote has neither an id nor a record.
+    let cause = if cause.is_empty() { "it was stopped".to_owned() } else { cause };
+    let record = here.replica.peers.get(answer.id);
+    let since = record.reached_at.or(record.failure.map(|(since, _)| since));
+    Some(Downtime { cause, seconds: since.map(|at| at.elapsed().as_secs()) })
+}
+
+fn node_status(
+    answer: &MemberStatus,
+    here: &Members,
+    leader: Option<ReplicaId>,
+    quorum: bool,
+) -> NodeStatus {
     let said = answer.reply().cloned().unwrap_or_default();
     let state = match answer.reply() {
         // A node whose disk is stuck cannot store the vote that would end its leadership.
@@ -219,6 +236,7 @@ fn node_status(answer: &MemberStatus, leader: Option<ReplicaId>, quorum: bool) -
         }),
         tls: said.trust.map(Into::into),
         options: said.client_options,
+        down: downtime(answer, here),
     }
 }
 

@@ -6,15 +6,16 @@ use std::sync::{Arc, OnceLock, Weak};
 use client::link::Dialer;
 use client::link::survey::{Survey, first_reply};
 use client::route::router::{Reach, Router};
-use engine::{ALL_PPM, Holder, KeyMap, Share};
+use engine::{ALL_PPM, Holder, HolderId, KeyMap, Share};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use transport::pb;
 use transport::peer::channels::Channels;
 
+use crate::status::last_seen::LastSeen;
 use crate::status::options::disagreement;
-use crate::status::{ClusterStatus, Reporter};
+use crate::status::{ClusterStatus, NodeStatus, Reporter};
 
 /// The map of the keys, and the move that is under way.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,6 +32,9 @@ pub struct KeysStatus {
 /// One of the clusters that share the keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HolderStatus {
+    /// The shard's short name: four hexadecimal digits that stay for as long as it holds keys.
+    #[serde(default)]
+    pub name: String,
     /// The peer addresses of the cluster's nodes.
     pub peers: Vec<String>,
     /// Whether the node that was asked belongs to this cluster.
@@ -54,6 +58,23 @@ pub struct HolderStatus {
     /// The options in which the cluster differs from the first one, if clients can notice them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub other_options: Option<String>,
+    /// Seconds since another shard last gave its status, if it gives none now and that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub silent_seconds: Option<u64>,
+    /// The last known nodes of another shard that gives no status.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub last_nodes: Vec<NodeStatus>,
+}
+
+impl HolderStatus {
+    /// The shard as messages call it. Up to version 0.2, nodes send no name.
+    pub fn label(&self) -> String {
+        if self.name.is_empty() {
+            format!("the shard at {}", self.peers.join(","))
+        } else {
+            format!("shard {}", self.name)
+        }
+    }
 }
 
 /// The progress of a move.
@@ -92,6 +113,7 @@ pub(super) struct MoveFacts {
     /// The connections on which the clusters of the map are asked.
     channels: OnceLock<Channels>,
     router: OnceLock<Weak<Router>>,
+    last_seen: LastSeen,
 }
 
 impl Reporter {
@@ -171,18 +193,22 @@ impl Reporter {
         let (mut clusters, mut obstacle) = (Vec::new(), None);
         for ((holder, cluster), status) in known.holders.iter().zip(&found).zip(statuses) {
             let is_own = holder.id == own.id;
-            let status =
+            let mut status =
                 HolderStatus { is_own, status, ..holder_status(&map, holder, cluster, &found) };
+            if with_nodes && !is_own {
+                self.moves.last_seen.complete(holder.id, &mut status);
+            }
             if holder.id == map.author() {
                 obstacle = match cluster {
                     Ok(giver) if status.problem.is_none() => {
                         Some(giver.leader.move_obstacle.clone())
                     }
-                    _ => Some("the giving cluster does not serve its keys".to_owned()),
+                    _ => Some("the giving shard does not serve its keys".to_owned()),
                 };
             }
             clusters.extend(map.holder(holder.id).map(|_| status));
         }
+        self.moves.last_seen.keep_only(&map);
         let bytes_left = part_of(map.planned_bytes, map.left_ppm());
         let is_moving = map.receiver().is_some() || map.holders.iter().any(|holder| holder.leaves);
         let moving = is_moving.then(|| MoveStatus {
@@ -209,7 +235,7 @@ fn holder_status(
              has no items",
         ),
         Ok(cluster) if cluster.share.as_ref().is_some_and(|share| share.is_fenced) => {
-            Some("it has lost entries, and waits until all other clusters have confirmed its keys")
+            Some("it has lost entries, and waits until all other shards have confirmed its keys")
         }
         Ok(_) => None,
     };
@@ -218,7 +244,10 @@ fn holder_status(
     let cut_off = nodes.filter(|node| problem.is_none() && node.unreached.contains(&peers));
     let both = found.as_ref().ok().zip(all.iter().flatten().next());
     HolderStatus {
+        name: short_name(holder.id),
         status: None,
+        silent_seconds: None,
+        last_nodes: Vec::new(),
         unreached_by: cut_off.filter_map(|node| Some(node.member.as_ref()?.peer.clone())).collect(),
         other_options: both.and_then(|(cluster, first)| disagreement(cluster, first)),
         peers: found
@@ -236,8 +265,13 @@ fn holder_status(
     }
 }
 
+/// The name is only shown, so two shards that draw the same one do no harm.
+fn short_name(id: HolderId) -> String {
+    format!("{:04x}", (id ^ id >> 16 ^ id >> 32 ^ id >> 48) & 0xffff)
+}
+
 /// The obstacle of a move that does not end unless the operator acts.
-pub(crate) const RECEIVER_IS_FULL: &str = "the receiving cluster is full: give it more memory, or \
+pub(crate) const RECEIVER_IS_FULL: &str = "the receiving shard is full: give it more memory, or \
                                            repeat the command with --allow-eviction";
 
 /// Returns `ppm` millionths of `all`.

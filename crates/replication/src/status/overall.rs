@@ -15,10 +15,10 @@ impl ClusterStatus {
     /// Adds the other clusters to the verdict and the notes. The agents must have been set.
     pub(super) fn add_keys(&mut self, keys: KeysStatus) {
         let failing = keys.clusters.iter().filter(|cluster| cluster.problem.is_some());
-        let places: Vec<_> = failing.clone().map(|cluster| cluster.peers.join(",")).collect();
+        let places: Vec<_> = failing.clone().map(HolderStatus::label).collect();
         if !places.is_empty() {
             let share = percent(failing.map(|cluster| cluster.share_ppm).sum());
-            let verdict = format!("requests for {share} of the keys fail at {}", places.join("; "));
+            let verdict = format!("requests for {share} of the keys fail in {}", places.join(", "));
             self.worsen(Severity::Failing, format!("DEGRADED: {verdict}"));
         }
         let mut can_lose = self.can_lose;
@@ -30,7 +30,9 @@ impl ClusterStatus {
         }
         if let Some(moving) = &keys.moving {
             self.notes.push(moving.to_string());
-            if moving.obstacle.as_deref() == Some(RECEIVER_IS_FULL) {
+            // Up to version 0.2, leaders call the shard a cluster.
+            let obstacle = moving.obstacle.as_ref().map(|it| it.replace("cluster", "shard"));
+            if obstacle.as_deref() == Some(RECEIVER_IS_FULL) {
                 self.worsen(
                     Severity::Degraded,
                     "DEGRADED: the move of keys waits for room".to_owned(),
@@ -45,20 +47,20 @@ impl ClusterStatus {
 
     /// `can_lose` is the least of the clusters so far.
     fn add_cluster(&mut self, cluster: &HolderStatus, can_lose: &mut usize) {
-        let peers = cluster.peers.join(",");
+        let (peers, shard) = (cluster.peers.join(","), cluster.label());
         if let Some(problem) = &cluster.problem {
-            self.notes.push(format!("the cluster at {peers} does not serve its keys: {problem}"));
+            self.notes.push(format!("{shard} does not serve its keys: {problem}"));
             if cluster.memory_limit == 0 && !cluster.is_own {
                 self.notes.push(format!(
-                    "if it has new addresses: raftcached shard locate; only if it is lost for good: \
-                     raftcached shard write-off --cluster {peers}"
+                    "start its nodes; if they have new addresses: raftcached shard locate; only if \
+                     they are lost for good: raftcached shard write-off --cluster {peers}"
                 ));
             }
         }
         if let Some(status) = &cluster.status {
-            self.notes.extend(status.notes.iter().map(|note| format!("at {peers}: {note}")));
+            self.notes.extend(status.notes.iter().map(|note| format!("{shard}: {note}")));
             let (severity, verdict) =
-                (status.severity(), format!("{} (at {peers})", status.verdict));
+                (status.severity(), format!("{} (in {shard})", status.verdict));
             if severity != Severity::NoQuorum {
                 self.worsen(severity, verdict.clone());
             }
@@ -72,13 +74,13 @@ impl ClusterStatus {
             }
         }
         if let Some(options) = &cluster.other_options {
-            self.notes.push(format!("the cluster at {peers} has other options: {options}"));
+            self.notes.push(format!("{shard} has other options: {options}"));
         }
         let agents = self.agents.iter().filter(|it| it.unreached.contains(&peers));
         let agents = agents.map(|agent| format!("agent {} ({})", agent.name, agent.address));
         let cut_off: Vec<_> = agents.chain(cluster.unreached_by.iter().cloned()).collect();
         if cluster.problem.is_none() && !cut_off.is_empty() {
-            let note = format!("{} cannot reach the cluster at {peers}", some_of(&cut_off));
+            let note = format!("{} cannot reach {shard}", some_of(&cut_off));
             self.worsen(Severity::Degraded, format!("DEGRADED: {note}"));
             self.notes.extend((!self.verdict.ends_with(&note)).then_some(note));
         }
@@ -148,6 +150,7 @@ mod tests {
 
     fn overall(mut own: ClusterStatus, other: &str) -> ClusterStatus {
         let holder = |peer: &str| HolderStatus {
+            name: peer.to_owned(),
             peers: vec![peer.to_owned()],
             share_ppm: 500_000,
             memory_limit: 64,
@@ -167,11 +170,11 @@ mod tests {
         let (ok, down) = ("OK: tolerates 1 failure", "DEGRADED: n2 is down");
         let cases = [
             (ok, ok, ok),
-            (ok, "OK: tolerates no failure", "OK: tolerates no failure (at b)"),
-            (ok, down, "DEGRADED: n2 is down (at b)"),
+            (ok, "OK: tolerates no failure", "OK: tolerates no failure (in shard b)"),
+            (ok, down, "DEGRADED: n2 is down (in shard b)"),
             (down, ok, down),
-            (down, "READ ONLY: full", "READ ONLY: full (at b)"),
-            (down, "NO QUORUM", "DEGRADED: requests for 50.0 % of the keys fail at b"),
+            (down, "READ ONLY: full", "READ ONLY: full (in shard b)"),
+            (down, "NO QUORUM", "DEGRADED: requests for 50.0 % of the keys fail in shard b"),
             ("NO QUORUM", "NO QUORUM", "NO QUORUM"),
         ];
         for (own, other, want) in cases {
@@ -188,6 +191,6 @@ mod tests {
         let agent =
             AgentStatus { name, address, unreached: vec!["b".to_owned()], ..Default::default() };
         let status = overall(ClusterStatus { agents: vec![agent], ..cluster("OK") }, "OK");
-        assert_eq!(status.verdict, "DEGRADED: agent web1 (10.0.0.7) cannot reach the cluster at b");
+        assert_eq!(status.verdict, "DEGRADED: agent web1 (10.0.0.7) cannot reach shard b");
     }
 }

@@ -58,15 +58,9 @@ impl Reporter {
 
     fn note_answer(&self, id: ReplicaId, begun: Instant, said: &Heard) {
         self.members.replica.peers.edit(id, |record| {
-            let result = match said {
-                Heard::Status(said) => {
-                    (record.on_disk, record.said) = (on_disk(said), Some(Arc::clone(said)));
-                    Ok(())
-                }
-                Heard::Replaced => Err("it has restarted without its items".to_owned()),
-                Heard::Starting(progress) => Err(format!("it is {progress}")),
-                Heard::Unreachable { why, .. } => Err(why.clone()),
-            };
+            let result = said.result().map(|said| {
+                (record.on_disk, record.said) = (on_disk(said), Some(Arc::clone(said)));
+            });
             record.note_call(begun, result);
         });
     }

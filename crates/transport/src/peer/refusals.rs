@@ -43,8 +43,10 @@ struct LastLogged {
 impl Refusals {
     /// Logs a refusal if none of its kind was logged a moment ago.
     pub fn log(&self, kind: RefusalKind, why: fmt::Arguments<'_>) {
-        if let Some(unsaid) = self.due(kind, Instant::now()) {
-            tracing::warn!(?kind, unsaid, "{why}");
+        match self.due(kind, Instant::now()) {
+            None => {}
+            Some(0) => tracing::warn!("{why}"),
+            Some(unsaid) => tracing::warn!("{why} (and {unsaid} more since the last such line)"),
         }
     }
 

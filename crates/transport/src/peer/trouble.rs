@@ -84,7 +84,7 @@ impl LeaderLink {
         let Member { name, peer, .. } = leader;
         let what = format!("cannot reach the leader {name} at {peer}: {}", why(status));
         if broken.told != what {
-            tracing::warn!("{what}; clients of this node get errors until it can");
+            tracing::warn!("{what}; requests for keys that it holds may fail");
             broken.told = what;
         }
     }

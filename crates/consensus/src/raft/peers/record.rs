@@ -29,6 +29,8 @@ pub struct Record {
     pub on_disk: Option<bool>,
     /// Since when all calls have failed, and the cause of the last failure.
     pub failure: Option<(Instant, String)>,
+    /// When a call last succeeded.
+    pub reached_at: Option<Instant>,
     /// The durations of the last two calls that succeeded.
     pub(super) calls: [Option<Duration>; 2],
     /// When the member last called this replica.
@@ -97,6 +99,7 @@ impl Record {
             Ok(()) => {
                 let [_, last] = self.calls;
                 (self.failure, self.calls) = (None, [last, Some(begun.elapsed())]);
+                self.reached_at = Some(Instant::now());
             }
             Err(cause) => {
                 let since = self.failure.take().map_or(begun, |(since, _)| since);
