@@ -94,7 +94,7 @@ fn json_type(kind: &str) -> String {
             "String" | "HostPort" => "string".to_owned(),
             "Severity" => "`ok`, `degraded`, `read_only`, `failing` or `no_quorum`".to_owned(),
             "bool" => "boolean".to_owned(),
-            "u32" | "u64" | "usize" | "NonZeroU16" => "number".to_owned(),
+            "f64" | "u32" | "u64" | "usize" | "NonZeroU16" => "number".to_owned(),
             _ => format!("{{{kind}}}"),
         },
     }
@@ -122,7 +122,7 @@ const SOURCES: [&str; 5] = [
 
 /// Each request with its body, and its effect and reply.
 #[rustfmt::skip]
-const ROUTES: [(&str, &str, &str); 22] = [
+const ROUTES: [(&str, &str, &str); 23] = [
     ("GET /", "", "The web console."),
     ("GET /livez", "", "Status 200 while the process runs."),
     ("GET /readyz", "", "Status 200 if the process can read and write, else 503 with the reason."),
@@ -131,7 +131,8 @@ const ROUTES: [(&str, &str, &str); 22] = [
     ("POST /v1/drain", "", "As `drain`. The query is `force=true`, `strict=true` or empty. Replies with `draining`, and perhaps a `warning`."),
     ("POST /v1/certs/reload", "", "Reloads the secret or the certificates for peers. Replies with `changed`, `ca`, `certificate` and `key`."),
     ("POST /v1/operator-socket", "", "Names the local socket of `backup`, `restore` and `import`."),
-    ("POST /v1/leader", "", "Transfers leadership to the voter in the query `to=NAME`, or else to the most up-to-date one. Replies with the text `NAME leads`."),
+    ("POST /v1/leader", "", "As `member move-leader`: transfers leadership to the voter in the query `to=NAME`, or else to the most up-to-date one. Replies with the text `NAME leads`."),
+    ("GET /v1/history", "", "{Samples} of the last ten minutes, for the console."),
     ("POST /v1/members/add", "{Add}", "As `member add`. Replies with `steps`, an array of lines."),
     ("POST /v1/members/remove", "{Remove}", "As `member remove`. Replies with `steps`."),
     ("POST /v1/members/replace", "{Replace}", "As `member replace`. Replies with `steps`."),

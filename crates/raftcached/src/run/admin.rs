@@ -4,6 +4,7 @@
 //! Every program that reaches the port may read; `operator.rs` decides which callers may make
 //! changes. The metrics are defined in `metrics.rs`.
 
+mod history;
 mod hosts;
 pub(crate) mod members;
 mod opening;
@@ -12,6 +13,7 @@ mod role;
 mod starting;
 mod state;
 
+pub(crate) use history::History;
 pub(crate) use starting::while_loading;
 pub(crate) use state::{Admin, Phase, ReadConfig};
 
@@ -52,8 +54,10 @@ pub(crate) fn serve<R: Role>(
     state: Admin<R>,
     end: impl Future<Output = ()> + Send + 'static,
 ) -> JoinSet<anyhow::Result<()>> {
-    let (of_monitoring, router) = (guarded(monitoring().with_state(state.clone())), all(state));
     let mut tasks = JoinSet::new();
+    let recording = R::record_history(state.clone());
+    tasks.spawn(async { match recording.await {} });
+    let (of_monitoring, router) = (guarded(monitoring().with_state(state.clone())), all(state));
     for socket in metrics {
         let serving = serve_one(socket, of_monitoring.clone(), std::future::pending());
         tasks.spawn(async { serving.await.context("metrics HTTP") });
@@ -127,10 +131,13 @@ async fn readyz<R: Role>(State(admin): State<Admin<R>>) -> Response {
     let why_not = match admin.phase.now() {
         Phase::OPEN => match admin.role.outage().await {
             None => return "ready\n".into_response(),
-            Some(why) => why,
+            Some(why) => why.to_owned(),
         },
-        Phase::DRAINING => "shutting down",
-        _ => "joining the cluster",
+        Phase::DRAINING => "shutting down".to_owned(),
+        _ => match admin.role.waits() {
+            reason if reason.is_empty() => "joining the cluster".to_owned(),
+            reason => format!("joining the cluster: waiting {reason}"),
+        },
     };
     (StatusCode::SERVICE_UNAVAILABLE, format!("{why_not}\n")).into_response()
 }

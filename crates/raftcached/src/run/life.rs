@@ -120,6 +120,7 @@ impl Life {
             hosts,
             scratch,
             disk: DiskMeter::new(config.data_dir.as_ref().map(|dir| dir.path.clone())),
+            history: admin::History::default(),
             requests,
             certificates,
             read_config,

@@ -1,13 +1,15 @@
 //! The few answers in which a node and an agent differ.
 
+use std::convert::Infallible;
+
 use axum::Router;
 use axum::http::StatusCode;
-use axum::routing::post;
+use axum::routing::{get, post};
 use engine::Backend as _;
 use replication::{Agent, MemberError, NoStatus, Node, NotReady};
 use tokio::time::{Duration, sleep, timeout};
 
-use super::{Admin, FORCE, STRICT, members, move_leader};
+use super::{Admin, FORCE, STRICT, history, members, move_leader};
 use crate::run::metrics::Cache;
 
 /// A node, or an endpoint without a copy of the items.
@@ -15,6 +17,16 @@ pub(crate) trait Role: Clone + Send + Sync + 'static {
     /// The paths that only this role has.
     fn routes() -> Router<Admin<Self>> {
         Router::new()
+    }
+
+    /// Records the history for the console. Agents have none, because hundreds would poll the nodes.
+    fn record_history(_admin: Admin<Self>) -> impl Future<Output = Infallible> + Send + 'static {
+        std::future::pending()
+    }
+
+    /// What the process waits for before it serves, in words that follow "waiting"; or nothing.
+    fn waits(&self) -> String {
+        String::new()
     }
 
     /// Resolves once the thread that speaks to the cluster has run a task.
@@ -40,7 +52,16 @@ pub(crate) trait Role: Clone + Send + Sync + 'static {
 
 impl Role for Node {
     fn routes() -> Router<Admin> {
-        members::routes().route("/v1/leader", post(move_leader))
+        let routes = members::routes().route("/v1/leader", post(move_leader));
+        routes.route("/v1/history", get(history::show))
+    }
+
+    fn record_history(admin: Admin) -> impl Future<Output = Infallible> + Send + 'static {
+        history::record(admin)
+    }
+
+    fn waits(&self) -> String {
+        self.waits()
     }
 
     async fn pulse(&self) {

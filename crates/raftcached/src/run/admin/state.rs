@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use replication::Node;
 use tokio::sync::mpsc;
 
+use super::History;
 use crate::config::Config;
 use crate::run::certificates::Certificates;
 use crate::run::ending;
@@ -25,6 +26,7 @@ pub(crate) struct Admin<R = Node> {
     /// The directory for the recovery file, which is as large as all items.
     pub(crate) scratch: PathBuf,
     pub(crate) disk: DiskMeter,
+    pub(crate) history: History,
     pub(crate) requests: mpsc::Sender<ending::Request>,
     pub(crate) certificates: Certificates,
     /// `None` for an endpoint without a copy of the items.

@@ -86,6 +86,7 @@ pub(super) fn leader() -> Metrics {
 fn cluster() -> ClusterStatus {
     ClusterStatus {
         agents: Vec::new(),
+        silent_agents: Vec::new(),
         keys: None,
         reserves: Vec::new(),
         verdict: "DEGRADED: n3 is down, tolerates no further failure".to_owned(),
