@@ -34,8 +34,9 @@ pub(crate) fn run(command: &ConfigCommand) -> anyhow::Result<u8> {
     let text = String::from_utf8_lossy(&text).replace("\r\n", "\n").replace('\r', "\n");
     match convert(text.trim_start_matches('\u{feff}')) {
         Ok(toml) => {
+            let remark = remark_on_listen(&toml);
             print_line(format_args!(
-                "# Converted from {shown}, for `raftcached server --config`.\n{toml}"
+                "# Converted from {shown}, for `raftcached server --config`.\n{remark}{toml}"
             ));
             Ok(0)
         }
@@ -46,6 +47,15 @@ pub(crate) fn run(command: &ConfigCommand) -> anyhow::Result<u8> {
             Ok(2)
         }
     }
+}
+
+/// Explains the one default that differs from memcached's, if the converted file leaves it open.
+fn remark_on_listen(toml: &str) -> &'static str {
+    if toml.lines().any(|line| line.starts_with("listen =") || line.starts_with("unix-socket =")) {
+        return "";
+    }
+    "# Without -l, memcached listens on all addresses, and raftcached only on loopback.\n\
+     # For clients on other machines, add: listen = [\"0.0.0.0\"]\n"
 }
 
 /// A line that cannot be converted.
@@ -293,6 +303,17 @@ mod tests {
             lines
         };
         assert_eq!(sorted(&have), sorted(want), "{have}");
+    }
+
+    #[test]
+    fn a_file_without_addresses_gets_a_remark() {
+        for (text, want) in [("-m 64\n", true), ("-l ::1\n", false), ("-s /run/m\n", false)] {
+            assert_eq!(
+                remark_on_listen(&convert(text).unwrap()).contains("loopback"),
+                want,
+                "{text}"
+            );
+        }
     }
 
     /// Debian's wrapper or a shell accepts each of these lines.

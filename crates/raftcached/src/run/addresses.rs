@@ -14,7 +14,7 @@ use socket2::{SockAddr, Type};
 use crate::config::listen_address::ListenTls;
 use crate::config::values::HostPort;
 use crate::config::{
-    CLIENT_PORT, ClientAddress, Config, HostAddress, LOCALHOST, Listen, NodeAddress,
+    CLIENT_PORT, ClientAddress, Config, HostAddress, LOCALHOST, Listen, NodeAddress, PeerSecurity,
 };
 use crate::failure::Failure;
 use crate::run::handover::Inherited;
@@ -156,9 +156,14 @@ pub(crate) fn warn_of_unreachable(config: &Config, listening: SocketAddr) {
     if listening.ip().is_loopback()
         && let Some(other) = others.first()
     {
+        let remedy = if config.peer_security == PeerSecurity::Loopback {
+            "add --secret-file with a file of `raftcached secret`".to_owned()
+        } else {
+            format!("add --peer-listen 0.0.0.0:{port}")
+        };
         tracing::warn!(
             "{other} and other machines cannot reach this node, because it listens for nodes on \
-             {listening}: add --peer-listen 0.0.0.0:{port}"
+             {listening}: {remedy}"
         );
     }
     let is_client = |entry: &&&HostPort| entry.port != port && entry.port == CLIENT_PORT;

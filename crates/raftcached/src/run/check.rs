@@ -6,7 +6,7 @@ use anyhow::Context as _;
 
 use crate::config::Config;
 use crate::failure::Failure;
-use crate::run::addresses::resolve;
+use crate::run::addresses::{resolve, warn_of_unreachable};
 use crate::run::clients;
 use crate::run::setup::{begin_log, load_peer_tls, peer_addresses};
 use crate::streams::{self, print_error, print_line};
@@ -22,7 +22,8 @@ pub(crate) fn files(config: &Config, name: Option<&str>) -> Result<u8, Failure> 
     clients::load(config)?;
     load_peer_tls(config, name).map_err(Failure::bad_option)?;
     let peer = resolve(&config.listen.peer.address).unwrap_or_default();
-    peer_addresses(config, peer).map_err(Failure::bad_option)?;
+    let peer = peer_addresses(config, peer).map_err(Failure::bad_option)?;
+    peer.first().into_iter().for_each(|listening| warn_of_unreachable(config, *listening));
     if let Some(data) = &config.data_dir {
         directory(&data.path).context("--data-dir")?;
     }

@@ -63,6 +63,9 @@ fn unknown_key(message: &str) -> Option<String> {
     let nearest = words.min_by_key(distance).filter(|known| distance(known) <= MISTYPED_MAX);
     match nearest {
         Some(known) => write!(why, ": did you mean {known}?").ok()?,
+        None if key == "cluster" => {
+            why.push_str(" in a file: give an agent --cluster or RAFTCACHED_AGENT_CLUSTER");
+        }
         None => why.push_str(": see raftcached server --help"),
     }
     Some(why)
