@@ -233,7 +233,7 @@ class Operator:
         self.find("n2", "session")
 
     def transfer_the_leadership(self) -> None:
-        self.until("n1", self.pages.take(CHANGES, "sudo curl"), "n2 leads")
+        self.until("n1", self.pages.take(CHANGES, "sudo raftcached member move-leader"), "n2 leads")
 
     def find_a_harmful_client(self) -> None:
         page = "operating/harmful-client.md"

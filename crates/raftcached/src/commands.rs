@@ -11,6 +11,7 @@ pub(crate) mod drop_in;
 pub(crate) mod generate;
 pub(crate) mod health;
 pub(crate) mod http;
+mod layout;
 pub(crate) mod member;
 pub(crate) mod output;
 pub(crate) mod progress;

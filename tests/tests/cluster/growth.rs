@@ -121,8 +121,8 @@ fn slips_are_refused_and_a_full_receiver_evicts_only_if_allowed() -> Result<()> 
     let _alone = alone();
     let (old, new, single) = (start(64)?, start(64)?, Cluster::start(1)?);
     store_sessions(old.client_port(0), 10_000)?;
-    resize(&old, "grow", &old)?.check(4, "the only cluster")?;
-    resize(&old, "shrink", &old)?.check(4, "the only cluster")?;
+    resize(&old, "grow", &old)?.check(4, "the only shard")?;
+    resize(&old, "shrink", &old)?.check(4, "the only shard")?;
     resize(&old, "shrink", &new)?.check(4, "does not share")?;
     resize(&new, "grow", &old)?.check(4, "must be empty")?;
     resize(&old, "grow", &single)?.check(4, "tolerates no failure")?;
@@ -149,7 +149,7 @@ fn slips_are_refused_and_a_full_receiver_evicts_only_if_allowed() -> Result<()> 
         let metrics = http::get(old.admin_port(1), "/metrics")?.body;
         metrics.contains("raftcached_move_waiting 1").then_some(()).context("keys move")
     })?;
-    status(&old)?.check(1, "the receiving cluster is full")?;
+    status(&old)?.check(1, "the receiving shard is full")?;
     // The figures on the page are examples.
     for line in Page::read("move-waits")?.says {
         status(&old)?.check(1, line.rsplit("left; ").next().context("words")?)?;

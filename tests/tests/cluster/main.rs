@@ -50,6 +50,7 @@ mod observability;
 mod omitted_fields;
 mod operator;
 mod operators_day;
+mod operators_view;
 mod out_of_reach;
 mod outcomes;
 mod peer_tls;

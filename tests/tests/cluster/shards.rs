@@ -53,7 +53,7 @@ fn an_agent_that_misses_the_new_cluster_is_named() -> Result<()> {
     let sessions = Sessions::store(agent.port(), 1000)?;
     let cut = || (0..3).try_for_each(|node| partitions.cut(3, node));
     cut()?;
-    old.run("grow", &[&new])?.check(4, "do not reach all clusters: agent ")?;
+    old.run("grow", &[&new])?.check(4, "do not reach all shards: agent ")?;
     sessions.check(agent.port(), 0)?;
     partitions.heal()?;
     old.run("grow", &[&new])?.check(0, "done: ")?;
@@ -76,6 +76,10 @@ fn a_lost_cluster_is_written_off_and_serves_nothing_old() -> Result<()> {
     a.run(WRITE_OFF, &[&b])?.check(4, "it is not lost")?;
     b.fleet.kill_all()?;
     a.wait_status(1, "raftcached shard write-off --cluster")?;
+    let status = a.show("status")?.text;
+    let rows = |state| status.lines().filter(|line| line.contains(&format!("  {state}  "))).count();
+    ensure!((rows("down"), rows("follower")) == (3, 2), "{status}");
+    ensure!(status.contains(": down for ") && status.contains("start its nodes"), "{status}");
     let kept = a.items()?;
     (1..3).try_for_each(|node| a.fleet.kill(node))?;
     let recover = "recover --from n1 --yes-some-writes-may-be-lost";
@@ -116,7 +120,7 @@ fn the_map_follows_clusters_to_new_addresses() -> Result<()> {
     [&a, &b].into_iter().try_for_each(Shard::wait_formed)?;
     a.wait_status(1, "requests for 50.0 % of the keys fail")?;
     let page = Page::read("shard-down")?.says.concat();
-    a.wait_status(1, page.trim_end_matches("n4.example:21211,n5.example:21211,n6.example:21211"))?;
+    a.wait_status(1, page.trim_end_matches("a3f2"))?;
     a.run("shard locate", &[&b])?.check(0, "now at")?;
     [&a, &b].into_iter().try_for_each(|shard| sessions.check(shard.port(), 0))?;
     finish([a, b])
@@ -158,7 +162,7 @@ fn three_clusters_have_one_status_and_shares_that_follow_their_memory() -> Resul
     sessions.check(c.port(), 0)?;
 
     b.fleet.kill(2)?;
-    a.wait_status(1, "DEGRADED: n3 is down; tolerates no failure (at ")?;
+    a.wait_status(1, "DEGRADED: n3 is down; tolerates no failure (in shard ")?;
     let top = c.show("top --once")?.text;
     ensure!(top.lines().filter(|line| line.starts_with("  n")).count() == 1 + 9, "{top}");
     finish([a, b, c])

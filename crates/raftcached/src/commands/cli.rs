@@ -67,9 +67,10 @@ pub(crate) enum CliCommand {
     Status(StatusOptions),
     /// Show the live load of nodes and agents
     ///
-    /// Exit status: 0 done, 1 no node responds, 2 usage.
+    /// If its node dies, `top` asks the others. At a terminal, it waits while none responds. Exit
+    /// status: 0 done, 1 no node responds, 2 usage.
     Top(TopOptions),
-    /// List, add, remove or replace nodes
+    /// List, add, remove or replace nodes, or move the leader
     ///
     /// Works through any node. Exit status: 0 done, 1 pending or unknown, 2 usage, 3 no quorum, 4
     /// refused as unsafe.
@@ -375,8 +376,8 @@ pub(crate) struct GenerateOptions {
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) address: Option<HostPort>,
 
-    /// Admin addresses of nodes, tried in order
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
+    /// Admin addresses of nodes, tried in order; also spelt --admin
+    #[arg(long, alias = "admin", value_name = "HOST:PORT,...", value_delimiter = ',')]
     #[arg(default_value = "127.0.0.1:31211", env = "RAFTCACHED_CLUSTER", hide_env_values = true)]
     pub(crate) cluster: Vec<HostPort>,
 }

@@ -261,15 +261,14 @@ async fn print_welcome(
     let admins: Vec<_> = nodes.iter().map(|node| node.admin.clone()).collect();
     let status = status::ask(&admins).await.ok();
     let leader = status.as_ref().and_then(leader_of);
-    let head = ["node", "clients", "pid", "role"].map(str::to_owned);
+    let head = ["node", "clients", "pid", "role"];
     let rows = nodes.iter().zip(pids).map(|(node, pid)| {
         let role = if leader == Some(node.name.as_str()) { "leader" } else { "follower" };
         let redis = node.redis.as_ref().map(|address| format!(", redis://{address}"));
         let clients = format!("{}{}", node.client, redis.unwrap_or_default());
         [node.name.clone(), clients, pid.to_string(), role.to_owned()]
     });
-    let mut table = String::new();
-    status::table(&mut table, &[vec![head], rows.collect()].concat());
+    let table = crate::commands::layout::table(head, rows.collect(), usize::MAX).join("\n") + "\n";
 
     let led = |node: &&NodePlan| leader.is_none_or(|leader| leader == node.name);
     let Some(victim) = nodes.iter().find(led) else { return };

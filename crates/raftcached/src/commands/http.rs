@@ -3,6 +3,7 @@
 #[cfg(fuzzing)]
 pub(crate) mod fuzzing;
 
+use std::io;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
@@ -10,6 +11,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use crate::config::values::HostPort;
+use crate::config::{ADMIN_PORT_OFFSET, CLIENT_PORT, PEER_PORT_OFFSET};
 
 /// The reply of the admin port.
 #[derive(Debug, PartialEq, Eq)]
@@ -61,6 +63,39 @@ async fn exchange(
     body: &str,
     limit: Duration,
 ) -> anyhow::Result<Reply> {
+    let reply = exchange_at(address, method, path, body, limit).await;
+    reply.map_err(|error| other_port(address, &error).map_or(error, anyhow::Error::msg))
+}
+
+/// Says which address to use, if the `error` at `address` suggests that it is no admin address.
+fn other_port(address: &HostPort, error: &anyhow::Error) -> Option<String> {
+    let is_reset = |error: &io::Error| error.kind() == io::ErrorKind::ConnectionReset;
+    let what = match address.port {
+        CLIENT_PORT => "the port for clients",
+        port if port == CLIENT_PORT + PEER_PORT_OFFSET => "the peer port",
+        _ if error.is::<NotHttp>() || error.downcast_ref().is_some_and(is_reset) => {
+            "not an admin port"
+        }
+        _ => return None,
+    };
+    let admin = CLIENT_PORT + ADMIN_PORT_OFFSET;
+    Some(format!(
+        "{error:#}, and this is {what}: run the command on that machine with its admin address, \
+         by default 127.0.0.1:{admin}"
+    ))
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the reply is not HTTP")]
+struct NotHttp;
+
+async fn exchange_at(
+    address: &HostPort,
+    method: &str,
+    path: &str,
+    body: &str,
+    limit: Duration,
+) -> anyhow::Result<Reply> {
     // HTTP/1.0, so that the body is neither chunked nor followed by anything.
     let len = body.len();
     let request = format!(
@@ -84,13 +119,13 @@ fn parse(bytes: &[u8]) -> anyhow::Result<Reply> {
     let split = bytes.windows(END.len()).position(|window| window == END);
     let (head, body) = split
         .and_then(|at| Some((str::from_utf8(bytes.get(..at)?).ok()?, bytes.get(at + END.len()..)?)))
-        .context("the reply is not HTTP: give the admin address of a raftcached node")?;
+        .ok_or(NotHttp)?;
     let mut lines = head.split("\r\n");
     let status = lines
         .next()
         .filter(|line| line.starts_with("HTTP/1."))
         .and_then(|line| line.split(' ').nth(1)?.parse().ok())
-        .context("the reply is not HTTP: give the admin address of a raftcached node")?;
+        .ok_or(NotHttp)?;
     for line in lines {
         let Some((name, value)) = line.split_once(':') else { continue };
         if name.eq_ignore_ascii_case("content-length") {
@@ -106,6 +141,24 @@ const REPLY_LEN_MAX: u64 = 4 * 1024 * 1024;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_port_of_another_kind_is_named() {
+        let refused = || anyhow::Error::from(io::Error::from(io::ErrorKind::ConnectionRefused));
+        let cases = [
+            (21211, refused(), Some("the peer port")),
+            (11211, NotHttp.into(), Some("the port for clients")),
+            (21212, NotHttp.into(), Some("not an admin port")),
+            (31211, refused(), None),
+        ];
+        for (port, error, want) in cases {
+            let said = other_port(&HostPort::new("n1.example", port), &error);
+            assert_eq!(said.is_some(), want.is_some(), "{port}");
+            let is_told =
+                |(said, want): (String, _)| said.contains(want) && said.contains(":31211");
+            assert!(said.zip(want).is_none_or(is_told), "{port}");
+        }
+    }
 
     #[test]
     fn replies() {

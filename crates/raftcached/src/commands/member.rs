@@ -22,8 +22,14 @@ pub(crate) struct MemberOptions {
     #[command(subcommand)]
     pub(crate) command: MemberCommand,
 
-    /// Admin addresses of nodes, tried in order
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', global = true)]
+    /// Admin addresses of nodes, tried in order; also spelt --admin
+    #[arg(
+        long,
+        alias = "admin",
+        value_name = "HOST:PORT,...",
+        value_delimiter = ',',
+        global = true
+    )]
     #[arg(default_value = "127.0.0.1:31211", env = "RAFTCACHED_CLUSTER", hide_env_values = true)]
     pub(crate) cluster: Vec<HostPort>,
 
@@ -69,6 +75,14 @@ pub(crate) enum MemberCommand {
         #[command(flatten)]
         how: ChangeOptions,
     },
+    /// Transfer leadership to another voter
+    ///
+    /// Clients keep their connections, and see a pause of some milliseconds.
+    MoveLeader {
+        /// Name of the next leader [default: the most up-to-date voter]
+        #[arg(value_parser = name_in_query)]
+        name: Option<String>,
+    },
     /// Let other machines join a standalone node
     ///
     /// First add `join` and `secret-file`, or `peer-listen` and certificates, to the node's
@@ -97,6 +111,13 @@ pub(crate) enum MemberCommand {
         #[arg(long)]
         dry_run: bool,
     },
+}
+
+/// Accepts a name that can stand in a query as it is, as every name of a node can.
+fn name_in_query(name: &str) -> Result<String, &'static str> {
+    let is_plain = |it: char| it.is_ascii_graphic() && !"&=%+#?".contains(it);
+    let is_name = !name.is_empty() && name.chars().all(is_plain);
+    is_name.then(|| name.to_owned()).ok_or("not the name of a node")
 }
 
 /// How a change is made.
@@ -142,6 +163,7 @@ pub(crate) fn run(options: &MemberOptions) -> anyhow::Result<u8> {
                 let change = Change { path: "replace", joins: Some(new), leaves: Some(old) };
                 tool.change(&change, request, *how).await
             }
+            MemberCommand::MoveLeader { name } => tool.move_leader(name.as_deref()).await,
             MemberCommand::Open => tool.post("/v1/members/open").await,
             MemberCommand::FinishUpgrade => tool.post("/v1/members/finish-upgrade").await,
             MemberCommand::Recover { from, yes_some_writes_may_be_lost: yes, discard, dry_run } => {
@@ -179,8 +201,9 @@ impl Tool<'_> {
         if let Some(fields) = request.as_object_mut() {
             fields.insert("dry_run".to_owned(), how.dry_run.into());
         }
-        let Some(address) = self.first_alive().await else {
-            return Ok(self.end(Exit::NotDone, &json!({ "error": "no node responds" })));
+        let address = match self.first_alive().await {
+            Ok(address) => address,
+            Err(why) => return Ok(self.end(Exit::NotDone, &json!({ "error": why }))),
         };
         let witnesses = self.witnesses(change.leaves).await;
         let path = format!("/v1/members/{}", change.path);
@@ -209,12 +232,42 @@ impl Tool<'_> {
 
     /// Posts a request without a body to `path`, and prints the steps in the reply.
     async fn post(&self, path: &str) -> anyhow::Result<Exit> {
-        let Some(address) = self.first_alive().await else {
-            return Ok(self.end(Exit::NotDone, &json!({ "error": "no node responds" })));
+        let address = match self.first_alive().await {
+            Ok(address) => address,
+            Err(why) => return Ok(self.end(Exit::NotDone, &json!({ "error": why }))),
         };
         let reply = http::post(address, path, "", CHANGE_LIMIT).await?;
         let (exit, answer) = read(&reply);
         steps_of(&answer).for_each(|step| self.print_step(step));
+        Ok(self.end(exit, &answer))
+    }
+
+    async fn move_leader(&self, to: Option<&str>) -> anyhow::Result<Exit> {
+        let address = match self.first_alive().await {
+            Ok(address) => address,
+            Err(why) => return Ok(self.end(Exit::NotDone, &json!({ "error": why }))),
+        };
+        // The leader would step down all the same, and the others would elect one of them.
+        let status = status::ask_one(address).await.unwrap_or_default();
+        let mut named = status.nodes.iter().filter(|node| Some(node.name.as_str()) == to);
+        if let Some(node) = named.clone().next().filter(|_| named.all(|it| it.state == "down")) {
+            let why = format!("{} is down: leadership stays where it is", node.name);
+            return Ok(self.end(Exit::Unsafe, &json!({ "error": why })));
+        }
+        let query = to.map(|name| format!("?to={name}")).unwrap_or_default();
+        let reply = http::post(address, &format!("/v1/leader{query}"), "", CHANGE_LIMIT).await?;
+        let text = String::from_utf8_lossy(&reply.body);
+        let (exit, answer) = match (read(&reply), text.trim_end().strip_suffix(" leads")) {
+            ((Exit::Done, _), Some(leader)) if to.is_some_and(|to| to != leader) => {
+                let why = format!("the node has not taken over, and {leader} leads instead");
+                (Exit::NotDone, json!({ "leader": leader, "error": why }))
+            }
+            ((Exit::Done, _), Some(leader)) => {
+                self.print_step(text.trim_end());
+                (Exit::Done, json!({ "leader": leader }))
+            }
+            (failure, _) => failure,
+        };
         Ok(self.end(exit, &answer))
     }
 
@@ -278,13 +331,15 @@ impl Tool<'_> {
     }
 
     /// The first address at which a node is alive. Probing first lets a change be posted only once.
-    async fn first_alive(&self) -> Option<&HostPort> {
+    async fn first_alive(&self) -> Result<&HostPort, String> {
+        let mut failures = Vec::new();
         for address in self.cluster {
-            if http::get(address, "/livez", LOOK_LIMIT).await.is_ok() {
-                return Some(address);
+            match http::get(address, "/livez", LOOK_LIMIT).await {
+                Ok(_) => return Ok(address),
+                Err(error) => failures.push(format!("{address}: {error:#}")),
             }
         }
-        None
+        Err(format!("no node responds ({})", failures.join("; ")))
     }
 
     fn print_step(&self, line: &str) {

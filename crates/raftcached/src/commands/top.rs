@@ -1,6 +1,6 @@
 //! `raftcached top`: what the nodes and agents do, second by second.
 
-use std::io::{IsTerminal as _, Read as _, stdin};
+use std::io::{Read as _, stdin};
 use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
@@ -10,16 +10,18 @@ use nix::sys::termios::{
 use replication::status::{AgentStatus, ClusterStatus, NodeStatus};
 use serde::Serialize;
 
+use crate::commands::layout::{Page, Screen, bytes, duration};
 use crate::commands::output::Output;
-use crate::commands::status::{self, agents_table, table};
+use crate::commands::status;
+use crate::commands::status::text::{Shard, headlines, shards, short_name};
 use crate::config::values::HostPort;
 use crate::streams::print_line;
 
 /// Options of `top`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct TopOptions {
-    /// Admin addresses of nodes, tried in order
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
+    /// Admin addresses of nodes, tried in order; also spelt --admin
+    #[arg(long, alias = "admin", value_name = "HOST:PORT,...", value_delimiter = ',')]
     #[arg(default_value = "127.0.0.1:31211", env = "RAFTCACHED_CLUSTER", hide_env_values = true)]
     cluster: Vec<HostPort>,
 
@@ -56,6 +58,8 @@ enum Sort {
 struct Sample {
     verdict: String,
     notes: Vec<String>,
+    #[serde(skip)]
+    headlines: Vec<String>,
     nodes: Vec<Row>,
     agents: Vec<AgentStatus>,
     total: Total,
@@ -76,6 +80,9 @@ struct Row {
     /// The peer addresses of the node's cluster, unless that is the one that was asked.
     #[serde(skip_serializing_if = "Option::is_none")]
     cluster: Option<String>,
+    /// The short name of the node's shard, if there are shards.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shard: Option<String>,
     state: String,
     gets_per_s: f64,
     /// The share of gets that found an item; none without gets.
@@ -91,32 +98,62 @@ struct Row {
 /// Shows a table each second until `q` or Ctrl-C.
 pub(crate) fn run(options: &TopOptions) -> anyhow::Result<u8> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let is_watched = !options.once && std::io::stdout().is_terminal();
-    let keys = is_watched.then(Keys::take).flatten();
+    let screen = || Screen::of_stdout().filter(|_| !options.once);
+    let keys = screen().and_then(|_| Keys::take());
     runtime.block_on(async {
         let (mut before, mut asked) = (status::ask(&options.cluster).await?, Instant::now());
+        let mut addresses = options.cluster.clone();
         loop {
             tokio::time::sleep(EVERY).await;
             if keys.as_ref().is_some_and(Keys::is_quit_pressed) {
                 return Ok(0);
             }
-            let now = status::ask(&options.cluster).await?;
-            let seen = Sample::new(&before, &now, asked.elapsed(), options.sort);
-            (before, asked) = (now, Instant::now());
-            match options.output {
-                Output::Json => print_line(format_args!("{}", serde_json::to_string(&seen)?)),
-                Output::Text if options.once || !std::io::stdout().is_terminal() => {
-                    print_line(format_args!("{}", seen.text(usize::MAX)));
+            let seen = match ask_any(&mut addresses, &before).await {
+                Ok(now) => {
+                    let seen = Sample::new(&before, &now, asked.elapsed(), options.sort);
+                    (before, asked) = (now, Instant::now());
+                    seen
                 }
-                Output::Text => {
-                    print_line(format_args!("{CLEAR}{}\nq ends this.", seen.text(AGENTS_ON_SCREEN)))
+                // Scripts rely on the exit status.
+                Err(error) if screen().is_none() || options.output == Output::Json => {
+                    return Err(error);
                 }
+                Err(error) => Sample::of_silence(&before, asked.elapsed(), &error),
+            };
+            match (options.output, screen()) {
+                (Output::Json, _) => print_line(format_args!("{}", serde_json::to_string(&seen)?)),
+                (Output::Text, None) => print_line(format_args!("{}\n", seen.text())),
+                (Output::Text, Some(it)) => print_line(format_args!("{CLEAR}{}", seen.fitted(it))),
             }
             if options.once {
                 return Ok(0);
             }
         }
     })
+}
+
+/// The status from `addresses`, or else from another node of `last`, which is asked first from
+/// then on.
+async fn ask_any(
+    addresses: &mut Vec<HostPort>,
+    last: &ClusterStatus,
+) -> anyhow::Result<ClusterStatus> {
+    let error = match status::ask(addresses).await {
+        Ok(status) => return Ok(status),
+        Err(error) => error,
+    };
+    for node in shards(last).iter().flat_map(|shard| shard.nodes) {
+        let Some(address) = node.admin.parse().ok().filter(|it| !addresses.contains(it)) else {
+            continue;
+        };
+        // A loopback address may lead to a node of another cluster.
+        let is_same = |it: &ClusterStatus| it.nodes.iter().any(|other| other.id == node.id);
+        if let Some(status) = status::ask_one(&address).await.ok().filter(is_same) {
+            addresses.insert(0, address);
+            return Ok(status);
+        }
+    }
+    Err(error)
 }
 
 /// Keeps the terminal in non-canonical mode until dropped, so that single keys can be read.
@@ -158,12 +195,9 @@ impl Drop for Keys {
 
 impl Sample {
     fn new(before: &ClusterStatus, now: &ClusterStatus, took: Duration, sort: Sort) -> Self {
-        let others = now.others().map(|(peers, other)| (Some(peers), other));
         let mut nodes = Vec::new();
-        for (cluster, status) in [(None, now)].into_iter().chain(others) {
-            let row =
-                |node| Row { cluster: cluster.clone(), ..Row::new(before, status, node, took) };
-            nodes.extend(status.nodes.iter().map(row));
+        for shard in shards(now) {
+            nodes.extend(shard.nodes.iter().map(|node| Row::new(before, &shard, node, took)));
         }
         let most = |figure: &dyn Fn(&Row) -> f64, nodes: &mut Vec<Row>| {
             nodes.sort_by(|a, b| figure(b).total_cmp(&figure(a)));
@@ -195,49 +229,107 @@ impl Sample {
             total.sets_per_s += sets;
             total.connections += connections;
         }
-        Self { verdict: now.verdict.clone(), notes: now.notes.clone(), nodes, agents, total }
+        let (verdict, notes) = (now.verdict.clone(), now.notes.clone());
+        Self { verdict, notes, headlines: headlines(now), nodes, agents, total }
     }
 
-    /// Lists at most `agents_max` agents.
-    fn text(&self, agents_max: usize) -> String {
+    /// The nodes of `last` without figures, because no node has responded for `time`.
+    fn of_silence(last: &ClusterStatus, time: Duration, error: &anyhow::Error) -> Self {
+        let mut sample = Self::new(last, last, time, Sort::Name);
+        let time = duration(time.as_secs());
+        sample.headlines = vec![format!("unhealthy for {time}: {error:#}")];
+        sample.agents.clear();
+        for row in &mut sample.nodes {
+            (row.state, row.behind) = ("unknown".to_owned(), None);
+        }
+        sample
+    }
+
+    fn text(&self) -> String {
+        let mut page = Page::new(None);
+        self.headlines.iter().for_each(|line| page.say(line));
+        self.tables(&mut page);
+        page.text()
+    }
+
+    /// As much as fits on `screen`. The notes give way to the tables, but the verdict does not.
+    fn fitted(&self, screen: Screen) -> String {
+        let (mut head, mut tables) = (Page::new(Some(screen)), Page::new(Some(screen)));
+        self.headlines.iter().for_each(|line| head.say(line));
+        // A command that is cut short would name other addresses.
+        let fold = |line: &String| {
+            let chars: Vec<_> = line.chars().collect();
+            chars.chunks(screen.columns).map(String::from_iter).collect::<Vec<_>>()
+        };
+        head.lines = head.lines.iter().flat_map(fold).collect();
+        self.tables(&mut tables);
+        // The last row has the cursor, and the one before has the footer.
+        let rows = screen.rows.saturating_sub(2);
+        let head_rows = rows.saturating_sub(tables.lines.len()).max(rows / 3);
+        let all = head.lines.len() + tables.lines.len();
+        let lines = head.lines.iter().take(head_rows).chain(&tables.lines).take(rows);
+        let footer =
+            if all <= rows { "q ends this." } else { "q ends this. More: raftcached top --once" };
+        let clip = |line: &str| line.chars().take(screen.columns).collect::<String>();
+        lines.map(String::as_str).chain([footer]).map(clip).collect::<Vec<_>>().join("\n")
+    }
+
+    fn tables(&self, page: &mut Page) {
         let head =
             ["node", "state", "gets/s", "hits", "sets/s", "clients", "items", "memory", "behind"];
-        let mut rows = vec![head.map(str::to_owned)];
-        rows.extend(self.nodes.iter().map(Row::cells));
-        let first = std::iter::once(&self.verdict).chain(&self.notes);
-        let mut out: String = first.map(|line| format!("{line}\n")).collect();
-        out.push('\n');
-        table(&mut out, &rows);
-        agents_table(&mut out, self.agents.get(..agents_max).unwrap_or(&self.agents));
+        page.table(head, self.nodes.iter().map(Row::cells).collect());
         if !self.agents.is_empty() {
-            let Total { gets_per_s, sets_per_s, connections } = self.total;
+            let Total { gets_per_s: gets, sets_per_s: sets, connections } = self.total;
             let count = self.agents.len();
-            out += &format!(
-                "\nIn all: {gets_per_s:.0} gets/s, {sets_per_s:.0} sets/s, {connections} clients. Agents: {count}.\n"
-            );
+            page.lines.push(String::new());
+            page.say(&format!(
+                "In all: {gets:.0} gets/s, {sets:.0} sets/s, {connections} clients. Agents: {count}."
+            ));
+            let head = ["agent", "gets/s", "sets/s", "clients", "errors", "p50", "p99", "address"];
+            page.table_below(head, self.agents.iter().map(agent_cells).collect());
         }
-        out
     }
 }
 
+fn agent_cells(agent: &AgentStatus) -> [String; 8] {
+    let figure =
+        |count: u64| if agent.version.is_empty() { "-".to_owned() } else { count.to_string() };
+    let latency = |us: u64| {
+        if us == 0 { "-".to_owned() } else { format!("{}.{} ms", us / 1000, us % 1000 / 100) }
+    };
+    [
+        agent.name.clone(),
+        figure(agent.per_second.gets),
+        figure(agent.per_second.sets),
+        figure(agent.connections),
+        figure(agent.total.errors),
+        latency(agent.latency_us_p50),
+        latency(agent.latency_us_p99),
+        agent.address.clone(),
+    ]
+}
+
 impl Row {
-    fn new(before: &ClusterStatus, now: &ClusterStatus, node: &NodeStatus, took: Duration) -> Self {
+    fn new(before: &ClusterStatus, shard: &Shard<'_>, node: &NodeStatus, took: Duration) -> Self {
         let others = before.others().flat_map(|(_, other)| &other.nodes);
         let old = before.nodes.iter().chain(others).find(|old| old.id == node.id);
+        // A node that has not replied has counters of 0.
+        let old = old.filter(|old| old.state != "down");
         let old = old.map_or(node.clients, |old| old.clients);
         // `stats reset` starts the counts again.
         #[expect(clippy::cast_precision_loss, reason = "the figures are only displayed")]
         let grown = |now: u64, before: u64| now.saturating_sub(before) as f64;
         let gets = grown(node.clients.gets, old.gets);
         let hits = grown(node.clients.hits, old.hits);
-        let shards = now.shards.iter();
+        let shards = shard.status.iter().flat_map(|status| &status.shards);
         let behind = shards.flat_map(|shard| {
             let own = shard.replicas.iter().filter(|replica| replica.node == node.name);
             own.map(|replica| shard.commit.saturating_sub(replica.applied))
         });
         Self {
             name: node.name.clone(),
-            cluster: None,
+            cluster: shard.holder.filter(|it| !it.is_own).map(|it| it.peers.join(",")),
+            shard: shard.holder.map(|it| short_name(it).to_owned()),
             state: node.state.clone(),
             gets_per_s: gets / took.as_secs_f64(),
             hits_percent: (0.0 < gets).then(|| 100.0 * hits / gets),
@@ -253,24 +345,21 @@ impl Row {
         let is_up = self.behind.is_some();
         let figure = |text: String| if is_up { text } else { "-".to_owned() };
         let hits = self.hits_percent.map_or_else(|| "-".to_owned(), |hits| format!("{hits:.1} %"));
-        // Nodes of different clusters may have the same name.
-        let first_peer = self.cluster.as_ref().and_then(|peers| peers.split(',').next());
         [
-            first_peer.map_or(self.name.clone(), |peer| format!("{} (at {peer})", self.name)),
+            // Nodes of different shards may have the same name.
+            self.shard.as_ref().map_or(self.name.clone(), |it| format!("{} ({it})", self.name)),
             self.state.clone(),
             figure(format!("{:.0}", self.gets_per_s)),
             hits,
             figure(format!("{:.0}", self.sets_per_s)),
             figure(self.connections.to_string()),
             figure(self.items.to_string()),
-            figure(format!("{} MiB", self.bytes >> 20)),
+            figure(bytes(self.bytes)),
             figure(self.behind.unwrap_or_default().to_string()),
         ]
     }
 }
 
-/// A longer table would push the nodes off a terminal.
-const AGENTS_ON_SCREEN: usize = 12;
 const EVERY: Duration = Duration::from_secs(1);
 /// Moves the cursor to the top left, and clears the screen.
 const CLEAR: &str = "\x1b[H\x1b[2J";
@@ -316,12 +405,22 @@ DEGRADED: n3 is down
 There is something to do.
 
   node  state     gets/s  hits    sets/s  clients  items  memory  behind
-  n2    follower  300     50.0 %  0       1        7      0 MiB   3
-  n1    follower  10      50.0 %  0       1        7      0 MiB   0
-  n3    down      -       -       -       -        -      -       -
-";
-        assert_eq!(seen.text(0), want);
+  n2    follower  300     50.0 %  0       1        7      0 B     3
+  n1    follower  10      50.0 %  0       1        7      0 B     0
+  n3    down      -       -       -       -        -      -       -";
+        assert_eq!(seen.text(), want);
         let reset = Sample::new(&now, &before, Duration::from_secs(2), Sort::Name);
         assert_eq!(reset.nodes.first().map(|row| row.gets_per_s), Some(0.0), "after stats reset");
+    }
+
+    #[test]
+    fn the_verdict_and_the_nodes_stay_on_a_small_screen() {
+        let mut now = status([0; 3]);
+        now.notes = vec!["word ".repeat(40); 9];
+        now.agents = vec![AgentStatus { name: "x".repeat(90), ..AgentStatus::default() }; 50];
+        let text =
+            Sample::new(&now, &now, EVERY, Sort::Name).fitted(Screen { columns: 80, rows: 24 });
+        assert!(text.starts_with("DEGRADED") && text.contains("\n  n3    down"), "{text}");
+        assert!(text.lines().count() < 24 && text.lines().all(|it| it.len() <= 80), "{text}");
     }
 }

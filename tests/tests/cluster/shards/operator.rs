@@ -98,7 +98,7 @@ impl System {
             asked.run(verb, &[party])?.check(0, "done: ")?;
         }
         let (status, peer) = (asked.show("status")?.text, party.fleet.peer(0));
-        if !status.lines().any(|line| line.contains(" %  ") && line.contains(&peer)) {
+        if !status.lines().any(|line| line.starts_with("  peers: ") && line.contains(&peer)) {
             party.fleet.kill_all()?;
             self.retire_last()?;
         }
@@ -137,7 +137,7 @@ impl System {
         shard.fleet.kill_all()?;
         shard.options = format!("-m {memory}");
         shard.launch()?;
-        shard.wait_status(0, &format!("  {}  ", memory << 20))?;
+        shard.wait_status(0, &format!("  {memory} MiB\n"))?;
         shard.run("shard rebalance", &[])?.check(0, "done: ")?;
         Ok(Some(0))
     }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::{Exit, Tool, lag};
 use crate::commands::output::Output;
-use crate::commands::status;
+use crate::commands::{layout, status};
 use crate::streams::print_line;
 
 /// Prints the verdict, and a line for each member.
@@ -65,8 +65,6 @@ fn text(status: &ClusterStatus) -> String {
         let NodeStatus { name, client, peer, admin, id, .. } = node.clone();
         [name, role, state, lag, client, peer, admin, id]
     };
-    let mut out = format!("{}\n\n", status.verdict);
-    let rows = status.nodes.iter().map(row).collect();
-    status::table(&mut out, &[vec![head.map(str::to_owned)], rows].concat());
-    out
+    let table = layout::table(head, status.nodes.iter().map(row).collect(), usize::MAX);
+    format!("{}\n\n{}", status.verdict, table.join("\n"))
 }

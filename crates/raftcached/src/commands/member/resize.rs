@@ -18,7 +18,7 @@ use crate::run::admin::members::{RATE_MIB, route_of};
 /// Options of `grow` and `shrink`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ResizeOptions {
-    /// Peer addresses of the cluster that joins or leaves
+    /// Peer addresses of the shard that joins or leaves
     #[arg(long = "cluster", value_name = "HOST:PORT,...", value_delimiter = ';', required = true)]
     clusters: Vec<HostPorts>,
 
@@ -29,17 +29,17 @@ pub(crate) struct ResizeOptions {
 /// The action of `shard`.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ShardCommand {
-    /// Reshard so that each cluster's share is proportional to its -m
+    /// Reshard so that each shard's share is proportional to its -m
     Rebalance(MoveOptions),
     /// Cancel the resharding in progress
     ///
-    /// The range in flight returns to its source, and completed ranges stay. A cluster without keys
+    /// The range in flight returns to its source, and completed ranges stay. A shard without keys
     /// leaves.
     Cancel(MoveOptions),
-    /// Give up a permanently lost cluster, with all its items
+    /// Give up a permanently lost shard, with all its items
     ///
-    /// The other clusters take over its key ranges, empty. The command shows the loss and asks
-    /// first. Name all lost clusters at once, with one --cluster each.
+    /// The other shards take over its key ranges, empty. The command shows the loss and asks
+    /// first. Name all lost shards at once, with one --cluster each.
     WriteOff {
         #[command(flatten)]
         named: NamedOptions,
@@ -48,12 +48,12 @@ pub(crate) enum ShardCommand {
         #[arg(long)]
         yes_its_items_are_lost: bool,
     },
-    /// Tell the clusters each other's new addresses
+    /// Tell the shards each other's new addresses
     ///
-    /// Needed only if no cluster reaches the others at the addresses that it knows. Give one --cluster
-    /// for each cluster that has moved.
+    /// Needed only if no shard reaches the others at the addresses that it knows. Give one --cluster
+    /// for each shard that has moved.
     Locate(NamedOptions),
-    /// Release the addresses of a removed cluster
+    /// Release the addresses of a removed shard
     ///
     /// Until then, an empty cluster at these addresses forwards its requests to the remaining
     /// shards.
@@ -67,7 +67,7 @@ pub(crate) struct MoveOptions {
     #[arg(long, value_name = "MIB", default_value_t = RATE_MIB, value_parser = clap::value_parser!(u16).range(1..))]
     rate: u16,
 
-    /// Let a full target cluster evict items to make room
+    /// Let a full target shard evict items to make room
     #[arg(long)]
     allow_eviction: bool,
 
@@ -82,7 +82,7 @@ pub(crate) struct MoveOptions {
 /// Options of the commands that name clusters and move no keys.
 #[derive(Debug, clap::Args)]
 pub(crate) struct NamedOptions {
-    /// Peer addresses of the cluster; may be repeated
+    /// Peer addresses of the shard; may be repeated
     #[arg(long = "cluster", value_name = "HOST:PORT,...", value_delimiter = ';', required = true)]
     clusters: Vec<HostPorts>,
 
@@ -159,9 +159,12 @@ impl<'a> Order<'a> {
     }
 
     async fn carry_out(&self, tool: &Tool<'_>) -> anyhow::Result<Exit> {
-        let Some(address) = tool.first_alive().await else {
-            let why = "no node responds: run the command on the machine of a node, or add --admin";
-            return Ok(tool.end(Exit::NotDone, &json!({ "error": why })));
+        let address = match tool.first_alive().await {
+            Ok(address) => address,
+            Err(why) => {
+                let why = format!("{why}: the command needs the admin port of a node, see --admin");
+                return Ok(tool.end(Exit::NotDone, &json!({ "error": why })));
+            }
         };
         let (witnesses, dry_run) = (tool.witnesses(None).await, self.common.dry_run);
         let (mut exit, mut answer) = self.post(address, dry_run || self.must_ask).await?;
@@ -190,11 +193,11 @@ impl<'a> Order<'a> {
             _ if dry_run => "dry run: nothing was changed",
             _ if missed.is_some() => "the move was cancelled",
             (false, _) => "the move goes on by itself: raftcached status shows its progress",
-            (true, ResizeAction::Grow) => "done: the new cluster holds its share of the keys",
+            (true, ResizeAction::Grow) => "done: the new shard holds its share of the keys",
             (true, ResizeAction::Shrink) => {
-                "done: the cluster holds no keys; stop it when no application and no agent names it"
+                "done: the shard holds no keys; stop it when no application and no agent names it"
             }
-            (true, _) => "done: raftcached status shows the clusters",
+            (true, _) => "done: raftcached status shows the shards",
         });
         let is_done = is_done && missed.is_none();
         if let Some(fields) = answer.as_object_mut() {

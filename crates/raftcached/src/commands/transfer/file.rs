@@ -147,6 +147,7 @@ pub(super) struct Reader {
 
 impl Reader {
     pub(super) fn open(path: &Path) -> anyhow::Result<Self> {
+        ensure!(!path.is_dir(), "{} is a directory: name one of its files", path.display());
         let file = File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
         let (file, path) = (BufReader::with_capacity(BUFFER_LEN, file), path.to_owned());
         let mut reader = Self { file, path, hash: Xxh3Default::new(), count: 0 };
