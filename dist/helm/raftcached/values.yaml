@@ -17,8 +17,8 @@ memory: 512
 # Shares of `memory` for keys with a prefix, as for --reserve, such as ["memc.sess.key.=25%"].
 reserve: []
 
-# Size of each node's disk, such as 4Gi: at least four times `memory`. Without disks, all items are lost
-# when all pods end. Choose before the first start: Kubernetes cannot change this value later.
+# Size of each node's disk, such as 4Gi: four times `memory` plus 128Mi. Without disks, all items are
+# lost when all pods end. Choose before the first start: Kubernetes cannot change this value later.
 disk: ""
 
 # Whether a disk below three times `memory` is accepted, for a release that already has one. It may fill up.
