@@ -25,6 +25,7 @@ CLIENTS = {f"n{1 + node}": f"127.0.0.1:{11211 + node}" for node in range(3)}
 PEERS = ",".join(f"127.0.0.1:{21211 + node}" for node in range(3))
 AGENT_PORT = 11210
 CONNECTIONS = 21
+PICTURE_WIDTH = 900
 
 passed = 0
 
@@ -56,6 +57,8 @@ class StrangeNode:
     def answer(self, path: str) -> str:
         if path == "/metrics":
             return self.metrics
+        if path == "/v1/history":
+            raise OSError("an old node has no history")
         status = json.loads(json.dumps(self.status))
         gets = self.counted_before + int(1000 * (time.monotonic() - self.started))
         node = status["nodes"][1]
@@ -117,6 +120,20 @@ def look_at_strange_replies(page: Page, node: StrangeNode, port: int) -> None:
     assert f"{others[0]['name']} (127.0.0.1:1)" in page.text("#consoles"), page.text("#consoles")
     ok("no link has a loopback address that means another machine")
 
+    others[0] |= {"admin": "0.0.0.0:31211", "client": "0.0.0.0:11211", "peer": "192.0.2.2:21211"}
+    wait_for("a link to the peer's host", lambda: "http://192.0.2.2:31211/" in links(page))
+    assert "192.0.2.2:21211" in page.text("#nodes") and "0.0.0.0" not in page.text(), page.text()
+    ok("the peer address replaces addresses that name no machine")
+
+    del node.status["severity"]
+    for verdict, kind in (
+        ("DEGRADED: requests for 50", "OUTAGE"),
+        ("DEGRADED: n2", "Needs attention"),
+    ):
+        node.status["verdict"] = verdict
+        wait_for(kind, lambda kind=kind: page.text("#kind") == kind)
+    ok("an outage is recognized in the verdict of an old node")
+
 
 def links(page: Page) -> list[str]:
     return page.run("[...document.querySelectorAll('#nodes a[href]')].map(link => link.href)")
@@ -158,15 +175,18 @@ def look_at_cluster(page: Page, own: str, others: list[str]) -> None:
     moment = page.count("at('graph').ariaValueNow")
     page.press("ArrowLeft")
     assert int(page.run("at('graph').ariaValueNow")) == int(moment) - 1, page.text("figcaption")
-    page.run("at('graph').blur()")
-    ok("the graph grows, and shows its values to the mouse and the keyboard")
+    page.run("at('latency').focus()")
+    page.press("Home")
+    assert page.run("at('latency').ariaValueNow") == "0", page.run("at('latency').ariaValueText")
+    page.run("at('latency').blur()")
+    ok("the graphs grow, and show their values to the mouse and the keyboard")
 
     assert links(page) == [f"http://{ADMINS[name]}/" for name in others], links(page)
     read = page.run(f"fetch('{links(page)[0]}v1/status').then(() => 'read', () => 'refused')")
     assert read == "refused", read
     ok("links lead to the consoles of the other nodes, whose data this page cannot read")
 
-    for width in (390, 800):
+    for width in (375, 800):
         page.resize(width)
         needed = page.run("document.documentElement.scrollWidth")
         assert needed <= width, f"the page needs {needed} of {width} pixels"
@@ -178,8 +198,9 @@ def look_at_dead_leader(page: Page, leader: str) -> None:
     assert f"raftcached member remove {leader}" in page.text("#advice"), page.text()
     row = page.text(f"#nodes tr:nth-child({leader[1:]})")
     assert "down" in row and "leader" not in row, row
-    ok("it names the dead node and the command that helps")
-    gap = wait_for("a gap", lambda: page.run("document.querySelector('#gaps text')?.textContent"))
+    assert f"http://{ADMINS[leader]}/" not in links(page), links(page)
+    ok("it names the dead node and the command that helps, and has no link to that node")
+    gap = wait_for("a gap", lambda: page.run("document.querySelector('text.gap')?.textContent"))
     assert 0 < int(gap.removesuffix(" ms without a leader")) < 2000, gap
     ok(f"the graph shows {gap}")
 
@@ -254,12 +275,12 @@ def main(pictures: str | None = None) -> None:
         look_at_cluster(cluster, own, others)
         if pictures:
             wait_for("a longer graph", lambda: 15 <= cluster.count(kinds("good")))
-            cluster.save(f"{pictures}/console-before.png", 800)
+            cluster.save(f"{pictures}/console-before.png", PICTURE_WIDTH)
         kill(leader)
         look_at_dead_leader(cluster, leader)
         if pictures:
             wait_for("some seconds more", lambda: 5 <= cluster.count(kinds("warn")))
-            cluster.save(f"{pictures}/console-after.png", 800)
+            cluster.save(f"{pictures}/console-after.png", PICTURE_WIDTH)
         wait_for("all nodes", lambda: cluster.text("#verdict").startswith("OK"), 30)
         look_at_silence(cluster, own, kill)
         look_at_return(cluster)
@@ -268,7 +289,8 @@ def main(pictures: str | None = None) -> None:
         asked = [path for at, path in strange.asked if hidden_at + 1 < at]
         assert not asked, f"a hidden page has asked for {asked}"
         shown_for = hidden_at - strange.asked[0][0]
-        assert len(strange.asked) / 2 <= shown_for + 2, f"{len(strange.asked)} in {shown_for} s"
+        looks = sum(path == "/v1/status" for _, path in strange.asked)
+        assert looks <= shown_for + 2, f"{looks} in {shown_for} s"
         strange_page.call("Page.bringToFront")
         wait_for("requests", lambda: hidden_at + 1 < strange.asked[-1][0])
         ok("a page asks once per second, and not at all while it is hidden")

@@ -1,0 +1,189 @@
+"""Reads the console of two shards while an agent, a node and then a whole shard die.
+
+usage: PYTHONPATH=tests/shared python3 tests/console/shards.py [DIR]
+
+Saves a picture of each state in DIR. RAFTCACHED_BIN and CONSOLE_PAGE are as in run.sh.
+"""
+
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable
+from contextlib import ExitStack
+from pathlib import Path
+
+from browser import Browser, Page, wait_for
+from cluster import HOST, Process, RaftCluster, Report
+from page_server import PageServer, fetch
+
+DESKTOP, PHONE = 1280, 375
+# As long as the name of a pod, and without a place for a line break.
+AGENT = "checkout" * 7
+# The node's history has a sample every 10 s, and an agent counts as silent after 12 s.
+PATIENCE_S = 30
+SINCE = r"for \d+ (s|min|min \d+ s)"
+
+report = Report()
+
+
+class Shard(RaftCluster):
+    """Three nodes, whose names count from `first`."""
+
+    def __init__(self, directory: str, first: int) -> None:
+        self.names = [f"n{first + node}" for node in range(3)]
+        super().__init__(directory)
+        self.admin = f"{HOST}:{self.admin_ports[0]}"
+        self.peers = [f"{HOST}:{port}" for port in self.peer_ports]
+
+    def process(self, i: int, name: str, directory: str) -> Process:
+        return super().process(i, self.names[i], directory)
+
+
+def see(claim: str, read: Callable[[], str], pattern: str) -> None:
+    """Checks that a text comes to match `pattern`."""
+    try:
+        found = wait_for(claim, lambda: re.search(pattern, read()), PATIENCE_S)
+        report.check(claim, True, repr(found[0] if found else ""))
+    except TimeoutError:
+        report.check(claim, False, f"no {pattern!r} in {read()!r}")
+
+
+class Console:
+    """The console of the first node of `own`."""
+
+    def __init__(self, page: Page, own: Shard, other: Shard, pictures: str | None) -> None:
+        self.page, self.own, self.other, self.pictures = page, own, other, pictures
+        self.own_title, self.other_title = (
+            f"shard {shard['name']}" for shard in own.status(0)["keys"]["clusters"]
+        )
+
+    def see(self, claim: str, selector: str, pattern: str) -> None:
+        see(claim, lambda: self.page.text(selector), pattern)
+
+    def wait_for_verdict(self, words: str) -> None:
+        wait_for(words, lambda: words in self.page.text("#verdict"), PATIENCE_S)
+
+    def save(self, name: str, width: int) -> None:
+        if self.pictures:
+            self.page.save(f"{self.pictures}/{name}-{width}.png", width)
+
+    def banner(self) -> str:
+        """The words above the verdict, and whether the verdict is on a filled ground."""
+        ground = "getComputedStyle(at('verdict').parentElement).backgroundColor"
+        is_filled = self.page.run(ground) != "rgba(0, 0, 0, 0)"
+        return f"{self.page.text('#kind')}, {'filled' if is_filled else 'plain'}"
+
+    def look_at_health(self) -> None:
+        self.wait_for_verdict("OK")
+        self.see("the header names the node", "header", rf"raftcached\s+Node n1 . {self.own_title}")
+        self.see("shards have names", "#shares", f"(?si){self.own_title}.*{self.other_title}")
+        address = f"n5\\s+peer {self.other.peers[1]}, {self.other_title}"
+        self.see("the peer address replaces a client address on loopback", "#nodes", address)
+        for line in ("p50", "p99"):
+            self.see(f"the latency graph has {line}", f"#{line}", r"[\d.]+ m?s")
+        self.save("healthy", DESKTOP)
+
+    def look_at_dead_node(self) -> None:
+        self.wait_for_verdict("n6 is down")
+        see("one dead node is no outage", self.banner, "^Needs attention, plain$")
+        self.see("the dead node has its cause", "#down", f"^n6 .* {SINCE}: connection refused")
+        self.save("degraded", DESKTOP)
+
+    def look_at_dead_shard(self, width: int) -> None:
+        def see_here(claim: str, selector: str, pattern: str) -> None:
+            self.see(f"{width} px: {claim}", selector, pattern)
+
+        self.page.resize(width)
+        self.wait_for_verdict("of the keys fail")
+        see(f"{width} px: a dead shard is an outage", self.banner, "^OUTAGE, filled$")
+        see_here("the shard comes first", "#down", rf"(?i)^{self.other_title} .* {SINCE}: \w+")
+        rows = [rf"{name}\s[^\n]*\s+(leader|follower)\s.*" for name in self.own.names]
+        rows += [
+            rf"{name}\s[^\n]*\s+down\s+{SINCE}: connection refused\s*" for name in self.other.names
+        ]
+        see_here("all six nodes are listed", "#nodes", f"(?s)^{''.join(rows)}$")
+        see_here("the count includes the dead", "#connections", "3 of 6 nodes")
+        start = f"^Start the nodes of {self.other_title} .*n4, n5, n6"
+        see_here("the first advice is to start them", "#advice", start)
+        see_here("the stopped agent is named", "#down", f"{AGENT} .* {SINCE}: .*ended")
+        see_here("the stopped agent keeps its row", "#agents", f"(?s){AGENT}.* {SINCE}: .*ended")
+        see_here("the count includes the agent", "#connections", "0 of 1 agent")
+        boxes = "[document.documentElement, at('table'), at('agent-table')]"
+        excess = self.page.run(f"{boxes}.map(box => box.scrollWidth - box.clientWidth)")
+        report.check(f"{width} px: nothing scrolls sideways", excess == [0, 0, 0], excess)
+        self.save("outage", width)
+
+    def look_at_history(self) -> None:
+        """Opens the page anew during the outage, so that only the node knows of better times."""
+
+        def has_history() -> bool:
+            samples = json.loads(fetch(f"http://{self.own.admin}/v1/history"))["samples"]
+            return any(4 <= it["age_s"] and it["gets"] and it["p99_us"] for it in samples)
+
+        wait_for("a past sample with requests", has_history, PATIENCE_S)
+        self.page.run("window.isFirstVisit = true")
+        self.page.call("Page.reload")
+        wait_for("a new page", lambda: self.page.run("!window.isFirstVisit && 0 < samples.length"))
+        before = "samples.filter(sample => sample.time < performance.timeOrigin)"
+        for line in ("gets", "p99"):
+            drawn = f"document.querySelector('path.{line}').getAttribute('d').includes('L')"
+            script = f"{drawn} && {before}.some(sample => sample.{line})"
+            claim = f"the line of {line} begins before the page was opened"
+            see(claim, lambda script=script: str(self.page.run(script)), "True")
+
+
+def main(pictures: str | None = None) -> None:
+    with ExitStack() as stack:
+        temporary = tempfile.TemporaryDirectory(
+            prefix="raftcached-console-", ignore_cleanup_errors=True
+        )
+        directory = stack.enter_context(temporary)
+        browser = Browser(f"{directory}/chromium")
+        stack.callback(browser.close)
+        own, other = Shard(directory, 1), Shard(directory, 4)
+        for process in own.processes + other.processes:
+            stack.callback(process.kill)
+            process.start()
+        own.wait_healthy()
+        other.wait_healthy()
+        grow = [own.binary(), "grow", "--admin", own.admin, "--cluster", ",".join(other.peers)]
+        subprocess.run(grow, check=True, stdout=subprocess.DEVNULL, timeout=60)
+
+        agent, _ = own.agent(directory)
+        stack.callback(agent.kill)
+        agent.start("--name", AGENT)
+        bench = [own.binary(), "bench", "--rate", 50, "--connections", 2, "--seconds", 600]
+        load = Process("load", [*bench, f"{HOST}:{own.client_ports[0]}"], directory)
+        stack.callback(load.kill)
+        load.start()
+        wait_for("the agent", lambda: own.status(0).get("agents"))
+        agent.kill()
+
+        host = own.admin
+        if path := os.environ.get("CONSOLE_PAGE"):
+            text = Path(path).read_text()
+            proxy = PageServer(host, text, lambda path: fetch(f"http://{own.admin}{path}"))
+            stack.callback(proxy.close)
+            host = f"{HOST}:{proxy.port}"
+        console = Console(browser.open(f"http://{host}/"), own, other, pictures)
+        console.page.resize(DESKTOP)
+        console.look_at_health()
+        other.kill(2)
+        console.look_at_dead_node()
+        other.stop()
+        console.look_at_dead_shard(DESKTOP)
+        console.look_at_dead_shard(PHONE)
+        console.look_at_history()
+
+
+# Ends what the test has started if the test itself is told to end.
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+try:
+    main(*sys.argv[1:])
+except TimeoutError as error:
+    report.check("the test runs to its end", False, error)
+sys.exit(report.finish())
