@@ -61,7 +61,9 @@ pub(super) async fn show(State(admin): State<Admin>) -> Json<Samples> {
 
 /// Takes a sample every [`EVERY`]. Asking also refreshes the last known nodes of other shards.
 pub(super) async fn record(admin: Admin) -> Infallible {
-    let mut before = Reading::new(&ClusterStatus::default(), Waits::default());
+    // The other nodes' counters are known only once this one has joined.
+    let _ = admin.role.serving().await;
+    let mut before = Reading::new(&admin.role.status_of_all().await, Waits::default());
     loop {
         sleep(EVERY).await;
         let status = admin.role.status_of_all().await;
