@@ -10,6 +10,7 @@ use std::time::Duration;
 use client::link::survey::Survey;
 use engine::{Holder, JoinAs, MapCommand, STATE_VERSION_OF_RESERVES, Share};
 use futures_util::future::join_all;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use transport::pb;
 
@@ -20,28 +21,43 @@ use super::situation::Situation;
 use crate::members::error::MemberError::{self, Refused};
 
 impl MapKeeper {
-    /// Calls the former clusters, for as long as this node leads.
+    /// Calls the former clusters, for as long as this node leads. Giving one the map can take a
+    /// whole budget, for example if it dies meanwhile, so the calls never wait for that.
     pub(super) async fn watch_former(&self) {
-        loop {
-            let (begun, share) = (Instant::now(), self.home.share());
-            let former =
-                share.iter().filter(|it| it.map.holder(it.id).is_some()).flat_map(|it| &it.former);
-            let calls: Vec<_> = former.map(|holder| self.call_former(holder)).collect();
-            let pause = if calls.is_empty() { LOOK_EVERY } else { CALL_EVERY };
-            join_all(calls).await;
-            sleep_until(begun + pause).await;
-        }
+        let (report, mut leaders) = watch::channel(Vec::new());
+        let calling = async {
+            loop {
+                let (begun, share) = (Instant::now(), self.home.share());
+                let own = share.iter().filter(|it| it.map.holder(it.id).is_some());
+                let calls: Vec<_> =
+                    own.flat_map(|it| &it.former).map(|holder| self.call_former(holder)).collect();
+                let pause = if calls.is_empty() { LOOK_EVERY } else { CALL_EVERY };
+                report.send_replace(join_all(calls).await);
+                sleep_until(begun + pause).await;
+            }
+        };
+        let giving = async {
+            while leaders.changed().await.is_ok() {
+                let latest = leaders.borrow_and_update().clone();
+                join_all(latest.into_iter().flatten().map(|leader| self.give_map(leader))).await;
+            }
+        };
+        tokio::join!(calling, giving);
     }
 
-    /// The call itself makes an empty node wait for the map.
-    async fn call_former(&self, holder: &Holder) -> Option<()> {
+    /// Returns the reply of the leader. The call itself makes an empty node wait for the map.
+    async fn call_former(&self, holder: &Holder) -> Option<pb::StatusReply> {
         let channels = self.reporter.outside();
         let request = pb::StatusRequest { expected_holder: holder.id, ..Default::default() };
         let limit = channels.timing.call_back();
         let calls =
             holder.peers.iter().map(|it| channels.status_at(it, None, request.clone(), limit));
-        let mut replies = join_all(calls).await.into_iter().flatten();
-        let leader = replies.find(|it| it.id == it.leader)?;
+        join_all(calls).await.into_iter().flatten().find(|it| it.id == it.leader)
+    }
+
+    /// Gives the map to the cluster of `leader`, if that is empty or has old addresses.
+    async fn give_map(&self, leader: pb::StatusReply) -> Option<()> {
+        let channels = self.reporter.outside();
         let map = self.reporter.newest_map(&*self.home.share()?);
         let share = Share::decode(&leader.share);
         // A cluster that passes requests on may have missed that all others have new addresses.
@@ -66,7 +82,7 @@ impl MapKeeper {
             .await
             .ok()?
             .then_some(())?;
-        let nodes = holder.peers.join(",");
+        let nodes = found.peers().join(",");
         tracing::warn!(
             nodes,
             "an empty cluster has the addresses of a former shard, and now passes requests on"
