@@ -186,7 +186,9 @@ fn certificates_are_loaded_when_an_operator_says_so() -> Result<()> {
     let reply = reload(0)?;
     ensure!(reply.code == 200, "{} {}", reply.code, reply.body);
     // The files are loaded by the time of the reply, whether by the request or by polling.
-    ensure!(cluster.log(0).contains(TAKEN), "{}", cluster.log(0));
+    let again: serde_json::Value = serde_json::from_str(&reload(0)?.body)?;
+    ensure!(again["changed"] == false, "{again}");
+    cluster.wait_log(0, TAKEN)?;
 
     fs::write(certificates.path("n1", "crt"), "no certificate")?;
     let reply = reload(0)?;
