@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use engine::{Command, Holder, Outcome, Unavailable};
+use engine::{Command, Holder, Outcome, STATE_VERSION, Unavailable};
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 use parking_lot::Mutex;
@@ -109,6 +109,24 @@ impl Link {
     fn tell(&self, event: Event) {
         // A link that is closed needs no news.
         let _ = self.events.send(event);
+    }
+
+    /// Whether `view` has the cluster's state version, which an operator may raise at any time.
+    pub(crate) fn knows_version(&self, view: &ClusterView) -> bool {
+        let is_recent = |at: Instant| at.elapsed() < self.channels.timing.call();
+        STATE_VERSION <= view.state_version || view.heard_at.is_some_and(is_recent)
+    }
+
+    /// Waits for [`Link::knows_version`], for one budget at most.
+    pub(crate) async fn learn_version(&self) -> Result<(), Unavailable> {
+        let mut heard = self.heard.clone();
+        if !self.knows_version(&heard.borrow()) {
+            self.doubt();
+            let known = heard.wait_for(|view| self.knows_version(view)).map(|it| it.is_ok());
+            let is_known = timeout(self.channels.timing.budget, known).await == Ok(true);
+            is_known.then_some(()).ok_or(Unavailable::Timeout)?;
+        }
+        Ok(())
     }
 
     /// The figures of the leader at this moment, or else the last known ones.

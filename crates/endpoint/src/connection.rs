@@ -1,10 +1,11 @@
-//! A client's connection to a memcached, a node or an agent, for everything that copies items:
+//! A client's connection to a memcached, a Redis, a node or an agent, for everything that copies items:
 //! `import`, `backup`, `restore` and `--move-from`.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::Database;
 use protocol::client::Dialect;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -16,6 +17,25 @@ use tokio::runtime::Runtime;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use crate::old_server::{OldItem, Request};
+use crate::redis::{Redis, Scanned};
+
+/// A user of a server.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Login {
+    /// The name; `default` for a Redis that has only a password.
+    pub user: String,
+    /// The password.
+    pub password: String,
+}
+
+/// Omits the password.
+impl std::fmt::Debug for Login {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Login").field("user", &self.user).finish_non_exhaustive()
+    }
+}
+
 /// The way to a server.
 #[derive(Debug, Clone)]
 pub enum Route {
@@ -23,8 +43,8 @@ pub enum Route {
     Client {
         /// `HOST:PORT`, with an IPv6 address in brackets.
         address: String,
-        /// The request that begins the connection; the server replies `STORED`.
-        login: Option<Vec<u8>>,
+        /// The login with which the connection begins.
+        login: Option<Login>,
         /// The TLS configuration, or `None` for plaintext.
         tls: Option<Arc<ClientConfig>>,
     },
@@ -36,26 +56,47 @@ pub enum Route {
 pub(crate) struct Connection {
     stream: BufReader<Box<dyn Duplex>>,
     pub(crate) dialect: Dialect,
+    /// Set for a Redis, whose `dialect` is `Full` because it can name every key.
+    pub(crate) redis: Option<Redis>,
 }
 
 trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
 impl Connection {
+    /// Finds out by the first reply what kind of server this is.
     pub(crate) async fn open(route: &Route) -> io::Result<Self> {
-        let stream = BufReader::with_capacity(BUFFER_LEN, connect(route).await?);
-        let mut connection = Self { stream, dialect: Dialect::Classic };
-        if let Route::Client { login: Some(login), .. } = route
-            && connection.ask(login).await? != b"STORED"
-        {
-            return Err(io::Error::other("the server refuses the password"));
+        let login = if let Route::Client { login, .. } = route { login.as_ref() } else { None };
+        let mut connection = Self::connect(route).await?;
+        // A Redis would execute the lines of a login, so it is asked something harmless first.
+        let mut reply = connection.ask(Dialect::PROBE).await?;
+        if reply.starts_with(b"-") {
+            connection.dialect = Dialect::Full;
+            return connection.greet_redis(login).await.map(|()| connection);
+        }
+        if !(reply == b"MN" || reply.split(|it| *it == b' ').any(|it| it.ends_with(b"ERROR"))) {
+            return Err(wrong_kind("the server is neither a memcached nor a Redis"));
+        }
+        if let Some(Login { user, password }) = login {
+            let said = format!("{user} {password}");
+            let request = format!("set login 0 0 {}\r\n{said}\r\n", said.len());
+            connection = Self::connect(route).await?;
+            if connection.ask(request.as_bytes()).await? != b"STORED" {
+                return Err(wrong_kind("the server refuses the password"));
+            }
+            reply = connection.ask(Dialect::PROBE).await?;
         }
         // A proxy may answer an unknown command with any error.
-        if Dialect::of(&connection.ask(Dialect::PROBE).await?) == Ok(Dialect::Meta) {
+        if Dialect::of(&reply) == Ok(Dialect::Meta) {
             let is_full = connection.ask(Dialect::FULL_PROBE).await? == b"MN";
             connection.dialect = if is_full { Dialect::Full } else { Dialect::Meta };
         }
         Ok(connection)
+    }
+
+    async fn connect(route: &Route) -> io::Result<Self> {
+        let stream = BufReader::with_capacity(BUFFER_LEN, connect(route).await?);
+        Ok(Self { stream, dialect: Dialect::Classic, redis: None })
     }
 
     async fn ask(&mut self, request: &[u8]) -> io::Result<Vec<u8>> {
@@ -97,6 +138,11 @@ impl Connection {
     }
 }
 
+/// The error for a server that will not do, however often it is asked.
+pub(crate) fn wrong_kind(why: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::Unsupported, why.into())
+}
+
 async fn connect(route: &Route) -> io::Result<Box<dyn Duplex>> {
     let (address, tls) = match route {
         Route::Client { address, tls, .. } => (address, tls),
@@ -126,6 +172,51 @@ impl BlockingConnection {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let connection = wait(&runtime, OPEN_WITHIN, Connection::open(route))?;
         Ok(Self { connection, runtime })
+    }
+
+    /// Checks that the server at `route` can give items away, unless it does not answer at once.
+    pub(crate) fn check_movable(route: &Route) -> io::Result<()> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let opened = wait(&runtime, CHECK_WITHIN, Connection::open(route));
+        // A name server that does not answer must not delay the start either.
+        runtime.shutdown_background();
+        match opened {
+            Ok(Connection { redis: Some(Redis { is_replica: true, .. }), .. }) => {
+                Err(wrong_kind("a replica cannot delete the items that move: name the primary"))
+            }
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => Err(error),
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// The number of databases, if the server is a Redis.
+    pub fn redis_databases(&self) -> Option<u8> {
+        self.connection.redis.map(|redis| redis.database_count)
+    }
+
+    /// One section of the `INFO` of a Redis.
+    pub fn redis_info(&mut self, section: &str) -> io::Result<String> {
+        wait(&self.runtime, REPLY_WITHIN, self.connection.redis_info(section))
+    }
+
+    /// One `SCAN` of a Redis.
+    pub fn redis_scan(&mut self, database: Database, cursor: &[u8]) -> io::Result<Scanned> {
+        wait(&self.runtime, REPLY_WITHIN, self.connection.redis_scan(database, cursor))
+    }
+
+    /// Passes each of `keys` to `take`, with the item that a Redis has under it.
+    pub fn redis_read(
+        &mut self,
+        keys: &[&[u8]],
+        take: &mut dyn FnMut(&[u8], Option<OldItem>),
+    ) -> io::Result<()> {
+        let mut requests = Vec::new();
+        keys.iter().for_each(|key| self.connection.put(Request::Get, key, &mut requests));
+        self.send(&requests)?;
+        keys.iter().try_for_each(|key| {
+            let reply = self.connection.reply(Request::Get, key, u32::MAX.into());
+            wait(&self.runtime, REPLY_WITHIN, reply).map(|item| take(key, item))
+        })
     }
 
     /// The commands that the server knows.
@@ -164,6 +255,7 @@ fn time_for(len: u64) -> Duration {
 }
 
 const BUFFER_LEN: usize = 64 * 1024;
+const CHECK_WITHIN: Duration = Duration::from_secs(1);
 const OPEN_WITHIN: Duration = Duration::from_secs(15);
 const REPLY_WITHIN: Duration = Duration::from_secs(30);
 const BYTES_PER_SECOND_MIN: u64 = 16 * 1024;

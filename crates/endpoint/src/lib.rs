@@ -9,6 +9,7 @@ mod backend;
 mod connection;
 mod moving;
 mod old_server;
+mod redis;
 
 use std::sync::Arc;
 
@@ -20,19 +21,36 @@ use rustls::ClientConfig;
 use crate::backend::AgentBackend;
 use crate::moving::Migration;
 
-pub use connection::{BlockingConnection, Route};
+pub use connection::{BlockingConnection, Login, Route};
+pub use old_server::OldItem;
+pub use redis::Scanned;
 
-/// The memcached servers that items are moved out of, and how to connect to them.
+/// The memcached or Redis servers that items are moved out of, and how to connect to them.
 #[derive(Debug, Clone, Default)]
 pub struct OldServers {
     /// The servers as `HOST:PORT`, with IPv6 addresses in brackets.
     pub addresses: Vec<String>,
-    /// The login request that begins each connection; the server replies `STORED`.
-    pub login: Option<Vec<u8>>,
+    /// The login with which each connection begins.
+    pub login: Option<Login>,
     /// The TLS configuration, or `None` for plaintext.
     pub tls: Option<Arc<ClientConfig>>,
     /// Longer values are not moved (`-I`).
     pub value_len_max: u64,
+}
+
+impl OldServers {
+    /// Checks the servers that answer at once; the others may be down for the moment.
+    ///
+    /// # Errors
+    ///
+    /// For an operator: why items can never move out of one of them.
+    pub fn check(&self) -> Result<(), String> {
+        self.addresses.iter().try_for_each(|address| {
+            let (login, tls) = (self.login.clone(), self.tls.clone());
+            let route = Route::Client { address: address.clone(), login, tls };
+            BlockingConnection::check_movable(&route).map_err(|why| format!("{address}: {why}"))
+        })
+    }
 }
 
 /// Opens `listeners` for clients of a node.

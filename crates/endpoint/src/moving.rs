@@ -1,4 +1,4 @@
-//! `agent --move-from`: items leave an old memcached when a client first uses them.
+//! `agent --move-from`: items leave an old memcached or Redis when a client first uses them.
 //!
 //! ```text
 //!   an old server has the key ──▶ lock ─▶ absent in the cluster? ─▶ get ─▶ add ─▶ unlock
@@ -251,7 +251,7 @@ impl Migration {
         if outcome == Outcome::TooLarge {
             let key = key.escape_ascii();
             self.large_items.log(format_args!(
-                "--move-from: {key} is larger than -I allows, and counts as missing"
+                "--move-from: {key} is larger than -I allows or of another type, and counts as missing"
             ));
         }
         self.moved.fetch_add(matches!(outcome, Outcome::Stored(_)).into(), Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! A memcached that items are moved out of. All requests share a few connections, on which they are
+//! A memcached or a Redis that items are moved out of. All requests share a few connections, on which they are
 //! pipelined, so that the server keeps its connections for its own clients.
 
 use std::collections::VecDeque;
@@ -50,11 +50,12 @@ pub(crate) enum Request {
 
 /// An item as read from an old server.
 #[derive(Debug)]
-pub(crate) struct OldItem {
-    pub(crate) flags: u32,
+pub struct OldItem {
+    /// The client's opaque number.
+    pub flags: u32,
     pub(crate) expiry: Expiry,
-    /// `None` if the value was not asked for, or is larger than [`OldServers::value_len_max`].
-    pub(crate) value: Option<Vec<u8>>,
+    /// `None` if the value was not asked for, is too large, or has a type that items do not have.
+    pub value: Option<Vec<u8>>,
 }
 
 impl OldServer {
@@ -120,15 +121,8 @@ impl OldServer {
                 Some(connection) => connection,
                 None => Connection::open(&self.route).await?,
             };
-            let (dialect, mut requests) = (connection.dialect, Vec::new());
-            for Asked { request, key, .. } in batch.iter().filter(|it| dialect.can_name(&it.key)) {
-                match request {
-                    Request::Delete => dialect.put_delete(key, &mut requests),
-                    Request::Get | Request::Look => {
-                        dialect.put_get(key, *request == Request::Get, &mut requests)
-                    }
-                }
-            }
+            let mut requests = Vec::new();
+            batch.iter().for_each(|it| connection.put(it.request, &it.key, &mut requests));
             connection.send(&requests).await?;
             while let Some(Asked { request, key, .. }) = batch.front() {
                 let item = connection.reply(*request, key, self.value_len_max).await?;
@@ -142,14 +136,31 @@ impl OldServer {
 }
 
 impl Connection {
-    async fn reply(
+    fn can_have(&self, key: &[u8]) -> bool {
+        self.redis.map_or(self.dialect.can_name(key), |redis| redis.can_have(key))
+    }
+
+    /// Appends a request, for whose reply [`Connection::reply`] is called in the same order.
+    pub(crate) fn put(&mut self, request: Request, key: &[u8], out: &mut Vec<u8>) {
+        match (self.can_have(key), &mut self.redis, request) {
+            (false, ..) => {}
+            (true, Some(redis), _) => redis.put(request, key, out),
+            (true, None, Request::Delete) => self.dialect.put_delete(key, out),
+            (true, None, _) => self.dialect.put_get(key, request == Request::Get, out),
+        }
+    }
+
+    pub(crate) async fn reply(
         &mut self,
         request: Request,
         key: &[u8],
         value_len_max: u64,
     ) -> io::Result<Option<OldItem>> {
-        if !self.dialect.can_name(key) {
+        if !self.can_have(key) {
             return Ok(None);
+        }
+        if self.redis.is_some() {
+            return self.redis_reply(request, key, value_len_max).await;
         }
         let line = self.line().await?;
         if request == Request::Delete {

@@ -42,7 +42,10 @@
 //!  15 Map             see `map`
 //! and in version 7:
 //!  16 Reserve         len u32, then as in `reserves`
-//! Version 8 has no new command; a copy can be of a rewritten item.
+//! and in version 8, where a copy can be of a rewritten item:
+//!  17 Edit            key, len u32, then as in `edit::codec`
+//!  18 Rename          key, then the new key
+//!  19 FlushDatabase   database u8
 //!
 //! mode       0 Set, 1 Add, 2 Replace, 3 Append, 4 Prepend
 //! direction  0 Increment, 1 Decrement
@@ -56,7 +59,10 @@ mod command;
 mod map;
 mod meta;
 
-pub(crate) use command::{decode_part, encode_part, version_of};
+pub(crate) use command::{
+    decode_expiry, decode_mode, decode_part, encode_expiry, encode_part, mode_byte, version_of,
+};
+pub(crate) use map::tagged;
 
 use crate::codec::{Cursor, Put};
 use crate::{BATCH_COMMANDS_MAX, Command, Origin, STATE_VERSION};

@@ -1,5 +1,6 @@
 //! Executes commands on the items.
 
+mod edit;
 mod map;
 mod memory;
 mod meta;
@@ -17,7 +18,7 @@ use crate::shared::Times;
 use crate::store::{ItemHead, Items, Version};
 use crate::{
     CasUnique, Command, Direction, Expiry, Initial, Item, LogIndex, Outcome, Part, Settings, Share,
-    Store, StoreMode, UnixMillis, item_len, number,
+    Store, StoreMode, UnixMillis, is_hash, item_len, number,
 };
 
 /// The items with their times, limits and counters.
@@ -36,6 +37,8 @@ pub(crate) struct Cache {
     pub(crate) share: Option<Arc<Share>>,
     share_digest: u64,
     pub(crate) counters: Counters,
+    /// Whether the state version knows hashes.
+    pub(crate) has_hashes: bool,
     /// Log position of the command that is being executed.
     position: LogPosition,
     /// The hash of the command's key.
@@ -90,6 +93,7 @@ impl Cache {
             share: None,
             share_digest: 0,
             counters: Counters::default(),
+            has_hashes: false,
             position: LogPosition::default(),
             hash: 0,
             order: LogPosition::default(),
@@ -137,6 +141,12 @@ impl Cache {
             },
             Command::GetAndTouch { key, expiry } => self.get_and_touch(key, expiry),
             Command::MetaGet(ref get) => self.meta_get(get, position),
+            Command::Edit { key, steps } => self.edit(key, steps),
+            Command::Rename { key, to } => self.rename(key, to),
+            Command::FlushDatabase(database) => {
+                self.flush_database(database);
+                Outcome::Done
+            }
             Command::FlushAll { after_ms } => {
                 self.flush_all(after_ms, position);
                 Outcome::Done
@@ -163,12 +173,18 @@ impl Cache {
     }
 
     fn serves(&self, command: &Command<'_>) -> bool {
-        match (&self.share, command.key()) {
+        match command.key() {
             // The sender does not know that it has to flush other clusters, too.
-            (Some(_), []) => !matches!(command, Command::FlushAll { .. }),
-            (Some(share), key) if Canary::ClosedSliceWritten.is_planted() => share.holds(key),
-            (Some(share), key) => share.serves(key),
-            (None, key) => key.is_empty() || self.part.is_none_or(|part| part.holds(key)),
+            [] => self.share.is_none() || command.flush().is_none(),
+            key => self.serves_key(key),
+        }
+    }
+
+    fn serves_key(&self, key: &[u8]) -> bool {
+        match &self.share {
+            Some(share) if Canary::ClosedSliceWritten.is_planted() => share.holds(key),
+            Some(share) => share.serves(key),
+            None => self.part.is_none_or(|part| part.holds(key)),
         }
     }
 
@@ -276,7 +292,7 @@ impl Cache {
         Outcome::OutOfMemory
     }
 
-    /// `append` and `prepend`: the item keeps its flags and its deadline.
+    /// `append` and `prepend`: the item keeps its flags and its deadline. A hash is left alone.
     fn concatenate(
         &mut self,
         store: &Store<'_>,
@@ -297,7 +313,8 @@ impl Cache {
         }
         let Some(slot) = self.store.slot(&old) else { return Outcome::NotStored };
         let old_value = slot.data.value();
-        if self.too_large(key, old_value.len() + piece.len(), old.flags) {
+        let is_hash = self.has_hashes && is_hash(old.flags, old_value);
+        if is_hash || self.too_large(key, old_value.len() + piece.len(), old.flags) {
             return Outcome::NotStored;
         }
         let before = mode == StoreMode::Prepend;

@@ -1,8 +1,8 @@
 //! The replicated operations.
 
-use operation::{Arithmetic, Delete, Expiry, MetaGet, Store};
+use operation::{Arithmetic, Database, Delete, Expiry, MetaGet, Store};
 
-use crate::{LogPosition, MapCommand, Part};
+use crate::{LogPosition, MapCommand, MapVersion, Part};
 
 /// One replicated operation; borrows from the caller's buffer and is encoded straight into a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +29,24 @@ pub enum Command<'a> {
     },
     /// An `mg` that may change or create the item.
     MetaGet(MetaGet<'a>),
+    /// Runs steps on one item atomically. The outcome is a `Value` whose bytes are the answers, or
+    /// else nothing has changed.
+    Edit {
+        /// 1 to [`KEY_LEN_MAX`](crate::KEY_LEN_MAX) bytes.
+        key: &'a [u8],
+        /// The results of [`encode_step`](crate::encode_step); else the outcome is `NotStored`.
+        steps: &'a [u8],
+    },
+    /// Moves an item to another key. The outcome is `Done` on success, and `NotStored` if the
+    /// cluster does not serve that key.
+    Rename {
+        /// 1 to [`KEY_LEN_MAX`](crate::KEY_LEN_MAX) bytes.
+        key: &'a [u8],
+        /// The new key, whose item is replaced.
+        to: &'a [u8],
+    },
+    /// Removes the items of one database.
+    FlushDatabase(Database),
     /// `flush_all`: replaces a flush that is still pending.
     FlushAll {
         /// Milliseconds after the entry's stamp; 0 is now.
@@ -73,8 +91,11 @@ impl<'a> Command<'a> {
             | Self::Touch { key, .. }
             | Self::GetAndTouch { key, .. }
             | Self::MetaGet(MetaGet { key, .. })
+            | Self::Edit { key, .. }
+            | Self::Rename { key, .. }
             | Self::Protect { key, .. } => key,
             Self::FlushAll { .. }
+            | Self::FlushDatabase(_)
             | Self::Configure(_)
             | Self::AssignKeys(_)
             | Self::LimitMemory { .. }
@@ -82,6 +103,61 @@ impl<'a> Command<'a> {
             | Self::Map(_)
             | Self::Tick => &[],
         }
+    }
+
+    /// The same command for another key. A command without a key stays as it is.
+    #[must_use]
+    pub fn with_key(mut self, other: &'a [u8]) -> Self {
+        if let Self::Store(Store { key, .. })
+        | Self::Delete(Delete { key, .. })
+        | Self::Arithmetic(Arithmetic { key, .. })
+        | Self::Touch { key, .. }
+        | Self::GetAndTouch { key, .. }
+        | Self::MetaGet(MetaGet { key, .. })
+        | Self::Edit { key, .. }
+        | Self::Rename { key, .. }
+        | Self::Protect { key, .. } = &mut self
+        {
+            *key = other;
+        }
+        self
+    }
+
+    /// The flush that a client asks for, if this is one.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "no other command is a flush")]
+    pub fn flush(&self) -> Option<Flush> {
+        match *self {
+            Self::FlushAll { after_ms } => Some(Flush::All { after_ms }),
+            Self::FlushDatabase(database) => Some(Flush::Database(database)),
+            _ => None,
+        }
+    }
+
+    /// The first state version that has this command.
+    pub fn version(&self) -> u8 {
+        crate::batch::version_of(self)
+    }
+}
+
+/// A flush, which each of several clusters has to execute.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Flush {
+    /// As [`Command::FlushAll`].
+    All {
+        /// The delay in milliseconds.
+        after_ms: u64,
+    },
+    /// As [`Command::FlushDatabase`].
+    Database(Database),
+}
+
+impl Flush {
+    /// The command for a cluster whose map has this `version`.
+    pub fn at(self, version: MapVersion) -> Command<'static> {
+        Command::Map(match self {
+            Self::All { after_ms } => MapCommand::Flush { version, after_ms },
+            Self::Database(database) => MapCommand::FlushDatabase { version, database },
+        })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::accounting::MemoryRules;
 use crate::batch::Batch;
+use crate::edit::returns_values;
 use crate::hash::hash;
 use crate::{Arithmetic, Command, LANES, MapCommand, Reader, Settings, StateMachine, Store};
 
@@ -10,8 +11,11 @@ impl Command<'_> {
     pub fn rewrites(&self) -> Option<&[u8]> {
         match self {
             Command::Store(Store { mode, key, .. }) => mode.extends().then_some(key),
-            Command::Arithmetic(Arithmetic { key, .. }) => Some(key),
+            Command::Arithmetic(Arithmetic { key, .. })
+            | Command::Edit { key, .. }
+            | Command::Rename { key, .. } => Some(key),
             Command::Configure(_)
+            | Command::FlushDatabase(_)
             | Command::Delete(_)
             | Command::FlushAll { .. }
             | Command::GetAndTouch { .. }
@@ -31,7 +35,10 @@ impl Command<'_> {
         match self {
             Command::GetAndTouch { key, .. } => Some(key),
             Command::MetaGet(get) => Some(get.key),
+            Command::Edit { key, steps } => returns_values(steps).then_some(key),
             Command::Arithmetic(_)
+            | Command::FlushDatabase(_)
+            | Command::Rename { .. }
             | Command::AssignKeys(_)
             | Command::Configure(_)
             | Command::Delete(_)
@@ -63,7 +70,7 @@ impl StateMachine {
                 // `AssignKeys` reclaims all dead items.
                 return self.cost_of_limit(0);
             }
-            if let Command::Reserve { .. } = command {
+            if let Command::Reserve { .. } | Command::FlushDatabase(_) = command {
                 return self.cache.store.totals().items * SCAN;
             }
             if let Command::Map(command) = command {
@@ -79,7 +86,9 @@ impl StateMachine {
     fn cost_of_map(&self, command: &MapCommand<'_>) -> u64 {
         let lanes = match (command, &self.cache.share) {
             (MapCommand::Copy(_), _) => 0,
-            (MapCommand::Resume { .. }, _) | (_, None) => u64::from(LANES),
+            (MapCommand::Resume { .. } | MapCommand::FlushDatabase { .. }, _) | (_, None) => {
+                u64::from(LANES)
+            }
             (_, Some(share)) => share.lanes().len() as u64,
         };
         self.cache.store.totals().items * lanes / u64::from(LANES) * SCAN

@@ -24,7 +24,8 @@
 //!    only fall.) Dead items, which are expired or flushed, are reclaimed before any item is
 //!    evicted. No item is evicted while the items of its prefix are within their [`Reserves`].
 //! 6. *Bounded work.* An entry reclaims at most 64 dead items, plus two for each of its commands.
-//!    The exceptions are making room for an item, `FlushAll` (64 more), `AssignKeys` and `Map`.
+//!    The exceptions are making room for an item, `FlushAll` (64 more), `FlushDatabase`,
+//!    `AssignKeys` and `Map`.
 //! 7. *Exactly once.* A batch is executed once, directly after its predecessor. A retry returns the
 //!    original outcomes, or reports that the outcomes are forgotten.
 //! 8. *Bytes from elsewhere.* A corrupt body, snapshot or outcome is refused as a whole, without
@@ -54,6 +55,7 @@ mod closed_slice;
 mod codec;
 mod command;
 mod cost;
+mod edit;
 mod eviction;
 #[cfg(fuzzing)]
 pub mod fuzzing;
@@ -95,19 +97,20 @@ pub use batch::{BatchBuilder, BatchHeader, CorruptBatch, command_at, commands_of
 #[doc(hidden)]
 pub use canaries::assumed_outcomes;
 pub use closed_slice::ClosedSlice;
-pub use command::{Command, Settings};
+pub use command::{Command, Flush, Settings};
 pub use cost::EVICTION_COST;
+pub use edit::{HASH_FLAGS, answers_of, encode_step, hash_value, inspect, is_hash};
 pub use eviction::Evictions;
 pub use hash::{HashSecret, set_hash_secret};
 pub use ids::{LogIndex, LogPosition, Origin};
 pub use item::{Item, Marks};
 pub use key_map::{ALL_PPM, Holder, HolderId, KeyMap, LANES, MapVersion, MoveLimits};
-pub use listing::{Listed, Listing, Page, Scope};
+pub use listing::{Lanes, Listed, Listing, Page, Scope};
 pub use lookup::{Lookup, Missing, Usage, Wanted, decode_lookups, encode_lookup};
 pub use map_command::{ItemCopy, JoinAs, MapCommand};
 pub use operation::{
-    Arithmetic, CasUnique, Delete, Direction, Expiry, Initial, KEY_LEN_MAX, MetaGet, Store,
-    StoreMode, UnixMillis, item_len,
+    Answer, Arithmetic, CasUnique, Database, Delete, Direction, ExpireIf, Expiry, Initial,
+    KEY_LEN_MAX, MetaGet, Step, StepError, Store, StoreMode, UnixMillis, item_len,
 };
 pub use outcome::{Applied, CorruptOutcomes, MetaOutcome, Outcome, Outcomes, SharedOutcomes};
 pub use part::{Part, map_hash};
@@ -121,8 +124,8 @@ pub use stats::{EngineStats, OnEviction};
 pub use unavailable::{Full, Unavailable};
 pub use uses::{Use, Wake};
 pub use version::{
-    STATE_VERSION, STATE_VERSION_FIRST, STATE_VERSION_OF_FLOORS, STATE_VERSION_OF_MAPS,
-    STATE_VERSION_OF_RESERVES,
+    STATE_VERSION, STATE_VERSION_FIRST, STATE_VERSION_OF_EDITS, STATE_VERSION_OF_FLOORS,
+    STATE_VERSION_OF_MAPS, STATE_VERSION_OF_RESERVES,
 };
 
 /// The most commands one batch may carry: a position takes the low 12 bits of a [`CasUnique`].

@@ -15,7 +15,8 @@ use std::sync::Arc;
 use futures_util::stream::BoxStream;
 
 use crate::codec::{Cursor, Put};
-use crate::{CasUnique, Item, KeyMap, Marks, Unavailable, UnixMillis, Usage};
+use crate::key_map::lane_of;
+use crate::{CasUnique, Item, KeyMap, LANES, Marks, Unavailable, UnixMillis, Usage, map_hash};
 
 /// Pages that are made as they are asked for. An error is the last element.
 pub type Listing = BoxStream<'static, Result<Page, Unavailable>>;
@@ -23,11 +24,34 @@ pub type Listing = BoxStream<'static, Result<Page, Unavailable>>;
 /// The items of a [`Listing`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
-    /// Each item that exists from the start of the listing to its end. An item appears twice if it
-    /// moves to another cluster meanwhile, or if the listing goes on at another replica.
-    Items,
+    /// Each item of these lanes that exists from the start of the listing to its end. An item
+    /// appears twice if it moves to another cluster meanwhile, or if the listing goes on at another
+    /// replica.
+    Items(Lanes),
     /// The items that are evicted from now on. The listing has no end.
     Evictions,
+}
+
+/// A range of lanes. A key has the same lane in every process, so a listing of all items can be
+/// continued anywhere.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Lanes {
+    /// The first lane.
+    pub start: u32,
+    /// The lane behind the last one.
+    pub end: u32,
+}
+
+impl Lanes {
+    /// The lanes of all keys.
+    pub const ALL: Self = Self { start: 0, end: LANES };
+    /// The lanes of one stripe. A replica lists fewer lanes no faster.
+    pub const STEP: u32 = 16;
+
+    /// Whether `key` is in one of these lanes.
+    pub fn has(self, key: &[u8]) -> bool {
+        self == Self::ALL || (self.start..self.end).contains(&lane_of(map_hash(key)))
+    }
 }
 
 /// Some items of one cluster. The first page of each replica is empty.

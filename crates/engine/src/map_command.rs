@@ -7,7 +7,7 @@
 //! ```
 
 use crate::eviction::Segment;
-use crate::{CasUnique, Expiry, HolderId, MapVersion, Marks, MoveLimits, Slice};
+use crate::{CasUnique, Database, Expiry, HolderId, MapVersion, Marks, MoveLimits, Slice};
 
 /// A command about the map. Its outcome is `Done` unless another one is named here, or `NotStored`
 /// if the state does not allow it, so that a late command has no effect.
@@ -40,6 +40,8 @@ pub enum MapCommand<'a> {
     Pause { for_ms: u64 },
     /// `flush_all`, if the map has this `version`.
     Flush { version: MapVersion, after_ms: u64 },
+    /// Flushes `database`, if the map has this `version`. From state version 8 on.
+    FlushDatabase { version: MapVersion, database: Database },
     /// The cluster no longer makes or adopts maps below `generation`, which must be new to it.
     Promise { generation: u64 },
     /// Takes the first `map` of a generation that all clusters have promised, and lifts the fence.

@@ -186,6 +186,9 @@ impl Model {
                 self.part = Some(part);
                 Outcome::Done
             }
+            Command::Edit { .. } | Command::Rename { .. } | Command::FlushDatabase(_) => {
+                unimplemented!("the model of these commands is Redis, in the differential test")
+            }
             // The model is one cluster without a map.
             Command::Map(_) => Outcome::NotStored,
             Command::Tick => Outcome::Done,

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use crate::batch::version_of;
-use crate::shared::Stripes;
+use crate::shared::{STRIPE_LANES, Stripes, stripes_of};
 use crate::slot::Slot;
 use crate::{
-    Command, EngineStats, Item, Listed, Lookup, OnEviction, Page, Part, ReserveStats, Reserves,
-    Settings, Share, UnixMillis, Use, Wake,
+    Command, EngineStats, Item, LANES, Lanes, Listed, Lookup, OnEviction, Page, Part, ReserveStats,
+    Reserves, Settings, Share, UnixMillis, Use, Wake,
 };
 
 /// Looks items up while the state machine applies entries; a cheap clone, one per thread.
@@ -122,25 +122,26 @@ impl Reader {
         self.shared.published().0
     }
 
-    /// The live items of the stripes from `stripe` on, until a page is full; `None` past the last
-    /// stripe. Advances `stripe`.
+    /// The live items of the first of `lanes`, until a page is full; `None` if no lane is left.
+    /// Takes the lanes of the page out of `lanes`.
     ///
-    /// A listing that begins with stripe 0 sees exactly once each item that exists throughout. No
-    /// lock is held after the call.
-    pub fn page(&self, stripe: &mut usize, at: UnixMillis) -> Option<Page> {
-        self.shared.stripe_at(*stripe)?;
-        let mut items = Vec::new();
-        while items.len() < Page::ITEMS_MAX
-            && let Some(slots) = self.shared.stripe_at(*stripe)
-        {
+    /// A listing sees exactly once each item that exists throughout. No lock is held after the call.
+    pub fn page(&self, lanes: &mut Lanes, at: UnixMillis) -> Option<Page> {
+        (lanes.start < lanes.end.min(LANES)).then_some(())?;
+        let (mut items, asked) = (Vec::new(), *lanes);
+        for stripe in stripes_of(asked.start..asked.end) {
             let (times, share) = (self.shared.times(), self.share());
             let live = |slot: &&Slot| {
                 times.is_live(slot.order, slot.deadline, at)
+                    && asked.has(slot.data.key())
                     && share.as_ref().is_none_or(|share| share.holds(slot.data.key()))
             };
             let listed = |slot: &Slot| Listed::new(&slot.item(), slot.bits.usage(at));
-            items.extend(slots.read().iter().filter(live).map(listed));
-            *stripe += 1;
+            items.extend(self.shared.stripe_at(stripe)?.read().iter().filter(live).map(listed));
+            lanes.start = u32::try_from((stripe + 1) * STRIPE_LANES).unwrap_or(LANES);
+            if Page::ITEMS_MAX <= items.len() {
+                break;
+            }
         }
         Some(Page { items, ..self.empty_page(at) })
     }

@@ -36,11 +36,9 @@ impl Outcome {
 }
 
 fn is_flush(command: &Command<'_>) -> bool {
-    matches!(
-        command,
-        Command::FlushAll { .. }
-            | Command::Map(MapCommand::Pause { .. } | MapCommand::Flush { .. })
-    )
+    use MapCommand::{Flush, FlushDatabase, Pause};
+    command.flush().is_some()
+        || matches!(command, Command::Map(Pause { .. } | Flush { .. } | FlushDatabase { .. }))
 }
 
 /// A key that this cluster serves, because the outcome `Elsewhere` would make the sender try again

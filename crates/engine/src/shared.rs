@@ -223,4 +223,4 @@ pub(crate) fn stripes_of(lanes: Range<u32>) -> Range<usize> {
 ///
 /// Tests use fewer stripes, because they create thousands of caches with a few items each.
 pub(crate) const STRIPE_COUNT: usize = if cfg!(any(test, fuzzing)) { 16 } else { 4096 };
-const STRIPE_LANES: usize = LANES as usize / STRIPE_COUNT;
+pub(crate) const STRIPE_LANES: usize = LANES as usize / STRIPE_COUNT;

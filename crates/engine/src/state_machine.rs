@@ -17,7 +17,7 @@ use crate::outcome::mix;
 use crate::store::Items;
 use crate::{
     Applied, BatchHeader, Command, CorruptBatch, EngineStats, Frozen, LogIndex, Outcomes, Reader,
-    Restored, STATE_VERSION_FIRST, Settings, Share, UnixMillis,
+    Restored, STATE_VERSION_FIRST, STATE_VERSION_OF_EDITS, Settings, Share, UnixMillis,
 };
 
 /// One replica's copy of the cache.
@@ -223,6 +223,7 @@ impl StateMachine {
     pub(crate) fn raise_version(&mut self, version: u8) {
         self.version = self.version.max(version);
         self.cache.store.rules = MemoryRules::of_state(self.version);
+        self.cache.has_hashes = STATE_VERSION_OF_EDITS <= self.version;
     }
 
     fn use_up(&mut self, index: LogIndex) {

@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-#[cfg(newer)]
 use parking_lot::Mutex;
 
 /// The reason why an operation has no outcome. The text follows `SERVER_ERROR `, or is the body of
@@ -33,24 +32,15 @@ pub enum Unavailable {
     NoRoomForOldItem,
     /// The operation budget ended while the command was under way: it may or may not be applied.
     OutcomeUnknown,
-    /// The command needs a newer state version; nothing was done. The text says what to do. The
-    /// variant exists only in a program that has such a command.
-    #[cfg(newer)]
+    /// The command needs a newer state version; nothing was done. The text says what to do.
     TooNew(&'static str),
 }
 
 impl Unavailable {
-    /// The error, with this text, for a command that [`Reader::takes`](crate::Reader::takes)
-    /// rejects.
-    #[cfg(newer)]
-    pub fn too_new(text: &str) -> Option<Self> {
-        Some(Self::TooNew(keep(text)))
-    }
-
-    /// `None`, because clients of this program can send no command that is too new for a cluster.
-    #[cfg(not(newer))]
-    pub fn too_new(_text: &str) -> Option<Self> {
-        None
+    /// The error for a command that [`Reader::takes`](crate::Reader::takes) rejects, with the next
+    /// `step` of the upgrade.
+    pub fn too_new(step: &str) -> Self {
+        Self::TooNew(keep(&format!("this command is new, and the upgrade is not finished: {step}")))
     }
 
     /// The text for clients.
@@ -67,7 +57,6 @@ impl Unavailable {
             Self::OldServer => "the old server does not reply (--move-from)",
             Self::NoRoomForOldItem => "out of memory moving an item (--move-from)",
             Self::OutcomeUnknown => "timed out, outcome unknown",
-            #[cfg(newer)]
             Self::TooNew(text) => text,
         }
     }
@@ -82,7 +71,6 @@ impl fmt::Display for Unavailable {
 impl std::error::Error for Unavailable {}
 
 /// Interns `text` for the life of the process. The leak is bounded by the steps of an upgrade.
-#[cfg(newer)]
 fn keep(text: &str) -> &'static str {
     static KEPT: Mutex<Vec<&'static str>> = Mutex::new(Vec::new());
     let mut kept = KEPT.lock();

@@ -6,8 +6,7 @@
 //! origin has asked all members whether they can read the new version.
 //!
 //! A release that brings a new kind of command raises [`STATE_VERSION`] and says so in
-//! `version_of`. If clients can send the command, the release also has `Unavailable::TooNew`
-//! without its `cfg`.
+//! `version_of`. Until the upgrade is finished, clients that send it get `Unavailable::TooNew`.
 
 /// The newest state version that this program reads.
 pub const STATE_VERSION: u8 = if cfg!(newer) { 9 } else { 8 };
@@ -25,6 +24,9 @@ pub const STATE_VERSION_OF_RESERVES: u8 = 7;
 /// The first state version that evicts by the rules of `eviction::rules`, and tells rewritten items
 /// from read ones.
 pub const STATE_VERSION_OF_FLOORS: u8 = 8;
+
+/// The first state version with hashes, signed counters, renames and flushes of one database.
+pub const STATE_VERSION_OF_EDITS: u8 = 8;
 
 #[cfg(test)]
 mod tests {

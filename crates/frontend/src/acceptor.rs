@@ -160,7 +160,7 @@ impl<B: Backend> ClientAcceptor<B> {
         }
         let (listener, is_tls) = (self.registered.entry(), self.listener.is_tls());
         let resp = self.listener.is_redis().then_some(RespVersion::Two);
-        let client = ClientState { login: None, resp };
+        let client = ClientState { resp, ..ClientState::default() };
         self.placer.place(stream, listener, (past, client), is_tls).await;
     }
 }

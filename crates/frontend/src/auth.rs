@@ -264,13 +264,16 @@ impl Users {
         self.logins.extend(plain.collect::<Vec<_>>());
     }
 
-    /// Names the lines that may lock a user out against the operator's intention.
+    /// Names the lines that may admit or lock out a user against the operator's intention.
     fn warnings(&self, format: Format) -> Vec<String> {
         let is_known = |user: &str| self.logins.iter().any(|login| login.name == user.as_bytes());
         let warnings = self.logins.iter().filter_map(|login| {
             let needs_realm = login.user_and_realm().is_some_and(|(user, _)| !is_known(user));
             let why = if login.is_padded() {
                 "the name or password begins or ends with a space, which clients must send too"
+            } else if format == Format::Sasl && login.rest.contains(&b':') {
+                "the password has a colon, so its part before the colon is admitted too, as in \
+                 memcached"
             } else if format == Format::Sasl && needs_realm {
                 "the name after @ is not this host's, so clients must send the whole user name"
             } else {

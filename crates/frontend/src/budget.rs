@@ -85,7 +85,7 @@ impl Budget {
     pub(crate) fn open(self: &Arc<Self>, thread: usize) -> Account {
         let held = self.held.get(thread).cloned().unwrap_or_default();
         let charged = Buffers::default();
-        Account { budget: Arc::clone(self), held, charged, is_waiting: false }
+        Account { budget: Arc::clone(self), held, charged, between_steps: 0, is_waiting: false }
     }
 
     /// Bytes held by all connections.
@@ -105,6 +105,8 @@ pub(crate) struct Account {
     budget: Arc<Budget>,
     held: Arc<Held>,
     charged: Buffers,
+    /// Bytes that a command holds between its steps.
+    between_steps: usize,
     is_waiting: bool,
 }
 
@@ -118,15 +120,20 @@ impl Default for Account {
 impl Account {
     /// Records the bytes that the connection holds.
     pub(crate) fn settle(&mut self, held: Buffers) {
-        let replace = |all: &AtomicUsize, old: usize, new: usize| {
-            if old != new {
-                let others = all.load(Ordering::Relaxed).saturating_sub(old);
-                all.store(others + new, Ordering::Relaxed);
-            }
-        };
         replace(&self.held.input, self.charged.input, held.input);
         replace(&self.held.output, self.charged.output, held.output);
         self.charged = held;
+    }
+
+    /// Records the bytes that a command holds between its steps, beside the buffers.
+    pub(crate) fn hold(&mut self, len: usize) {
+        replace(&self.held.output, std::mem::replace(&mut self.between_steps, len), len);
+    }
+
+    /// Whether `len` more bytes of requests may wait behind unread replies. They leave half of the
+    /// limit to clients that do read.
+    pub(crate) fn can_spare(&self, len: usize) -> bool {
+        len.saturating_add(self.budget.total()) <= self.budget.limit / 2
     }
 
     /// Whether the connection's buffers may reach the sizes in `wanted`.
@@ -192,6 +199,15 @@ impl Drop for Account {
     fn drop(&mut self) {
         self.set_waiting(false);
         self.settle(Buffers::default());
+        self.hold(0);
+    }
+}
+
+/// Replaces one connection's part of a thread's sum.
+fn replace(all: &AtomicUsize, old: usize, new: usize) {
+    if old != new {
+        let others = all.load(Ordering::Relaxed).saturating_sub(old);
+        all.store(others + new, Ordering::Relaxed);
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::os::fd::OwnedFd;
 
+use engine::Database;
 use protocol::RespVersion;
 
 /// A client's socket on its way from one process to the next.
@@ -20,6 +21,8 @@ pub struct ClientState {
     pub login: Option<LoginId>,
     /// The version of the Redis protocol; `None` for a memcached client.
     pub resp: Option<RespVersion>,
+    /// The database that a Redis client has selected.
+    pub database: Database,
 }
 
 /// A digest of a user's name and password, by which the next process finds the user in its own

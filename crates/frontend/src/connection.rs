@@ -24,6 +24,7 @@ use crate::stall::Stall;
 use crate::state::{IoThreadState, ServerState};
 
 mod input;
+mod jam;
 
 /// A socket, with TLS or without, or the two halves of an exchange of datagrams.
 pub(crate) trait ClientStream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -93,7 +94,10 @@ pub(crate) async fn serve<B: Backend>(
             }
             Need::Barrier | Need::Certs | Need::Page | Need::Room | Need::Stats => {
                 connection.wait(Need::Flush).await?;
-                connection.wait_for_backend(need, &backend).await;
+                // The request may have been dropped meanwhile.
+                if connection.input.len() != 0 {
+                    connection.wait_for_backend(need, &backend).await;
+                }
             }
             Need::Watch => connection.watch().await?,
             Need::Yield => {
@@ -137,6 +141,10 @@ struct Connection<'a, 's, B: Backend> {
     idle: Option<Idle>,
     /// Set while the connection holds much memory or waits for some.
     stall: Option<Stall>,
+    /// Set while no byte of the replies can be sent.
+    jam: Option<jam::Jam>,
+    /// Whether the pipeline was too long, so that all further input is dropped.
+    is_refused: bool,
     /// Since when the request at the front of the input waits for memory.
     short_since: Option<Instant>,
     /// Bytes read and written.
@@ -197,6 +205,8 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
             hands_over: false,
             idle: shared.options.idle_timeout.map(Idle::new),
             stall: None,
+            jam: None,
+            is_refused: false,
             short_since: None,
             moved_len: 0,
             read_at_ms: 0,
@@ -409,12 +419,23 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
     /// Sends the reason to the client, if its protocol has a reply for it, and closes the
     /// connection.
     fn end_without_memory(&mut self, why: &str) {
-        if self.context.client.resp.is_some() {
-            ReplyTo::Resp(RespReply::default()).server_error(why, self.session.output.bytes());
-        } else if self.input.filled().first() != Some(&BINARY_REQUEST) {
-            let reply_to = ReplyTo::Text(TextReply { noreply: false, with_cas: false });
+        if let Some(reply_to) = self.reply_to_front() {
             reply_to.server_error(why, self.session.output.bytes());
         }
+        self.drop_requests();
+    }
+
+    /// The way to send an error without having parsed the request; the binary protocol has none.
+    fn reply_to_front(&self) -> Option<ReplyTo> {
+        if self.context.client.resp.is_some() {
+            return Some(ReplyTo::Resp(RespReply::default()));
+        }
+        let is_text = self.input.filled().first() != Some(&BINARY_REQUEST);
+        is_text.then_some(ReplyTo::Text(TextReply { noreply: false, with_cas: false }))
+    }
+
+    /// Closes after the replies so far.
+    fn drop_requests(&mut self) {
         self.session.abandon_request();
         self.session.output.account.set_waiting(false);
         self.input = InputBuffer::default();
@@ -462,6 +483,10 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
             return Poll::Ready(Ok(()));
         }
         let flushed = self.poll_flush(cx)?.is_ready();
+        // Otherwise the input is read below, and executed.
+        if !flushed && (need != Need::Input || self.session.output.must_be_read()) {
+            self.poll_jam(cx);
+        }
         if need == Need::Input && flushed && !self.session.owes_answers() {
             self.end_turn();
         }
@@ -561,6 +586,7 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
             self.context.counters.bytes_written.add(len as u64);
             self.moved_len += len as u64;
             output.sent(len);
+            self.jam = None;
         }
         // TLS may hold back the last bytes. For a plain socket, this does nothing.
         Pin::new(&mut self.stream).poll_flush(cx)

@@ -117,7 +117,7 @@ impl Deadlines {
 
     /// Charges the last wait, which has ended with `error`, to the input behind it.
     pub(crate) fn charge(&mut self, error: Unavailable) {
-        if error == Unavailable::NoSpace {
+        if let Unavailable::NoSpace | Unavailable::TooNew(_) = error {
             // The cluster has answered, and goes on serving reads.
             return;
         }

@@ -5,8 +5,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use engine::{Backend, Command, Direction, Item, MetaOutcome, Outcome, Unavailable};
-use protocol::{ProtocolError, ReplyTo};
+use engine::{
+    Backend, Command, Direction, Item, MetaOutcome, Outcome, StepError, Unavailable, is_hash,
+};
+use protocol::{ProtocolError, ReplyTo, RespError, RespName};
 
 use crate::budget::ValueCharge;
 use crate::counters::Counters;
@@ -14,6 +16,7 @@ use crate::output::{COPY_LEN_MAX, NO_ROOM, OUTPUT_LEN_MAX, Output};
 use crate::state::ServerState;
 use crate::watch::WatchedStore;
 
+pub(crate) mod edit;
 pub(crate) mod meta;
 
 /// The proposals of one connection whose replies are still owed.
@@ -29,6 +32,10 @@ pub(crate) struct Pending<P> {
     /// The last error of the cluster, until the session takes it.
     failure: Option<Unavailable>,
     pub(crate) deletions: Deletions,
+    /// The result of a [`PendingReply::Step`], until the session takes it.
+    pub(crate) step: Option<Result<Outcome, Unavailable>>,
+    /// The edits that have failed, until the session takes them with `failure`.
+    pub(crate) failed_edits: Vec<(RespName, Unavailable)>,
 }
 
 /// The reason why a request has no result.
@@ -49,8 +56,6 @@ impl From<Unavailable> for Failure {
 #[derive(Debug, Default)]
 pub(crate) struct Deletions {
     pub(crate) deleted_count: u32,
-    /// Whether an item had another cas unique than its delete.
-    pub(crate) is_outdated: bool,
     /// An uncertain failure if there was one, or else the last failure.
     pub(crate) failure: Option<Failure>,
 }
@@ -68,6 +73,10 @@ pub(crate) enum PendingReply {
     Tell { reply_to: ReplyTo, kind: Kind },
     /// Add the outcome to [`Deletions`]; the session replies when it has all of them.
     Deletion,
+    /// Send the answers of an edit.
+    Edit(edit::EditReply),
+    /// Keep the outcome for the command at the front of the input, which takes several steps.
+    Step,
     /// Show the command to clients that use `watch`, before it is answered.
     WatchedWrite(Box<WatchedWrite>, Box<Self>),
     /// Send the outcome as the reply to a meta command.
@@ -138,11 +147,13 @@ impl Kind {
                 Direction::Increment => Self::Increment,
             },
             Command::Delete(_) => Self::Delete,
-            Command::FlushAll { .. } => Self::Flush,
+            Command::FlushAll { .. } | Command::FlushDatabase(_) => Self::Flush,
             Command::Store(store) if store.cas.is_some() => Self::Cas,
             Command::Store(_) => Self::Store,
             Command::Touch { .. } => Self::Touch,
             Command::Configure(_)
+            | Command::Edit { .. }
+            | Command::Rename { .. }
             | Command::GetAndTouch { .. }
             | Command::AssignKeys(_)
             | Command::LimitMemory { .. }
@@ -164,6 +175,8 @@ impl<P> Default for Pending<P> {
             touched_len: 0,
             failure: None,
             deletions: Deletions::default(),
+            step: None,
+            failed_edits: Vec::new(),
         }
     }
 }
@@ -267,7 +280,18 @@ where
                 count(kind, &outcome, counters);
                 write_reply(reply_to, outcome, output);
             }
-            (PendingReply::Deletion, Ok(Outcome::Exists)) => self.deletions.is_outdated = true,
+            (PendingReply::Step, result) => self.step = Some(result),
+            (PendingReply::Edit(answer), Ok(Outcome::Value(answers))) => {
+                answer.write(answers.value(), output.bytes());
+            }
+            (PendingReply::Edit(answer), Ok(refusal)) => {
+                count(Kind::Store, &refusal, counters);
+                write_reply(ReplyTo::Resp(answer.reply), refusal, output);
+            }
+            (PendingReply::Edit(answer), Err(error)) => {
+                self.failed_edits.push((answer.name, error));
+                unavailable(error.into(), ReplyTo::Resp(answer.reply), output, counters);
+            }
             (PendingReply::Deletion, Ok(outcome)) => {
                 count(Kind::Delete, &outcome, counters);
                 self.deletions.deleted_count += u32::from(outcome == Outcome::Deleted);
@@ -311,6 +335,9 @@ where
         counters.cmd_get.add(1);
         counters.cmd_touch.add(1);
         match result {
+            Ok(Outcome::Value(item)) if is_wrong_type(&item, reply_to) => {
+                reply_to.error(WRONG_TYPE, output.bytes());
+            }
             Ok(Outcome::Value(item)) => {
                 counters.get_hits.add(1);
                 counters.touch_hits.add(1);
@@ -349,6 +376,16 @@ where
         }
     }
 }
+
+/// Whether a Redis client asks for a string and finds a hash. memcached clients get its bytes, by
+/// which backups copy it.
+#[inline]
+pub(crate) fn is_wrong_type(item: &Item, reply_to: ReplyTo) -> bool {
+    is_hash(item.flags(), item.value()) && matches!(reply_to, ReplyTo::Resp(_))
+}
+
+pub(crate) const WRONG_TYPE: ProtocolError =
+    ProtocolError::Resp(RespError::Failed(StepError::WrongType));
 
 /// Replaces a timeout by its cause, if the backend knows one.
 pub(crate) fn cause_of(error: Unavailable, backend: &impl Backend) -> Unavailable {

@@ -34,6 +34,11 @@ impl Server {
         self.0.figures()
     }
 
+    /// How often each Redis command was refused since the start, by its name in lower case.
+    pub fn refused_commands(&self) -> std::collections::BTreeMap<String, u64> {
+        self.0.refused_commands.counts()
+    }
+
     /// One of memcached's settings that are accepted and have no effect, as `stats settings` shows
     /// it.
     pub fn idle_setting(&self, name: &str) -> Option<&str> {

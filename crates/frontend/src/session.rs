@@ -5,12 +5,12 @@ use std::task::Context;
 use std::time::Instant;
 
 use engine::{
-    Arithmetic, Backend, Command, Delete, Expiry, Full, Item, KEY_LEN_MAX, Listing, Lookup,
-    Missing, Outcome, Page, Unavailable, UnixMillis, Usage,
+    Arithmetic, Backend, Command, Database, Delete, Expiry, Full, Item, KEY_LEN_MAX, Listing,
+    Lookup, Missing, Outcome, Page, Unavailable, UnixMillis, Usage,
 };
 use protocol::{
-    Admin, Keys, Limits, Parser, ProtocolError, Refusal, ReplyTo, Request, RespError, StatsTopic,
-    decode_key,
+    Admin, Keys, Limits, Parser, ProtocolError, Refusal, ReplyTo, Request, RespError, RespName,
+    StatsTopic, decode_key,
 };
 
 use crate::buffer::InputBuffer;
@@ -64,6 +64,10 @@ pub(crate) struct Session<B: Backend> {
     partial: PartialRequest,
     /// The progress of the Redis command at the front of the input, if it takes several steps.
     progress: resp::Progress,
+    /// The commands that a Redis client has queued behind `MULTI`.
+    transaction: Option<Box<resp::Transaction>>,
+    /// The keyspace. Requests have the client's keys, and the backend gets those of the items.
+    database: Database,
     /// The dump that the request at the front of the input has begun.
     dump: Option<Box<dump::Dump>>,
     /// Set when the connection closes after the replies that are pending.
@@ -122,6 +126,10 @@ enum Halt {
     Need(Need),
     /// The read has failed, and the client gets this error.
     Unavailable(Unavailable),
+    /// The same, for a reason of this endpoint.
+    Failed(Failure),
+    /// The Redis command is malformed, unsupported or over a limit.
+    Refused(RespError),
 }
 
 impl From<Need> for Halt {
@@ -173,8 +181,11 @@ impl<B: Backend> Session<B> {
         if context.client.login.is_some() {
             parser.mark_authenticated();
         }
+        parser.set_database(context.client.database);
         Self {
             backend,
+            database: context.client.database,
+            transaction: None,
             deadlines: Deadlines::new(options.operation_budget),
             parser,
             context,
@@ -207,13 +218,16 @@ impl<B: Backend> Session<B> {
 
     /// Whether the next byte of input begins a request, if the input is empty.
     pub(crate) fn is_between_requests(&self) -> bool {
-        self.skip == 0 && !self.sasl_started && !self.parser.is_inside_refusal()
+        self.skip == 0
+            && self.transaction.is_none()
+            && !self.sasl_started
+            && !self.parser.is_inside_refusal()
     }
 
     /// The state that another process needs to go on with the client.
     pub(crate) fn client_state(&self) -> ClientState {
         let login = self.context.client.login.filter(|_| !self.parser.awaits_authentication());
-        ClientState { login, resp: self.parser.resp_version() }
+        ClientState { login, resp: self.parser.resp_version(), database: self.database }
     }
 
     /// True while some write is not answered.
@@ -228,6 +242,9 @@ impl<B: Backend> Session<B> {
             self.pending.poll(cx, &*self.backend, &mut self.output, &self.context.counters);
         if let Some(error) = self.pending.take_failure() {
             self.deadlines.charge(error);
+            for (name, error) in std::mem::take(&mut self.pending.failed_edits) {
+                self.note_failed(name, error);
+            }
         }
         answered
     }
@@ -322,10 +339,23 @@ impl<B: Backend> Session<B> {
         if self.dump.is_some() {
             return self.resume_dump();
         }
+        if let resp::Progress::Keys(_) = self.progress {
+            return self.resume_keys(input);
+        }
         match self.parser.parse(input, &self.limits) {
             Ok(None) => Err(Need::Input),
             Ok(Some(parsed)) => {
                 let (reply_to, len) = (parsed.reply_to, parsed.consumed);
+                if let ReplyTo::Resp(reply) = reply_to {
+                    let bytes = || input.get(..len).unwrap_or_default();
+                    if self.transaction.is_some() && parsed.request != Request::Admin(Admin::Quit) {
+                        return self.transact(&parsed.request, reply, bytes()).map(|()| len);
+                    }
+                    if let Request::Resp(request) = parsed.request {
+                        self.awaited = RequestKind::of(&parsed.request);
+                        return self.execute_resp(request, reply, bytes()).map(|()| len);
+                    }
+                }
                 if !matches!(reply_to, ReplyTo::Meta(_))
                     || parsed.request == Request::Admin(Admin::MetaNoop)
                 {
@@ -336,7 +366,7 @@ impl<B: Backend> Session<B> {
                 self.context.counters.cmd_meta.add(1);
                 Ok(len)
             }
-            Err(refusal) => self.refuse(refusal).map(|()| refusal.consumed),
+            Err(refusal) => self.refuse(refusal, input).map(|()| refusal.consumed),
         }
     }
 
@@ -385,7 +415,7 @@ impl<B: Backend> Session<B> {
             Request::FlushAll { expiry } => self.write(lower::flush_all(expiry), reply_to),
             Request::CacheMemlimit { megabytes } => self.limit_memory(megabytes, reply_to),
             Request::RefreshCerts => self.refresh_certs(reply_to),
-            Request::Resp(request) => self.execute_resp(request, reply_to, len),
+            Request::Resp(_) => unreachable!("`front` passes these to `execute_resp`"),
             Request::Watch { topics } => self.watch(topics, reply_to),
             Request::Dump { form, classes } => self.dump(form, classes, reply_to, len),
             Request::Admin(Admin::Stats { topic: StatsTopic::CacheDump { class, limit } }) => {
@@ -406,10 +436,18 @@ impl<B: Backend> Session<B> {
             Ok(()) => Ok(()),
             Err(Halt::Need(need)) => Err(need),
             Err(Halt::Unavailable(error)) => self.unavailable(error, reply_to),
+            Err(Halt::Failed(failure)) => {
+                unavailable(failure, reply_to, &mut self.output, &self.context.counters);
+                Ok(())
+            }
+            Err(Halt::Refused(error)) => {
+                reply_to.error(ProtocolError::Resp(error), self.output.bytes());
+                Ok(())
+            }
         }
     }
 
-    fn refuse(&mut self, refusal: Refusal<'_>) -> Result<(), Need> {
+    fn refuse(&mut self, refusal: Refusal<'_>, input: &[u8]) -> Result<(), Need> {
         let Refusal { error, reply_to, close, delete, base64, .. } = refusal;
         if let Some(key) = delete {
             let mut buffer = [0; KEY_LEN_MAX];
@@ -422,6 +460,9 @@ impl<B: Backend> Session<B> {
                 self.context.counters.store_too_large.add(1);
             }
             reply_to.error(error, self.output.bytes());
+        }
+        if let (ProtocolError::Resp(error), false) = (error, self.parser.awaits_authentication()) {
+            self.note_refused(RespName::of_command(input), error);
         }
         if let Some(why) = logged_as(error, close) {
             self.context.shared.refusals.log(self.socket.address(), why);
@@ -462,7 +503,7 @@ impl<B: Backend> Session<B> {
     /// Whether a change of `key` may be answered with "not found" without a log entry, because a
     /// linearizable read at this moment says so.
     fn is_missing(&self, key: &[u8]) -> bool {
-        let look = |at| self.backend.look(key, at, true);
+        let look = |at| self.look(key, at, true);
         self.pending.is_empty()
             && matches!(self.backend.read_now().and_then(look), Some(Lookup::Miss(_)))
     }
@@ -487,7 +528,12 @@ impl<B: Backend> Session<B> {
         since: Instant,
         answer: impl FnOnce() -> PendingReply,
     ) -> Result<(), Need> {
-        match self.backend.propose(command, since) {
+        let proposed = if self.database == Database::FIRST {
+            self.backend.propose(command, since)
+        } else {
+            self.backend.propose(&command.with_key(&self.database.join(command.key())), since)
+        };
+        match proposed {
             Ok(proposal) => {
                 // This replica may learn a write's outcome before it applies the write, so a
                 // barrier from before the write does not cover a later read.
@@ -542,12 +588,20 @@ impl<B: Backend> Session<B> {
         at: UnixMillis,
         is_use: bool,
     ) -> Result<Result<(Item, Usage), Missing>, Halt> {
-        match self.backend.look(key, at, is_use) {
+        match self.look(key, at, is_use) {
             Some(Lookup::Hit(item, usage)) => Ok(Ok((item, usage))),
             Some(Lookup::Miss(why)) => Ok(Err(why)),
             Some(Lookup::Unknown(error)) => Err(Halt::Unavailable(error)),
             None => Err(Halt::Need(Need::Barrier)),
         }
+    }
+
+    #[inline]
+    fn look(&self, key: &[u8], at: UnixMillis, is_use: bool) -> Option<Lookup> {
+        if self.database == Database::FIRST {
+            return self.backend.look(key, at, is_use);
+        }
+        self.backend.look(&self.database.join(key), at, is_use)
     }
 
     /// Whether a value of `len` bytes may be added to the replies.
@@ -597,7 +651,10 @@ fn needs_existing_item(command: &Command<'_>) -> bool {
         Command::Arithmetic(Arithmetic { initial, .. }) => initial.is_none(),
         Command::Delete(_) | Command::Touch { .. } => true,
         Command::Configure(_)
+        | Command::Edit { .. }
         | Command::FlushAll { .. }
+        | Command::FlushDatabase(_)
+        | Command::Rename { .. }
         | Command::GetAndTouch { .. }
         | Command::AssignKeys(_)
         | Command::LimitMemory { .. }

@@ -39,8 +39,15 @@ impl SimulatedServer {
     }
 
     /// Accepts a connection whose absolute exptimes are all measured from `wall_clock`.
-    pub fn accept(&self, stream: DuplexStream, wall_clock: UnixMillis) -> SimulatedConnection {
-        SimulatedConnection { stream, context: IoThreadState::new(&self.0, 0), wall_clock }
+    pub fn accept(
+        &self,
+        stream: DuplexStream,
+        wall_clock: UnixMillis,
+        is_redis: bool,
+    ) -> SimulatedConnection {
+        let mut context = IoThreadState::new(&self.0, 0);
+        context.client.resp = is_redis.then_some(protocol::RespVersion::Two);
+        SimulatedConnection { stream, context, wall_clock }
     }
 }
 

@@ -13,7 +13,7 @@ use crate::counters::{AllCounters, Counters, Totals};
 use crate::operator::OperatorSocket;
 use crate::options::{DRAIN_AT_ONCE, FrontendConfig};
 use crate::prefixes::Prefixes;
-use crate::refusals::Refusals;
+use crate::refusals::{Refusals, RefusedCommands};
 use crate::registry::Registry;
 use crate::standstill::Standstills;
 use crate::tls::TlsError;
@@ -79,6 +79,7 @@ pub(crate) struct ServerState {
     pub(crate) started: Instant,
     pub(crate) registry: Arc<Registry>,
     pub(crate) refusals: Refusals,
+    pub(crate) refused_commands: RefusedCommands,
     pub(crate) standstills: Standstills,
     /// Takes the connections at the drain, if another process goes on with them.
     pub(crate) successor: OnceLock<mpsc::UnboundedSender<OpenConnection>>,
@@ -115,6 +116,7 @@ impl ServerState {
             started: Instant::now(),
             registry: Arc::default(),
             refusals: Refusals::default(),
+            refused_commands: RefusedCommands::default(),
             successor: OnceLock::new(),
             operator_socket: OnceLock::new(),
             last_backup_s: AtomicU64::new(0),

@@ -294,12 +294,12 @@ impl Backend for OneNode {
 
     /// Only the first listing of evictions has any.
     fn list(&self, scope: Scope) -> Listing {
-        let (node, mut stripe) = (self.clone(), 0);
+        let node = self.clone();
         if let Some(error) = self.log().unavailable {
             return stream::iter([Err(error)]).boxed();
         }
-        if scope == Scope::Items {
-            let page = move || node.0.reader.page(&mut stripe, node.now()).map(Ok);
+        if let Scope::Items(mut lanes) = scope {
+            let page = move || node.0.reader.page(&mut lanes, node.now()).map(Ok);
             return stream::iter(std::iter::from_fn(page)).boxed();
         }
         let (evicted, mut pages) = mpsc::unbounded_channel();

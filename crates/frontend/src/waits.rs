@@ -59,9 +59,16 @@ impl RequestKind {
                 }
                 RespRequest::DeleteAll(_) | RespRequest::DeleteIfEqual { .. } => Self::Delete,
                 RespRequest::Persist(_) => Self::Touch,
-                RespRequest::Echo(_)
+                RespRequest::Edit(_) | RespRequest::Exec | RespRequest::Rename { .. } => Self::Set,
+                RespRequest::Discard
+                | RespRequest::Echo(_)
+                | RespRequest::FlushDatabase
                 | RespRequest::Hello { .. }
-                | RespRequest::Info
+                | RespRequest::Info(_)
+                | RespRequest::Multi
+                | RespRequest::Scan(_)
+                | RespRequest::ScriptsExist(_)
+                | RespRequest::Select(_)
                 | RespRequest::Ping => Self::Other,
             },
             Request::Admin(_)

@@ -12,7 +12,13 @@
 //! memcached's `doc/protocol.txt`; `realtime` in its `memcached.c`; `item_size_ok` in its
 //! `items.c`.
 
+mod database;
+mod edit;
+
 use canary::Canary;
+
+pub use database::Database;
+pub use edit::{Answer, ExpireIf, Step, StepError, integer};
 
 /// `set`, `add`, `replace`, `append`, `prepend`, `cas` and `ms`: stores a value.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

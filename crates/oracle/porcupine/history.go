@@ -22,6 +22,7 @@ type variant struct {
 	name   string
 	fields fields
 	number uint64
+	signed int64
 }
 
 // fields are those of all variants together.
@@ -31,6 +32,11 @@ type fields struct {
 	Token uint64  `json:"token"`
 	Cas   *uint64 `json:"cas"`
 	By    uint64  `json:"by"`
+
+	// The fields of an edit.
+	Verb   string `json:"verb"`
+	Field  string `json:"field"`
+	Number int64  `json:"number"`
 }
 
 // ttl is "never", "past" or {"millis": n}.
@@ -75,6 +81,9 @@ func (v *variant) UnmarshalJSON(text []byte) error {
 		v.name = name
 		if len(inner) > 0 && inner[0] == '{' {
 			return json.Unmarshal(inner, &v.fields)
+		}
+		if name == "signed" {
+			return json.Unmarshal(inner, &v.signed)
 		}
 		return json.Unmarshal(inner, &v.number)
 	}

@@ -48,6 +48,10 @@ func effects(it item, req *request, slackUs int64) []item {
 		if counted, _, ok := it.count(in); there && ok {
 			return []item{counted}
 		}
+	case "edit":
+		if edited, _, ok := it.edited(in.fields); ok {
+			return []item{edited}
+		}
 	default:
 		panic("unknown request " + in.name)
 	}
@@ -104,6 +108,9 @@ func replies(it item, req *request, out *variant, slackUs int64) []item {
 	case "incr number", "decr number":
 		counted, number, ok := it.count(in)
 		return one(there && ok && number == out.number, counted)
+	case "edit signed":
+		edited, reply, ok := it.edited(in.fields)
+		return one(ok && reply == out.signed, edited)
 	case "incr not_a_number", "decr not_a_number":
 		_, _, ok := it.count(in)
 		return one(there && !ok, it)

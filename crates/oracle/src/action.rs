@@ -46,6 +46,8 @@ pub(crate) enum Action {
     Renew { ttl: Ttl },
     /// A number is there and changes, to `number` if that is known.
     Count { by: u64, up: bool, number: Option<u64> },
+    /// The edit with this number runs, and gives `reply` if that is known.
+    Edit { edit: usize, reply: Option<i64> },
     /// No state allows this reply.
     Impossible,
 }
@@ -64,6 +66,7 @@ pub(crate) fn expires(input: &Input) -> bool {
         | Input::Append { .. }
         | Input::Prepend { .. }
         | Input::Delete
+        | Input::Edit(_)
         | Input::Incr { .. }
         | Input::Decr { .. } => false,
     }
@@ -95,6 +98,7 @@ impl Action {
             | Self::Remove
             | Self::Renew { .. }
             | Self::Count { .. }
+            | Self::Edit { .. }
             | Self::Impossible => 0,
         }
     }
@@ -111,6 +115,7 @@ impl Action {
             | Self::Extend { .. }
             | Self::Remove
             | Self::Count { .. }
+            | Self::Edit { .. }
             | Self::Impossible => None,
         }
     }

@@ -71,6 +71,8 @@ pub enum Input {
     Incr { by: u64 },
     /// Subtracts from a number, down to 0.
     Decr { by: u64 },
+    /// Changes a hash or a signed counter, through the Redis port.
+    Edit(crate::Edit),
 }
 
 /// The reply to a client. A reply that does not fit the request is a violation.
@@ -104,4 +106,6 @@ pub enum Output {
     Number(u64),
     /// An incr or decr found something that is no number.
     NotANumber,
+    /// The reply to an edit.
+    Signed(i64),
 }

@@ -32,6 +32,7 @@
 //!   version.
 //! - incr wraps at 2^64, decr stops at 0; a number shorter than the text it replaces is filled up
 //!   with blanks.
+//! - Hashes and signed counters are as in Redis, within the limits that [`Edit`] states.
 //!
 //! Not here: running clients; eviction and `flush_all`, which the histories must not have. A token
 //! that was never shown by a reply, but guessed by a cas with an unknown outcome, is forgotten.
@@ -44,6 +45,7 @@
 
 mod action;
 mod durability;
+mod edit;
 mod history;
 mod jsonl;
 mod model;
@@ -56,6 +58,7 @@ mod verdict;
 use std::collections::BTreeMap;
 
 pub use durability::{FINAL_CLIENT, final_reads, survived};
+pub use edit::{Edit, Verb};
 pub use history::{Input, Operation, Output, Ttl};
 pub use jsonl::{HistoryError, read_jsonl, write_jsonl};
 pub use verdict::{Limits, Verdict, Violation};

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use crate::action::{Action, Op, TokenId, When, expires};
+use crate::edit::Edit;
 use crate::history::{Input, Operation, Output, Ttl};
 use crate::values::{ABSENT, UNREAD, ValueId, Values};
 
@@ -56,6 +57,8 @@ pub(crate) struct Model {
     /// Some cas names a token that no reply before it had shown.
     guesses: bool,
     slack: u64,
+    /// The different edits, by their numbers.
+    edits: Vec<Edit>,
 }
 
 /// The last events that have to do with a token.
@@ -152,6 +155,20 @@ impl Model {
         Action::Put { value: self.values.id(value), ttl, when }
     }
 
+    fn edit(&mut self, edit: &Edit, reply: Option<i64>) -> Action {
+        let number = self.edits.iter().position(|known| known == edit).unwrap_or(self.edits.len());
+        self.edits.extend((number == self.edits.len()).then(|| edit.clone()));
+        Action::Edit { edit: number, reply }
+    }
+
+    /// The state after an edit, if that can give `reply`.
+    fn edited(&mut self, state: State, edit: usize, reply: Option<i64>) -> Option<State> {
+        let (after, given) = self.edits.get(edit)?.apply(self.values.text(state.value))?;
+        let lasting =
+            |it: String| State { value: self.values.id(&it), token: 0, lo: NEVER, hi: NEVER };
+        reply.is_none_or(|reply| reply == given).then(|| after.map_or(State::ABSENT, lasting))
+    }
+
     /// The visible effect of a request, if it took effect.
     fn effect(&mut self, input: &Input) -> Option<Action> {
         Some(match input {
@@ -171,6 +188,7 @@ impl Model {
             Input::Touch { ttl } => Action::Renew { ttl: *ttl },
             Input::Incr { by } => Action::Count { by: *by, up: true, number: None },
             Input::Decr { by } => Action::Count { by: *by, up: false, number: None },
+            Input::Edit(edit) => self.edit(edit, None),
         })
     }
 
@@ -216,6 +234,7 @@ impl Model {
                 Action::Count { by: *by, up: false, number: Some(*number) }
             }
             (I::Incr { .. } | I::Decr { .. }, O::NotANumber) => Action::NotANumber,
+            (I::Edit(edit), O::Signed(reply)) => self.edit(edit, Some(*reply)),
             _ => Action::Impossible,
         }
     }
@@ -278,6 +297,7 @@ impl Model {
                     ..state
                 })
             }
+            Action::Edit { edit, reply } => self.edited(state, edit, reply),
             Action::Impossible => None,
         }
     }

@@ -140,6 +140,7 @@ impl Search {
             match &operation.input {
                 Input::Append { .. } => model.values.note_growth(None),
                 Input::Prepend { value } => model.values.note_growth(Some(value)),
+                Input::Edit(_) => model.values.note_edits(),
                 Input::Get
                 | Input::Gets
                 | Input::Gat { .. }

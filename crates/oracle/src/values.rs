@@ -23,7 +23,8 @@ pub(crate) struct Values {
     reads: Reads,
     /// An append or prepend may have taken effect: a value may be read as part of a longer one.
     grows: bool,
-    /// Whether a prepended text contains a blank, which can make any value numeric.
+    /// Whether any value may matter unread: an edit depends on it, or a prepended blank can make it
+    /// numeric.
     any_may_count: bool,
 }
 
@@ -51,6 +52,12 @@ impl Values {
     pub(crate) fn note_growth(&mut self, prepended: Option<&str>) {
         self.grows = true;
         self.any_may_count |= prepended.is_some_and(|text| text.bytes().any(is_blank));
+    }
+
+    /// Records an edit, whose reply depends on values that no operation reads. Must be called
+    /// before the first value is numbered.
+    pub(crate) fn note_edits(&mut self) {
+        self.any_may_count = true;
     }
 
     /// Records that `event` reads `text`. Events must ascend.

@@ -62,10 +62,10 @@ pub use limits::{
 pub use parser::{Parser, Protocol};
 pub use reply::{
     BinaryReply, DumpedItem, MetaItem, MetaReply, MetaStatus, ReplyTo, RespReply, RespVersion,
-    TextReply, uri_encode,
+    Shape, TextReply, uri_encode,
 };
 pub use request::{
     Admin, DumpClasses, DumpForm, Keys, Request, StatsDetail, StatsTopic, WatchTopics, decode_key,
 };
-pub use resp::{Arguments, RespError, RespName, RespRequest};
+pub use resp::{Arguments, ArgumentsLeft, Edit, RespError, RespName, RespRequest, Scan, ScanForm};
 pub use step::Parsed;

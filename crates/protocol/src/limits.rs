@@ -59,8 +59,8 @@ pub const BINARY_BODY_LEN_MAX: u32 = 1024 * 1024 * 1024;
 
 /// The most arguments of a Redis command, with its name. A longer command gets an error and is
 /// skipped.
-pub const RESP_ARGUMENTS_MAX: usize = 1024;
+pub const RESP_ARGUMENTS_MAX: usize = 256 * 1024;
 
-/// Bytes by which a Redis command may exceed [`Limits::item_len_max`]: room for the most keys, each
-/// with its framing.
-pub const RESP_REQUEST_EXTRA_LEN: usize = RESP_ARGUMENTS_MAX * (operation::KEY_LEN_MAX + 8);
+/// Bytes by which a Redis command may exceed [`Limits::item_len_max`]: room for the keys of over
+/// 100,000 sessions.
+pub const RESP_REQUEST_EXTRA_LEN: usize = 15 * 1024 * 1024;

@@ -1,5 +1,7 @@
 //! The entry to the parsers of all dialects, and their state between reads.
 
+use operation::Database;
+
 use crate::resp::RespParser;
 use crate::step::{AuthState, Step};
 use crate::{Limits, Parsed, ProtocolError, Refusal, RespVersion, binary, text};
@@ -81,6 +83,11 @@ impl Parser {
         self.resp.iter_mut().for_each(|resp| resp.version = version);
     }
 
+    /// Notes that a `SELECT` has succeeded, which changes the longest key.
+    pub fn set_database(&mut self, database: Database) {
+        self.resp.iter_mut().for_each(|resp| resp.database = database);
+    }
+
     /// Whether the client still has to authenticate.
     pub fn awaits_authentication(&self) -> bool {
         !matches!(self.auth, AuthState::Open | AuthState::SaslPassed)
@@ -107,7 +114,7 @@ impl Parser {
     }
 
     /// Whether the next bytes belong to something that was refused: a line or a Redis command that
-    /// is too long, or a transaction.
+    /// is too long.
     pub fn is_inside_refusal(&self) -> bool {
         self.skips_line || self.resp.is_some_and(|resp| resp.is_in_aftermath())
     }

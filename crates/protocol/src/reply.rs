@@ -13,7 +13,7 @@ use self::binary::Status;
 pub use self::dump::{DumpedItem, uri_encode};
 pub(crate) use self::meta::{MetaCommand, Returned, Returns};
 pub use self::meta::{MetaItem, MetaReply, MetaStatus};
-pub use self::resp::{RespReply, RespVersion};
+pub use self::resp::{RespReply, RespVersion, Shape};
 pub use self::text::TextReply;
 use self::text::put_number;
 use crate::opcode::is_quiet;

@@ -88,7 +88,7 @@ pub enum Request<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Admin<'a> {
     /// Understood, and without effect: slab and LRU commands, as there are no slabs, and Redis's
-    /// `SELECT 0` and `CLIENT`; answered by [`crate::ReplyTo::done`].
+    /// `CLIENT`; answered by [`crate::ReplyTo::done`].
     NoEffect,
     /// The `set` by which a text client authenticates (`-Y`), or Redis's `AUTH`; answered by
     /// [`crate::ReplyTo::stored`] or [`crate::ProtocolError::AuthFailed`].

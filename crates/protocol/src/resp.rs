@@ -1,8 +1,8 @@
 //! The part of the Redis protocol (RESP) that session stores use.
 //!
 //! `frame` finds the end of a request, and `command` gives the request its meaning. A command that
-//! memcached has too becomes the same [`Request`]; the others are a
-//! [`RespRequest`].
+//! memcached has too becomes the same [`Request`]; the others are a [`RespRequest`]. `edit` and
+//! `script` turn commands into steps that the engine runs atomically.
 //!
 //! # Source
 //!
@@ -10,15 +10,21 @@
 //! `DELEX`, Redis 8.4; for `DELIFEQ`, Valkey 9.
 
 mod command;
+mod edit;
 mod error;
 mod frame;
+mod inline;
+mod pattern;
+mod scan;
 mod script;
 
-use operation::{Store, item_len};
+use operation::{Database, KEY_LEN_MAX, Store, item_len};
 
+pub use self::edit::Edit;
 pub use self::error::{RespError, RespName};
-pub use self::frame::Arguments;
+pub use self::frame::{Arguments, ArgumentsLeft};
 use self::frame::{Frame, Header};
+pub use self::scan::{Scan, ScanForm};
 use crate::step::{AuthState, Step};
 use crate::{
     Limits, ProtocolError, RESP_REQUEST_EXTRA_LEN, ReplyTo, Request, RespReply, RespVersion,
@@ -36,8 +42,16 @@ pub enum RespRequest<'a> {
         /// The value that the item must have.
         value: &'a [u8],
     },
-    /// `ECHO`, and `PING` with a message.
+    /// `DISCARD`.
+    Discard,
+    /// `ECHO`, `PING` with a message, and `SCRIPT LOAD` with the digest.
     Echo(&'a [u8]),
+    /// A command on a hash or a counter, a script, or an option that memcached lacks.
+    Edit(Edit<'a>),
+    /// `EXEC`.
+    Exec,
+    /// `FLUSHDB`.
+    FlushDatabase,
     /// `EXISTS`.
     Exists(Arguments<'a>),
     /// `MGET`.
@@ -49,12 +63,27 @@ pub enum RespRequest<'a> {
         /// User and password.
         login: Option<(&'a [u8], &'a [u8])>,
     },
-    /// `INFO`.
-    Info,
+    /// `INFO`, with the names of sections.
+    Info(Arguments<'a>),
+    /// `MULTI`.
+    Multi,
     /// `PERSIST`, with the item's key.
     Persist(&'a [u8]),
     /// `PING` without a message.
     Ping,
+    /// `RENAME`.
+    Rename {
+        /// The item's key.
+        key: &'a [u8],
+        /// Its new key.
+        to: &'a [u8],
+    },
+    /// `SCAN`, `KEYS` and `DBSIZE`.
+    Scan(Scan<'a>),
+    /// `SCRIPT EXISTS`, with digests for [`RespRequest::knows_script`].
+    ScriptsExist(Arguments<'a>),
+    /// `SELECT`.
+    Select(Database),
     /// `TTL` and `PTTL`.
     Ttl {
         /// The item's key.
@@ -64,25 +93,25 @@ pub enum RespRequest<'a> {
     },
 }
 
+impl RespRequest<'_> {
+    /// Whether the script with this digest can be run.
+    pub fn knows_script(digest: &[u8]) -> bool {
+        script::find(digest, true).is_ok()
+    }
+}
+
 /// The state of a Redis connection between two calls of the parser.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct RespParser {
     pub(crate) version: RespVersion,
+    pub(crate) database: Database,
     /// The arguments that follow the scanned part of a partial request.
     missing_count: usize,
-    aftermath: Aftermath,
-    /// Replaces `aftermath` when the last refusal has been answered. A request may be parsed
-    /// several times before that, and must get the same refusal each time.
-    next: Aftermath,
-}
-
-/// The input that is refused because of an earlier refusal.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Aftermath {
     /// The arguments of a request over a limit that have yet to be dropped.
     skipped_count: usize,
-    /// Whether a `MULTI` still waits for its `EXEC` or `DISCARD`.
-    is_in_transaction: bool,
+    /// Replaces `skipped_count` when the last refusal has been answered. A request may be parsed
+    /// several times before that, and must get the same refusal each time.
+    skipped_next: usize,
 }
 
 impl RespParser {
@@ -94,8 +123,8 @@ impl RespParser {
         limits: &Limits,
         auth: AuthState,
     ) -> Step<'a> {
-        self.next = self.aftermath;
-        if self.aftermath.skipped_count != 0 {
+        self.skipped_next = self.skipped_count;
+        if self.skipped_count != 0 {
             return self.skip_argument(input);
         }
         let is_open = auth == AuthState::Open;
@@ -105,11 +134,12 @@ impl RespParser {
         } else {
             (LOGIN_LEN_MAX, LOGIN_LEN_MAX)
         };
+        let stored_len = |key: &[u8]| key.len() + KEY_LEN_MAX - self.database.key_len_max();
         match frame::scan(input, (scanned, self.missing_count), argument_len_max, len_max) {
             Frame::Whole(arguments, len) => match self.request(arguments, is_open) {
                 // The engine would refuse the item too, but would delete the old one.
                 Ok((Request::Store(Store { key, value, .. }), _))
-                    if limits.item_len_max < item_len(key.len(), 0, value.len() as u64) =>
+                    if limits.item_len_max < item_len(stored_len(key), 0, value.len() as u64) =>
                 {
                     self.refuse(RespError::TooLarge, len)
                 }
@@ -124,8 +154,12 @@ impl RespParser {
                 Step::More { needed, scanned }
             }
             Frame::Refused { error, consumed, rest_count } => {
-                self.next.skipped_count = rest_count;
-                let is_hidden = !is_open && error == RespError::TooLarge;
+                self.skipped_next = rest_count;
+                let is_hidden = !is_open
+                    && matches!(
+                        error,
+                        RespError::TooLarge | RespError::TooManyArguments | RespError::InlineEscape
+                    );
                 self.refuse(if is_hidden { RespError::AuthRequired } else { error }, consumed)
             }
         }
@@ -133,30 +167,24 @@ impl RespParser {
 
     /// Goes on behind the request that was refused last.
     pub(crate) fn pass_refusal(&mut self) {
-        self.aftermath = self.next;
+        self.skipped_count = self.skipped_next;
     }
 
     /// Whether an earlier refusal decides what happens to the next bytes.
     pub(crate) fn is_in_aftermath(&self) -> bool {
-        self.aftermath != Aftermath::default()
+        self.skipped_count != 0
     }
 
     #[inline]
-    fn request<'a>(&mut self, mut arguments: Arguments<'a>, is_open: bool) -> command::Parsed<'a> {
+    fn request<'a>(&self, mut arguments: Arguments<'a>, is_open: bool) -> command::Parsed<'a> {
         let word = arguments.next().unwrap_or_default();
         let mut buffer = [0; command::KEYWORD_LEN_MAX];
         let name = command::keyword(word, &mut buffer);
         if !is_open && !matches!(name, b"AUTH" | b"HELLO" | b"QUIT") {
             return Err(RespError::AuthRequired);
         }
-        if self.aftermath.is_in_transaction && name != b"QUIT" {
-            let is_end = matches!(name, b"EXEC" | b"DISCARD");
-            self.next.is_in_transaction = !is_end;
-            return Err(if is_end { RespError::TransactionEnd } else { RespError::InTransaction });
-        }
-        // Clients send a whole transaction without waiting for the reply to `MULTI`.
-        self.next.is_in_transaction = name == b"MULTI";
-        command::parse(name, word, arguments, self.version)
+        let command = command::Command { word, arguments, database: self.database };
+        command::parse(name, command, self.version)
     }
 
     fn skip_argument(&mut self, input: &[u8]) -> Step<'static> {
@@ -164,7 +192,7 @@ impl RespParser {
             Header::Partial => Step::More { needed: input.len() + 1, scanned: 0 },
             Header::Invalid => self.refuse(RespError::BadFrame, 1),
             Header::Whole { number, len } => {
-                self.next.skipped_count -= 1;
+                self.skipped_next -= 1;
                 self.refuse(RespError::Ignored, number.saturating_add(len + 2))
             }
         }

@@ -30,7 +30,7 @@ use crate::resize::keeper::MapKeeper;
 use crate::resize::request::{Resize, ResizePlan};
 use crate::status::collect::no_status;
 use crate::status::view::View;
-use crate::status::{AgentStatus, ClientFigures, ClusterStatus, Reporter};
+use crate::status::{AgentStatus, ClientFigures, ClusterStatus, RefusedCommands, Reporter};
 
 mod client;
 mod config;
@@ -121,7 +121,10 @@ impl Node {
     }
 
     /// Sets the callback that counts this node's clients. Only the first call has an effect.
-    pub fn count_clients_by(&self, count: impl Fn() -> ClientFigures + Send + Sync + 'static) {
+    pub fn count_clients_by(
+        &self,
+        count: impl Fn() -> (ClientFigures, RefusedCommands) + Send + Sync + 'static,
+    ) {
         let _ = self.reporter().clients.set(Box::new(count));
     }
 

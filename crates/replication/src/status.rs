@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 pub use agents::SilentAgent;
-pub use client::agent::report::{AgentStatus, Rates, TlsStatus};
+pub use client::agent::report::{AgentStatus, Rates, RefusedCommands, TlsStatus};
 pub use keys::{HolderStatus, KeysStatus, MoveStatus, percent};
 pub(crate) use own::Reporter;
 pub use reserves::{ReserveStatus, prefix_text};
@@ -98,6 +98,9 @@ pub struct NodeStatus {
     /// Figures of the node's clients.
     #[serde(default)]
     pub clients: ClientFigures,
+    /// The Redis commands that the node has refused most often.
+    #[serde(default, skip_serializing_if = "RefusedCommands::is_empty")]
+    pub refused_commands: RefusedCommands,
     /// The last finding, if the node has been much slower than the others within ten minutes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slow: Option<Slowness>,

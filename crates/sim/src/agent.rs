@@ -86,8 +86,13 @@ impl AgentHost {
     }
 
     /// Serves a client on `stream`.
-    pub(crate) fn accept(&self, stream: DuplexStream, wall_clock: UnixMillis) -> Option<()> {
-        let connection = self.server.accept(stream, wall_clock);
+    pub(crate) fn accept(
+        &self,
+        stream: DuplexStream,
+        wall_clock: UnixMillis,
+        is_redis: bool,
+    ) -> Option<()> {
+        let connection = self.server.accept(stream, wall_clock, is_redis);
         self.process.spawn(endpoint::serve_agent(connection, self.agent.clone())).map(drop)
     }
 }

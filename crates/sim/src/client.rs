@@ -3,6 +3,7 @@
 mod codec;
 mod connection;
 mod probe;
+mod redis;
 mod workload;
 
 use std::sync::LazyLock;
@@ -14,7 +15,7 @@ use self::connection::{Connection, EndpointRun, Sent, send_and_close};
 pub(crate) use self::probe::Probe;
 use self::workload::Workload;
 pub use self::workload::keys;
-use crate::cluster::{Cluster, TICK_US};
+use crate::cluster::{Cluster, Port, TICK_US};
 use crate::network::HostId;
 use crate::rng::Draw;
 use crate::scenario::{Drill, Setup};
@@ -60,7 +61,7 @@ impl Client {
         Self {
             id,
             draw: Draw::new(setup.seed, 0x00c1_1e00 + u64::from(id)),
-            workload: Workload::new(id, setup.seed),
+            workload: Workload::new(id, setup),
             has_agent: setup.agent && (setup.only_agent || id % 2 == 1),
             connection: None,
             reconnects: false,
@@ -208,8 +209,10 @@ impl Client {
                     cluster.hosts.iter().filter(|it| it.paused_us.is_none() && it.is_serving());
                 self.draw.pick(&nodes.map(|host| host.id).collect::<Vec<_>>())
             };
-            self.connection =
-                host.and_then(|host| Connection::open(cluster, host, self.draw.between(20, 300)));
+            let port = if self.workload.is_redis { Port::Redis } else { Port::Memcached };
+            let open =
+                |host| Connection::open_at(cluster, (host, port), self.draw.between(20, 300));
+            self.connection = host.and_then(open);
             self.reconnects = false;
         }
         let Some(connection) = &mut self.connection else { return };

@@ -48,6 +48,15 @@ pub struct Cluster {
     draw: Draw,
 }
 
+/// The client ports of an endpoint.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Port {
+    /// The text protocol.
+    Memcached,
+    /// RESP2.
+    Redis,
+}
+
 impl Cluster {
     /// Creates all hosts and starts their nodes; only the first node if the cluster is to grow.
     ///
@@ -118,11 +127,18 @@ impl Cluster {
 
     /// Connects a client to the endpoint on `host`, if one runs. The socket buffers `len` bytes in
     /// each direction, and the endpoint measures absolute exptimes from `wall_ms`.
-    pub fn connect(&self, host: HostId, len: usize, wall_ms: u64) -> Option<DuplexStream> {
+    pub fn connect(
+        &self,
+        (host, port): (HostId, Port),
+        len: usize,
+        wall_ms: u64,
+    ) -> Option<DuplexStream> {
         let (client, server) = tokio::io::duplex(len);
         match self.hosts.get(host) {
-            Some(host) => host.accept(server, UnixMillis(wall_ms))?,
-            None => self.agent.as_ref()?.accept(server, UnixMillis(wall_ms))?,
+            Some(host) => host.accept(server, UnixMillis(wall_ms), port == Port::Redis)?,
+            None => {
+                self.agent.as_ref()?.accept(server, UnixMillis(wall_ms), port == Port::Redis)?
+            }
         }
         Some(client)
     }

@@ -326,8 +326,13 @@ impl Host {
     }
 
     /// Serves a client on `stream`; `None` if no node runs.
-    pub fn accept(&self, stream: DuplexStream, wall_clock: UnixMillis) -> Option<()> {
-        let connection = self.server.accept(stream, wall_clock);
+    pub fn accept(
+        &self,
+        stream: DuplexStream,
+        wall_clock: UnixMillis,
+        is_redis: bool,
+    ) -> Option<()> {
+        let connection = self.server.accept(stream, wall_clock, is_redis);
         self.ask(|node| endpoint::serve_node(connection, node.client())).map(drop)
     }
 

@@ -29,6 +29,7 @@ use frontend::{FrontendConfig, SimulatedServer};
 use replication::{Durability, Timing};
 use serde::{Deserialize, Serialize};
 
+use crate::loss::Kind;
 use crate::network::{HostId, LinkQuality};
 use crate::plan::Planned;
 use crate::resizer::Aim;
@@ -99,6 +100,9 @@ pub struct Setup {
     /// Whether clients send `flush_all` now and then.
     #[serde(default, skip_serializing_if = "is_default")]
     pub flushes: bool,
+    /// Whether two clients use hashes and counters; see [`Setup::has_redis_clients`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub redis: bool,
     /// Whether leaders confirm reads with a quorum instead of a lease, so that clocks may stop.
     #[serde(default, skip_serializing_if = "is_default")]
     pub quorum_reads: bool,
@@ -289,6 +293,13 @@ impl Setup {
             Some(drill) => setup.for_drill(*drill),
             None => setup.with_lasting_faults(),
         }
+    }
+
+    /// Whether `redis` applies: the oracle is not told when their keys are flushed, evicted or lost.
+    pub fn has_redis_clients(&self) -> bool {
+        let writes_off = self.moves.is_some() && Kind::draw(self) == Some(Kind::WriteOff);
+        let may_lose = self.flushes || self.loses_writes() || writes_off;
+        self.redis && self.drill.is_none() && self.load == Load::Mixed && !may_lose
     }
 
     /// Adds the faults that need a setup of their own, each to a share of the seeds.
@@ -544,6 +555,7 @@ impl Setup {
             election_ms,
             hurry,
             flushes,
+            redis: Draw::new(seed, 0x7265_6469).once_in(3),
             quorum_reads,
             far,
             nanos_per_byte,

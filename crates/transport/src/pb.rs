@@ -948,6 +948,9 @@ pub struct StatusReply {
     /// Absent without TLS, or if the node is too old to report it.
     #[prost(message, optional, tag = "60")]
     pub trust: ::core::option::Option<Trust>,
+    /// JSON: the counts of the Redis commands that this node has refused most often, by name.
+    #[prost(string, tag = "61")]
+    pub refused_commands: ::prost::alloc::string::String,
 }
 /// The secrets or CAs of a process. Each is named by eight hexadecimal digits of a hash of its
 /// public key.
@@ -1102,6 +1105,11 @@ pub struct ListRequest {
     /// In the first request: list evictions as they happen, instead of the live items.
     #[prost(bool, tag = "1")]
     pub evictions: bool,
+    /// In the first request: the numbers of lanes at both ends whose items are left out.
+    #[prost(uint32, tag = "2")]
+    pub skips_first: u32,
+    #[prost(uint32, tag = "3")]
+    pub skips_last: u32,
 }
 /// A stream that ends before the empty reply has failed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

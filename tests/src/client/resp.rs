@@ -13,7 +13,7 @@ pub struct RespClient {
 }
 
 /// One reply, with enough of its form to tell the versions of the protocol apart.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RespValue {
     /// An array, or the keys and values of a map.
     Array(Vec<Self>),

@@ -3,14 +3,18 @@
 
 mod commands;
 mod differential;
+mod habits;
+mod moving_in;
 
+use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use anyhow::{Result, anyhow, ensure};
 use cluster_tests::{
-    Agent, Certificates, ClientError, Cluster, RespClient, RespValue, alone, free_port, lacks,
+    Agent, Certificates, ClientError, Cluster, Process, RespClient, RespValue, alone, free_port,
+    lacks,
 };
 
 /// Starts an agent of `cluster` that also listens for Redis clients, and returns that port.
@@ -18,6 +22,36 @@ fn agent(cluster: &Cluster, options: &str) -> Result<(Agent, u16)> {
     let port = free_port()?;
     let options = format!("--redis-listen 127.0.0.1:{port} {options}");
     Ok((Agent::start(&cluster.peers(1), cluster.dir(), &options)?, port))
+}
+
+/// The `redis-server` on the path, which may also be Valkey's.
+struct RedisServer {
+    port: u16,
+    _process: Process,
+}
+
+impl RedisServer {
+    /// In `options`, `PORT` stands for the server's port.
+    fn start(dir: &Path, options: &[&str]) -> Result<Self> {
+        let port = free_port()?;
+        let (number, log) = (port.to_string(), dir.join(format!("redis-{port}.log")));
+        let dir = dir.display().to_string();
+        let usual = ["--bind", "127.0.0.1", "--port", "PORT", "--save", "", "--dir", &dir];
+        let all = usual.iter().chain(options).map(|it| if *it == "PORT" { &number } else { *it });
+        let mut process = Process::spawn("redis-server", all, &log)?;
+        process.wait_until("listening", |_| RespClient::connect(port).is_ok())?;
+        Ok(Self { port, _process: process })
+    }
+}
+
+/// Sends `commands` in pipelines, and returns the replies.
+fn pipeline(client: &mut RespClient, commands: &[String]) -> Result<Vec<RespValue>> {
+    let mut replies = Vec::new();
+    for commands in commands.chunks(500) {
+        client.send((commands.join("\r\n") + "\r\n").as_bytes())?;
+        commands.iter().try_for_each(|_| client.reply().map(|reply| replies.push(reply)))?;
+    }
+    Ok(replies)
 }
 
 /// Runs one of Redis's own clients, and returns all that it prints.
@@ -45,8 +79,9 @@ fn redis_cli_and_redis_benchmark_work() -> Result<()> {
         ensure!(said == want, "redis-cli {words}: {said}");
     }
     ensure!(cluster.client(1)?.get("k")?.is_some_and(|item| item.value == b"hello"));
-    let said = run("redis-benchmark", port, "-t get,set -n 2000 -P 4 -d 9 -q")?;
-    ensure!(said.matches("requests per second").count() == 2 && !said.contains("Error"), "{said}");
+    let said =
+        run("redis-benchmark", port, "-t ping_inline,get,set,incr,hset -n 2000 -P 4 -d 9 -q")?;
+    ensure!(said.matches("requests per second").count() == 5 && !said.contains("Error"), "{said}");
     ensure!(cluster.client(1)?.get("key:__rand_int__")?.is_some_and(|item| item.value.len() == 9));
     cluster.finish()
 }
@@ -107,7 +142,7 @@ fn one_connection_too_many_gets_an_error_that_is_no_miss() -> Result<()> {
 }
 
 /// Method: one client takes and releases a lock all the time, so that a command that is lost or
-/// repeated shows in the next reply. Idle clients must keep their version and their login.
+/// repeated shows in the next reply. Idle clients must keep their version, database and login.
 #[test]
 #[ignore = "run by tests/run"]
 fn a_restart_of_the_agent_keeps_connections_with_their_state() -> Result<()> {
@@ -124,6 +159,8 @@ fn a_restart_of_the_agent_keeps_connections_with_their_state() -> Result<()> {
     let (mut two, mut three, mut busy) = (logged_in(2)?, logged_in(3)?, logged_in(3)?);
     let (mut stranger, stop) = (RespClient::connect(port)?, AtomicBool::new(false));
     ensure!(is_refused(stranger.ask("GET none"), "NOAUTH"));
+    two.ask("SELECT 3")?;
+    two.ask("SET three 3")?;
     thread::scope(|scope| {
         let locker = scope.spawn(|| {
             while !stop.load(Ordering::SeqCst) {
@@ -136,6 +173,7 @@ fn a_restart_of_the_agent_keeps_connections_with_their_state() -> Result<()> {
         stop.store(true, Ordering::SeqCst);
         locker.join().map_err(|_| anyhow!("the client panicked"))?.and(restarted)
     })?;
+    ensure!(two.ask("EXISTS three")? == RespValue::Integer(1), "the database is forgotten");
     let misses = [two.ask("GET none")?, three.ask("GET none")?];
     ensure!(misses == [RespValue::Nil, RespValue::Null], "{misses:?}");
     ensure!(is_refused(stranger.ask("GET none"), "NOAUTH"), "served without a login");

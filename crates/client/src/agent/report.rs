@@ -1,5 +1,7 @@
 //! An agent's report about itself and its clients, which the status of the cluster lists.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use transport::pb;
 
@@ -40,6 +42,47 @@ pub struct AgentStatus {
     /// The options that change what its clients may do, each as `-X` or `no -X`; empty: unknown.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub options: Vec<String>,
+    /// The Redis commands that the agent has refused most often.
+    #[serde(skip_serializing_if = "RefusedCommands::is_empty")]
+    pub refused_commands: RefusedCommands,
+}
+
+/// How often Redis commands were refused since a process started, by name.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "BTreeMap<String, u64>")]
+pub struct RefusedCommands(BTreeMap<String, u64>);
+
+impl RefusedCommands {
+    /// Whether no command was refused.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The names with their counts, the most frequent first.
+    pub fn ranked(&self) -> Vec<(&str, u64)> {
+        let mut ranked: Vec<_> = self.0.iter().map(|(name, count)| (&**name, *count)).collect();
+        ranked.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+        ranked
+    }
+
+    /// The sums of several processes.
+    pub fn sum<'a>(all: impl IntoIterator<Item = &'a Self>) -> Self {
+        let mut sums = BTreeMap::<_, u64>::new();
+        for (name, count) in all.into_iter().flat_map(|it| &it.0) {
+            let sum = sums.entry(name.clone()).or_default();
+            *sum = sum.saturating_add(*count);
+        }
+        sums.into()
+    }
+}
+
+/// Keeps the five most frequent of the names that are short and printable.
+impl From<BTreeMap<String, u64>> for RefusedCommands {
+    fn from(mut counts: BTreeMap<String, u64>) -> Self {
+        counts.retain(|name, _| name.len() <= 32 && name.bytes().all(|it| it.is_ascii_graphic()));
+        let all = Self(counts);
+        Self(all.ranked().into_iter().take(5).map(|(name, count)| (name.into(), count)).collect())
+    }
 }
 
 /// The secrets or CAs of a node or an agent, each named by eight hexadecimal digits.

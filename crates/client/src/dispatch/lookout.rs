@@ -306,7 +306,12 @@ impl Lookout {
             part: part.or(known.part.filter(|_| !is_other)),
             share,
             share_at,
-            state_version: u8::try_from(reply.state_in_use).unwrap_or(u8::MAX),
+            // A node that is catching up reports a lower one.
+            state_version: u8::try_from(reply.state_in_use).unwrap_or(u8::MAX).max(if is_other {
+                0
+            } else {
+                known.state_version
+            }),
             has_old_agents: !reply.old_agents.is_empty(),
             heard_at: Some(self.heard_at),
         });

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use engine::{Listing, Page, Scope, Unavailable};
+use engine::{LANES, Lanes, Listing, Page, Scope, Unavailable};
 use futures_util::{StreamExt, TryFutureExt, stream};
 use tokio::time::{sleep, timeout};
 use transport::pb;
@@ -16,6 +16,7 @@ use super::Link;
 /// A listing of one replica. No other replica can continue it, because each has its own order.
 struct ListStream {
     request: pb::ListRequest,
+    lanes: Lanes,
     exchange: Exchange<pb::ListRequest, pb::ListReply>,
 }
 
@@ -65,8 +66,14 @@ impl Link {
     }
 
     async fn open_at(&self, replica: Peer, scope: Scope) -> Option<(Page, ListStream)> {
-        let request = pb::ListRequest { evictions: scope == Scope::Evictions };
-        let mut stream = ListStream { request, exchange: self.channels.list(&replica).await.ok()? };
+        let lanes = if let Scope::Items(lanes) = scope { lanes } else { Lanes::ALL };
+        let request = pb::ListRequest {
+            evictions: scope == Scope::Evictions,
+            skips_first: lanes.start,
+            skips_last: LANES.saturating_sub(lanes.end),
+        };
+        let exchange = self.channels.list(&replica).await.ok()?;
+        let mut stream = ListStream { request, lanes, exchange };
         Some((stream.next().await.ok()??, stream))
     }
 }
@@ -79,6 +86,9 @@ impl ListStream {
         if reply.page.is_empty() {
             return Ok(None);
         }
-        Page::decode(&reply.page).map(Some).ok_or(Unavailable::Timeout)
+        let page = Page::decode(&reply.page).ok_or(Unavailable::Timeout)?;
+        // A node of version 0.2 lists all lanes.
+        let is_as_asked = page.items.iter().all(|item| self.lanes.has(&item.key));
+        is_as_asked.then_some(Some(page)).ok_or(Unavailable::NoListing)
     }
 }

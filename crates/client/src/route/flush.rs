@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use engine::{CasUnique, Command, KeyMap, MapCommand, MapVersion, Outcome, Unavailable};
+use engine::{CasUnique, Command, Flush, KeyMap, MapCommand, MapVersion, Outcome, Unavailable};
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
@@ -17,16 +17,23 @@ impl Router {
     /// Flushes all clusters, within the budget that began at `since`.
     pub(super) async fn flush(
         self: Arc<Self>,
-        after_ms: u64,
+        what: Flush,
         since: Instant,
     ) -> Result<Outcome, Unavailable> {
+        // No cluster is flushed unless all of them know the command.
+        let command = what.at(MapVersion::default());
+        for target in &self.routes().targets {
+            while !target.takes(&command)? {
+                target.ready(None).await?;
+            }
+        }
         let (routes, map) = match self.pause(since).await.ok_or(Unavailable::Timeout)? {
             Ok(paused) => paused,
             Err(refusal) => return Ok(refusal),
         };
         let author = routes.holder(map.author()).ok_or(Unavailable::Timeout)?;
         let others = routes.targets.iter().filter(|target| !Arc::ptr_eq(target, author));
-        let flush = |target| flush_one(target, &map, after_ms, since);
+        let flush = |target| flush_one(target, &map, what, since);
         let others: Vec<_> = others.map(flush).collect();
         let are_flushed = !join_all(others).await.contains(&false);
         // The author comes last, because its flush ends the pause.
@@ -62,9 +69,8 @@ impl Router {
     }
 }
 
-async fn flush_one(target: &Arc<dyn Target>, map: &KeyMap, after_ms: u64, since: Instant) -> bool {
+async fn flush_one(target: &Arc<dyn Target>, map: &KeyMap, what: Flush, since: Instant) -> bool {
     let adopt = Command::Map(MapCommand::Adopt { map: &map.encode() });
     drop(target.enqueue(&adopt, Some(since)).await);
-    let flush = Command::Map(MapCommand::Flush { version: map.version, after_ms });
-    target.enqueue(&flush, Some(since)).await.await == Ok(Outcome::Done)
+    target.enqueue(&what.at(map.version), Some(since)).await.await == Ok(Outcome::Done)
 }

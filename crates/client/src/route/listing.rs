@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use engine::{KeyMap, Listing, MapVersion, Page, Scope, Unavailable};
+use engine::{KeyMap, Lanes, Listing, MapVersion, Page, Scope, Unavailable};
 use futures_util::{StreamExt, stream};
 use tokio::time::{Duration, Instant, sleep};
 
@@ -17,6 +17,7 @@ use super::target::Target;
 /// A listing of [`Scope::Items`] on its way through the clusters.
 struct Walk {
     router: Arc<Router>,
+    lanes: Lanes,
     /// The map by which the clusters were ordered.
     map: Option<Arc<KeyMap>>,
     /// The newest version of the map that any page has had.
@@ -31,9 +32,9 @@ impl Router {
     /// As [`engine::Backend::list`].
     pub fn list(self: &Arc<Self>, scope: Scope) -> Listing {
         match scope {
-            Scope::Items => {
+            Scope::Items(lanes) => {
                 let next = async |mut walk: Walk| Ok(walk.next().await?.map(|page| (page, walk)));
-                stream::try_unfold(Walk::new(Arc::clone(self), 0), next).boxed()
+                stream::try_unfold(Walk::new(Arc::clone(self), lanes, 0), next).boxed()
             }
             Scope::Evictions => {
                 stream::select_all(self.routes().targets.iter().cloned().map(evictions)).boxed()
@@ -43,7 +44,7 @@ impl Router {
 }
 
 impl Walk {
-    fn new(router: Arc<Router>, repeat_count: u32) -> Self {
+    fn new(router: Arc<Router>, lanes: Lanes, repeat_count: u32) -> Self {
         let routes = router.routes();
         let map = routes.map.clone();
         let mut places: Vec<_> = (0..).zip(routes.targets.iter().cloned()).collect();
@@ -54,7 +55,7 @@ impl Walk {
         }
         let left = places.into_iter().map(|(_, target)| target).collect();
         let version = map.as_ref().map(|map| map.version).unwrap_or_default();
-        Self { router, map, version, left, current: None, repeat_count }
+        Self { router, lanes, map, version, left, current: None, repeat_count }
     }
 
     async fn next(&mut self) -> Result<Option<Page>, Unavailable> {
@@ -88,7 +89,7 @@ impl Walk {
     async fn open(&mut self, target: Arc<dyn Target>) -> Result<Page, Unavailable> {
         let until = self.router.last_try(Instant::now());
         while Instant::now() < until {
-            let mut listing = Arc::clone(&target).list(Scope::Items);
+            let mut listing = Arc::clone(&target).list(Scope::Items(self.lanes));
             let first = listing.next().await.ok_or(Unavailable::Timeout)??;
             if self.map.is_none() || first.map.as_ref().is_some_and(|it| self.version <= it.version)
             {
@@ -114,7 +115,7 @@ impl Walk {
         let until = self.router.last_try(Instant::now());
         let learned = self.router.learn(until, |_, map| version <= map.version).await;
         learned.ok_or(Unavailable::Elsewhere)?;
-        *self = Self::new(Arc::clone(&self.router), self.repeat_count);
+        *self = Self::new(Arc::clone(&self.router), self.lanes, self.repeat_count);
         Ok(())
     }
 

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use engine::{
-    Command, Full, Listing, MapCommand, Outcome, Part, Scope, Share, Unavailable, Wanted,
+    Command, Full, Listing, MapCommand, Outcome, Part, STATE_VERSION_OF_EDITS, Scope, Share,
+    Unavailable, Wanted,
 };
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -20,6 +21,12 @@ use crate::write::queue::Source;
 pub trait Target: Send + Sync {
     /// Hands a command to the cluster's log.
     fn propose(&self, command: &Command<'_>, source: Source) -> Result<Proposal, Full>;
+
+    /// Whether the cluster's state version has `command`; false while that is not known, until
+    /// [`Target::ready`]. The error is for the client.
+    fn takes(&self, _command: &Command<'_>) -> Result<bool, Unavailable> {
+        Ok(true)
+    }
 
     /// Waits until [`Target::propose`] may succeed again for a command of this lane.
     fn ready(&self, lane: Option<Lane>) -> BoxFuture<'_, Result<(), Unavailable>>;
@@ -81,15 +88,34 @@ impl dyn Target {
 
 impl Target for Link {
     fn propose(&self, command: &Command<'_>, source: Source) -> Result<Proposal, Full> {
-        self.batcher.propose_from(
-            command,
-            command.returns().map_or(0, |_| self.batcher.fetch_cost()),
-            source,
-        )
+        match self.takes(command) {
+            Ok(true) => {}
+            Ok(false) => return Err(Full),
+            Err(refusal) => return Ok(Proposal::refused(refusal)),
+        }
+        let cost = command.returns().map_or(0, |_| self.batcher.fetch_cost());
+        self.batcher.propose_from(command, cost, source)
+    }
+
+    /// A node would refuse the whole batch, with the commands of other clients. Commands of earlier
+    /// state versions are sent only by those who have checked.
+    #[inline]
+    fn takes(&self, command: &Command<'_>) -> Result<bool, Unavailable> {
+        let needed = command.version();
+        if needed < STATE_VERSION_OF_EDITS || needed <= self.state_version() {
+            return Ok(true);
+        }
+        if self.knows_version(&self.heard.borrow()) {
+            return Err(Unavailable::too_new("see raftcached status"));
+        }
+        Ok(false)
     }
 
     fn ready(&self, lane: Option<Lane>) -> BoxFuture<'_, Result<(), Unavailable>> {
-        self.batcher.ready(lane).boxed()
+        Box::pin(async move {
+            self.learn_version().await?;
+            self.batcher.ready(lane).await
+        })
     }
 
     fn fetch(&self, wanted: Vec<Wanted>) -> BoxFuture<'_, Result<Fetched, Unavailable>> {

@@ -102,16 +102,15 @@ impl Writes {
                 is_new_map || !routes.is_calm || version.is_some() && key.is_none();
             let run =
                 if pending.is_careful { pending.run_for(pending.writes.len(), key)? } else { None };
-            let (last_try, stage) =
-                if let (Command::FlushAll { after_ms }, Some(_)) = (command, version) {
-                    let flush = Arc::clone(&self.0.router).flush(*after_ms, since);
-                    (None, Stage::Steps(flush.boxed()))
-                } else {
-                    let source = Source { since: Some(since), backlog: Some(pending.backlog), run };
-                    let proposal = routes.propose(command, source, &mut pending)?;
-                    pending.backlog.lane = proposal.lane.or(pending.backlog.lane);
-                    (Some(proposal.clone()), Stage::FirstTry(proposal))
-                };
+            let (last_try, stage) = if let (Some(flush), Some(_)) = (command.flush(), version) {
+                let flush = Arc::clone(&self.0.router).flush(flush, since);
+                (None, Stage::Steps(flush.boxed()))
+            } else {
+                let source = Source { since: Some(since), backlog: Some(pending.backlog), run };
+                let proposal = routes.propose(command, source, &mut pending)?;
+                pending.backlog.lane = proposal.lane.or(pending.backlog.lane);
+                (Some(proposal.clone()), Stage::FirstTry(proposal))
+            };
             pending.last_number += 1;
             let number = pending.last_number;
             pending.backlog.len += len;
@@ -240,8 +239,8 @@ impl Connection {
             if join_all(tries).await.iter().any(|later| *later != Ok(Outcome::Elsewhere)) {
                 return Err(Unavailable::Elsewhere);
             }
-            if let Command::FlushAll { after_ms } = command {
-                return Arc::clone(&self.router).flush(after_ms, born).await;
+            if let Some(flush) = command.flush() {
+                return Arc::clone(&self.router).flush(flush, born).await;
             }
             let may_try = if version == self.router.routes().version() {
                 self.router.await_retry(command.key(), born).await

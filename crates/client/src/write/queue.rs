@@ -62,8 +62,13 @@ pub(crate) struct Backlog {
 }
 
 /// About the bytes that `command` takes in a batch.
+#[expect(clippy::wildcard_enum_match_arm, reason = "clients send no other long command")]
 pub(crate) fn len_of(command: &Command<'_>) -> usize {
-    let value_len = if let Command::Store(store) = command { store.value.len() } else { 0 };
+    let value_len = match command {
+        Command::Store(store) => store.value.len(),
+        Command::Edit { steps: bytes, .. } | Command::Rename { to: bytes, .. } => bytes.len(),
+        _ => 0,
+    };
     COMMAND_OVERHEAD + command.key().len() + value_len
 }
 

@@ -72,8 +72,11 @@ fn deny_agent(command: &Command<'_>, state: &Reader) -> Option<Verdict> {
         | Command::Touch { .. }
         | Command::GetAndTouch { .. }
         | Command::MetaGet(_)
+        | Command::Edit { .. }
+        | Command::Rename { .. }
         | Command::FlushAll { .. }
-        | Command::Map(MapCommand::Flush { .. })
+        | Command::FlushDatabase(_)
+        | Command::Map(MapCommand::Flush { .. } | MapCommand::FlushDatabase { .. })
         | Command::Tick => true,
         // A repeated `--cluster`. The state machine refuses it unless the cluster is empty.
         Command::AssignKeys(_) => true,

@@ -4,9 +4,10 @@ use super::{VERSION, VERSION_2, VERSION_3, VERSION_4, map, meta};
 use crate::codec::{Cursor, Put};
 use crate::eviction::Segment;
 use crate::{
-    Arithmetic, CasUnique, Command, Delete, Direction, Expiry, Initial, ItemCopy, KEY_LEN_MAX,
-    LogPosition, MapCommand, Part, STATE_VERSION, STATE_VERSION_OF_FLOORS, STATE_VERSION_OF_MAPS,
-    STATE_VERSION_OF_RESERVES, Settings, Store, StoreMode, UnixMillis,
+    Arithmetic, CasUnique, Command, Database, Delete, Direction, Expiry, Initial, ItemCopy,
+    KEY_LEN_MAX, LogPosition, MapCommand, Part, STATE_VERSION, STATE_VERSION_OF_EDITS,
+    STATE_VERSION_OF_FLOORS, STATE_VERSION_OF_MAPS, STATE_VERSION_OF_RESERVES, Settings, Store,
+    StoreMode, UnixMillis,
 };
 
 /// The first state version that can encode `command`.
@@ -17,6 +18,10 @@ pub(crate) fn version_of(command: &Command<'_>) -> u8 {
         Command::Map(MapCommand::Copy(ItemCopy { segment: Segment::Rewritten, .. })) => {
             STATE_VERSION_OF_FLOORS
         }
+        Command::Edit { .. }
+        | Command::Rename { .. }
+        | Command::FlushDatabase(_)
+        | Command::Map(MapCommand::FlushDatabase { .. }) => STATE_VERSION_OF_EDITS,
         Command::Reserve { .. }
         | Command::Map(
             MapCommand::Copy(ItemCopy { age: Some(_), .. })
@@ -50,11 +55,17 @@ pub(super) fn encode(command: &Command<'_>, body: &mut Vec<u8>) {
         Command::Delete(ref delete) if delete.meta => meta::encode_delete(delete, body),
         Command::MetaGet(ref get) => meta::encode_get(get, body),
         Command::Store(ref store) if store.meta => meta::encode_store(store, body),
-        Command::Map(ref command) => {
-            body.push(MAP);
-            map::encode(command, body);
-        }
+        Command::Map(ref command) => map::encode(command, map::tagged(MAP, body)),
         Command::Reserve { reserves } => map::tagged(RESERVE, body).put_sized(reserves),
+        Command::Edit { key, steps } => {
+            encode_key(key, map::tagged(EDIT, body));
+            body.put_sized(steps);
+        }
+        Command::Rename { key, to } => {
+            encode_key(key, map::tagged(RENAME, body));
+            encode_key(to, body);
+        }
+        Command::FlushDatabase(database) => body.extend([FLUSH_DATABASE, database.number()]),
         Command::Tick => body.push(TICK),
         Command::Store(Store { mode, key, flags, expiry, value, cas, .. }) => {
             body.extend_from_slice(&[STORE, mode_byte(mode)]);
@@ -78,19 +89,14 @@ pub(super) fn encode(command: &Command<'_>, body: &mut Vec<u8>) {
             encode_key(key, body);
         }
         Command::Touch { key, expiry } => {
-            body.push(TOUCH);
-            encode_expiry(expiry, body);
+            encode_expiry(expiry, map::tagged(TOUCH, body));
             encode_key(key, body);
         }
         Command::GetAndTouch { key, expiry } => {
-            body.push(GET_AND_TOUCH);
-            encode_expiry(expiry, body);
+            encode_expiry(expiry, map::tagged(GET_AND_TOUCH, body));
             encode_key(key, body);
         }
-        Command::FlushAll { after_ms } => {
-            body.push(FLUSH_ALL);
-            body.put_u64(after_ms);
-        }
+        Command::FlushAll { after_ms } => map::tagged(FLUSH_ALL, body).put_u64(after_ms),
         Command::Configure(Settings { memory_limit, evict, item_len_max }) => {
             body.push(CONFIGURE);
             body.put_u64(memory_limit);
@@ -118,6 +124,16 @@ pub(super) fn decode<'a>(
     version: u8,
 ) -> Result<Command<'a>, &'static str> {
     match cursor.u8().ok_or(CUT)? {
+        EDIT if STATE_VERSION_OF_EDITS <= version => {
+            Ok(Command::Edit { key: decode_key(cursor)?, steps: cursor.sized().ok_or(CUT)? })
+        }
+        RENAME if STATE_VERSION_OF_EDITS <= version => {
+            Ok(Command::Rename { key: decode_key(cursor)?, to: decode_key(cursor)? })
+        }
+        FLUSH_DATABASE if STATE_VERSION_OF_EDITS <= version => {
+            let database = Database::new(cursor.u8().ok_or(CUT)?);
+            database.map(Command::FlushDatabase).ok_or("no such database")
+        }
         RESERVE if STATE_VERSION_OF_RESERVES <= version => {
             Ok(Command::Reserve { reserves: cursor.sized().ok_or(CUT)? })
         }
@@ -197,7 +213,7 @@ pub(super) fn decode_initial(cursor: &mut Cursor<'_>) -> Result<Initial, &'stati
     Ok(Initial { value: cursor.u64().ok_or(CUT)?, expiry: decode_expiry(cursor)? })
 }
 
-pub(super) fn decode_mode(cursor: &mut Cursor<'_>) -> Result<StoreMode, &'static str> {
+pub(crate) fn decode_mode(cursor: &mut Cursor<'_>) -> Result<StoreMode, &'static str> {
     Ok(match cursor.u8().ok_or(CUT)? {
         0 => StoreMode::Set,
         1 => StoreMode::Add,
@@ -216,7 +232,7 @@ pub(super) fn decode_direction(cursor: &mut Cursor<'_>) -> Result<Direction, &'s
     }
 }
 
-pub(super) fn mode_byte(mode: StoreMode) -> u8 {
+pub(crate) fn mode_byte(mode: StoreMode) -> u8 {
     match mode {
         StoreMode::Set => 0,
         StoreMode::Add => 1,
@@ -233,7 +249,7 @@ pub(super) fn direction_byte(direction: Direction) -> u8 {
     }
 }
 
-pub(super) fn encode_expiry(expiry: Expiry, body: &mut Vec<u8>) {
+pub(crate) fn encode_expiry(expiry: Expiry, body: &mut Vec<u8>) {
     let (tag, number) = match expiry {
         Expiry::Never => return body.push(0),
         Expiry::Now => return body.push(1),
@@ -244,7 +260,7 @@ pub(super) fn encode_expiry(expiry: Expiry, body: &mut Vec<u8>) {
     body.put_u64(number);
 }
 
-pub(super) fn decode_expiry(cursor: &mut Cursor<'_>) -> Result<Expiry, &'static str> {
+pub(crate) fn decode_expiry(cursor: &mut Cursor<'_>) -> Result<Expiry, &'static str> {
     match cursor.u8().ok_or(CUT)? {
         0 => Ok(Expiry::Never),
         1 => Ok(Expiry::Now),
@@ -302,3 +318,6 @@ const HOLD: u8 = 13;
 const PROTECT: u8 = 14;
 const MAP: u8 = 15;
 const RESERVE: u8 = 16;
+const EDIT: u8 = 17;
+const RENAME: u8 = 18;
+const FLUSH_DATABASE: u8 = 19;

@@ -13,6 +13,7 @@
 //!             and from version 8 on, 3 for a rewritten one
 //! 14 Cancel   from version 7 on: limits
 //! 15 Remember from version 7 on: holders
+//! 16 FlushDatabase from version 8 on: version, database u8
 //!
 //! map, value, holders  len u32, bytes
 //! ```
@@ -20,7 +21,9 @@
 use super::command::{decode_expiry, decode_key, encode_expiry, encode_key};
 use crate::codec::{Cursor, Put};
 use crate::eviction::Segment;
-use crate::{CasUnique, ItemCopy, JoinAs, MapCommand, MapVersion, Marks, MoveLimits, Slice};
+use crate::{
+    CasUnique, Database, ItemCopy, JoinAs, MapCommand, MapVersion, Marks, MoveLimits, Slice,
+};
 
 pub(super) fn encode(command: &MapCommand<'_>, body: &mut Vec<u8>) {
     match *command {
@@ -59,6 +62,10 @@ pub(super) fn encode(command: &MapCommand<'_>, body: &mut Vec<u8>) {
             version.encode(tagged(10, body));
             body.put_u64(after_ms);
         }
+        MapCommand::FlushDatabase { version, database } => {
+            version.encode(tagged(16, body));
+            body.push(database.number());
+        }
         MapCommand::Promise { generation } => tagged(11, body).put_u64(generation),
         MapCommand::Resume { map } => tagged(12, body).put_sized(map),
         MapCommand::Cancel(limits) => limits.encode(tagged(14, body)),
@@ -66,7 +73,7 @@ pub(super) fn encode(command: &MapCommand<'_>, body: &mut Vec<u8>) {
     }
 }
 
-pub(super) fn tagged(tag: u8, body: &mut Vec<u8>) -> &mut Vec<u8> {
+pub(crate) fn tagged(tag: u8, body: &mut Vec<u8>) -> &mut Vec<u8> {
     body.push(tag);
     body
 }
@@ -108,6 +115,10 @@ pub(super) fn decode<'a>(cursor: &mut Cursor<'a>) -> Option<MapCommand<'a>> {
         12 => MapCommand::Resume { map: cursor.sized()? },
         14 => MapCommand::Cancel(MoveLimits::decode(cursor)?),
         15 => MapCommand::Remember { holders: cursor.sized()? },
+        16 => MapCommand::FlushDatabase {
+            version: MapVersion::decode(cursor)?,
+            database: Database::new(cursor.u8()?)?,
+        },
         _ => return None,
     })
 }

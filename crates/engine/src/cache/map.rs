@@ -12,8 +12,8 @@ use crate::hash::hash;
 use crate::item::{Data, Deadline};
 use crate::store::Version;
 use crate::{
-    CasUnique, Holder, HolderId, ItemCopy, JoinAs, KeyMap, LANES, MapCommand, MapVersion, Outcome,
-    Share, Slice, UnixMillis,
+    CasUnique, Flush, Holder, HolderId, ItemCopy, JoinAs, KeyMap, LANES, MapCommand, MapVersion,
+    Outcome, Share, Slice, UnixMillis,
 };
 
 impl Cache {
@@ -49,7 +49,12 @@ impl Cache {
                 Some(self.set_share(opened(share)))
             }
             MapCommand::Pause { for_ms } => self.pause(share()?, for_ms),
-            MapCommand::Flush { version, after_ms } => self.flush(share()?, version, after_ms),
+            MapCommand::Flush { version, after_ms } => {
+                self.flush(share()?, version, Flush::All { after_ms })
+            }
+            MapCommand::FlushDatabase { version, database } => {
+                self.flush(share()?, version, Flush::Database(database))
+            }
             MapCommand::Promise { generation } => {
                 let share = share().filter(|share| share.promised < generation)?;
                 Some(self.set_share(Share { promised: generation, ..opened(share) }))
@@ -166,11 +171,14 @@ impl Cache {
         Some(Outcome::Number { value: step, cas: CasUnique(generation) })
     }
 
-    fn flush(&mut self, mut share: Share, version: MapVersion, after_ms: u64) -> Option<Outcome> {
+    fn flush(&mut self, mut share: Share, version: MapVersion, flush: Flush) -> Option<Outcome> {
         if share.map.version != version && !Canary::SliceSlipsPastFlush.is_planted() {
             return None;
         }
-        self.flush_all(after_ms, self.position);
+        match flush {
+            Flush::All { after_ms } => self.flush_all(after_ms, self.position),
+            Flush::Database(database) => self.flush_database(database),
+        }
         // The newest pause ends, so that later flushes do not prolong one whose endpoint has died.
         share.pauses.pop();
         Some(self.set_share(opened(share)))

@@ -81,13 +81,22 @@ impl<B: Backend> Connection<'_, '_, B> {
     /// Reads into the free part of the input buffer, so that `deadline` learns when requests arrive.
     pub(super) fn read_ahead(&mut self, cx: &mut Context<'_>) {
         while !self.is_ending() && !self.hands_over && self.input.len() < READ_LEN / 2 {
-            match self.poll_fill(cx, 0) {
-                Poll::Ready(Ok(len)) => self.session.deadlines.note_read_ahead(len),
-                // The requests that were read are executed, as after an orderly close.
-                Poll::Ready(Err(_)) => self.input_ended = true,
-                Poll::Pending => return self.note_drained(),
+            if !self.read_early(cx) {
+                return;
             }
         }
+    }
+
+    /// Reads once while an earlier request waits. False if nothing has arrived.
+    pub(super) fn read_early(&mut self, cx: &mut Context<'_>) -> bool {
+        let read = self.poll_fill(cx, 0);
+        match read {
+            Poll::Ready(Ok(len)) => self.session.deadlines.note_read_ahead(len),
+            // The requests that were read are executed, as after an orderly close.
+            Poll::Ready(Err(_)) => self.input_ended = true,
+            Poll::Pending => self.note_drained(),
+        }
+        read.is_ready()
     }
 
     fn note_drained(&mut self) {

@@ -62,7 +62,7 @@ impl<B: Backend> Session<B> {
     }
 
     /// Makes the request at the front wait until an agent has asked its clusters for their figures.
-    fn with_fresh_stats(&mut self) -> Result<(), Need> {
+    pub(super) fn with_fresh_stats(&mut self) -> Result<(), Need> {
         let is_fresh = !B::IS_AGENT || matches!(self.passed.take(), Some(WaitResult::Stats));
         if is_fresh { Ok(()) } else { Err(Need::Stats) }
     }

@@ -15,11 +15,23 @@ use crate::options::Auth;
 impl<B: Backend> Session<B> {
     /// The `set` of `-Y`, or Redis's `AUTH`.
     pub(super) fn authenticate(&mut self, user: &[u8], password: &[u8], reply_to: ReplyTo) {
-        if self.check_password(user, password) {
+        let is_admitted = match reply_to {
+            ReplyTo::Resp(_) => self.admits_resp(user, password),
+            ReplyTo::Binary(_) | ReplyTo::Meta(_) | ReplyTo::Text(_) => {
+                self.check_password(user, password)
+            }
+        };
+        if is_admitted {
             reply_to.stored(0, self.output.bytes());
         } else {
             reply_to.error(ProtocolError::AuthFailed, self.output.bytes());
         }
+    }
+
+    /// As [`Session::check_password`]. A Redis without users admits `default` with any password.
+    pub(super) fn admits_resp(&mut self, user: &[u8], password: &[u8]) -> bool {
+        matches!(self.context.shared.options.auth, Auth::None) && user == b"default"
+            || self.check_password(user, password)
     }
 
     /// Executes SASL AUTH. A client that sends no credentials here is asked to continue with SASL

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::task::{Context, Poll};
 
-use engine::{Backend, Listed, Listing, Page, Scope, Unavailable, UnixMillis, item_len};
+use engine::{Backend, Lanes, Listed, Listing, Page, Scope, Unavailable, UnixMillis, item_len};
 use futures_util::StreamExt;
 use protocol::{Compat, DumpClasses, DumpForm, DumpedItem, ProtocolError, ReplyTo};
 
@@ -81,7 +81,7 @@ impl<B: Backend> Session<B> {
         reply_to: ReplyTo,
         line_len: usize,
     ) -> Result<(), Need> {
-        let listing = has_items.then(|| self.backend.list(Scope::Items));
+        let listing = has_items.then(|| self.backend.list(Scope::Items(Lanes::ALL)));
         self.dump = Some(Box::new(Dump { listing, form, reply_to, line_len }));
         self.passed = None;
         Err(Need::Flush)
@@ -93,6 +93,7 @@ impl<B: Backend> Session<B> {
         cx: &mut Context<'_>,
     ) -> Poll<Result<Option<Page>, Unavailable>> {
         let listing = self.dump.as_mut().and_then(|dump| dump.listing.as_mut());
+        let listing = listing.or(self.progress.listing());
         listing.map_or(Poll::Ready(None), |it| it.poll_next_unpin(cx)).map(Option::transpose)
     }
 

@@ -1,12 +1,12 @@
 //! Requests of several keys, which may have to stop half-way.
 
-use engine::{Backend, Command, Expiry, KEY_LEN_MAX, Missing, UnixMillis, Wanted};
-use protocol::{Admin, Keys, ReplyTo, Request};
+use engine::{Backend, Command, Database, Expiry, KEY_LEN_MAX, Missing, UnixMillis, Wanted};
+use protocol::{Admin, Keys, ReplyTo, Request, RespRequest};
 
 use super::{Halt, Need, PartialRequest, Session, resp};
 use crate::clock::wall_clock;
 use crate::lower;
-use crate::pending::PendingReply;
+use crate::pending::{PendingReply, WRONG_TYPE, is_wrong_type};
 use crate::prefixes::PrefixEvent;
 
 impl<B: Backend> Session<B> {
@@ -62,6 +62,9 @@ impl<B: Backend> Session<B> {
                 Err(unknown) => {
                     halt = Some(unknown);
                     break;
+                }
+                Ok(Ok((item, _))) if is_wrong_type(&item, reply_to) => {
+                    reply_to.error(WRONG_TYPE, self.output.bytes());
                 }
                 Ok(Ok((item, _))) => {
                     let value_len = item.value().len();
@@ -132,7 +135,10 @@ impl<B: Backend> Session<B> {
             wanted.extend(Keys::resume(line, rest_len).take(WANTED_MAX).map(used));
             rest = behind;
         }
-        let (mut parser, mut done_count) = (self.parser.clone(), self.progress.done_count);
+        if let resp::Progress::Keys(command) = &self.progress {
+            rest = command.add_wanted(input, WANTED_MAX, &mut wanted);
+        }
+        let mut parser = self.parser.clone();
         while wanted.len() < WANTED_MAX
             && let Ok(Some(parsed)) = parser.parse(rest, &self.limits)
         {
@@ -145,8 +151,9 @@ impl<B: Backend> Session<B> {
             if let Request::Get { keys } = request {
                 wanted.extend(keys.take(WANTED_MAX).map(used));
             } else if let Request::Resp(request) = request {
-                let skipped_count = std::mem::take(&mut done_count);
-                if !resp::add_wanted(request, skipped_count, WANTED_MAX, &mut wanted) {
+                // A rename reads its keys in an order that no earlier fetch may disturb.
+                let is_late = matches!(request, RespRequest::Rename { .. }) && !wanted.is_empty();
+                if is_late || !self.add_wanted(request, WANTED_MAX, &mut wanted) {
                     break;
                 }
             } else if let Some(one) = wanted_by(&request) {
@@ -156,7 +163,26 @@ impl<B: Backend> Session<B> {
             }
             rest = rest.get(parsed.consumed..).unwrap_or_default();
         }
+        if self.database != Database::FIRST {
+            wanted.iter_mut().for_each(|it| it.key = self.database.join(&it.key).into());
+        }
         wanted
+    }
+
+    /// Counts the read of one key, which has found a value of some length or none.
+    pub(super) fn count_read(&self, key: &[u8], found: Result<usize, Missing>) {
+        let counters = &self.context.counters;
+        counters.cmd_get.add(1);
+        match found {
+            Ok(value_len) => {
+                counters.get_hits.add(1);
+                self.note_hit(key, value_len);
+            }
+            Err(why) => {
+                counters.get_misses.add(1);
+                self.note_miss(key, why);
+            }
+        }
     }
 
     pub(super) fn count_prefix(&self, key: &[u8], asked: PrefixEvent) {

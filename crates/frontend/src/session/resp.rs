@@ -1,85 +1,170 @@
 //! The Redis commands that memcached does not have; the others arrive as memcached's requests.
 //!
-//! A command that takes several steps stays at the front of the input, and is parsed again after
-//! each wait. Its reply begins only when its last step is done, so that an error can replace it.
+//! A command that takes several steps stays at the front of the input, and goes on after each wait.
+//! Its reply begins only when its last step is done, so that an error can replace it.
 
-use engine::{Backend, CasUnique, Command, Delete, Expiry, Item, MetaGet, UnixMillis, Wanted};
-use protocol::{Arguments, ProtocolError, ReplyTo, RespError, RespReply, RespRequest, RespVersion};
+mod edit;
+mod info;
+mod many_keys;
+mod rename;
+mod scan;
 
+use engine::{Backend, Command, Expiry, MetaGet, Outcome, StepError, UnixMillis, Wanted, is_hash};
+use protocol::{ProtocolError, ReplyTo, RespError, RespName, RespReply, RespRequest, RespVersion};
+
+pub(super) use self::edit::Transaction;
+pub(super) use self::many_keys::ManyKeys;
+use self::many_keys::Verb;
 use super::{Halt, Need, Session};
-use crate::budget::{ALWAYS_LEN, ValueCharge};
-use crate::output::NO_ROOM;
-use crate::pending::{Deletions, Failure, Kind, PendingReply, unavailable};
-use crate::prefixes::PrefixEvent;
+use crate::pending::{Kind, PendingReply};
 
 /// The steps that the command at the front of the input has taken.
-#[derive(Debug, Default)]
-pub(super) struct Progress {
-    /// The keys that have been read or proposed.
-    pub(super) done_count: usize,
-    /// The keys of an `EXISTS` that were found.
-    found_count: u32,
-    /// The items of an `MGET`, one for each key that has been read.
-    items: Vec<Option<(Item, ValueCharge)>>,
-    /// Bytes of the values in `items`.
-    items_len: usize,
-    /// The cas unique of the item that a compare-and-delete has found equal.
-    equal: Option<CasUnique>,
+#[derive(Default)]
+pub(super) enum Progress {
+    #[default]
+    None,
+    /// A compare-and-delete has found the item with this cas unique equal.
+    Equal(engine::CasUnique),
+    Flushing(scan::Flushing),
+    Keys(Box<ManyKeys>),
+    Renaming(Box<rename::Renaming>),
+    Scanning(Box<scan::Scanning>),
 }
 
 impl<B: Backend> Session<B> {
+    /// Executes `request`, which stands in `bytes`.
     pub(super) fn execute_resp(
         &mut self,
         request: RespRequest<'_>,
-        reply_to: ReplyTo,
-        len: usize,
+        reply: RespReply,
+        bytes: &[u8],
     ) -> Result<(), Need> {
-        let ReplyTo::Resp(reply) = reply_to else { unreachable!("only RESP has this request") };
+        let len = bytes.len();
         let done = match request {
-            RespRequest::DeleteAll(keys) => self.delete_all(keys, reply),
+            RespRequest::Edit(edit) => self.edit(edit, reply, bytes),
+            RespRequest::Persist(key) => return self.persist(key, ReplyTo::Resp(reply)),
+            RespRequest::DeleteAll(keys) => self.begin_keys(Verb::Delete, keys, reply, bytes),
+            RespRequest::Exists(keys) => self.begin_keys(Verb::Count, keys, reply, bytes),
+            RespRequest::GetAll(keys) => self.begin_keys(Verb::Get, keys, reply, bytes),
             RespRequest::DeleteIfEqual { key, value } => {
                 self.delete_if_equal(key, value, reply, len)
             }
-            RespRequest::Exists(keys) => self.count_existing(keys, reply, len),
-            RespRequest::GetAll(keys) => self.get_all(keys, reply, len),
             RespRequest::Ttl { key, unit_ms } => self.ttl(key, unit_ms, reply, len),
-            RespRequest::Persist(key) => return self.persist(key, reply_to),
-            RespRequest::Hello { version, login } => return self.hello(version, login, reply),
-            RespRequest::Echo(message) => {
-                return self.in_order().map(|()| reply.bulk(message, self.output.bytes()));
-            }
-            RespRequest::Info => return self.in_order().map(|()| reply.info(self.output.bytes())),
-            RespRequest::Ping => return self.in_order().map(|()| reply.pong(self.output.bytes())),
+            RespRequest::Rename { key, to } => self.rename(key, to, reply, len),
+            RespRequest::Scan(scan) => self.scan(scan, reply),
+            RespRequest::FlushDatabase => self.flush_database(reply),
+            RespRequest::Info(sections) => self.info(sections, reply),
+            RespRequest::Discard
+            | RespRequest::Echo(_)
+            | RespRequest::Exec
+            | RespRequest::Hello { .. }
+            | RespRequest::Multi
+            | RespRequest::Ping
+            | RespRequest::ScriptsExist(_)
+            | RespRequest::Select(_) => self.answer_at_once(request, reply),
         };
-        self.end_read(done, reply_to)?;
+        self.end_command(done, reply, bytes)
+    }
+
+    /// Replies with an error if the command in `bytes` has failed, or passes on its need.
+    pub(super) fn end_command(
+        &mut self,
+        done: Result<(), Halt>,
+        reply: RespReply,
+        bytes: &[u8],
+    ) -> Result<(), Need> {
+        match done {
+            Err(Halt::Need(need)) => return Err(need),
+            Err(Halt::Refused(error)) => {
+                self.in_order()?;
+                self.note_refused(RespName::of_command(bytes), error);
+            }
+            Err(Halt::Unavailable(error)) => self.note_failed(RespName::of_command(bytes), error),
+            Ok(()) | Err(Halt::Failed(_)) => {}
+        }
+        if done.is_err() {
+            self.backend.forget();
+        }
+        self.end_read(done, ReplyTo::Resp(reply))?;
         self.end_steps();
         Ok(())
     }
 
     /// Forgets the steps of the command at the front.
     pub(super) fn end_steps(&mut self) {
-        (self.progress, self.pending.deletions) = Default::default();
+        (self.progress, self.pending.deletions, self.pending.step) = Default::default();
+        self.output.account.hold(self.transaction.as_deref().map_or(0, Transaction::held));
         self.deadlines.end_steps();
     }
 
-    fn hello(
-        &mut self,
-        version: RespVersion,
-        login: Option<(&[u8], &[u8])>,
-        reply: RespReply,
-    ) -> Result<(), Need> {
+    /// Counts and logs a refusal, because many applications hide it from their operators.
+    pub(super) fn note_refused(&mut self, name: RespName, error: RespError) {
+        if !matches!(error, RespError::Ignored | RespError::AuthRequired) {
+            self.transaction.iter_mut().for_each(|transaction| transaction.abort());
+            let why = || error.to_string();
+            self.context.shared.refused_commands.note(name, self.socket.address(), why);
+        }
+    }
+
+    pub(super) fn note_failed(&self, name: RespName, error: engine::Unavailable) {
+        if let engine::Unavailable::TooNew(why) = error {
+            self.context.shared.refused_commands.note(name, self.socket.address(), || why.into());
+        }
+    }
+
+    /// The outcome of one step of the command at the front, which calls this until there is one.
+    fn outcome_of(&mut self, command: &Command<'_>) -> Result<Outcome, Halt> {
         self.in_order()?;
-        let error = if login.is_some_and(|(user, password)| !self.check_password(user, password)) {
+        if let Some(result) = self.pending.step.take() {
+            return result.map_err(Halt::Unavailable);
+        }
+        let since = self.check_age().map_err(Halt::Failed)?;
+        self.propose_at_age(command, since, || PendingReply::Step)?;
+        Err(Need::AllAnswers.into())
+    }
+
+    /// The commands about the connection.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "`execute_resp` has the others")]
+    fn answer_at_once(&mut self, request: RespRequest<'_>, reply: RespReply) -> Result<(), Halt> {
+        self.in_order()?;
+        let out = self.output.bytes();
+        match request {
+            RespRequest::Echo(message) => reply.bulk(message, out),
+            RespRequest::Hello { version, login } => self.hello(version, login, reply),
+            RespRequest::Multi => {
+                self.transaction = Some(Box::default());
+                reply.status(b"OK", out);
+            }
+            // A proxy then prefers another endpoint.
+            RespRequest::Ping if !self.backend.accepting() => {
+                reply.refuse(RespError::Isolated, out)
+            }
+            RespRequest::Ping => reply.status(b"PONG", out),
+            RespRequest::ScriptsExist(digests) => {
+                reply.array(digests.len(), out);
+                digests.for_each(|it| reply.integer(RespRequest::knows_script(it).into(), out));
+            }
+            RespRequest::Select(database) => {
+                self.database = database;
+                self.parser.set_database(database);
+                reply.status(b"OK", out);
+            }
+            _ => reply.refuse(RespError::NoTransaction, out),
+        }
+        Ok(())
+    }
+
+    fn hello(&mut self, version: RespVersion, login: Option<(&[u8], &[u8])>, reply: RespReply) {
+        let error = if login.is_some_and(|(user, password)| !self.admits_resp(user, password)) {
             ProtocolError::AuthFailed
         } else if self.parser.awaits_authentication() {
             ProtocolError::Resp(RespError::AuthRequired)
         } else {
             self.parser.set_resp_version(version);
-            RespReply { version, ..reply }.hello(self.socket.fd().into(), self.output.bytes());
-            return Ok(());
+            return RespReply { version, ..reply }
+                .hello(self.socket.fd().into(), self.output.bytes());
         };
         ReplyTo::Resp(reply).error(error, self.output.bytes());
-        Ok(())
     }
 
     /// Only the outcome of an `mg` tells whether the item had a deadline.
@@ -103,70 +188,6 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    fn count_existing(
-        &mut self,
-        keys: Arguments<'_>,
-        reply: RespReply,
-        len: usize,
-    ) -> Result<(), Halt> {
-        let at = self.read_at(len)?;
-        for key in keys.skip(self.progress.done_count) {
-            self.progress.found_count += u32::from(self.find(key, at, false)?.is_ok());
-            self.progress.done_count += 1;
-        }
-        reply.integer(self.progress.found_count.into(), self.output.bytes());
-        Ok(())
-    }
-
-    fn get_all(&mut self, keys: Arguments<'_>, reply: RespReply, len: usize) -> Result<(), Halt> {
-        let (at, reply_to) = (self.read_at(len)?, ReplyTo::Resp(reply));
-        for key in keys.skip(self.progress.done_count) {
-            let found = self.find(key, at, true)?.map(|(item, _)| item);
-            let value_len = found.as_ref().map_or(0, |item| item.value().len());
-            self.progress.items_len += value_len;
-            // Waiting for memory could last for ever, because this command holds some.
-            if ALWAYS_LEN < self.progress.items_len && !self.output.account.has_room(value_len) {
-                self.backend.forget();
-                self.fail(Failure { text: NO_ROOM, is_uncertain: false }, reply);
-                return Ok(());
-            }
-            let counters = &self.context.counters;
-            counters.cmd_get.add(1);
-            match found {
-                Ok(_) => {
-                    counters.get_hits.add(1);
-                    self.note_hit(key, value_len);
-                }
-                Err(why) => {
-                    counters.get_misses.add(1);
-                    self.note_miss(key, why);
-                }
-            }
-            let charged = found.ok().map(|item| (item.clone(), self.output.account.keep(&item)));
-            self.progress.items.push(charged);
-            self.progress.done_count += 1;
-        }
-        reply.array(keys.len(), self.output.bytes());
-        for (key, found) in keys.zip(std::mem::take(&mut self.progress.items)) {
-            match found {
-                Some((item, _charge)) => self.output.hit(reply_to, key, item),
-                None => reply_to.miss(key, self.output.bytes()),
-            }
-        }
-        Ok(())
-    }
-
-    /// Deletes the keys one by one, up to the first failure.
-    fn delete_all(&mut self, keys: Arguments<'_>, reply: RespReply) -> Result<(), Halt> {
-        for key in keys.skip(self.progress.done_count) {
-            if self.pending.deletions.failure.is_some() {
-                break;
-            }
-            self.propose_deletion(key, None)?;
-        }
-        self.answer_deletions(reply)
-    }
-
     /// Reads the item, and deletes it on the condition that its cas unique is still the same. If
     /// not, begins again, because the new value may be equal too.
     fn delete_if_equal(
@@ -178,83 +199,68 @@ impl<B: Backend> Session<B> {
     ) -> Result<(), Halt> {
         self.in_order()?;
         self.deadlines.begin_steps();
-        if std::mem::take(&mut self.pending.deletions.is_outdated) {
-            self.progress = Progress::default();
-        }
-        if self.progress.equal.is_none() {
-            let at = self.read_at(len)?;
-            let equal = self.find(key, at, false)?.ok().filter(|(item, _)| item.value() == value);
-            self.progress.equal = equal.map(|(item, _)| item.cas_unique());
-        }
-        if self.progress.equal.is_some() && self.progress.done_count == 0 {
-            self.propose_deletion(key, self.progress.equal)?;
-        }
-        self.answer_deletions(reply)
-    }
-
-    fn propose_deletion(&mut self, key: &[u8], cas: Option<CasUnique>) -> Result<(), Need> {
-        if self.pending.is_full() {
-            return Err(Need::AnAnswer);
-        }
-        match self.check_age() {
-            Ok(since) => {
-                let command = Command::Delete(Delete { key, cas, ..Delete::default() });
-                self.propose_at_age(&command, since, || PendingReply::Deletion)?;
-                self.count_prefix(key, PrefixEvent::Delete);
+        let is_deleted = loop {
+            if let Progress::Equal(cas) = self.progress {
+                let outcome = self.outcome_of(&delete(key, Some(cas)))?;
+                if outcome != Outcome::Exists {
+                    crate::pending::count(Kind::Delete, &outcome, &self.context.counters);
+                    self.count_prefix(key, crate::prefixes::PrefixEvent::Delete);
+                    break outcome == Outcome::Deleted;
+                }
+                self.progress = Progress::None;
             }
-            Err(failure) => self.pending.deletions.fail(failure),
-        }
-        self.progress.done_count += 1;
-        Ok(())
-    }
-
-    fn answer_deletions(&mut self, reply: RespReply) -> Result<(), Halt> {
-        self.in_order()?;
-        let Deletions { deleted_count, failure, .. } = self.pending.deletions;
-        let Some(failure) = failure else {
-            reply.integer(deleted_count.into(), self.output.bytes());
-            return Ok(());
+            let at = self.read_at(len)?;
+            match self.find(key, at, false)? {
+                Ok((item, _)) if is_hash(item.flags(), item.value()) => {
+                    reply.refuse(RespError::Failed(StepError::WrongType), self.output.bytes());
+                    return Ok(());
+                }
+                Ok((item, _)) if item.value() == value => {
+                    self.progress = Progress::Equal(item.cas_unique());
+                }
+                Ok(_) | Err(_) => break false,
+            }
         };
-        self.backend.forget();
-        self.fail(if deleted_count == 0 { failure } else { PARTLY_DELETED }, reply);
+        reply.integer(is_deleted.into(), self.output.bytes());
         Ok(())
     }
 
-    fn fail(&mut self, failure: Failure, reply: RespReply) {
-        unavailable(failure, ReplyTo::Resp(reply), &mut self.output, &self.context.counters);
+    /// Adds up to `count_max` keys that `request` reads. Returns whether the reads of the next
+    /// request may be fetched together with them.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "no other command reads an item")]
+    pub(super) fn add_wanted(
+        &self,
+        request: RespRequest<'_>,
+        count_max: usize,
+        wanted: &mut Vec<Wanted>,
+    ) -> bool {
+        let mut add = |key: &[u8], is_use| wanted.push(Wanted { key: key.into(), is_use });
+        match request {
+            RespRequest::Exists(keys) => keys.take(count_max).for_each(|key| add(key, false)),
+            RespRequest::GetAll(keys) => keys.take(count_max).for_each(|key| add(key, true)),
+            RespRequest::Ttl { key, .. } => add(key, false),
+            RespRequest::Edit(edit) => {
+                return edit::key_to_read(edit).map(|key| add(key, true)).is_some();
+            }
+            RespRequest::DeleteIfEqual { key, .. } => {
+                add(key, false);
+                return false;
+            }
+            RespRequest::Rename { key, to } => {
+                add(self.key_to_read_for_rename(key, to), false);
+                return false;
+            }
+            _ => return false,
+        }
+        true
     }
 }
 
-/// Adds up to `count_max` keys that `request` reads behind its first `done_count`. Returns whether
-/// the reads of the next request may be fetched together with them.
-pub(super) fn add_wanted(
-    request: RespRequest<'_>,
-    done_count: usize,
-    count_max: usize,
-    wanted: &mut Vec<Wanted>,
-) -> bool {
-    let is_use = matches!(request, RespRequest::GetAll(_));
-    let one = |key: &[u8]| Wanted { key: key.into(), is_use };
-    match request {
-        RespRequest::Exists(keys) | RespRequest::GetAll(keys) => {
-            wanted.extend(keys.skip(done_count).take(count_max).map(one));
-        }
-        RespRequest::DeleteIfEqual { key, .. } | RespRequest::Ttl { key, .. } => {
-            wanted.push(one(key));
-        }
-        RespRequest::DeleteAll(_)
-        | RespRequest::Echo(_)
-        | RespRequest::Hello { .. }
-        | RespRequest::Info
-        | RespRequest::Persist(_)
-        | RespRequest::Ping => {}
-    }
-    matches!(request, RespRequest::Exists(_) | RespRequest::GetAll(_) | RespRequest::Ttl { .. })
+fn delete(key: &[u8], cas: Option<engine::CasUnique>) -> Command<'_> {
+    Command::Delete(engine::Delete { key, cas, ..engine::Delete::default() })
 }
 
 /// The reply of `TTL` for an item that never expires.
 const NO_DEADLINE: i64 = -1;
 /// The reply of `TTL` for a missing item.
 const NO_ITEM: i64 = -2;
-const PARTLY_DELETED: Failure =
-    Failure { text: "only some of the keys were deleted", is_uncertain: true };

@@ -24,7 +24,7 @@ fn looked_up_len(fixture: &Fixture) -> usize {
 }
 
 /// Method: ask for far more than may be held, never read, and see how much was looked up.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_client_that_never_reads_is_not_served_without_end() {
     for (lease, request) in [
         (true, String::from("get k\r\n")),
@@ -33,11 +33,9 @@ async fn a_client_that_never_reads_is_not_served_without_end() {
     ] {
         let fixture = fixture_with_value(lease).await;
         let mut client = fixture.connect(1024);
-        let asked = tokio::time::timeout(Duration::from_secs(1), async {
-            for _ in 0..10_000 {
-                client.write_all(request.as_bytes()).await.unwrap();
-            }
-        });
+        let requests = request.repeat((33 << 20) / request.len());
+        let sending = client.write_all(requests.as_bytes());
+        let asked = tokio::time::timeout(Duration::from_secs(1), sending);
         assert!(asked.await.is_err(), "all of it was taken");
         let held = looked_up_len(&fixture);
         assert!(OUTPUT_LEN_MAX < held, "{held} bytes: stopped for another reason");

@@ -18,7 +18,10 @@ fn encode(commands: &str) -> Vec<u8> {
 
 impl Fixture {
     fn connect_resp(&self, width: usize) -> DuplexStream {
-        self.connect_as(ClientState { login: None, resp: Some(RespVersion::Two) }, width)
+        self.connect_as(
+            ClientState { resp: Some(RespVersion::Two), ..ClientState::default() },
+            width,
+        )
     }
 
     /// The replies to `commands`, with a space for each line end.
@@ -83,20 +86,43 @@ async fn a_refused_command_changes_nothing() {
     fixture.ask("SET k old").await;
     let [large, huge] = [(1 << 20) - 10, 2 << 20].map(|len| "v".repeat(len));
     let commands = format!(
-        "SET k {large}; SET k {huge} EX 5; MULTI; DEL k; EXEC; DEL k {}; SELECT 1; FLUSHDB",
+        "SET k {large}; SET k {huge} EX 5; MULTI; DEL k; DEL j; EXEC; DEL k {}; SELECT 16; FLUSHDB",
         "k".repeat(251)
     );
     let replies = exchange(fixture.connect_resp(1 << 16), &encode(&commands)).await;
     let prefixes: Vec<_> = replies.lines().filter_map(|line| line.split(' ').next()).collect();
     let (limit, no) = ("-LIMIT", "-UNSUPPORTED");
-    assert_eq!(prefixes, [limit, limit, no, no, "-EXECABORT", limit, no]);
+    assert_eq!(prefixes, [limit, limit, "+OK", "+QUEUED", no, "-EXECABORT", limit, no]);
     assert_eq!((fixture.ask("GET k").await.as_str(), fixture.node.proposed_count()), ("$3 old", 1));
+    let counts = [("del", 2), ("select", 1), ("set", 2)].map(|(name, it)| (name.to_owned(), it));
+    assert_eq!(fixture.shared.refused_commands.counts(), counts.into());
 }
 
 #[tokio::test]
 async fn no_failure_looks_like_a_miss() {
-    let reads = ["GET k", "MGET k j", "EXISTS k", "TTL k", "DELIFEQ k v"];
-    let writes = ["SET k v NX", "DEL k", "DEL k j", "EXPIRE k 5", "GETEX k EX 5", "PERSIST k"];
+    let reads = [
+        "GET k",
+        "MGET k j",
+        "EXISTS k",
+        "TTL k",
+        "DELIFEQ k v",
+        "HGETALL k",
+        "RENAME k j",
+        "SCAN 0",
+        "KEYS *",
+        "DBSIZE",
+    ];
+    let writes = [
+        "SET k v NX",
+        "DEL k",
+        "DEL k j",
+        "EXPIRE k 5",
+        "GETEX k EX 5",
+        "PERSIST k",
+        "INCR k",
+        "HSET k f v",
+        "FLUSHDB",
+    ];
     let fixture = Fixture::new();
     fixture.node.set_lease(false);
     fixture.node.set_unavailable(Some(Unavailable::NoQuorum));
@@ -191,6 +217,88 @@ async fn the_passwords_of_either_memcached_dialect_are_required() {
 #[tokio::test]
 async fn flushing_can_be_forbidden() {
     let options = FrontendConfig { flush_all_refused: true, ..Default::default() };
-    let replies = Fixture::with_options(options).ask("SET k v; FLUSHALL; EXISTS k").await;
-    assert_eq!(replies, "+OK -NOPERM -F forbids flushing :1");
+    let replies = Fixture::with_options(options).ask("SET k v; FLUSHALL; FLUSHDB; EXISTS k").await;
+    assert_eq!(replies, "+OK -NOPERM -F forbids flushing -NOPERM -F forbids flushing :1");
+}
+
+#[tokio::test]
+async fn without_users_the_default_user_has_any_password() {
+    let replies = Fixture::new().ask("AUTH x; AUTH shop x; HELLO 3 AUTH default x").await;
+    assert!(replies.starts_with("+OK -WRONGPASS invalid user or password %7"), "{replies}");
+}
+
+#[tokio::test]
+async fn memcached_clients_copy_a_hash_and_cannot_damage_it() {
+    let fixture = Fixture::new();
+    fixture.ask("HSET h f v").await;
+    let changes = b"append h 0 0 1\r\nx\r\nms h 1 MP\r\nx\r\nincr h 1\r\n";
+    let replies = fixture.talk(64, changes).await;
+    assert!(replies.starts_with("NOT_STORED\r\nNS\r\nCLIENT_ERROR"), "{replies}");
+    let value = "RCH1\x01\0\0\0f\x01\0\0\0v";
+    let (read, flags) = (fixture.talk(64, b"get h\r\n").await, engine::HASH_FLAGS);
+    assert_eq!(read, format!("VALUE h {flags} 14\r\n{value}\r\nEND\r\n"));
+    let sets = format!("set copy {flags} 0 14\r\n{value}\r\nset text {flags} 0 4\r\nRCH1\r\n");
+    fixture.talk(64, sets.as_bytes()).await;
+    assert_eq!(fixture.ask("HGETALL copy; GET text").await, "*2 $1 f $1 v $4 RCH1");
+}
+
+/// Method: the digests are those of the libraries, and the replies those of their scripts on Redis.
+#[tokio::test]
+async fn known_scripts_have_the_effects_of_their_texts() {
+    let scripts = [
+        ("take", "eb0c00d98f6f33b4262419a509002884540f30be"),
+        ("prolong", "5a22d7e8431313862816d4416b5e46dd70fc340d"),
+        ("release", "9470c810040e272ee6c579d8d4331aaf6332a7b1"),
+        ("refresh", "a7aba3bc5d6e99b3003da8b9d80a63b9f4092ecf"),
+        ("add", "a08c9c69b7c07ae2485190873b90d128a23e502d"),
+        ("flask", "628bd136a573a06b346879695681af12ccef300f"),
+        ("consume", "a1de965f42e177aa339706bd580f049065eca79a"),
+        ("hit4", "3f424a504987d231baa2e19159bb5def8ad32f87"),
+        ("hit6", "895b92e1712734e1b464999be23953485475357b"),
+        ("hits", "6aeb97ed6086dcdeafdc6fda3999a0d0e38ec96a"),
+        ("entry", "3915ee22fda531a1d5661f2523d0443fd35ff0a4"),
+    ];
+    for (commands, want) in [
+        ("take ab1 2 50; take cd 2 60; take ab2 2 70; GET k; PTTL k", "+OK $-1 +OK $3 ab2 :70"),
+        ("SET k a; prolong b 5; prolong a 5; refresh b 6; refresh a 6", "+OK $-1 +OK :0 :1"),
+        ("SET k a; release b; release a; release a", "+OK $-1 +OK $-1"),
+        ("add a 9; add b 8; GET k; TTL k", "+OK $-1 $1 a :9"),
+        ("flask 9 2; flask 60 2; TTL k", ":2 :4 :9"),
+        ("consume 2 9; consume 3 60", "*2 :2 :9000 *2 :5 :9000"),
+        ("SET k 7; hit4 0 50; hit4 0 60; hit4 1 70", "+OK *2 :8 :50 *2 :9 :50 *2 :10 :70"),
+        ("hits; SET k 7; hit6 50; hit6 60; hits", "*2 $-1 :-2 +OK *2 :1 :50 *2 :2 :50 *2 $1 2 :50"),
+        ("entry 1 2 -1 a; TTL k; entry 1 2 9 b; TTL k; HGET k data", ":1 :-1 :1 :9 $1 b"),
+    ] {
+        let call = |text: String, (name, digest): &(&str, &str)| {
+            text.replace(&format!(" {name}"), &format!(" EVALSHA {digest} 1 k"))
+        };
+        let commands = scripts.iter().fold(format!(" {commands}"), call);
+        assert_eq!(Fixture::new().ask(&commands).await, want, "{commands}");
+    }
+}
+
+/// Method: the client reads nothing until it has sent all, through a pipe that holds little.
+#[tokio::test(start_paused = true)]
+async fn a_pipeline_that_is_sent_before_the_first_read_is_served_up_to_a_limit() {
+    let value = "v".repeat(4000);
+    let resp = encode(&format!("SET k {value}; GET k"));
+    let text = format!("set k 0 0 4000\r\n{value}\r\nget k\r\n").into_bytes();
+    for (pair, stored, error) in
+        [(resp, "+OK", "-LIMIT pipeline too"), (text, "STORED", "SERVER_ERROR pipeline too")]
+    {
+        for (count, is_served) in [(2500, true), (10_000, false)] {
+            let fixture = Fixture::new();
+            let is_resp = stored == "+OK";
+            let mut client =
+                if is_resp { fixture.connect_resp(1 << 16) } else { fixture.connect(1 << 16) };
+            client.write_all(&pair.repeat(count)).await.unwrap();
+            client.shutdown().await.unwrap();
+            let mut replies = String::new();
+            client.read_to_string(&mut replies).await.unwrap();
+            let stored_count = replies.lines().filter(|line| *line == stored).count();
+            assert_eq!(stored_count as u64, fixture.node.proposed_count(), "{stored} {count}");
+            assert_eq!(stored_count == count, is_served);
+            assert_eq!(replies.lines().last().unwrap().starts_with(error), !is_served);
+        }
+    }
 }

@@ -268,6 +268,7 @@ impl Closing<'_> {
                 Action::Differs { .. }
                 | Action::Put { when: When::Token(_), .. }
                 | Action::Extend { .. }
+                | Action::Edit { .. }
                 | Action::Impossible => return None,
             };
             numbers.min = numbers.min.min(number);
@@ -278,6 +279,7 @@ impl Closing<'_> {
                 Action::Count { by, up: true, .. } => numbers.up = numbers.up.checked_add(by)?,
                 Action::Count { by, .. } => numbers.down = numbers.down.checked_add(by)?,
                 Action::Put { when: When::Token(_), .. } if self.model.guesses() => return None,
+                Action::Edit { .. } => return None,
                 Action::Extend { piece, .. } => {
                     if texts || !self.model.values.never_counts(piece) {
                         return None;
@@ -376,6 +378,7 @@ fn is_read(action: &Action, state: &State) -> bool {
         | Action::Remove
         | Action::Renew { .. }
         | Action::Count { .. }
+        | Action::Edit { .. }
         | Action::Impossible => false,
     }
 }
@@ -392,6 +395,7 @@ fn overwrites_state(action: &Action) -> bool {
         | Action::Extend { .. }
         | Action::Renew { .. }
         | Action::Count { .. }
+        | Action::Edit { .. }
         | Action::Impossible => false,
     }
 }

@@ -83,10 +83,7 @@ impl Store {
 
     /// Executes a request at time `now`, which must never decrease.
     pub(super) fn apply(&mut self, now: u64, key: &str, input: &Input, rng: &mut Rng) -> Output {
-        if rng.below(4) == 0 {
-            self.ahead_us = rng.below(self.slack_us + 1);
-        }
-        self.clock_us = self.clock_us.max(now + self.ahead_us);
+        self.advance(now, rng);
         let mut bug = self.bug.filter(|_| rng.below(6) == 0);
         let mut has = |one| bug.take_if(|bug| *bug == one).is_some();
 
@@ -147,6 +144,7 @@ impl Store {
             Input::Decr { by } => {
                 self.count(key, item, has(Bug::DoubledIncr), |old| old.saturating_sub(*by))
             }
+            Input::Edit(_) => unreachable!("no generated history has edits"),
             Input::Set { .. }
             | Input::Add { .. }
             | Input::Replace { .. }
@@ -154,6 +152,14 @@ impl Store {
             | Input::Prepend { .. }
             | Input::Cas { .. } => self.store(key, input, item, &mut has),
         }
+    }
+
+    /// Moves the clock to `now`, or ahead of it within the slack.
+    fn advance(&mut self, now: u64, rng: &mut Rng) {
+        if rng.below(4) == 0 {
+            self.ahead_us = rng.below(self.slack_us + 1);
+        }
+        self.clock_us = self.clock_us.max(now + self.ahead_us);
     }
 
     fn store(

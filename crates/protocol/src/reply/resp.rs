@@ -4,6 +4,7 @@
 //! errors are chosen for that: see [`crate::RespError`].
 
 use bytes::BufMut;
+use operation::Answer;
 
 use super::text::put_number;
 use crate::{ProtocolError, RespError};
@@ -27,7 +28,83 @@ pub struct RespReply {
     pub is_counted: bool,
 }
 
+/// How the answers of a command's steps become its reply, unless a step has failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Shape {
+    /// The first answer.
+    First,
+    /// The first answer, which is milliseconds or negative, in seconds.
+    Seconds,
+    /// The sum of the numbers, in which a stored string counts 1.
+    Sum,
+    /// `OK`.
+    Ok,
+    /// `OK`, or null if the last answer is.
+    OkOrNull,
+    /// The number 1.
+    One,
+    /// All answers.
+    Array,
+    /// All answers, as names and values.
+    Map,
+    /// The third answer from the end, and the last.
+    CountAndTtl,
+    /// The first answer, as a status line.
+    Status,
+}
+
 impl RespReply {
+    /// The version that clients are told, by which they choose commands. A later one would make
+    /// them send options that need a finished upgrade.
+    pub const REDIS_VERSION: &str = "6.2.0";
+
+    /// Appends the reply of one command of an edit.
+    pub fn answers(self, shape: Shape, answers: &[Answer<'_>], out: &mut impl BufMut) {
+        let number = |answer: &Answer<'_>| match answer {
+            Answer::Number(number) => *number,
+            Answer::Done => 1,
+            Answer::Bytes(_) | Answer::End | Answer::Failed(_) | Answer::Null => 0,
+        };
+        match (shape, answers) {
+            (_, [.., failed @ Answer::Failed(_)]) => self.answer(*failed, out),
+            (Shape::Seconds, [Answer::Number(ms @ 0..)]) => {
+                self.integer(ms.saturating_add(500) / 1000, out);
+            }
+            (Shape::Status, [Answer::Bytes(word)]) => self.status(word, out),
+            (Shape::First | Shape::Seconds | Shape::Status, _) => {
+                self.answer(answers.first().copied().unwrap_or(Answer::Null), out);
+            }
+            (Shape::Sum, _) => self.integer(answers.iter().map(number).sum(), out),
+            (Shape::OkOrNull, [.., Answer::Null]) => self.null(out),
+            (Shape::Ok | Shape::OkOrNull, _) => self.ok(out),
+            (Shape::One, _) => self.integer(1, out),
+            (Shape::CountAndTtl, [.., count, _, ttl]) => {
+                self.answers(Shape::Array, &[*count, *ttl], out);
+            }
+            (Shape::Array | Shape::CountAndTtl | Shape::Map, _) => {
+                let is_map = (shape, self.version) == (Shape::Map, RespVersion::Three);
+                let (kind, width) = if is_map { (b'%', 2) } else { (b'*', 1) };
+                header(kind, answers.len() / width, out);
+                answers.iter().for_each(|answer| self.answer(*answer, out));
+            }
+        }
+    }
+
+    fn answer(self, answer: Answer<'_>, out: &mut impl BufMut) {
+        match answer {
+            Answer::End | Answer::Null => self.null(out),
+            Answer::Done => self.ok(out),
+            Answer::Number(number) => self.integer(number, out),
+            Answer::Bytes(bytes) => self.bulk(bytes, out),
+            Answer::Failed(error) => self.refuse(RespError::Failed(error), out),
+        }
+    }
+
+    /// Appends an error.
+    pub fn refuse(self, error: RespError, out: &mut impl BufMut) {
+        self.error(ProtocolError::Resp(error), out);
+    }
+
     /// Appends a number.
     pub fn integer(self, number: i64, out: &mut impl BufMut) {
         out.put_slice(b":");
@@ -47,9 +124,9 @@ impl RespReply {
         out.put_slice(b"\r\n");
     }
 
-    /// Answers `PING`.
-    pub fn pong(self, out: &mut impl BufMut) {
-        out.put_slice(b"+PONG\r\n");
+    /// Appends a status line, such as `PONG`.
+    pub fn status(self, word: &[u8], out: &mut impl BufMut) {
+        [b"+", word, b"\r\n"].iter().for_each(|part| out.put_slice(part));
     }
 
     /// Answers `HELLO` on the connection `id`.
@@ -59,7 +136,7 @@ impl RespReply {
             RespVersion::Three => (b"%7\r\n".as_slice(), 3),
         };
         out.put_slice(begin);
-        for word in ["server", "raftcached", "version", REDIS_VERSION, "proto"] {
+        for word in ["server", "raftcached", "version", Self::REDIS_VERSION, "proto"] {
             self.bulk(word.as_bytes(), out);
         }
         self.integer(version, out);
@@ -71,19 +148,13 @@ impl RespReply {
         self.array(0, out);
     }
 
-    /// Answers `INFO` with the fields by which clients decide that a server is ready for writes.
-    pub fn info(self, out: &mut impl BufMut) {
+    /// Appends text for people, as `INFO` replies it.
+    pub fn text(self, text: &str, out: &mut impl BufMut) {
         let (kind, format) = match self.version {
             RespVersion::Two => (b'$', ""),
             RespVersion::Three => (b'=', "txt:"),
         };
-        let parts = [
-            format,
-            "# Server\r\nredis_version:",
-            REDIS_VERSION,
-            "\r\nserver_name:raftcached\r\nredis_mode:standalone\r\n\r\n",
-            "# Persistence\r\nloading:0\r\n\r\n# Replication\r\nrole:master\r\n",
-        ];
+        let parts = [format, text];
         header(kind, parts.iter().map(|part| part.len()).sum(), out);
         parts.iter().for_each(|part| out.put_slice(part.as_bytes()));
         out.put_slice(b"\r\n");
@@ -126,7 +197,7 @@ impl RespReply {
                 parts.iter().for_each(|part| out.put_slice(part));
             }
             ProtocolError::AuthFailed => {
-                self.failure("WRONGPASS", "invalid user or password, or there are no users", out);
+                self.failure("WRONGPASS", "invalid user or password", out);
             }
             ProtocolError::FlushNotAllowed => self.failure("NOPERM", "-F forbids flushing", out),
             ProtocolError::TooLarge => self.error(ProtocolError::Resp(RespError::TooLarge), out),
@@ -145,7 +216,3 @@ fn header(kind: u8, number: usize, out: &mut impl BufMut) {
     put_number(number as u64, out);
     out.put_slice(b"\r\n");
 }
-
-/// The version that clients are told. Clients choose commands by it: 6.2 has `GETEX`, and does not
-/// have the options of `EXPIRE`.
-const REDIS_VERSION: &str = "6.2.0";

@@ -1,22 +1,18 @@
 //! Turns the arguments of a Redis command into a request.
 
-use operation::{Delete, Expiry, KEY_LEN_MAX, Store, StoreMode, UnixMillis};
+use operation::{Database, Delete, Expiry, Store, StoreMode, UnixMillis};
 
-use super::{Arguments, RespError, RespName, RespRequest, script};
-use crate::{Admin, Keys, Request, RespVersion};
+use super::script::{self, Script};
+use super::{Arguments, Edit, RespError, RespName, RespRequest, Scan};
+use crate::{Admin, Keys, Request, RespVersion, Shape};
 
 /// A request, and its [`crate::RespReply::is_counted`].
 pub(super) type Parsed<'a> = Result<(Request<'a>, bool), RespError>;
 
-/// Parses the command that the client wrote as `word`; `name` is its [`keyword`].
+/// Parses `command`, whose [`keyword`] is `name`.
 #[inline]
-pub(super) fn parse<'a>(
-    name: &[u8],
-    word: &'a [u8],
-    arguments: Arguments<'a>,
-    version: RespVersion,
-) -> Parsed<'a> {
-    let mut command = Command { word, arguments };
+pub(super) fn parse<'a>(name: &[u8], mut command: Command<'a>, version: RespVersion) -> Parsed<'a> {
+    let count = command.arguments.len();
     let request = match name {
         b"GET" => Request::Get { keys: Keys::one(command.only_key()?) },
         b"SET" => command.set()?,
@@ -24,42 +20,71 @@ pub(super) fn parse<'a>(
         b"PSETEX" => command.set_expiring(Time::Millis)?,
         b"SETNX" => {
             let [key, value] = command.exactly()?;
-            return Ok((store(StoreMode::Add, key, value, Expiry::Never)?, true));
+            return Ok((command.store(StoreMode::Add, key, value, Expiry::Never)?, true));
         }
         b"GETEX" => command.get_and_touch()?,
-        b"EXPIRE" => command.touch(Time::Seconds)?,
-        b"PEXPIRE" => command.touch(Time::Millis)?,
-        b"EXPIREAT" => command.touch(Time::UnixSeconds)?,
-        b"PEXPIREAT" => command.touch(Time::UnixMillis)?,
-        b"DEL" | b"UNLINK" if arguments.len() == 1 => delete(command.only_key()?),
-        b"DEL" | b"UNLINK" => Request::Resp(RespRequest::DeleteAll(command.keys()?)),
-        b"DELEX" => command.delete_on_condition()?,
-        b"DELIFEQ" => command.exactly().and_then(delete_if_equal)?,
-        b"EVAL" => command.unlock(script::is_unlock)?,
-        b"EVALSHA" => command.unlock(script::is_digest_of_unlock)?,
-        b"EXISTS" => Request::Resp(RespRequest::Exists(command.keys()?)),
-        b"MGET" => Request::Resp(RespRequest::GetAll(command.keys()?)),
-        b"PERSIST" => Request::Resp(RespRequest::Persist(command.only_key()?)),
-        b"TTL" => Request::Resp(RespRequest::Ttl { key: command.only_key()?, unit_ms: 1000 }),
-        b"PTTL" => Request::Resp(RespRequest::Ttl { key: command.only_key()?, unit_ms: 1 }),
-        b"FLUSHALL" | b"FLUSHDB" => command.flush()?,
+        b"EXPIRE" if count <= 2 => command.touch(Time::Seconds)?,
+        b"PEXPIRE" if count <= 2 => command.touch(Time::Millis)?,
+        b"EXPIREAT" if count <= 2 => command.touch(Time::UnixSeconds)?,
+        b"PEXPIREAT" if count <= 2 => command.touch(Time::UnixMillis)?,
+        b"DEL" | b"UNLINK" | b"DELEX" if count == 1 => delete(command.only_key()?),
+        b"FLUSHALL" => command.flush().map(|()| Request::FlushAll { expiry: Expiry::Now })?,
         b"AUTH" => command.authenticate()?,
         b"CLIENT" => command.client()?,
-        b"HELLO" => command.hello(version)?,
-        b"INFO" => Request::Resp(RespRequest::Info),
-        b"PING" if arguments.len() == 0 => Request::Resp(RespRequest::Ping),
-        b"ECHO" | b"PING" => {
-            let [message] = command.exactly()?;
-            Request::Resp(RespRequest::Echo(message))
-        }
         b"QUIT" => Request::Admin(Admin::Quit),
-        b"SELECT" => match command.exactly()? {
-            [b"0"] => Request::Admin(Admin::NoEffect),
-            [_] => return Err(RespError::OtherDatabase),
-        },
-        _ => return Err(RespError::UnsupportedCommand(RespName::of(word))),
+        _ => Request::Resp(parse_own(name, command, version)?),
     };
     Ok((request, false))
+}
+
+/// Parses a command that memcached does not have.
+#[inline(never)]
+fn parse_own<'a>(
+    name: &[u8],
+    mut command: Command<'a>,
+    version: RespVersion,
+) -> Result<RespRequest<'a>, RespError> {
+    Ok(match name {
+        b"HSET" | b"HMSET" | b"HSETNX" | b"HGET" | b"HMGET" | b"HGETALL" | b"HDEL" | b"HEXISTS"
+        | b"HKEYS" | b"HVALS" | b"HLEN" | b"HINCRBY" | b"INCR" | b"INCRBY" | b"DECR"
+        | b"DECRBY" | b"TYPE" | b"GETDEL" | b"EXPIRE" | b"PEXPIRE" | b"EXPIREAT" | b"PEXPIREAT" => {
+            RespRequest::Edit(Edit(command))
+        }
+        b"DEL" | b"UNLINK" => RespRequest::DeleteAll(command.keys()?),
+        b"DELEX" => command.delete_on_condition()?,
+        b"DELIFEQ" => {
+            let [key, value] = command.exactly()?;
+            RespRequest::DeleteIfEqual { key: command.checked(key)?, value }
+        }
+        b"EVAL" | b"EVALSHA" => command.evaluate(name == b"EVALSHA")?,
+        b"SCRIPT" => command.script()?,
+        b"EXISTS" => RespRequest::Exists(command.keys()?),
+        b"MGET" => RespRequest::GetAll(command.keys()?),
+        b"PERSIST" => RespRequest::Persist(command.only_key()?),
+        b"TTL" => RespRequest::Ttl { key: command.only_key()?, unit_ms: 1000 },
+        b"PTTL" => RespRequest::Ttl { key: command.only_key()?, unit_ms: 1 },
+        b"RENAME" => {
+            let [key, to] = command.exactly()?;
+            RespRequest::Rename { key: command.checked(key)?, to: command.checked(to)? }
+        }
+        b"MULTI" => command.exactly().map(|[]| RespRequest::Multi)?,
+        b"EXEC" => command.exactly().map(|[]| RespRequest::Exec)?,
+        b"DISCARD" => command.exactly().map(|[]| RespRequest::Discard)?,
+        b"DBSIZE" => command.exactly().map(|[]| RespRequest::Scan(Scan::COUNT))?,
+        b"KEYS" => RespRequest::Scan(Scan::of_keys(command)?),
+        b"SCAN" => RespRequest::Scan(Scan::of_scan(command)?),
+        b"FLUSHDB" => command.flush().map(|()| RespRequest::FlushDatabase)?,
+        b"HELLO" => command.hello(version)?,
+        b"INFO" => RespRequest::Info(command.arguments),
+        b"PING" if command.arguments.len() == 0 => RespRequest::Ping,
+        b"ECHO" | b"PING" => command.exactly().map(|[message]| RespRequest::Echo(message))?,
+        b"SELECT" => {
+            let [number] = command.exactly()?;
+            let number = operation::integer(number).and_then(|it| u8::try_from(it).ok());
+            RespRequest::Select(number.and_then(Database::new).ok_or(RespError::OtherDatabase)?)
+        }
+        _ => return Err(RespError::UnsupportedCommand(RespName::of(command.word))),
+    })
 }
 
 /// `word` in upper case, or nothing if `word` is too long to be a keyword.
@@ -71,14 +96,16 @@ pub(super) fn keyword<'b>(word: &[u8], buffer: &'b mut [u8; KEYWORD_LEN_MAX]) ->
 }
 
 /// The name of a command as the client wrote it, and the arguments that have not been read.
-struct Command<'a> {
-    word: &'a [u8],
-    arguments: Arguments<'a>,
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Command<'a> {
+    pub(super) word: &'a [u8],
+    pub(super) arguments: Arguments<'a>,
+    pub(super) database: Database,
 }
 
 /// The meaning of the number that gives an item its expiry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Time {
+pub(super) enum Time {
     Seconds,
     Millis,
     UnixSeconds,
@@ -87,19 +114,21 @@ enum Time {
 
 /// The options of `SET` and `GETEX`.
 #[derive(Default)]
-struct Options {
-    mode: StoreMode,
-    expiry: Option<Expiry>,
+pub(super) struct Options {
+    pub(super) mode: StoreMode,
+    pub(super) expiry: Option<Expiry>,
+    pub(super) returns_old: bool,
+    pub(super) keeps_ttl: bool,
 }
 
 impl<'a> Command<'a> {
-    fn wrong_count(&self) -> RespError {
+    pub(super) fn wrong_count(&self) -> RespError {
         RespError::WrongArgumentCount(RespName::of(self.word))
     }
 
     /// The next `N` arguments.
     #[inline]
-    fn take<const N: usize>(&mut self) -> Result<[&'a [u8]; N], RespError> {
+    pub(super) fn take<const N: usize>(&mut self) -> Result<[&'a [u8]; N], RespError> {
         if self.arguments.len() < N {
             return Err(self.wrong_count());
         }
@@ -108,13 +137,13 @@ impl<'a> Command<'a> {
 
     /// The last `N` arguments.
     #[inline]
-    fn exactly<const N: usize>(&mut self) -> Result<[&'a [u8]; N], RespError> {
+    pub(super) fn exactly<const N: usize>(&mut self) -> Result<[&'a [u8]; N], RespError> {
         if self.arguments.len() == N { self.take() } else { Err(self.wrong_count()) }
     }
 
     #[inline]
     fn only_key(&mut self) -> Result<&'a [u8], RespError> {
-        self.exactly().and_then(|[key]| checked(key))
+        self.exactly().and_then(|[key]| self.checked(key))
     }
 
     /// All remaining arguments, as at least one key.
@@ -123,24 +152,45 @@ impl<'a> Command<'a> {
         if keys.len() == 0 {
             return Err(self.wrong_count());
         }
-        self.arguments.try_for_each(|key| checked(key).map(drop)).map(|()| keys)
+        { keys }.try_for_each(|key| self.checked(key).map(drop)).map(|()| keys)
+    }
+
+    #[inline]
+    pub(super) fn checked(&self, key: &'a [u8]) -> Result<&'a [u8], RespError> {
+        let fits = (1..=self.database.key_len_max()).contains(&key.len());
+        if fits { Ok(key) } else { Err(RespError::BadKey) }
+    }
+
+    #[inline]
+    fn store(
+        &self,
+        mode: StoreMode,
+        key: &'a [u8],
+        value: &'a [u8],
+        expiry: Expiry,
+    ) -> Result<Request<'a>, RespError> {
+        let key = self.checked(key)?;
+        Ok(Request::Store(Store { mode, key, expiry, value, ..Store::default() }))
     }
 
     #[inline]
     fn set(&mut self) -> Result<Request<'a>, RespError> {
-        let [key, value] = self.take()?;
-        let Options { mode, expiry } = self.options(true)?;
-        store(mode, key, value, expiry.unwrap_or_default())
+        let (whole, [key, value]) = (*self, self.take()?);
+        let Options { mode, expiry, returns_old, keeps_ttl } = self.options(true)?;
+        if returns_old || keeps_ttl {
+            return Ok(Request::Resp(RespRequest::Edit(Edit(whole))));
+        }
+        self.store(mode, key, value, expiry.unwrap_or_default())
     }
 
     fn set_expiring(&mut self, time: Time) -> Result<Request<'a>, RespError> {
         let [key, number, value] = self.exactly()?;
-        store(StoreMode::Set, key, value, self.positive_expiry(time, number)?)
+        self.store(StoreMode::Set, key, value, self.positive_expiry(time, number)?)
     }
 
     fn get_and_touch(&mut self) -> Result<Request<'a>, RespError> {
         let [key] = self.take()?;
-        let (options, keys) = (self.options(false)?, Keys::one(checked(key)?));
+        let (options, keys) = (self.options(false)?, Keys::one(self.checked(key)?));
         Ok(match options.expiry {
             Some(expiry) => Request::GetAndTouch { expiry, keys },
             None => Request::Get { keys },
@@ -149,7 +199,7 @@ impl<'a> Command<'a> {
 
     /// As in Redis, an option may be repeated, and then its last number counts.
     #[inline]
-    fn options(&mut self, is_set: bool) -> Result<Options, RespError> {
+    pub(super) fn options(&mut self, is_set: bool) -> Result<Options, RespError> {
         let (mut options, mut timed) = (Options::default(), None);
         while let Some(word) = self.arguments.next() {
             let mut buffer = [0; KEYWORD_LEN_MAX];
@@ -161,12 +211,16 @@ impl<'a> Command<'a> {
                     options.mode = StoreMode::Replace;
                 }
                 (b"PERSIST", false) if timed.is_none() => options.expiry = Some(Expiry::Never),
-                (b"GET" | b"KEEPTTL" | b"IFEQ" | b"IFNE" | b"IFDEQ" | b"IFDNE", true) => {
+                (b"GET", true) => options.returns_old = true,
+                (b"KEEPTTL", true) if timed.is_none() => options.keeps_ttl = true,
+                (b"IFEQ" | b"IFNE" | b"IFDEQ" | b"IFDNE", true) => {
                     return Err(RespError::UnsupportedOption(RespName::of(word)));
                 }
                 (name, _) => {
                     let is_free = |time: &Time| {
-                        options.expiry.is_none() && timed.is_none_or(|(given, _)| given == *time)
+                        options.expiry.is_none()
+                            && !options.keeps_ttl
+                            && timed.is_none_or(|(given, _)| given == *time)
                     };
                     let time = Time::named(name).filter(is_free);
                     timed = Some(time.zip(self.arguments.next()).ok_or(RespError::Syntax)?);
@@ -180,25 +234,23 @@ impl<'a> Command<'a> {
     }
 
     fn touch(&mut self, time: Time) -> Result<Request<'a>, RespError> {
-        let [key, number] = self.take()?;
-        if let Some(option) = self.arguments.next() {
-            return Err(RespError::UnsupportedOption(RespName::of(option)));
-        }
-        Ok(Request::Touch { expiry: self.expiry(time, number)?, key: checked(key)? })
+        let [key, number] = self.exactly()?;
+        Ok(Request::Touch { expiry: self.expiry(time, number)?, key: self.checked(key)? })
     }
 
     /// Unlike an exptime, 0 means now, and more than 30 days are still a lifetime.
-    fn expiry(&self, time: Time, number: &[u8]) -> Result<Expiry, RespError> {
+    pub(super) fn expiry(&self, time: Time, number: &[u8]) -> Result<Expiry, RespError> {
         let unit_ms = if matches!(time, Time::Seconds | Time::UnixSeconds) { 1000 } else { 1 };
         let ms = integer(number)?.checked_mul(unit_ms).ok_or_else(|| self.bad_expiry())?;
         Ok(match (u64::try_from(ms), time) {
             (Ok(0) | Err(_), _) => Expiry::Now,
+            (Ok(TTL_MS_MAX..), Time::Seconds | Time::Millis) => return Err(self.bad_expiry()),
             (Ok(ms), Time::Seconds | Time::Millis) => Expiry::AfterMillis(ms),
             (Ok(ms), Time::UnixSeconds | Time::UnixMillis) => Expiry::At(UnixMillis(ms)),
         })
     }
 
-    fn positive_expiry(&self, time: Time, number: &[u8]) -> Result<Expiry, RespError> {
+    pub(super) fn positive_expiry(&self, time: Time, number: &[u8]) -> Result<Expiry, RespError> {
         let expiry = self.expiry(time, number)?;
         if expiry == Expiry::Now { Err(self.bad_expiry()) } else { Ok(expiry) }
     }
@@ -207,32 +259,44 @@ impl<'a> Command<'a> {
         RespError::BadExpiry(RespName::of(self.word))
     }
 
-    fn delete_on_condition(&mut self) -> Result<Request<'a>, RespError> {
-        if self.arguments.len() == 1 {
-            return self.only_key().map(delete);
-        }
+    fn delete_on_condition(&mut self) -> Result<RespRequest<'a>, RespError> {
         let [key, condition, value] = self.exactly()?;
         if !condition.eq_ignore_ascii_case(b"IFEQ") {
             return Err(RespError::UnsupportedOption(RespName::of(condition)));
         }
-        delete_if_equal([key, value])
+        Ok(RespRequest::DeleteIfEqual { key: self.checked(key)?, value })
     }
 
-    fn unlock(&mut self, is_known: fn(&[u8]) -> bool) -> Result<Request<'a>, RespError> {
-        let [script, key_count] = self.take()?;
-        match (key_count, self.exactly()) {
-            (b"1", Ok(key_and_value)) if is_known(script) => delete_if_equal(key_and_value),
-            _ => Err(RespError::UnsupportedScript),
+    /// The plain unlock scripts need no edit, so they work before an upgrade is finished.
+    fn evaluate(mut self, is_digest: bool) -> Result<RespRequest<'a>, RespError> {
+        let whole = self;
+        Ok(match script::begin(is_digest, &mut self)? {
+            (Script::Unlock(Shape::Sum), key) => {
+                self.take().map(|[value]| RespRequest::DeleteIfEqual { key, value })?
+            }
+            _ => RespRequest::Edit(Edit(whole)),
+        })
+    }
+
+    fn script(&mut self) -> Result<RespRequest<'a>, RespError> {
+        let [subcommand] = self.take()?;
+        match keyword(subcommand, &mut [0; KEYWORD_LEN_MAX]) {
+            b"LOAD" => {
+                let (digest, _) = self.exactly().and_then(|[text]| script::find(text, false))?;
+                Ok(RespRequest::Echo(digest.as_bytes()))
+            }
+            b"EXISTS" => Ok(RespRequest::ScriptsExist(self.arguments)),
+            _ => Err(RespError::UnsupportedOption(RespName::of(subcommand))),
         }
     }
 
-    fn flush(&mut self) -> Result<Request<'a>, RespError> {
+    fn flush(&mut self) -> Result<(), RespError> {
         let is_mode =
             |word: &[u8]| word.eq_ignore_ascii_case(b"SYNC") || word.eq_ignore_ascii_case(b"ASYNC");
         if 1 < self.arguments.len() || !self.arguments.all(is_mode) {
             return Err(RespError::Syntax);
         }
-        Ok(Request::FlushAll { expiry: Expiry::Now })
+        Ok(())
     }
 
     fn authenticate(&mut self) -> Result<Request<'a>, RespError> {
@@ -255,7 +319,7 @@ impl<'a> Command<'a> {
         Ok(Request::Admin(Admin::NoEffect))
     }
 
-    fn hello(&mut self, current: RespVersion) -> Result<Request<'a>, RespError> {
+    fn hello(&mut self, current: RespVersion) -> Result<RespRequest<'a>, RespError> {
         let version = match self.arguments.next() {
             None => current,
             Some(b"2") => RespVersion::Two,
@@ -270,7 +334,7 @@ impl<'a> Command<'a> {
                 _ => Err(RespError::Syntax),
             }?;
         }
-        Ok(Request::Resp(RespRequest::Hello { version, login }))
+        Ok(RespRequest::Hello { version, login })
     }
 }
 
@@ -286,36 +350,16 @@ impl Time {
     }
 }
 
-#[inline]
-fn store<'a>(
-    mode: StoreMode,
-    key: &'a [u8],
-    value: &'a [u8],
-    expiry: Expiry,
-) -> Result<Request<'a>, RespError> {
-    Ok(Request::Store(Store { mode, key: checked(key)?, expiry, value, ..Store::default() }))
-}
-
 fn delete(key: &[u8]) -> Request<'_> {
     Request::Delete(Delete { key, ..Delete::default() })
 }
 
-fn delete_if_equal([key, value]: [&[u8]; 2]) -> Result<Request<'_>, RespError> {
-    Ok(Request::Resp(RespRequest::DeleteIfEqual { key: checked(key)?, value }))
+pub(super) fn integer(text: &[u8]) -> Result<i64, RespError> {
+    operation::integer(text).ok_or(RespError::NotAnInteger)
 }
 
-#[inline]
-fn checked(key: &[u8]) -> Result<&[u8], RespError> {
-    if (1..=KEY_LEN_MAX).contains(&key.len()) { Ok(key) } else { Err(RespError::BadKey) }
-}
-
-/// Redis takes only the shortest form of a number: no plus sign, no leading zero, no `-0`.
-fn integer(text: &[u8]) -> Result<i64, RespError> {
-    let is_shortest = matches!(text, [b'0'] | [b'1'..=b'9', ..] | [b'-', b'1'..=b'9', ..]);
-    let text = str::from_utf8(text).ok().filter(|_| is_shortest);
-    text.and_then(|text| text.parse().ok()).ok_or(RespError::NotAnInteger)
-}
-
+/// Redis refuses a TTL whose end does not fit 63 bits. This one fits until the year 2109.
+const TTL_MS_MAX: u64 = (1 << 63) - (1 << 42);
 /// The length of `PEXPIREAT`, the longest name of a command or an option.
 pub(super) const KEYWORD_LEN_MAX: usize = 9;
 /// The user of an `AUTH` that has only a password.

@@ -1,4 +1,4 @@
-//! The framing of a request: an array of bulk strings.
+//! The framing of a request: an array of bulk strings, or a line for `inline`.
 //!
 //! ```text
 //!   *2\r\n   $3\r\nGET\r\n   $1\r\nk\r\n
@@ -7,7 +7,7 @@
 //! A general RESP decoder returns a tree once a whole value has arrived. A server with a buffer
 //! budget needs more: the length that is still missing, and a refusal from the header alone.
 
-use super::RespError;
+use super::{RespError, inline};
 use crate::RESP_ARGUMENTS_MAX;
 
 /// The remaining arguments of a whole request, as an iterator over its bytes.
@@ -22,7 +22,10 @@ impl<'a> Iterator for Arguments<'a> {
 
     #[inline]
     fn next(&mut self) -> Option<&'a [u8]> {
-        let Header::Whole { number, len } = header(self.rest, b'$') else { return None };
+        // The rest of an inline command never begins with `$`.
+        let Header::Whole { number, len } = header(self.rest, b'$') else {
+            return if self.count == 0 { None } else { self.next_inline() };
+        };
         let (argument, rest) = self.rest.get(len..)?.split_at_checked(number)?;
         (self.rest, self.count) = (rest.get(2..)?, self.count - 1);
         Some(argument)
@@ -34,6 +37,43 @@ impl<'a> Iterator for Arguments<'a> {
 }
 
 impl ExactSizeIterator for Arguments<'_> {}
+
+/// A place among the arguments of a request, which outlives a borrow of its bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ArgumentsLeft {
+    len: usize,
+    count: usize,
+}
+
+impl<'a> Arguments<'a> {
+    /// The place of the next argument.
+    pub fn left(&self) -> ArgumentsLeft {
+        ArgumentsLeft { len: self.rest.len(), count: self.count }
+    }
+
+    /// The arguments of `request` from a place on, without a scan of the earlier ones.
+    pub fn resume(request: &'a [u8], ArgumentsLeft { len, count }: ArgumentsLeft) -> Self {
+        Self { rest: request.split_at(request.len().saturating_sub(len)).1, count }
+    }
+
+    #[cold]
+    fn next_inline(&mut self) -> Option<&'a [u8]> {
+        let (word, rest) = inline::split_word(self.rest).ok()??;
+        (self.rest, self.count) = (rest, self.count - 1);
+        Some(word)
+    }
+}
+
+/// The first two words of the request at the front of `input`, as far as they have arrived.
+pub(super) fn first_words(input: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let (rest, count) = match header(input, b'*') {
+        Header::Whole { number, len } => (input.split_at(len).1, number),
+        Header::Partial | Header::Invalid => {
+            (input.split(|byte| *byte == b'\n').next().unwrap_or_default(), 2)
+        }
+    };
+    Arguments { rest, count }.take(count.min(2))
+}
 
 /// The request at the front of the input.
 pub(super) enum Frame<'a> {
@@ -66,6 +106,9 @@ pub(super) fn scan(
         }
         // `redis-cli --pipe` sends an empty line.
         (Header::Invalid, [b'\r' | b'\n', ..]) => return refused(RespError::Ignored, 1, 0),
+        (Header::Invalid, [b'A'..=b'Z' | b'a'..=b'z' | b' ' | b'\t', ..]) => {
+            return scan_inline(input, resume.0, len_max.min(INLINE_LEN_MAX));
+        }
         (Header::Invalid, _) => return refused(RespError::BadFrame, 1, 0),
     };
     let (mut scanned, mut missing_count) = if resume.0 == 0 { (first, count) } else { resume };
@@ -87,6 +130,25 @@ pub(super) fn scan(
         }
     }
     Frame::Whole(Arguments { rest: input.get(first..scanned).unwrap_or_default(), count }, scanned)
+}
+
+/// Finds the end of an inline command, whose first `scanned` bytes have no line end.
+#[cold]
+fn scan_inline(input: &[u8], scanned: usize, len_max: usize) -> Frame<'_> {
+    let refused = |error, consumed| Frame::Refused { error, consumed, rest_count: 0 };
+    let unscanned = input.get(scanned..input.len().min(len_max)).unwrap_or_default();
+    let Some(end) = memchr::memchr(b'\n', unscanned) else {
+        if len_max <= input.len() {
+            return refused(RespError::BadFrame, 1);
+        }
+        return Frame::Partial { needed: input.len() + 1, scanned: input.len(), missing_count: 0 };
+    };
+    let line = input.split_at(scanned + end + 1).0;
+    match inline::count_words(line) {
+        Ok(0) => refused(RespError::Ignored, line.len()),
+        Ok(count) => Frame::Whole(Arguments { rest: line, count }, line.len()),
+        Err(error) => refused(error, line.len()),
+    }
 }
 
 /// The line that announces an array or a bulk string.
@@ -124,5 +186,7 @@ pub(super) fn header(input: &[u8], kind: u8) -> Header {
     }
 }
 
+/// As in Redis.
+const INLINE_LEN_MAX: usize = 64 * 1024;
 /// Enough for the largest `-I`, 1 GiB.
 const DIGITS_MAX: usize = 10;

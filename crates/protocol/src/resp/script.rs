@@ -1,33 +1,160 @@
-//! Recognizes the Lua scripts with which session stores release a lock.
+//! The Lua scripts that session stores, locks and rate limiters send.
 //!
-//! There is no interpreter. Each of these scripts deletes its one key if the value equals its one
-//! argument, and returns the number of deleted keys.
+//! There is no interpreter. A script is known by its SHA-1 digest, and runs as steps with the same
+//! effect on its one key.
 
+use operation::{Expiry, Step, StoreMode};
 use sha1_smol::Sha1;
 
-/// Whether `script` is the text of an unlock script.
-pub(super) fn is_unlock(script: &[u8]) -> bool {
-    if SCRIPT_LEN_MAX < script.len() {
-        return false;
-    }
-    let mut digest = [0; 40];
-    let nibbles = Sha1::from(script).digest().bytes().map(|byte| [byte >> 4, byte & 15]);
-    for (digit, nibble) in digest.iter_mut().zip(nibbles.as_flattened()) {
-        *digit = nibble + if *nibble < 10 { b'0' } else { b'a' - 10 };
-    }
-    is_digest_of_unlock(&digest)
+use super::command::{Command, Time, integer};
+use super::edit::{Compiled, Give, expire, expire_if_ttl, require, set};
+use super::{RespError, RespName};
+use crate::Shape;
+
+/// The effect of a script. Each description begins with the arguments behind the key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Script {
+    /// `TOKEN`: deletes the key if it has the token.
+    Unlock(Shape),
+    /// `VALUE TOKEN_LEN MS`: takes a lock that is free, or that begins with the same token.
+    Lock,
+    /// `TOKEN MS`: prolongs a lock that has the token.
+    Prolong(Shape),
+    /// `VALUE SECONDS`: stores if the key is free.
+    Add,
+    /// `SECONDS AMOUNT`: counts, and sets the TTL if the count began at 0.
+    CountFromZero,
+    /// `AMOUNT SECONDS`: counts, and sets the TTL if there is none.
+    Consume,
+    /// `[RESETS] MS`: counts one hit, and sets the TTL if there is none or `RESETS` is 1. With
+    /// `restarts`, a count without a TTL begins again.
+    Hit { has_resets: bool, restarts: bool },
+    /// Reads the count and its TTL.
+    Hits,
+    /// `ABSOLUTE SLIDING SECONDS DATA`: stores an entry of ASP.NET's cache; -1 seconds set no TTL.
+    CacheEntry,
 }
 
-/// Whether `digest` is the SHA-1 of an unlock script, in hexadecimal.
-pub(super) fn is_digest_of_unlock(digest: &[u8]) -> bool {
-    UNLOCK_DIGESTS.iter().any(|known| known.eq_ignore_ascii_case(digest))
-}
-
-const UNLOCK_DIGESTS: [&[u8]; 2] = [
+const KNOWN: [(&str, Script); 20] = [
     // The session handler of phpredis.
-    b"b70c2384248f88e6b75b9f89241a180f856ad852",
-    // `LuaScripts::releaseLock` of Laravel.
-    b"647c65a442733a1aa440f99908d249d13b4d6c4a",
+    ("b70c2384248f88e6b75b9f89241a180f856ad852", Script::Unlock(Shape::Sum)),
+    // Laravel.
+    ("647c65a442733a1aa440f99908d249d13b4d6c4a", Script::Unlock(Shape::Sum)),
+    ("a08c9c69b7c07ae2485190873b90d128a23e502d", Script::Add),
+    // bsm/redislock 0.9, in oauth2-proxy.
+    ("80a1b5f2cfccec3b7119ba7721d2127682b691a7", Script::Lock),
+    ("a7aba3bc5d6e99b3003da8b9d80a63b9f4092ecf", Script::Prolong(Shape::Sum)),
+    ("cf0e94b2e9ffc7e04395cf88f7583fc309985910", Script::Unlock(Shape::Sum)),
+    // bsm/redislock 0.10.
+    ("eb0c00d98f6f33b4262419a509002884540f30be", Script::Lock),
+    ("5a22d7e8431313862816d4416b5e46dd70fc340d", Script::Prolong(Shape::OkOrNull)),
+    ("9470c810040e272ee6c579d8d4331aaf6332a7b1", Script::Unlock(Shape::OkOrNull)),
+    // limits 2.8 to 5.8, in Flask-Limiter.
+    ("628bd136a573a06b346879695681af12ccef300f", Script::CountFromZero),
+    // rate-limiter-flexible 2.4 to 11.7.
+    ("a1de965f42e177aa339706bd580f049065eca79a", Script::Consume),
+    // rate-limit-redis, for express-rate-limit: 4.0 to 4.2.0, to 4.2.2, to 5.0, 6.0, and all.
+    ("3f424a504987d231baa2e19159bb5def8ad32f87", Script::Hit { has_resets: true, restarts: false }),
+    ("b829ec02dca78a148dfc75dd3c86f488ed007c68", Script::Hit { has_resets: true, restarts: false }),
+    ("81dbecea94d2d10514719b20ed51faf711529d9d", Script::Hit { has_resets: true, restarts: true }),
+    ("895b92e1712734e1b464999be23953485475357b", Script::Hit { has_resets: false, restarts: true }),
+    ("6aeb97ed6086dcdeafdc6fda3999a0d0e38ec96a", Script::Hits),
+    // ASP.NET up to .NET 8: with `HSET` and with `HMSET`, each built with LF and with CRLF.
+    ("241ff9be272d2cc7ea3ff7a9c556b75e143d4c26", Script::CacheEntry),
+    ("3915ee22fda531a1d5661f2523d0443fd35ff0a4", Script::CacheEntry),
+    ("19d6145c6bb04ad20392ffe92c1a0d333ed7564e", Script::CacheEntry),
+    ("2cf3a5ca51adf9b3b3500002e73e176dc3c54e26", Script::CacheEntry),
 ];
-/// No unlock script is longer, so longer scripts cost no hashing.
-const SCRIPT_LEN_MAX: usize = 256;
+
+/// The digest and the effect of the script with this `text`, or with `is_digest`, this digest. The
+/// error names the digest, so that the log says which script is missing.
+pub(super) fn find(text: &[u8], is_digest: bool) -> Result<(&'static str, Script), RespError> {
+    let mut hex = [0; 40];
+    if !is_digest {
+        let nibbles = Sha1::from(text).digest().bytes().map(|byte| [byte >> 4, byte & 15]);
+        for (digit, nibble) in hex.iter_mut().zip(nibbles.as_flattened()) {
+            *digit = nibble + if *nibble < 10 { b'0' } else { b'a' - 10 };
+        }
+    }
+    let digest = if is_digest { text } else { &hex };
+    let known = KNOWN.into_iter().find(|(known, _)| known.as_bytes().eq_ignore_ascii_case(digest));
+    known.ok_or_else(|| RespError::UnsupportedScript(RespName::of(digest)))
+}
+
+/// Takes the script and the key of an `EVAL` or `EVALSHA` from `command`.
+pub(super) fn begin<'a>(
+    is_digest: bool,
+    command: &mut Command<'a>,
+) -> Result<(Script, &'a [u8]), RespError> {
+    let [text, key_count] = command.take()?;
+    let (_, script) = find(text, is_digest)?;
+    if key_count != b"1" {
+        return Err(RespError::SeveralKeys);
+    }
+    let [key] = command.take()?;
+    Ok((script, command.checked(key)?))
+}
+
+pub(super) fn compile<'a>(
+    is_digest: bool,
+    mut command: Command<'a>,
+    give: Give<'_, 'a>,
+) -> Compiled<'a> {
+    let (script, key) = begin(is_digest, &mut command)?;
+    let mut all = |steps: &[Step<'a>], shape| {
+        steps.iter().copied().for_each(&mut *give);
+        Ok((key, shape))
+    };
+    let of = command;
+    match script {
+        Script::Unlock(shape) => all(&[require(command.take::<1>()?[0]), Step::Delete], shape),
+        Script::Lock => {
+            let [value, token_len, ms] = command.take()?;
+            let ttl = of.positive_expiry(Time::Millis, ms)?;
+            let token = usize::try_from(integer(token_len)?).ok().and_then(|len| value.get(..len));
+            let is_own = Step::Require { value: token.unwrap_or(value), is_prefix: true };
+            let [take, renew] = [StoreMode::Add, StoreMode::Set].map(|mode| set(mode, value, ttl));
+            all(&[take, is_own, renew], Shape::OkOrNull)
+        }
+        Script::Prolong(shape) => {
+            let [token, ms] = command.take()?;
+            all(&[require(token), expire(of.expiry(Time::Millis, ms)?)], shape)
+        }
+        Script::Add => {
+            let [value, seconds] = command.take()?;
+            let ttl = of.positive_expiry(Time::Seconds, seconds)?;
+            all(&[set(StoreMode::Add, value, ttl)], Shape::First)
+        }
+        Script::CountFromZero => {
+            let [seconds, amount] = command.take()?;
+            let ttl = of.expiry(Time::Seconds, seconds)?;
+            all(&[Step::Count(integer(amount)?), require(amount), expire(ttl)], Shape::First)
+        }
+        Script::Consume => {
+            let [amount, seconds] = command.take()?;
+            let start = expire_if_ttl(of.positive_expiry(Time::Seconds, seconds)?, false);
+            all(&[Step::Count(integer(amount)?), start, Step::Ttl], Shape::CountAndTtl)
+        }
+        Script::Hit { has_resets, restarts } => {
+            let resets = has_resets && command.take()? == [b"1"];
+            let ttl = command.take().and_then(|[ms]| of.positive_expiry(Time::Millis, ms))?;
+            let start = if resets { expire(ttl) } else { expire_if_ttl(ttl, false) };
+            let first = if restarts { expire_if_ttl(Expiry::Now, false) } else { Step::Exists };
+            all(&[first, Step::Count(1), start, Step::Ttl], Shape::CountAndTtl)
+        }
+        Script::Hits => all(&[Step::Get, Step::Ttl], Shape::Array),
+        Script::CacheEntry => {
+            let [absolute, sliding, seconds, data] = command.take()?;
+            let fields = [("absexp", absolute), ("sldexp", sliding), ("data", data)];
+            let [a, b, c] = fields.map(|(field, value)| Step::SetField {
+                field: field.as_bytes(),
+                value,
+                only_new: false,
+            });
+            if seconds == b"-1" {
+                return all(&[a, b, c], Shape::One);
+            }
+            all(&[a, b, c, expire(of.expiry(Time::Seconds, seconds)?)], Shape::One)
+        }
+    }
+}

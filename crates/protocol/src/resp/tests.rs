@@ -95,16 +95,24 @@ fn a_refusal_names_its_reason_and_the_next_command_is_served() {
     let many_keys = format!("DEL{}", " k".repeat(RESP_ARGUMENTS_MAX));
     let [large_item, large_value] =
         [1000, 5000].map(|len| format!("SET k {} EX 5", "v".repeat(len)));
-    let large_request = format!("INFO{}", format!(" {}", "v".repeat(1000)).repeat(300));
+    let long_pattern = format!("KEYS {}", "?".repeat(513));
     let cases = [
-        ("HSET k f v", "-UNSUPPORTED raftcached does not have the command 'hset'"),
+        ("SADD k v", "-UNSUPPORTED raftcached does not have the command 'sadd'"),
         ("A\r\n+OK", "-UNSUPPORTED raftcached does not have the command 'a??+ok'"),
-        ("SET k v KEEPTTL", "-UNSUPPORTED raftcached does not have the option 'keepttl'"),
-        ("EXPIRE k 5 NX", "-UNSUPPORTED raftcached does not have the option 'nx'"),
+        ("SET k v IFEQ w", "-UNSUPPORTED raftcached does not have the option 'ifeq'"),
+        ("SET k v KEEPTTL EX 5", "-ERR syntax error"),
+        ("SET k v PX 9223372036854775807", "-ERR invalid expire time in 'set' command"),
+        ("EXPIRE k 9223372036854775", "-ERR invalid expire time in 'expire' command"),
+        ("SCAN x", "-ERR invalid cursor"),
+        ("SCAN 0 COUNT 0", "-ERR syntax error"),
+        (&long_pattern, "-LIMIT a pattern"),
         ("DELEX k IFNE v", "-UNSUPPORTED raftcached does not have the option 'ifne'"),
         ("CLIENT KILL x", "-UNSUPPORTED raftcached does not have the option 'kill'"),
-        ("EVAL return 1 k v", "-UNSUPPORTED raftcached runs only the unlock scripts"),
-        ("EVALSHA 647c65a442733a1aa440f99908d249d13b4d6c4a 2 k v", "-UNSUPPORTED raftcached runs"),
+        (
+            "EVAL return 1 k v",
+            "-UNSUPPORTED raftcached does not know the script whose SHA-1 begins",
+        ),
+        ("EVALSHA 647c65a442733a1aa440f99908d249d13b4d6c4a 2 k v", "-UNSUPPORTED a transaction or"),
         ("GET", "-ERR wrong number of arguments for 'get' command"),
         ("SETEX k 0 v", "-ERR invalid expire time in 'setex' command"),
         ("EXPIRE k 9223372036854775807", "-ERR invalid expire time in 'expire' command"),
@@ -115,10 +123,9 @@ fn a_refusal_names_its_reason_and_the_next_command_is_served() {
         ("HELLO 4", "-NOPROTO"),
         ("MGET k ", "-LIMIT a key"),
         (&long_key, "-LIMIT a key"),
-        (&many_keys, "-LIMIT a command must have at most 1024 arguments"),
+        (&many_keys, "-LIMIT a command must have at most 262144 arguments"),
         (&large_item, "-LIMIT the item is larger"),
         (&large_value, "-LIMIT the item is larger"),
-        (&large_request, "-LIMIT the item is larger"),
     ];
     for (line, want) in cases {
         check(&[encode(line), encode("PING")].concat(), &[want, PING]);
@@ -134,20 +141,37 @@ fn a_large_value_is_refused_from_its_header() {
 }
 
 #[test]
-fn nothing_inside_a_refused_transaction_is_executed() {
-    for end in ["EXEC", "discard"] {
-        let lines = ["MULTI", "SET k v", "MULTI", "DEL k", end, "PING"];
-        let inside = "-UNSUPPORTED not executed";
-        let want = ["-UNSUPPORTED raftcached does not", inside, inside, inside, "-EXECABORT", PING];
-        check(&lines.map(encode).concat(), &want);
+fn inline_commands_are_those_of_their_words() {
+    let set = |value| Request::Store(Store { key: b"k", value, ..Store::default() });
+    for (line, value) in
+        [("set k v\n", "v"), (" SET\tk \"a 'b\" \r\n", "a 'b"), ("set k ''\r\n", "")]
+    {
+        check(&format!("{line} \r\nPING\r\n"), &[&format!("{:?}", set(value.as_bytes())), PING]);
+    }
+    check("set k \"a\\n\"\r\nPING\r\n", &["-UNSUPPORTED an inline command", PING]);
+}
+
+#[test]
+fn a_refusal_is_logged_under_a_name_and_never_with_data() {
+    for (line, want) in [
+        ("SADD k v", "sadd"),
+        ("CLIENT KILL x", "client|kill"),
+        ("CONFIG s3cret", "config"),
+        ("s3cret", "other"),
+    ] {
+        for input in [encode(line), format!("{line}\r\nPING\r\n")] {
+            assert_eq!(RespName::of_command(input.as_bytes()).as_str(), want);
+        }
     }
 }
 
 #[test]
 fn a_lost_frame_or_another_database_closes_the_connection() {
     for stream in [
-        "PING\r\n",
-        "get k\r\n",
+        "POST / HTTP/1.1\r\n",
+        "set k \"v\r\n",
+        "$4\r\nPING\r\n",
+        &"a".repeat(70_000),
         "*1\r\n*1\r\n$4\r\nPING\r\n",
         "*1\r\n$-1\r\n",
         "*1\r\n$4\r\nPINGxx",
@@ -156,8 +180,8 @@ fn a_lost_frame_or_another_database_closes_the_connection() {
     ] {
         check(stream, &["-ERR Protocol error", "closed"]);
     }
-    let stream = ["SELECT 1", "FLUSHDB"].map(encode).concat();
-    check(&stream, &["-UNSUPPORTED raftcached has only database 0", "closed"]);
+    let stream = ["SELECT 16", "FLUSHDB"].map(encode).concat();
+    check(&stream, &["-UNSUPPORTED raftcached has only the databases", "closed"]);
 }
 
 #[test]

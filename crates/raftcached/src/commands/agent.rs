@@ -34,6 +34,8 @@ pub(crate) fn run(options: AgentOptions) -> Result<u8, Failure> {
     if checks_only {
         return check::files(&config, None);
     }
+    let checked = old_servers.iter().try_for_each(OldServers::check);
+    checked.map_err(|why| Failure::bad_option(anyhow::anyhow!("--move-from {why}")))?;
     let tls = prepare(&config, None)?;
     let old_servers =
         old_servers.map(|old| OldServers { value_len_max: config.item_len_max, ..old });

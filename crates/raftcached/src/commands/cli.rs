@@ -164,7 +164,7 @@ pub(crate) struct AgentOptions {
     #[arg(long)]
     pub(crate) take_over: bool,
 
-    /// Migrate items from these memcached servers on first use
+    /// Migrate items from these memcached or Redis servers on first use
     ///
     /// For servers that cannot list their items for `import`. On a miss, the item is moved from
     /// there to the cluster. Writes go only to the cluster.

@@ -1,17 +1,18 @@
 //! `raftcached import`, `backup` and `restore`: copy items between servers and files.
 //!
 //! ```text
-//!   import   memcached ──▶ cluster
-//!   backup   cluster   ──▶ file
-//!   restore  file      ──▶ cluster
+//!   import   memcached or Redis ──▶ cluster
+//!   backup   cluster            ──▶ file
+//!   restore  file               ──▶ cluster
 //! ```
 //!
-//! All three commands are ordinary memcached clients, so that they work with clusters and
+//! All three commands are ordinary clients, so that they work with clusters and
 //! memcacheds of other versions, and while other clients use the servers.
 
 pub(crate) mod access;
 mod file;
 mod import;
+mod redis;
 mod retention;
 mod server;
 mod spool;
@@ -122,7 +123,7 @@ pub(crate) fn backup(options: &BackupOptions) -> anyhow::Result<u8> {
     let seconds = began.elapsed().as_secs_f64();
     print_line(format_args!("{count} items saved to {} in {seconds:.1} s", path.display()));
     if 0 < unnamed {
-        print_error(format_args!("{unnamed} items not saved: {UNNAMED}"));
+        print_error(format_args!("{unnamed} items not saved: {}", server.why_unnamed()));
         return Ok(1);
     }
     if options.dir.is_some() && !server.report_backup().unwrap_or(false) {

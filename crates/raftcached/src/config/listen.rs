@@ -15,7 +15,7 @@ pub(crate) struct Listen {
     /// Empty only if the operator wants no clients (`-p 0`).
     pub(crate) clients: Vec<ClientAddress>,
     pub(crate) udp: Vec<HostAddress>,
-    pub(crate) redis: Vec<HostAddress>,
+    pub(crate) redis: Vec<ClientAddress>,
     /// Access bits of Unix sockets.
     pub(crate) unix_mode: u32,
     pub(crate) peer: NodeAddress,
@@ -28,6 +28,15 @@ pub(crate) struct Listen {
 pub(crate) enum ClientAddress {
     Tcp(HostAddress, ListenTls),
     Unix(PathBuf),
+}
+
+impl fmt::Display for ClientAddress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Tcp(address, _) => address.fmt(f),
+            Self::Unix(path) => path.display().fmt(f),
+        }
+    }
 }
 
 /// A port of one host or of all addresses of this machine.
@@ -106,7 +115,13 @@ impl Listen {
                 return refuse(option, address, "must not have the port of -p");
             }
         }
-        for redis in self.redis.iter().filter(|redis| redis.port != 0) {
+        for redis in &self.redis {
+            if let (ClientAddress::Unix(_), true) = (redis, self.clients.contains(redis)) {
+                return refuse("--redis-listen", redis, "must not be the socket of -s");
+            }
+            let ClientAddress::Tcp(redis @ HostAddress { port: 1.., .. }, _) = redis else {
+                continue;
+            };
             let clashes = |client: &ClientAddress| matches!(client, ClientAddress::Tcp(client, _) if client.port == redis.port);
             if self.clients.iter().any(clashes) || [peer.port, admin.port].contains(&redis.port) {
                 let why = "must not have the port of -p, --peer-listen or --admin-listen";
@@ -167,10 +182,16 @@ fn clients(options: &Options) -> Result<(Vec<ClientAddress>, Vec<HostAddress>), 
 }
 
 /// The addresses of `--redis-listen`, each once.
-fn redis(options: &Options) -> Vec<HostAddress> {
+fn redis(options: &Options) -> Vec<ClientAddress> {
     let mut addresses = Vec::new();
-    for RedisAddress { host, port } in List::all(options.redis_listen.as_deref()) {
-        let address = HostAddress { host: host.clone(), port: *port };
+    for RedisAddress(place) in List::all(options.redis_listen.as_deref()) {
+        let address = match place.clone() {
+            Place::Host { host, port } => {
+                let port = port.unwrap_or_default();
+                ClientAddress::Tcp(HostAddress { host, port }, ListenTls::AsEverywhere)
+            }
+            Place::Unix(path) => ClientAddress::Unix(path),
+        };
         if !addresses.contains(&address) {
             addresses.push(address);
         }

@@ -85,25 +85,21 @@ impl FromStr for ListenAddress {
     }
 }
 
-/// A TCP address for Redis clients. It has none of the prefixes of `-l`, so that it cannot be less
-/// protected than the addresses for memcached clients.
+/// An address for Redis clients; a host has a port. It has none of the prefixes of `-l`, so that it
+/// cannot be less protected than the addresses for memcached clients.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct RedisAddress {
-    /// `None`: all addresses of this machine (`*`).
-    pub(crate) host: Option<String>,
-    /// 0: any free port.
-    pub(crate) port: u16,
-}
+pub(crate) struct RedisAddress(pub(crate) Place);
 
 impl FromStr for RedisAddress {
     type Err = BadValue;
 
     fn from_str(text: &str) -> Result<Self, BadValue> {
-        match place(text.trim()) {
-            Ok(Place::Host { host, port: Some(port) }) => Ok(Self { host, port }),
-            Ok(Place::Host { port: None, .. } | Place::Unix(_)) | Err(_) => {
-                Err(BadValue("expected HOST:PORT, such as 127.0.0.1:6379, [::1]:6379 or *:6379"))
-            }
+        let text = text.trim();
+        match if text.starts_with('/') { Ok(Place::Unix(text.into())) } else { place(text) } {
+            Ok(Place::Host { port: None, .. }) | Err(_) => Err(BadValue(
+                "expected HOST:PORT, such as 127.0.0.1:6379 or *:6379, or the full path of a socket",
+            )),
+            Ok(place) => Ok(Self(place)),
         }
     }
 }

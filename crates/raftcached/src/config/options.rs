@@ -43,7 +43,7 @@ pub(crate) struct Options {
     #[serde(deserialize_with = "values::list")]
     pub(crate) listen: Option<Vec<List<ListenAddress>>>,
 
-    /// Addresses for Redis session stores; HOST may be * [default: none]
+    /// Addresses or socket paths for Redis session stores; HOST may be * [default: none]
     ///
     /// They share items, passwords and TLS with memcached clients. Only the commands of session
     /// stores are supported.

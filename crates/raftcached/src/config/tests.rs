@@ -325,9 +325,10 @@ fn redis_addresses_are_explicit_and_have_ports_of_their_own() {
     };
     assert_eq!(redis("").unwrap(), "");
     assert_eq!(redis("--redis-listen *:6379,[::1]:6380,*:6379").unwrap(), "*:6379 [::1]:6380");
+    assert_eq!(redis("--redis-listen /run/a,unix:b").unwrap(), "/run/a b");
     for (line, want) in [
         ("--redis-listen 6379", "expected HOST:PORT"),
-        ("--redis-listen unix:/run/redis", "expected HOST:PORT"),
+        ("--redis-listen /run/cache -s /run/cache", "must not be the socket of -s"),
         ("--redis-listen notls:127.0.0.1:6379", "expected HOST:PORT"),
         ("--redis-listen 127.0.0.1:11211", "must not have the port of -p"),
         ("--redis-listen 127.0.0.1:21211", "must not have the port of -p"),

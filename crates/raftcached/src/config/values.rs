@@ -148,6 +148,9 @@ impl FromStr for HostPort {
 
     fn from_str(text: &str) -> Result<Self, BadValue> {
         let text = text.trim();
+        if text.contains("://") {
+            return Err(BadValue("expected HOST:PORT, not a URL; passwords and TLS have options"));
+        }
         let (host, port) = text.rsplit_once(':').ok_or(BadValue("expected HOST:PORT"))?;
         let bracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         if bracketed.is_none() && host.contains(':') {

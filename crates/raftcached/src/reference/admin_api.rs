@@ -93,6 +93,7 @@ fn json_type(kind: &str) -> String {
         _ => match kind {
             "String" | "HostPort" => "string".to_owned(),
             "Severity" => "`ok`, `degraded`, `read_only`, `failing` or `no_quorum`".to_owned(),
+            "RefusedCommands" => "object: a count for each name".to_owned(),
             "bool" => "boolean".to_owned(),
             "f64" | "u32" | "u64" | "usize" | "NonZeroU16" => "number".to_owned(),
             _ => format!("{{{kind}}}"),

@@ -252,20 +252,20 @@ pub(crate) fn bind_clients(
     inherited: &mut Inherited,
 ) -> anyhow::Result<Vec<Listener>> {
     let mut clients = Vec::new();
-    for address in &listen.clients {
-        match address {
-            ClientAddress::Tcp(host, tls) => {
-                let is_tls = has_tls && *tls != ListenTls::Off;
-                clients.extend(bind_tcp("client", host, is_tls, inherited)?);
-            }
-            ClientAddress::Unix(path) => {
-                let known = SockAddr::unix(path).ok().filter(|_| path.exists());
-                clients.push(match known.and_then(|at| inherited.take(&at, Type::STREAM)) {
-                    Some(socket) => Listener::of(socket, Address::Unix(path.clone())),
-                    None => Listener::bind_unix(path, listen.unix_mode)?,
-                });
-            }
+    let bind = |purpose, address: &ClientAddress, inherited: &mut Inherited| match address {
+        ClientAddress::Tcp(host, tls) => {
+            bind_tcp(purpose, host, has_tls && *tls != ListenTls::Off, inherited)
         }
+        ClientAddress::Unix(path) => {
+            let known = SockAddr::unix(path).ok().filter(|_| path.exists());
+            Ok(vec![match known.and_then(|at| inherited.take(&at, Type::STREAM)) {
+                Some(socket) => Listener::of(socket, Address::Unix(path.clone())),
+                None => Listener::bind_unix(path, listen.unix_mode)?,
+            }])
+        }
+    };
+    for address in &listen.clients {
+        clients.extend(bind("client", address, inherited)?);
     }
     for host in &listen.udp {
         let bind = |at: SocketAddr| match inherited.take(&at.into(), Type::DGRAM) {
@@ -274,9 +274,8 @@ pub(crate) fn bind_clients(
         };
         clients.extend(bind_all("UDP", host, bind)?);
     }
-    for host in &listen.redis {
-        let listeners = bind_tcp("Redis", host, has_tls, inherited)?;
-        clients.extend(listeners.into_iter().map(Listener::with_redis));
+    for address in &listen.redis {
+        clients.extend(bind("Redis", address, inherited)?.into_iter().map(Listener::with_redis));
     }
     Ok(clients)
 }

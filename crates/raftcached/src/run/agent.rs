@@ -41,11 +41,8 @@ pub(crate) fn run_until_stopped(
     setup: AgentSetup,
     tls: Option<Arc<PeerTls>>,
 ) -> Result<u8, Failure> {
-    let first = config.listen.clients.first().map(|address| match address {
-        ClientAddress::Tcp(address, _) => address.to_string(),
-        ClientAddress::Unix(path) => path.display().to_string(),
-    });
-    let first = first.or_else(|| config.listen.redis.first().map(ToString::to_string));
+    let first = config.listen.clients.iter().chain(&config.listen.redis).next();
+    let first = first.map(ClientAddress::to_string);
     let age_max = config.timing.budget + START_WITHIN;
     let inherited = Inherited::receive(&first.unwrap_or_default(), setup.takes_over, age_max);
     let mut inherited = inherited.map_err(Failure::system)?;
@@ -135,10 +132,11 @@ async fn serve(
         std::future::pending().await
     };
     let (options, count) = (config.clients.visible_options(), || server.figures().into());
+    let refused = || server.refused_commands().into();
     let successor = tokio::select! {
         ending = life.next_ending() => ending.map(|_| None)?,
         successor = handover.taken_over() => Some(successor),
-        () = keep_reporting(agent, &config.name, &client, &options, count) => None,
+        () = keep_reporting(agent, &config.name, &client, &options, count, refused) => None,
         () = announcing => None,
         leader = called_up(&mut standby) => {
             tracing::info!("a vote is free: restarting with a copy of the items");

@@ -44,6 +44,7 @@ pub(crate) struct Metrics {
     /// Whether reads are answered without a barrier.
     lease_valid: bool,
     clients: frontend::Figures,
+    refused_commands: std::collections::BTreeMap<String, u64>,
     /// Settings without effect, by the names of their gauges.
     lru_settings: Vec<(&'static str, f64)>,
     engine: EngineStats,
@@ -87,6 +88,7 @@ impl Metrics {
             accepting,
             lease_valid,
             clients: clients.figures(),
+            refused_commands: clients.refused_commands(),
             lru_settings: exporter::lru_settings(|name| clients.idle_setting(name)),
             engine,
             cluster,
@@ -120,6 +122,14 @@ impl Collector for Metrics {
                 "raftcached_last_backup_timestamp_seconds",
                 "Time of the last successful backup --dir through this process.",
                 self.clients.last_backup_s.cast_signed(),
+            )?;
+        }
+        if !self.refused_commands.is_empty() {
+            let counts = self.refused_commands.iter();
+            families.counters(
+                "raftcached_redis_refused_commands",
+                "Redis commands that were unsupported, malformed or over a limit.",
+                counts.map(|(name, count)| ([("command", name.as_str())], *count)),
             )?;
         }
         agents::encode(&self.cluster.agents, &mut families)

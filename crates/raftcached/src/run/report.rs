@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use frontend::{Figures, WAIT_BOUNDS_US, Waits};
 use replication::Agent;
-use replication::status::{AgentStatus, Rates};
+use replication::status::{AgentStatus, Rates, RefusedCommands};
 use tokio::time::{Instant, sleep};
 
 /// The counters of an agent's clients at one moment.
@@ -23,6 +23,7 @@ pub(crate) async fn keep_reporting(
     client: &str,
     options: &[String],
     count: impl Fn() -> Sample,
+    refused: impl Fn() -> RefusedCommands,
 ) {
     // Newest first.
     let mut earlier = [count(); LATENCY_SAMPLES];
@@ -40,6 +41,7 @@ pub(crate) async fn keep_reporting(
             latency_us_p50: percentile_us(&oldest.waits, &now.waits, 50),
             latency_us_p99: percentile_us(&oldest.waits, &now.waits, 99),
             options: options.to_vec(),
+            refused_commands: refused(),
             ..AgentStatus::default()
         });
         earlier.rotate_right(1);

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use replication::status::ClientFigures;
+use replication::status::{ClientFigures, RefusedCommands};
 use replication::tls::PeerTls;
 use replication::world::{Listener, World};
 use replication::{
@@ -134,14 +134,15 @@ async fn serve(
 }
 
 /// Figures of this node's clients, for `raftcached top`.
-fn client_figures(server: &frontend::Server) -> ClientFigures {
+fn client_figures(server: &frontend::Server) -> (ClientFigures, RefusedCommands) {
     let figures = server.figures();
-    ClientFigures {
+    let clients = ClientFigures {
         connections: figures.connections_open as u64,
         gets: figures.totals.cmd_get,
         hits: figures.totals.get_hits,
         sets: figures.totals.cmd_set,
-    }
+    };
+    (clients, server.refused_commands().into())
 }
 
 /// Waits until the node has joined, serves clients until the node is told to end, and drains them.

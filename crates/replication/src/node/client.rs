@@ -106,10 +106,14 @@ impl Target for Parts {
         if replica.disk_space.is_closed() && !is_essential(command, &self.writer.reader) {
             return Ok(Proposal::refused(Unavailable::NoSpace));
         }
-        if let Some(refusal) = self.reporter.refuse(command) {
+        if let Err(refusal) = self.takes(command) {
             return Ok(Proposal::refused(refusal));
         }
         self.writer.propose(command, source)
+    }
+
+    fn takes(&self, command: &Command<'_>) -> Result<bool, Unavailable> {
+        self.reporter.refuse(command).map_or(Ok(true), Err)
     }
 
     fn ready(&self, lane: Option<Lane>) -> BoxFuture<'_, Result<(), Unavailable>> {
@@ -132,10 +136,10 @@ impl Target for Parts {
 
     fn list(self: Arc<Self>, scope: Scope) -> Listing {
         let (reader, clock) = (self.writer.reader.clone(), Arc::clone(&self.lead.replica.clock));
-        if scope == Scope::Evictions {
+        let Scope::Items(mut lanes) = scope else {
             let first = stream::iter([reader.empty_page(clock.now())]);
             return first.chain(self.evictions.watch(&reader)).map(Ok).boxed();
-        }
+        };
         let pages = async move {
             let at = match self.read_now() {
                 Some(at) => at,
@@ -144,8 +148,8 @@ impl Target for Parts {
             if self.share().is_some_and(|share| share.is_fenced) {
                 return Err(Unavailable::Elsewhere);
             }
-            let (first, mut stripe) = (reader.empty_page(at), 0);
-            let rest = std::iter::from_fn(move || reader.page(&mut stripe, clock.now()));
+            let first = reader.empty_page(at);
+            let rest = std::iter::from_fn(move || reader.page(&mut lanes, clock.now()));
             Ok(stream::iter([first].into_iter().chain(rest).map(Ok)))
         };
         pages.try_flatten_stream().boxed()

@@ -44,7 +44,7 @@ impl Node {
             let why = "the end of the upgrade was not confirmed in time: see raftcached status";
             MemberError::Undecided(why.to_owned())
         })?;
-        tracing::info!(state_version = version, "the upgrade is finished");
+        tracing::info!(target: "details", state_version = version, "the state version is raised");
         Ok(())
     }
 }

@@ -228,6 +228,7 @@ fn node_status(
         },
         memory_limit: said.memory_limit,
         clients: ClientFigures { connections, gets, hits, sets },
+        refused_commands: serde_json::from_str(&said.refused_commands).unwrap_or_default(),
         slow: answer.slowness().map(|(finding, is_current)| Slowness {
             cause: finding.cause().as_str_name().to_lowercase(),
             measured_us: finding.own_us,

@@ -15,10 +15,10 @@ use transport::peer::member::ReplicaId;
 use transport::peer::version::Versions;
 
 use crate::members::Members;
-use crate::status::ClientFigures;
 use crate::status::agents::Agents;
 use crate::status::keys::MoveFacts;
 use crate::status::upgrade::UpgradeStep;
+use crate::status::{ClientFigures, RefusedCommands};
 
 /// The options with which this node was started; see `NodeConfig`.
 pub(crate) struct Options {
@@ -48,7 +48,7 @@ pub(crate) struct Reporter {
     pub(crate) lacks_descriptors: AtomicBool,
     started_at: Instant,
     /// A callback that counts the clients of this node, because this crate does not know them.
-    pub(crate) clients: OnceLock<Box<dyn Fn() -> ClientFigures + Send + Sync>>,
+    pub(crate) clients: OnceLock<Box<dyn Fn() -> (ClientFigures, RefusedCommands) + Send + Sync>>,
 }
 
 impl Reporter {
@@ -119,6 +119,7 @@ impl Reporter {
         let Reach { reached, unreached } = self.reach();
         let (stuck, snapshots) =
             (self.members.replica.disk_stuck(), &self.members.replica.snapshots);
+        let (clients, refused) = self.clients.get().map(|count| count()).unzip();
         pb::StatusReply {
             id: identity.id,
             member: Some((&identity.member()).into()),
@@ -138,10 +139,10 @@ impl Reporter {
             members: self.members_now(&view),
             memory_limit: stats.memory_limit,
             gap_ms: leading.gap_ms(),
-            clients: self.clients.get().map(|count| {
-                let ClientFigures { connections, gets, hits, sets } = count();
+            clients: clients.map(|ClientFigures { connections, gets, hits, sets }| {
                 pb::ClientFigures { connections, gets, hits, sets }
             }),
+            refused_commands: refused.and_then(json_unless_empty).unwrap_or_default(),
             started_with: Some(self.options.settings.into()),
             reserves: self.options.reserves.encode().into(),
             state_version: STATE_VERSION.into(),
@@ -180,6 +181,10 @@ impl Reporter {
             move_obstacle: self.moves.obstacle.lock().unwrap_or_default().to_owned(),
         }
     }
+}
+
+fn json_unless_empty(refused: RefusedCommands) -> Option<String> {
+    (!refused.is_empty()).then(|| serde_json::to_string(&refused).ok())?
 }
 
 fn counters(stats: &EngineStats) -> pb::Counters {

@@ -98,9 +98,7 @@ impl Reporter {
         let step = self
             .upgrade_step()
             .map_or("see raftcached status".to_owned(), |step| format!("first {step}"));
-        Unavailable::too_new(&format!(
-            "this command is new, and the upgrade is not finished: {step}"
-        ))
+        Some(Unavailable::too_new(&step))
     }
 
     /// Why a node whose program reads state version `theirs` cannot join, if that is so.

@@ -6,6 +6,8 @@
 use engine::Unavailable;
 use oracle::{Input, Output, Ttl};
 
+use super::redis;
+
 /// One request. Only `get` and `gets` have several keys, and `flush_all` has [`EVERY_KEY`].
 #[derive(Debug, Clone)]
 pub(super) struct Request {
@@ -51,6 +53,9 @@ impl Request {
     /// Appends the request. A TTL that is not whole seconds is sent as an absolute exptime, for an
     /// endpoint whose clock shows `wall_ms`.
     pub(super) fn encode(&self, wall_ms: u64, bytes: &mut Vec<u8>) {
+        if let Some(key) = redis::key_of(self) {
+            return bytes.extend_from_slice(redis::encode(key, &self.input).as_bytes());
+        }
         if self.is_flush() {
             return bytes.extend_from_slice(b"flush_all\r\n");
         }
@@ -84,6 +89,9 @@ impl Request {
     /// Takes the reply to this request from the front of `bytes`. Whether an output fits the
     /// command is left to the oracle.
     pub(super) fn decode(&self, bytes: &mut &[u8]) -> Result<Reply, NoReply> {
+        if redis::key_of(self).is_some() {
+            return redis::decode(&self.input, bytes);
+        }
         let mut hits = Vec::new();
         let mut line = take_line(bytes)?;
         while let Some(hit) = line.strip_prefix("VALUE ") {
@@ -179,6 +187,7 @@ impl<'a> Parts<'a> {
             Input::Delete => ("delete", "md", "", None, None, None),
             Input::Incr { by } => ("incr", "ma", " v", None, None, Some(*by)),
             Input::Decr { by } => ("decr", "ma", " v MD", None, None, Some(*by)),
+            Input::Edit(_) => unreachable!("only Redis clients draw edits"),
         };
         Self { classic, meta, flags, ttl, value: value.map(String::as_str), number }
     }
@@ -194,6 +203,9 @@ fn padded_len(value: &str) -> usize {
 
 /// Checks and removes the padding of a value.
 fn hit(bytes: &[u8], cas: Option<&str>) -> Result<Output, NoReply> {
+    if let Some(hash) = redis::stored_hash(bytes) {
+        return Ok(hash);
+    }
     let len = bytes.iter().position(|byte| *byte == PADDING).unwrap_or(bytes.len());
     let (value, padding) = bytes.split_at(len);
     let damage = padding.iter().fold(0, |damage, byte| damage | (byte ^ PADDING));
@@ -204,12 +216,12 @@ fn hit(bytes: &[u8], cas: Option<&str>) -> Result<Output, NoReply> {
     Ok(Output::Value { value, cas: cas.map(parse).transpose()? })
 }
 
-fn take_line<'a>(bytes: &mut &'a [u8]) -> Result<&'a str, NoReply> {
+pub(super) fn take_line<'a>(bytes: &mut &'a [u8]) -> Result<&'a str, NoReply> {
     let len = bytes.iter().position(|byte| *byte == b'\r').ok_or(NoReply::Incomplete)?;
     text(take(bytes, len)?)
 }
 
-fn take_value<'a>(bytes: &mut &'a [u8], len: Option<&str>) -> Result<&'a [u8], NoReply> {
+pub(super) fn take_value<'a>(bytes: &mut &'a [u8], len: Option<&str>) -> Result<&'a [u8], NoReply> {
     take(bytes, parse(len.unwrap_or_default())?)
 }
 
@@ -219,11 +231,11 @@ fn take<'a>(bytes: &mut &'a [u8], len: usize) -> Result<&'a [u8], NoReply> {
     taken.strip_suffix(b"\r\n").ok_or(NoReply::Mismatch)
 }
 
-fn text(bytes: &[u8]) -> Result<&str, NoReply> {
+pub(super) fn text(bytes: &[u8]) -> Result<&str, NoReply> {
     str::from_utf8(bytes).map_err(|_| NoReply::Mismatch)
 }
 
-fn parse<T: std::str::FromStr>(number: &str) -> Result<T, NoReply> {
+pub(super) fn parse<T: std::str::FromStr>(number: &str) -> Result<T, NoReply> {
     number.parse().map_err(|_| NoReply::Mismatch)
 }
 

@@ -8,7 +8,7 @@ use oracle::{Operation, Output};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 
 use super::codec::{NoReply, Reply, Request};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Port};
 use crate::network::HostId;
 
 /// A connection to an endpoint on the client's own machine.
@@ -43,6 +43,15 @@ impl Connection {
     /// wall clock therefore stands at `fraction_ms` before a full second, so that an absolute
     /// exptime gives a TTL with exactly this fraction.
     pub(super) fn open(cluster: &Cluster, host: HostId, fraction_ms: u64) -> Option<Self> {
+        Self::open_at(cluster, (host, Port::Memcached), fraction_ms)
+    }
+
+    /// As [`Connection::open`], for either port.
+    pub(super) fn open_at(
+        cluster: &Cluster,
+        (host, port): (HostId, Port),
+        fraction_ms: u64,
+    ) -> Option<Self> {
         let wall_ms = cluster.wall_ms(host).next_multiple_of(1000) - fraction_ms;
         Some(Self {
             endpoint: (host, cluster.starts(host)),
@@ -51,7 +60,7 @@ impl Connection {
             succeeded_us: 0,
             fraction_ms,
             wall_ms,
-            stream: cluster.connect(host, SOCKET_LEN, wall_ms)?,
+            stream: cluster.connect((host, port), SOCKET_LEN, wall_ms)?,
             unsent: Vec::new(),
             received: BytesMut::new(),
         })
@@ -117,7 +126,9 @@ impl Sent {
 
 /// Sends `requests` on a connection of their own, and closes it without reading a reply.
 pub(super) fn send_and_close(cluster: &Cluster, host: HostId, requests: &str) {
-    if let Some(mut stream) = cluster.connect(host, requests.len(), cluster.wall_ms(host)) {
+    if let Some(mut stream) =
+        cluster.connect((host, Port::Memcached), requests.len(), cluster.wall_ms(host))
+    {
         let written = stream.write_all(requests.as_bytes()).now_or_never();
         assert!(matches!(written, Some(Ok(()))), "the socket has room for all requests");
     }

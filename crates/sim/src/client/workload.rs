@@ -21,10 +21,13 @@ pub(super) struct Workload {
     pub(super) has_flushed: bool,
     /// Whether the client uses meta commands.
     meta: bool,
+    /// Whether the client uses the Redis port.
+    pub(super) is_redis: bool,
 }
 
 impl Workload {
-    pub(super) fn new(id: u32, seed: u64) -> Self {
+    pub(super) fn new(id: u32, setup: &Setup) -> Self {
+        let seed = setup.seed;
         Self {
             id,
             draw: Draw::new(seed, 0x776f_0000 + u64::from(id)),
@@ -32,6 +35,8 @@ impl Workload {
             tokens: BTreeMap::new(),
             has_flushed: false,
             meta: Draw::new(seed, 0x6d65_0000 + u64::from(id)).once_in(3),
+            // One of them has the agent, if there is one.
+            is_redis: setup.has_redis_clients() && (2..4).contains(&id),
         }
     }
 
@@ -58,6 +63,9 @@ impl Workload {
                 key = self.draw.bits();
             }
             self.count += 1;
+            if self.is_redis {
+                return super::redis::request(&mut self.draw, key);
+            }
             let mut request = self.request(setup, asking, key, fraction_ms);
             if matches!(request.input, Input::Get | Input::Gets) && asking != Asking::InAHurry {
                 let others = (0..6).filter(|_| self.draw.once_in(4));

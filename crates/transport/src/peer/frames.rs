@@ -307,7 +307,7 @@ mod tests {
     async fn frames_have_the_bytes_of_all_releases_wherever_they_are_cut() {
         let (mut writer, mut written) = (Writer::default(), Vec::new());
         writer.put_metadata(&metadata("a", "/b:c"));
-        writer.put(&pb::ListRequest { evictions: true });
+        writer.put(&pb::ListRequest { evictions: true, ..Default::default() });
         writer.put_progress();
         writer.put_framed(framed(&pb::ListRequest::default()));
         writer.put_metadata(&HeaderMap::new());

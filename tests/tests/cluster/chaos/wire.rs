@@ -104,6 +104,7 @@ fn text(client: &mut TextClient, key: &str, input: &Input) -> Result<Output> {
         Input::Touch { ttl } => format!("touch {key} {}\r\n", exptime(*ttl)),
         Input::Incr { by } => format!("incr {key} {by}\r\n"),
         Input::Decr { by } => format!("decr {key} {by}\r\n"),
+        Input::Edit(_) => unreachable!("a text client has drawn {input:?}"),
     };
     client.send(request.as_bytes())?;
     if matches!(input, Input::Get | Input::Gets | Input::Gat { .. }) {
@@ -146,6 +147,7 @@ fn binary(client: &mut BinaryClient, key: &str, input: &Input) -> Result<Output>
         Input::Delete => client.ask(0x04, 0, &[], key, b""),
         Input::Incr { by } => client.ask(0x05, 0, &no_initial(*by), key, b""),
         Input::Decr { by } => client.ask(0x06, 0, &no_initial(*by), key, b""),
+        Input::Edit(_) => unreachable!("a binary client has drawn {input:?}"),
         Input::Append { value } => client.ask(0x0e, 0, &[], key, value.as_bytes()),
         Input::Prepend { value } => client.ask(0x0f, 0, &[], key, value.as_bytes()),
         Input::Touch { ttl } => client.ask(0x1c, 0, &seconds(*ttl), key, b""),
@@ -177,6 +179,7 @@ fn redis(client: &mut RespClient, key: &str, input: &Input) -> Result<Output> {
         | Input::Prepend { .. }
         | Input::Cas { .. }
         | Input::Incr { .. }
+        | Input::Edit(_)
         | Input::Decr { .. } => unreachable!("a Redis client has drawn {input:?}"),
     };
     let reply = client.ask(&command)?;

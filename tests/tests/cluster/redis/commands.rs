@@ -4,19 +4,54 @@ use cluster_tests::Rng;
 
 pub(super) type Words = Vec<Vec<u8>>;
 
-/// Draws a command. All lifetimes are multiples of [`STEP_S`], counted from `now_s` or from the
-/// command, so that no item expires and no reply depends on the speed of the test.
-pub(super) fn draw(rng: &mut Rng, now_s: u64) -> Words {
-    let template = if rng.below(8) == 0 { rng.pick(&MISTAKES) } else { rng.pick(&VALID) };
-    let template = if rng.below(500) == 0 { "FLUSHDB" } else { template };
+/// Draws a command, or the commands of a transaction.
+pub(super) fn draw(rng: &mut Rng, now_s: u64) -> Vec<Words> {
+    let templates = match rng.below(1000) {
+        0 => &["FLUSHALL"][..],
+        1..5 => &["FLUSHDB"],
+        5..25 => &["SELECT 0", "SELECT 0", "SELECT 1", "SELECT 15"],
+        25..35 => &["KEYS *", "KEYS key[2-5]", "KEYS *y?", "DBSIZE"],
+        35..100 => return transaction(rng, now_s),
+        100..225 => &MISTAKES,
+        225..325 => &OTHERS,
+        _ => &ON_ONE_KEY,
+    };
+    let template = rng.pick(templates);
+    let key = key(rng);
+    let words = fill(template, &key, rng, now_s);
+    // A documented difference: `GETEX` changes the TTL of a hash before it fails.
+    let touches = template.starts_with("GETEX key ");
+    touches.then(|| fill("SET key value", &key, rng, now_s)).into_iter().chain([words]).collect()
+}
+
+fn transaction(rng: &mut Rng, now_s: u64) -> Vec<Words> {
+    let key = key(rng);
+    let mut templates = vec!["MULTI"];
+    templates.extend((0..rng.below(6)).map(|_| rng.pick(&ON_ONE_KEY)));
+    // The TTLs inside the reply could not be rounded.
+    templates.retain(|template| !template.ends_with("TTL key"));
+    templates.extend((rng.below(10) == 0).then(|| rng.pick(&["GET", "MULTI", "HGET key"])));
+    templates.push(rng.pick(&["EXEC", "EXEC", "EXEC", "DISCARD"]));
+    templates.into_iter().map(|template| fill(template, &key, rng, now_s)).collect()
+}
+
+/// All lifetimes are multiples of [`STEP_S`], counted from `now_s` or from the command, so that no
+/// item expires and no reply depends on the speed of the test.
+fn fill(template: &str, one_key: &[u8], rng: &mut Rng, now_s: u64) -> Words {
     let mut words = Words::new();
     for word in template.split(' ') {
         let seconds = STEP_S * (1 + rng.below(50));
         let number = |number: u64| number.to_string().into_bytes();
         match word {
-            "key" => words.push(key(rng)),
+            "key" => words.push(one_key.to_vec()),
+            "other" => words.push(key(rng)),
+            "field" => words.push(rng.pick(&["a", "b", "", "c\r\n"]).into()),
+            "by" => words.push(rng.pick(&["1", "-7", "40", "9223372036854775807"]).into()),
+            // Beyond all other deadlines, or before them, so that a comparison is never close.
+            "latest" => words.push(number(now_s + 60 * STEP_S)),
+            "earliest" => words.push(number(now_s + STEP_S / 4)),
             "keys" => {
-                let count = if rng.below(50) == 0 { 1023 } else { 1 + rng.below(5) };
+                let count = if rng.below(50) == 0 { 3000 } else { 1 + rng.below(5) };
                 words.extend((0..count).map(|_| key(rng)));
             }
             "value" => words.push(value(rng)),
@@ -36,7 +71,7 @@ pub(super) fn draw(rng: &mut Rng, now_s: u64) -> Words {
 fn key(rng: &mut Rng) -> Vec<u8> {
     match rng.below(12) {
         0 => b"a key\r\n\0\xff".to_vec(),
-        1 => vec![b'k'; 250],
+        1 => vec![b'k'; 244],
         number => format!("key{number}").into_bytes(),
     }
 }
@@ -46,7 +81,7 @@ fn value(rng: &mut Rng) -> Vec<u8> {
     let len = match rng.below(100) {
         0 => 20_000 + rng.index(20_000),
         1..20 => rng.index(100),
-        _ => return rng.pick(&["mine", "theirs"]).into(),
+        _ => return rng.pick(&["mine", "-5"]).into(),
     };
     rng.bytes(len)
 }
@@ -55,13 +90,50 @@ pub(super) const STEP_S: u64 = 100_000;
 pub(super) const UNLOCK_DIGEST: &str = "b70c2384248f88e6b75b9f89241a180f856ad852";
 const BAD_NUMBERS: [&str; 7] = ["", "x", "1.5", "+7", "07", "-0", "9223372036854775808"];
 
-const VALID: [&str; 40] = [
-    "GET key",
-    "GET key",
-    "GET key",
+const OTHERS: [&str; 8] = [
     "MGET keys",
     "MGET keys",
     "EXISTS keys",
+    "UNLINK keys",
+    "RENAME key other",
+    "RENAME key other",
+    "ECHO value",
+    "PING",
+];
+
+const ON_ONE_KEY: [&str; 62] = [
+    "GET key",
+    "GET key",
+    "EXISTS key",
+    "TYPE key",
+    "HSET key field value",
+    "HSET key field by field value field value",
+    "HMSET key field value field by",
+    "HSETNX key field value",
+    "HGET key field",
+    "HMGET key field field",
+    "HGETALL key",
+    "HDEL key field field",
+    "HEXISTS key field",
+    "HKEYS key",
+    "HVALS key",
+    "HLEN key",
+    "HINCRBY key field by",
+    "INCR key",
+    "DECR key",
+    "INCRBY key by",
+    "DECRBY key by",
+    "GETDEL key",
+    "DEL key",
+    "SET key value GET",
+    "SET key value KEEPTTL",
+    "SET key value NX GET EXAT date",
+    "EXPIRE key s NX",
+    "PEXPIRE key ms XX",
+    "EXPIREAT key latest GT",
+    "EXPIREAT key earliest LT XX",
+    "EXPIRE key past LT",
+    "EXPIRE key past GT",
     "TTL key",
     "PTTL key",
     "SET key value",
@@ -89,16 +161,24 @@ const VALID: [&str; 40] = [
     "PEXPIREAT key date_ms",
     "PERSIST key",
     "DEL key",
-    "UNLINK keys",
     "DELIFEQ key value",
     "DELEX key IFEQ value",
     "EVALSHA b70c2384248f88e6b75b9f89241a180f856ad852 1 key value",
-    "ECHO value",
-    "PING",
-    "SELECT 0",
 ];
 
-const MISTAKES: [&str; 20] = [
+const MISTAKES: [&str; 32] = [
+    "HSET key field",
+    "HGET key",
+    "HDEL key",
+    "HINCRBY key field bad",
+    "INCR",
+    "INCRBY key bad",
+    "RENAME key",
+    "SET key value KEEPTTL EX s",
+    "EXPIRE key s NX GT",
+    "EXPIRE key 9223372036854775",
+    "SET key value PX 9223372036854775807",
+    "EXEC",
     "GET",
     "GET key key",
     "MGET",

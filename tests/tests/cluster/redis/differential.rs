@@ -4,9 +4,10 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Agent, Fleet, Process, RespClient, RespValue, Rng, alone, count, free_port, lacks, seed,
+    Agent, Fleet, RespClient, RespValue, Rng, alone, count, free_port, lacks, seed,
 };
 
+use super::RedisServer;
 use super::commands::{self, STEP_S, UNLOCK_DIGEST, Words};
 
 /// Method: pipelines of up to 40 commands go to a random node or to an agent, in RESP2 or RESP3.
@@ -32,7 +33,7 @@ fn replies_are_those_of_redis() -> Result<()> {
     let redis = Redis::start(&first)?;
     let mut pairs = Vec::new();
     for (port, hello) in ports.into_iter().flat_map(|port| [(port, "HELLO 2"), (port, "HELLO 3")]) {
-        let mut pair = [RespClient::connect(redis.port)?, RespClient::connect(port)?];
+        let mut pair = [RespClient::connect(redis.server.port)?, RespClient::connect(port)?];
         pair.iter_mut().try_for_each(|client| client.ask(hello).map(drop))?;
         pairs.push(pair);
     }
@@ -47,7 +48,7 @@ fn replies_are_those_of_redis() -> Result<()> {
                 .check(0, "done")?;
         }
         let commands: Vec<_> =
-            (0..=rng.below(40)).map(|_| commands::draw(&mut rng, now_s)).collect();
+            (0..=rng.below(40)).flat_map(|_| commands::draw(&mut rng, now_s)).collect();
         let index = rng.index(pairs.len());
         let pair = pairs.get_mut(index).context("a pair of connections")?;
         compare(&redis, pair, &commands).with_context(|| format!("batch {batch}, pair {index}"))?;
@@ -64,11 +65,35 @@ fn compare(redis: &Redis, [theirs, ours]: &mut [RespClient; 2], commands: &[Word
         &commands.iter().map(|words| RespClient::encode(words)).collect::<Vec<_>>().concat(),
     )?;
     for words in commands {
-        let (want, have) = (rounded(words, theirs.reply()?), rounded(words, ours.reply()?));
+        let (want, have) = (comparable(words, theirs.reply()?), comparable(words, ours.reply()?));
         let shown = || words.join(&b' ').escape_ascii().to_string();
         ensure!(want == have, "{:.300}\n  Redis: {want:.9?}\n  raftcached: {have:.9?}", shown());
     }
     Ok(())
+}
+
+/// Leaves out what may differ: the words of some errors behind their prefix, the order of keys, and that
+/// of fields, which Redis gives up for long values.
+fn comparable(words: &Words, reply: RespValue) -> RespValue {
+    let name = words.first().map(|name| name.to_ascii_uppercase()).unwrap_or_default();
+    match (name.as_slice(), rounded(words, reply)) {
+        (b"EXEC" | b"EXPIRE" | b"EVALSHA" | b"DELIFEQ" | b"DELEX", RespValue::Error(text)) => {
+            RespValue::Error(text.split(' ').take(1).collect())
+        }
+        (b"EXEC", RespValue::Array(replies)) => {
+            let of_any = |reply| {
+                let name = if let RespValue::Error(_) = reply { "EXEC" } else { "KEYS" };
+                comparable(&vec![name.into()], reply)
+            };
+            RespValue::Array(replies.into_iter().map(of_any).collect())
+        }
+        (b"KEYS" | b"HKEYS" | b"HVALS" | b"HGETALL", RespValue::Array(all)) => {
+            let mut groups: Vec<_> = all.chunks(if name == b"HGETALL" { 2 } else { 1 }).collect();
+            groups.sort();
+            RespValue::Array(groups.concat())
+        }
+        (_, reply) => reply,
+    }
 }
 
 /// Rounds a remaining lifetime to whole steps, because the servers ran the commands at other times.
@@ -84,25 +109,19 @@ fn rounded(words: &Words, reply: RespValue) -> RespValue {
 
 /// The reference server.
 struct Redis {
-    port: u16,
+    server: RedisServer,
     /// The commands for compare-and-delete that this version has.
     native: Vec<&'static str>,
-    _process: Process,
 }
 
 impl Redis {
     fn start(fleet: &Fleet) -> Result<Self> {
-        let (port, dir) = (free_port()?, fleet.dir().display().to_string());
-        let options =
-            ["--bind", "127.0.0.1", "--port", &port.to_string(), "--save", "", "--dir", &dir];
-        let mut process = Process::spawn("redis-server", options, &fleet.dir().join("redis.log"))?;
-        process.wait_until("listening", |_| RespClient::connect(port).is_ok())?;
-        let mut client = RespClient::connect(port)?;
-        let mut native = Vec::new();
+        let server = RedisServer::start(fleet.dir(), &[])?;
+        let (mut client, mut native) = (RespClient::connect(server.port)?, Vec::new());
         for (name, probe) in [("DELIFEQ", "DELIFEQ k v"), ("DELEX", "DELEX k IFEQ v")] {
             native.extend(client.ask(probe).ok().map(|_| name));
         }
-        Ok(Self { port, native, _process: process })
+        Ok(Self { server, native })
     }
 
     /// Replaces a compare-and-delete that this server lacks by a script.
@@ -111,6 +130,10 @@ impl Redis {
         let (key, value) = match words.as_slice() {
             [name, ..] if self.native.iter().any(|native| is(name, native)) => {
                 return words.clone();
+            }
+            // `DBSIZE` of Redis counts expired keys until it reclaims them.
+            [name] if is(name, "DBSIZE") => {
+                return ["EVAL", "return #redis.call('KEYS', '*')", "0"].map(Vec::from).into();
             }
             [name, key, value] if is(name, "DELIFEQ") => (key, value),
             [name, key, _, value] if is(name, "DELEX") => (key, value),

@@ -42,7 +42,7 @@ async fn the_receiver_is_listed_last_and_with_all_that_it_was_given() {
     let later = moving.successor();
     let giver = vec![vec![page(1, &moving), page(2, &later)]];
     let receiver = vec![vec![page(0, &moving)], vec![page(3, &later)]];
-    let listing = router(routes(&moving, [receiver, giver])).list(Scope::Items);
+    let listing = router(routes(&moving, [receiver, giver])).list(Scope::Items(Lanes::ALL));
     assert_eq!(numbers(listing).await, Ok(vec![1, 2, 3]));
 }
 
@@ -50,7 +50,7 @@ async fn the_receiver_is_listed_last_and_with_all_that_it_was_given() {
 async fn a_move_that_begins_meanwhile_starts_the_listing_over() {
     let [calm, moving] = maps();
     let router = router(routes(&calm, [vec![vec![page(1, &calm)]], vec![vec![page(0, &moving)]]]));
-    let listing = router.list(Scope::Items);
+    let listing = router.list(Scope::Items(Lanes::ALL));
     let scripts = [vec![vec![page(3, &moving)]], vec![vec![page(2, &moving)]]];
     router.set_routes(routes(&moving, scripts));
     assert_eq!(numbers(listing).await, Ok(vec![1, 2, 3]));
@@ -61,7 +61,10 @@ async fn a_broken_listing_is_repeated_and_an_absent_cluster_is_an_error() {
     let ([calm, _], broken) = (maps(), Err(Unavailable::Timeout));
     let first = vec![vec![page(1, &calm), broken.clone()], vec![page(2, &calm)]];
     let whole = routes(&calm, [first.clone(), vec![vec![page(3, &calm)]]]);
-    assert_eq!(numbers(router(whole).list(Scope::Items)).await, Ok(vec![1, 2, 3]));
+    assert_eq!(numbers(router(whole).list(Scope::Items(Lanes::ALL))).await, Ok(vec![1, 2, 3]));
     let partial = routes(&calm, [first, vec![vec![broken]]]);
-    assert_eq!(numbers(router(partial).list(Scope::Items)).await, Err(Unavailable::Timeout));
+    assert_eq!(
+        numbers(router(partial).list(Scope::Items(Lanes::ALL))).await,
+        Err(Unavailable::Timeout)
+    );
 }

@@ -61,7 +61,7 @@ impl Page {
         let client = self.0.local_addr()?.to_string();
         tokio::select! {
             served = axum::serve(tokio::net::TcpListener::from_std(self.0)?, router) => Ok(served?),
-            () = keep_reporting(&agent, "page", &client, &[], || *clicks.lock()) => Ok(()),
+            () = keep_reporting(&agent, "page", &client, &[], || *clicks.lock(), Default::default) => Ok(()),
         }
     }
 }

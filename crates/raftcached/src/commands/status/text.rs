@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use replication::status::{
-    AgentStatus, ClusterStatus, HolderStatus, NodeStatus, ReserveStatus, SilentAgent, TlsStatus,
-    percent,
+    AgentStatus, ClusterStatus, HolderStatus, NodeStatus, RefusedCommands, ReserveStatus,
+    SilentAgent, TlsStatus, percent,
 };
 
 use crate::commands::layout::{Page, Screen, bytes, duration};
@@ -84,6 +84,13 @@ pub(crate) fn headlines(status: &ClusterStatus) -> Vec<String> {
         }
     }
     lines.extend(notes.into_iter().cloned());
+    let of_nodes = shards.iter().flat_map(|it| it.nodes).map(|node| &node.refused_commands);
+    let of_agents = status.agents.iter().map(|agent| &agent.refused_commands);
+    let refused = RefusedCommands::sum(of_nodes.chain(of_agents));
+    let counts: Vec<_> = refused.ranked().iter().map(|(name, it)| format!("{name} {it}")).collect();
+    if !counts.is_empty() {
+        lines.push(format!("Refused Redis commands: {}; the logs say why.", counts.join(", ")));
+    }
     let silent = |SilentAgent { name, address, seconds, .. }: &SilentAgent| {
         format!("agent {name} ({address}): no call for {}: ended or cut off", duration(*seconds))
     };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use endpoint::Route;
+use endpoint::{Login, Route};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
@@ -147,8 +147,8 @@ pub(crate) fn tls(option: &str, ca: &Path) -> anyhow::Result<Arc<ClientConfig>> 
     Ok(Arc::new(config.with_root_certificates(roots).with_no_client_auth()))
 }
 
-/// The request that logs in with the first line `user:password` of the file that `option` names.
-pub(crate) fn login(option: &str, path: &Path) -> anyhow::Result<Vec<u8>> {
+/// The first line `user:password` of the file that `option` names.
+pub(crate) fn login(option: &str, path: &Path) -> anyhow::Result<Login> {
     let what = || format!("{option} {}", path.display());
     // The value may be the password itself, unless a file has that name.
     let unread = || match path.exists() {
@@ -162,9 +162,12 @@ pub(crate) fn login(option: &str, path: &Path) -> anyhow::Result<Vec<u8>> {
         print_error(format_args!("warning: {}: spaces around the line are ignored", what()));
     }
     let (user, password) = line.trim().split_once(':').unwrap_or_default();
-    ensure!(!user.is_empty() && !password.is_empty(), "{}: expected user:password", what());
-    let said = format!("{user} {password}");
-    Ok(format!("set login 0 0 {}\r\n{said}\r\n", said.len()).into_bytes())
+    ensure!(
+        !user.is_empty() && !password.is_empty(),
+        "{}: expected user:password, or default:password for a Redis without users",
+        what()
+    );
+    Ok(Login { user: user.to_owned(), password: password.to_owned() })
 }
 
 fn roots(path: &Path) -> anyhow::Result<RootCertStore> {
@@ -187,11 +190,8 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         for text in ["\u{feff}ann:a\r\n", "ann:a\rbob:b\r", "\nann:a \n"] {
             std::fs::write(&file, text).unwrap();
-            assert_eq!(
-                login("-", file.path()).unwrap(),
-                b"set login 0 0 5\r\nann a\r\n",
-                "{text:?}"
-            );
+            let Login { user, password } = login("-", file.path()).unwrap();
+            assert_eq!([user, password], ["ann", "a"], "{text:?}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `raftcached import`: a running memcached moves into the cluster while clients go on using it.
+//! `raftcached import`: a running memcached or Redis moves into the cluster while clients go on using it.
 //!
 //! The first round copies all items. Each later round copies changes and deletions, unless the cas
 //! unique shows that a client of the cluster has written the same item. Import never reconnects to
@@ -14,9 +14,7 @@ use std::time::{Duration, Instant};
 
 use super::access::{Access, Source, Target};
 use super::server::Stats;
-use super::{
-    BATCH_COUNT, Condition, Item, ListedItem, Server, Stored, Tally, UNNAMED, batches, now,
-};
+use super::{BATCH_COUNT, Condition, Item, ListedItem, Server, Stored, Tally, batches, now};
 use crate::commands::progress::{
     EXIT_INTERRUPTED, Progress, catch_interrupt, is_interrupted, sleep_unless_interrupted,
 };
@@ -26,7 +24,7 @@ use crate::streams::{print_error, print_line};
 /// Options of `import`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ImportOptions {
-    /// Client address of the memcached to copy from
+    /// Client address of the memcached, Redis or Valkey to copy from
     #[arg(long, value_name = "HOST:PORT")]
     from: HostPort,
 
@@ -82,6 +80,8 @@ struct Import {
     /// The figures of the memcached: `removals` before the last listing, the others before the
     /// first.
     stats: Stats,
+    /// The items that the last listing has left out.
+    unnamed: u64,
 }
 
 /// Copies everything, and then what has changed meanwhile.
@@ -92,7 +92,7 @@ pub(crate) fn run(options: &ImportOptions) -> anyhow::Result<u8> {
     let to_access = options.target.access();
     let mut to = Server::open(&to_access)?;
     let (stats, before) = (from.stats()?, to.stats()?);
-    let mut import = Import { from, to, to_access, copied: HashMap::new(), stats };
+    let mut import = Import { from, to, to_access, copied: HashMap::new(), stats, unnamed: 0 };
     let mut tally = Tally::default();
     catch_interrupt()?;
     import.round(&mut tally)?;
@@ -134,14 +134,18 @@ impl Import {
             listed.push(item);
             Ok(())
         })?;
+        // Each round finds them again.
+        let unnamed = unnamed.saturating_sub(std::mem::replace(&mut self.unnamed, unnamed));
         if 0 < unnamed {
             tally.refused += unnamed;
-            tally.example.get_or_insert_with(|| UNNAMED.to_owned());
+            tally.example.get_or_insert_with(|| self.from.why_unnamed().to_owned());
         }
         let is_copied = |item: &ListedItem| {
             let copied = self.copied.get(&item.key);
-            let is_same =
-                |copied: &CopiedItem| (copied.from, copied.listed) == (item.cas, item.ends_at);
+            let is_same = |copied: &CopiedItem| {
+                copied.from == item.cas
+                    && !differ(copied.listed, item.ends_at, self.from.jitter_s())
+            };
             item.cas != 0 && copied.is_some_and(is_same)
         };
         let changed: Vec<_> = listed.iter().filter(|item| !is_copied(item)).cloned().collect();

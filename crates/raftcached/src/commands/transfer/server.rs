@@ -1,4 +1,4 @@
-//! A memcached, a node or an agent: lists, reads and writes items by the thousand.
+//! A memcached, a Redis, a node or an agent: lists, reads and writes items by the thousand.
 //!
 //! Source: `doc/protocol.txt` of memcached, "Meta Commands" and `lru_crawler metadump`.
 
@@ -9,7 +9,7 @@ use endpoint::BlockingConnection;
 use protocol::client::{Dialect, Found, Ttl, number};
 
 use super::access::Access;
-use super::{Item, UNNAMED, now};
+use super::{Item, UNNAMED, now, redis};
 
 /// A server, to which requests are pipelined.
 pub(super) struct Server {
@@ -77,6 +77,8 @@ impl Server {
     /// Connects to a server that items are written to.
     pub(super) fn open(access: &Access) -> anyhow::Result<Self> {
         let server = Self::open_source(access)?;
+        let address = &server.address;
+        ensure!(!server.is_redis(), "{address} is a Redis port: name the memcached port instead");
         ensure!(
             server.dialect != Dialect::Classic,
             "{} must be a node, an agent, or a memcached of version 1.6 or later",
@@ -103,11 +105,28 @@ impl Server {
         Ok(server)
     }
 
+    fn is_redis(&self) -> bool {
+        self.connection.redis_databases().is_some()
+    }
+
+    /// Why [`Server::list`] has left items out.
+    pub(super) fn why_unnamed(&self) -> &'static str {
+        if self.is_redis() { redis::SKIPPED } else { UNNAMED }
+    }
+
+    /// By how many seconds two listings may differ about a deadline that has not changed.
+    pub(super) fn jitter_s(&self) -> u64 {
+        if self.is_redis() { redis::JITTER_S } else { 0 }
+    }
+
     /// Passes each item that the server has to `take`.
     pub(super) fn list(
         &mut self,
         mut take: impl FnMut(ListedItem) -> anyhow::Result<()>,
     ) -> anyhow::Result<UnnamedCount> {
+        if self.is_redis() {
+            return redis::list(&mut self.connection, &mut take).with_context(|| self.lost());
+        }
         // Prefer a walk of the hash table, where an item does not move when a client uses it.
         let list = if self.dialect != Dialect::Classic {
             &b"lru_crawler metadump hash\r\n"[..]
@@ -170,6 +189,10 @@ impl Server {
         keys: impl Iterator<Item = &'a [u8]> + Clone,
         wants_value: bool,
     ) -> anyhow::Result<Vec<Option<Item>>> {
+        if self.is_redis() {
+            let keys: Vec<_> = keys.collect();
+            return redis::read(&mut self.connection, &keys).with_context(|| self.lost());
+        }
         let mut requests = Vec::new();
         keys.clone().for_each(|key| self.dialect.put_get(key, wants_value, &mut requests));
         self.send(&requests)?;
@@ -219,6 +242,9 @@ impl Server {
 
     /// Reports a scheduled backup for the server's metrics. Returns whether it knows the command.
     pub(super) fn report_backup(&mut self) -> anyhow::Result<bool> {
+        if self.is_redis() {
+            return Ok(false);
+        }
         self.send(b"backup_done\r\n")?;
         Ok(self.line()? == b"OK")
     }
@@ -258,6 +284,9 @@ impl Server {
 
     /// Fails if the server's listing lacks the keys of other clusters, as in release 0.1.
     pub(super) fn check_lists_all(&mut self) -> anyhow::Result<()> {
+        if self.is_redis() {
+            return Ok(());
+        }
         self.send(b"stats cluster\r\n")?;
         let (mut share, mut lists_all) = (None, false);
         // The last line is `END`, or `ERROR` from a memcached.
@@ -276,6 +305,9 @@ impl Server {
     }
 
     pub(super) fn stats(&mut self) -> anyhow::Result<Stats> {
+        if self.is_redis() {
+            return redis::stats(&mut self.connection).with_context(|| self.lost());
+        }
         self.send(b"stats\r\n")?;
         let mut stats = Stats::default();
         loop {

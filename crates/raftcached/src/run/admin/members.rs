@@ -228,6 +228,7 @@ async fn open(State(admin): State<Admin>) -> Response {
 async fn finish_upgrade(State(admin): State<Admin>) -> Result<Response, Refusal> {
     admin.role.finish_upgrade().await.map_err(|error| refusal(&error))?;
     let done = "the upgrade is finished: all commands of the new version are allowed";
+    tracing::info!("{done}");
     Ok(Json(json!({ "steps": [done] })).into_response())
 }
 

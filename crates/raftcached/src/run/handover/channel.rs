@@ -16,6 +16,7 @@ use std::os::unix::ffi::OsStringExt as _;
 use std::sync::Weak;
 use std::time::Duration;
 
+use engine::Database;
 use frontend::{ClientState, LoginId, OpenConnection, RespVersion};
 use nix::time::{ClockId, clock_gettime};
 use rustix::net::{
@@ -45,18 +46,21 @@ impl Kind {
 
     const fn client(is_authenticated: bool, resp: Option<RespVersion>) -> Self {
         let login = if is_authenticated { Some(LoginId::UNKNOWN) } else { None };
-        Self::Client(ClientState { login, resp })
+        Self::Client(ClientState { login, resp, database: Database::FIRST })
     }
 
     fn to_message(self, stopped_ms: u128) -> String {
-        let (named, login) = match self {
-            Self::Client(ClientState { login: Some(id), resp }) if id != LoginId::UNKNOWN => {
-                (Self::client(true, resp), format!("LOGIN={}\n", id.0))
-            }
-            Self::Client(_) | Self::Listener => (self, String::new()),
+        let Self::Client(ClientState { login, resp, database }) = self else {
+            return format!("FDSTORE=1\nFDNAME=l.{stopped_ms}");
         };
+        let named = Self::client(login.is_some(), resp);
         let name = Self::NAMES.into_iter().find(|known| known.0 == named).map_or("", |it| it.1);
-        format!("FDSTORE=1\n{login}FDNAME={name}.{stopped_ms}")
+        let login =
+            login.filter(|id| *id != LoginId::UNKNOWN).map(|id| format!("LOGIN={}\n", id.0));
+        // Version 0.2 must refuse this name, because it would go on in database 0.
+        let database = (database != Database::FIRST).then(|| format!("d{}", database.number()));
+        let [login, database] = [login, database].map(Option::unwrap_or_default);
+        format!("FDSTORE=1\n{login}FDNAME={name}{database}.{stopped_ms}")
     }
 
     fn from_message(text: &str) -> Option<Self> {
@@ -71,7 +75,11 @@ impl Kind {
     /// The kind in a socket's name, and the time since its last process stopped accepting clients.
     pub(super) fn parse(name: &str) -> Option<(Self, Duration)> {
         let (kind, at_ms) = name.split_once('.')?;
-        let (kind, _) = Self::NAMES.into_iter().find(|known| known.1 == kind)?;
+        let (kind, database) = kind.split_once('d').unwrap_or((kind, "0"));
+        let (mut kind, _) = Self::NAMES.into_iter().find(|known| known.1 == kind)?;
+        if let Self::Client(client) = &mut kind {
+            client.database = Database::new(database.parse().ok()?)?;
+        }
         Some((kind, since_boot().checked_sub(Duration::from_millis(at_ms.parse().ok()?))?))
     }
 }

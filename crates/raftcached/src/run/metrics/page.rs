@@ -34,7 +34,7 @@ fn every_family_is_listed() {
 }
 
 /// The heading of each section, and figures whose scrape has that section's families.
-fn sections() -> [(&'static str, Metrics); 7] {
+fn sections() -> [(&'static str, Metrics); 8] {
     let with = |change: fn(&mut Metrics)| {
         let mut metrics = leader();
         change(&mut metrics);
@@ -47,6 +47,10 @@ fn sections() -> [(&'static str, Metrics); 7] {
         ("With `--reserve`", with(|it| it.cluster.reserves = vec![ReserveStatus::default()])),
         ("After the first `grow`", with(|it| it.cluster.keys = Some(KeysStatus::default()))),
         ("After a `backup --dir`", with(|it| it.clients.last_backup_s = 1)),
+        (
+            "After a refusal on the Redis port",
+            with(|it| it.refused_commands = [("sadd".into(), 1)].into()),
+        ),
         ("Agents, on the leader of the first shard", with(|it| it.cluster.agents = vec![agent()])),
     ]
 }

@@ -21,6 +21,7 @@ pub(super) fn leader() -> Metrics {
         name: "n1".to_owned(),
         accepting: true,
         lease_valid: true,
+        refused_commands: [].into(),
         clients: Figures {
             version: "1.6.27",
             uptime_s: 3600,

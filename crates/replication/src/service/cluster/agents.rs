@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use canary::Canary;
 use consensus::read::findings::find;
-use engine::{Listing, Scope, Share};
+use engine::{LANES, Lanes, Listing, Scope, Share};
 use futures_util::{Stream, StreamExt, stream};
 use serde::Serialize;
 use tokio::time::timeout;
@@ -58,7 +58,12 @@ impl ClusterService {
                 Ok(request) => service.reporter.is_serving().then_some(request)?,
                 Err(refusal) => return Some((Err(refusal), (service, requests, listing))),
             };
-            let scope = if request.evictions { Scope::Evictions } else { Scope::Items };
+            let (start, end) = (request.skips_first, LANES.saturating_sub(request.skips_last));
+            let scope = if request.evictions {
+                Scope::Evictions
+            } else {
+                Scope::Items(Lanes { start, end })
+            };
             let mut listing =
                 listing.unwrap_or_else(|| Arc::clone(&service.home).list(scope).fuse().boxed());
             let page = listing.next().await.transpose().ok()?;

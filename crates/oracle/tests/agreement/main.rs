@@ -1,5 +1,7 @@
 //! This crate and porcupine, which share no code, agree on every history.
 
+mod edits;
+
 use std::io::{Write as _, stderr};
 use std::process::Command;
 

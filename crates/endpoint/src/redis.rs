@@ -1,0 +1,247 @@
+//! The client's side of the Redis protocol, as far as moving items in from a Redis needs it.
+//!
+//! Keys are those of items here: their prefix selects the database of the Redis.
+
+use std::io;
+use std::time::Duration;
+
+use engine::{Database, Expiry, HASH_FLAGS, KEY_LEN_MAX, hash_value};
+use protocol::RespReply;
+
+use crate::connection::{Connection, Login, wrong_kind};
+use crate::old_server::{OldItem, Request};
+
+/// The state of a connection to a Redis.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Redis {
+    /// The databases that the server has, of those that raftcached has.
+    pub(crate) database_count: u8,
+    pub(crate) is_replica: bool,
+    /// The database after the requests that were sent, and after those whose replies were read.
+    sent_to: Database,
+    read_from: Database,
+}
+
+/// The reply to one `SCAN`: the next cursor, and the keys of the items. A key that no item can have
+/// is `None`.
+pub type Scanned = (Vec<u8>, Vec<Option<Vec<u8>>>);
+
+/// A reply, or an element of one.
+#[derive(Debug, PartialEq, Eq)]
+enum Element {
+    Status,
+    Error(String),
+    Number(i64),
+    Null,
+    /// `None` if it was too long to keep.
+    Bulk(Option<Vec<u8>>),
+    /// The elements follow.
+    Array(u64),
+}
+
+impl Redis {
+    /// Whether the server can have an item under `key`.
+    pub(crate) fn can_have(&self, key: &[u8]) -> bool {
+        Database::split(key).0.number() < self.database_count
+    }
+
+    /// Appends the commands of `request`, for a key that the server [can have](Redis::can_have).
+    pub(crate) fn put(&mut self, request: Request, key: &[u8], out: &mut Vec<u8>) {
+        let (database, key) = Database::split(key);
+        self.put_select(database, out);
+        // The type is not known, so one of the two reads fails.
+        let names: &[&str] = match request {
+            Request::Delete => &["DEL"],
+            Request::Look => &["PTTL"],
+            Request::Get => &["GET", "HGETALL", "PTTL"],
+        };
+        names.iter().for_each(|name| put_command(&[name.as_bytes(), key], out));
+    }
+
+    fn put_select(&mut self, database: Database, out: &mut Vec<u8>) {
+        if std::mem::replace(&mut self.sent_to, database) != database {
+            put_command(&[b"SELECT", database.number().to_string().as_bytes()], out);
+        }
+    }
+}
+
+#[expect(clippy::wildcard_enum_match_arm, reason = "every other reply is unexpected")]
+impl Connection {
+    /// Logs in, and checks that this one server has all keys.
+    pub(crate) async fn greet_redis(&mut self, login: Option<&Login>) -> io::Result<()> {
+        if let Some(Login { user, password }) = login {
+            // Versions before 6 have no users.
+            let user = Some(user.as_bytes()).filter(|user| *user != b"default");
+            let words: Vec<_> = [Some(&b"AUTH"[..]), user, Some(password.as_bytes())].into();
+            self.send_command(&words.into_iter().flatten().collect::<Vec<_>>()).await?;
+            if let Element::Error(why) = self.element(0).await? {
+                return Err(wrong_kind(format!("the Redis refuses the password: {why}")));
+            }
+        }
+        let info = self.redis_info("default").await?;
+        let has = |field: &str| info.lines().any(|line| line.ends_with(field));
+        if has("_mode:sentinel") || has("_mode:cluster") || has("cluster_enabled:1") {
+            return Err(wrong_kind("a Sentinel or a Redis Cluster is no source: name one primary"));
+        }
+        let mut redis = Redis { is_replica: has("role:slave"), ..Redis::default() };
+        let mut selects = Vec::new();
+        let databases: Vec<_> = (1..=u8::MAX).map_while(Database::new).collect();
+        let all = databases.iter().chain([&Database::FIRST]);
+        all.clone().for_each(|database| redis.put_select(*database, &mut selects));
+        self.send(&selects).await?;
+        for _ in all {
+            redis.database_count += u8::from(self.element(0).await? == Element::Status);
+        }
+        // A proxy may know no `SELECT`.
+        self.redis = Some(Redis { database_count: redis.database_count.max(1), ..redis });
+        Ok(())
+    }
+
+    /// One section of `INFO`.
+    pub(crate) async fn redis_info(&mut self, section: &str) -> io::Result<String> {
+        self.send_command(&[b"INFO", section.as_bytes()]).await?;
+        match self.element(INFO_LEN_MAX).await? {
+            Element::Bulk(Some(text)) => Ok(String::from_utf8_lossy(&text).into_owned()),
+            Element::Error(why) if why.starts_with("NO") => {
+                Err(wrong_kind(format!("the Redis refuses INFO: {why}")))
+            }
+            other => Err(unexpected(&other)),
+        }
+    }
+
+    /// One `SCAN`.
+    pub(crate) async fn redis_scan(
+        &mut self,
+        database: Database,
+        cursor: &[u8],
+    ) -> io::Result<Scanned> {
+        let mut out = Vec::new();
+        self.redis.iter_mut().for_each(|redis| redis.put_select(database, &mut out));
+        put_command(&[b"SCAN", cursor, b"COUNT", b"1000"], &mut out);
+        self.send(&out).await?;
+        self.read_select(database).await?;
+        self.array().await?;
+        let cursor = self.bulk(KEY_LEN_MAX as u64).await?.ok_or(io::ErrorKind::InvalidData)?;
+        let mut keys = Vec::new();
+        for _ in 0..self.array().await? {
+            let key = self.bulk(database.key_len_max() as u64).await?;
+            keys.push(key.filter(|key| !key.is_empty()).map(|key| database.join(&key)));
+        }
+        Ok((cursor, keys))
+    }
+
+    /// Reads the replies to what [`Redis::put`] has appended. An item that is too large, or neither a
+    /// string nor a hash, has no value.
+    pub(crate) async fn redis_reply(
+        &mut self,
+        request: Request,
+        key: &[u8],
+        value_len_max: u64,
+    ) -> io::Result<Option<OldItem>> {
+        self.read_select(Database::split(key).0).await?;
+        let content = match request {
+            Request::Get => self.content(value_len_max).await?,
+            Request::Delete | Request::Look => Some((0, None)),
+        };
+        let expiry = match self.element(0).await? {
+            Element::Number(_) if request == Request::Delete => return Ok(None),
+            Element::Number(-2) => return Ok(None),
+            Element::Number(ms) => u64::try_from(ms).map_or(Expiry::Never, Expiry::AfterMillis),
+            other => return Err(unexpected(&other)),
+        };
+        Ok(content.map(|(flags, value)| OldItem { flags, expiry, value }))
+    }
+
+    /// The flags and the value, from the replies to `GET` and `HGETALL`.
+    async fn content(&mut self, len_max: u64) -> io::Result<Option<(u32, Option<Vec<u8>>)>> {
+        let is_other =
+            |it: &Element| matches!(it, Element::Error(why) if why.starts_with("WRONGTYPE"));
+        let (string, hash) = (self.element(len_max).await?, self.element(0).await?);
+        let (mut parts, mut room) = (Some(Vec::new()), len_max);
+        for _ in 0..if let Element::Array(count) = hash { count } else { 0 } {
+            let part = self.bulk(room).await?;
+            room = room.saturating_sub(part.as_ref().map_or(room, |part| part.len() as u64 + 4));
+            parts = parts.zip(part).filter(|_| room != 0).map(|(mut parts, part)| {
+                parts.push(part);
+                parts
+            });
+        }
+        let encode = |parts: Vec<Vec<u8>>| {
+            hash_value(parts.as_chunks().0.iter().map(|[name, value]| (&name[..], &value[..])))
+        };
+        Ok(match (string, hash) {
+            (_, Element::Array(2..)) => Some((HASH_FLAGS, parts.map(encode))),
+            (Element::Bulk(value), _) => Some((0, value)),
+            (string, hash) if is_other(&string) && is_other(&hash) => Some((0, None)),
+            // The key was deleted or created between the two.
+            (string, Element::Array(0)) if string == Element::Null || is_other(&string) => None,
+            (Element::Null, hash) if is_other(&hash) => None,
+            (Element::Null, other) | (other, _) => return Err(unexpected(&other)),
+        })
+    }
+
+    async fn read_select(&mut self, database: Database) -> io::Result<()> {
+        let before = self.redis.as_mut().map(|it| std::mem::replace(&mut it.read_from, database));
+        if before == Some(database) {
+            return Ok(());
+        }
+        let reply = self.element(0).await?;
+        if reply == Element::Status { Ok(()) } else { Err(unexpected(&reply)) }
+    }
+
+    async fn send_command(&mut self, words: &[&[u8]]) -> io::Result<()> {
+        let mut out = Vec::new();
+        put_command(words, &mut out);
+        self.send(&out).await
+    }
+
+    async fn array(&mut self) -> io::Result<u64> {
+        let reply = self.element(0).await?;
+        if let Element::Array(count) = reply { Ok(count) } else { Err(unexpected(&reply)) }
+    }
+
+    async fn bulk(&mut self, len_max: u64) -> io::Result<Option<Vec<u8>>> {
+        let reply = self.element(len_max).await?;
+        if let Element::Bulk(bytes) = reply { Ok(bytes) } else { Err(unexpected(&reply)) }
+    }
+
+    /// Keeps a string of up to `len_max` bytes.
+    async fn element(&mut self, len_max: u64) -> io::Result<Element> {
+        let line = self.line().await?;
+        let (kind, rest) = line.split_first().unwrap_or((&0, &[]));
+        let number = str::from_utf8(rest).ok().and_then(|it| it.parse::<i64>().ok());
+        Ok(match (kind, number, number.and_then(|it| u64::try_from(it).ok())) {
+            (b'+', ..) => Element::Status,
+            (b'-', ..) => Element::Error(rest.escape_ascii().to_string()),
+            (b':', Some(number), _) => Element::Number(number),
+            (b'$', Some(-1), _) => Element::Null,
+            (b'$', _, Some(len)) => Element::Bulk(self.value(len, len <= len_max).await?),
+            (b'*', _, Some(count)) => Element::Array(count),
+            _ => return Err(io::Error::other("the server's reply is not in the Redis protocol")),
+        })
+    }
+}
+
+impl OldItem {
+    /// The time that the item has left; `None` if it never expires.
+    pub fn ttl(&self) -> Option<Duration> {
+        if let Expiry::AfterMillis(ms) = self.expiry {
+            Some(Duration::from_millis(ms))
+        } else {
+            None
+        }
+    }
+}
+
+fn put_command(words: &[&[u8]], out: &mut Vec<u8>) {
+    RespReply::default().array(words.len(), out);
+    words.iter().for_each(|word| RespReply::default().bulk(word, out));
+}
+
+/// Quotes only errors, because other replies hold clients' data.
+fn unexpected(reply: &Element) -> io::Error {
+    let why = if let Element::Error(why) = reply { why } else { "something unexpected" };
+    io::Error::other(format!("the Redis replies {why}"))
+}
+
+const INFO_LEN_MAX: u64 = 1 << 20;

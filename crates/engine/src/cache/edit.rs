@@ -1,0 +1,92 @@
+//! Executes the commands that only Redis clients send: edits, renames and flushes of a database.
+
+use super::{Cache, Metadata};
+use crate::edit::Draft;
+use crate::hash::hash;
+use crate::item::{Data, Deadline, Marks};
+use crate::{CasUnique, Database, Item, LANES, Outcome};
+
+impl Cache {
+    /// Runs `steps`, and stores their result as a whole or not at all.
+    pub(super) fn edit(&mut self, key: &[u8], steps: &[u8]) -> Outcome {
+        let found = self.live(key);
+        let old = found.as_ref().and_then(|found| self.store.slot(found)).map(|slot| slot.item());
+        let mut draft = Draft::new(old.as_ref(), self.times.now);
+        let answers = match draft.run(steps, self.settings.item_len_max) {
+            Ok(answers) => answers,
+            Err(refusal) => return refusal,
+        };
+        let Draft { flags, deadline, .. } = draft;
+        match &found {
+            Some(found) if !draft.exists() => drop(self.store.remove(found)),
+            _ if draft.exists() && draft.is_rewritten => {
+                if let Err(refusal) = self.put(key, &draft.value(), flags, deadline) {
+                    return refusal;
+                }
+            }
+            Some(found) if draft.is_touched => self.renew(key, found, deadline),
+            Some(_) | None => {}
+        }
+        let (data, cas) = (Data::new(&mut self.buffer, key, [&answers, &[]]), CasUnique(0));
+        Outcome::Value(Item { data, flags: 0, deadline: Deadline::NEVER, cas, marks: Marks::NONE })
+    }
+
+    /// The new item is stored before the old one goes, so that no reader misses both.
+    pub(super) fn rename(&mut self, key: &[u8], to: &[u8]) -> Outcome {
+        if !self.serves_key(to) {
+            return Outcome::NotStored;
+        }
+        let Some(old) = self.live(key).and_then(|found| self.store.slot(&found)) else {
+            return Outcome::NotFound;
+        };
+        if key == to {
+            return Outcome::Done;
+        }
+        self.hash = hash(to);
+        if let Err(refusal) = self.put(to, old.data.value(), old.flags, old.deadline) {
+            return refusal;
+        }
+        // Making room may have moved or evicted the old item.
+        self.hash = hash(key);
+        self.live(key).iter().for_each(|found| drop(self.store.remove(found)));
+        Outcome::Done
+    }
+
+    /// Scans all keys. If no other database has any, the items are dropped lazily.
+    pub(super) fn flush_database(&mut self, database: Database) {
+        let is_inside = |key: &[u8]| Database::split(key).0 == database;
+        let mut has_others = false;
+        for stripe in self.store.shared.stripes() {
+            stripe.read().scan(|slot| has_others |= !is_inside(slot.data.key()));
+            if has_others {
+                break;
+            }
+        }
+        if has_others {
+            self.counters.flushes += 1;
+            self.store.remove_in(0..LANES, is_inside);
+        } else {
+            // A delayed `flush_all` stays pending.
+            let flush_at = self.times.flush_at;
+            self.flush_all(0, self.position);
+            self.times.flush_at = flush_at;
+            self.store.shared.set_times(&self.times);
+        }
+    }
+
+    /// Stores an item in the place of any other. The error is the command's outcome.
+    fn put(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+        flags: u32,
+        deadline: Deadline,
+    ) -> Result<(), Outcome> {
+        if self.too_large(key, value.len(), flags) {
+            return Err(Outcome::TooLarge);
+        }
+        let made = self.new_metadata(Marks::NONE, None, self.position);
+        let (old, made) = (self.live(key), Metadata { flags, deadline, ..made });
+        self.write(key, [value, &[]], old.as_ref(), &made).then_some(()).ok_or(Outcome::OutOfMemory)
+    }
+}
