@@ -7,7 +7,8 @@ other, and at last the application itself is killed. What happens when the agent
 not judged.
 
 The applications of balanced.py have several servers. There, each node dies in turn, then a server,
-and then a server together with a node.
+and then a server together with a node. The rate limiters of limiters.py have two servers too, but
+go through the events of a session store.
 """
 
 import math
@@ -25,6 +26,8 @@ sys.path.insert(0, str(HERE.parent / "shared"))
 import balanced  # noqa: E402
 import cluster  # noqa: E402
 import day  # noqa: E402
+import limiters  # noqa: E402
+import oauth  # noqa: E402
 import reserves  # noqa: E402
 import scenario  # noqa: E402
 import stores  # noqa: E402
@@ -48,6 +51,10 @@ CLICKS_BETWEEN = 2
 RESTARTS_PHASE = "agent restarted"
 UNJUDGED = ("application killed", "agent killed")
 FRONTS = ("agent", "haproxy", "node")
+# The claims on the visitors and on the guests.
+SESSION_CLAIMS = ("no user sees an error or is logged out", "who logged in before is still logged in")
+LIMITER_CLAIMS = (f"each client is allowed exactly {limiters.LIMIT} requests",
+                  "who reached the limit before is still refused")
 
 
 class Scenario(scenario.Scenario):
@@ -58,7 +65,7 @@ class Scenario(scenario.Scenario):
         super().__init__(arguments.kind, directory, options)
         self.has_reserve, self.reserve = "--reserve" in options, None
         self.store, self.front_name = store, arguments.front or store.front
-        self.is_balanced = store.servers > 1
+        self.is_balanced = store.servers > 1 and not store.is_limiter
         settings = store.settings | dict(arguments.set)
         if self.kind == "control":
             settings["all_nodes"] = "1"
@@ -98,7 +105,8 @@ class Scenario(scenario.Scenario):
         return cluster.Process(name, ["haproxy", "-f", path], directory), port
 
     def user(self):
-        return users.User(self.balancer, self.store.cookie, login_cookie=self.store.login_cookie)
+        return self.store.user_class(self.balancer, self.store.cookie,
+                                     login_cookie=self.store.login_cookie)
 
     def run(self):
         try:
@@ -244,7 +252,7 @@ class Scenario(scenario.Scenario):
             application.check()
             # A copy of the server, so that a failed probe does not take it out of the balancer.
             probe = users.Balancer([users.Server(server.name, server.port)])
-            user = users.User(probe, self.store.cookie)
+            user = self.store.user_class(probe, self.store.cookie)
             if user.click() or self.store.health and user.request(self.store.health)[0] != 200:
                 return False
         return True
@@ -300,8 +308,8 @@ def judge(report, played):
         report.skip(name, f"errors are expected without an agent; {back} of {GUESTS} guests are "
                     "still logged in")
         return
-    report.check(f"{name}: no user sees an error or is logged out", not faults,
-                 f"{len(faults)} pages {sorted(set(faults))}")
+    of_visitors, of_guests = LIMITER_CLAIMS if played.store.is_limiter else SESSION_CLAIMS
+    report.check(f"{name}: {of_visitors}", not faults, f"{len(faults)} pages {sorted(set(faults))}")
     if played.store.has_locks:
         failures = [failure for user in played.users for failure in user.unexplained]
         report.check(f"{name}: no server fails whose node lives", not failures, failures[:5])
@@ -310,8 +318,7 @@ def judge(report, played):
                      waits <= balanced.LOCK_WAITS_MAX, f"{waits} attempts")
     for claim, fault in played.broken.items():
         report.check(f"{name}: {claim}", fault is None, fault)
-    report.check(f"{name}: who logged in before is still logged in", back == GUESTS,
-                 f"{back} of {GUESTS}")
+    report.check(f"{name}: {of_guests}", back == GUESTS, f"{back} of {GUESTS}")
 
 
 def judge_restarts(report, played, pages, faults):
@@ -330,7 +337,8 @@ def setting(text: str) -> tuple[str, str]:
 
 
 def main():
-    known = {store.name: store for store in stores.STORES + balanced.STORES}
+    known = {store.name: store
+             for store in stores.STORES + oauth.STORES + limiters.STORES + balanced.STORES}
     parser = scenario.parser(__doc__, known)
     parser.add_argument("--installed", required=True, type=pathlib.Path,
                         help="where run.sh installed the applications")

@@ -16,10 +16,9 @@ def node_options(store):
     """The option that the user of this store is told to give every node."""
     if not store.has_node_option:
         return []
-    if store.page == "openstack":
-        # `gen` does not cover OpenStack.
-        text = (stores.PAGES / "openstack.md").read_text(encoding="utf-8")
-        return shlex.split(re.search(r"every node with `(.*?)`", text)[1])
+    if store.lacks_gen:
+        text = (stores.PAGES / f"{store.page}.md").read_text(encoding="utf-8")
+        return shlex.split(re.findall(r"every node with `(.*?)`", text)[-1])
     text = stores.generate(store.software or store.page, store.is_redis)
     return shlex.split(re.search(r"every node with:\n[ #;/]+(.*)", text)[1])
 

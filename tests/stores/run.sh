@@ -20,7 +20,7 @@ maven() { mvn -q -B "$@" < /dev/null; }
 copy=org.apache.maven.plugins:maven-dependency-plugin:3.6.1
 
 install_spring() {
-    maven -f "$apps/spring/pom.xml" "$copy:copy-dependencies" "-DoutputDirectory=$1/lib"
+    maven -f "$2" "$copy:copy-dependencies" "-DoutputDirectory=$1/lib"
 }
 
 # An archive of Tomcat, without its own applications and with the jars of a pom.
@@ -51,17 +51,46 @@ cached "$installed/spring" install_spring "$apps/spring/pom.xml"
 cached "$installed/tomcat9" install_tomcat9 "$apps/tomcat9/pom.xml" "$here/run.sh"
 cached "$installed/tomcat7" install_tomcat7 "$apps/tomcat7/pom.xml" "$here/run.sh"
 
+# Downloads the packages that match a pattern, and checks them. Arguments: a directory, the file of
+# checksums, and the pattern.
+download_debs() {
+    local name
+    grep -E "$3" "$2" | cut -c67- | while read -r name; do
+        curl -sSf --create-dirs -o "$1/$name" "http://deb.debian.org/debian/pool/main/$name"
+    done
+    grep -E "$3" "$2" | (cd "$1" && sha256sum --quiet -c)
+}
+
+# The parts of Rails 7.2 that a controller needs, unpacked.
+install_rails() {
+    download_debs "$1" "$2" 'ruby-(actionpack|actionview|activesupport)_'
+    find "$1" -name '*.deb' -exec dpkg --extract {} "$1" ';'
+}
+
+install_go() { (cd "$apps/go" && go build -buildvcs=false -o "$1" ./...); }
+
+install_oauth2_proxy() {
+    rmdir "$1"
+    micromamba create --quiet --yes --prefix "$1" --channel conda-forge oauth2-proxy=7.15.1
+}
+
+# The variants of a short run need none of these.
+if [ -z "${QUICK-}" ] || [[ $* == *--variant* ]]; then
+    "$root/tests/run" --install curl go=golang-go
+    cached "$installed/spring-redis" install_spring "$apps/spring-redis/pom.xml"
+    cached "$installed/rails" install_rails "$apps/debian.sha256"
+    cached "$installed/go" install_go "$apps"/go/{go.*,*/*.go}
+    cached "$installed/oauth2-proxy" install_oauth2_proxy "$here/run.sh"
+fi
+
 # Bootstraps the Debian release after which the directory is named.
 install_debian() {
     mmdebstrap --quiet --variant=apt --aptopt='APT::Install-Recommends "false"' \
         --include=php-cli,php-memcached,php-symfony-http-foundation,mediawiki,php-sqlite3 \
         --include=puma,ruby-dalli,ruby-connection-pool,ruby-rack-session,ruby-railties "$(basename "$1")" "$1"
     # Add newer libraries from later releases.
-    local packages="$1/var/cache/newer" name
-    cut -c67- "$2" | while read -r name; do
-        curl -sSf --create-dirs -o "$packages/$name" "http://deb.debian.org/debian/pool/main/$name"
-    done
-    (cd "$packages" && sha256sum --quiet -c "$2")
+    local packages="$1/var/cache/newer"
+    download_debs "$packages" "$2" .
     dpkg --root="$1" --auto-deconfigure -i -R "$packages" > /dev/null
 }
 

@@ -43,7 +43,7 @@ class Store:
     """A session store; `argv(place)` prepares the directory and gives the command and what its
     environment needs besides."""
     name: str
-    page: str
+    page: str | None
     cookie: str
     argv: Callable[[Place], tuple[list, dict]]
     # Further promises of the page, each with a check that returns the fault, if any.
@@ -70,6 +70,12 @@ class Store:
     software: str | None = None
     # Whether the nodes get the option against eviction that its page gives.
     has_node_option: bool = True
+    # Whether that option is the last one on the page, because `gen` does not cover the store.
+    lacks_gen: bool = False
+    # Who visits it.
+    user_class: type[users.User] = users.User
+    # Whether it is a rate limiter of limiters.py, whose servers have no balancer that retries.
+    is_limiter: bool = False
     # The fields below are for balanced.py.
     servers: int = 1
     front: str = "agent"
@@ -126,6 +132,26 @@ def gunicorn(place, module, threads=4):
     argv = [place.store / "python/bin/gunicorn", "--workers", "2", "--threads", threads,
             "--bind", f"{cluster.HOST}:{place.port}", module]
     return argv, {"PYTHONDONTWRITEBYTECODE": "1"}
+
+
+def addresses(place, database=0):
+    """The environment of an application that has no page."""
+    return {"PORT": place.port, "REDIS_URL": f"redis://{cluster.HOST}:{place.store_port}/{database}"}
+
+
+def python_site(place, source, variables):
+    shutil.copy(APPS / source, place.work / "site_.py")
+    argv, environment = gunicorn(place, "site_:app")
+    return argv, environment | variables
+
+
+def aspnet(saves_with):
+    return lambda place: python_site(place, "aspnet.py",
+                                     {"SAVES_WITH": saves_with, **addresses(place)})
+
+
+def go(program):
+    return lambda place: ([place.store / "go" / program], addresses(place))
 
 
 def django(place):
@@ -222,10 +248,14 @@ def express(place):
 
 
 def spring(place):
-    for source in ("Shop.java", "Sessions.java"):
+    sources = ["Shop.java"] if place.is_redis else ["Shop.java", "Sessions.java"]
+    for source in sources:
         fill(f"spring/{source}", "spring", place)
-    jars = f"{place.store}/spring/lib/*"
-    javac(place, jars, place.work, ["-parameters", "Shop.java", "Sessions.java"])
+    if place.is_redis:
+        settings = block("spring", 1, place)
+        (place.work / "application.properties").write_text(settings, encoding="utf-8")
+    jars = f"{place.store}/{'spring-redis' if place.is_redis else 'spring'}/lib/*"
+    javac(place, jars, place.work, ["-parameters", *sources])
     return java([], f"{place.work}:{jars}", ["shop.Shop"]), {
         "SERVER_PORT": str(place.port), "SERVER_ADDRESS": cluster.HOST}
 
@@ -296,6 +326,11 @@ def with_redis(name, page, cookie, argv, promises=None, in_quick=False, **fields
                  in_quick=in_quick, **fields)
 
 
+def without_page(name, cookie, argv, promises=None, **fields) -> Store:
+    """A Redis client that needs only an address, and so has no page."""
+    return with_redis(name, None, cookie, argv, promises, has_node_option=False, **fields)
+
+
 REPORTS_LOSS = {"a session that was not stored is an error": store_too_much}
 LOCKS = {"parallel requests with a lock lose no change": click_in_parallel}
 STORES = (
@@ -313,7 +348,7 @@ STORES = (
           login_cookie="SimpleSAMLAuthToken", in_other_debian=False, in_quick=False),
     Store("django", "django", "sessionid", django),
     Store("flask", "flask", "session", flask, REPORTS_LOSS),
-    Store("openstack", "openstack", "token", openstack, has_day=False),
+    Store("openstack", "openstack", "token", openstack, has_day=False, lacks_gen=True),
     Store("rails", "rails", "_session_id", lambda place: puma(place, "rails.ru")),
     Store("rack", "rails", "rack.session", lambda place: puma(place, "rack.ru"), software="rack",
           in_quick=False),
@@ -331,6 +366,14 @@ STORES = (
     with_redis("flask-redis", "flask", "session", flask, REPORTS_LOSS, has_endless_sessions=False),
     with_redis("rails-redis", "rails", "_session_id", lambda place: puma(place, "rails.ru")),
     with_redis("express-redis", "express", "connect.sid", express, in_quick=True),
+    # For a negative timeout, Spring sends an expiration time in the past.
+    with_redis("spring-redis", "spring", "SESSION", spring, lacks_gen=True,
+               has_endless_sessions=False, user_class=users.RestlessUser),
+    without_page("scs", "session", go("scs"), user_class=users.RestlessUser),
+    without_page("authelia", "authelia_session", go("authelia"), LOCKS, has_endless_sessions=False,
+                 user_class=users.RestlessUser),
+    without_page("aspnet", ".AspNetCore.Session", aspnet("commands")),
+    without_page("aspnet-script", ".AspNetCore.Session", aspnet("script")),
 )
 
 

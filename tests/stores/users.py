@@ -73,7 +73,7 @@ class User:
         for attempts, server in enumerate(self.balancer.attempts(self.session()), start=1):
             began, cookies = time.monotonic(), dict(self.cookies)
             try:
-                status, body = self.request(server=server)
+                status, body = self.request(self.next_path(), server)
                 error = f"status {status}"
             except (OSError, http.client.HTTPException) as exception:
                 status, body, error = 503, "", type(exception).__name__
@@ -95,6 +95,9 @@ class User:
             if not in_outage and not (is_locked and self.may_be_locked):
                 self.unexplained.append(f"{server.name}: {error} {body[:200]}")
         return f"error: {error}"
+
+    def next_path(self) -> str:
+        return "/"
 
     def session(self) -> str:
         return self.cookies.get(self.cookie_name, "")
@@ -129,6 +132,13 @@ class User:
             if name in (self.cookie_name, self.login_cookie):
                 self.cookies[name] = value
         return reply.status, body
+
+
+class RestlessUser(User):
+    """Logs in again with every third click, so that nodes also die while a session changes its id."""
+
+    def next_path(self) -> str:
+        return "/login" if self.clicks % 3 == 2 else "/"
 
 
 class Visitor(threading.Thread):

@@ -1,9 +1,12 @@
 <?php
 // An application of Laravel in one file, whose pages count clicks.
+use Illuminate\Cache\RateLimiting\Limit;
 use Illuminate\Contracts;
 use Illuminate\Foundation;
 use Illuminate\Foundation\Bootstrap;
 use Illuminate\Http\Request;
+use Illuminate\Routing\Middleware\ThrottleRequests;
+use Illuminate\Support\Facades\RateLimiter;
 use Illuminate\Support\Facades\Route;
 
 require 'Illuminate/autoload.php';
@@ -22,6 +25,26 @@ class AppServiceProvider extends Illuminate\Support\ServiceProvider
             Illuminate\Cookie\Middleware\EncryptCookies::class,
             Illuminate\Session\Middleware\StartSession::class,
         ])->group(routes(...));
+        if (isset($_GET['client'])) {
+            limited_routes($_GET['client']);
+        }
+    }
+}
+
+/** The pages that limiters.py describes. As in a new application, the cache is in database 1. */
+function limited_routes(string $client): void
+{
+    config([
+        'database.redis.cache' => ['database' => 1] + config('database.redis.sessions'),
+        'cache.stores.redis' => ['driver' => 'redis', 'connection' => 'cache'],
+        'cache.default' => 'redis',
+    ]);
+    $brief = Limit::perMinute(1);
+    // Laravel truncates times to whole seconds.
+    $brief->decayMinutes = 2 / 60;
+    foreach (['hourly' => Limit::perHour(3), 'brief' => $brief] as $page => $limit) {
+        RateLimiter::for($page, fn () => $limit->by($client));
+        Route::get("/$page", fn () => '')->middleware(ThrottleRequests::class . ":$page");
     }
 }
 
@@ -94,7 +117,8 @@ class Errors extends Foundation\Exceptions\Handler
 {
     public function render($request, Throwable $error)
     {
-        return new Illuminate\Http\Response($error->getMessage(), 500);
+        $status = $error instanceof Illuminate\Http\Exceptions\ThrottleRequestsException ? 429 : 500;
+        return new Illuminate\Http\Response($error->getMessage(), $status);
     }
 }
 
