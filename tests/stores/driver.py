@@ -291,7 +291,7 @@ def judge(report, played):
     if played.has_reserve:
         report.check(f"{name}: the documented reserve holds the sessions", *played.reserve)
     faults = []
-    for phase, _ in played.phases:
+    for phase in dict(played.phases):
         # A click belongs to the phase in which it ended, because a kill hits pages in flight.
         clicks = [click for visitor in played.workers for click in visitor.history
                   if played.phase_at(click.ended) == phase]

@@ -86,15 +86,15 @@ def rails(place: Place) -> tuple[list, dict]:
         "RUBYLIB": ":".join(map(str, libraries)), **stores.addresses(place, DATABASE)}
 
 
-def limiter(name: str, argv, promises: dict, in_quick: bool = False) -> Store:
+def limiter(name: str, argv, promises: dict) -> Store:
     promises = {"the limit ends with its window": outlast_window, **promises}
-    return stores.without_page(f"{name}-limiter", "", argv, promises, in_quick=in_quick,
+    return stores.without_page(f"{name}-limiter", "", argv, promises,
                                user_class=Client, is_limiter=True, has_day=False, servers=2)
 
 
 ATOMIC = {f"{LIMIT} of {PARALLEL} parallel requests are allowed": ask_in_parallel}
 STORES = (
-    limiter("express", express, ATOMIC, in_quick=True),
+    limiter("express", express, ATOMIC),
     limiter("flask", flask, ATOMIC),
     limiter("rails", rails, ATOMIC),
     # Laravel reads the counter before it increments it, so parallel requests overshoot on Redis too.
