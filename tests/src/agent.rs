@@ -19,7 +19,7 @@ pub struct Agent {
 
 impl Agent {
     /// Starts an agent of the cluster whose nodes have these peer addresses, and waits for its
-    /// port.
+    /// ports.
     ///
     /// # Errors
     ///
@@ -59,7 +59,9 @@ impl Agent {
             format!("{wrapper} {binary} agent -l 127.0.0.1 -p {port} --cluster {peers} {options}");
         let log = dir.join("agent.log");
         let mut process = Process::start(&command, &log)?;
-        process.wait_until("listening", |_| TextClient::connect(port).is_ok())?;
+        for port in other_ports(options).chain([port]) {
+            process.wait_until("listening", |_| TextClient::connect(port).is_ok())?;
+        }
         Ok(Self { process, port, command, log })
     }
 
@@ -111,4 +113,10 @@ impl Agent {
     pub fn port(&self) -> u16 {
         self.port
     }
+}
+
+/// The loopback ports of `--redis-listen` and the like, which an agent binds one after the other.
+fn other_ports(options: &str) -> impl Iterator<Item = u16> {
+    let rests = options.split("-listen 127.0.0.1:").skip(1);
+    rests.filter_map(|rest| rest.split(' ').next()?.parse().ok()).filter(|port| *port != 0)
 }
