@@ -63,7 +63,7 @@ def play(make_user, nodes, store):
     if store.has_short_outage:
         crowd = [make_user() for _ in range(SHORT_OUTAGE_USERS)]
         found["a short outage logs nobody out and loses no change"] = (
-            len(crowd), short_outage(crowd, nodes))
+            [], short_outage(crowd, nodes, store.confirming_path))
 
     user = make_user()
     clicks(user)
@@ -92,8 +92,8 @@ def majority_paused(nodes):
             os.killpg(pid, signal.SIGCONT)
 
 
-def short_outage(crowd, nodes):
-    """Lets users click through an outage; returns the number of users whose count only rose.
+def short_outage(crowd, nodes, path):
+    """Lets users click through an outage; returns the counts of those whose count did not rise.
 
     A count may rise by more than one, because the write of a failed page may have happened.
     """
@@ -102,7 +102,7 @@ def short_outage(crowd, nodes):
 
     def browse(user, seen):
         while not stop.wait(users.PAUSE_S):
-            status, body = user.request()
+            status, body = user.request(path)
             if status != 500:
                 # An error page with another status counts as a logout.
                 seen.append(int(body) if body.isdigit() else 0)
@@ -123,7 +123,7 @@ def short_outage(crowd, nodes):
             stop.set()
             # Raises the exception that ended a user's thread.
             list(ends)
-    return sum(seen == sorted(set(seen)) for seen in counts)
+    return [seen for seen in counts if seen != sorted(set(seen))]
 
 
 def without_majority(user, nodes):

@@ -56,6 +56,8 @@ class Store:
     renews_on_read: bool = True
     # Whether its day includes `day.short_outage`.
     has_short_outage: bool = False
+    # The page for it, whose status 200 means that the session was stored.
+    confirming_path: str = "/"
     # Whether a lifetime of 0 means none. Redis refuses it.
     has_endless_sessions: bool = True
     # Whether it speaks the Redis protocol, and so needs an agent.
@@ -365,9 +367,10 @@ STORES = (
     with_redis("django-redis", "django", "sessionid", django),
     with_redis("flask-redis", "flask", "session", flask, REPORTS_LOSS, has_endless_sessions=False),
     with_redis("rails-redis", "rails", "_session_id", lambda place: puma(place, "rails.ru")),
-    with_redis("express-redis", "express", "connect.sid", express, in_quick=True),
+    with_redis("express-redis", "express", "connect.sid", express, in_quick=True,
+               confirming_path="/saved"),
     # For a negative timeout, Spring sends an expiration time in the past.
-    with_redis("spring-redis", "spring", "SESSION", spring, lacks_gen=True,
+    with_redis("spring-redis", "spring", "SESSION", spring,
                has_endless_sessions=False, user_class=users.RestlessUser),
     without_page("scs", "session", go("scs"), user_class=users.RestlessUser),
     without_page("authelia", "authelia_session", go("authelia"), LOCKS, has_endless_sessions=False,

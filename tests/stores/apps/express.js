@@ -12,6 +12,11 @@ function click(request, response) {
   response.send(String(request.session.clicks));
 }
 app.get('/', click);
+// Unlike `/`, this page fails if its count is not stored.
+app.get('/saved', ({ session }, response, next) => {
+  session.clicks = (session.clicks || 0) + 1;
+  session.save(error => error ? next(error) : response.send(String(session.clicks)));
+});
 app.get('/read', (request, response) => response.send(String(request.session.clicks)));
 app.get('/login', (request, response) => {
   const { clicks } = request.session;
