@@ -35,7 +35,7 @@ fn page(what: Generated) -> (&'static str, &'static [usize], &'static [usize]) {
         Generated::Rack => (page!("rails"), &[1], &[]),
         Generated::Rails => (page!("rails"), &[0], &[2]),
         Generated::Simplesamlphp => (page!("simplesamlphp"), &[0, 1], &[]),
-        Generated::Spring => (page!("spring"), &[0], &[]),
+        Generated::Spring => (page!("spring"), &[0], &[1]),
         Generated::Symfony => (page!("symfony"), &[0, 1], &[2, 1]),
         Generated::Tomcat => (page!("tomcat"), &[0], &[2]),
         Generated::Tomcat7 => (page!("tomcat"), &[1], &[]),
@@ -60,8 +60,8 @@ pub(super) fn store(
     let (parts, usual_port) = if is_redis { (redis, REDIS_PORT) } else { (memcached, CLIENT_PORT) };
     anyhow::ensure!(
         !parts.is_empty(),
-        "--redis: there are settings for django, express, flask, laravel, php, rails, symfony, \
-         tomcat and compose"
+        "--redis: there are settings for django, express, flask, laravel, php, rails, spring, \
+         symfony, tomcat and compose"
     );
     let usual = HostPort::new(LOOPBACK, usual_port);
     let address @ HostPort { host, port } = address.unwrap_or(&usual);
@@ -222,7 +222,7 @@ mod tests {
                     let inner = comment.strip_prefix("<?raftcached\n").unwrap();
                     (inner.strip_suffix("?>\n").unwrap(), "  ")
                 }
-                (Generated::Express | Generated::Spring, _) => (comment, "// "),
+                (Generated::Express, _) | (Generated::Spring, false) => (comment, "// "),
                 (Generated::Php, false) => (comment, "; "),
                 _ => (comment, "# "),
             };
@@ -257,6 +257,7 @@ mod tests {
             (Generated::Laravel, true, "tcp://10.0.0.7:11300"),
             (Generated::Php, true, "tcp://10.0.0.7:11300"),
             (Generated::Rails, true, "redis://10.0.0.7:11300"),
+            (Generated::Spring, true, "redis://10.0.0.7:11300"),
             (Generated::Symfony, true, "('10.0.0.7', 11300"),
             (Generated::Tomcat, true, "redis://10.0.0.7:11300"),
         ] {
