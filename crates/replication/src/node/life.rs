@@ -29,12 +29,14 @@ pub(super) async fn watch_life(node: Node, formation: Formation, state: watch::S
         if is_new && members.waiting.has_just_begun_alone() {
             node.storage.note_alone();
         }
-        catch_up(&node).await;
-        Box::pin(node.map_keeper().confirm_place()).await;
+        let caught_up = async {
+            catch_up(&node).await;
+            Box::pin(node.map_keeper().confirm_place()).await;
+        };
+        // A silent member holds the calls up until their timeout, so they begin first.
+        tokio::join!(caught_up, reporter.ask_members());
         // Serving begins only with a vote, because only then may the next node be stopped.
         if !Canary::ServesWithoutVote.is_planted() {
-            tokio::join!(members.has_vote(), reporter.ask_members());
-            // Another node may have taken this replica's vote meanwhile.
             members.has_vote().await;
         }
         if is_new && members.replica.reader.state_version() < STATE_VERSION {
