@@ -62,6 +62,18 @@ fn an_agent_that_misses_the_new_cluster_is_named() -> Result<()> {
     finish([old, new])
 }
 
+#[test]
+#[ignore = "run by tests/run"]
+fn a_shard_of_which_only_the_leader_is_left_decides_the_verdict() -> Result<()> {
+    let _alone = alone();
+    let (a, b) = (Shard::in_memory("")?, Shard::in_memory("")?);
+    a.run("grow", &[&b])?.check(0, "done: ")?;
+    wait_for("the transfer", SOON, || b.fleet.move_leader(1, 0))?;
+    [1, 2].into_iter().try_for_each(|node| b.fleet.kill(node))?;
+    a.wait_status(1, "DEGRADED: requests for 50.0 % of the keys fail")?;
+    finish([a, b])
+}
+
 /// Method: the receiver of a move is lost, and then two nodes of the giver. The lost cluster returns
 /// with its disks after the sessions have changed.
 #[test]

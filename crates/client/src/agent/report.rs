@@ -47,6 +47,13 @@ pub struct AgentStatus {
     pub refused_commands: RefusedCommands,
 }
 
+impl AgentStatus {
+    /// The words that name the agent in a message.
+    pub fn label(&self) -> String {
+        format!("agent {} ({})", self.name, self.address)
+    }
+}
+
 /// How often Redis commands were refused since a process started, by name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "BTreeMap<String, u64>")]

@@ -237,6 +237,7 @@ fn holder_status(
         Ok(cluster) if cluster.share.as_ref().is_some_and(|share| share.is_fenced) => {
             Some("it has lost entries, and waits until all other shards have confirmed its keys")
         }
+        Ok(cluster) if cluster.leader.lacks_quorum => Some("its leader has lost the quorum"),
         Ok(_) => None,
     };
     let leader = found.as_ref().map(|cluster| cluster.leader.clone()).unwrap_or_default();

@@ -3,7 +3,9 @@
 use engine::ALL_PPM;
 
 use crate::status::keys::RECEIVER_IS_FULL;
-use crate::status::{ClusterStatus, HolderStatus, KeysStatus, NodeStatus, Severity, percent};
+use crate::status::{
+    AgentStatus, ClusterStatus, HolderStatus, KeysStatus, NodeStatus, Severity, percent,
+};
 
 impl ClusterStatus {
     /// The other clusters that share the keys and have reported their nodes, with their addresses.
@@ -61,7 +63,13 @@ impl ClusterStatus {
             self.notes.extend(status.notes.iter().map(|note| format!("{shard}: {note}")));
             let (severity, verdict) =
                 (status.severity(), format!("{} (in {shard})", status.verdict));
-            if severity != Severity::NoQuorum {
+            if severity == Severity::NoQuorum {
+                // Only the node that has replied may be cut off. An outage is a `problem` too.
+                self.worsen(
+                    Severity::Degraded,
+                    format!("DEGRADED: a node of {shard} has no quorum"),
+                );
+            } else {
                 self.worsen(severity, verdict.clone());
             }
             if severity != Severity::Ok && self.verdict != verdict {
@@ -77,7 +85,7 @@ impl ClusterStatus {
             self.notes.push(format!("{shard} has other options: {options}"));
         }
         let agents = self.agents.iter().filter(|it| it.unreached.contains(&peers));
-        let agents = agents.map(|agent| format!("agent {} ({})", agent.name, agent.address));
+        let agents = agents.map(AgentStatus::label);
         let cut_off: Vec<_> = agents.chain(cluster.unreached_by.iter().cloned()).collect();
         if cluster.problem.is_none() && !cut_off.is_empty() {
             let note = format!("{} cannot reach {shard}", some_of(&cut_off));
@@ -92,8 +100,7 @@ impl ClusterStatus {
         let voters = clusters.flat_map(|it| &it.nodes).filter(|it| it.voter && it.state != "down");
         let note = |NodeStatus { name, peer, .. }: &NodeStatus| {
             let agents = self.agents.iter().filter(|agent| agent.misses.contains(peer));
-            let agents: Vec<_> =
-                agents.map(|it| format!("agent {} ({})", it.name, it.address)).collect();
+            let agents: Vec<_> = agents.map(AgentStatus::label).collect();
             (!agents.is_empty()).then(|| {
                 format!(
                     "{} cannot reach {name} at {peer}: if this lasts, check the firewall and the \
@@ -141,7 +148,6 @@ const NAMES_MAX: usize = 8;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::status::AgentStatus;
 
     fn cluster(verdict: &str) -> ClusterStatus {
         let can_lose = usize::from(verdict.ends_with("1 failure"));
@@ -156,7 +162,7 @@ mod tests {
             memory_limit: 64,
             ..HolderStatus::default()
         };
-        let problem = other.starts_with("NO").then(|| "no leader replies".to_owned());
+        let problem = (other == "NO QUORUM").then(|| "no leader replies".to_owned());
         let clusters = vec![
             HolderStatus { is_own: true, ..holder("a") },
             HolderStatus { status: Some(cluster(other)), problem, ..holder("b") },
@@ -172,6 +178,7 @@ mod tests {
             (ok, ok, ok),
             (ok, "OK: tolerates no failure", "OK: tolerates no failure (in shard b)"),
             (ok, down, "DEGRADED: n2 is down (in shard b)"),
+            (ok, "NO QUORUM: n3 is cut off", "DEGRADED: a node of shard b has no quorum"),
             (down, ok, down),
             (down, "READ ONLY: full", "READ ONLY: full (in shard b)"),
             (down, "NO QUORUM", "DEGRADED: requests for 50.0 % of the keys fail in shard b"),
