@@ -222,13 +222,9 @@ impl Agent {
         let Reach { reached, unreached } = self.writes.router().reach();
         let mut misses = Vec::new();
         for link in &self.writes.router().routes().links {
-            let (silent, view) = (link.health.borrow().silent.clone(), link.heard.borrow());
-            let lasts = |name: &String| {
-                silent.iter().any(|it| it.0 == *name && self.budget() <= it.1.elapsed())
-            };
-            misses.extend(
-                view.members.values().filter(|it| lasts(&it.name)).map(|it| it.peer.clone()),
-            );
+            let (health, view) = (link.health.borrow().clone(), link.heard.borrow());
+            let missed = view.members.values().filter(|it| health.misses(&it.name, self.budget()));
+            misses.extend(missed.map(|it| it.peer.clone()));
         }
         let tls = self.dialer.tls.as_ref().map(|tls| tls.trust().into());
         let status = AgentStatus { reached, unreached, misses, tls, ..status };

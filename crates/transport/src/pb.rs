@@ -951,6 +951,19 @@ pub struct StatusReply {
     /// JSON: the counts of the Redis commands that this node has refused most often, by name.
     #[prost(string, tag = "61")]
     pub refused_commands: ::prost::alloc::string::String,
+    /// For members: agents that have just called this node, and miss most of the voters.
+    #[prost(message, repeated, tag = "62")]
+    pub exposed_agents: ::prost::alloc::vec::Vec<ExposedAgent>,
+}
+/// An agent that fewer failures would cut off than the cluster tolerates.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExposedAgent {
+    /// Its name and address, for the operator.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The members that answer it.
+    #[prost(uint64, repeated, tag = "2")]
+    pub reaches: ::prost::alloc::vec::Vec<u64>,
 }
 /// The secrets or CAs of a process. Each is named by eight hexadecimal digits of a hash of its
 /// public key.

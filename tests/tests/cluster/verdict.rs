@@ -244,6 +244,25 @@ fn an_agent_that_misses_a_voter_is_named_and_writes_through_a_follower() -> Resu
     fleet.finish()
 }
 
+/// Method: a firewall lets an idle agent reach only the leader, and is then opened.
+#[test]
+#[ignore = "run by tests/run"]
+fn the_only_node_that_an_agent_reaches_may_not_stop() -> Result<()> {
+    let _alone = alone();
+    let Some(partitions) = Partitions::prepare_if_possible(4) else { return Ok(()) };
+    let (fleet, host) = (Fleet::apart(3)?, 3);
+    form(&fleet, |_| String::new())?;
+    [OTHER, SICK].into_iter().try_for_each(|node| separate(&partitions, node, host))?;
+    let _agent = Agent::start_apart(host, &fleet.peers(3), fleet.dir(), "--name shop")?;
+    let status = || fleet.run(&format!("status --cluster 127.0.0.1:{}", fleet.admin_port(OTHER)));
+    wait_for("the warning", SOON, || status()?.check(1, "reaches only n1; tolerates no failure"))?;
+    fleet.drain(LEADER, "")?.check(4, "reaches only n1, and would be cut off")?;
+    partitions.end(&Rule::cut(OTHER, host))?;
+    partitions.end(&Rule::cut(host, OTHER))?;
+    wait_for("the all-clear", SOON, || status()?.check(0, "tolerates 1 failure"))?;
+    fleet.finish()
+}
+
 /// Method: the RTT between nodes with default timeouts rises to 60 ms, and the leader is killed.
 #[test]
 #[ignore = "run by tests/run"]

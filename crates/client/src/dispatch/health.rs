@@ -1,5 +1,7 @@
 //! Whether a cluster can serve an endpoint outside of it, by the last reply of each node.
 
+use std::time::Duration;
+
 use engine::Unavailable;
 use tokio::time::Instant;
 use transport::pb;
@@ -11,6 +13,8 @@ pub(crate) struct Health {
     pub(super) outage: Option<(Unavailable, Instant)>,
     /// The names of the members that do not answer polls, each with the time of its first failure.
     pub(crate) silent: Vec<(String, Instant)>,
+    /// Since when some node has reported a leader.
+    pub(super) led_since: Option<Instant>,
 }
 
 /// From worst to best.
@@ -46,7 +50,15 @@ impl NodeHealth {
 impl Health {
     /// Before the first reply.
     pub(crate) fn new(now: Instant) -> Self {
-        Self { outage: Some((Unavailable::Unreachable, now)), silent: Vec::new() }
+        Self { outage: Some((Unavailable::Unreachable, now)), silent: Vec::new(), led_since: None }
+    }
+
+    /// Whether the member `name` has been silent for `time` while the cluster had a leader. Silence
+    /// during an outage says nothing about this endpoint's links.
+    pub(crate) fn misses(&self, name: &str, time: Duration) -> bool {
+        let lasts = |since: Instant| time <= since.elapsed();
+        self.led_since.is_some_and(lasts)
+            && self.silent.iter().any(|it| it.0 == name && lasts(it.1))
     }
 
     /// The reason why the cluster does not serve, and since when it has not.

@@ -208,12 +208,16 @@ impl Lookout {
             | NodeHealth::Follows
             | NodeHealth::Leads => said.health,
         });
-        let why = health.max().unwrap_or(NodeHealth::Silent).outage();
+        let best = health.max().unwrap_or(NodeHealth::Silent);
+        let (why, led_since) =
+            (best.outage(), self.health.borrow().led_since.or(Some(outside.now)));
+        let led_since = led_since.filter(|_| NodeHealth::Follows <= best);
         self.outage_since = why.map(|_| self.outage_since.unwrap_or(outside.now));
         let silent = nodes().filter(|(_, said)| said.health == NodeHealth::Silent);
         let silent = silent
             .filter_map(|(node, said)| Some((node.contact.1.clone()?, said.trouble.as_ref()?.0)));
-        let health = Health { outage: why.zip(self.outage_since), silent: silent.collect() };
+        let health =
+            Health { outage: why.zip(self.outage_since), silent: silent.collect(), led_since };
         self.health.send_if_modified(|known| std::mem::replace(known, health) != *known);
 
         if why.is_none() && !std::mem::take(&mut self.told).is_empty() {

@@ -123,6 +123,13 @@ impl Nodes {
         }
     }
 
+    /// Whether only one node is known, or at least half of the members are silent.
+    pub(super) fn are_few(&self) -> bool {
+        let members = self.all.iter().filter(|node| node.peer.is_some());
+        let silent = members.clone().filter(|it| it.health() == Some(NodeHealth::Silent)).count();
+        self.all.len() == 1 || 1 < silent && members.count() <= 2 * silent
+    }
+
     /// Has all nodes polled again.
     pub(super) fn doubt(&mut self) {
         self.all.iter_mut().for_each(|node| node.is_doubted = true);

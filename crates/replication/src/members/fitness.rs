@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use consensus::raft::quorum::spare_voters;
 use transport::pb;
 use transport::peer::member::ReplicaId;
 use transport::timing::Timing;
@@ -59,6 +60,8 @@ pub(crate) struct Fitness {
     bad_links: Vec<BadLink>,
     /// The voters that would first have to catch up, each with the text for the operator.
     lagging: BTreeMap<ReplicaId, String>,
+    /// The few members on which some agent depends, each set with the text for the operator.
+    relied_on: BTreeMap<BTreeSet<ReplicaId>, String>,
     /// A voter that does not answer, with the cause.
     silent: Option<String>,
 }
@@ -103,6 +106,14 @@ impl Fitness {
             Some((id, text))
         });
         fitness.lagging = lagging.collect();
+        let exposed = voters().flat_map(|(_, said)| &said.exposed_agents).map(|agent| {
+            let reached = members.iter().filter(|it| agent.reaches.contains(&it.id));
+            let names: Vec<_> = reached.map(|it| it.member.name.as_str()).collect();
+            let text = format!("{} reaches only {}", agent.name, names.join(", "));
+            (agent.reaches.iter().copied().collect::<BTreeSet<_>>(), text)
+        });
+        // An agent that calls and gets no reply at all has no failure left to fear.
+        fitness.relied_on = exposed.filter(|(reached, _)| !reached.is_empty()).collect();
         fitness.silent = members.iter().filter(|it| it.voter).find_map(|it| {
             let Heard::Unreachable { why, .. } = &it.said else { return None };
             Some(format!("{} does not answer: {why}", it.member.name))
@@ -126,10 +137,27 @@ impl Fitness {
         }
     }
 
+    /// How many of the voters in `sets` may stop, so that a quorum is left and each agent reaches it.
+    pub(crate) fn can_lose(&self, sets: &[BTreeSet<ReplicaId>]) -> usize {
+        let counted = self.counted(None);
+        let of_agents = self.relied_on.keys().map(|it| it.intersection(&counted).skip(1).count());
+        of_agents.fold(spare_voters(sets, |id| counted.contains(&id)).unwrap_or(0), usize::min)
+    }
+
+    /// Refuses to do without the only member that some agent reaches.
+    pub(crate) fn check_agents(&self, stopping: ReplicaId) -> Result<(), MemberError> {
+        let refusal = |fault| MemberError::Refused(format!("{fault}, and would be cut off"));
+        self.relied_on.get(&[stopping].into()).map(refusal).map_or(Ok(()), Err)
+    }
+
     /// For the operator, the worst first.
     pub(crate) fn faults(&self) -> impl Iterator<Item = &String> {
         let links = self.bad_links.iter().map(|link| &link.why);
-        self.impaired.iter().chain(links).chain(self.lagging.values())
+        self.impaired
+            .iter()
+            .chain(links)
+            .chain(self.lagging.values())
+            .chain(self.relied_on.values())
     }
 
     /// Adds the worst fault to a refusal.
@@ -235,6 +263,31 @@ mod tests {
             let first = fitness.faults().next().map_or("", String::as_str);
             assert_eq!(fitness.counted(None).len(), *counted, "case {number}");
             assert!(first.starts_with(fault) && first.is_empty() == fault.is_empty(), "{first}");
+        }
+    }
+
+    #[test]
+    fn no_failure_is_tolerated_that_cuts_an_agent_off() {
+        fn agent(reaches: &[ReplicaId]) -> Vec<pb::ExposedAgent> {
+            vec![pb::ExposedAgent { name: "agent a".to_owned(), reaches: reaches.to_vec() }]
+        }
+        let cases: &[(u64, Change, usize, bool)] = &[
+            (3, |_| (), 1, true),
+            (3, |it| it[1].exposed_agents = agent(&[2]), 0, false),
+            (3, |it| it[0].exposed_agents = agent(&[1]), 0, true),
+            (5, |it| it[1].exposed_agents = agent(&[2, 4]), 1, true),
+            (
+                5,
+                |it| (it[1].exposed_agents, it[3].short_of_space) = (agent(&[2, 4]), true),
+                0,
+                true,
+            ),
+        ];
+        for (number, (count, change, can_lose, may_n2_stop)) in cases.iter().enumerate() {
+            let fitness = fitness(*count, *change);
+            let have =
+                (fitness.can_lose(&[(1..=*count).collect()]), fitness.check_agents(2).is_ok());
+            assert_eq!(have, (*can_lose, *may_n2_stop), "case {number}");
         }
     }
 

@@ -87,7 +87,7 @@ impl Agents {
         agents.retain(|_, report| report.at.elapsed() < FORGOTTEN_AFTER);
         let current = |Report { status, at, .. }: &Report| {
             let per_second =
-                if at.elapsed() < RATES_HOLD_FOR { status.per_second } else { Rates::default() };
+                if at.elapsed() < CURRENT_FOR { status.per_second } else { Rates::default() };
             AgentStatus { per_second, ..status.clone() }
         };
         agents.values().filter(|report| report.is_recent()).map(current).collect()
@@ -108,6 +108,30 @@ impl Agents {
         let mut silent: Vec<_> = self.0.lock().values().filter(is_silent).map(shown).collect();
         silent.sort_by_key(|agent| agent.seconds);
         silent
+    }
+
+    /// The agents that miss a `quorum` of the `members` at their peer addresses, one for each set of
+    /// members. Any other agent keeps a voter as long as the cluster keeps its quorum.
+    pub(super) fn exposed(
+        &self,
+        members: &[(ReplicaId, &str)],
+        quorum: usize,
+    ) -> Vec<pb::ExposedAgent> {
+        let (agents, mut exposed) = (self.0.lock(), BTreeMap::new());
+        for Report { status, at, .. } in
+            agents.values().filter(|it| quorum <= it.status.misses.len())
+        {
+            let reached =
+                members.iter().filter(|(_, peer)| status.misses.iter().all(|it| it != peer));
+            let reaches: Vec<_> = reached.map(|(id, _)| *id).collect();
+            if at.elapsed() < CURRENT_FOR && reaches.len() + quorum <= members.len() {
+                exposed.entry(reaches).or_insert(status);
+            }
+        }
+        exposed
+            .into_iter()
+            .map(|(reaches, it)| pb::ExposedAgent { name: it.label(), reaches })
+            .collect()
     }
 
     /// The addresses of some agents that cannot follow a map of the keys.
@@ -191,8 +215,8 @@ fn printable_up_to(text: &str, len: usize) -> String {
 /// Agents call every node every five seconds.
 const GONE_AFTER: Duration = Duration::from_secs(12);
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(3600);
-/// A busy agent reports to the leader every second.
-const RATES_HOLD_FOR: Duration = Duration::from_secs(3);
+/// An agent reports every second if it is busy, or misses most nodes.
+const CURRENT_FOR: Duration = Duration::from_secs(3);
 /// A node has connections for fewer agents.
 const AGENTS_MAX: usize = 4096;
 const TEXT_LEN_MAX: usize = 128;
@@ -218,7 +242,7 @@ mod tests {
         let shown = |it: AgentStatus| (it.name, it.address, it.per_second.gets);
         let rows = || agents.list().into_iter().map(shown).collect::<Vec<_>>();
         assert_eq!(rows(), [("a?[2J?".to_owned(), "10.0.0.7".to_owned(), 9)]);
-        tokio::time::advance(RATES_HOLD_FOR).await;
+        tokio::time::advance(CURRENT_FOR).await;
         assert_eq!(rows().pop().map(|row| row.2), Some(0));
         tokio::time::advance(GONE_AFTER).await;
         assert_eq!(rows(), []);
@@ -238,6 +262,21 @@ mod tests {
         assert_eq!(silent(&[elsewhere]), []);
         tokio::time::advance(FORGOTTEN_AFTER).await;
         assert_eq!(silent(&[]), []);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_agent_is_exposed_while_it_reports_that_it_misses_a_quorum() {
+        let agents = Agents::default();
+        agents.note(HOST, 4, r#"{"name":"a","misses":["h1","of another shard"]}"#);
+        agents.note(HOST, 4, r#"{"name":"b","misses":["h1","h3"]}"#);
+        agents.note(HOST, 4, r#"{"name":"c","misses":["h1","h3"]}"#);
+        let exposed = || agents.exposed(&[(1, "h1"), (2, "h2"), (3, "h3")], 2);
+        assert_eq!(
+            exposed(),
+            [pb::ExposedAgent { name: "agent b (10.0.0.7)".into(), reaches: vec![2] }]
+        );
+        tokio::time::advance(CURRENT_FOR).await;
+        assert_eq!(exposed(), []);
     }
 
     #[test]

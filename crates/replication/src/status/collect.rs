@@ -77,8 +77,8 @@ impl Reporter {
         summarize(answers, &self.members)
     }
 
-    /// Whether the voters that can be counted on are a quorum without this node. With `leaves`, it
-    /// gives its vote up first.
+    /// Whether the voters that can be counted on are a quorum without this node, and all agents
+    /// reach another one. With `leaves`, it gives its vote up first.
     pub(crate) async fn check_end(&self, leaves: bool) -> Result<(), MemberError> {
         let (answers, identity) = (self.ask_with_links().await, self.members.identity());
         let fitness = Fitness::of(&answers, &self.members.replica.timing);
@@ -89,7 +89,8 @@ impl Reporter {
             let counts = (set.iter().filter(is_up).count(), set.intersection(&left).count());
             plan::check_end(&identity.me().name, set.len(), counts, leaves)
         });
-        checked.map_err(|error| fitness.explain(error))
+        checked.map_err(|error| fitness.explain(error))?;
+        fitness.check_agents(identity.id)
     }
 
     /// The members that have left and are expected back, if fewer than `wanted` nodes vote.
@@ -151,9 +152,7 @@ fn summarize(answers: &[MemberStatus], here: &Members) -> ClusterStatus {
     let is_alive = |id| answers.iter().any(|answer| answer.id == id && answer.is_alive());
     let spare = leader.and_then(|_| spare_voters(here.replica.view().voter_sets(), is_alive));
     let (quorum, fitness) = (spare.is_some(), Fitness::of(answers, &here.replica.timing));
-    let counted = fitness.counted(None);
-    let can_lose = spare_voters(here.replica.view().voter_sets(), |id| counted.contains(&id));
-    let can_lose = can_lose.filter(|_| quorum).unwrap_or(0);
+    let can_lose = if quorum { fitness.can_lose(here.replica.view().voter_sets()) } else { 0 };
     let (severity, verdict) = verdict(answers, here, quorum.then_some((&fitness, can_lose)));
     let shard = ShardStatus {
         shard: 0,

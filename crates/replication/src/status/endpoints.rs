@@ -42,7 +42,7 @@ impl ClusterStatus {
             options,
         });
         let agents = self.agents.iter().map(|agent| Endpoint {
-            name: format!("agent {} ({})", agent.name, agent.address),
+            name: agent.label(),
             is_node: false,
             tls: agent.tls.as_ref(),
             options: &agent.options,

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use client::route::router::Reach;
 use consensus::raft::check::micros;
+use consensus::raft::quorum::majority;
 use consensus::raft::replica::Replica;
 use consensus::raft::view::RaftView;
 use engine::{EngineStats, Reserves, STATE_VERSION, Settings};
@@ -110,6 +111,14 @@ impl Reporter {
         view.members().map(now).collect()
     }
 
+    /// As [`Reporter::own`], with what only members judge.
+    pub(crate) fn own_for_members(&self) -> pb::StatusReply {
+        let view = self.members.replica.view();
+        let members: Vec<_> = view.members().map(|(id, it)| (id, it.peer.as_str())).collect();
+        let exposed_agents = self.agents.exposed(&members, majority(view.voters().len()));
+        pb::StatusReply { exposed_agents, ..self.own() }
+    }
+
     /// This node's part of the status.
     pub(crate) fn own(&self) -> pb::StatusReply {
         let Replica { leading, vitals, disk_space, applied, reader, contact, timing, .. } =
@@ -159,6 +168,7 @@ impl Reporter {
             on_disk: identity.on_disk,
             awaits_map: self.awaits_map(),
             old_agents: self.agents.without_maps(),
+            exposed_agents: Vec::new(),
             counters: Some(counters(&stats)),
             lacks_quorum: contact.lacks_quorum(timing),
             agents: String::new(),

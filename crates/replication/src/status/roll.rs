@@ -24,7 +24,7 @@ impl Reporter {
             let peer = Peer { id, member };
             let begun = Instant::now();
             let said = if id == identity.id {
-                Heard::Status(Arc::new(self.own()))
+                Heard::Status(Arc::new(self.own_for_members()))
             } else {
                 self.ask(&peer).await
             };

@@ -64,7 +64,7 @@ impl Lookout {
             (Some(since), _) => pauses.after(asked_at, since.max(self.news_at)),
             (None, _) if node.is_doubted => asked_at + PAUSE_MIN,
             (None, Some(since)) => pauses.after(asked_at, since).max(since + LATE_AFTER + slowness),
-            (None, None) if nodes.all.len() == 1 => asked_at + ASK_LONE_EVERY,
+            (None, None) if nodes.are_few() => asked_at + ASK_FEW_EVERY,
             (None, None) => asked_at + ASK_EVERY,
         };
         let is_silent = node.health() == Some(NodeHealth::Silent);
@@ -99,5 +99,6 @@ impl Lookout {
 }
 
 const ASK_EVERY: Duration = Duration::from_secs(5);
-/// A lone node is polled more often, because only it can name the nodes that join it.
-const ASK_LONE_EVERY: Duration = Duration::from_secs(1);
+/// Only a lone node can name the nodes that join it. And the verdict depends on an agent that misses
+/// most members, so its report must be current.
+const ASK_FEW_EVERY: Duration = Duration::from_secs(1);

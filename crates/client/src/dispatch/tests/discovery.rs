@@ -190,3 +190,20 @@ async fn another_cluster_is_followed_when_it_has_all_nodes() {
     assert_eq!(hear(2, "n2", 7), 5, "the nodes are in different clusters");
     assert_eq!(hear(2, "n2", 6), 6);
 }
+
+#[tokio::test(start_paused = true)]
+async fn most_members_are_missed_only_while_the_cluster_works_without_this_agent() {
+    let mut script = Script::agent();
+    let missed = |it: &Script| ["n2", "n3"].map(|name| it.health.borrow().misses(name, ms(2000)));
+    [2, 3].into_iter().for_each(|id| script.set_state(id, Node::Killed));
+    script.pass(ms(7100)).await;
+    assert_eq!(missed(&script), [true, true]);
+    script.status.lacks_quorum = true;
+    script.pass(ms(1000)).await;
+    assert_eq!(missed(&script), [false, false]);
+    script.status.lacks_quorum = false;
+    script.pass(PAUSE_MAX).await;
+    script.set_state(2, Node::Up);
+    script.pass(ms(2000)).await;
+    assert_eq!(missed(&script), [false, true]);
+}

@@ -100,11 +100,12 @@ impl ClusterService {
         if request.checks_links && !is_restricted {
             self.members.check_own_links().await;
         }
-        let mut reply = self.reporter.own();
-        if !request.agent.is_empty() {
-            // They are half of the reply, and only members compare them.
-            reply.digests.clear();
-        }
+        let mut reply = if request.agent.is_empty() {
+            self.reporter.own_for_members()
+        } else {
+            // The digests are half of the reply, and only members compare them.
+            pb::StatusReply { digests: Vec::new(), ..self.reporter.own() }
+        };
         if !request.standby.is_empty() && !is_restricted {
             reply.calls_standby_up = self.members.has_vote_for(&request.standby);
         }
