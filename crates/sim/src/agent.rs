@@ -1,9 +1,11 @@
 //! The machine of an application, with its agent.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::UnixMillis;
 use frontend::SimulatedServer;
+use replication::status::AgentStatus;
 use replication::{Agent, AgentConfig};
 use tokio::io::DuplexStream;
 use tokio::task::JoinHandle;
@@ -42,6 +44,7 @@ impl AgentHost {
         };
         let (agent, life) = process.within(|| Agent::start_here(config));
         process.spawn(life);
+        process.spawn(keep_reporting(agent.clone()));
         Ok(Self { process, frozen_us: None, agent, server: setup.server() })
     }
 
@@ -94,5 +97,13 @@ impl AgentHost {
     ) -> Option<()> {
         let connection = self.server.accept(stream, wall_clock, is_redis);
         self.process.spawn(endpoint::serve_agent(connection, self.agent.clone())).map(drop)
+    }
+}
+
+/// Reports every second, as the real program does.
+async fn keep_reporting(agent: Agent) {
+    loop {
+        agent.report(AgentStatus { name: "app".to_owned(), ..AgentStatus::default() });
+        tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }

@@ -8,6 +8,7 @@ use tokio::io::DuplexStream;
 
 use crate::agent::AgentHost;
 use crate::host::{Host, WALL_BEGINS_MS};
+use crate::log_time::LogTime;
 use crate::network::{HostId, Network};
 use crate::plan::Name;
 use crate::rng::Draw;
@@ -117,10 +118,12 @@ impl Cluster {
         self.draw.shuffle(&mut order);
         for host in order {
             if let Some(host) = self.hosts.get_mut(host) {
+                LogTime::set(self.now_us, host.id);
                 host.run(self.now_us, TICK_US);
             }
         }
         if let Some(agent) = &mut self.agent {
+            LogTime::set(self.now_us, self.hosts.len());
             agent.run(self.now_us);
         }
     }

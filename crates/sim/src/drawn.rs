@@ -113,7 +113,7 @@ pub enum Kind {
     Distance,
     /// The syncs of one disk, or of all disks during an election, do not return for seconds.
     StallDisk,
-    /// A firewall drops the packets between the agent and one node.
+    /// A firewall drops the packets between the agent and one node, or all but one.
     Firewall,
     /// A node or the agent is stopped in the middle of its work.
     Freeze,
@@ -416,7 +416,7 @@ impl Drawn {
             Kind::LinkQuality => self.worsen(&cluster.setup),
             Kind::Distance => self.distance(),
             Kind::StallDisk => self.stall(cluster, node),
-            Kind::Firewall => self.cut_between(&[Name(cluster.setup.nodes)], &[node]),
+            Kind::Firewall => self.firewall(cluster, node, &others),
             Kind::Freeze => self.freeze(cluster, node),
             Kind::Lag => self.lag(cluster),
             Kind::Renew => self.renew(cluster),

@@ -33,6 +33,7 @@ pub mod faults;
 pub mod files;
 pub mod host;
 pub mod invariants;
+pub mod log_time;
 mod loss;
 pub mod network;
 pub mod operator;

@@ -17,6 +17,7 @@ use clap::Parser;
 use oracle::Operation;
 use oracle::porcupine::{Judgement, Porcupine};
 use sim::canaries::is_promising;
+use sim::log_time::LogTime;
 use sim::panics;
 use sim::promise::Promise;
 use sim::run::{Report, count_answers, run};
@@ -71,7 +72,7 @@ struct Options {
     /// Number of threads [default: one for each processor].
     #[arg(long)]
     jobs: Option<usize>,
-    /// Print what the nodes log; `RUST_LOG` selects how much.
+    /// Print what the nodes log; `RUST_LOG` selects how much, and `views` there adds their indices.
     #[arg(long)]
     verbose: bool,
 }
@@ -100,8 +101,11 @@ fn main() -> Result<ExitCode> {
     let options = Options::parse();
     if options.verbose {
         let told = std::env::var("RUST_LOG").ok().and_then(|told| told.parse().ok());
-        let filter = told.unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO));
-        let output = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).without_time();
+        let filter = told.unwrap_or_else(|| {
+            Targets::new().with_default(LevelFilter::INFO).with_target("views", LevelFilter::OFF)
+        });
+        let output =
+            tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_timer(LogTime);
         tracing_subscriber::registry().with(output).with(filter).init();
     }
     panics::watch();

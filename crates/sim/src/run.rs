@@ -136,7 +136,8 @@ impl Run {
         if self.setup.renews() {
             self.check_renewal()?;
         }
-        self.step_until(true, |run| {
+        // A node cannot catch up with a leader that is just as slow, and always busy.
+        self.step_until(!self.setup.saturates_cpus(), |run| {
             // The views of all nodes are too expensive for every tick.
             if !run.now_us.is_multiple_of(20 * TICK_US) {
                 return Some(String::new());

@@ -295,6 +295,11 @@ impl Setup {
         }
     }
 
+    /// Whether the clients can take all the CPU time of a slow machine.
+    pub fn saturates_cpus(&self) -> bool {
+        self.load == Load::Flood && self.nanos_per_byte != 0
+    }
+
     /// Whether `redis` applies: the oracle is not told when their keys are flushed, evicted or lost.
     pub fn has_redis_clients(&self) -> bool {
         let writes_off = self.moves.is_some() && Kind::draw(self) == Some(Kind::WriteOff);

@@ -308,6 +308,8 @@ impl Site {
 
     fn note_roles(&mut self, views: &[(usize, View)]) {
         for (host, view) in views {
+            let View { term, last_index, committed, applied, serving, .. } = view;
+            tracing::info!(target: "views", term, last_index, committed, applied, serving, "{:?}", Name(*host));
             for number in [*host as u64, view.term, u64::from(view.leads), view.applied] {
                 self.roles = fold(self.roles, &number.to_le_bytes());
             }

@@ -25,6 +25,16 @@ impl Drawn {
         vec![(0, Fault::LinkQuality { least_us: most_us * 4 / 5, most_us, loss_per_mille: 0 })]
     }
 
+    pub(super) fn firewall(
+        &mut self,
+        cluster: &Cluster,
+        node: Name,
+        others: &[Name],
+    ) -> Vec<(u64, Fault)> {
+        let behind = if self.draw.once_in(3) { others } else { &[node] };
+        self.cut_between(&[Name(cluster.setup.nodes)], behind)
+    }
+
     /// Stalls one disk, or all disks just before the leader dies. Each stall has its own end.
     pub(super) fn stall(&mut self, cluster: &Cluster, node: Name) -> Vec<(u64, Fault)> {
         let leader = cluster.leader().filter(|_| self.draw.once_in(2));

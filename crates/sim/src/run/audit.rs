@@ -8,7 +8,7 @@ use tokio::time::timeout;
 
 use super::service::{allow, names};
 use super::{Run, text};
-use crate::cluster::TICK_US;
+use crate::cluster::{Cluster, TICK_US};
 use crate::faults::has_usable_links;
 use crate::network::HostId;
 use crate::plan::{Fault, Name};
@@ -41,12 +41,14 @@ impl Run {
     fn await_quiet(&mut self) -> Result<bool, String> {
         // All periods are longer between distant machines.
         let quiet_ms = QUIET_MS * if self.setup.far { 4 } else { 1 } + self.draw.between(0, 500);
-        let give_up_ms = self.setup.end_ms + 3 * quiet_ms;
+        let give_up_ms = self.setup.end_ms + 3 * quiet_ms + AGENT_REPORTS_MS;
         let site = self.site();
         site.faults.wane(&site.cluster);
         loop {
             let site = self.site();
             let now_ms = site.cluster.now_ms();
+            let quiet_ms =
+                quiet_ms + if is_agent_cut(&site.cluster) { AGENT_REPORTS_MS } else { 0 };
             if site.faults.troubled_ms + quiet_ms <= now_ms && has_usable_links(&site.cluster) {
                 return site.faults.hold(&mut site.cluster).map(|()| true).map_err(text);
             }
@@ -214,8 +216,16 @@ impl Run {
     }
 }
 
+/// Whether one of the agent's links is cut.
+fn is_agent_cut(Cluster { network, setup, .. }: &Cluster) -> bool {
+    let is_cut = |node| network.is_cut(setup.nodes, node) || network.is_cut(node, setup.nodes);
+    setup.agent && (0..setup.nodes).any(is_cut)
+}
+
 /// The verdict must hold once no fault has begun for so long.
 const QUIET_MS: u64 = 3000;
+/// An agent tries the links that it does not use only every 5 s, so their faults show later.
+const AGENT_REPORTS_MS: u64 = 7000;
 /// The timeout of `/readyz`.
 const READY_WITHIN: Duration = Duration::from_secs(1);
 const ALL_CLEAR_US: u64 = 10_000_000;

@@ -10,7 +10,6 @@ use crate::client::Probe;
 use crate::cluster::{Cluster, TICK_US};
 use crate::network::{HostId, WINDOW_LEN};
 use crate::plan::Name;
-use crate::scenario::Load;
 
 /// One endpoint under observation.
 struct Watched {
@@ -111,8 +110,7 @@ fn cannot_keep_up(cluster: &Cluster, host: HostId) -> bool {
     let Some(node) = cluster.hosts.get(host).and_then(|host| host.node()) else { return false };
     let (network, setup, view) = (&cluster.network, &cluster.setup, node.view());
     let is_cut = |leader| network.is_cut(host, leader) || network.is_cut(leader, host);
-    let is_saturated = setup.load == Load::Flood && setup.nanos_per_byte != 0;
-    cluster.leader().is_some_and(is_cut) || is_saturated && view.applied < view.committed
+    cluster.leader().is_some_and(is_cut) || setup.saturates_cpus() && view.applied < view.committed
 }
 
 /// Microseconds for something that takes `time` on fast machines with the default timeouts. Adds
