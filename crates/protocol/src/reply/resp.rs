@@ -33,6 +33,10 @@ pub struct RespReply {
 pub enum Shape {
     /// The first answer.
     First,
+    /// The first answer, with this number in place of null.
+    FirstOr(i8),
+    /// The first answer, with 0 in place of a negative number.
+    NotNegative,
     /// The first answer, which is milliseconds or negative, in seconds.
     Seconds,
     /// The sum of the numbers, in which a stored string counts 1.
@@ -71,7 +75,16 @@ impl RespReply {
                 self.integer(ms.saturating_add(500) / 1000, out);
             }
             (Shape::Status, [Answer::Bytes(word)]) => self.status(word, out),
-            (Shape::First | Shape::Seconds | Shape::Status, _) => {
+            (Shape::FirstOr(number), [Answer::Null]) => self.integer(number.into(), out),
+            (Shape::NotNegative, [Answer::Number(..0)]) => self.integer(0, out),
+            (
+                Shape::First
+                | Shape::FirstOr(_)
+                | Shape::NotNegative
+                | Shape::Seconds
+                | Shape::Status,
+                _,
+            ) => {
                 self.answer(answers.first().copied().unwrap_or(Answer::Null), out);
             }
             (Shape::Sum, _) => self.integer(answers.iter().map(number).sum(), out),

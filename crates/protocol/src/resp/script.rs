@@ -20,6 +20,8 @@ pub(super) enum Script {
     Lock,
     /// `TOKEN MS`: prolongs a lock that has the token.
     Prolong(Shape),
+    /// `TOKEN`: reads the TTL of a lock that has the token.
+    LockTtl(Shape),
     /// `VALUE SECONDS`: stores if the key is free.
     Add,
     /// `SECONDS AMOUNT`: counts, and sets the TTL if the count began at 0.
@@ -35,7 +37,7 @@ pub(super) enum Script {
     CacheEntry,
 }
 
-const KNOWN: [(&str, Script); 20] = [
+const KNOWN: [(&str, Script); 22] = [
     // The session handler of phpredis.
     ("b70c2384248f88e6b75b9f89241a180f856ad852", Script::Unlock(Shape::Sum)),
     // Laravel.
@@ -45,10 +47,12 @@ const KNOWN: [(&str, Script); 20] = [
     ("80a1b5f2cfccec3b7119ba7721d2127682b691a7", Script::Lock),
     ("a7aba3bc5d6e99b3003da8b9d80a63b9f4092ecf", Script::Prolong(Shape::Sum)),
     ("cf0e94b2e9ffc7e04395cf88f7583fc309985910", Script::Unlock(Shape::Sum)),
+    ("6484da7d58920897fdc22b7f9afd1a3d47524ea8", Script::LockTtl(Shape::FirstOr(-3))),
     // bsm/redislock 0.10.
     ("eb0c00d98f6f33b4262419a509002884540f30be", Script::Lock),
     ("5a22d7e8431313862816d4416b5e46dd70fc340d", Script::Prolong(Shape::OkOrNull)),
     ("9470c810040e272ee6c579d8d4331aaf6332a7b1", Script::Unlock(Shape::OkOrNull)),
+    ("66e1084c2d842a7e8c271925aae90219fac4e129", Script::LockTtl(Shape::NotNegative)),
     // limits 2.8 to 5.8, in Flask-Limiter.
     ("628bd136a573a06b346879695681af12ccef300f", Script::CountFromZero),
     // rate-limiter-flexible 2.4 to 11.7.
@@ -120,6 +124,7 @@ pub(super) fn compile<'a>(
             let [token, ms] = command.take()?;
             all(&[require(token), expire(of.expiry(Time::Millis, ms)?)], shape)
         }
+        Script::LockTtl(shape) => all(&[require(command.take::<1>()?[0]), Step::Ttl], shape),
         Script::Add => {
             let [value, seconds] = command.take()?;
             let ttl = of.positive_expiry(Time::Seconds, seconds)?;

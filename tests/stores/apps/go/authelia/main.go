@@ -18,7 +18,6 @@ import (
 
 var (
 	sessions = session.New(session.Config{CookieName: "authelia_session", Expiration: time.Hour})
-	client   *redis.Client
 	locks    *redislock.Client
 )
 
@@ -67,7 +66,7 @@ func countWithLock(request *fasthttp.RequestCtx) error {
 	if err := lock.Refresh(ctx, time.Hour, nil); err != nil {
 		return err
 	}
-	if left, err := client.PTTL(ctx, key).Result(); err != nil || left <= time.Minute {
+	if left, err := lock.TTL(ctx); err != nil || left <= time.Minute {
 		return errors.Join(err, errors.New("the lock was not extended"))
 	}
 	return errors.Join(count(request, 1), lock.Release(ctx))
@@ -78,8 +77,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	client = redis.NewClient(options)
-	locks = redislock.New(client)
+	locks = redislock.New(redis.NewClient(options))
 	store, err := provider.New(provider.Config{KeyPrefix: "authelia-session", Addr: options.Addr})
 	if err != nil {
 		log.Fatal(err)
