@@ -96,6 +96,9 @@ impl Backend for AgentBackend {
     }
 
     fn list(&self, scope: Scope) -> Listing {
+        if let (Some(mover), Scope::Items(_)) = (&self.mover, scope) {
+            mover.warn_of_unmoved("a listing of keys");
+        }
         self.agent.list(scope)
     }
 

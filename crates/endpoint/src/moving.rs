@@ -60,6 +60,7 @@ pub(crate) struct Migration {
     moved: AtomicU64,
     large_items: Warning,
     silent_servers: Warning,
+    all_keys: Warning,
 }
 
 /// A kind of warning, which is logged at most once per `WARN_EVERY`.
@@ -94,6 +95,9 @@ impl ConnectionMigration {
     ///
     /// If the cluster or an old server has not answered.
     pub(crate) fn is_settled(&self, command: &Command<'_>) -> Result<bool, Unavailable> {
+        if let Command::FlushAll { .. } | Command::FlushDatabase(_) = command {
+            self.warn_of_unmoved("a flush");
+        }
         let key = command.key();
         // An application that still uses the old servers may have stored the key there again.
         let deletes = matches!(command, Command::Delete(_));
@@ -108,6 +112,14 @@ impl ConnectionMigration {
             *next = PendingWrite::Asked(key.into());
         }
         Ok(may_pass)
+    }
+
+    /// Warns that a request about all keys, called `what`, concerns only the cluster.
+    pub(crate) fn warn_of_unmoved(&self, what: &str) {
+        self.old.all_keys.log(format_args!(
+            "--move-from: {what} leaves out the items that have not moved yet: to log everybody \
+             out, delete them on the old servers first"
+        ));
     }
 
     /// Moves the item of the waiting write, if a write waits.
@@ -152,6 +164,7 @@ impl Migration {
             moved: AtomicU64::new(0),
             large_items: Warning::default(),
             silent_servers: Warning::default(),
+            all_keys: Warning::default(),
         }
     }
 
@@ -251,7 +264,7 @@ impl Migration {
         if outcome == Outcome::TooLarge {
             let key = key.escape_ascii();
             self.large_items.log(format_args!(
-                "--move-from: {key} is larger than -I allows or of another type, and counts as missing"
+                "--move-from: {key} is larger than -I allows, and counts as missing"
             ));
         }
         self.moved.fetch_add(matches!(outcome, Outcome::Stored(_)).into(), Ordering::Relaxed);

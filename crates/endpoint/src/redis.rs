@@ -29,7 +29,7 @@ pub type Scanned = (Vec<u8>, Vec<Option<Vec<u8>>>);
 /// A reply, or an element of one.
 #[derive(Debug, PartialEq, Eq)]
 enum Element {
-    Status,
+    Status(Vec<u8>),
     Error(String),
     Number(i64),
     Null,
@@ -52,7 +52,7 @@ impl Redis {
         // The type is not known, so one of the two reads fails.
         let names: &[&str] = match request {
             Request::Delete => &["DEL"],
-            Request::Look => &["PTTL"],
+            Request::Look => &["TYPE", "PTTL"],
             Request::Get => &["GET", "HGETALL", "PTTL"],
         };
         names.iter().for_each(|name| put_command(&[name.as_bytes(), key], out));
@@ -90,7 +90,7 @@ impl Connection {
         all.clone().for_each(|database| redis.put_select(*database, &mut selects));
         self.send(&selects).await?;
         for _ in all {
-            redis.database_count += u8::from(self.element(0).await? == Element::Status);
+            redis.database_count += u8::from(matches!(self.element(0).await?, Element::Status(_)));
         }
         // A proxy may know no `SELECT`.
         self.redis = Some(Redis { database_count: redis.database_count.max(1), ..redis });
@@ -141,7 +141,14 @@ impl Connection {
         self.read_select(Database::split(key).0).await?;
         let content = match request {
             Request::Get => self.content(value_len_max).await?,
-            Request::Delete | Request::Look => Some((0, None)),
+            // Other types never move, so a write of their key must not delete them.
+            Request::Look => match self.element(0).await? {
+                Element::Status(kind) => {
+                    matches!(&kind[..], b"string" | b"hash").then_some((0, None))
+                }
+                other => return Err(unexpected(&other)),
+            },
+            Request::Delete => None,
         };
         let expiry = match self.element(0).await? {
             Element::Number(_) if request == Request::Delete => return Ok(None),
@@ -186,7 +193,7 @@ impl Connection {
             return Ok(());
         }
         let reply = self.element(0).await?;
-        if reply == Element::Status { Ok(()) } else { Err(unexpected(&reply)) }
+        if let Element::Status(_) = reply { Ok(()) } else { Err(unexpected(&reply)) }
     }
 
     async fn send_command(&mut self, words: &[&[u8]]) -> io::Result<()> {
@@ -211,7 +218,7 @@ impl Connection {
         let (kind, rest) = line.split_first().unwrap_or((&0, &[]));
         let number = str::from_utf8(rest).ok().and_then(|it| it.parse::<i64>().ok());
         Ok(match (kind, number, number.and_then(|it| u64::try_from(it).ok())) {
-            (b'+', ..) => Element::Status,
+            (b'+', ..) => Element::Status(rest.to_vec()),
             (b'-', ..) => Element::Error(rest.escape_ascii().to_string()),
             (b':', Some(number), _) => Element::Number(number),
             (b'$', Some(-1), _) => Element::Null,

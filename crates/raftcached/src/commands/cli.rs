@@ -97,7 +97,7 @@ pub(crate) enum CliCommand {
     /// if the items are on disk. Exit status: 0 stopped, 1 not stopped, 2 usage, 4 refused as
     /// unsafe.
     Drain(DrainOptions),
-    /// Copy the items of a running memcached to the cluster
+    /// Copy the items of a running memcached, Redis or Valkey to the cluster
     ///
     /// To migrate without losing an item, run with --follow, switch the clients to the cluster,
     /// then press Ctrl-C. Items that clients have stored in the cluster are never overwritten. Exit

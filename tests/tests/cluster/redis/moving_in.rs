@@ -33,7 +33,7 @@ impl Source {
         std::fs::write(&password, "default:Ab3:x+q\r\n")?;
         let options = format!(
             "--requirepass Ab3:x+q --tls-port {tls_port} --tls-cert-file {certificate} \
-             --tls-key-file {key} --tls-auth-clients no"
+             --tls-key-file {key} --tls-auth-clients no --databases 32"
         );
         let server = RedisServer::start(cluster.dir(), &options.split(' ').collect::<Vec<_>>())?;
         let (ca, sessions) = (certificates.path("ca", "crt"), count("SESSIONS", 100_000, 3000));
@@ -94,7 +94,7 @@ fn check_database_2(port: u16) -> Result<()> {
     Ok(())
 }
 
-/// Method: users click on the Redis during the import, and one logs out.
+/// Method: users click on the Redis during the import, and one logs out after a cache was cleared.
 #[test]
 #[ignore = "run by tests/run"]
 fn import_follows_a_redis() -> Result<()> {
@@ -104,7 +104,8 @@ fn import_follows_a_redis() -> Result<()> {
     }
     let (cluster, stop) = (Cluster::start(3)?, AtomicBool::new(false));
     let (source, (_agent, port)) = (Source::start(&cluster)?, agent(&cluster, "")?);
-    pipeline(&mut source.client()?, &["SET leaves 1", "RPUSH jobs 1"].map(String::from))?;
+    let others = ["SET leaves 1", "RPUSH jobs 1", "SELECT 9", "SET page 1", "SELECT 20", "SET k 1"];
+    pipeline(&mut source.client()?, &others.map(String::from))?;
     let (from, to) = (source.options("--from"), cluster.client_port(0));
     let mut command = Command::new(binary()?);
     command.args(format!("import --follow {from} --to 127.0.0.1:{to}").split(' '));
@@ -114,7 +115,7 @@ fn import_follows_a_redis() -> Result<()> {
         let import = Process::launch(&command, &log).and_then(|import| {
             wait_for("the first round", LONG, || {
                 let said = std::fs::read_to_string(&log)?;
-                ensure!(said.contains("1 items not stored") && said.contains("changed"), "{said}");
+                ensure!(said.contains("2 items not stored") && said.contains("changed"), "{said}");
                 Ok(())
             })
             .map(|()| import)
@@ -126,6 +127,16 @@ fn import_follows_a_redis() -> Result<()> {
     let (clicks, _import) = clicks?;
     let mut client = RespClient::connect(port)?;
     ensure!(client.ask("EXISTS leaves jobs")? == RespValue::Integer(1));
+    pipeline(&mut source.client()?, &["SELECT 9", "FLUSHDB"].map(String::from))?;
+    // Three copies after one another span the two rounds that a flush can concern.
+    for round in 0..3 {
+        source.client()?.ask(&format!("SET round{round} 1"))?;
+        wait_for("a round", LONG, || {
+            ensure!(client.ask(&format!("EXISTS round{round}"))? == RespValue::Integer(1));
+            Ok(())
+        })?;
+    }
+    ensure!(std::fs::read_to_string(&log)?.contains("1 items are gone from the source, but"));
     source.client()?.ask("DEL leaves")?;
     wait_for("the last clicks", LONG, || {
         ensure!(client.ask("EXISTS leaves")? == RespValue::Integer(0), "a logout is undone");
@@ -149,7 +160,7 @@ fn sessions_move_from_a_redis_while_users_click() -> Result<()> {
     let (cluster, stop) = (Cluster::start(3)?, AtomicBool::new(false));
     let source = Source::start(&cluster)?;
     let options = source.options("--move-from");
-    let [(_one, port), (_other, other)] = [agent(&cluster, &options)?, agent(&cluster, &options)?];
+    let [(one, port), (_other, other)] = [agent(&cluster, &options)?, agent(&cluster, &options)?];
     let clicks = thread::scope(|scope| {
         let click = |port: u16| source.click(RespClient::connect(port)?, port.into(), &stop);
         let users = [port, other].map(|port| scope.spawn(move || click(port)));
@@ -162,6 +173,14 @@ fn sessions_move_from_a_redis_while_users_click() -> Result<()> {
     ensure!(source.client()?.ask("DBSIZE")? == RespValue::Integer(0), "sessions are left");
     println!("{} sessions moved during {clicks} clicks", source.sessions);
     check_database_2(port)?;
+    source.client()?.ask("RPUSH jobs 1")?;
+    let writes = ["EXPIRE jobs 60", "SETNX jobs 1", "FLUSHDB"].map(String::from);
+    pipeline(&mut RespClient::connect(port)?, &writes)?;
+    ensure!(source.client()?.ask("LLEN jobs")? == RespValue::Integer(1), "a queue is lost");
+    wait_for("the warning", LONG, || {
+        ensure!(one.log()?.contains("a flush leaves out the items that have not moved"));
+        Ok(())
+    })?;
     cluster.finish()
 }
 

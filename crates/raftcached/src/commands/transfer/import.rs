@@ -266,9 +266,17 @@ impl Import {
             let has_expired = copied.listed.is_some_and(|at| at <= stats.time);
             // A node expires items by cluster time, which its `stats` do not show.
             let may_have_expired = has_expired || copied.may_have_ended();
-            if all_were_deleted && !may_have_expired && copied.to != 0 {
+            if !may_have_expired && copied.to != 0 {
                 deletes.push((key, copied));
             }
+        }
+        if !all_were_deleted && !deletes.is_empty() {
+            print_error(format_args!(
+                "{} items are gone from the source, but their copies stay, because it has evicted \
+                 or flushed items",
+                deletes.len()
+            ));
+            return Ok(0);
         }
         deletes.chunks(BATCH_COUNT).map(|batch| self.delete_unmoved(batch)).sum()
     }

@@ -16,7 +16,7 @@ pub(super) fn list(
     connection: &mut BlockingConnection,
     take: &mut dyn FnMut(ListedItem) -> anyhow::Result<()>,
 ) -> anyhow::Result<UnnamedCount> {
-    let mut skipped = 0;
+    let mut skipped = in_other_databases(&connection.redis_info("keyspace")?);
     for database in (0..connection.redis_databases().unwrap_or(0)).filter_map(Database::new) {
         let mut cursor = b"0".to_vec();
         loop {
@@ -41,6 +41,16 @@ pub(super) fn list(
     Ok(skipped)
 }
 
+/// The number of keys in databases above 15, by the lines `dbN:keys=COUNT,...` of `INFO`.
+fn in_other_databases(info: &str) -> u64 {
+    let count = |line: &str| {
+        let (database, rest) = line.strip_prefix("db")?.split_once(":keys=")?;
+        let is_ours = database.parse().ok().and_then(Database::new).is_some();
+        number(rest.split(',').next()?.as_bytes()).filter(|_| !is_ours)
+    };
+    info.lines().filter_map(count).sum()
+}
+
 /// The items under these keys, as they are now.
 pub(super) fn read(
     connection: &mut BlockingConnection,
@@ -57,9 +67,10 @@ pub(super) fn stats(connection: &mut BlockingConnection) -> std::io::Result<Stat
         let rests = info.lines().flat_map(|line| prefixes.iter().map(|it| line.strip_prefix(it)));
         rests.flatten().filter_map(|rest| number(rest.split(',').next()?.as_bytes())).sum()
     };
-    let evictions = sum(&["evicted_keys:"]);
+    let evictions: u64 = sum(&["evicted_keys:"]);
     let flushes = ["cmdstat_flushall:calls=", "cmdstat_flushdb:calls=", "cmdstat_swapdb:calls="];
-    Ok(Stats { time: now(), evictions, removals: evictions, flushes: sum(&flushes) })
+    // A flush of Redis has no delay, so it concerns only the round in which it happens.
+    Ok(Stats { time: now(), evictions, removals: evictions + sum(&flushes), flushes: 0 })
 }
 
 fn item(key: &[u8], old: OldItem) -> Option<Item> {
@@ -71,7 +82,6 @@ fn item(key: &[u8], old: OldItem) -> Option<Item> {
 }
 
 /// Why keys were left out.
-pub(super) const SKIPPED: &str =
-    "keys that are too long, and values that are neither strings nor hashes";
+pub(super) const SKIPPED: &str = "keys that are too long or in databases above 15, and values that are neither strings nor hashes";
 /// Two readings of one deadline differ by up to this many seconds.
 pub(super) const JITTER_S: u64 = 1;
