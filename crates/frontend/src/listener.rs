@@ -49,6 +49,15 @@ impl std::fmt::Display for Address {
     }
 }
 
+/// The way for an operator's tools into a running endpoint.
+#[derive(Debug, Clone)]
+pub struct OperatorSocket {
+    /// The name of an abstract Unix socket. It is random, so that no other process can take it first.
+    pub name: String,
+    /// The TCP addresses for memcached clients, by which a tool recognizes the endpoint.
+    pub clients: Vec<SocketAddr>,
+}
+
 /// Why an address cannot be listened on.
 #[derive(Debug, thiserror::Error)]
 pub enum ListenError {

@@ -5,7 +5,6 @@
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
-use std::net::SocketAddr;
 use std::os::fd::AsRawFd as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,19 +14,10 @@ use tokio::net::{UnixListener, UnixStream};
 
 use crate::acceptor::Placer;
 use crate::io_thread::Job;
-use crate::listener::{Accepted, Address, Listener};
+use crate::listener::{Accepted, Address, Listener, OperatorSocket};
 use crate::registry::SocketRecord;
 use crate::slot::ConnectionPermit;
 use crate::state::IoThreadState;
-
-/// The way for an operator's tools into a running endpoint.
-#[derive(Debug, Clone)]
-pub struct OperatorSocket {
-    /// The name of an abstract Unix socket. It is random, so that no other process can take it first.
-    pub name: String,
-    /// The TCP addresses for memcached clients, by which a tool recognizes the endpoint.
-    pub clients: Vec<SocketAddr>,
-}
 
 /// Opens the socket beside `listeners`, and returns the task that accepts its connections.
 pub(crate) fn open(

@@ -10,7 +10,7 @@ use tokio::sync::{Notify, mpsc};
 use crate::budget::{Account, Budget};
 use crate::client_state::{ClientState, OpenConnection};
 use crate::counters::{AllCounters, Counters, Totals};
-use crate::operator::OperatorSocket;
+use crate::listener::OperatorSocket;
 use crate::options::{DRAIN_AT_ONCE, FrontendConfig};
 use crate::prefixes::Prefixes;
 use crate::refusals::{Refusals, RefusedCommands};

@@ -12,6 +12,7 @@
 pub(crate) mod access;
 mod file;
 mod import;
+mod listing;
 mod redis;
 mod retention;
 mod server;
@@ -32,7 +33,8 @@ use crate::streams::{print_error, print_line};
 
 use access::{Source, Target};
 use file::{Contents, Reader, Writer};
-use server::{Condition, ListedItem, Server, Stored};
+use listing::ListedItem;
+use server::{Condition, Server, Stored};
 use spool::Spool;
 
 pub(crate) use import::{ImportOptions, run as import};

@@ -13,7 +13,7 @@ use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use super::access::{Access, Source, Target};
-use super::server::Stats;
+use super::listing::Stats;
 use super::{BATCH_COUNT, Condition, Item, ListedItem, Server, Stored, Tally, batches, now};
 use crate::commands::progress::{
     EXIT_INTERRUPTED, Progress, catch_interrupt, is_interrupted, sleep_unless_interrupted,

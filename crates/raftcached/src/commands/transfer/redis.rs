@@ -8,7 +8,7 @@ use engine::Database;
 use protocol::client::number;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::server::{ListedItem, Stats, UnnamedCount};
+use super::listing::{ListedItem, Stats, UnnamedCount};
 use super::{Item, now};
 
 /// Passes each string and each hash of the databases 0 to 15 to `take`, some perhaps twice.

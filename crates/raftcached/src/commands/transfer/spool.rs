@@ -11,7 +11,7 @@ use std::path::Path;
 use anyhow::Context as _;
 
 use super::file::directory_of;
-use super::server::ListedItem;
+use super::listing::ListedItem;
 
 pub(super) struct Spool {
     file: BufWriter<File>,
