@@ -87,11 +87,15 @@ fn parse_own<'a>(
     })
 }
 
-/// `word` in upper case, or nothing if `word` is too long to be a keyword.
+/// `word` in upper case. One that is too long to be a keyword may give nothing.
 #[inline]
-pub(super) fn keyword<'b>(word: &[u8], buffer: &'b mut [u8; KEYWORD_LEN_MAX]) -> &'b [u8] {
+pub(super) fn keyword<'b>(word: &'b [u8], buffer: &'b mut [u8; KEYWORD_LEN_MAX]) -> &'b [u8] {
+    if word.iter().all(u8::is_ascii_uppercase) {
+        return word;
+    }
     let Some(upper) = buffer.get_mut(..word.len()) else { return &[] };
-    upper.iter_mut().zip(word).for_each(|(upper, byte)| *upper = byte.to_ascii_uppercase());
+    upper.copy_from_slice(word);
+    upper.make_ascii_uppercase();
     upper
 }
 
@@ -132,7 +136,11 @@ impl<'a> Command<'a> {
         if self.arguments.len() < N {
             return Err(self.wrong_count());
         }
-        Ok(std::array::from_fn(|_| self.arguments.next().unwrap_or_default()))
+        let mut taken = [&[][..]; N];
+        for argument in &mut taken {
+            *argument = self.arguments.next().unwrap_or_default();
+        }
+        Ok(taken)
     }
 
     /// The last `N` arguments.

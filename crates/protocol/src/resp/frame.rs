@@ -22,9 +22,12 @@ impl<'a> Iterator for Arguments<'a> {
 
     #[inline]
     fn next(&mut self) -> Option<&'a [u8]> {
+        if self.count == 0 {
+            return None;
+        }
         // The rest of an inline command never begins with `$`.
         let Header::Whole { number, len } = header(self.rest, b'$') else {
-            return if self.count == 0 { None } else { self.next_inline() };
+            return self.next_inline();
         };
         let (argument, rest) = self.rest.get(len..)?.split_at_checked(number)?;
         (self.rest, self.count) = (rest.get(2..)?, self.count - 1);
@@ -165,6 +168,21 @@ pub(super) enum Header {
 /// Reads a line of `kind` and a number from the front of `input`.
 #[inline]
 pub(super) fn header(input: &[u8], kind: u8) -> Header {
+    // Most numbers are short, and each is read twice, so these cases go without a loop.
+    let digit = |byte: u8| usize::from(byte - b'0');
+    match *input {
+        [first, ones @ b'0'..=b'9', b'\r', b'\n', ..] if first == kind => {
+            Header::Whole { number: digit(ones), len: 4 }
+        }
+        [first, tens @ b'0'..=b'9', ones @ b'0'..=b'9', b'\r', b'\n', ..] if first == kind => {
+            Header::Whole { number: 10 * digit(tens) + digit(ones), len: 5 }
+        }
+        _ => any_header(input, kind),
+    }
+}
+
+#[inline(never)]
+fn any_header(input: &[u8], kind: u8) -> Header {
     let mut rest = match input {
         [] => return Header::Partial,
         [first, rest @ ..] if *first == kind => rest,
