@@ -270,6 +270,9 @@ impl<'a, 's, B: Backend> Connection<'a, 's, B> {
     async fn wait_for_backend(&mut self, need: Need, backend: &B) {
         let covers = self.input.len();
         let result = match need {
+            Need::Barrier if self.is_abandoned().await => {
+                WaitResult::Barrier(Err(Unavailable::Timeout))
+            }
             Need::Barrier => {
                 let wanted = self.session.wanted_next(self.input.filled());
                 let mut barrier = pin!(backend.read_barrier(wanted));

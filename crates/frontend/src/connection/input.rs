@@ -1,5 +1,6 @@
 //! Reads a client's input, and keeps track of how old that input may be.
 
+use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -117,6 +118,19 @@ impl<B: Backend> Connection<'_, '_, B> {
         if self.context.standstills_past != standstills.count() {
             self.session.old_len = self.input.len();
         }
+    }
+
+    /// Whether the request at the front has waited through a standstill, and its client has hung up.
+    /// The large values of many such reads would keep those of live clients off the link.
+    pub(super) async fn is_abandoned(&mut self) -> bool {
+        if self.session.old_len == 0 {
+            return false;
+        }
+        poll_fn(|cx| {
+            self.read_ahead(cx);
+            Poll::Ready(self.input_ended)
+        })
+        .await
     }
 
     /// Notes that all requests from before a standstill have been read, so that later ones are new.

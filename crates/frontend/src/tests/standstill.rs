@@ -64,6 +64,23 @@ async fn writes_that_waited_are_refused_and_reads_are_not() {
     expect(&mut client, "STORED\r\nVALUE k 0 5\r\nnewer\r\nEND\r\n").await;
 }
 
+/// Method: two reads that need the cluster wait through a standstill, and one client hangs up.
+#[tokio::test(start_paused = true)]
+async fn the_cluster_is_not_asked_for_a_client_that_has_given_up() {
+    let fixture = Fixture::new();
+    fixture.node.set_lease(false);
+    let (mut gone, mut patient) = (fixture.connect(4096), fixture.connect(4096));
+    fixture.settle().await;
+    for client in [&mut gone, &mut patient] {
+        client.write_all(b"get k\r\n").await.unwrap();
+    }
+    gone.shutdown().await.unwrap();
+    stand_still(&fixture);
+    expect(&mut gone, "SERVER_ERROR timed out, nothing was done\r\n").await;
+    expect(&mut patient, "END\r\n").await;
+    assert_eq!(fixture.node.barrier_count(), 1);
+}
+
 /// Method: a binary `set` waits through a standstill. The error has status 0x84, like all errors of
 /// the cluster.
 #[tokio::test(start_paused = true)]
