@@ -14,7 +14,6 @@ use self::codec::{EVERY_KEY, Reply, Request};
 use self::connection::{Connection, EndpointRun, Sent, send_and_close};
 pub(crate) use self::probe::Probe;
 use self::workload::Workload;
-pub use self::workload::keys;
 use crate::cluster::{Cluster, Port, TICK_US};
 use crate::network::HostId;
 use crate::rng::Draw;
@@ -317,12 +316,17 @@ pub fn import(cluster: &Cluster, host: HostId) {
     send_and_close(cluster, host, &REQUESTS);
 }
 
+/// The keys that the oracle judges, of both protocols.
+pub fn keys() -> impl Iterator<Item = String> {
+    workload::keys().chain(redis::keys())
+}
+
 /// Adds an operation to the history; a `flush_all` once for each key.
 fn note(operation: Operation, history: &mut Vec<Operation>) {
     if operation.key != EVERY_KEY {
         return history.push(operation);
     }
-    history.extend(keys().map(|key| Operation { key, ..operation.clone() }));
+    history.extend(workload::keys().map(|key| Operation { key, ..operation.clone() }));
 }
 
 /// More than the log in memory keeps.

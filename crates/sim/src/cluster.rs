@@ -240,6 +240,14 @@ impl Cluster {
         if self.setup.grows || self.setup.far || self.setup.renews() {
             return by_voters == Some(true);
         }
+        // Voters that were given up have made the cluster smaller, also while it has no leader.
+        let is_kept = |id: &&u64| self.host_of(**id).is_some_and(|it| !hosts.contains(&it));
+        let mut sets = self.newest_view().into_iter().flat_map(|view| &view.voter_sets);
+        if self.setup.gives_up
+            && sets.any(|set| 2 * set.iter().filter(is_kept).count() <= set.len())
+        {
+            return false;
+        }
         let lost: BTreeSet<_> = self.forgotten.iter().chain(hosts).collect();
         lost.len() * 2 < self.setup.nodes && by_voters != Some(false)
     }

@@ -29,7 +29,6 @@ use frontend::{FrontendConfig, SimulatedServer};
 use replication::{Durability, Timing};
 use serde::{Deserialize, Serialize};
 
-use crate::loss::Kind;
 use crate::network::{HostId, LinkQuality};
 use crate::plan::Planned;
 use crate::resizer::Aim;
@@ -300,10 +299,9 @@ impl Setup {
         self.load == Load::Flood && self.nanos_per_byte != 0
     }
 
-    /// Whether `redis` applies: the oracle is not told when their keys are flushed, evicted or lost.
+    /// Whether `redis` applies: the oracle is not told when their keys are flushed or evicted.
     pub fn has_redis_clients(&self) -> bool {
-        let writes_off = self.moves.is_some() && Kind::draw(self) == Some(Kind::WriteOff);
-        let may_lose = self.flushes || self.loses_writes() || writes_off;
+        let may_lose = self.flushes || self.loses_writes();
         self.redis && self.drill.is_none() && self.load == Load::Mixed && !may_lose
     }
 

@@ -7,7 +7,8 @@ use crate::rng::Draw;
 
 /// Draws a request for the key that the random number `key` selects.
 pub(super) fn request(draw: &mut Draw, key: u64) -> Request {
-    let is_hash = key % 8 < 5;
+    let key = name(key);
+    let is_hash = key.starts_with(HASH);
     let field = if is_hash { draw.pick(&["a", "b", "c"]) } else { None };
     let (field, number) = (field.unwrap_or_default().to_owned(), draw.between(0, 40));
     let edit = |verb| Input::Edit(Edit { verb, field, number: number.cast_signed() - 20 });
@@ -19,7 +20,17 @@ pub(super) fn request(draw: &mut Draw, key: u64) -> Request {
         8..10 => edit(Verb::HDel),
         _ => edit(Verb::HIncrBy),
     };
-    Request::new(format!("{}{}", if is_hash { HASH } else { COUNTER }, key % 8), input)
+    Request::new(key, input)
+}
+
+/// The keys of all Redis clients.
+pub(super) fn keys() -> impl Iterator<Item = String> {
+    (0..KEY_COUNT).map(name)
+}
+
+fn name(number: u64) -> String {
+    let number = number % KEY_COUNT;
+    format!("{}{number}", if number < 5 { HASH } else { COUNTER })
 }
 
 /// The key, if the request is one of a Redis client.
@@ -88,3 +99,4 @@ fn hash(mut pairs: Vec<String>) -> Output {
 
 const HASH: &str = "hash";
 const COUNTER: &str = "signed";
+const KEY_COUNT: u64 = 8;

@@ -189,7 +189,7 @@ fn set(value: String) -> Input {
 }
 
 /// The keys of [`Load::Mixed`].
-pub fn keys() -> impl Iterator<Item = String> {
+pub(super) fn keys() -> impl Iterator<Item = String> {
     let names = [("counter", 2), ("text", 2), ("key", 6)].into_iter();
     names.flat_map(|(name, count)| (0..count).map(move |at| format!("{name}{at}")))
 }
