@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, ensure};
-use cluster_tests::{Process, TextClient, free_port};
+use cluster_tests::{Process, RespClient, TextClient, free_port};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use serde::Serialize;
@@ -39,9 +39,20 @@ enum Case {
     GetFirst,
     /// A `get` of an item that has been read several times.
     Get,
+    /// As `Get` and `SetAgain`, on the Redis port.
+    RedisGet,
+    RedisSet,
 }
 
-const CASES: [Case; 5] = [Case::SetNew, Case::SetAgain, Case::Incr, Case::GetFirst, Case::Get];
+const CASES: [Case; 7] = [
+    Case::SetNew,
+    Case::SetAgain,
+    Case::Incr,
+    Case::GetFirst,
+    Case::Get,
+    Case::RedisGet,
+    Case::RedisSet,
+];
 
 /// Counts all cases on this build, and on `--released`.
 ///
@@ -66,7 +77,12 @@ fn count_cases(program: &Path, items: u64) -> anyhow::Result<Vec<u64>> {
     // Eviction is in its steady state once the older items of the first filling are gone.
     node.send(Case::SetNew, items + items / 2)?;
     node.control("instrumentation on")?;
+    // Version 0.1 has no Redis port.
+    let has_redis = TextClient::connect(node.redis_port).is_ok();
     let count = |case| {
+        if case == Case::RedisGet {
+            node.client = TextClient::connect(node.redis_port)?;
+        }
         if case == Case::Get {
             node.send(case, 8 * USED_KEYS)?;
         }
@@ -74,13 +90,14 @@ fn count_cases(program: &Path, items: u64) -> anyhow::Result<Vec<u64>> {
         node.send(case, COMMANDS)?;
         Ok(node.dump()? / COMMANDS)
     };
-    CASES.into_iter().map(count).collect()
+    CASES.into_iter().take_while(|case| has_redis || *case != Case::RedisGet).map(count).collect()
 }
 
 /// A node under callgrind, with one client.
 struct Node {
     process: Process,
     client: TextClient,
+    redis_port: u16,
     counts: PathBuf,
     dumps: u32,
     /// The number of keys stored so far.
@@ -90,8 +107,9 @@ struct Node {
 
 impl Node {
     fn start(program: &Path, items: u64, directory: &Path) -> anyhow::Result<Self> {
-        let (port, counts) = (free_port()?, directory.join("counts"));
+        let (port, redis_port, counts) = (free_port()?, free_port()?, directory.join("counts"));
         let mut command = Command::new("env");
+        command.arg(format!("RAFTCACHED_REDIS_LISTEN=127.0.0.1:{redis_port}"));
         // Under valgrind a node is slow, and would measure itself. Old releases lack the option.
         command.args(["RAFTCACHED_DETECT_SLOW_NODES=false", "valgrind"]);
         command.args(["--tool=callgrind", "--instr-atstart=no", "--fair-sched=yes"]);
@@ -102,7 +120,7 @@ impl Node {
         let is_ready = |log: String| log.contains("ready for clients");
         process.wait_until("ready", |node| node.output().is_ok_and(is_ready))?;
         let (client, rng) = (TextClient::connect(port)?, StdRng::seed_from_u64(0));
-        Ok(Self { process, client, counts, dumps: 0, stored: 0, rng })
+        Ok(Self { process, client, redis_port, counts, dumps: 0, stored: 0, rng })
     }
 
     /// Sends `count` commands in pipelines, and checks the replies.
@@ -122,6 +140,13 @@ impl Node {
                     }
                     Case::Incr => write!(request, "incr {key:032} 1\r\n")?,
                     Case::GetFirst | Case::Get => write!(request, "get {key:032}\r\n")?,
+                    Case::RedisGet => {
+                        request.extend(RespClient::encode(&["GET", &format!("{key:032}")]))
+                    }
+                    Case::RedisSet => {
+                        let (key, value) = (format!("{key:032}"), format!("{:<100}", 1));
+                        request.extend(RespClient::encode(&["SET", &key, &value, "EX", "86400"]));
+                    }
                 }
             }
             self.client.send(&request)?;
@@ -134,6 +159,8 @@ impl Node {
         let reply = self.client.line()?;
         let is_right = match case {
             Case::SetNew | Case::SetAgain => reply == "STORED",
+            Case::RedisGet => reply == "$100" && self.client.line()?.len() == 100,
+            Case::RedisSet => reply == "+OK",
             Case::Incr => reply.parse::<u64>().is_ok(),
             Case::GetFirst | Case::Get => {
                 reply.starts_with("VALUE ")

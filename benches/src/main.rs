@@ -38,6 +38,7 @@ mod overload;
 mod pages;
 mod pause;
 mod redis;
+mod redis_port;
 mod rejoin;
 mod restart;
 mod sentinel;
@@ -118,6 +119,7 @@ fn measure(
         Part::Snapshot => show("snapshot", &pause::run(options)?, true),
         Part::Agents => show("agents", &agents::run(options)?, true),
         Part::Redis => show("redis", &redis::run(options)?, true),
+        Part::RedisPort => show("redis-port", &redis_port::run(options)?, true),
         Part::Sentinel => show("sentinel", &sentinel::run(options)?, true),
         Part::Network => network::run(options)?.iter().try_for_each(|it| show(&it.title, it, true)),
         Part::Hits => show("hits", &hits::run(options)?, true),

@@ -27,6 +27,8 @@ pub(crate) enum Part {
     Agents,
     /// Sets beside those of a Redis with two replicas and `WAIT 1`
     Redis,
+    /// A page view of Spring Session, `SCAN` and `FLUSHDB`, beside Redis with `WAIT 1`
+    RedisPort,
     /// The pause after a kill and the writes lost in a partition, beside Redis with Sentinel
     Sentinel,
     /// Sets and gets between machines, beside a Redis with two replicas and `WAIT 1`

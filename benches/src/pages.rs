@@ -3,7 +3,7 @@
 
 pub(crate) mod floor;
 mod report;
-mod stores;
+pub(crate) mod stores;
 
 use std::time::Duration;
 

@@ -22,19 +22,20 @@ use crate::cpu::pid;
 use crate::options::Options;
 
 /// A store that holds all sessions.
-pub(super) struct Store {
-    pub(super) ways: Vec<Way>,
+pub(crate) struct Store {
+    pub(crate) ways: Vec<Way>,
     pub(super) items: Items,
     bed: Option<Bed>,
     _processes: Vec<Process>,
 }
 
 /// One way from the application to a store.
-pub(super) struct Way {
-    pub(super) name: &'static str,
-    pub(super) endpoint: Endpoint,
+#[derive(Clone)]
+pub(crate) struct Way {
+    pub(crate) name: &'static str,
+    pub(crate) endpoint: Endpoint,
     /// The processes whose CPU time counts.
-    pub(super) pids: Vec<Pid>,
+    pub(crate) pids: Vec<Pid>,
 }
 
 /// The hosts and the files of a store other than raftcached.
@@ -70,12 +71,23 @@ pub(super) fn start(
     for (name, program) in
         [(OURS, Some(program)), ("raftcached, released", options.released.clone())]
     {
-        stores.extend(program.map(|it| raftcached(name, &it, has_tls, session_len)).transpose()?);
+        stores
+            .extend(program.map(|it| raftcached(name, &it, has_tls, session_len, "")).transpose()?);
     }
     if !has_tls {
         stores.push(site()?.floor().context("starting the floor")?);
     }
     Ok(stores)
+}
+
+/// Redis and raftcached without TLS. The last way of each leads to a local Redis port.
+pub(crate) fn with_redis_ports(options: &Options, directory: &Path) -> Result<[Store; 2]> {
+    let (hosts, session_len) = (Hosts::apart(NODE_COUNT + 1, Link::LAN)?, application::SESSION_LEN);
+    let redis = Site { hosts, directory, tls: None, session_len }.redis(&options.redis)?;
+    let listen = format!("--redis-listen {}", loopback(PORT));
+    let mut ours = raftcached(OURS, &options.raftcached_path()?, false, session_len, &listen)?;
+    ours.ways.iter_mut().for_each(|way| way.endpoint.address = loopback(PORT));
+    Ok([redis, ours])
 }
 
 /// The first words that the other systems say about their versions.
@@ -98,9 +110,10 @@ fn raftcached(
     program: &Path,
     has_tls: bool,
     session_len: usize,
+    agent: &str,
 ) -> Result<Store> {
-    let options =
-        BedOptions { has_tls, server: format!("-m {MEMORY_MIB}"), ..BedOptions::default() };
+    let (server, agent) = (format!("-m {MEMORY_MIB}"), agent.to_owned());
+    let options = BedOptions { has_tls, server, agent, ..BedOptions::default() };
     let bed = Bed::start(&Server::Raftcached(program.to_owned()), &options)?;
     let endpoint = Endpoint::of(&bed);
     let items = endpoint.log_in(SESSIONS, session_len)?;
@@ -118,7 +131,7 @@ impl Store {
     /// # Errors
     ///
     /// If a node or an agent has panicked.
-    pub(super) fn finish(self) -> Result<()> {
+    pub(crate) fn finish(self) -> Result<()> {
         self.bed.map_or(Ok(()), Bed::finish)
     }
 }
@@ -255,6 +268,6 @@ fn trust(certificates: &Certificates) -> Result<Arc<ClientConfig>> {
 
 pub(super) const OURS: &str = "raftcached, agent";
 pub(super) const REDIS: &str = crate::redis::NAME;
-pub(super) const PROXIED_REDIS: &str = "Redis, WAIT 1, HAProxy";
+pub(crate) const PROXIED_REDIS: &str = "Redis, WAIT 1, HAProxy";
 pub(super) const PORT: u16 = 11211;
 const SESSIONS: usize = 4000;
