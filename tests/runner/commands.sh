@@ -56,6 +56,14 @@ cluster() {
     done || { echo "FAILED: $module has no tests: is it a module of main.rs?" && return 1; }
 }
 
+beside_valkey() {
+    local home="$target/valkey"
+    [ -e "$home/bin/valkey-server" ] ||
+        micromamba create --quiet --yes --prefix "$home" --channel conda-forge valkey-server || return 1
+    mkdir -p "$home/as-redis" && ln -sf ../bin/valkey-server "$home/as-redis/redis-server"
+    PATH="$home/as-redis:$PATH" stage=cluster:redis cluster
+}
+
 check_expected_failures() {
     local name text reason status=0
     build_cluster_tests || return 1

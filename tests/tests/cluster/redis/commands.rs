@@ -11,7 +11,9 @@ pub(super) fn draw(rng: &mut Rng, now_s: u64) -> Vec<Words> {
         1..5 => &["FLUSHDB"],
         5..25 => &["SELECT 0", "SELECT 0", "SELECT 1", "SELECT 15"],
         25..35 => &["KEYS *", "KEYS key[2-5]", "KEYS *y?", "DBSIZE"],
-        35..100 => return transaction(rng, now_s),
+        // With so few keys, one call is a whole scan.
+        35..40 => &["SCAN 0 MATCH key? COUNT 1000", "SCAN 0 COUNT 1000 TYPE hash"],
+        40..100 => return transaction(rng, now_s),
         100..225 => &MISTAKES,
         225..325 => &OTHERS,
         _ => &ON_ONE_KEY,

@@ -7,8 +7,8 @@ use cluster_tests::{
     Agent, Fleet, RespClient, RespValue, Rng, alone, count, free_port, lacks, seed,
 };
 
-use super::RedisServer;
 use super::commands::{self, STEP_S, UNLOCK_DIGEST, Words};
+use super::{RedisServer, pipeline};
 
 /// Method: pipelines of up to 40 commands go to a random node or to an agent, in RESP2 or RESP3.
 /// After half of the `BATCHES`, a second cluster takes half of the keys. The `redis-server` on the
@@ -47,8 +47,9 @@ fn replies_are_those_of_redis() -> Result<()> {
                 .run(&format!("grow --cluster {peers} --admin 127.0.0.1:{admin}"))?
                 .check(0, "done")?;
         }
-        let commands: Vec<_> =
-            (0..=rng.below(40)).flat_map(|_| commands::draw(&mut rng, now_s)).collect();
+        let commands: Vec<_> = (0..=rng.below(40))
+            .flat_map(|_| redis.without_dialect(commands::draw(&mut rng, now_s)))
+            .collect();
         let index = rng.index(pairs.len());
         let pair = pairs.get_mut(index).context("a pair of connections")?;
         compare(&redis, pair, &commands).with_context(|| format!("batch {batch}, pair {index}"))?;
@@ -92,6 +93,10 @@ fn comparable(words: &Words, reply: RespValue) -> RespValue {
             groups.sort();
             RespValue::Array(groups.concat())
         }
+        (b"SCAN", RespValue::Array(parts)) => {
+            let sorted = |part| comparable(&vec!["KEYS".into()], part);
+            RespValue::Array(parts.into_iter().map(sorted).collect())
+        }
         (_, reply) => reply,
     }
 }
@@ -112,6 +117,8 @@ struct Redis {
     server: RedisServer,
     /// The commands for compare-and-delete that this version has.
     native: Vec<&'static str>,
+    /// A nested `MULTI` aborts the transaction in Valkey, but not in Redis, which raftcached follows.
+    aborts_nested: bool,
 }
 
 impl Redis {
@@ -121,7 +128,19 @@ impl Redis {
         for (name, probe) in [("DELIFEQ", "DELIFEQ k v"), ("DELEX", "DELEX k IFEQ v")] {
             native.extend(client.ask(probe).ok().map(|_| name));
         }
-        Ok(Self { server, native })
+        let nested = pipeline(&mut client, &["MULTI", "MULTI", "EXEC"].map(String::from))?;
+        Ok(Self {
+            server,
+            native,
+            aborts_nested: matches!(nested.last(), Some(RespValue::Error(_))),
+        })
+    }
+
+    /// Removes from a transaction what this server does not do as Redis does.
+    fn without_dialect(&self, mut commands: Vec<Words>) -> Vec<Words> {
+        let is_multi = |it: &Words| it.concat().eq_ignore_ascii_case(b"MULTI");
+        commands.extract_if(1.., |it| self.aborts_nested && is_multi(it)).for_each(drop);
+        commands
     }
 
     /// Replaces a compare-and-delete that this server lacks by a script.
