@@ -25,6 +25,8 @@ fn a_client_of_an_agent_notices_no_death() -> Result<()> {
     let _alone = alone();
     let cluster = Cluster::start(3)?;
     let agent = start(&cluster, "")?;
+    // Until its first reply, the agent may know only the node that dies first.
+    Client::connect(Protocol::Text, agent.port())?.set("first", 0, 0, b"1")?;
     // To these clients, the agent is the only endpoint, and it never goes down.
     let writers = Writers::new(vec![agent.port()]);
     let (stop, mut figures) = (AtomicBool::new(false), Figures::default());

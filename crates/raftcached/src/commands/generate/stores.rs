@@ -272,7 +272,7 @@ mod tests {
 
     #[test]
     fn a_store_without_a_redis_client_is_refused() {
-        let error = store(Generated::Spring, true, None).unwrap_err();
+        let error = store(Generated::Mediawiki, true, None).unwrap_err();
         assert!(error.to_string().starts_with("--redis: there are settings for"), "{error}");
     }
 }
