@@ -1,4 +1,4 @@
-//! What the differential test beside Redis cannot see: formats, memory and snapshots.
+//! Formats, memory and snapshots of edits, which the differential test beside Redis cannot see.
 
 use operation::{Answer, Database, ExpireIf, Step};
 

@@ -13,7 +13,7 @@ pub struct Scan<'a> {
     types: [bool; 2],
 }
 
-/// What a [`Scan`] replies.
+/// The form of the reply to a [`Scan`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ScanForm {
     /// The number of keys.

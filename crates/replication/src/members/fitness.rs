@@ -112,7 +112,7 @@ impl Fitness {
             let text = format!("{} reaches only {}", agent.name, names.join(", "));
             (agent.reaches.iter().copied().collect::<BTreeSet<_>>(), text)
         });
-        // An agent that calls and gets no reply at all has no failure left to fear.
+        // An agent that gets no reply at all is cut off already, whichever node stops.
         fitness.relied_on = exposed.filter(|(reached, _)| !reached.is_empty()).collect();
         fitness.silent = members.iter().filter(|it| it.voter).find_map(|it| {
             let Heard::Unreachable { why, .. } = &it.said else { return None };

@@ -64,7 +64,7 @@ impl ClusterStatus {
             let (severity, verdict) =
                 (status.severity(), format!("{} (in {shard})", status.verdict));
             if severity == Severity::NoQuorum {
-                // Only the node that has replied may be cut off. An outage is a `problem` too.
+                // The shard may serve without this node. `add_keys` reports a real outage.
                 self.worsen(
                     Severity::Degraded,
                     format!("DEGRADED: a node of {shard} has no quorum"),

@@ -1,4 +1,4 @@
-//! What operators do with a Redis: list, count and delete keys, check health, and read figures.
+//! Operators' commands on the Redis port: listing, counting and deleting keys, health and figures.
 
 use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};

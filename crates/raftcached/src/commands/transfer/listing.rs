@@ -1,4 +1,4 @@
-//! What any kind of server tells about its items as a whole.
+//! Listed items and statistics, in one form for memcached and Redis.
 
 /// An item as a listing names it.
 #[derive(Debug, Clone, PartialEq, Eq)]
