@@ -89,6 +89,21 @@ impl Hosts {
         self.wire()?.traffic(host)
     }
 
+    /// The TCP connections that a host has tried to open.
+    ///
+    /// # Errors
+    ///
+    /// When there is no such host.
+    pub fn connections_opened(&self, host: usize) -> Result<u64> {
+        let counters =
+            self.at(host, || Ok(std::fs::read_to_string("/proc/thread-self/net/snmp")?))?;
+        let mut lines =
+            counters.lines().filter(|line| line.starts_with("Tcp:")).map(|it| it.split(' '));
+        let (names, values) = lines.next().zip(lines.next()).context("no counters of TCP")?;
+        let opened = names.zip(values).find(|(name, _)| *name == "ActiveOpens");
+        Ok(opened.context("no ActiveOpens")?.1.parse()?)
+    }
+
     fn wire(&self) -> Result<&Wire> {
         match self {
             Self::Here => bail!("processes on one machine have no links"),

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use cluster_tests::{
-    Agent, ClientError, Cluster, ClusterOptions, Durability, Figures, TextClient, alone, count,
-    http, wait_for,
+    Agent, ClientError, Cluster, ClusterOptions, Durability, Figures, Hosts, TextClient, alone,
+    count, http, wait_for,
 };
 use nix::sys::signal::Signal;
 use serde_json::Value;
@@ -164,7 +164,8 @@ fn a_fleet_is_served_soon_after_a_loss_of_the_quorum() -> Result<()> {
         let (leader, back) = (cluster.leader()?, OnceLock::new());
         let victims = [leader, (leader + 1) % 3];
         victims.iter().try_for_each(|node| cluster.kill(*node))?;
-        let (began, opened, visits) = (Instant::now(), connections_opened()?, AtomicU64::new(0));
+        let (began, opened, visits) =
+            (Instant::now(), Hosts::Here.connections_opened(0)?, AtomicU64::new(0));
         let user = |port| {
             while began.elapsed() < outage + SOON {
                 visits.fetch_add(1, Ordering::SeqCst);
@@ -180,8 +181,8 @@ fn a_fleet_is_served_soon_after_a_loss_of_the_quorum() -> Result<()> {
             let users: Vec<_> = ports.map(|port| scope.spawn(move || user(port))).collect();
             // The length of the fault, not a wait for a condition.
             thread::sleep(outage);
-            let attempts =
-                (connections_opened()? - opened).saturating_sub(visits.load(Ordering::SeqCst));
+            let attempts = (Hosts::Here.connections_opened(0)? - opened)
+                .saturating_sub(visits.load(Ordering::SeqCst));
             back.get_or_init(Instant::now);
             victims.iter().try_for_each(|node| cluster.restart(*node))?;
             let waits = users.into_iter().map(|it| it.join().map_err(|_| anyhow!("a panic"))?);
@@ -196,16 +197,6 @@ fn a_fleet_is_served_soon_after_a_loss_of_the_quorum() -> Result<()> {
         shards.into_iter().try_for_each(Cluster::finish)?;
     }
     Ok(())
-}
-
-/// The TCP connections that this machine has tried to open.
-fn connections_opened() -> Result<u64> {
-    let counters = std::fs::read_to_string("/proc/net/snmp")?;
-    let mut lines =
-        counters.lines().filter(|line| line.starts_with("Tcp:")).map(|it| it.split(' '));
-    let (names, values) = lines.next().zip(lines.next()).context("no counters of TCP")?;
-    let opened = names.zip(values).find(|(name, _)| *name == "ActiveOpens");
-    Ok(opened.context("no ActiveOpens")?.1.parse()?)
 }
 
 /// Starts one agent of a fleet, and waits until it serves.

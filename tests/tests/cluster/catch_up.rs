@@ -72,19 +72,24 @@ fn the_log_waits_for_a_snapshot_up_to_its_limit() -> Result<()> {
     bed.finish()
 }
 
-/// Method: all nodes have 6 MB of log, and n2's link counts what it sends as the new leader.
+/// Method: all nodes have 6 MB of log and then 1,000 small entries. n2's host counts what it sends
+/// as the new leader.
 #[test]
 #[ignore = "run by tests/run"]
-fn a_new_leader_resends_no_entries_that_followers_have() -> Result<()> {
+fn a_new_leader_needs_few_bytes_and_connections() -> Result<()> {
     let _alone = alone();
     let Some(bed) = Bed::start_if_possible(&BedOptions::default())? else { return Ok(()) };
     let (nodes, mut client, mut rng) = (&bed.nodes, bed.client(0)?, Rng::new(1));
     nodes.move_leader(1, 0)?;
     (0..1500).try_for_each(|key| client.set(&format!("s:{key}"), 0, 0, &rng.bytes(4000)))?;
+    (0..1000).try_for_each(|_| client.set("session", 0, 0, b"bob"))?;
     nodes.wait_equal(&nodes.all(), SOON)?;
-    let before = bed.hosts.traffic(1)?.sent;
+    let (before, opened) = (bed.hosts.traffic(1)?.sent, bed.hosts.connections_opened(1)?);
     nodes.move_leader(0, 1)?;
     client.set("session", 0, 0, b"alice")?;
+    let opened = bed.hosts.connections_opened(1)? - opened;
+    println!("the new leader has opened {opened} connections");
+    ensure!(opened <= 8, "the new leader has opened {opened} connections");
     nodes.wait_equal(&nodes.all(), SOON)?;
     let sent = bed.hosts.traffic(1)?.sent - before;
     ensure!(sent < 200_000, "the new leader has sent {sent} bytes");

@@ -38,7 +38,7 @@ use crate::raft::leading::Leading;
 use crate::raft::lease::Lease;
 use crate::raft::patience::Patience;
 use crate::raft::peers::Peers;
-use crate::raft::probe::skip_known_entries;
+use crate::raft::probe::{self, Search};
 use crate::raft::reversions::fence;
 use crate::raft::runtime::extend_limit;
 use crate::raft::snapshots;
@@ -83,7 +83,8 @@ impl Network {
     }
 
     fn link(&self, target: ReplicaId, member: &Member, purpose: Purpose) -> Link {
-        Link { network: self.clone(), target, member: member.clone(), purpose, heartbeats: None }
+        let (network, member) = (self.clone(), member.clone());
+        Link { network, target, member, purpose, heartbeats: None, search: None }
     }
 
     /// Notes a reply of the follower `from` to the message `answered`, and converts it for openraft.
@@ -183,6 +184,8 @@ pub struct Link {
     purpose: Purpose,
     /// The stream that stays open between heartbeats.
     heartbeats: Option<Heartbeats>,
+    /// `None` before the first request.
+    search: Option<Search>,
 }
 
 impl Link {
@@ -210,16 +213,13 @@ impl Link {
     where
         S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
     {
-        let Some(mut first) = input.next().await else {
+        let Some(first) = input.next().await else {
             return Ok(Box::pin(stream::empty()));
         };
         let fence = fence(&self.network.peers, self.target);
-        let shared = self.channel(Traffic::Urgent)?;
-        if skip_known_entries(&mut first, &self.network, shared, self.envelope()).await
-            && first.entries.is_empty()
-        {
+        if let Some(answer) = self.probe(&first).await {
             fence().map_err(unreachable)?;
-            return Ok(Box::pin(stream::iter([Ok(Ok(first.prev_log_id))])));
+            return Ok(Box::pin(stream::iter([Ok(answer)])));
         }
         let (channels, throttle) =
             (&self.network.channels, self.network.leading.catch_ups.throttle(self.target));
@@ -231,6 +231,19 @@ impl Link {
         #[expect(clippy::result_large_err, reason = "openraft defines the error type")]
         let fenced = move |reply| fence().map_err(|error| unreachable(error).into()).and(reply);
         Ok(Box::pin(replies.map(fenced)))
+    }
+
+    /// The answer to `request`, if its entries need not be sent.
+    async fn probe(&mut self, request: &AppendRequest) -> Option<StreamAppendResult<TypeConfig>> {
+        let (network, envelope) = (&self.network, self.envelope());
+        // Questions share the connection of heartbeats. If that is stuck, they must not delay each
+        // new connection.
+        let lately = network.channels.timing.late();
+        let works = self.search.is_none() || network.peers.get(self.target).answered_within(lately);
+        let channel = self.channel(Traffic::Urgent).ok().filter(|_| works);
+        let ask =
+            |last| async move { probe::ask(request, last, network, channel?, envelope).await };
+        self.search.get_or_insert_default().answer(request, ask).await
     }
 
     /// Sends one heartbeat on the persistent stream.

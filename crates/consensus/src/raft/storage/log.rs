@@ -14,6 +14,7 @@ mod record;
 mod tail;
 mod writes;
 
+use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
@@ -32,7 +33,7 @@ use transport::env::world::Offload;
 use transport::pb;
 use wal::{Recovered, Wal};
 
-use crate::raft::types::{Entry, LogId, TypeConfig, Vote, entry_len, log_index};
+use crate::raft::types::{Entry, LeaderId, LogId, TypeConfig, Vote, entry_len, log_index};
 use record::{
     REGISTER_COMMITTED, REGISTER_VOTE, decode_entry, decode_leader, decode_log_id, decode_vote,
     encode_entry, encode_leader, encode_log_id, encode_vote,
@@ -188,6 +189,11 @@ impl ReplicaLog {
             Ballot::None | Ballot::Cast { .. } => Duration::ZERO,
         };
         vote.max(self.writes().silent_for().unwrap_or_default())
+    }
+
+    /// A few entries in memory from before `leader`, most of them recent.
+    pub(crate) fn samples_before(&self, leader: LeaderId) -> BTreeSet<LogId> {
+        self.shared.log.lock().tail.samples_before(leader)
     }
 
     /// The last entry that has been purged.

@@ -1,9 +1,9 @@
 //! The newest entries of a log, in memory.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 
-use crate::raft::types::{Entry, entry_len};
+use crate::raft::types::{Entry, LeaderId, LogId, entry_len};
 
 /// Consecutive entries up to the log's last one.
 #[derive(Debug, Default)]
@@ -39,6 +39,13 @@ impl Tail {
             first || bytes <= bytes_max
         });
         fits.cloned().collect()
+    }
+
+    /// The entries that are 1, 2, 4 and so on places before the first one of `leader`.
+    pub(super) fn samples_before(&self, leader: LeaderId) -> BTreeSet<LogId> {
+        let end = self.entries.partition_point(|entry| entry.log_id.leader_id < leader);
+        let places = (0..usize::BITS).map_while(|power| end.checked_sub(1 << power));
+        places.filter_map(|place| Some(self.entries.get(place)?.log_id)).collect()
     }
 
     /// Drops the entries after `last`; all entries if `last` is `None`.
