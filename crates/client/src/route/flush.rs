@@ -24,7 +24,7 @@ impl Router {
         let command = what.at(MapVersion::default());
         for target in &self.routes().targets {
             while !target.takes(&command)? {
-                target.ready(None).await?;
+                target.ready(None, command.version()).await?;
             }
         }
         let (routes, map) = match self.pause(since).await.ok_or(Unavailable::Timeout)? {

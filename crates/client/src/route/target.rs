@@ -28,8 +28,9 @@ pub trait Target: Send + Sync {
         Ok(true)
     }
 
-    /// Waits until [`Target::propose`] may succeed again for a command of this lane.
-    fn ready(&self, lane: Option<Lane>) -> BoxFuture<'_, Result<(), Unavailable>>;
+    /// Waits until [`Target::propose`] may succeed again for a command of this lane and state
+    /// version.
+    fn ready(&self, lane: Option<Lane>, version: u8) -> BoxFuture<'_, Result<(), Unavailable>>;
 
     /// Reads the first key of `wanted` at least, linearizably.
     fn fetch(&self, wanted: Vec<Wanted>) -> BoxFuture<'_, Result<Fetched, Unavailable>>;
@@ -70,7 +71,7 @@ impl dyn Target {
         loop {
             match self.propose(command, Source { since, ..Source::default() }) {
                 Ok(proposal) => return proposal,
-                Err(Full) => drop(self.ready(None).await),
+                Err(Full) => drop(self.ready(None, command.version()).await),
             }
         }
     }
@@ -86,6 +87,14 @@ impl dyn Target {
     }
 }
 
+impl Link {
+    /// Commands of versions before that of edits are sent only by those who have checked.
+    #[inline]
+    fn has_version(&self, needed: u8) -> bool {
+        needed < STATE_VERSION_OF_EDITS || needed <= self.state_version()
+    }
+}
+
 impl Target for Link {
     fn propose(&self, command: &Command<'_>, source: Source) -> Result<Proposal, Full> {
         match self.takes(command) {
@@ -97,12 +106,10 @@ impl Target for Link {
         self.batcher.propose_from(command, cost, source)
     }
 
-    /// A node would refuse the whole batch, with the commands of other clients. Commands of earlier
-    /// state versions are sent only by those who have checked.
+    /// A node would refuse the whole batch, with the commands of other clients.
     #[inline]
     fn takes(&self, command: &Command<'_>) -> Result<bool, Unavailable> {
-        let needed = command.version();
-        if needed < STATE_VERSION_OF_EDITS || needed <= self.state_version() {
+        if self.has_version(command.version()) {
             return Ok(true);
         }
         if self.knows_version(&self.heard.borrow()) {
@@ -111,9 +118,11 @@ impl Target for Link {
         Ok(false)
     }
 
-    fn ready(&self, lane: Option<Lane>) -> BoxFuture<'_, Result<(), Unavailable>> {
+    fn ready(&self, lane: Option<Lane>, version: u8) -> BoxFuture<'_, Result<(), Unavailable>> {
         Box::pin(async move {
-            self.learn_version().await?;
+            if !self.has_version(version) {
+                self.learn_version().await?;
+            }
             self.batcher.ready(lane).await
         })
     }

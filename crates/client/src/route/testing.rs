@@ -47,7 +47,7 @@ impl Target for Scripted {
         proposal
     }
 
-    fn ready(&self, _: Option<Lane>) -> BoxFuture<'_, Result<(), Unavailable>> {
+    fn ready(&self, _: Option<Lane>, _: u8) -> BoxFuture<'_, Result<(), Unavailable>> {
         unreachable!()
     }
 

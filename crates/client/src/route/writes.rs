@@ -40,8 +40,8 @@ struct Pending {
     /// Whether a write waits for those of the same key, because one of them may be sent again.
     is_careful: bool,
     backlog: Backlog,
-    /// The cluster and the lane that had no room for the last command.
-    blocked: Option<(Arc<dyn Target>, Option<Lane>)>,
+    /// The cluster that had no room for the last command, and that command's lane and version.
+    blocked: Option<(Arc<dyn Target>, Option<Lane>, u8)>,
 }
 
 struct Write {
@@ -133,8 +133,10 @@ impl Writes {
 
     /// As [`engine::Backend::ready`].
     pub async fn ready(&self) -> Result<(), Unavailable> {
-        let Some((target, lane)) = self.0.pending.lock().blocked.take() else { return Ok(()) };
-        target.ready(lane).await
+        let Some((target, lane, version)) = self.0.pending.lock().blocked.take() else {
+            return Ok(());
+        };
+        target.ready(lane, version).await
     }
 }
 
@@ -186,7 +188,8 @@ impl Pending {
         source: Source,
     ) -> Result<Proposal, Full> {
         let proposal = target.propose(command, source);
-        self.blocked = proposal.is_err().then(|| (Arc::clone(target), Lane::of(len_of(command))));
+        let blocked = || (Arc::clone(target), Lane::of(len_of(command)), command.version());
+        self.blocked = proposal.is_err().then(blocked);
         proposal
     }
 }

@@ -116,7 +116,7 @@ impl Target for Parts {
         self.reporter.refuse(command).map_or(Ok(true), Err)
     }
 
-    fn ready(&self, lane: Option<Lane>) -> BoxFuture<'_, Result<(), Unavailable>> {
+    fn ready(&self, lane: Option<Lane>, _version: u8) -> BoxFuture<'_, Result<(), Unavailable>> {
         self.writer.batcher.ready(lane).boxed()
     }
 
