@@ -108,17 +108,24 @@ impl<'a> Command<'a> {
     /// The same command for another key. A command without a key stays as it is.
     #[must_use]
     pub fn with_key(mut self, other: &'a [u8]) -> Self {
-        if let Self::Store(Store { key, .. })
-        | Self::Delete(Delete { key, .. })
-        | Self::Arithmetic(Arithmetic { key, .. })
-        | Self::Touch { key, .. }
-        | Self::GetAndTouch { key, .. }
-        | Self::MetaGet(MetaGet { key, .. })
-        | Self::Edit { key, .. }
-        | Self::Rename { key, .. }
-        | Self::Protect { key, .. } = &mut self
-        {
-            *key = other;
+        match &mut self {
+            Self::Store(Store { key, .. })
+            | Self::Delete(Delete { key, .. })
+            | Self::Arithmetic(Arithmetic { key, .. })
+            | Self::Touch { key, .. }
+            | Self::GetAndTouch { key, .. }
+            | Self::MetaGet(MetaGet { key, .. })
+            | Self::Edit { key, .. }
+            | Self::Rename { key, .. }
+            | Self::Protect { key, .. } => *key = other,
+            Self::FlushAll { .. }
+            | Self::FlushDatabase(_)
+            | Self::Configure(_)
+            | Self::AssignKeys(_)
+            | Self::LimitMemory { .. }
+            | Self::Reserve { .. }
+            | Self::Map(_)
+            | Self::Tick => {}
         }
         self
     }
