@@ -120,7 +120,7 @@ impl Reporter {
 
     /// Figures that this node knows by itself.
     pub(crate) fn cluster_stats(&self, each: &mut dyn FnMut(&str, &dyn std::fmt::Display)) {
-        let (own, identity) = (self.own(), self.members.identity());
+        let (own, identity) = (self.own_for_members(), self.members.identity());
         let lease = &self.members.replica.leading.lease;
         each("cluster_id", &identity.cluster());
         each("node_name", &identity.me().name);

@@ -116,7 +116,11 @@ impl Reporter {
         let view = self.members.replica.view();
         let members: Vec<_> = view.members().map(|(id, it)| (id, it.peer.as_str())).collect();
         let exposed_agents = self.agents.exposed(&members, majority(view.voters().len()));
-        pb::StatusReply { exposed_agents, ..self.own() }
+        let digests = self.members.replica.applied.digests().into_iter();
+        let digests = digests.map(|(index, digest)| pb::DigestAt { index, digest }).collect();
+        let refused = self.clients.get().and_then(|count| json_unless_empty(count().1));
+        let refused_commands = refused.unwrap_or_default();
+        pb::StatusReply { exposed_agents, digests, refused_commands, ..self.own() }
     }
 
     /// This node's part of the status.
@@ -124,11 +128,11 @@ impl Reporter {
         let Replica { leading, vitals, disk_space, applied, reader, contact, timing, .. } =
             &*self.members.replica;
         let (view, identity) = (self.members.replica.view(), self.members.identity());
-        let (stats, digests) = (reader.stats(), applied.digests().into_iter());
+        let stats = reader.stats();
         let Reach { reached, unreached } = self.reach();
         let (stuck, snapshots) =
             (self.members.replica.disk_stuck(), &self.members.replica.snapshots);
-        let (clients, refused) = self.clients.get().map(|count| count()).unzip();
+        let clients = self.clients.get().map(|count| count().0);
         pb::StatusReply {
             id: identity.id,
             member: Some((&identity.member()).into()),
@@ -141,7 +145,7 @@ impl Reporter {
             items: stats.items,
             bytes: stats.bytes,
             serving: self.is_serving(),
-            digests: digests.map(|(index, digest)| pb::DigestAt { index, digest }).collect(),
+            digests: Vec::new(),
             waiting: self.members.waiting.reason(),
             short_of_space: disk_space.is_short(),
             snapshot_blocked: snapshots.as_ref().is_some_and(|it| it.lacks_space()),
@@ -151,7 +155,7 @@ impl Reporter {
             clients: clients.map(|ClientFigures { connections, gets, hits, sets }| {
                 pb::ClientFigures { connections, gets, hits, sets }
             }),
-            refused_commands: refused.and_then(json_unless_empty).unwrap_or_default(),
+            refused_commands: String::new(),
             started_with: Some(self.options.settings.into()),
             reserves: self.options.reserves.encode().into(),
             state_version: STATE_VERSION.into(),

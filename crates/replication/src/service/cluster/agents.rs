@@ -103,8 +103,7 @@ impl ClusterService {
         let mut reply = if request.agent.is_empty() {
             self.reporter.own_for_members()
         } else {
-            // The digests are half of the reply, and only members compare them.
-            pb::StatusReply { digests: Vec::new(), ..self.reporter.own() }
+            self.reporter.own()
         };
         if !request.standby.is_empty() && !is_restricted {
             reply.calls_standby_up = self.members.has_vote_for(&request.standby);
