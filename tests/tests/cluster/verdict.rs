@@ -257,6 +257,7 @@ fn the_only_node_that_an_agent_reaches_may_not_stop() -> Result<()> {
     let status = || fleet.run(&format!("status --cluster 127.0.0.1:{}", fleet.admin_port(OTHER)));
     wait_for("the warning", SOON, || status()?.check(1, "reaches only n1; tolerates no failure"))?;
     fleet.drain(LEADER, "")?.check(4, "reaches only n1, and would be cut off")?;
+    fleet.member(OTHER, "remove n1")?.check(4, "reaches only n1, and would be cut off")?;
     partitions.end(&Rule::cut(OTHER, host))?;
     partitions.end(&Rule::cut(host, OTHER))?;
     wait_for("the all-clear", SOON, || status()?.check(0, "tolerates 1 failure"))?;

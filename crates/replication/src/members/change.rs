@@ -112,6 +112,10 @@ impl Members {
                 }
                 planned => planned.map_err(|error| fitness.explain(error))?,
             };
+            if let MemberChange::Remove { name } = change {
+                let mut removed = view.seats.iter().filter(|seat| seat.name == *name && seat.alive);
+                removed.try_for_each(|seat| fitness.check_agents(seat.id))?;
+            }
             let goes_on = matches!(action, Action::Forget { then_voter: true, .. }) && !dry_run;
             let change = match action {
                 Action::Invite { name, peer, replaces } => {
