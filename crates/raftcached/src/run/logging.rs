@@ -65,8 +65,8 @@ impl io::Write for LogWriter {
 /// Lines with the target `details` help to find the cause of a problem, and are hidden otherwise.
 fn targets(verbosity: u8) -> Targets {
     // openraft warns repeatedly of every unreachable peer, which raftcached logs once. Its
-    // `raft_inner` reports calls to a stopped core, which happen at every shutdown. raftcached logs
-    // the reason for an unexpected stop itself.
+    // `raft_inner` and `stream_append` report calls to a stopped core, which happen at every shutdown.
+    // raftcached logs the reason for an unexpected stop itself.
     let libraries = match verbosity {
         0 => LevelFilter::ERROR,
         1 => LevelFilter::WARN,
@@ -77,6 +77,7 @@ fn targets(verbosity: u8) -> Targets {
         .with_default(LevelFilter::INFO)
         .with_targets(["openraft", "h2", "tonic", "hyper"].map(|name| (name, libraries)))
         .with_target("openraft::raft::raft_inner", hidden(libraries))
+        .with_target("openraft::raft::stream_append", hidden(libraries))
         // This target reports membership changes that came at the wrong moment and are retried.
         .with_target("openraft::raft::api::management", hidden(libraries))
         .with_target("details", hidden(LevelFilter::INFO))
