@@ -193,17 +193,16 @@ const FAULTS: &[Fault] = &[
     fault("7", "pause all followers", Needs::Nothing, processes::pause_followers),
     fault("8", "leader in a minority", Needs::Nothing, network::leader_in_minority),
     fault("9", "leader in a majority", Needs::Nothing, network::leader_in_majority),
-    fault("10", "leader not heard", Needs::Nothing, network::mute_leader).unaudited(KNOWN),
-    fault("10", "leader deaf", Needs::Nothing, network::deafen_leader).unaudited(KNOWN),
-    fault("11", "bridge", Needs::Nothing, network::bridge).unaudited(KNOWN),
-    fault("11", "bridge of two halves", Needs::Five, network::bridge_of_halves).unaudited(KNOWN),
+    fault("10", "leader not heard", Needs::Nothing, network::mute_leader),
+    fault("10", "leader deaf", Needs::Nothing, network::deafen_leader),
+    fault("11", "bridge", Needs::Nothing, network::bridge),
+    fault("11", "bridge of two halves", Needs::Five, network::bridge_of_halves),
     Fault {
         alone: true,
         ..fault("11", "partial links", Needs::Nothing, network::partial_links)
             .unaudited("it has its own check")
     },
-    fault("11", "agent misses the leader", Needs::Nothing, network::agent_misses_leader)
-        .unaudited(KNOWN),
+    fault("11", "agent misses the leader", Needs::Nothing, network::agent_misses_leader),
     fault("12", "5 % loss", Needs::Nothing, network::some_loss),
     fault("12", "20 % loss", Needs::Nothing, network::much_loss)
         .unaudited("TCP may back off for longer than any timeout"),
@@ -215,7 +214,7 @@ const FAULTS: &[Fault] = &[
     fault("16", "clock an hour off", Needs::Clocks, clocks::step),
     fault("16", "clock strobe", Needs::Clocks, clocks::strobe),
     fault("18", "disk of one full", Needs::Disks, disks::one_full),
-    fault("18", "all disks full", Needs::Disks, disks::all_full).unaudited(KNOWN),
+    fault("18", "all disks full", Needs::Disks, disks::all_full),
     fault("19", "sync fails", Needs::Directories, disks::sync_fails),
     fault("20", "sync slow", Needs::Directories, disks::sync_slow),
     fault("20", "sync hangs", Needs::Directories, disks::sync_hangs),
@@ -230,8 +229,6 @@ const FAULTS: &[Fault] = &[
     fault("-", "removed", Needs::Memory, processes::remove),
 ];
 
-/// An agent is ready although its writes fail, because it misses the leader or all disks are full.
-const KNOWN: &str = "a known issue, see docs/guarantees.md";
 const INVISIBLE: &str = "no endpoint can see what its clients lose";
 
 /// The time after which most faults are over, unless they linger or wait for each other.
