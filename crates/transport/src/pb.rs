@@ -951,11 +951,11 @@ pub struct StatusReply {
     /// JSON: the counts of the Redis commands that this node has refused most often, by name.
     #[prost(string, tag = "61")]
     pub refused_commands: ::prost::alloc::string::String,
-    /// For members: agents that have just called this node, and miss most of the voters.
+    /// For members: agents that have just called this node, and miss other members.
     #[prost(message, repeated, tag = "62")]
     pub exposed_agents: ::prost::alloc::vec::Vec<ExposedAgent>,
 }
-/// An agent that fewer failures would cut off than the cluster tolerates.
+/// An agent that misses some members.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExposedAgent {
     /// Its name and address, for the operator.

@@ -59,7 +59,31 @@ fn an_agent_that_misses_the_new_cluster_is_named() -> Result<()> {
     old.run("grow", &[&new])?.check(0, "done: ")?;
     cut()?;
     old.wait_status(1, "DEGRADED: agent ")?;
+    new.wait_status(1, "DEGRADED: agent ")?;
     finish([old, new])
+}
+
+/// Method: the status is read ten times, because any node of the other shard may reply first.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_follower_that_is_cut_off_does_not_speak_for_its_shard() -> Result<()> {
+    let _alone = alone();
+    let Some(partitions) = Partitions::prepare_if_possible(3) else { return Ok(()) };
+    let (a, b) = (Shard::in_memory("")?, Shard::start(Fleet::apart(3)?, true, "")?);
+    a.run("grow", &[&b])?.check(0, "done: ")?;
+    wait_for("the transfer", SOON, || b.fleet.move_leader(0, 2))?;
+    [(0, 1), (0, 2), (1, 0), (2, 0)]
+        .into_iter()
+        .try_for_each(|(from, to)| partitions.cut(from, to))?;
+    wait_for("n1 to notice", SOON, || {
+        ensure!(!b.fleet.status(0)?.quorum);
+        Ok(())
+    })?;
+    for _ in 0..10 {
+        let verdict = a.fleet.status(0)?.verdict;
+        ensure!(verdict.starts_with("DEGRADED: n1 is down"), "{verdict}");
+    }
+    finish([a, b])
 }
 
 #[test]

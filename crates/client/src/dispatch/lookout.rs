@@ -39,6 +39,8 @@ pub(crate) struct Lookout {
     answers: BTreeMap<Contact, u64>,
     /// The follower that passes this endpoint's writes on, if one does.
     relay: Option<NodeKey>,
+    /// As [`Nodes::are_few`](super::nodes::Nodes::are_few), after the last poll.
+    has_few_nodes: bool,
     /// The start of the present outage.
     outage_since: Option<Instant>,
     /// When a new term became known, with which the pauses between polls begin anew.
@@ -66,6 +68,7 @@ impl Lookout {
             heard_at,
             answers,
             relay,
+            has_few_nodes: false,
             outage_since,
             news_at,
             told,
@@ -141,6 +144,7 @@ impl Lookout {
             );
         }
         nodes.elect(leader, view.term);
+        self.has_few_nodes = nodes.are_few();
         nodes.is_shard = self.sought.lock().holder.is_some();
     }
 

@@ -123,11 +123,15 @@ impl Nodes {
         }
     }
 
-    /// Whether only one node is known, or at least half of the members are silent.
+    /// Whether only one node is known, or at least half of the members are silent. One is enough
+    /// while some member is too old for detours.
     pub(super) fn are_few(&self) -> bool {
         let members = self.all.iter().filter(|node| node.peer.is_some());
         let silent = members.clone().filter(|it| it.health() == Some(NodeHealth::Silent)).count();
-        self.all.len() == 1 || 1 < silent && members.count() <= 2 * silent
+        let is_old = |it: &Node| it.speaks.is_some_and(|(_, protocol)| protocol < Versions::RELAYS);
+        self.all.len() == 1
+            || silent != 0 && members.clone().any(is_old)
+            || 1 < silent && members.count() <= 2 * silent
     }
 
     /// Has all nodes polled again.

@@ -142,7 +142,8 @@ impl Survey {
     }
 }
 
-/// The first reply from one of `addresses`, which are all asked at once.
+/// The first reply from one of `addresses`, which are all asked at once. A node without a quorum may
+/// be the only one that is cut off, so its reply is the last resort.
 pub async fn first_reply(
     channels: &Channels,
     addresses: &[String],
@@ -151,13 +152,15 @@ pub async fn first_reply(
 ) -> Option<pb::StatusReply> {
     let calls = addresses.iter().map(|it| channels.status_at(it, None, request.clone(), limit));
     let mut replies: FuturesUnordered<_> = calls.collect();
+    let mut last_resort = None;
     while let Some(reply) = replies.next().await {
         // A node that has just started knows no cluster.
-        if let Some(reply) = reply.ok().filter(|reply| !reply.members.is_empty()) {
-            return Some(reply);
+        match reply.ok().filter(|reply| !reply.members.is_empty()) {
+            Some(reply) if !reply.lacks_quorum => return Some(reply),
+            other => last_resort = last_resort.or(other),
         }
     }
-    None
+    last_resort
 }
 
 fn is_up(reply: &pb::StatusReply) -> bool {

@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use consensus::raft::quorum::spare_voters;
+use consensus::raft::quorum::{majority, spare_voters};
 use transport::pb;
 use transport::peer::member::ReplicaId;
+use transport::peer::version::Versions;
 use transport::timing::Timing;
 
 use crate::members::error::MemberError;
@@ -106,14 +107,8 @@ impl Fitness {
             Some((id, text))
         });
         fitness.lagging = lagging.collect();
-        let exposed = voters().flat_map(|(_, said)| &said.exposed_agents).map(|agent| {
-            let reached = members.iter().filter(|it| agent.reaches.contains(&it.id));
-            let names: Vec<_> = reached.map(|it| it.member.name.as_str()).collect();
-            let text = format!("{} reaches only {}", agent.name, names.join(", "));
-            (agent.reaches.iter().copied().collect::<BTreeSet<_>>(), text)
-        });
-        // An agent that gets no reply at all is cut off already, whichever node stops.
-        fitness.relied_on = exposed.filter(|(reached, _)| !reached.is_empty()).collect();
+        let exposed = voters().flat_map(|(_, said)| &said.exposed_agents);
+        fitness.relied_on = exposed.filter_map(|agent| relied_on(agent, members)).collect();
         fitness.silent = members.iter().filter(|it| it.voter).find_map(|it| {
             let Heard::Unreachable { why, .. } = &it.said else { return None };
             Some(format!("{} does not answer: {why}", it.member.name))
@@ -198,6 +193,36 @@ fn fault_of(link: &pb::PeerLink, from: &str, to: &MemberStatus, timing: &Timing)
     })
 }
 
+/// The members of which `agent` needs one, with the text for the operator. `None` if it keeps one as
+/// long as the cluster keeps its quorum, or is cut off already.
+fn relied_on(
+    agent: &pb::ExposedAgent,
+    members: &[MemberStatus],
+) -> Option<(BTreeSet<ReplicaId>, String)> {
+    let (reached, missed): (Vec<_>, Vec<_>) =
+        members.iter().partition(|it| agent.reaches.contains(&it.id));
+    let is_new = |said: &pb::StatusReply| Versions::RELAYS <= said.protocol;
+    // A follower must be able to pass writes on to each missed voter that may become the leader.
+    let serves = |said: &pb::StatusReply| {
+        let mut leaders = missed.iter().filter(|it| it.voter).filter_map(|it| it.reply());
+        said.leader == said.id
+            || leaders.all(|leader| is_new(said) && (said.trust.is_none() || is_new(leader)))
+    };
+    let ways: Vec<_> = reached.iter().filter(|it| it.reply().is_none_or(serves)).collect();
+    let quorum = majority(members.iter().filter(|it| it.voter).count());
+    // Members that have left have no id.
+    if ways.is_empty() || members.iter().filter(|it| it.id != 0).count() < ways.len() + quorum {
+        return None;
+    }
+    let names = ways.iter().map(|it| it.member.name.as_str()).collect::<Vec<_>>().join(", ");
+    let text = if ways.len() == reached.len() {
+        format!("{} reaches only {names}", agent.name)
+    } else {
+        format!("{} misses a voter, and needs {names} until all nodes are upgraded", agent.name)
+    };
+    Some((ways.iter().map(|it| it.id).collect(), text))
+}
+
 #[cfg(test)]
 mod tests {
     use transport::peer::member::Member;
@@ -208,7 +233,8 @@ mod tests {
 
     /// The fitness of voters 1 to `count`, whose replies `change` has changed.
     fn fitness(count: u64, change: Change) -> Fitness {
-        let mut replies = vec![pb::StatusReply::default(); usize::try_from(count).unwrap()];
+        let reply = |id| pb::StatusReply { id, protocol: Versions::RELAYS, ..Default::default() };
+        let mut replies: Vec<_> = (1..=count).map(reply).collect();
         change(&mut replies);
         let members = (1..).zip(replies).map(|(id, said)| MemberStatus {
             id,
@@ -275,6 +301,18 @@ mod tests {
             (3, |_| (), 1, true),
             (3, |it| it[1].exposed_agents = agent(&[2]), 0, false),
             (3, |it| it[0].exposed_agents = agent(&[1]), 0, true),
+            (3, |it| it[1].exposed_agents = agent(&[1, 2]), 1, true),
+            (3, |it| (it[1].exposed_agents, it[0].protocol) = (agent(&[1, 2]), 0), 0, false),
+            (3, |it| (it[1].exposed_agents, it[2].protocol) = (agent(&[1, 2]), 0), 1, true),
+            (
+                3,
+                |it| {
+                    (it[1].exposed_agents, it[1].leader, it[2].protocol) = (agent(&[1, 2]), 2, 0);
+                    it[0].trust = Some(pb::Trust::default());
+                },
+                0,
+                false,
+            ),
             (5, |it| it[1].exposed_agents = agent(&[2, 4]), 1, true),
             (
                 5,

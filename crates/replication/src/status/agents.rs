@@ -110,21 +110,15 @@ impl Agents {
         silent
     }
 
-    /// The agents that miss a `quorum` of the `members` at their peer addresses, one for each set of
-    /// members. Any other agent keeps a voter as long as the cluster keeps its quorum.
-    pub(super) fn exposed(
-        &self,
-        members: &[(ReplicaId, &str)],
-        quorum: usize,
-    ) -> Vec<pb::ExposedAgent> {
+    /// The agents that miss some of the `members` at their peer addresses, one for each set of
+    /// members.
+    pub(super) fn exposed(&self, members: &[(ReplicaId, &str)]) -> Vec<pb::ExposedAgent> {
         let (agents, mut exposed) = (self.0.lock(), BTreeMap::new());
-        for Report { status, at, .. } in
-            agents.values().filter(|it| quorum <= it.status.misses.len())
-        {
+        for Report { status, at, .. } in agents.values().filter(|it| !it.status.misses.is_empty()) {
             let reached =
                 members.iter().filter(|(_, peer)| status.misses.iter().all(|it| it != peer));
             let reaches: Vec<_> = reached.map(|(id, _)| *id).collect();
-            if at.elapsed() < CURRENT_FOR && reaches.len() + quorum <= members.len() {
+            if at.elapsed() < CURRENT_FOR && reaches.len() < members.len() {
                 exposed.entry(reaches).or_insert(status);
             }
         }
@@ -149,17 +143,19 @@ impl Report {
 }
 
 impl Reporter {
-    /// The agents that have called any member. The leader has the newest report of each agent
-    /// that reaches it.
+    /// The agents that have called any member, and those that tell another shard that they cannot.
+    /// The leader has the newest report of each agent that reaches it.
     pub(crate) async fn gather_agents(&self) -> Vec<AgentStatus> {
         let replica = &self.members.replica;
+        let share = replica.reader.share();
         // Agents call only the clusters of the map.
-        if let Some(share) = replica.reader.share().filter(|it| it.map.holder(it.id).is_none()) {
+        if let Some(share) = share.as_ref().filter(|it| it.map.holder(it.id).is_none()) {
             let peers: Vec<_> = share.map.holders.iter().flat_map(|it| it.peers.clone()).collect();
-            let request = pb::StatusRequest { wants_agents: true, ..Default::default() };
-            let reply = first_reply(self.outside(), &peers, request, replica.timing.call()).await;
-            return reply.as_ref().and_then(agents_in).unwrap_or_default();
+            return self.agents_at(&peers).await;
         }
+        let other =
+            share.as_ref().and_then(|own| own.map.holders.iter().find(|it| it.id != own.id));
+        let other = other.map(|holder| self.addresses_of(holder)).unwrap_or_default();
         let view = replica.view();
         let mut members: Vec<_> = view.members().collect();
         members.sort_by_key(|(id, _)| Some(*id) == view.leader());
@@ -171,13 +167,23 @@ impl Reporter {
             let peer = Peer { id, member: member.clone() };
             agents_in(&replica.channels.status_with(&peer, request).await.ok()?)
         };
-        let lists = join_all(members.into_iter().map(ask)).await;
+        let (lists, elsewhere) =
+            tokio::join!(join_all(members.into_iter().map(ask)), self.agents_at(&other));
+        let cut_off = elsewhere.into_iter().filter(|agent| !agent.unreached.is_empty());
         let mut all: Vec<_> = lists.into_iter().flatten().flatten().collect();
         let leader = view.leader().and_then(|id| view.member(id));
         all.sort_by_key(|agent| leader.is_some_and(|leader| agent.misses.contains(&leader.peer)));
         // The last report of each agent stays.
-        let all = all.into_iter().map(|agent| (key_of(&agent), agent));
+        let all = cut_off.chain(all).map(|agent| (key_of(&agent), agent));
         all.collect::<BTreeMap<_, _>>().into_values().collect()
+    }
+
+    /// The agents that one of the nodes at `peers` knows.
+    async fn agents_at(&self, peers: &[String]) -> Vec<AgentStatus> {
+        let request = pb::StatusRequest { wants_agents: true, ..Default::default() };
+        let limit = self.members.replica.timing.call();
+        let reply = first_reply(self.outside(), peers, request, limit).await;
+        reply.as_ref().and_then(agents_in).unwrap_or_default()
     }
 }
 
@@ -215,7 +221,7 @@ fn printable_up_to(text: &str, len: usize) -> String {
 /// Agents call every node every five seconds.
 const GONE_AFTER: Duration = Duration::from_secs(12);
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(3600);
-/// An agent reports every second if it is busy, or misses most nodes.
+/// An agent reports every second if it is busy, or depends on few nodes.
 const CURRENT_FOR: Duration = Duration::from_secs(3);
 /// A node has connections for fewer agents.
 const AGENTS_MAX: usize = 4096;
@@ -265,12 +271,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_agent_is_exposed_while_it_reports_that_it_misses_a_quorum() {
+    async fn an_agent_is_exposed_while_it_reports_that_it_misses_members() {
         let agents = Agents::default();
-        agents.note(HOST, 4, r#"{"name":"a","misses":["h1","of another shard"]}"#);
+        agents.note(HOST, 4, r#"{"name":"a","misses":["of another shard"]}"#);
         agents.note(HOST, 4, r#"{"name":"b","misses":["h1","h3"]}"#);
         agents.note(HOST, 4, r#"{"name":"c","misses":["h1","h3"]}"#);
-        let exposed = || agents.exposed(&[(1, "h1"), (2, "h2"), (3, "h3")], 2);
+        let exposed = || agents.exposed(&[(1, "h1"), (2, "h2"), (3, "h3")]);
         assert_eq!(
             exposed(),
             [pb::ExposedAgent { name: "agent b (10.0.0.7)".into(), reaches: vec![2] }]

@@ -5,7 +5,6 @@ use std::sync::{Arc, OnceLock};
 
 use client::route::router::Reach;
 use consensus::raft::check::micros;
-use consensus::raft::quorum::majority;
 use consensus::raft::replica::Replica;
 use consensus::raft::view::RaftView;
 use engine::{EngineStats, Reserves, STATE_VERSION, Settings};
@@ -115,7 +114,7 @@ impl Reporter {
     pub(crate) fn own_for_members(&self) -> pb::StatusReply {
         let view = self.members.replica.view();
         let members: Vec<_> = view.members().map(|(id, it)| (id, it.peer.as_str())).collect();
-        let exposed_agents = self.agents.exposed(&members, majority(view.voters().len()));
+        let exposed_agents = self.agents.exposed(&members);
         let digests = self.members.replica.applied.digests().into_iter();
         let digests = digests.map(|(index, digest)| pb::DigestAt { index, digest }).collect();
         let refused = self.clients.get().and_then(|count| json_unless_empty(count().1));

@@ -64,7 +64,7 @@ impl Lookout {
             (Some(since), _) => pauses.after(asked_at, since.max(self.news_at)),
             (None, _) if node.is_doubted => asked_at + PAUSE_MIN,
             (None, Some(since)) => pauses.after(asked_at, since).max(since + LATE_AFTER + slowness),
-            (None, None) if nodes.are_few() => asked_at + ASK_FEW_EVERY,
+            (None, None) if self.has_few_nodes => asked_at + ASK_FEW_EVERY,
             (None, None) => asked_at + ASK_EVERY,
         };
         let is_silent = node.health() == Some(NodeHealth::Silent);
