@@ -69,7 +69,8 @@ impl Reader {
                 return Poll::Ready(Ok(Some(Frame::Partial)));
             }
             ready!(self.burst.poll_room(context));
-            self.buffer.reserve(missing.max(READ_LEN));
+            // Asking for more than a long message lacks would copy it, just before its end.
+            self.buffer.reserve(missing.max(READ_LEN.saturating_sub(self.buffer.len())));
             let mut room = (&mut self.buffer).limit(BURST_LEN);
             let read = pin!(stream.read_buf(&mut room)).poll(context);
             if ready!(self.burst.count(read)).map_err(broken)? == 0 {
@@ -127,7 +128,7 @@ impl Reader {
 #[derive(Default)]
 pub(crate) struct Writer {
     buffer: Vec<u8>,
-    /// The bytes of `buffer` that were written.
+    /// The bytes of `buffer` that were written, or are skipped.
     written: usize,
     /// Whether TLS may hold bytes back.
     is_unflushed: bool,
@@ -151,7 +152,12 @@ impl Writer {
     }
 
     pub(crate) fn put(&mut self, message: &impl Message) {
-        frame_into(message, &mut self.buffer);
+        let len = message.encoded_len();
+        if self.buffer.is_empty() && GATHER_LEN < len {
+            self.buffer.resize(GAP_LEN, 0);
+            self.written = GAP_LEN;
+        }
+        frame_into(message, len, &mut self.buffer);
     }
 
     /// Adds the result of [`framed`].
@@ -225,12 +231,11 @@ impl Burst {
 /// The frame of a message. Another thread can make that of a large one.
 pub fn framed(message: &impl Message) -> Vec<u8> {
     let mut frame = Vec::new();
-    frame_into(message, &mut frame);
+    frame_into(message, message.encoded_len(), &mut frame);
     frame
 }
 
-fn frame_into(message: &impl Message, buffer: &mut Vec<u8>) {
-    let len = message.encoded_len();
+fn frame_into(message: &impl Message, len: usize, buffer: &mut Vec<u8>) {
     buffer.reserve(PREFIX_LEN + len);
     put_prefix(0, len, buffer);
     // A vector always has room.
@@ -273,6 +278,9 @@ pub(super) const SIGN_OF_LIFE_EVERY: Duration = Duration::from_secs(1);
 const METADATA_LEN_MAX: usize = 8 * 1024;
 const READ_LEN: usize = 16 * 1024;
 const GATHER_LEN: usize = 32 * 1024;
+/// Unused bytes before a long frame. TLS copies each record to five bytes after the start of a page,
+/// which is several times slower on AMD Zen if the source is at the start of a page.
+const GAP_LEN: usize = 256;
 /// The limit for one burst, which takes less than a millisecond to copy and encrypt.
 const BURST_LEN: usize = 256 * 1024;
 /// A larger buffer is freed after use.
