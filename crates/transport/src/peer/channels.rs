@@ -177,10 +177,14 @@ impl Channels {
     fn connect(&self, dial: Dial, traffic: Traffic) -> Result<Channel, BadAddress> {
         let endpoint = Endpoint::from_shared(format!("http://{}", dial.address));
         let endpoint = endpoint.map_err(|_| BadAddress(dial.address.clone()))?;
-        let ping = if traffic == Traffic::Bulk { BULK_PING_TIMEOUT } else { KEEP_ALIVE_TIMEOUT };
+        let (silence, ping) = match traffic {
+            Traffic::Urgent => (URGENT_PING_INTERVAL, KEEP_ALIVE_TIMEOUT),
+            Traffic::Forward | Traffic::Checks => (KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT),
+            Traffic::Bulk => (KEEP_ALIVE_INTERVAL, BULK_PING_TIMEOUT),
+        };
         Ok(endpoint
             .connect_timeout(self.patience)
-            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+            .http2_keep_alive_interval(silence)
             .keep_alive_timeout(self.patience.max(ping))
             .keep_alive_while_idle(!self.is_of_agent && traffic != Traffic::Checks)
             .http2_reset_stream_duration(LATE_REPLIES)
@@ -280,6 +284,9 @@ const LATE_REPLIES: Duration = Duration::from_secs(3600);
 /// A link that drops packets is closed after this interval plus `KEEP_ALIVE_TIMEOUT`.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(1000);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_millis(1000);
+/// Heartbeats in TCP's backoff cost the quorum until their connection is closed, and agents then
+/// need the rest of the operation budget to notice its return. Only a silent connection is pinged.
+const URGENT_PING_INTERVAL: Duration = Duration::from_millis(250);
 /// A ping waits behind megabytes of a snapshot, which must not start over on a slow link.
 const BULK_PING_TIMEOUT: Duration = Duration::from_secs(60);
 
