@@ -37,6 +37,9 @@ pub(crate) struct Lookout {
     heard_at: Instant,
     /// The cluster id that each contact reported last; 0 if an unexpected node answered.
     answers: BTreeMap<Contact, u64>,
+    /// During an outage: the addresses of members by the word of nodes without the current leader.
+    /// These may be newer or older than the known ones, so both are polled.
+    hearsay: BTreeMap<ReplicaId, String>,
     /// The follower that passes this endpoint's writes on, if one does.
     relay: Option<NodeKey>,
     /// As [`Nodes::are_few`](super::nodes::Nodes::are_few), after the last poll.
@@ -56,7 +59,7 @@ impl Lookout {
         news: Arc<Notify>,
         now: Instant,
     ) -> Self {
-        let (allowed, report, answers, relay, told) = Default::default();
+        let (allowed, report, answers, hearsay, relay, told) = Default::default();
         let (heard_at, news_at, outage_since) = (now, now, Some(now));
         Self {
             sought,
@@ -67,6 +70,7 @@ impl Lookout {
             report,
             heard_at,
             answers,
+            hearsay,
             relay,
             has_few_nodes: false,
             outage_since,
@@ -107,7 +111,10 @@ impl Lookout {
 
     /// Keeps a record of each contact, and lets requests go to the members if they may.
     fn update_nodes(&mut self, outside: &mut Outside) {
-        let (contacts, nodes) = (self.contacts(), &mut outside.nodes);
+        let (mut contacts, nodes) = (self.contacts(), &mut outside.nodes);
+        let is_new = |address: &String| contacts.iter().all(|known| known.0 != *address);
+        self.hearsay.retain(|_, address| self.outage_since.is_some() && is_new(address));
+        contacts.extend(self.hearsay.values().map(|address| (address.clone(), None)));
         let gone: Vec<_> = nodes.all.extract_if(.., |it| !contacts.contains(&it.contact)).collect();
         outside.actions.extend(gone.iter().map(|node| Action::Forget(node.contact.clone())));
         for contact in contacts {
@@ -294,6 +301,8 @@ impl Lookout {
         // A node in an older term, or without a leader, must not overwrite the known leader.
         if !is_other && (term < known.term || leader == 0) {
             self.view.send_modify(|view| (view.share, view.share_at) = (share, share_at));
+            let others = members.into_iter().filter(|(id, it)| known.members.get(id) != Some(it));
+            self.hearsay.extend(others.map(|(id, member)| (id, member.peer)));
             return None;
         }
         // A follower's counters may be older than those that the leader has reported.

@@ -207,3 +207,18 @@ async fn most_members_are_missed_only_while_the_cluster_works_without_this_agent
     script.pass(ms(2000)).await;
     assert_eq!(missed(&script), [false, true]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_address_from_a_node_without_a_leader_is_polled_beside_the_known_one() {
+    let mut script = Script::agent();
+    let polled = |it: &Script| {
+        let nodes = &it.dispatcher.outside.nodes.all;
+        ["n3", "moved"].map(|address| nodes.iter().any(|node| node.contact.0 == address))
+    };
+    script.status.leader = 0;
+    script.pass(ms(6000)).await;
+    assert_eq!(polled(&script), [true, false]);
+    script.status.members[2].member.as_mut().unwrap().peer = "moved".to_owned();
+    answer_as(&mut script, 2, "n2", CLUSTER);
+    assert_eq!(polled(&script), [true, true]);
+}
