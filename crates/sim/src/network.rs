@@ -110,7 +110,7 @@ struct End {
 
 #[derive(Default)]
 struct Direction {
-    packets: VecDeque<(u64, Packet)>,
+    packets: VecDeque<(Arrival, Packet)>,
     /// Bytes in `packets`.
     len: usize,
     /// How often delivery of the first packet has failed.
@@ -291,7 +291,7 @@ impl Network {
             let Some(way) = slot.as_mut().and_then(|it| it.ways.get_mut(to.side)) else {
                 return false;
             };
-            if way.packets.front().is_some_and(|(at, _)| *at <= now_us) {
+            if way.packets.front().is_some_and(|(arrival, _)| arrival.at <= now_us) {
                 due.push((way.served, *to));
             }
             way.is_busy = !way.packets.is_empty();
@@ -343,26 +343,31 @@ impl State {
         self.digest = mixed ^ (mixed >> 29);
     }
 
+    /// The present rate of loss between the ends of a connection.
+    fn loss_per_mille(&mut self, to: EndId) -> u32 {
+        let hosts = [to, to.other()].map(|end| self.end(end).map_or(0, |end| end.host));
+        let [one, other] = hosts.map(|host| self.host(host).loss_per_mille);
+        self.link_quality.loss_per_mille + one + other
+    }
+
     /// Queues a packet for the end `to`, with random latency and retransmissions.
     fn send(&mut self, to: EndId, packet: Packet) {
-        let LinkQuality { latency_us: (least, most), mut loss_per_mille } = self.link_quality;
+        let ((least, most), loss_per_mille) =
+            (self.link_quality.latency_us, self.loss_per_mille(to));
         let mut at = self.now_us + self.rng.random_range(least..=most.max(least));
         for end in [to, to.other()] {
             let host = self.end(end).map_or(0, |end| end.host);
             at += self.host(host).delay_us;
-            loss_per_mille += self.host(host).loss_per_mille;
         }
         let mut lost = 0;
         while lost < LOSSES_MAX && self.rng.random_range(0..1000) < loss_per_mille {
-            at += RETRY_US << lost;
             lost += 1;
         }
         let Some(way) = self.way(to) else { return };
-        let behind = way.packets.back().map_or(0, |(at, _)| *at);
         if let Packet::Data(bytes) = &packet {
             way.len += bytes.len();
         }
-        way.packets.push_back((at.max(behind), packet));
+        way.packets.push_back((Arrival { at, losses: 0..lost }, packet));
         if !std::mem::replace(&mut way.is_busy, true) {
             self.busy.push(to);
         }
@@ -371,10 +376,9 @@ impl State {
     /// Delivers the next packet for `to`, or a part of it, if it is due and the link works and has
     /// room; `false` otherwise.
     fn deliver_next(&mut self, to: EndId, wakers: &mut Vec<Waker>) -> bool {
-        let now = self.now_us;
-        let due =
-            self.way(to).and_then(|way| way.packets.front()).is_some_and(|(at, _)| *at <= now);
-        if !due {
+        let (now, is_lossy) = (self.now_us, self.loss_per_mille(to) != 0);
+        let next = self.way(to).and_then(|way| way.packets.front_mut());
+        if !next.is_some_and(|(arrival, _)| arrival.is_due(now, is_lossy)) {
             return false;
         }
         let other = to.other();
@@ -385,8 +389,8 @@ impl State {
             if let Some(way) = self.way(to) {
                 let pause = (RETRY_US << way.tries.min(TRIES_COUNTED)) + jitter;
                 way.tries += 1;
-                if let Some((at, _)) = way.packets.front_mut() {
-                    *at = now + pause;
+                if let Some((arrival, _)) = way.packets.front_mut() {
+                    arrival.at = now + pause;
                 }
             }
             return false;
@@ -624,6 +628,25 @@ impl State {
 impl EndId {
     fn other(self) -> Self {
         Self { connection: self.connection, side: 1 - self.side }
+    }
+}
+
+/// When the next transmission of a packet would arrive.
+struct Arrival {
+    at: u64,
+    /// The numbers of the transmissions that are lost, if the link is still lossy then.
+    losses: std::ops::Range<u32>,
+}
+
+impl Arrival {
+    fn is_due(&mut self, now: u64, is_lossy: bool) -> bool {
+        while is_lossy
+            && self.at <= now
+            && let Some(number) = self.losses.next()
+        {
+            self.at += RETRY_US << number;
+        }
+        self.at <= now
     }
 }
 
