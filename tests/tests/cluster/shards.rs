@@ -75,10 +75,7 @@ fn a_follower_that_is_cut_off_does_not_speak_for_its_shard() -> Result<()> {
     [(0, 1), (0, 2), (1, 0), (2, 0)]
         .into_iter()
         .try_for_each(|(from, to)| partitions.cut(from, to))?;
-    wait_for("n1 to notice", SOON, || {
-        ensure!(!b.fleet.status(0)?.quorum);
-        Ok(())
-    })?;
+    b.fleet.wait_log(0, "NO QUORUM")?;
     for _ in 0..10 {
         let verdict = a.fleet.status(0)?.verdict;
         ensure!(verdict.starts_with("DEGRADED: n1 is down"), "{verdict}");
