@@ -635,7 +635,7 @@ impl EndId {
 struct Arrival {
     at: u64,
     /// The numbers of the transmissions that are lost, if the link is still lossy then.
-    losses: std::ops::Range<u32>,
+    losses: Range<u32>,
 }
 
 impl Arrival {
