@@ -72,17 +72,21 @@ fn the_log_waits_for_a_snapshot_up_to_its_limit() -> Result<()> {
     bed.finish()
 }
 
-/// Method: all nodes have 6 MB of log and then 1,000 small entries. n2's host counts what it sends
-/// as the new leader.
+/// Method: all nodes have 6 MB of log, and n2's host counts what it sends as the new leader. Large
+/// entries at the end of the log could cost bytes, and small ones connections.
 #[test]
 #[ignore = "run by tests/run"]
 fn a_new_leader_needs_few_bytes_and_connections() -> Result<()> {
     let _alone = alone();
+    [0, 1000].into_iter().try_for_each(check_new_leader)
+}
+
+fn check_new_leader(small_entries: usize) -> Result<()> {
     let Some(bed) = Bed::start_if_possible(&BedOptions::default())? else { return Ok(()) };
     let (nodes, mut client, mut rng) = (&bed.nodes, bed.client(0)?, Rng::new(1));
     nodes.move_leader(1, 0)?;
     (0..1500).try_for_each(|key| client.set(&format!("s:{key}"), 0, 0, &rng.bytes(4000)))?;
-    (0..1000).try_for_each(|_| client.set("session", 0, 0, b"bob"))?;
+    (0..small_entries).try_for_each(|_| client.set("session", 0, 0, b"bob"))?;
     nodes.wait_equal(&nodes.all(), SOON)?;
     let (before, opened) = (bed.hosts.traffic(1)?.sent, bed.hosts.connections_opened(1)?);
     nodes.move_leader(0, 1)?;
