@@ -249,10 +249,11 @@ impl Link {
     /// Sends one heartbeat on the persistent stream.
     async fn heartbeat(&mut self, request: AppendRequest) -> AppendResult {
         if self.heartbeats.is_none() {
-            // Opening takes round trips, which may be longer than a heartbeat interval.
-            let (timing, patience) = (self.network.channels.timing, &self.network.patience);
-            extend_limit(timing.heartbeat.max(patience.first_message()));
+            // Opening may take as long as a pre-vote, so whoever could be elected can also lead.
+            let (timing, began) = (self.network.channels.timing, Instant::now());
+            extend_limit(timing.late());
             self.heartbeats = Some(self.open_heartbeats().await?);
+            extend_limit(began.elapsed() + timing.heartbeat);
         }
         // The stream is kept for the next heartbeat unless the exchange fails.
         let Some(heartbeats) = &mut self.heartbeats else {

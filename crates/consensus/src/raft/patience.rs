@@ -79,12 +79,7 @@ impl Patience {
     /// Whether the result of the last ballot may still be on its way. Between distant voters, the
     /// election timeout would begin the next one before.
     pub(crate) fn awaits_ballots(&self) -> bool {
-        self.balloted_at.lock().is_some_and(|at| at.elapsed() < self.first_message())
-    }
-
-    /// How long a call to a voter may take if it has to open its connection.
-    pub(crate) fn first_message(&self) -> Duration {
-        self.round_trip() * ROUND_TRIPS
+        self.balloted_at.lock().is_some_and(|at| at.elapsed() < self.round_trip() * ROUND_TRIPS)
     }
 
     /// Notes an append of `leader`. The next one is due after `next`; 0: an old leader, which does
