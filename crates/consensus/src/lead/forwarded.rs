@@ -37,7 +37,7 @@ impl ForwardedStream {
     async fn run(mut self) -> Option<()> {
         let mut ticks = interval(PROGRESS_EVERY);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut clock = interval_at(Instant::now() + self.clock_pause(), CLOCK_EVERY);
+        let mut clock = interval_at(Instant::now() + CLOCK_EVERY, CLOCK_EVERY);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let Sender { id, protocol, .. } = self.end.sender;
         let needs_clock =
@@ -49,10 +49,7 @@ impl ForwardedStream {
                 Some(reply) = self.pending.next() => Some(reply),
                 () = self.upload.turn() => Some(Reply::PartReceived),
                 _ = ticks.tick(), if is_busy => self.tick(),
-                _ = clock.tick(), if needs_clock => {
-                    clock.reset_after(self.clock_pause());
-                    Some(self.lead.replica.clock.for_peers()).filter(|at| at.0 != 0).map(Reply::Clock)
-                }
+                _ = clock.tick(), if needs_clock => Some(Reply::Clock(self.lead.replica.clock.now())),
                 request = self.end.requests.next(), if has_room => match request? {
                     Request::Batch { seq, body, until } => {
                         self.batch(seq, body, until, None);
@@ -76,13 +73,6 @@ impl ForwardedStream {
                 self.end.replies.send(reply).await.ok()?;
             }
         }
-    }
-
-    /// The time until the sender is told the cluster time. A new cluster has none at first, and
-    /// batches carry no deadline until their sender knows it.
-    fn clock_pause(&self) -> Duration {
-        let replica = &self.lead.replica;
-        if replica.clock.for_peers().0 == 0 { replica.timing.heartbeat } else { CLOCK_EVERY }
     }
 
     /// Whether this node leads a quorum. Otherwise, moving bytes must not extend any deadline.

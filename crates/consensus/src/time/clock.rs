@@ -43,6 +43,8 @@ pub struct ClusterClock {
     vouched_ms: AtomicI64,
     /// The latest cluster time that a leader is known to have used.
     used_ms: AtomicI64,
+    /// Notified when the time becomes known.
+    set: Notify,
     /// Notified when a message looks late, which may mean that this clock is ahead.
     pub late_message: Notify,
 }
@@ -60,6 +62,7 @@ impl ClusterClock {
             heard_ms: AtomicI64::new(UNSET),
             vouched_ms: AtomicI64::new(UNSET),
             used_ms: AtomicI64::new(0),
+            set: Notify::new(),
             late_message: Notify::new(),
         }
     }
@@ -72,6 +75,15 @@ impl ClusterClock {
     /// Cluster time to send to peers; 0, meaning unknown, while the time is only a guess.
     pub fn for_peers(&self) -> UnixMillis {
         self.known().unwrap_or(UnixMillis(0))
+    }
+
+    /// Cluster time, as soon as it is no longer a guess.
+    pub async fn when_known(&self) -> UnixMillis {
+        let set = self.set.notified();
+        if self.known().is_none() {
+            set.await;
+        }
+        self.now()
     }
 
     /// The time to send to a candidate: cluster time if it is known, or else the wall clock.
@@ -101,6 +113,9 @@ impl ClusterClock {
         self.heard_ms.fetch_max(said, Ordering::Relaxed);
         if offset <= said {
             self.offset_ms.store(said, Ordering::Relaxed);
+            if offset == UNSET {
+                self.set.notify_waiters();
+            }
         } else if self.back_at_ms.load(Ordering::Relaxed) + BACK_EVERY_MS <= elapsed {
             self.offset_ms.store(offset - BACK_MS, Ordering::Relaxed);
             self.back_at_ms.store(elapsed, Ordering::Relaxed);

@@ -7,6 +7,7 @@ use futures_util::future::join;
 use futures_util::{FutureExt, Stream, StreamExt};
 use http::HeaderValue;
 use tokio::sync::SemaphorePermit;
+use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 use transport::forward::message::Reply;
@@ -32,7 +33,7 @@ impl ClusterService {
         request: Requests,
     ) -> Result<Response<impl Stream<Item = Result<pb::ForwardReply, Status>> + use<>>, Status>
     {
-        let (end, response) = self.open_forward(request)?;
+        let (end, response) = self.open_forward(request).await?;
         self.runtime.spawn(self.lead.clone().serve(end).boxed());
         Ok(response.map(|replies| replies.map(|reply| Ok(reply.into()))))
     }
@@ -45,7 +46,7 @@ impl ClusterService {
         let service = self.clone();
         let serve = async move {
             let (requests, replies) = call.split(len_max);
-            let (end, response) = match service.open_forward(requests) {
+            let (end, response) = match service.open_forward(requests).await {
                 Ok(opened) => opened,
                 Err(refusal) => return replies.refuse(refusal).await,
             };
@@ -67,7 +68,7 @@ impl ClusterService {
         frame.await.map(Outbound::Framed).map_err(|error| Status::internal(error.to_string()))
     }
 
-    fn open_forward(
+    async fn open_forward(
         &self,
         request: Requests,
     ) -> Result<(LeadersEnd, Response<ReceiverStream<Reply>>), Status> {
@@ -83,10 +84,13 @@ impl ClusterService {
         let sender = Sender { id, protocol, finds_outcomes, is_restricted };
         let (mut end, replies) = LeadersEnd::of_peer(request.into_inner(), sender);
         let replica = Arc::clone(&self.lead.replica);
+        // Batches state their deadline in cluster time, which a starting cluster has yet to settle.
+        let now = timeout(replica.channels.patience, replica.clock.when_known()).await;
+        let now = now.map_err(|_| Status::unavailable("it waits for a quorum"))?;
         end.requests = end.requests.inspect(move |_| replica.leading.quiet.end()).boxed();
         let mut response = Response::new(replies);
         write_versions(response.metadata_mut());
-        write_clock(response.metadata_mut(), self.lead.replica.clock.for_peers());
+        write_clock(response.metadata_mut(), now);
         Ok((end, response))
     }
 
