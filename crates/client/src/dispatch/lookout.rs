@@ -272,11 +272,15 @@ impl Lookout {
             return None;
         }
         let known = self.view.borrow().clone();
+        let contacts = self.contacts();
+        // An address from hearsay may belong to an unrelated cluster by now.
+        if cluster != known.cluster && !contacts.contains(&contact) {
+            return None;
+        }
         // A member may have moved, and another node may have its old address.
         let is_known_node = contact.1.as_ref().is_none_or(|known| *known == name);
         let answer = if is_known_node { cluster } else { 0 };
         let is_news = self.answers.insert(contact, answer) != Some(answer);
-        let contacts = self.contacts();
         self.answers.retain(|contact, _| contacts.contains(contact));
         if !self.follows(cluster, &members, &known, outside.now) {
             if is_news {

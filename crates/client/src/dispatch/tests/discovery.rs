@@ -163,9 +163,13 @@ async fn no_request_goes_to_a_cluster_that_is_not_allowed() {
 /// Has the node `name` answer the next poll of the member `at` as a node of `cluster`. Returns the
 /// cluster that the agent follows then.
 fn answer_as(script: &mut Script, at: ReplicaId, name: &str, cluster: u64) -> u64 {
-    let contact = (format!("n{at}"), Some(format!("n{at}")));
+    answer_at(script, (format!("n{at}"), Some(format!("n{at}"))), name, cluster)
+}
+
+fn answer_at(script: &mut Script, contact: Contact, name: &str, cluster: u64) -> u64 {
     let nodes = &mut script.dispatcher.outside.nodes.all;
-    nodes.iter_mut().filter(|node| node.contact == contact).for_each(|node| node.is_asked = true);
+    let node = nodes.iter_mut().find(|node| node.contact == contact).unwrap();
+    (node.is_asked, node.asked_at) = (true, Some(script.now));
     let member = Some(pb::Member { name: name.to_owned(), cluster, ..Default::default() });
     let reply = Box::new(pb::StatusReply { member, ..script.status.clone() });
     script.dispatcher.handle(Event::Polled(contact, Ok(reply)), script.now);
@@ -221,4 +225,8 @@ async fn an_address_from_a_node_without_a_leader_is_polled_beside_the_known_one(
     script.status.members[2].member.as_mut().unwrap().peer = "moved".to_owned();
     answer_as(&mut script, 2, "n2", CLUSTER);
     assert_eq!(polled(&script), [true, true]);
+
+    script.jump(ms(60_000)).await;
+    let follows = answer_at(&mut script, ("moved".to_owned(), None), "n3", 6);
+    assert_eq!(follows, CLUSTER, "a stranger at that address would report false misses");
 }
