@@ -63,7 +63,9 @@ impl SlowNodes {
                 let Decision { strikes: next, is_settled, .. } = self.check(&strikes).await;
                 strikes = next;
                 if is_settled {
-                    sleep(PAUSE_BETWEEN_CHECKS).await;
+                    // Without a suspect, the watch for symptoms is part of the pause.
+                    let watch = replica.timing.check() * u32::from(strikes.is_empty());
+                    sleep(PAUSE_BETWEEN_CHECKS.saturating_sub(watch)).await;
                 }
             }
         }
@@ -77,6 +79,7 @@ impl SlowNodes {
         let rules = decide::Rules {
             leader: view.id(),
             voters: view.voters(),
+            asked: peers.iter().map(|peer| peer.id).chain([view.id()]).collect(),
             noticeable_us: micros(replica.timing.noticeable()),
         };
         let decision = decide(strikes, &vitals, &rules);
@@ -117,12 +120,16 @@ impl SlowNodes {
         }
         replica.check(view.id(), Some(What::Slow(finding))).await;
         tracing::warn!("transferring leadership to {name}: this node is slow");
-        if let Err(error) = self.members.move_leader(name).await {
+        let moved = self.members.move_leader(name).await;
+        if let Err(error) = &moved {
             tracing::warn!(%error, "cannot transfer leadership");
         }
         let rest = rest_after_transfer(self.last_transfer.map(|(at, rest)| (at.elapsed(), rest)));
-        (self.last_transfer, self.rests_until) =
-            (Some((Instant::now(), rest)), Instant::now() + rest);
+        self.last_transfer = Some((Instant::now(), rest));
+        // A lossy link can spoil the transfer, too. The next check may repeat it, but only once.
+        if moved.is_ok() || rest != REST_MIN {
+            self.rests_until = Instant::now() + rest;
+        }
     }
 }
 

@@ -13,6 +13,8 @@ pub(super) type Strikes = BTreeMap<ReplicaId, u8>;
 pub(super) struct Rules {
     pub(super) leader: ReplicaId,
     pub(super) voters: BTreeSet<ReplicaId>,
+    /// The voters that were asked to measure themselves.
+    pub(super) asked: BTreeSet<ReplicaId>,
     /// No node is slow by less than this.
     pub(super) noticeable_us: u64,
 }
@@ -67,17 +69,19 @@ fn stands_out(id: ReplicaId, all: &AllVitals, rules: &Rules) -> Option<pb::Slown
         .or_else(|| compare(Cause::Link, margin, &|id| reach_us(id, all, rules)).filter(is_of_link))
 }
 
-/// The mean round trip in which a node reaches a quorum, from the pings in both directions.
+/// The mean round trip in which a node reaches a quorum, from the pings in both directions. A
+/// leader's lossy link also loses reports, and then one direction has to do.
 fn reach_us(id: ReplicaId, all: &AllVitals, rules: &Rules) -> Option<u64> {
     let pings = |from, to| all.get(&from)?.pings.iter().find(|pings| pings.to == to);
     let mean = |other: &ReplicaId| {
-        let (there, back) = (pings(id, *other)?, pings(*other, id)?);
+        let there = pings(id, *other)?;
+        let back = if all.contains_key(other) { pings(*other, id)? } else { there };
         Some(
             there.total_us.saturating_add(back.total_us)
                 / there.count.saturating_add(back.count).max(1),
         )
     };
-    let mut means: Vec<_> = all.keys().filter_map(mean).collect();
+    let mut means: Vec<_> = rules.asked.iter().filter_map(mean).collect();
     means.sort_unstable();
     means.get(majority(rules.voters.len()).checked_sub(2)?).copied()
 }
@@ -122,7 +126,8 @@ mod tests {
 
     /// The decision after these checks, with node 1 as the leader.
     fn after(checks: &[AllVitals], voters: u64) -> Decision {
-        let rules = Rules { leader: 1, voters: (1..=voters).collect(), noticeable_us: 5000 };
+        let voters: BTreeSet<_> = (1..=voters).collect();
+        let rules = Rules { leader: 1, asked: voters.clone(), voters, noticeable_us: 5000 };
         checks.iter().fold(Decision::default(), |last, all| decide(&last.strikes, all, &rules))
     }
 
@@ -171,6 +176,14 @@ mod tests {
             [state("sss"), state("sssws"), state("ssssswww")],
             [(true, false), (true, false), (false, true)]
         );
+    }
+
+    #[test]
+    fn a_report_that_the_leaders_link_has_lost_does_not_clear_the_leader() {
+        let mut checks = vec![vitals(&[LINK, WELL, WELL]); 3];
+        checks[2].remove(&2);
+        let decision = after(&checks, 3);
+        assert_eq!((decision.slow.contains_key(&1), decision.successors), (true, vec![3]));
     }
 
     #[test]
