@@ -36,6 +36,8 @@ pub(crate) struct Site {
     setup: Setup,
     /// By host: how often its process had been started, so that a restart is noticed.
     starts: Vec<u64>,
+    /// When a process was last started.
+    started_us: u64,
     /// When the next small items are stored, in microseconds.
     fill_at_us: u64,
     /// When hundreds of clients fetch one value together, in microseconds.
@@ -87,6 +89,7 @@ impl Site {
             settling: Settling::default(),
             history: Vec::new(),
             setup,
+            started_us: 0,
             checked: 0,
             roles: 0,
             still_us: 0,
@@ -213,7 +216,7 @@ impl Site {
             }
             let starts = host.map_or(0, |host| host.starts);
             if let Some(known) = self.starts.get_mut(id).filter(|known| **known != starts) {
-                *known = starts;
+                (*known, self.started_us) = (starts, self.cluster.now_us);
                 self.invariants.started(id);
             }
         }
@@ -234,7 +237,8 @@ impl Site {
 
     /// Checks that no read waits for a slow disk while nothing else is wrong.
     fn check_reads(&mut self) -> Result<(), String> {
-        let calm_us = self.faults.done.last().map_or(0, |last| last.ms * 1000) + CALM_US;
+        let fault_us = self.faults.done.last().map_or(0, |last| last.ms * 1000);
+        let calm_us = fault_us.max(self.started_us) + CALM_US;
         let checked = std::mem::replace(&mut self.checked, self.history.len());
         let slow = self.history.iter().skip(checked).find(|operation| {
             let took_us = operation.return_us.map_or(0, |at| at - operation.call_us);

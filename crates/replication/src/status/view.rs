@@ -7,6 +7,8 @@ use crate::status::Reporter;
 /// One replica's state. Indices count from 1; 0 means that there is no entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct View {
+    /// The id of the replica's cluster.
+    pub cluster: u64,
     /// The replica's id.
     pub replica: u64,
     /// The replica's current term.
@@ -43,6 +45,7 @@ impl Reporter {
         let replica = &self.members.replica;
         let view = replica.view();
         View {
+            cluster: self.members.identity().cluster(),
             replica: view.id(),
             term: view.term(),
             leads: view.is_elected(),

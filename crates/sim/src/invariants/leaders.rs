@@ -8,16 +8,18 @@
 //!
 //! Source: Raft paper, figure 3; openraft `docs::data::leader_id`, "adv".
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use replication::View;
 
 use crate::network::HostId;
 
-/// Every leader so far, and the round of checks in which it was first seen leading.
+/// Every leader so far, the round of checks in which it was first seen leading, and its cluster.
 #[derive(Default)]
 pub(crate) struct Leaders {
-    seen: BTreeMap<(u64, u64), u64>,
+    seen: BTreeMap<(u64, u64), (u64, u64)>,
+    /// The clusters that have committed an entry. Nodes may give any other up, and begin anew.
+    formed: BTreeSet<u64>,
     /// When each replica was first seen in a term.
     entered: BTreeMap<(u64, u64), u64>,
     look: u64,
@@ -32,18 +34,20 @@ impl Leaders {
     pub(crate) fn check(&mut self, host: HostId, view: &View) -> Result<(), String> {
         let id = (view.term, view.replica);
         let entered = *self.entered.entry(id).or_insert(self.look);
+        self.formed.extend((view.committed != 0).then_some(view.cluster));
         if !view.leads || self.seen.contains_key(&id) {
             return Ok(());
         }
         let mut greater = self.seen.range(id..);
-        let before = greater.find(|(_, look)| **look < entered);
+        let counts = |cluster: &u64| *cluster == view.cluster || self.formed.contains(cluster);
+        let before = greater.find(|(_, (look, cluster))| *look < entered && counts(cluster));
         if let Some(((term, replica), _)) = before {
             let name = host + 1;
             return Err(format!(
                 "n{name} comes to lead as {id:?} after ({term}, {replica}) has led"
             ));
         }
-        self.seen.insert(id, self.look);
+        self.seen.insert(id, (self.look, view.cluster));
         Ok(())
     }
 }
