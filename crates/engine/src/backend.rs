@@ -79,8 +79,8 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// False while the endpoint has been cut off from its cluster for some seconds.
     fn accepting(&self) -> bool;
 
-    /// Brings [`Backend::engine_stats`] and [`Backend::memory_limit_max`] up to date, if they come
-    /// from another process. Ready in bounded time, also during an outage.
+    /// Brings [`Backend::engine_stats`] and [`Backend::memory_limit_max`] up to date. Ready in
+    /// bounded time, also during an outage.
     fn refresh_stats(&self) -> impl Future<Output = ()> + Send {
         std::future::ready(())
     }

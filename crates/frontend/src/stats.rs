@@ -16,10 +16,12 @@ use crate::clock::wall_clock;
 use crate::registry::ConnectionInfo;
 use crate::state::{Figures, ServerState};
 
-/// Whether the reply has figures of the backend.
-pub(crate) fn shows_cluster(topic: StatsTopic<'_>) -> bool {
+/// Whether the reply has figures of the whole cluster. On a node, `stats cluster` describes that
+/// node, however far it lags behind.
+pub(crate) fn shows_cluster<B: Backend>(topic: StatsTopic<'_>) -> bool {
     use StatsTopic::{General, Items, Other, Settings, Slabs};
-    matches!(topic, General | Settings | Items | Slabs | Other(b"cluster"))
+    matches!(topic, General | Settings | Items | Slabs)
+        || B::IS_AGENT && matches!(topic, Other(b"cluster"))
 }
 
 /// Appends the whole answer to one `stats` request that is no dump.

@@ -105,6 +105,19 @@ fn an_agent_sees_the_evictions_of_a_full_cache() -> Result<()> {
 
 #[test]
 #[ignore = "run by tests/run"]
+fn statistics_count_each_acknowledged_write_on_every_node() -> Result<()> {
+    let _alone = alone();
+    let cluster = Cluster::start(3)?;
+    for count in 1..=9 {
+        cluster.client(count % 3)?.set(&format!("key-{count}"), 0, 0, b"here")?;
+        let items = cluster.client(count / 3 % 3)?.stats()?.remove("curr_items");
+        ensure!(items == Some(count.to_string()), "{items:?} items after {count} sets");
+    }
+    cluster.finish()
+}
+
+#[test]
+#[ignore = "run by tests/run"]
 fn errors_and_statistics_name_the_outage() -> Result<()> {
     let _alone = alone();
     let cluster = Cluster::start(3)?;

@@ -48,7 +48,7 @@ impl<B: Backend> Session<B> {
                 return Err(Need::Memory(DUMP_ROOM_LEN));
             }
             Admin::Stats { topic } => {
-                if stats::shows_cluster(topic) {
+                if stats::shows_cluster::<B>(topic) {
                     self.with_fresh_stats()?;
                 }
                 let (backend, shared) = (&*self.backend, &self.context.shared);
@@ -61,9 +61,10 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    /// Makes the request at the front wait until an agent has asked its clusters for their figures.
+    /// Makes the request at the front wait until the figures cover all acknowledged writes.
     pub(super) fn with_fresh_stats(&mut self) -> Result<(), Need> {
-        let is_fresh = !B::IS_AGENT || matches!(self.passed.take(), Some(WaitResult::Stats));
+        let is_fresh = matches!(self.passed.take(), Some(WaitResult::Stats))
+            || self.backend.read_now().is_some();
         if is_fresh { Ok(()) } else { Err(Need::Stats) }
     }
 

@@ -25,6 +25,7 @@ use engine::{
 };
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, TryFutureExt, stream};
+use tokio::time::timeout;
 use transport::env::lanes::Lane;
 use transport::peer::member::peers_of;
 
@@ -236,6 +237,13 @@ impl Backend for Client {
 
     fn accepting(&self) -> bool {
         !self.parts.writer.contact.is_isolated(&self.parts.writer.timing)
+    }
+
+    async fn refresh_stats(&self) {
+        if self.parts.outage().is_none() {
+            // Monitoring needs a reply most of all when the barrier fails.
+            let _ = timeout(self.parts.writer.timing.call(), self.parts.barrier.pass()).await;
+        }
     }
 
     fn engine_stats(&self) -> EngineStats {
