@@ -30,7 +30,9 @@ use crate::resize::keeper::MapKeeper;
 use crate::resize::request::{Resize, ResizePlan};
 use crate::status::collect::no_status;
 use crate::status::view::View;
-use crate::status::{AgentStatus, ClientFigures, ClusterStatus, RefusedCommands, Reporter};
+use crate::status::{
+    AgentStatus, ClientFigures, Clients, ClusterStatus, RefusedCommands, Reporter,
+};
 
 mod client;
 mod config;
@@ -120,12 +122,14 @@ impl Node {
         agents.unwrap_or_default()
     }
 
-    /// Sets the callback that counts this node's clients. Only the first call has an effect.
+    /// Sets the callbacks that count this node's clients. Only the first call has an effect.
     pub fn count_clients_by(
         &self,
-        count: impl Fn() -> (ClientFigures, RefusedCommands) + Send + Sync + 'static,
+        figures: impl Fn() -> ClientFigures + Send + Sync + 'static,
+        refused: impl Fn() -> RefusedCommands + Send + Sync + 'static,
     ) {
-        let _ = self.reporter().clients.set(Box::new(count));
+        let clients = Clients { figures: Box::new(figures), refused: Box::new(refused) };
+        let _ = self.reporter().clients.set(clients);
     }
 
     /// This replica's view of the cluster.

@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 pub use agents::SilentAgent;
 pub use client::agent::report::{AgentStatus, Rates, RefusedCommands, TlsStatus};
 pub use keys::{HolderStatus, KeysStatus, MoveStatus, percent};
-pub(crate) use own::Reporter;
+pub(crate) use own::{Clients, Reporter};
 pub use reserves::{ReserveStatus, prefix_text};
 pub use verdict::Severity;
 

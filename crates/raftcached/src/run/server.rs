@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use replication::status::{ClientFigures, RefusedCommands};
+use replication::status::ClientFigures;
 use replication::tls::PeerTls;
 use replication::world::{Listener, World};
 use replication::{
@@ -121,8 +121,11 @@ async fn serve(
     admin: AdminPort,
 ) -> anyhow::Result<u8> {
     let mut life = Life::begin(config, node.clone(), &clients, admin)?;
-    let counted = life.server.clone();
-    node.count_clients_by(move || client_figures(&counted));
+    let (counted, refusing) = (life.server.clone(), life.server.clone());
+    node.count_clients_by(
+        move || client_figures(&counted),
+        move || refusing.refused_commands().into(),
+    );
     if let Some(Ending::Request(Request::BeginFrom(path))) =
         serve_until_stopped(config, node, &mut life, clients).await?
     {
@@ -134,15 +137,14 @@ async fn serve(
 }
 
 /// Figures of this node's clients, for `raftcached top`.
-fn client_figures(server: &frontend::Server) -> (ClientFigures, RefusedCommands) {
+fn client_figures(server: &frontend::Server) -> ClientFigures {
     let figures = server.figures();
-    let clients = ClientFigures {
+    ClientFigures {
         connections: figures.connections_open as u64,
         gets: figures.totals.cmd_get,
         hits: figures.totals.get_hits,
         sets: figures.totals.cmd_set,
-    };
-    (clients, server.refused_commands().into())
+    }
 }
 
 /// Waits until the node has joined, serves clients until the node is told to end, and drains them.

@@ -283,6 +283,8 @@ mod tests {
         );
         tokio::time::advance(CURRENT_FOR).await;
         assert_eq!(exposed(), []);
+        agents.note(HOST, 4, r#"{"name":"b","misses":["h1"]}"#);
+        assert_eq!(exposed().into_iter().map(|it| it.reaches).collect::<Vec<_>>(), [[2, 3]]);
     }
 
     #[test]

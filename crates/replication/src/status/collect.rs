@@ -120,7 +120,7 @@ impl Reporter {
 
     /// Figures that this node knows by itself.
     pub(crate) fn cluster_stats(&self, each: &mut dyn FnMut(&str, &dyn std::fmt::Display)) {
-        let (own, identity) = (self.own_for_members(), self.members.identity());
+        let (own, identity) = (self.own(), self.members.identity());
         let lease = &self.members.replica.leading.lease;
         each("cluster_id", &identity.cluster());
         each("node_name", &identity.me().name);
@@ -132,9 +132,9 @@ impl Reporter {
         each("applied_index", &own.applied);
         each("lease_valid", &u8::from(lease.is_valid()));
         each("read_policy", &if lease.is_used { "lease" } else { "quorum" });
-        let digest = own.digests.last().copied().unwrap_or_default();
-        each("digest", &format_args!("{:016x}", digest.digest));
-        each("digest_at", &digest.index);
+        let (index, digest) = self.members.replica.applied.digests().pop().unwrap_or_default();
+        each("digest", &format_args!("{digest:016x}"));
+        each("digest_at", &index);
         if let Some(share) = self.members.replica.reader.share() {
             each("key_share_ppm", &share.map.share_ppm(share.id));
         }

@@ -47,8 +47,13 @@ pub(crate) struct Reporter {
     /// As of the last roll call, because the check takes system calls.
     pub(crate) lacks_descriptors: AtomicBool,
     started_at: Instant,
-    /// A callback that counts the clients of this node, because this crate does not know them.
-    pub(crate) clients: OnceLock<Box<dyn Fn() -> (ClientFigures, RefusedCommands) + Send + Sync>>,
+    pub(crate) clients: OnceLock<Clients>,
+}
+
+/// Callbacks that describe the clients of this node, because this crate does not know them.
+pub(crate) struct Clients {
+    pub(crate) figures: Box<dyn Fn() -> ClientFigures + Send + Sync>,
+    pub(crate) refused: Box<dyn Fn() -> RefusedCommands + Send + Sync>,
 }
 
 impl Reporter {
@@ -117,7 +122,7 @@ impl Reporter {
         let exposed_agents = self.agents.exposed(&members);
         let digests = self.members.replica.applied.digests().into_iter();
         let digests = digests.map(|(index, digest)| pb::DigestAt { index, digest }).collect();
-        let refused = self.clients.get().and_then(|count| json_unless_empty(count().1));
+        let refused = self.clients.get().and_then(|it| json_unless_empty((it.refused)()));
         let refused_commands = refused.unwrap_or_default();
         pb::StatusReply { exposed_agents, digests, refused_commands, ..self.own() }
     }
@@ -131,7 +136,7 @@ impl Reporter {
         let Reach { reached, unreached } = self.reach();
         let (stuck, snapshots) =
             (self.members.replica.disk_stuck(), &self.members.replica.snapshots);
-        let clients = self.clients.get().map(|count| count().0);
+        let clients = self.clients.get().map(|it| (it.figures)());
         pb::StatusReply {
             id: identity.id,
             member: Some((&identity.member()).into()),
