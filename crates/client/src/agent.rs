@@ -188,7 +188,7 @@ impl Agent {
     /// As [`engine::Backend::refresh_stats`].
     pub async fn refresh_stats(&self) {
         let routes = self.writes.router().routes();
-        join_all(routes.links.iter().map(|link| link.fresh_view())).await;
+        join_all(routes.links.iter().map(|link| link.refresh_view())).await;
     }
 
     /// The sums of the figures that the clusters reported last.

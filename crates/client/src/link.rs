@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use transport::env::random;
 use transport::env::world::{Net, Wire};
@@ -129,13 +129,13 @@ impl Link {
         Ok(())
     }
 
-    /// The figures of the leader at this moment, or else the last known ones.
-    pub(crate) async fn fresh_view(&self) -> ClusterView {
+    /// Waits for the figures of the leader at this moment. Of an outage, it waits out only the start.
+    pub(crate) async fn refresh_view(&self) {
         let (asked_at, mut heard) = (Instant::now(), self.heard.clone());
         self.doubt();
         let fresh = heard.wait_for(|view| Some(asked_at) <= view.counted_at);
-        let _ = timeout(2 * self.channels.timing.call(), fresh).await;
-        self.heard.borrow().clone()
+        let since = self.health.borrow().outage().map_or(asked_at, |(_, since)| since);
+        let _ = timeout_at(since + 2 * self.channels.timing.call(), fresh).await;
     }
 
     /// The cluster as its leader sees it, or another node if that does not reply.

@@ -284,6 +284,10 @@ impl Backend for OneNode {
         self.0.accepting.load(Ordering::Acquire)
     }
 
+    async fn refresh_stats(&self) {
+        self.0.barrier_count.fetch_add(1, Ordering::AcqRel);
+    }
+
     fn engine_stats(&self) -> EngineStats {
         self.0.reader.stats()
     }

@@ -61,9 +61,10 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    /// Makes the request at the front wait until the figures cover all acknowledged writes.
-    pub(super) fn with_fresh_stats(&mut self) -> Result<(), Need> {
-        let is_fresh = matches!(self.passed.take(), Some(WaitResult::Stats))
+    /// Makes the request at the front wait until the figures cover all acknowledged writes. Like a
+    /// barrier, one wait serves all requests that had arrived before it.
+    pub(super) fn with_fresh_stats(&self) -> Result<(), Need> {
+        let is_fresh = matches!(self.passed, Some(WaitResult::Stats)) && self.covers != 0
             || self.backend.read_now().is_some();
         if is_fresh { Ok(()) } else { Err(Need::Stats) }
     }

@@ -48,6 +48,19 @@ async fn a_barrier_does_not_outlive_a_write() {
 }
 
 #[tokio::test]
+async fn statistics_share_a_barrier_until_a_write_or_new_input() {
+    let fixture = Fixture::new();
+    fixture.node.set_lease(false);
+    let mut client = fixture.connect(1024);
+    client.write_all(b"stats items\r\nstats items\r\ndelete a\r\nstats items\r\n").await.unwrap();
+    expect(&mut client, "END\r\nEND\r\nNOT_FOUND\r\nEND\r\n").await;
+    assert_eq!(fixture.node.barrier_count(), 2);
+    client.write_all(b"stats items\r\n").await.unwrap();
+    expect(&mut client, "END\r\n").await;
+    assert_eq!(fixture.node.barrier_count(), 3);
+}
+
+#[tokio::test]
 async fn a_dump_that_fails_ends_with_an_error() {
     let fixture = Fixture::new();
     fixture.talk(1, b"set k 0 0 1\r\n1\r\n").await;
