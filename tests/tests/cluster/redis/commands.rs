@@ -23,13 +23,23 @@ pub(super) fn draw(rng: &mut Rng, now_s: u64) -> Vec<Words> {
     let words = fill(template, &key, rng, now_s);
     // A documented difference: `GETEX` changes the TTL of a hash before it fails.
     let touches = template.starts_with("GETEX key ");
-    touches.then(|| fill("SET key value", &key, rng, now_s)).into_iter().chain([words]).collect()
+    let before = touches.then_some("SET key value").or_else(|| reset_before(template));
+    before.map(|before| fill(before, &key, rng, now_s)).into_iter().chain([words]).collect()
+}
+
+/// A documented difference: a date is stored as a TTL, so two equal dates may compare either way.
+/// Before a comparison, the key's TTL, if it has one, therefore returns to whole steps.
+fn reset_before(template: &str) -> Option<&'static str> {
+    template.contains("between").then_some("PEXPIRE key ms XX")
 }
 
 fn transaction(rng: &mut Rng, now_s: u64) -> Vec<Words> {
     let key = key(rng);
     let mut templates = vec!["MULTI"];
-    templates.extend((0..rng.below(6)).map(|_| rng.pick(&ON_ONE_KEY)));
+    for _ in 0..rng.below(6) {
+        let template = rng.pick(&ON_ONE_KEY);
+        templates.extend(reset_before(template).into_iter().chain([template]));
+    }
     // The TTLs inside the reply could not be rounded.
     templates.retain(|template| !template.ends_with("TTL key"));
     templates.extend((rng.below(10) == 0).then(|| rng.pick(&["GET", "MULTI", "HGET key"])));
@@ -49,9 +59,8 @@ fn fill(template: &str, one_key: &[u8], rng: &mut Rng, now_s: u64) -> Words {
             "other" => words.push(key(rng)),
             "field" => words.push(rng.pick(&["a", "b", "", "c\r\n"]).into()),
             "by" => words.push(rng.pick(&["1", "-7", "40", "9223372036854775807"]).into()),
-            // Beyond all other deadlines, or before them, so that a comparison is never close.
-            "latest" => words.push(number(now_s + 60 * STEP_S)),
-            "earliest" => words.push(number(now_s + STEP_S / 4)),
+            // Between two steps, so that a comparison is never close.
+            "between" => words.push(number(now_s + seconds + STEP_S / 4)),
             "keys" => {
                 let count = if rng.below(50) == 0 { 3000 } else { 1 + rng.below(5) };
                 words.extend((0..count).map(|_| key(rng)));
@@ -132,8 +141,8 @@ const ON_ONE_KEY: [&str; 62] = [
     "SET key value NX GET EXAT date",
     "EXPIRE key s NX",
     "PEXPIRE key ms XX",
-    "EXPIREAT key latest GT",
-    "EXPIREAT key earliest LT XX",
+    "EXPIREAT key between GT",
+    "EXPIREAT key between LT XX",
     "EXPIRE key past LT",
     "EXPIRE key past GT",
     "TTL key",
