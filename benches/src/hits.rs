@@ -1,7 +1,7 @@
 //! Part `hits`: the hit ratio and the logouts of a full cache, beside memcached with the same `-m`.
 //!
 //! Each trace runs on a new memcached, on the engine with and without a reserve, and on the frozen
-//! policy of the last release. Every tenth trace also runs on three nodes and an agent, where reads
+//! policy of version 0.2.0. Every tenth trace also runs on three nodes and an agent, where reads
 //! reach the log with a real delay.
 
 mod in_process;

@@ -150,7 +150,7 @@ class Upgrade:
         self.packages[self.new] = package(ROOT, self.new, "new")
 
     def is_from_0_1(self) -> bool:
-        """The version of an old build is made up, so its package tells the releases apart."""
+        """Only the packages of later versions have a unit for the agent."""
         return not (self.source / "dist/debian/raftcached-agent.service").exists()
 
     def start_the_old_release(self) -> None:
@@ -267,8 +267,11 @@ class Upgrade:
     def finish_the_upgrade(self) -> None:
         (finish,) = commands("Finish or roll back", PAGE)
         n2 = self.machines["n2"]
-        n2.until("raftcached status", "finish-upgrade")
-        n2.type_in_time(finish)
+        if os.environ["HAS_OLDER_STATE"] == "true":
+            n2.until("raftcached status", "finish-upgrade")
+            n2.type_in_time(finish)
+        else:
+            n2.type_in_time(f"{finish} 2>&1 | grep 'there is no upgrade to finish'")
         n2.until("raftcached status > said && ! grep finish-upgrade said")
         self.check_clients()
 

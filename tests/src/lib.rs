@@ -51,7 +51,9 @@ pub use oracle::testing::Rng;
 pub use partitions::{Narrow, Partitions, Rule};
 pub use poll::{pause, wait_for};
 pub use ports::{free_addresses, free_port};
-pub use previous::{last_release, newer_binary, previous_binary, releases};
+pub use previous::{
+    has_older_state, is_before, last_release, newer_binary, previous_binary, releases,
+};
 pub use process::{Process, Resources};
 pub use roamer::Partings;
 pub use router::Router;

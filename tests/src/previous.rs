@@ -25,6 +25,16 @@ pub fn releases() -> Vec<&'static str> {
         .collect()
 }
 
+/// Whether the release at `commit` is older than the one with this name in `versions.txt`.
+pub fn is_before(commit: &str, name: &str) -> bool {
+    versions().skip_while(|version| version.1 != name).skip(1).any(|older| older.0 == commit)
+}
+
+/// Whether an upgrade from the release at `commit` ends with `member finish-upgrade`.
+pub fn has_older_state(commit: &str) -> bool {
+    is_before(commit, "0.3")
+}
+
 /// The commits and names of `versions.txt`.
 fn versions() -> impl Iterator<Item = (&'static str, &'static str)> {
     let lines = include_str!("../versions.txt").lines().filter(|line| !line.starts_with('#'));
@@ -115,7 +125,8 @@ fn export(commit: &str, name: &str, source: &Path) -> Result<()> {
     let text = fs::read_to_string(&manifest)?;
     let version = text.lines().find(|line| line.starts_with("version = \""));
     let version = version.context("no version of the workspace")?;
-    let text = text.replacen(version, &format!("version = \"0.0.1-{name}\""), 1);
+    // The numbers stay, because an agent learns from them which sockets its successor takes.
+    let text = text.replacen(version, &format!("{}-{name}\"", version.trim_end_matches('"')), 1);
     let (rest, _) = split_profiles(&text);
     let (_, profiles) = split_profiles(&fs::read_to_string(workspace().join("Cargo.toml"))?);
     fs::write(&manifest, rest + &profiles)?;

@@ -8,8 +8,8 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
     Agent, BinaryClient, Certificates, Cluster, ClusterOptions, Fleet, RespClient, RespValue, Rng,
-    Said, alone, count, free_port, http, lacks_root, last_release, previous_binary, quick,
-    releases, seed, skip,
+    Said, alone, count, free_port, http, is_before, lacks_root, last_release, previous_binary,
+    quick, releases, seed, skip,
 };
 
 /// Method: arbitrary items are stored through the binary and the Redis protocol. Their backup is
@@ -93,10 +93,11 @@ fn releases_and_this_build_read_each_others_backups() -> Result<()> {
         let item = old.client(0)?.get("old")?.context(release)?;
         ensure!((item.flags, &item.value[..]) == (7, b"cart=1"), "{release}: {item:?}");
 
-        // An old node accepts no date after 2038, so the item arrives with the last one.
+        // A node before 0.3 accepts no date after 2038, so the item arrives with the last one.
         ensure!(ask(&new, "xs far 0 T4000000000\r\n")? == "HD", "not stored");
         run(&new, &format!("backup {dir}/far --from {}", client(&new)))?;
-        run(&new, &format!("restore {dir}/far --to {}", client(&old)))?.check(0, "January 2038")?;
+        let said = run(&new, &format!("restore {dir}/far --to {}", client(&old)))?.text;
+        ensure!(said.contains("January 2038") == is_before(release, "0.3"), "{release}: {said}");
         ensure!(old.client(0)?.get("far")?.is_some(), "{release} has dropped the item");
         old.finish()?;
         new.finish()?;

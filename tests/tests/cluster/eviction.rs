@@ -186,7 +186,7 @@ fn upgrade_full_cache(release: &str) -> Result<()> {
             cluster.wait_exit(step, SOON)?;
             cluster.restart_as(step, &binary()?)?;
         } else {
-            finish_upgrade(&cluster)?;
+            finish_upgrade(&cluster, release)?;
         }
         let after = counters()?;
         ensure!(0 < before.0 && before == after, "step {step}: {before:?}, then {after:?}");

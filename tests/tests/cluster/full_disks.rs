@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
     Agent, ClientError, Cluster, ClusterOptions, Durability, FileSystem, LoopDisk, Rng, TextClient,
-    alone, data_files, lacks_root, previous_binary, releases, wait_for,
+    alone, data_files, is_before, lacks_root, previous_binary, releases, wait_for,
 };
 use nix::sys::signal::Signal;
 
@@ -24,7 +24,9 @@ fn agents_are_refused_and_go_on_reading() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let (disks, cluster) = start(dir.path(), 3)?;
     let mut agents = vec![Agent::start(&cluster.peers(3), dir.path(), PATIENT)?];
+    let mut refusals = vec![NO_SPACE];
     for release in releases() {
+        refusals.push(if is_before(release, "0.2") { "SERVER_ERROR" } else { NO_SPACE });
         let binary = previous_binary(release)?.context("the release is not in this checkout")?;
         agents.push(Agent::start_as(&binary, &cluster.peers(3), dir.path(), PATIENT)?);
     }
@@ -47,11 +49,9 @@ fn agents_are_refused_and_go_on_reading() -> Result<()> {
         ensure!(said.contains("the disks of a majority are full"), "{said}");
         Ok(())
     })?;
-    for (number, client) in clients.iter_mut().enumerate() {
+    for (number, (client, want)) in clients.iter_mut().zip(refusals).enumerate() {
         for _ in 0..150 {
             let reply = client.set("count", 0, 0, &value);
-            // Only this build and the last release name the cause.
-            let want = if number < 2 { NO_SPACE } else { "SERVER_ERROR" };
             let is_refused = matches!(&reply, Err(ClientError::Refused(why)) if why.contains(want));
             ensure!(is_refused, "agent {number}: {reply:?}");
             let read = client.get("count")?.context("a false miss")?.value;

@@ -92,6 +92,7 @@ fn upgrade_from(commit: &str) -> Result<()> {
         .arg("upgrade")
         .env("OLD_COMMIT", commit)
         .env("OLD_BIN", old)
+        .env("HAS_OLDER_STATE", cluster_tests::has_older_state(commit).to_string())
         .env("RAFTCACHED_BIN", binary()?)
         .stderr(Stdio::inherit())
         .output()?;

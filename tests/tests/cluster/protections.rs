@@ -14,8 +14,13 @@ use cluster_tests::{
 #[test]
 #[ignore = "run by tests/run"]
 fn no_endpoint_flushes_a_cluster_that_forbids_it() -> Result<()> {
+    flush_cluster(last_release(), REFUSED)
+}
+
+/// An agent of `release` must reply to a flush with `old_refusal`.
+pub(crate) fn flush_cluster(release: &str, old_refusal: &str) -> Result<()> {
     let _alone = alone();
-    let Some(old) = previous_binary(last_release())? else { return Ok(()) };
+    let Some(old) = previous_binary(release)? else { return Ok(()) };
     let fleet = Fleet::new(3)?;
     for node in fleet.all() {
         fleet.start(node, &format!("{} -F", fleet.join(3)))?;
@@ -31,7 +36,7 @@ fn no_endpoint_flushes_a_cluster_that_forbids_it() -> Result<()> {
         for (port, refusal) in [
             (fleet.client_port(0), REFUSED),
             (agent.port(), REFUSED),
-            (released.port(), "NOT_FOUND"),
+            (released.port(), old_refusal),
         ] {
             let requests = b"set a 0 0 1\r\n1\r\nflush_all\r\nflush_all 1\r\nincr a 1\r\n";
             let replies = lines(port, requests, 4)?;
@@ -71,8 +76,13 @@ fn a_node_without_the_option_still_flushes() -> Result<()> {
 #[test]
 #[ignore = "run by tests/run"]
 fn no_agent_flushes_shards_that_forbid_it() -> Result<()> {
+    flush_shards(last_release(), REFUSED)
+}
+
+/// The reply of an agent of `release` to a flush must begin with `old_refusal`.
+pub(crate) fn flush_shards(release: &str, old_refusal: &str) -> Result<()> {
     let _alone = alone();
-    let Some(old) = previous_binary(last_release())? else { return Ok(()) };
+    let Some(old) = previous_binary(release)? else { return Ok(()) };
     let fleet = Fleet::new(2)?;
     for node in fleet.all() {
         fleet.start(node, &format!("-F --join {}", fleet.peer(node)))?;
@@ -101,7 +111,7 @@ fn no_agent_flushes_shards_that_forbid_it() -> Result<()> {
     let mut reader = TextClient::connect(released.port())?;
     keys().try_for_each(|key| reader.get(&key).map(drop))?;
     let replies = lines(released.port(), b"flush_all\r\n", 1)?;
-    ensure!(replies.iter().all(|it| it.starts_with("SERVER_ERROR")), "{replies:?}");
+    ensure!(replies.iter().all(|it| it.starts_with(old_refusal)), "{replies:?}");
     for key in keys() {
         ensure!(client.get(&key)?.is_some(), "{key} is lost");
     }

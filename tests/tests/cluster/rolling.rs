@@ -1,7 +1,6 @@
 //! Nodes are ended and started again one after the other, as for an upgrade: clients that connect
 //! elsewhere when their connection is closed see no error.
 
-use std::cell::RefCell;
 use std::iter;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
@@ -10,9 +9,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use cluster_tests::{
-    Agent, Cluster, ClusterOptions, Durability, Figures, Item, RespClient, TextClient, Undisturbed,
-    Writers, alone, binary, count, free_port, http, last_release, previous_binary, releases,
-    wait_for,
+    Agent, Cluster, ClusterOptions, Durability, Figures, Item, TextClient, Undisturbed, Writers,
+    alone, binary, count, has_older_state, http, is_before, previous_binary, releases,
 };
 use nix::sys::signal::Signal;
 
@@ -43,7 +41,7 @@ fn a_rolling_upgrade_and_downgrade_goes_unnoticed() -> Result<()> {
         };
         println!("upgrade from {commit} and back");
         let both_ways = [binary()?, old.clone()];
-        let forgiven = (commit != last_release()).then_some(&old);
+        let forgiven = is_before(commit, "0.2").then_some(&old);
         for data in [Some(Durability::Fsync), None] {
             roll(data, &old, &both_ways, forgiven)
                 .with_context(|| format!("{commit}, {data:?}"))?;
@@ -64,45 +62,6 @@ fn agents_and_nodes_of_different_releases_work_together() -> Result<()> {
         count_through_a_kill(&binary()?, &old).with_context(|| format!("nodes of {commit}"))?;
     }
     Ok(())
-}
-
-/// Method: a new agent has nodes of the last release, and an agent of that release stays to the end.
-#[test]
-#[ignore = "run by tests/run"]
-fn new_redis_commands_wait_for_the_end_of_the_upgrade() -> Result<()> {
-    let _alone = alone();
-    let Some(old) = previous_binary(last_release())? else { return Ok(()) };
-    let options = ClusterOptions { binary: Some(old.clone()), ..ClusterOptions::default() };
-    let (cluster, port) = (Cluster::start_with(options)?, free_port()?);
-    let (peers, dir) = (cluster.peers(3), cluster.dir());
-    let _agent = Agent::start(&peers, dir, &format!("--redis-listen 127.0.0.1:{port}"))?;
-    let old_agent = Agent::start_as(&old, &peers, dir, "")?;
-    let client = RefCell::new(RespClient::connect(port)?);
-    let expect = |line: &str, want: &str| {
-        let reply = format!("{:?}", client.borrow_mut().ask(line));
-        ensure!(reply.contains(want), "{line}: {reply}");
-        Ok(())
-    };
-    let (ok, too_new) = ("Ok(", "the upgrade is not finished");
-    let steps = [
-        ("HSET h f v", too_new),
-        ("SET k v", ok),
-        ("FLUSHDB", ok),
-        ("EXISTS k", "Integer(0)"),
-        ("SELECT 1", ok),
-        ("SET k v", ok),
-        ("FLUSHDB", too_new),
-        ("SELECT 0", ok),
-        ("FLUSHDB", too_new),
-    ];
-    steps.into_iter().try_for_each(|(line, want)| expect(line, want))?;
-    (0..3).try_for_each(|node| replace(&cluster, node, &binary()?))?;
-    expect("INCR n", too_new)?;
-    let finish = || cluster.member(0, "finish-upgrade")?.check(0, "is finished");
-    wait_for("the end of the upgrade", Duration::from_secs(30), finish)?;
-    wait_for("a hash", Duration::from_secs(2), || expect("HSET h f v", "Integer(1)"))?;
-    ensure!(TextClient::connect(old_agent.port())?.get("h")?.is_some(), "the old agent misses it");
-    cluster.finish()
 }
 
 fn count_through_a_kill(agent: &Path, nodes: &Path) -> Result<()> {
@@ -214,10 +173,14 @@ pub(crate) fn replace(cluster: &Cluster, node: usize, binary: &Path) -> Result<(
     cluster.wait_ready(node, SOON)
 }
 
-/// Finishes an upgrade from a release, all of which have an older state version.
-pub(crate) fn finish_upgrade(cluster: &Cluster) -> Result<()> {
+/// Finishes an upgrade from `release`. With the same state version, nothing may be left to finish.
+pub(crate) fn finish_upgrade(cluster: &Cluster, release: &str) -> Result<()> {
     let reply = http::post(cluster.admin_port(0), "/v1/members/finish-upgrade")?;
-    ensure!(reply.code == 200, "{reply:?}");
+    if has_older_state(release) {
+        ensure!(reply.code == 200, "{reply:?}");
+    } else {
+        ensure!(reply.body.contains("there is no upgrade to finish"), "{reply:?}");
+    }
     Ok(())
 }
 

@@ -140,7 +140,7 @@ pub(crate) fn upgrade_two_clusters(release: &str, sharing: Sharing) -> Result<()
         cluster.wait_exit(0, SOON)?;
         cluster.restart_as(0, &binary()?)?;
         cluster.wait_ready(0, SOON)?;
-        finish_upgrade(cluster)?;
+        finish_upgrade(cluster, release)?;
     }
     for port in [first.client_port(0), second.client_port(0), agent.port(), old_agent.port()] {
         ensure!(found(port)? == 40, "a false miss");

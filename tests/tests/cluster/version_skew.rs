@@ -1,15 +1,17 @@
 //! Nodes and agents that are too old for a command never receive it.
 
+use std::cell::RefCell;
 use std::fs;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use cluster_tests::{
-    Agent, Cluster, ClusterOptions, Durability, Fleet, TextClient, alone, binary, http,
-    newer_binary, previous_binary, wait_for,
+    Agent, Cluster, ClusterOptions, Durability, Fleet, RespClient, TextClient, alone, binary,
+    free_port, http, newer_binary, previous_binary, wait_for,
 };
 use nix::sys::signal::Signal;
 
+use crate::protections::{flush_cluster, flush_shards};
 use crate::rolling::replace;
 use crate::several_clusters::{Sharing, upgrade_two_clusters};
 
@@ -178,7 +180,60 @@ fn a_new_cluster_takes_every_command() -> Result<()> {
     cluster.finish()
 }
 
+/// Method: a new agent has nodes of version 0.2, and an agent of that release stays to the end.
+#[test]
+#[ignore = "run by tests/run"]
+fn new_redis_commands_wait_for_the_end_of_the_upgrade() -> Result<()> {
+    let _alone = alone();
+    let Some(old) = previous_binary(THIRD_RELEASE)? else { return Ok(()) };
+    let options = ClusterOptions { binary: Some(old.clone()), ..ClusterOptions::default() };
+    let (cluster, port) = (Cluster::start_with(options)?, free_port()?);
+    let (peers, dir) = (cluster.peers(3), cluster.dir());
+    let _agent = Agent::start(&peers, dir, &format!("--redis-listen 127.0.0.1:{port}"))?;
+    let old_agent = Agent::start_as(&old, &peers, dir, "")?;
+    let client = RefCell::new(RespClient::connect(port)?);
+    let expect = |line: &str, want: &str| {
+        let reply = format!("{:?}", client.borrow_mut().ask(line));
+        ensure!(reply.contains(want), "{line}: {reply}");
+        Ok(())
+    };
+    let (ok, too_new) = ("Ok(", "the upgrade is not finished");
+    let steps = [
+        ("HSET h f v", too_new),
+        ("SET k v", ok),
+        ("FLUSHDB", ok),
+        ("EXISTS k", "Integer(0)"),
+        ("SELECT 1", ok),
+        ("SET k v", ok),
+        ("FLUSHDB", too_new),
+        ("SELECT 0", ok),
+        ("FLUSHDB", too_new),
+    ];
+    steps.into_iter().try_for_each(|(line, want)| expect(line, want))?;
+    (0..3).try_for_each(|node| replace(&cluster, node, &binary()?))?;
+    expect("INCR n", too_new)?;
+    let finish = || cluster.member(0, "finish-upgrade")?.check(0, "is finished");
+    wait_for("the end of the upgrade", Duration::from_secs(30), finish)?;
+    wait_for("a hash", Duration::from_secs(2), || expect("HSET h f v", "Integer(1)"))?;
+    ensure!(TextClient::connect(old_agent.port())?.get("h")?.is_some(), "the old agent misses it");
+    cluster.finish()
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn clusters_of_the_third_release_keep_their_map_through_an_upgrade() -> Result<()> {
+    upgrade_two_clusters(THIRD_RELEASE, Sharing::ByMap)
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn agents_of_the_third_release_cannot_flush() -> Result<()> {
+    flush_cluster(THIRD_RELEASE, "NOT_FOUND")?;
+    flush_shards(THIRD_RELEASE, "SERVER_ERROR")
+}
+
 /// The oldest program that a cluster can be upgraded from.
 const FIRST_RELEASE: &str = "90777c0";
 const SECOND_RELEASE: &str = "9be72d5";
+const THIRD_RELEASE: &str = "b937eab7";
 const SOON: Duration = Duration::from_secs(30);
