@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Fleet, Process, binary, wait_for};
+use cluster_tests::{Agent, Fleet, Process, binary, wait_for};
 
 #[test]
 #[ignore = "run by tests/run"]
@@ -22,6 +22,24 @@ fn leadership_moves_and_a_wrong_port_is_explained() -> Result<()> {
         let said = fleet.run(&format!("{command} --admin {}", fleet.peer(0)))?;
         said.check(1, "with its admin address, by default 127.0.0.1:31211")?;
         ensure!(!said.text.contains("Start a node"), "{}", said.text);
+    }
+    fleet.finish()
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn a_pipe_gets_all_columns_however_long_the_names_are() -> Result<()> {
+    let (fleet, name) = (Fleet::new(1)?, "n".repeat(60));
+    fleet.start(0, &format!("{} --advertise-client {name}:11211", fleet.join(1)))?;
+    fleet.wait_ready(0, SOON)?;
+    let _agent = Agent::start(&fleet.peers(1), fleet.dir(), &format!("--name a{name}"))?;
+    let run = |words| fleet.run(&format!("{words} --cluster 127.0.0.1:{}", fleet.admin_port(0)));
+    wait_for("the agent's report", SOON, || run("status")?.check(0, &format!("a{name}")))?;
+    for (command, last_columns) in
+        [("status", ["storage\n", "listens on\n"]), ("top --once", ["behind\n", "address\n"])]
+    {
+        let said = run(command)?;
+        last_columns.into_iter().try_for_each(|column| said.check(0, column))?;
     }
     fleet.finish()
 }

@@ -54,9 +54,9 @@ impl Page {
         }
     }
 
-    /// Appends a table. The last columns are left out if they do not fit, but never the first four.
+    /// Appends a table. A terminal loses the last columns that do not fit, but never the first four.
     pub(crate) fn table_below<const N: usize>(&mut self, head: [&str; N], rows: Vec<[String; N]>) {
-        let columns = self.screen.map_or(COLUMNS, |screen| screen.columns);
+        let columns = self.screen.map_or(usize::MAX, |screen| screen.columns);
         self.lines.extend(table(head, rows, columns));
     }
 

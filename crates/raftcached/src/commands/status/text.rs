@@ -273,7 +273,7 @@ There is something to do.
         status.nodes.push(dead("n3"));
         status.keys = Some(KeysStatus { clusters, ..KeysStatus::default() });
         status.silent_agents = vec![SilentAgent::default(); 7];
-        let text = text(&status, None);
+        let text = text(&status, Some(Screen { columns: 80, rows: 99 }));
         let lines: Vec<_> = text.lines().collect();
         let want = [
             "shard 00bb: down for 9 s",
