@@ -116,7 +116,7 @@ fn run_command() -> ExitCode {
         Ok(status) => ExitCode::from(status),
         Err(failure) => {
             // `systemctl status` shows no log lines of an attempt that has ended.
-            let message = secrets::hide_logins(&failure.to_string());
+            let message = secrets::shorten_given(&failure.to_string());
             service::status(&message);
             print_error(format_args!("raftcached: {message}"));
             ExitCode::from(failure.status)
@@ -144,7 +144,7 @@ fn abort_on_panic() {
 /// bad option of a node, and 2 for the operator's tools, because monitoring systems do not know 64.
 fn refused(error: &clap::Error, words: &[OsString]) -> ExitCode {
     let text = error.to_string();
-    let hidden = secrets::hide_logins(&text);
+    let hidden = secrets::shorten_given(&text);
     if error.use_stderr() && (hidden != text || !std::io::stderr().is_terminal()) {
         STDERR.print(hidden.as_bytes());
     } else {

@@ -154,6 +154,51 @@ fn no_error_quotes_a_login() -> Result<()> {
     Ok(())
 }
 
+/// Method: connection strings of several libraries are given for addresses, for other options and
+/// as stray words, on the command line, in the environment and in files.
+#[test]
+#[ignore = "run by tests/run"]
+fn no_message_shows_more_of_an_address_than_host_and_port() -> Result<()> {
+    let fleet = Fleet::new(1)?;
+    let mut leaks = Vec::new();
+    for address in [
+        "tcp://localhost:1?auth=Hunter2x",
+        "localhost:1,password=Hunter2x",
+        "localhost,ssl=true,password=Hunter2x",
+        "localhost:1;pwd=Hunter2x",
+        "localhost?auth[]=ann&auth[]=Hunter2x",
+        "redis://Hunter2x@localhost:1/0",
+        "redis://localhost:1/0?password=a@Hunter2x",
+        "localhost:1/Hunter2x",
+    ] {
+        for script in [
+            r#"$R import --from "$A""#,
+            r#"$R status --cluster="$A""#,
+            r#"$R status "$A""#,
+            r#"$R "$A""#,
+            r#"$R --check "$A""#,
+            r#"$R restore --check "$A""#,
+            r#"$R server --check "-l$A""#,
+            r#"$R server --check --name "$A""#,
+            r#"RAFTCACHED_AGENT_CLUSTER="$A" $R agent --check"#,
+            r#"RAFTCACHED_PORT="$A" $R server --check"#,
+            r#"echo "join = ['$A']" >file; $R server --check --config file"#,
+            r#"echo "join = $A" >file; $R server --check --config file"#,
+            r#"echo "threads = '$A'" >file; $R server --check --config file"#,
+            r#"echo "name = '$A'" >file; $R server --check --config file"#,
+            r#"echo "-l $A" >file; $R config convert file"#,
+        ] {
+            let said = shell(fleet.dir(), &format!("A='{address}'; {script} 2>&1 || true"))?;
+            ensure!(!said.is_empty(), "{script} accepts {address}");
+            if said.contains("Hunter2x") {
+                leaks.push(format!("{script}: {said}"));
+            }
+        }
+    }
+    ensure!(leaks.is_empty(), "{} messages show the password:\n{}", leaks.len(), leaks.concat());
+    fleet.run("import --from tcp://localhost:1?auth=Hunter2x")?.check(2, "'tcp://localhost:1?...'")
+}
+
 /// The command of a numbered step in the manual.
 fn step(number: u32) -> Result<&'static str> {
     let mut lines = include_str!("../../../docs/security.md").lines();

@@ -42,6 +42,8 @@ pub(crate) fn run(command: &ConfigCommand) -> anyhow::Result<u8> {
         }
         Err(refusals) => {
             for Refused { line, why } in refusals {
+                let words = text.split(['"', '\'']).flat_map(str::split_whitespace);
+                let why = secrets::shorten_quoted(&why, words);
                 print_error(format_args!("raftcached: {shown}: line {line}: {why}"));
             }
             Ok(2)
@@ -127,7 +129,7 @@ fn convert_line(text: &str, lines: &mut Vec<Line>) -> Result<(), String> {
             return Ok(());
         }
         Some(word) if word.starts_with('-') => {}
-        _ => return Err(format!("{:?} is not an option of memcached", secrets::up_to_colon(text))),
+        _ => return Err(format!("{:?} is not an option of memcached", secrets::shorten(text))),
     }
     let matches = parse(text)?;
     for id in matches.ids() {
@@ -156,7 +158,7 @@ fn convert_line(text: &str, lines: &mut Vec<Line>) -> Result<(), String> {
                 add(lines, &key, words.collect());
             }
             "ignored" => {
-                let words = secrets::up_to_colon(&words(&matches, id).join(" "));
+                let words = secrets::shorten(&words(&matches, id).join(" "));
                 lines.push(Line::Comment(format!(
                     "# {words}: no effect, because it is not an option"
                 )));
@@ -197,7 +199,7 @@ fn variable(line: &str) -> Result<Option<String>, String> {
 }
 
 fn shell_words(text: &str) -> Result<Vec<String>, String> {
-    let missing = || format!("{}: a quotation mark is missing", secrets::up_to_colon(text));
+    let missing = || format!("{}: a quotation mark is missing", secrets::shorten(text));
     shlex::split(text).ok_or_else(missing)
 }
 

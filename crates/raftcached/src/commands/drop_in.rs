@@ -11,7 +11,7 @@ use clap::{Arg, Args as _, Command, CommandFactory as _};
 
 use crate::commands::cli::{AgentOptions, Cli};
 use crate::config::options::Options;
-use crate::config::secrets::up_to_colon;
+use crate::config::secrets::shorten;
 use crate::config::values::{HostPort, List, boolean};
 use crate::failure::Failure;
 use crate::streams::print_line;
@@ -74,7 +74,7 @@ pub(crate) fn check_ignored(words: &[String]) -> anyhow::Result<()> {
         anyhow::ensure!(
             word.parse::<List<HostPort>>().is_err(),
             "unexpected argument '{}': separate addresses with commas and no spaces",
-            up_to_colon(word)
+            shorten(word)
         );
         anyhow::ensure!(
             word == "server" || Cli::command().find_subcommand(word).is_none(),
@@ -107,7 +107,12 @@ pub(crate) fn refuse_stray(words: &[String]) -> Result<(), Failure> {
         None if word.starts_with(DASHES) => "begin an option with ASCII hyphens".to_owned(),
         None => "remove it, or join it to its option, as in -m 2g or -M=1".to_owned(),
     };
-    let word = up_to_colon(word);
+    let word = match word.split_once('=') {
+        Some((key, value)) if option.is_some_and(|option| key.ends_with(option)) => {
+            format!("{key}={}", shorten(value))
+        }
+        _ => shorten(word),
+    };
     Err(Failure::bad_option(anyhow::anyhow!("unexpected argument '{word}': {advice}")))
 }
 

@@ -643,12 +643,15 @@ impl Options {
         let text =
             &file_mistake::correct(str::from_utf8(text).context("the file is not UTF-8 text")?);
         let explain = |error| anyhow::anyhow!(file_mistake::explain(text, &error));
+        let mut values = Vec::new();
         for (key, value) in toml::from_str::<toml::Table>(text).map_err(explain)? {
             let list = value.as_array().map_or(std::slice::from_ref(&value), Vec::as_slice);
             for value in list.iter().filter_map(toml::Value::as_str) {
                 secrets::check(&key, &key, value).map_err(anyhow::Error::msg)?;
+                values.push(value.to_owned());
             }
         }
+        secrets::note_file_values(values);
         toml::from_str(text).map_err(explain)
     }
 

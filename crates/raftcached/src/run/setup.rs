@@ -7,7 +7,7 @@ use replication::tls::{PeerTls, TlsFile};
 
 use crate::config::extended::{self, Tuning};
 use crate::config::options::Options;
-use crate::config::secrets::{SECRET_VARIABLE, up_to_colon};
+use crate::config::secrets::{SECRET_VARIABLE, shorten};
 use crate::config::{Config, PeerSecurity, secret_option};
 use crate::failure::Failure;
 
@@ -45,7 +45,7 @@ pub(crate) fn begin_log(config: &Config, name: Option<&str>) {
         tracing::warn!("{SECRET_VARIABLE} ignored: --secret-file is set too");
     }
     if !config.ignored.is_empty() {
-        let ignored: Vec<_> = config.ignored.iter().map(|word| up_to_colon(word)).collect();
+        let ignored: Vec<_> = config.ignored.iter().map(|word| shorten(word)).collect();
         let ignored = ignored.join(" ");
         tracing::warn!("ignored, because these words are not options: {ignored}");
     }

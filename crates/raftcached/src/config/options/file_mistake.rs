@@ -4,8 +4,10 @@ use std::fmt::Write as _;
 
 use clap::{Args as _, Command};
 
-use super::Options;
-use crate::config::secrets::{has_secret, names_secret_file, refusal};
+use super::{Options, value_name};
+use crate::config::secrets::{
+    has_key, names_secret_file, refusal, shorten, shorten_quoted, takes_addresses,
+};
 use crate::config::values::boolean;
 
 /// Corrects what TOML forbids although its meaning is clear: byte order marks, CR as a line end, and
@@ -34,17 +36,28 @@ pub(super) fn explain(text: &str, error: &toml::de::Error) -> String {
     let line = text.lines().nth(number - 1).unwrap_or_default().trim();
     let key = line.split(['=', ' ']).next().unwrap_or_default();
     let options = Options::augment_args(Command::new("server"));
-    let is_option = options.get_arguments().any(|arg| arg.get_long() == Some(key));
-    let why = if has_secret(line) || has_secret(error.message()) {
+    let option = options.get_arguments().find(|arg| arg.get_long() == Some(key));
+    let value = line.split_once('=').map_or(line, |(_, value)| value);
+    let parts = || value.split(['"', '\'']).map(str::trim);
+    let is_public = if option.is_some_and(|option| takes_addresses(value_name(option))) {
+        parts().all(|part| shorten(part) == part && !part.contains('/'))
+    } else {
+        shorten_quoted(line, parts()) == line
+    };
+    let why = if has_key(line) || has_key(error.message()) {
         refusal("the line")
     } else if let Some(why) = unknown_key(error.message()) {
         why
     } else if line.contains(NO_BREAK_SPACE) {
         "replace the no-break space".to_owned()
-    } else if !is_option {
+    } else if option.is_none() {
         error.message().to_owned()
     } else if names_secret_file(key) {
         format!("{key} needs the path of a file in quotes, and may be set only once")
+    } else if !is_public && missing_quotes(line).is_some() {
+        format!("the text of {key} needs quotes")
+    } else if !is_public {
+        format!("{key}: {}", shorten_quoted(error.message(), parts()))
     } else if let Some(why) = missing_quotes(line) {
         why
     } else {
@@ -57,7 +70,7 @@ pub(super) fn explain(text: &str, error: &toml::de::Error) -> String {
 fn unknown_key(message: &str) -> Option<String> {
     let mut words = message.strip_prefix("unknown field ")?.split('`').skip(1).step_by(2);
     let key = words.next()?;
-    let mut why = format!("there is no option {key}");
+    let mut why = format!("there is no option {}", shorten(key));
     let plain = |key: &str| key.replace(['-', '_'], "").to_ascii_lowercase();
     let distance = |known: &&str| strsim::damerau_levenshtein(&plain(known), &plain(key));
     let nearest = words.min_by_key(distance).filter(|known| distance(known) <= MISTYPED_MAX);
