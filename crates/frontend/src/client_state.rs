@@ -15,7 +15,7 @@ pub struct OpenConnection {
 }
 
 /// The state of a connection between two requests.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClientState {
     /// `None` until the client has given a password.
     pub login: Option<LoginId>,
@@ -27,7 +27,7 @@ pub struct ClientState {
 
 /// A digest of a user's name and password, by which the next process finds the user in its own
 /// password file.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LoginId(pub u64);
 
 impl LoginId {

@@ -26,8 +26,12 @@ pub(crate) async fn adopt(
     listeners: Vec<PlaintextListener>,
     placer: Placer,
 ) {
+    let mut refused = 0_usize;
     while let Some(OpenConnection { socket, client }) = arrivals.recv().await {
-        let Some(client) = admitted(client, &placer.shared.options.auth) else { continue };
+        let Some(client) = admitted(client, &placer.shared.options.auth) else {
+            refused += 1;
+            continue;
+        };
         let Some((local, stream)) = accepted(socket.into()) else { continue };
         let fits = |(listener, is_redis): &&PlaintextListener| {
             covers(listener.address(), &local) && *is_redis == client.resp.is_some()
@@ -35,7 +39,15 @@ pub(crate) async fn adopt(
         if let Some((listener, _)) = listeners.iter().find(fits) {
             let standstills_past = placer.shared.standstills.count();
             placer.place(stream, listener, (standstills_past, client), false).await;
+        } else {
+            refused += 1;
         }
+    }
+    if refused != 0 {
+        tracing::warn!(
+            connections = refused,
+            "connections closed, because their login or address is no longer valid"
+        );
     }
 }
 

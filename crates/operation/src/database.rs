@@ -3,7 +3,7 @@
 use crate::KEY_LEN_MAX;
 
 /// One of 16 keyspaces. Database 0 has no prefix: it has every key that no other database has.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Database(u8);
 
 impl Database {

@@ -13,6 +13,7 @@ mod backup;
 mod bad_input;
 mod catch_up;
 mod chaos;
+mod client_states;
 mod comes_back;
 mod damaged_data;
 mod deployment;

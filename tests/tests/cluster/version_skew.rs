@@ -232,6 +232,12 @@ fn agents_of_the_third_release_cannot_flush() -> Result<()> {
     flush_shards(THIRD_RELEASE, "SERVER_ERROR")
 }
 
+#[test]
+#[ignore = "run by tests/run"]
+fn a_rollback_to_the_third_release_closes_only_clients_of_other_databases() -> Result<()> {
+    crate::client_states::roll_back(THIRD_RELEASE)
+}
+
 /// The oldest program that a cluster can be upgraded from.
 const FIRST_RELEASE: &str = "90777c0";
 const SECOND_RELEASE: &str = "9be72d5";

@@ -10,7 +10,7 @@ use super::text::put_number;
 use crate::{ProtocolError, RespError};
 
 /// The version of the Redis protocol, which `HELLO` changes.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RespVersion {
     /// RESP2, in which each connection begins.
     #[default]

@@ -13,6 +13,7 @@ mod inherited;
 mod next_program;
 mod parcel;
 mod socket_mode;
+mod successor;
 
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
@@ -21,7 +22,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use frontend::{Address, Listener, LoginId, OpenConnection, Serving};
+use frontend::{Address, Listener, Serving};
 use socket2::SockRef;
 use tokio::sync::mpsc;
 
@@ -29,21 +30,14 @@ use channel::{Channel, Kind};
 pub(crate) use inherited::{Inherited, release_stored};
 use next_program::Takes;
 use socket_mode::Narrowed;
+pub(crate) use successor::Successor;
 
 /// The listening sockets of an agent, which it keeps for a successor.
 pub(crate) struct Handover {
     listeners: Arc<[OwnedFd]>,
     /// The Unix sockets, which are removed unless a successor has them.
     files: Vec<PathBuf>,
-    successors: mpsc::Receiver<Channel>,
-}
-
-/// A process, or systemd, that has got the listening sockets and waits for the connections.
-pub(crate) struct Successor {
-    channel: Channel,
-    /// `None` for a running agent. For systemd, the sockets that the next process takes, and the time
-    /// within which they have to be stored, because no process serves meanwhile.
-    store: Option<(Takes, Duration)>,
+    successors: mpsc::Receiver<(Channel, bool)>,
 }
 
 impl Handover {
@@ -93,6 +87,7 @@ impl Handover {
             (waiting.into_iter().chain(connections))
                 .filter(|connection| !narrowed.iter().any(|file| file.excludes(connection)))
                 .for_each(|connection| drop(arrived.send(connection)));
+            drop(arrived);
             if let Some(successor) = door.and_then(|door| door.wait_for_successor(&offered)) {
                 let _ = found.blocking_send(successor);
             }
@@ -106,11 +101,11 @@ impl Handover {
 
     /// Resolves when another agent has begun to accept clients in the place of this one.
     pub(crate) async fn taken_over(&mut self) -> Successor {
-        let Some(channel) = self.successors.recv().await else {
+        let Some((channel, skips_unknown)) = self.successors.recv().await else {
             return std::future::pending().await;
         };
         self.files.clear();
-        Successor { channel, store: None }
+        Successor::agent(channel, skips_unknown)
     }
 
     /// Gives the listening sockets to systemd, which keeps them during a restart and closes them
@@ -121,7 +116,7 @@ impl Handover {
         let channel = Channel::to_service_manager()?;
         self.listeners.iter().try_for_each(|socket| channel.send(Kind::Listener, socket)).ok()?;
         self.files.clear();
-        Some(Successor { channel, store: Some((takes, limit)) })
+        Some(Successor::store(channel, takes, limit, self.listeners.len()))
     }
 }
 
@@ -130,45 +125,3 @@ impl Drop for Handover {
         self.files.iter().for_each(|path| drop(std::fs::remove_file(path)));
     }
 }
-
-impl Successor {
-    /// Passes each connection on when its requests are answered, and returns when none is left.
-    pub(crate) async fn take(self, serving: Serving) {
-        let (parted, mut connections) = mpsc::unbounded_channel();
-        serving.hand_over_to(parted);
-        let (mut count, mut packed) = (0, Vec::new());
-        let mut pass = |connection: OpenConnection| {
-            let mut client = connection.client;
-            match self.store {
-                Some((Takes::Parcels, _)) => return packed.push(connection),
-                Some(_) if SINGLE_SOCKETS_MAX <= count => return,
-                // systemd has no use for the digest of a password.
-                Some(_) => client.login = client.login.and(Some(LoginId::UNKNOWN)),
-                None => {}
-            }
-            count +=
-                usize::from(self.channel.send(Kind::Client(client), &connection.socket).is_ok());
-        };
-        let limit = self.store.map_or(Duration::MAX, |(_, limit)| limit);
-        let mut ended = std::pin::pin!(tokio::time::timeout(limit, serving.end_after(async {})));
-        loop {
-            tokio::select! {
-                Some(connection) = connections.recv() => pass(connection),
-                _ = &mut ended => break,
-            }
-        }
-        std::iter::from_fn(|| connections.try_recv().ok()).for_each(pass);
-        if !packed.is_empty() {
-            let store =
-                |(parcel, count)| self.channel.send(Kind::Listener, &parcel).map(|()| count);
-            match parcel::pack(packed).and_then(store) {
-                Ok(stored) => count = stored,
-                Err(error) => tracing::warn!(%error, "cannot store connections: closing them"),
-            }
-        }
-        tracing::info!(connections = count, "sockets handed over");
-    }
-}
-
-/// systemd needs about two seconds to store this many, and the time grows with the square.
-const SINGLE_SOCKETS_MAX: usize = 1000;

@@ -8,6 +8,9 @@
 //!   old ── listeners, READY ──▶ new;   new ── READY, when it accepts clients ──▶ old;
 //!   old ── connections, end of stream ──▶ new
 //! ```
+//!
+//! Since version 0.4, the new agent skips names that it cannot read. It announces that with a socket
+//! before its `READY`, which all versions accept.
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
@@ -47,6 +50,12 @@ impl Kind {
     const fn client(is_authenticated: bool, resp: Option<RespVersion>) -> Self {
         let login = if is_authenticated { Some(LoginId::UNKNOWN) } else { None };
         Self::Client(ClientState { login, resp, database: Database::FIRST })
+    }
+
+    /// Whether every version that takes connections can go on with this state.
+    pub(super) fn is_known_to_all(client: ClientState) -> bool {
+        let login = client.login.and(Some(LoginId::UNKNOWN));
+        Self::NAMES.iter().any(|known| known.0 == Self::Client(ClientState { login, ..client }))
     }
 
     fn to_message(self, stopped_ms: u128) -> String {
@@ -107,7 +116,8 @@ impl Door {
     }
 
     /// Offers `listeners` and the door itself to each caller, until one takes over or this agent stops.
-    pub(super) fn wait_for_successor(self, listeners: &Weak<[OwnedFd]>) -> Option<Channel> {
+    /// Also returns whether the successor skips names that it cannot read.
+    pub(super) fn wait_for_successor(self, listeners: &Weak<[OwnedFd]>) -> Option<(Channel, bool)> {
         while listeners.strong_count() != 0 {
             let offer = |(socket, _)| {
                 let channel = Channel::to_agent(socket)?;
@@ -116,7 +126,7 @@ impl Door {
                     channel.send(Kind::Listener, socket)?;
                 }
                 channel.send_ready()?;
-                channel.receive_until_ready().map(|_| channel)
+                channel.receive_until_ready().map(|sockets| (channel, !sockets.is_empty()))
             };
             match self.0.accept().and_then(offer) {
                 Ok(successor) => return Some(successor),
@@ -190,7 +200,13 @@ impl Channel {
         self.socket.send(format!("FDSTOREREMOVE=1\nFDNAME={name}").as_bytes()).map(drop)
     }
 
-    pub(super) fn send_ready(&self) -> io::Result<()> {
+    /// Tells the predecessor that this agent accepts clients.
+    pub(super) fn ask_for_connections(&self) -> io::Result<()> {
+        self.send(Kind::Listener, &Socket::new(Domain::UNIX, Type::STREAM, None)?)?;
+        self.send_ready()
+    }
+
+    fn send_ready(&self) -> io::Result<()> {
         self.socket.send(READY.as_bytes()).map(drop)
     }
 
@@ -206,8 +222,15 @@ impl Channel {
     pub(super) fn into_connections(self) -> impl Iterator<Item = OpenConnection> {
         let messages = std::iter::from_fn(move || self.receive().ok()?);
         let of_clients = messages.filter_map(|(kind, sockets)| match kind {
-            Kind::Client(client) => Some((client, sockets)),
-            Kind::Listener => None,
+            Some(Kind::Client(client)) => Some((client, sockets)),
+            Some(Kind::Listener) => None,
+            None => {
+                tracing::warn!(
+                    connections = sockets.len(),
+                    "connections closed, because only a later version can read their state"
+                );
+                None
+            }
         });
         of_clients.flat_map(|(client, sockets)| {
             sockets.into_iter().map(move |socket| OpenConnection { socket, client })
@@ -215,7 +238,7 @@ impl Channel {
     }
 
     /// The sockets of the next message; `None` for `READY`. The end of the stream is an error.
-    fn receive(&self) -> io::Result<Option<(Kind, Vec<OwnedFd>)>> {
+    fn receive(&self) -> io::Result<Option<(Option<Kind>, Vec<OwnedFd>)>> {
         let (mut text, mut space) = ([0; 256], [MaybeUninit::uninit(); CONTROL_LEN]);
         let mut control = RecvAncillaryBuffer::new(&mut space);
         let received = rustix::io::retry_on_intr(|| {
@@ -227,7 +250,7 @@ impl Channel {
             return Ok(None);
         }
         match (Kind::from_message(&text), control.drain().next()) {
-            (Some(kind), Some(RecvAncillaryMessage::ScmRights(sockets))) => {
+            (kind, Some(RecvAncillaryMessage::ScmRights(sockets))) => {
                 Ok(Some((kind, sockets.collect())))
             }
             _ => Err(io::ErrorKind::UnexpectedEof.into()),

@@ -1,4 +1,4 @@
-//! Packs any number of connections into one socket, as messages that wait to be received.
+//! Packs many connections into few sockets, as messages that wait to be received.
 //!
 //! systemd compares each socket that it stores with all others, which takes seconds for a few
 //! thousand. A parcel is stored under the name of a listener, so that version 0.2 closes it, and
@@ -12,23 +12,43 @@ use socket2::{Domain, Socket, Type};
 
 use super::channel::{Channel, Kind, SOCKETS_PER_MESSAGE};
 
-/// Returns the parcel and the number of connections in it. With Linux's default buffers, it holds
-/// about 270 messages, each with connections of one user and protocol. The rest are closed.
-pub(super) fn pack(mut connections: Vec<OpenConnection>) -> io::Result<(Socket, usize)> {
+/// Passes parcels to `store`, each with the number of its connections. With Linux's default buffers,
+/// a parcel holds about 270 messages, each with connections of one state.
+///
+/// # Errors
+///
+/// If a parcel cannot be made or stored. The remaining connections are closed.
+pub(super) fn pack(
+    mut connections: Vec<OpenConnection>,
+    mut store: impl FnMut(&Socket, usize) -> io::Result<()>,
+) -> io::Result<()> {
+    connections.sort_by_key(|connection| connection.client);
+    while !connections.is_empty() {
+        let (parcel, count) = pack_first(&connections)?;
+        store(&parcel, count)?;
+        connections.drain(..count);
+    }
+    Ok(())
+}
+
+/// Returns a parcel with as many of the first connections as fit, and their number.
+fn pack_first(connections: &[OpenConnection]) -> io::Result<(Socket, usize)> {
     let (writer, parcel) = Socket::pair(Domain::UNIX, Type::STREAM, None)?;
     writer.set_nonblocking(true)?;
     let channel = Channel::new(writer.try_clone()?)?;
     // The parcel holds its own writing end, because systemd drops a socket whose peer is closed.
     channel.send(Kind::Listener, &writer)?;
-    connections.sort_by_key(|OpenConnection { client, .. }| {
-        (client.login.map(|id| id.0), client.resp.map(|version| version as u8))
-    });
     let alike = connections.chunk_by(|one, other| one.client == other.client);
-    let send = |some: &[OpenConnection]| {
+    let mut count = 0;
+    for some in alike.flat_map(|all| all.chunks(SOCKETS_PER_MESSAGE)) {
+        let Some(first) = some.first() else { continue };
         let sockets: Vec<_> = some.iter().map(|it| it.socket.as_fd()).collect();
-        channel.send_many(Kind::Client(some.first()?.client), &sockets).ok().map(|()| some.len())
-    };
-    let count = alike.flat_map(|all| all.chunks(SOCKETS_PER_MESSAGE)).map_while(send).sum();
+        match channel.send_many(Kind::Client(first.client), &sockets) {
+            Ok(()) => count += some.len(),
+            Err(error) if count == 0 => return Err(error),
+            Err(_) => break,
+        }
+    }
     Ok((parcel, count))
 }
 
