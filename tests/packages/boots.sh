@@ -81,7 +81,10 @@ installed() {
     systemctl daemon-reload
 }
 
+# With -X, the node admits the timer's unit and root only if it finds them in its own container.
 backup_is_scheduled() {
+    echo "disable-dumping = true" >> "$config"
+    systemctl restart raftcached
     typed backups "sudo systemctl enable"
     typed backups "sudo systemctl start"
     systemctl is-active raftcached-backup.timer
@@ -90,6 +93,8 @@ backup_is_scheduled() {
     typed operating/backup-is-old "sudo systemctl start"
     [ "$(find /var/lib/raftcached-backup -name '*.items' | wc -l)" = 2 ]
     has kept
+    sed -i '/^disable-dumping/d' "$config"
+    systemctl restart raftcached
 }
 
 # Neither the node's name nor its address is there. systemd gives up after five attempts within ten

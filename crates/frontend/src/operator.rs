@@ -1,6 +1,6 @@
 //! The socket through which tools on this machine copy items, whatever clients are allowed to do.
 //!
-//! Only root and the user of this process are served. Both can read its memory and its password
+//! Only the callers of [`crate::FrontendConfig::is_operator`] are served. They can read the password
 //! file, so they need no password or TLS, and `-B`, `-X` and `-c` do not apply to them.
 
 use std::hash::{BuildHasher as _, RandomState};
@@ -9,7 +9,6 @@ use std::os::fd::AsRawFd as _;
 use std::sync::Arc;
 use std::time::Duration;
 
-use nix::unistd::geteuid;
 use tokio::net::{UnixListener, UnixStream};
 
 use crate::acceptor::Placer;
@@ -37,7 +36,9 @@ pub(crate) fn open(
     Ok(async move {
         loop {
             match socket.accept().await {
-                Ok((stream, _)) if is_operator(&stream) => place(stream, &record, &placer).await,
+                Ok((stream, _)) if is_operator(&stream, &placer) => {
+                    place(stream, &record, &placer).await
+                }
                 Ok(_) => {}
                 Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
             }
@@ -46,8 +47,9 @@ pub(crate) fn open(
 }
 
 /// An abstract socket has no file mode, so every user can connect.
-fn is_operator(stream: &UnixStream) -> bool {
-    stream.peer_cred().is_ok_and(|peer| [0, geteuid().as_raw()].contains(&peer.uid()))
+fn is_operator(stream: &UnixStream, placer: &Placer) -> bool {
+    let is_operator = placer.shared.options.is_operator;
+    stream.peer_cred().is_ok_and(|peer| is_operator(peer.uid(), peer.pid().unwrap_or(0)))
 }
 
 async fn place(stream: UnixStream, listener: &Arc<SocketRecord>, placer: &Placer) {

@@ -41,6 +41,8 @@ pub struct FrontendConfig {
     pub protocol: Option<Protocol>,
     /// The users that may log in (`-S`, `-Y`).
     pub auth: Auth,
+    /// Whether a local process may use the operator socket. By default, no process may.
+    pub is_operator: fn(user: u32, pid: i32) -> bool,
     /// TLS for the listeners that ask for it ([`crate::Listener::with_tls`], `-Z`).
     pub tls: Option<Arc<ClientTls>>,
     /// Whether cas uniques are disabled (`-C`), so that classic replies show 0.
@@ -113,6 +115,7 @@ impl Default for FrontendConfig {
             idle_timeout: None,
             protocol: None,
             auth: Auth::default(),
+            is_operator: |_, _| false,
             tls: None,
             cas_disabled: false,
             flush_all_refused: false,

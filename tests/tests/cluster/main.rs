@@ -69,6 +69,7 @@ mod secret;
 mod several_clusters;
 mod shards;
 mod sick;
+mod sidecars;
 mod signals;
 mod slow_peers;
 mod standstill;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use frontend::{FrontendConfig, TlsOptions, Verify};
 
-use crate::config::listen_address::ListenTls;
+use crate::config::listen_address::{ListenTls, Place};
 use crate::config::option_error::{OptionError, count, file_of, refuse};
 use crate::config::options::Options;
 use crate::config::values::{Dialect, IdleTimeout, List, Port};
@@ -18,6 +18,8 @@ pub(crate) struct Clients {
     /// Whether `shutdown` ends the node.
     pub(crate) may_shut_down: bool,
     pub(crate) tls: Option<TlsOptions>,
+    /// Whether a process that shares the network may be unable to copy the items as a client.
+    pub(crate) are_restricted: bool,
 }
 
 /// How clients authenticate, and the file with their passwords.
@@ -63,7 +65,14 @@ impl Clients {
             ..default
         };
         let may_shut_down = on(options.enable_shutdown);
-        Ok(Self { frontend, auth, may_shut_down, tls: tls(options)? })
+        let tls = tls(options)?;
+        let mut addresses = List::all(options.listen.as_deref());
+        let are_restricted = auth != AuthFile::None
+            || tls.as_ref().is_some_and(|tls| tls.ca.is_some())
+            || frontend.dump_refused
+            || options.unix_socket.is_some()
+            || (options.listen.is_some() && addresses.all(|it| matches!(it.place, Place::Unix(_))));
+        Ok(Self { frontend, auth, may_shut_down, tls, are_restricted })
     }
 
     /// The options in which endpoints should agree, because each of them serves all keys.

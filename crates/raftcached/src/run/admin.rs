@@ -87,6 +87,7 @@ fn monitoring<R: Role>() -> Router<Admin<R>> {
 
 fn all<R: Role>(admin: Admin<R>) -> Router {
     let hosts = Arc::clone(&admin.hosts);
+    let certificates = admin.certificates.clone();
     let router = Router::new()
         .route("/", get(console))
         .route("/v1/status", get(status))
@@ -94,6 +95,7 @@ fn all<R: Role>(admin: Admin<R>) -> Router {
         .route("/v1/certs/reload", post(reload_certificates))
         .route("/v1/operator-socket", post(operator_socket))
         .merge(R::routes())
+        .layer(axum::middleware::from_fn_with_state(certificates, operator::check_new_peers))
         .layer(axum::middleware::from_fn_with_state(hosts, hosts::refuse_others))
         .merge(monitoring());
     guarded(router.with_state(admin))

@@ -45,7 +45,7 @@ impl Certificates {
         peer.into_iter().chain(client.map(|at| ("client", at))).collect()
     }
 
-    fn peers(&self) -> Option<Arc<PeerTls>> {
+    pub(crate) fn peers(&self) -> Option<Arc<PeerTls>> {
         self.peers.lock().clone()
     }
 

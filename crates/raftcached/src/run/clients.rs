@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use frontend::{Address, Auth, ClientTls, Credentials, FrontendConfig, Listener};
+use replication::LocalUser;
 
 use crate::config::extended::Tuning;
 use crate::config::{AuthFile, Config};
@@ -44,6 +45,7 @@ impl Clients {
             buffers_len_max: buffers_len.unwrap_or(usize::MAX).min(clients.options.buffers_len_max),
             operation_budget: config.timing.budget,
             auth,
+            is_operator: LocalUser::is_own_process,
             tls,
             lru_crawler_shown: is_on("lru_crawler"),
             lru_maintainer_shown: is_on("lru_maintainer_thread"),

@@ -31,6 +31,9 @@ pub(crate) fn prepare(
     name: Option<&str>,
 ) -> Result<Option<Arc<PeerTls>>, Failure> {
     begin_log(config, name);
+    if config.clients.are_restricted {
+        replication::LocalUser::distrust_other_containers();
+    }
     crate::run::process::prepare(&config.process, config.clients.frontend.connections_max)?;
     load_peer_tls(config, name).map_err(Failure::bad_option)
 }

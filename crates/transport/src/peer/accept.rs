@@ -315,7 +315,7 @@ async fn handshake(
     agents: &Handle,
 ) -> io::Result<PeerStream> {
     if let (None, Wire::Tcp(stream)) = (tls, &stream) {
-        check_user(address, stream.local_addr()?)?;
+        check_user(address, stream.local_addr()?).await?;
     }
     if is_agent {
         stream.move_to(agents)?;
@@ -329,12 +329,22 @@ async fn handshake(
 }
 
 /// Refuses other users of this machine, because a password or a file mode may protect the items
-/// from them. Without certificates, every caller from another machine is trusted.
-fn check_user(caller: SocketAddr, node: SocketAddr) -> io::Result<()> {
-    match LocalUser::at(caller, node) {
+/// from them. Without certificates, every caller from another machine is trusted, so
+/// other containers are refused only on loopback.
+async fn check_user(caller: SocketAddr, node: SocketAddr) -> io::Result<()> {
+    let user = if node.ip().to_canonical().is_loopback() {
+        LocalUser::with_container_at(caller, node).await
+    } else {
+        LocalUser::at(caller, node)
+    };
+    match user {
         LocalUser::Own | LocalUser::Elsewhere | LocalUser::Unknown => Ok(()),
         LocalUser::Gone => Err(io::ErrorKind::NotConnected.into()),
         LocalUser::OtherUser => Err(io::Error::new(io::ErrorKind::PermissionDenied, OtherUser)),
+        LocalUser::OtherContainer | LocalUser::Ambiguous => Err(io::Error::new(
+            io::ErrorKind::PermissionDenied,
+            "the caller may be in another container, and clients are restricted: use --secret-file",
+        )),
     }
 }
 

@@ -3,17 +3,24 @@
 //! Linux knows the user of each of the machine's sockets and shows it to all users, as `ss -e`
 //! does. So neither operators nor nodes of one machine need a password.
 //!
+//! Containers that share a network also share user ids, but cannot read each other's files or memory.
+//! A process that restricts its clients therefore trusts a user only within its own container.
+//!
 //! # Source
 //!
 //! Manual page sock_diag(7); Linux `inet_diag_find_one_icsk`.
 
+mod container;
+
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::net::netlink::{SOCK_DIAG, SocketAddrNetlink};
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType};
 use rustix::net::{recv, sendto, socket_with};
+use tokio::sync::Semaphore;
 
 /// The user at the other end of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +29,10 @@ pub enum LocalUser {
     Own,
     /// Another user of this machine.
     OtherUser,
+    /// Root, or the user that runs this process, in another container.
+    OtherContainer,
+    /// The caller may be in this container or in another one.
+    Ambiguous,
     /// A process of this machine that has hung up.
     Gone,
     /// A caller on another machine.
@@ -31,6 +42,38 @@ pub enum LocalUser {
 }
 
 impl LocalUser {
+    /// Makes this process tell other containers from its own. Until then, only the user counts.
+    pub fn distrust_other_containers() {
+        DISTRUSTS_CONTAINERS.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the process with these credentials of a Unix socket counts as [`Self::Own`].
+    pub fn is_own_process(user: u32, pid: i32) -> bool {
+        is_own(user)
+            && (!DISTRUSTS_CONTAINERS.load(Ordering::Relaxed) || container::has_process(user, pid))
+    }
+
+    /// As [`Self::at`], and also finds the caller's container, which takes milliseconds.
+    pub async fn with_container_at(caller: SocketAddr, node: SocketAddr) -> Self {
+        static SEARCHES: Semaphore = Semaphore::const_new(SEARCHES_MAX);
+        let user = Self::at(caller, node);
+        let is_trusted = user == Self::Own || (user == Self::Unknown && is_supported());
+        if !is_trusted || !DISTRUSTS_CONTAINERS.load(Ordering::Relaxed) {
+            return user;
+        }
+        let Ok(Some(socket)) = socket_at(caller, node) else {
+            return if user == Self::Own { Self::Gone } else { Self::Ambiguous };
+        };
+        let permit = SEARCHES.acquire().await;
+        let search = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            container::find_holder(socket, socket_at(node, caller).ok().flatten())
+        });
+        let found = search.await.unwrap_or(Self::Ambiguous);
+        // The search cannot find a caller that has ended meanwhile.
+        if Self::at(caller, node) == Self::Own { found } else { Self::Gone }
+    }
+
     /// Identifies the user behind a connection from `caller` to `node`, an address of this process,
     /// within microseconds.
     pub fn at(caller: SocketAddr, node: SocketAddr) -> Self {
@@ -38,19 +81,32 @@ impl LocalUser {
         if UdpSocket::bind((caller.ip(), 0)).is_err() {
             return Self::Elsewhere;
         }
-        let own = rustix::process::geteuid().as_raw();
-        match user_of(caller, node) {
-            Ok(Some(user)) if user == 0 || user == own => Self::Own,
+        match socket_at(caller, node) {
+            Ok(Some(socket)) if is_own(socket.user) => Self::Own,
             Ok(Some(_)) => Self::OtherUser,
             // This process's end of a connection is open for as long as the other one.
-            Ok(None) if matches!(user_of(node, caller), Ok(None)) && is_supported() => Self::Gone,
+            Ok(None) if matches!(socket_at(node, caller), Ok(None)) && is_supported() => Self::Gone,
             Ok(None) | Err(_) => Self::Unknown,
         }
     }
 }
 
-/// The user of the open socket that is at `local` and connected to `remote`.
-fn user_of(local: SocketAddr, remote: SocketAddr) -> io::Result<Option<u32>> {
+static DISTRUSTS_CONTAINERS: AtomicBool = AtomicBool::new(false);
+
+fn is_own(user: u32) -> bool {
+    user == 0 || user == rustix::process::geteuid().as_raw()
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct OpenSocket {
+    user: u32,
+    inode: u32,
+    /// The control group in which the socket was created; `None` before Linux 5.8.
+    cgroup: Option<u64>,
+}
+
+/// The open socket that is at `local` and connected to `remote`.
+fn socket_at(local: SocketAddr, remote: SocketAddr) -> io::Result<Option<OpenSocket>> {
     let socket = socket_with(
         AddressFamily::NETLINK,
         SocketType::DGRAM,
@@ -60,7 +116,7 @@ fn user_of(local: SocketAddr, remote: SocketAddr) -> io::Result<Option<u32>> {
     sendto(&socket, &request(local, remote), SendFlags::empty(), &SocketAddrNetlink::new(0, 0))?;
     let mut reply = [0; 512];
     let (_, len) = recv(&socket, &mut reply, RecvFlags::empty())?;
-    Ok(reply.get(..len).and_then(user_in))
+    Ok(reply.get(..len).and_then(socket_in))
 }
 
 /// `struct nlmsghdr` and `struct inet_diag_req_v2`.
@@ -85,19 +141,32 @@ fn request(local: SocketAddr, remote: SocketAddr) -> Vec<u8> {
         };
         bytes.extend(octets.iter().copied().chain(std::iter::repeat(0)).take(16));
     }
-    // Any interface, and no cookie.
-    bytes.extend([0; 4]);
+    // With this interface, sockets that are bound to it are found too. No cookie follows.
+    bytes.extend(LOOPBACK_INTERFACE.to_ne_bytes());
     bytes.extend([0xff; 8]);
     bytes
 }
 
-/// The user in a reply, if it is about a socket that is open: a process has it, and it is
-/// connected.
-fn user_in(reply: &[u8]) -> Option<u32> {
+/// The socket in a reply, if it is open: a process has it, and it is connected.
+fn socket_in(reply: &[u8]) -> Option<OpenSocket> {
     let number = |at: usize| Some(u32::from_ne_bytes(*reply.get(at..)?.first_chunk()?));
     let kind = u16::from_ne_bytes(*reply.get(4..)?.first_chunk()?);
     let (state, user, inode) = (*reply.get(17)?, number(80)?, number(84)?);
-    (kind == SOCK_DIAG_BY_FAMILY && state == TCP_ESTABLISHED && inode != 0).then_some(user)
+    let socket = OpenSocket { user, inode, cgroup: cgroup_in(reply.get(88..)?) };
+    (kind == SOCK_DIAG_BY_FAMILY && state == TCP_ESTABLISHED && inode != 0).then_some(socket)
+}
+
+/// The control group in a list of `struct rtattr`.
+fn cgroup_in(mut attributes: &[u8]) -> Option<u64> {
+    loop {
+        let (len, rest) = attributes.split_first_chunk()?;
+        let (kind, value) = rest.split_first_chunk()?;
+        if u16::from_ne_bytes(*kind) == INET_DIAG_CGROUP_ID {
+            return Some(u64::from_ne_bytes(*value.first_chunk()?));
+        }
+        let len = usize::from(u16::from_ne_bytes(*len)).max(4);
+        attributes = attributes.get(len.next_multiple_of(4)..)?;
+    }
 }
 
 fn canonical(address: SocketAddr) -> SocketAddr {
@@ -110,11 +179,15 @@ fn is_supported() -> bool {
     let try_out = || {
         let listener = TcpListener::bind(("127.0.0.1", 0))?;
         let caller = TcpStream::connect(listener.local_addr()?)?;
-        user_of(caller.local_addr()?, listener.local_addr()?)
+        socket_at(caller.local_addr()?, listener.local_addr()?)
     };
     *IS_TOLD.get_or_init(|| try_out().is_ok_and(|user| user.is_some()))
 }
 
+/// The number of threads that search `/proc` at the same time.
+const SEARCHES_MAX: usize = 2;
+const LOOPBACK_INTERFACE: u32 = 1;
+const INET_DIAG_CGROUP_ID: u16 = 21;
 const REQUEST_LEN: usize = 72;
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const NLM_F_REQUEST: u16 = 1;
@@ -154,11 +227,11 @@ mod tests {
             reply[84..88].copy_from_slice(&inode.to_ne_bytes());
             reply
         };
-        assert_eq!(user_in(&reply(TCP_ESTABLISHED, 7)), Some(1000));
-        assert_eq!(user_in(&reply(6, 7)), None, "a connection that has ended");
-        assert_eq!(user_in(&reply(TCP_ESTABLISHED, 0)), None, "a socket without a process");
+        assert_eq!(socket_in(&reply(TCP_ESTABLISHED, 7)).map(|it| it.user), Some(1000));
+        assert_eq!(socket_in(&reply(6, 7)), None, "a connection that has ended");
+        assert_eq!(socket_in(&reply(TCP_ESTABLISHED, 0)), None, "a socket without a process");
         for len in 0..88 {
-            assert_eq!(user_in(&reply(TCP_ESTABLISHED, 7)[..len]), None, "cut at {len}");
+            assert_eq!(socket_in(&reply(TCP_ESTABLISHED, 7)[..len]), None, "cut at {len}");
         }
     }
 }

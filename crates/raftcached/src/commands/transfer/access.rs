@@ -102,7 +102,8 @@ impl Access {
         let option = self.option;
         format!(
             "for a password use {option}-password, and for TLS {option}-ca; or run this with sudo \
-             on the machine of a node or an agent, with --admin unless its ports are the defaults"
+             on the machine of a node or an agent, or in its container, with --admin unless its \
+             ports are the defaults"
         )
     }
 }

@@ -63,6 +63,12 @@ const RESIZE_ROUTES: [(&str, ResizeAction); 7] = [
     ("/v1/shards/forget", ResizeAction::Forget),
 ];
 
+/// Whether a request to `path` may name nodes to which items are sent.
+pub(super) fn names_peers(path: &str) -> bool {
+    ["/v1/members/add", "/v1/members/replace"].contains(&path)
+        || RESIZE_ROUTES.iter().any(|route| route.0 == path)
+}
+
 /// The path at which `action` is requested.
 pub(crate) fn route_of(action: ResizeAction) -> &'static str {
     RESIZE_ROUTES.iter().find(|route| route.1 == action).map_or("", |route| route.0)

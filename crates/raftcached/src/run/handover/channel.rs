@@ -14,17 +14,21 @@
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd, RawFd};
 use std::os::unix::ffi::OsStringExt as _;
 use std::sync::Weak;
 use std::time::Duration;
 
 use engine::Database;
 use frontend::{ClientState, LoginId, OpenConnection, RespVersion};
+use nix::sys::socket::{
+    ControlMessageOwned, MsgFlags, UnixCredentials, getsockopt, setsockopt, sockopt,
+};
 use nix::time::{ClockId, clock_gettime};
+use replication::LocalUser;
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
-    SendAncillaryMessage, SendFlags, recvmsg, sendmsg, sockopt,
+    SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
 };
 use socket2::{Domain, SockAddr, Socket, Type};
 
@@ -120,7 +124,8 @@ impl Door {
     pub(super) fn wait_for_successor(self, listeners: &Weak<[OwnedFd]>) -> Option<(Channel, bool)> {
         while listeners.strong_count() != 0 {
             let offer = |(socket, _)| {
-                let channel = Channel::to_agent(socket)?;
+                check_agent(getsockopt(&socket, sockopt::PeerCredentials)?)?;
+                let channel = Channel::new(socket)?;
                 channel.send(Kind::Listener, &self.0)?;
                 for socket in listeners.upgrade().as_deref().unwrap_or_default() {
                     channel.send(Kind::Listener, socket)?;
@@ -153,23 +158,34 @@ impl Channel {
     /// Connects to a [`Door`]; `None` if no agent is there.
     pub(super) fn to_predecessor(door: &SockAddr) -> io::Result<Option<Self>> {
         let socket = Socket::new(Domain::UNIX, Type::SEQPACKET, None)?;
-        socket.set_write_timeout(Some(SEND_WITHIN))?;
-        match socket.connect(door) {
-            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => Ok(None),
-            connected => connected.and_then(|()| Self::to_agent(socket)).map(Some),
+        setsockopt(&socket, sockopt::PassCred, &true)?;
+        let channel = Self::new(socket)?;
+        match channel.socket.connect(door) {
+            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return Ok(None),
+            connected => connected?,
         }
+        // The door has the credentials of the process that opened it, which may have ended.
+        check_user(getsockopt(&channel.socket, sockopt::PeerCredentials)?.uid())?;
+        check_agent(channel.next_sender()?)?;
+        setsockopt(&channel.socket, sockopt::PassCred, &false)?;
+        Ok(Some(channel))
     }
 
-    /// Refuses other users, because an abstract socket has no file mode. The credentials of a
-    /// listener are those of the process that opened it.
-    fn to_agent(socket: Socket) -> io::Result<Self> {
-        let user = sockopt::socket_peercred(&socket)?.uid;
-        if user != rustix::process::geteuid() {
-            let why =
-                format!("the other process belongs to user {}: use the same user", user.as_raw());
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+    /// Waits for a message and returns its sender. The message and its sockets stay in the queue.
+    fn next_sender(&self) -> io::Result<UnixCredentials> {
+        let mut space = nix::cmsg_space!(UnixCredentials, [RawFd; SOCKETS_PER_MESSAGE]);
+        let flags = MsgFlags::MSG_PEEK | MsgFlags::MSG_CMSG_CLOEXEC;
+        let socket = self.socket.as_raw_fd();
+        let peeked = nix::sys::socket::recvmsg::<()>(socket, &mut [], Some(&mut space), flags);
+        let mut sender = None;
+        for message in peeked.iter().flat_map(|it| it.cmsgs()).flatten() {
+            if let ControlMessageOwned::ScmCredentials(credentials) = message {
+                sender = Some(credentials);
+            } else if let ControlMessageOwned::ScmRights(copies) = message {
+                copies.into_iter().try_for_each(nix::unistd::close)?;
+            }
         }
-        Self::new(socket)
+        sender.ok_or_else(|| io::Error::other("it does not reply: its log may give the reason"))
     }
 
     pub(super) fn new(socket: Socket) -> io::Result<Self> {
@@ -256,6 +272,25 @@ impl Channel {
             _ => Err(io::ErrorKind::UnexpectedEof.into()),
         }
     }
+}
+
+/// Refuses other users and containers, because an abstract socket has no file mode. A successor gets
+/// the passwords that clients send, and a predecessor says which clients have logged in.
+fn check_agent(agent: UnixCredentials) -> io::Result<()> {
+    check_user(agent.uid())?;
+    if !LocalUser::is_own_process(agent.uid(), agent.pid()) {
+        let why = "the other process is in another container: run both agents in the same one";
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+    }
+    Ok(())
+}
+
+fn check_user(user: u32) -> io::Result<()> {
+    if user != rustix::process::geteuid().as_raw() {
+        let why = format!("the other process belongs to user {user}: use the same user");
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+    }
+    Ok(())
 }
 
 fn since_boot() -> Duration {

@@ -6,7 +6,8 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 
 use frontend::{ClientState, OpenConnection};
-use rustix::net::sockopt::socket_peercred;
+use nix::sys::socket::{getsockopt, sockopt};
+use replication::LocalUser;
 use socket2::{SockRef, Socket};
 
 /// A socket file to which some users can no longer connect.
@@ -37,17 +38,20 @@ impl Narrowed {
     /// Whether a connection must be closed. A client that is admitted through a supplementary group
     /// or an ACL has to reconnect, because a socket names only its user and primary group.
     pub(super) fn excludes(&self, connection: &OpenConnection) -> bool {
-        let is_admitted = socket_peercred(&connection.socket).is_ok_and(|client| {
-            let write_bits = if client.uid.as_raw() == self.file.uid() {
+        if !self.is_of(&SockRef::from(&connection.socket)) {
+            return false;
+        }
+        !getsockopt(&connection.socket, sockopt::PeerCredentials).is_ok_and(|client| {
+            let write_bits = if client.uid() == self.file.uid() {
                 0o200
-            } else if client.gid.as_raw() == self.file.gid() {
+            } else if client.gid() == self.file.gid() {
                 0o020
             } else {
                 0o022
             };
-            client.uid.is_root() || self.file.mode() & write_bits == write_bits
-        });
-        self.is_of(&SockRef::from(&connection.socket)) && !is_admitted
+            self.file.mode() & write_bits == write_bits
+                || (client.uid() == 0 && LocalUser::is_own_process(0, client.pid()))
+        })
     }
 
     fn is_of(&self, socket: &Socket) -> bool {
