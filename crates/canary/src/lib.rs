@@ -96,6 +96,8 @@ pub enum Canary {
     BusyLeaderLeaves,
     /// A leader does not compare its clock with those of its followers.
     OwnClockTrusted,
+    /// Each connect waits for the name server.
+    AddressesForgotten,
     /// A giver executes commands for the keys of a closed slice.
     ClosedSliceWritten,
     /// A receiver keeps the copies of an earlier attempt, so that a deleted item comes back.
@@ -128,7 +130,7 @@ impl Canary {
     ];
 
     /// All other bugs.
-    pub const OF_ONE_CLUSTER: [Self; 41] = [
+    pub const OF_ONE_CLUSTER: [Self; 42] = [
         Self::AckBeforeQuorum,
         Self::AckBeforeFsync,
         Self::VoteNotPersisted,
@@ -170,6 +172,7 @@ impl Canary {
         Self::SlowLeaderStays,
         Self::BusyLeaderLeaves,
         Self::OwnClockTrusted,
+        Self::AddressesForgotten,
     ];
 
     /// Whether the calling thread has this bug.

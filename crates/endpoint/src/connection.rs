@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use engine::Database;
 use protocol::client::Dialect;
+use replication::names::Names;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{
@@ -150,8 +151,11 @@ async fn connect(route: &Route) -> io::Result<Box<dyn Duplex>> {
             return Ok(Box::new(UnixStream::connect(format!("\0{name}")).await?));
         }
     };
-    let stream = TcpStream::connect(address).await?;
-    stream.set_nodelay(true)?;
+    let open = |address: String| async move {
+        let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true).map(|()| stream)
+    };
+    let stream = Names::of_system().connect(address, open).await?;
     let Some(tls) = tls else { return Ok(Box::new(stream)) };
     let host = address.rsplit_once(':').map_or("", |(host, _)| host);
     let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
@@ -177,10 +181,7 @@ impl BlockingConnection {
     /// Checks that the server at `route` can give items away, unless it does not answer at once.
     pub(crate) fn check_movable(route: &Route) -> io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let opened = wait(&runtime, CHECK_WITHIN, Connection::open(route));
-        // A name server that does not answer must not delay the start either.
-        runtime.shutdown_background();
-        match opened {
+        match wait(&runtime, CHECK_WITHIN, Connection::open(route)) {
             Ok(Connection { redis: Some(Redis { is_replica: true, .. }), .. }) => {
                 Err(wrong_kind("a replica cannot delete the items that move: name the primary"))
             }

@@ -67,7 +67,7 @@ pub use status::view::View;
 pub use transport::env::fatal::Fatal;
 pub use transport::env::loading::Loading;
 pub use transport::env::random::seed_thread;
-pub use transport::env::world;
+pub use transport::env::{names, world};
 pub use transport::peer::local_user::LocalUser;
 pub use transport::peer::tls;
 pub use transport::timing::Timing;

@@ -10,10 +10,11 @@ use replication::{Agent, AgentConfig};
 use tokio::io::DuplexStream;
 use tokio::task::JoinHandle;
 
+use crate::name_server::ALL_HOSTS;
 use crate::network::Network;
 use crate::process::Process;
 use crate::scenario::Setup;
-use crate::wire::{ALL_HOSTS, HostNet};
+use crate::wire::HostNet;
 
 /// A machine whose agent may freeze, but never ends. Its host number follows those of the nodes.
 pub(crate) struct AgentHost {

@@ -35,6 +35,7 @@ pub fn is_promising(canary: Canary, setup: &Setup) -> bool {
         Canary::DatesByClusterTime => is(Drill::WrongDates),
         Canary::SlowLeaderStays | Canary::BusyLeaderLeaves => is(Drill::Sick),
         Canary::OwnClockTrusted => is(Drill::ClockAhead),
+        Canary::AddressesForgotten => setup.dns.is_some(),
         Canary::LeaverGivesUp => is(Drill::Stops),
         Canary::LocalEviction => setup.load == Load::Flood,
         Canary::BadChecksumAccepted => draws(Kind::FlipBit),

@@ -18,11 +18,12 @@ use tokio::task::JoinHandle;
 use wal::Steps;
 
 use crate::files::HostFiles;
+use crate::name_server::ALL_HOSTS;
 use crate::network::{HostId, Network};
 use crate::plan::Sickness;
 use crate::process::{NodeProcess, Process, poll_task};
 use crate::scenario::{Drill, Joins, Load, Setup};
-use crate::wire::{ALL_HOSTS, HostNet};
+use crate::wire::HostNet;
 
 /// A machine and the node on it.
 pub struct Host {

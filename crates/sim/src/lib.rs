@@ -35,6 +35,7 @@ pub mod host;
 pub mod invariants;
 pub mod log_time;
 mod loss;
+pub mod name_server;
 pub mod network;
 pub mod operator;
 pub mod panics;

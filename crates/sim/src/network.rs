@@ -38,6 +38,8 @@ pub struct Network {
     pub(crate) state: Arc<Mutex<State>>,
     /// The hosts that this handle numbers from 0: all of them, or those of one cluster.
     pub(crate) hosts: Range<HostId>,
+    /// Whether each host has a name, which it keeps when it moves.
+    pub(crate) has_names: bool,
 }
 
 pub(crate) struct State {
@@ -151,13 +153,13 @@ impl Network {
             link_quality: LinkQuality { latency_us: (1000, 1000), loss_per_mille: 0 },
             digest: 0,
         };
-        Self { state: Arc::new(Mutex::new(state)), hosts: 0..hosts }
+        Self { state: Arc::new(Mutex::new(state)), hosts: 0..hosts, has_names: false }
     }
 
     /// A handle for the hosts of one cluster.
     #[must_use]
     pub fn of_hosts(&self, hosts: Range<HostId>) -> Self {
-        Self { state: Arc::clone(&self.state), hosts }
+        Self { hosts, ..self.clone() }
     }
 
     /// The number of a host in the whole network.

@@ -85,7 +85,9 @@ fn run_whole(scenario: &Scenario) -> Result<Report> {
     replication::seed_thread(setup.seed ^ 0x7261_6674);
     let clusters = setup.moves.map_or(1, |moves| moves.clusters);
     let hosts = setup.nodes + usize::from(setup.agent);
-    let network = Network::new(setup.seed ^ 0x006e_6574, clusters * hosts);
+    let mut network = Network::new(setup.seed ^ 0x006e_6574, clusters * hosts);
+    // The machines of an autoscaling group have only the group's name.
+    network.has_names = setup.dns.is_some() && !setup.renews();
     let networks = (0..clusters).map(|at| network.of_hosts(at * hosts..(at + 1) * hosts));
     let sites = (0..).zip(networks).map(|(number, hosts)| Site::start(scenario, number, hosts));
     let sites = sites.collect::<Result<_, _>>()?;

@@ -29,6 +29,7 @@ use frontend::{FrontendConfig, SimulatedServer};
 use replication::{Durability, Timing};
 use serde::{Deserialize, Serialize};
 
+use crate::name_server::Dns;
 use crate::network::{HostId, LinkQuality};
 use crate::plan::Planned;
 use crate::resizer::Aim;
@@ -154,6 +155,9 @@ pub struct Setup {
     /// Whether an operator acts on the verdict after the last fault.
     #[serde(default, skip_serializing_if = "is_default")]
     pub audits: bool,
+    /// The name server, if nodes are known by host names.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub dns: Option<Dns>,
     /// The drill, if the run consists of one.
     #[serde(default, skip_serializing_if = "is_default")]
     pub drill: Option<Drill>,
@@ -325,6 +329,9 @@ impl Setup {
         }
         if setup.imports && draw.once_in(2) {
             setup.jitter_us = draw.between(3000, 6000);
+        }
+        if draw.once_in(2) {
+            setup.dns = draw.pick(&[Dns::Healthy, Dns::Slow, Dns::Silent, Dns::Failing]);
         }
         if !renews {
             return setup;
@@ -529,12 +536,10 @@ impl Setup {
             8 | 9 => Joins::OneName,
             _ => Joins::All,
         };
-        let mut election_ms = Vec::new();
-        if draw.once_in(5) {
-            // Timeouts differ as they do during a rolling change of the option.
-            let periods = [(50, 75), (100, 150), (300, 450), (1000, 1900)];
-            election_ms.extend((0..nodes).filter_map(|_| draw.pick(&periods)));
-        }
+        // Timeouts differ as they do during a rolling change of the option.
+        let periods = [(50, 75), (100, 150), (300, 450), (1000, 1900)];
+        let differing = if draw.once_in(5) { nodes } else { 0 };
+        let election_ms = (0..differing).filter_map(|_| draw.pick(&periods)).collect();
         let mut draw = Draw::new(seed, 0x6c6f);
         let (hurry, flushes, quorum_reads) = (draw.once_in(2), draw.once_in(3), draw.once_in(5));
         // A command of a few hundred bytes then takes a millisecond, as one of a megabyte does.
@@ -568,6 +573,7 @@ impl Setup {
             imports: false,
             voters: 0,
             audits: false,
+            dns: None,
             drill: None,
             moves: None,
             pipelines: !Draw::new(seed, 0x7069).once_in(4),

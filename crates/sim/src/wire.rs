@@ -3,12 +3,16 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use replication::names::Names;
 use replication::world::{Listen, Listener, Net, Wire};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::name_server::{ALL_HOSTS, Dns, NameServer};
 use crate::network::{EndId, HostId, Network};
 use crate::scenario::Setup;
 
@@ -16,10 +20,7 @@ use crate::scenario::Setup;
 pub(crate) struct HostNet {
     network: Network,
     host: HostId,
-    /// The number of nodes, which run on the hosts `0..nodes`.
-    nodes: usize,
-    /// Whether [`ALL_HOSTS`] stands only for the nodes that run, as in an autoscaling group.
-    lists_running: bool,
+    names: Arc<Names>,
 }
 
 /// The port that all nodes have for peers.
@@ -29,6 +30,21 @@ impl Network {
     /// The peer address that a host has now.
     pub(crate) fn address(&self, host: HostId) -> String {
         let host = self.global(host);
+        if self.has_names {
+            format!("n{}:{PEER_PORT}", host + 1)
+        } else {
+            self.numeric_address(host)
+        }
+    }
+
+    /// The numeric address for which the name of a host stands now.
+    pub(crate) fn address_of_name(&self, name: &str) -> Option<String> {
+        let number: usize = name.split_once(':')?.0.strip_prefix('n')?.parse().ok()?;
+        Some(self.numeric_address(number.checked_sub(1)?))
+    }
+
+    /// The address of a host, by its number in the whole network. Unlike a name, it has a dot.
+    pub(crate) fn numeric_address(&self, host: HostId) -> String {
         let place = self.state.lock().place(host);
         format!("n{}.{place}:{PEER_PORT}", host + 1)
     }
@@ -39,6 +55,16 @@ impl Network {
         let host = name.strip_prefix('n')?.parse::<usize>().ok()?.checked_sub(1)?;
         let place: u32 = place.parse().ok()?;
         (self.state.lock().place(host) == place).then_some(host)
+    }
+
+    /// Connects to a numeric address.
+    async fn open(self, from: HostId, address: String) -> io::Result<Wire> {
+        let to = self.host_at(&address).ok_or(io::ErrorKind::ConnectionRefused)?;
+        let id = self.state.lock().connect(from, to);
+        // Create the stream before waiting, so that a cancelled connect closes the connection.
+        let stream = Stream { network: self, id };
+        std::future::poll_fn(|cx| stream.network.state.lock().poll_opened(id, cx)).await?;
+        Ok(Wire::Other(Box::new(stream)))
     }
 }
 
@@ -53,37 +79,40 @@ impl Net for HostNet {
 
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Wire>> {
         let (network, from) = (self.network.clone(), self.network.global(self.host));
-        let to = if address == ALL_HOSTS { self.listed().next() } else { network.host_at(address) };
+        let address = address.to_owned();
+        if address.contains('.') {
+            return Box::pin(network.open(from, address));
+        }
+        let names = Arc::clone(&self.names);
         Box::pin(async move {
-            let to = to.ok_or(io::ErrorKind::ConnectionRefused)?;
-            let id = network.state.lock().connect(from, to);
-            // Create the stream before waiting, so that a cancelled connect closes the connection.
-            let stream = Stream { network, id };
-            std::future::poll_fn(|cx| stream.network.state.lock().poll_opened(id, cx)).await?;
+            let stream = names.connect(&address, |it| network.clone().open(from, it)).await?;
             Ok(Wire::Other(Box::new(stream)))
         })
     }
 
     fn resolve(&self, name: &str) -> BoxFuture<'static, Vec<String>> {
-        let addresses = match name {
-            ALL_HOSTS => self.listed().map(|host| self.network.address(host)).collect(),
-            _ => vec![name.to_owned()],
-        };
-        Box::pin(async move { addresses })
+        let name = name.to_owned();
+        let names = Arc::clone(&self.names);
+        Box::pin(async move {
+            if name == ALL_HOSTS {
+                names.resolve(&name).await.unwrap_or_default()
+            } else {
+                vec![name]
+            }
+        })
     }
 }
 
-/// A name that stands for all nodes.
-pub(crate) const ALL_HOSTS: &str = "nodes:21211";
-
 impl HostNet {
     pub(crate) fn new(network: &Network, host: HostId, setup: &Setup) -> Self {
-        Self { network: network.clone(), host, nodes: setup.nodes, lists_running: setup.renews() }
-    }
-
-    /// The hosts for which [`ALL_HOSTS`] stands.
-    fn listed(&self) -> impl Iterator<Item = HostId> {
-        (0..self.nodes).filter(|host| !self.lists_running || self.network.listens(*host))
+        let server = NameServer {
+            network: network.clone(),
+            dns: setup.dns.unwrap_or(Dns::Healthy),
+            nodes: setup.nodes,
+            lists_running: setup.renews(),
+            told: Mutex::default(),
+        };
+        Self { network: network.clone(), host, names: Arc::new(Names::new(Arc::new(server))) }
     }
 
     /// Listens for peers from now on.

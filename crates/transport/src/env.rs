@@ -7,6 +7,7 @@ pub mod flow;
 pub mod lanes;
 pub mod loading;
 pub mod low_priority;
+pub mod names;
 mod offload;
 pub mod pace;
 pub mod random;

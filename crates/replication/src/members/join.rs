@@ -180,6 +180,9 @@ impl Members {
             }
         }
         for (entry, addresses) in &entries {
+            if addresses.is_empty() {
+                round.causes.push(format!("{entry}: no answer from the name server yet"));
+            }
             round.add(entry, addresses, &found);
         }
         let (id, own) = (self.identity().id, self.identity().me().peer);
@@ -191,12 +194,13 @@ impl Members {
         round
     }
 
-    /// The addresses of all machines that an entry of `--join` stands for.
+    /// The addresses of all machines that an entry of `--join` stands for. There are none while
+    /// the first lookup lasts, because a call by name could take a group for one machine.
     pub(super) async fn resolve(&self, entry: &str) -> Vec<String> {
         // A name server that does not answer must not keep this node from the others.
         let resolved =
             timeout(self.replica.timing.call(), self.replica.channels.net.resolve(entry)).await;
-        resolved.unwrap_or_else(|_| vec![entry.to_owned()])
+        resolved.unwrap_or_default()
     }
 
     /// The error is the cause of the failure.

@@ -20,6 +20,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 
+use crate::env::names::Names;
 pub use crate::env::offload::{Effort, Offload};
 
 /// Everything outside of the process that a node needs. Clones share the same resources.
@@ -219,6 +220,13 @@ pub(crate) fn prepare(stream: &TcpStream) -> io::Result<()> {
 
 struct RealNet;
 
+/// Connects to a numeric address.
+async fn open(address: String) -> io::Result<Wire> {
+    let stream = TcpStream::connect(address).await?;
+    prepare(&stream)?;
+    Ok(Wire::Tcp(stream))
+}
+
 /// The bytes that all sockets of [`Wire`] have taken.
 static SENT: AtomicU64 = AtomicU64::new(0);
 
@@ -241,9 +249,11 @@ impl Net for RealNet {
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Wire>> {
         let address = address.to_owned();
         Box::pin(async move {
-            let stream = TcpStream::connect(address).await?;
-            prepare(&stream)?;
-            Ok(Wire::Tcp(stream))
+            if address.parse::<SocketAddr>().is_ok() {
+                return open(address).await;
+            }
+            let stream = Names::of_system().connect(&address, open).await?;
+            Ok(Wire::Other(Box::new(stream)))
         })
     }
 
@@ -252,8 +262,8 @@ impl Net for RealNet {
     fn resolve(&self, address: &str) -> BoxFuture<'static, Vec<String>> {
         let address = address.to_owned();
         Box::pin(async move {
-            let found = tokio::net::lookup_host(&address).await;
-            let found: Vec<_> = found.into_iter().flatten().collect();
+            let found = Names::of_system().resolve(&address).await.unwrap_or_default();
+            let found: Vec<SocketAddr> = found.iter().filter_map(|it| it.parse().ok()).collect();
             let of_one_family = |other: &&SocketAddr| {
                 found.first().is_some_and(|first| first.is_ipv4() == other.is_ipv4())
             };

@@ -21,7 +21,7 @@ use crate::peer::tls::{PeerTls, reason};
 /// Makes the connections of one channel. The channel applies the timeout.
 #[derive(Clone)]
 pub struct Dial {
-    /// `host:port`, resolved anew each time.
+    /// `host:port`.
     pub address: String,
     /// The node that must answer there, if it is known.
     pub name: Option<String>,
