@@ -2,7 +2,8 @@
 //!
 //! A connection is handed over between two requests, when all its replies are sent. The requests
 //! that have arrived since are still in its socket, so the client notices nothing. Connections with
-//! TLS and watchers have state that cannot be passed on, and are closed as in a drain.
+//! TLS and watchers have state that cannot be passed on, and are closed as in a drain. So are those
+//! that stay in a transaction, or behind a refused `WATCH`.
 
 use std::sync::Arc;
 

@@ -66,6 +66,8 @@ pub(crate) struct Session<B: Backend> {
     progress: resp::Progress,
     /// The commands that a Redis client has queued behind `MULTI`.
     transaction: Option<Box<resp::Transaction>>,
+    /// Whether a `WATCH` was refused, so that the next transaction must not commit.
+    is_watch_refused: bool,
     /// The keyspace. Requests have the client's keys, and the backend gets those of the items.
     database: Database,
     /// The dump that the request at the front of the input has begun.
@@ -186,6 +188,7 @@ impl<B: Backend> Session<B> {
             backend,
             database: context.client.database,
             transaction: None,
+            is_watch_refused: false,
             deadlines: Deadlines::new(options.operation_budget),
             parser,
             context,
@@ -216,10 +219,12 @@ impl<B: Backend> Session<B> {
         self.parser.needed()
     }
 
-    /// Whether the next byte of input begins a request, if the input is empty.
+    /// Whether the next byte of input begins a request that depends on nothing but
+    /// [`Session::client_state`], if the input is empty.
     pub(crate) fn is_between_requests(&self) -> bool {
         self.skip == 0
             && self.transaction.is_none()
+            && !self.is_watch_refused
             && !self.sasl_started
             && !self.parser.is_inside_refusal()
     }
@@ -461,15 +466,15 @@ impl<B: Backend> Session<B> {
             }
             reply_to.error(error, self.output.bytes());
         }
-        if let (ProtocolError::Resp(error), false) = (error, self.parser.awaits_authentication()) {
+        self.closing = close;
+        self.refused = close.then_some(error);
+        if let ProtocolError::Resp(error) = error {
             self.note_refused(RespName::of_command(input), error);
         }
         if let Some(why) = logged_as(error, close) {
             self.context.shared.refusals.log(self.socket.address(), why);
         }
         self.parser.pass_refusal();
-        self.closing = close;
-        self.refused = close.then_some(error);
         Ok(())
     }
 

@@ -69,6 +69,7 @@ impl RequestKind {
                 | RespRequest::Scan(_)
                 | RespRequest::ScriptsExist(_)
                 | RespRequest::Select(_)
+                | RespRequest::Unwatch
                 | RespRequest::Ping => Self::Other,
             },
             Request::Admin(_)

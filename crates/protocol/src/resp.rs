@@ -91,6 +91,8 @@ pub enum RespRequest<'a> {
         /// The unit of the reply: 1 or 1000.
         unit_ms: u64,
     },
+    /// `UNWATCH`.
+    Unwatch,
 }
 
 impl RespRequest<'_> {

@@ -161,6 +161,8 @@ fn a_restart_of_the_agent_keeps_connections_with_their_state() -> Result<()> {
     ensure!(is_refused(stranger.ask("GET none"), "NOAUTH"));
     two.ask("SELECT 3")?;
     two.ask("SET three 3")?;
+    let mut watcher = logged_in(2)?;
+    ensure!(is_refused(watcher.ask("WATCH none"), "UNSUPPORTED"));
     thread::scope(|scope| {
         let locker = scope.spawn(|| {
             while !stop.load(Ordering::SeqCst) {
@@ -174,6 +176,8 @@ fn a_restart_of_the_agent_keeps_connections_with_their_state() -> Result<()> {
         locker.join().map_err(|_| anyhow!("the client panicked"))?.and(restarted)
     })?;
     ensure!(two.ask("EXISTS three")? == RespValue::Integer(1), "the database is forgotten");
+    let unguarded = pipeline(&mut watcher, &["MULTI", "SET none 1", "EXEC"].map(String::from));
+    ensure!(unguarded.is_err(), "the refused WATCH is forgotten: {unguarded:?}");
     let misses = [two.ask("GET none")?, three.ask("GET none")?];
     ensure!(misses == [RespValue::Nil, RespValue::Null], "{misses:?}");
     ensure!(is_refused(stranger.ask("GET none"), "NOAUTH"), "served without a login");

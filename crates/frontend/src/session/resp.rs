@@ -9,7 +9,9 @@ mod many_keys;
 mod rename;
 mod scan;
 
-use engine::{Backend, Command, Expiry, MetaGet, Outcome, StepError, UnixMillis, Wanted, is_hash};
+use engine::{
+    Backend, Command, Database, Expiry, MetaGet, Outcome, StepError, UnixMillis, Wanted, is_hash,
+};
 use protocol::{ProtocolError, ReplyTo, RespError, RespName, RespReply, RespRequest, RespVersion};
 
 pub(super) use self::edit::Transaction;
@@ -61,7 +63,8 @@ impl<B: Backend> Session<B> {
             | RespRequest::Multi
             | RespRequest::Ping
             | RespRequest::ScriptsExist(_)
-            | RespRequest::Select(_) => self.answer_at_once(request, reply),
+            | RespRequest::Select(_)
+            | RespRequest::Unwatch => self.answer_at_once(request, reply),
         };
         self.end_command(done, reply, bytes)
     }
@@ -97,12 +100,34 @@ impl<B: Backend> Session<B> {
         self.deadlines.end_steps();
     }
 
-    /// Counts and logs a refusal, because many applications hide it from their operators.
+    /// Counts and logs a refusal, because many applications hide it from their operators. Many
+    /// clients even ignore it, so their next commands must do no harm.
     pub(super) fn note_refused(&mut self, name: RespName, error: RespError) {
-        if !matches!(error, RespError::Ignored | RespError::AuthRequired) {
-            self.transaction.iter_mut().for_each(|transaction| transaction.abort());
-            let why = || error.to_string();
-            self.context.shared.refused_commands.note(name, self.socket.address(), why);
+        if error == RespError::Ignored {
+            return;
+        }
+        match &mut self.transaction {
+            Some(transaction) => transaction.abort(),
+            None => self.is_watch_refused |= name.as_str() == "watch",
+        }
+        if self.parser.awaits_authentication() {
+            return;
+        }
+        if self.is_misled_without(name) {
+            self.closing = true;
+            self.refused = Some(ProtocolError::Resp(error));
+        }
+        let why = || error.to_string();
+        self.context.shared.refused_commands.note(name, self.socket.address(), why);
+    }
+
+    /// Whether a client that takes the refused command `name` for done would use another database
+    /// than it believes, or take a reply for that of another command.
+    fn is_misled_without(&self, name: RespName) -> bool {
+        match name.as_str() {
+            "select" | "client|reply" => true,
+            "reset" => self.database != Database::FIRST || self.transaction.is_some(),
+            _ => false,
         }
     }
 
@@ -132,7 +157,10 @@ impl<B: Backend> Session<B> {
             RespRequest::Echo(message) => reply.bulk(message, out),
             RespRequest::Hello { version, login } => self.hello(version, login, reply),
             RespRequest::Multi => {
-                self.transaction = Some(Box::default());
+                let transaction = self.transaction.insert(Box::default());
+                if std::mem::take(&mut self.is_watch_refused) {
+                    transaction.abort();
+                }
                 reply.status(b"OK", out);
             }
             // A proxy then prefers another endpoint.
@@ -147,6 +175,10 @@ impl<B: Backend> Session<B> {
             RespRequest::Select(database) => {
                 self.database = database;
                 self.parser.set_database(database);
+                reply.status(b"OK", out);
+            }
+            RespRequest::Unwatch => {
+                self.is_watch_refused = false;
                 reply.status(b"OK", out);
             }
             _ => reply.refuse(RespError::NoTransaction, out),

@@ -306,3 +306,46 @@ async fn a_pipeline_that_is_sent_before_the_first_read_is_served_up_to_a_limit()
         }
     }
 }
+
+/// StackExchange.Redis, for one, does not look at the reply to `WATCH`.
+#[tokio::test]
+async fn a_transaction_behind_a_refused_watch_does_not_commit() {
+    let cases = [
+        ("WATCH k; GET k", false),
+        ("watch", false),
+        ("WATCH k; EXEC; DISCARD; SELECT 0; UNWATCH k", false),
+        ("WATCH k; UNWATCH; WATCH k", false),
+        ("WATCH k; UNWATCH", true),
+        ("WATCH k; MULTI; DISCARD", true),
+        ("WATCH k; MULTI; EXEC", true),
+        ("MULTI; WATCH k; EXEC", true),
+        ("LPUSH k v", true),
+    ];
+    for (before, commits) in cases {
+        let replies = Fixture::new().ask(&format!("{before}; MULTI; SET k v; EXEC; GET k")).await;
+        let aborted = "-EXECABORT nothing was executed, because a command was refused $-1";
+        let want = if commits { "*1 +OK $1 v" } else { aborted };
+        assert!(replies.ends_with(want), "{before}: {replies}");
+    }
+}
+
+#[tokio::test]
+async fn a_refusal_that_would_mislead_the_client_closes_the_connection() {
+    let cases = [
+        ("MULTI; SELECT 1; EXEC", true),
+        ("SELECT 1 2", true),
+        ("SELECT 1; RESET", true),
+        ("MULTI; RESET", true),
+        ("CLIENT REPLY OFF", true),
+        ("client reply skip", true),
+        ("CLIENT REPLY ON", false),
+        ("RESET", false),
+        ("SUBSCRIBE news; READONLY; HELLO 4", false),
+    ];
+    for (before, closes) in cases {
+        let fixture = Fixture::new();
+        let replies = fixture.ask(&format!("{before}; SET k v; DISCARD; PING")).await;
+        assert_eq!(replies.ends_with("+PONG"), !closes, "{before}: {replies}");
+        assert_eq!(fixture.node.proposed_count() == 0, closes, "{before}");
+    }
+}

@@ -70,6 +70,7 @@ fn parse_own<'a>(
         b"MULTI" => command.exactly().map(|[]| RespRequest::Multi)?,
         b"EXEC" => command.exactly().map(|[]| RespRequest::Exec)?,
         b"DISCARD" => command.exactly().map(|[]| RespRequest::Discard)?,
+        b"UNWATCH" => command.exactly().map(|[]| RespRequest::Unwatch)?,
         b"DBSIZE" => command.exactly().map(|[]| RespRequest::Scan(Scan::COUNT))?,
         b"KEYS" => RespRequest::Scan(Scan::of_keys(command)?),
         b"SCAN" => RespRequest::Scan(Scan::of_scan(command)?),
@@ -322,6 +323,7 @@ impl<'a> Command<'a> {
         match keyword(subcommand, &mut [0; KEYWORD_LEN_MAX]) {
             b"SETINFO" => self.exactly::<2>().map(drop),
             b"SETNAME" => self.exactly::<1>().map(drop),
+            b"REPLY" if self.exactly().is_ok_and(|[it]| it.eq_ignore_ascii_case(b"ON")) => Ok(()),
             _ => Err(RespError::UnsupportedOption(RespName::of(subcommand))),
         }?;
         Ok(Request::Admin(Admin::NoEffect))
