@@ -127,7 +127,7 @@ impl Agent {
     async fn probe(&self, writes: bool) -> Result<(), Unavailable> {
         let probe = |target: Arc<dyn Target>| async move {
             // No item has this key. The write follows the read, so that an outage causes none.
-            target.fetch(vec![Wanted { key: Box::default(), is_use: false }]).await?;
+            target.fetch(vec![Wanted::item(&[], false)]).await?;
             if writes {
                 target.enqueue(&Command::Tick, None).await.await?;
             }

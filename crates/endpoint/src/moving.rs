@@ -218,7 +218,7 @@ impl Migration {
             let locked = take_lock(agent, lock).await?;
             // Under the lock, a miss means that no move has begun, or that the old copies are gone.
             let copied = match look(agent, key, false).await {
-                Lookup::Hit(..) => Ok(true),
+                Lookup::Hit(..) | Lookup::Inspected(_) => Ok(true),
                 Lookup::Unknown(error) => Err(error),
                 Lookup::Miss(_) if locked.is_some() => self.copy(agent, key, asked_at).await,
                 Lookup::Miss(_) if WAIT_MAX < began.elapsed() => Err(Unavailable::Timeout),
@@ -342,7 +342,7 @@ fn not_done(error: Unavailable) -> Unavailable {
 
 /// The item that the cluster has under `key`.
 async fn look(agent: &Agent, key: &[u8], is_use: bool) -> Lookup {
-    let fetched = agent.fetch(vec![Wanted { key: key.into(), is_use }]).await;
+    let fetched = agent.fetch(vec![Wanted::item(key, is_use)]).await;
     match fetched.map(|mut fetched| fetched.known.pop_front()) {
         Ok(Some((_, lookup))) => lookup,
         Ok(None) => Lookup::Unknown(Unavailable::Timeout),

@@ -461,20 +461,20 @@ impl Cache {
     }
 
     /// Stores an item in place of `old`. Returns false, and keeps `old`, if there is no room.
-    fn write(
+    fn write<'v>(
         &mut self,
         key: &[u8],
-        value: [&[u8]; 2],
+        value: impl IntoIterator<Item = &'v [u8]> + Clone,
         old: Option<&ItemHead>,
         made: &Metadata,
     ) -> bool {
-        let value_len = value.iter().map(|piece| piece.len()).sum::<usize>();
+        let value_len = value.clone().into_iter().map(<[u8]>::len).sum::<usize>();
         let mut old = old.copied();
         if !self.make_room(key, old.as_mut(), (key.len() + value_len) as u64, self.settings.evict) {
             self.counters.out_of_memory += 1;
             return false;
         }
-        let data = Data::new(&mut self.buffer, key, value);
+        let data = Data::of_pieces(&mut self.buffer, key, value, value_len);
         let Metadata { flags, deadline, marks, cas } = *made;
         let class = self.store.class_of(key, data.len());
         let segment = self.admit(class, old.as_ref(), &data);

@@ -32,6 +32,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// Reads a `u32` length and that many bytes.
+    #[inline]
     pub(crate) fn sized(&mut self) -> Option<&'a [u8]> {
         let len = self.u32()?;
         self.bytes(len as usize)

@@ -1,55 +1,122 @@
-//! Estimates the work of applying an entry before it is applied.
+//! Estimates the work and the memory of a command, before it is admitted or applied.
+//!
+//! The unit is one byte copied, which takes about a nanosecond. No match here has a wildcard, so a
+//! new command or step does not compile without a cost.
+
+use smallvec::SmallVec;
 
 use crate::accounting::MemoryRules;
 use crate::batch::Batch;
-use crate::edit::returns_values;
+use crate::edit::steps_of;
 use crate::hash::hash;
-use crate::{Arithmetic, Command, LANES, MapCommand, Reader, Settings, StateMachine, Store};
+use crate::{Command, LANES, MapCommand, Reader, Settings, StateMachine, Step};
+
+/// The cost of a command beyond its own bytes, which flow control counts.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Cost {
+    /// The work that does not depend on the item.
+    fixed: u64,
+    /// Whether the command reads and rewrites the item's whole value, however small the change is.
+    pub rewrites: bool,
+    /// How many times the outcome may contain the item.
+    pub return_count: u64,
+    /// Whether a client's command goes through all keys.
+    pub scans: bool,
+}
+
+impl Cost {
+    /// Whether the size of the item under the command's key matters.
+    #[inline]
+    pub fn depends_on_item(self) -> bool {
+        self.rewrites || self.return_count != 0
+    }
+
+    /// The cost for an item of this size, without that of a scan.
+    #[inline]
+    pub fn for_item(self, item_bytes: u64) -> u64 {
+        let passes = self.return_count.max(self.rewrites.into());
+        item_bytes.saturating_mul(passes).saturating_add(self.fixed)
+    }
+
+    fn of_edit(steps: &[u8]) -> Self {
+        let mut cost = REWRITE;
+        let mut stored_len = 0;
+        for step in steps_of(steps) {
+            cost.fixed += if step.field().is_some() { FIELD_STEP } else { STEP };
+            match step {
+                Step::Get | Step::GetField(_) | Step::Fields { .. } => {
+                    cost.return_count += 1;
+                    // The answer may also have all that earlier steps have stored.
+                    cost.fixed += stored_len as u64;
+                }
+                Step::Set { value, .. } => stored_len += value.len(),
+                Step::SetField { field, value, .. } => stored_len += field.len() + value.len(),
+                Step::CountField { field, .. } => stored_len += field.len(),
+                Step::End
+                | Step::Require { .. }
+                | Step::Type
+                | Step::Exists
+                | Step::Ttl
+                | Step::Delete
+                | Step::Expire { .. }
+                | Step::Count(_)
+                | Step::HasField(_)
+                | Step::DeleteField(_)
+                | Step::FieldCount => {}
+            }
+        }
+        cost
+    }
+}
 
 impl Command<'_> {
-    /// The key of the item whose whole value the command rewrites, however small the change is.
-    pub fn rewrites(&self) -> Option<&[u8]> {
+    /// The cost that an endpoint charges when it admits the command.
+    #[inline]
+    pub fn cost(&self) -> Cost {
         match self {
-            Command::Store(Store { mode, key, .. }) => mode.extends().then_some(key),
-            Command::Arithmetic(Arithmetic { key, .. })
-            | Command::Edit { key, .. }
-            | Command::Rename { key, .. } => Some(key),
-            Command::Configure(_)
-            | Command::FlushDatabase(_)
-            | Command::Delete(_)
-            | Command::FlushAll { .. }
-            | Command::GetAndTouch { .. }
-            | Command::AssignKeys(_)
-            | Command::LimitMemory { .. }
-            | Command::MetaGet(_)
-            | Command::Protect { .. }
-            | Command::Reserve { .. }
-            | Command::Map(_)
-            | Command::Tick
-            | Command::Touch { .. } => None,
+            Self::Store(store) if store.mode.extends() => REWRITE,
+            Self::Arithmetic(_) | Self::Rename { .. } => REWRITE,
+            Self::Edit { steps, .. } => Cost::of_edit(steps),
+            Self::GetAndTouch { .. } | Self::MetaGet(_) => Cost { return_count: 1, ..FREE },
+            Self::FlushDatabase(_) | Self::Map(MapCommand::FlushDatabase { .. }) => {
+                Cost { scans: true, ..FREE }
+            }
+            // The work of these is their own length.
+            Self::Store(_)
+            | Self::Delete(_)
+            | Self::FlushAll { .. }
+            | Self::Protect { .. }
+            | Self::Tick
+            | Self::Touch { .. } => FREE,
+            // The senders of these pace themselves, and lower a memory limit in steps.
+            Self::AssignKeys(_)
+            | Self::Configure(_)
+            | Self::LimitMemory { .. }
+            | Self::Map(_)
+            | Self::Reserve { .. } => FREE,
         }
     }
 
-    /// The key of the item that the outcome returns.
-    pub fn returns(&self) -> Option<&[u8]> {
+    /// The bytes of a client's data in the command, beside its key.
+    #[inline]
+    pub fn data_len(&self) -> usize {
         match self {
-            Command::GetAndTouch { key, .. } => Some(key),
-            Command::MetaGet(get) => Some(get.key),
-            Command::Edit { key, steps } => returns_values(steps).then_some(key),
-            Command::Arithmetic(_)
-            | Command::FlushDatabase(_)
-            | Command::Rename { .. }
-            | Command::AssignKeys(_)
-            | Command::Configure(_)
-            | Command::Delete(_)
-            | Command::FlushAll { .. }
-            | Command::LimitMemory { .. }
-            | Command::Protect { .. }
-            | Command::Reserve { .. }
-            | Command::Store(_)
-            | Command::Map(_)
-            | Command::Tick
-            | Command::Touch { .. } => None,
+            Self::Store(store) => store.value.len(),
+            Self::Edit { steps: bytes, .. } | Self::Rename { to: bytes, .. } => bytes.len(),
+            Self::Arithmetic(_)
+            | Self::AssignKeys(_)
+            | Self::Configure(_)
+            | Self::Delete(_)
+            | Self::FlushAll { .. }
+            | Self::FlushDatabase(_)
+            | Self::GetAndTouch { .. }
+            | Self::LimitMemory { .. }
+            | Self::Map(_)
+            | Self::MetaGet(_)
+            | Self::Protect { .. }
+            | Self::Reserve { .. }
+            | Self::Tick
+            | Self::Touch { .. } => 0,
         }
     }
 }
@@ -60,26 +127,55 @@ impl StateMachine {
     /// An estimate, which decides on which thread the entry is applied, and never its result.
     pub fn cost(&self, body: &[u8]) -> u64 {
         let Some(batch) = Batch::unchecked(body) else { return 0 };
-        let cost = |command: Command<'_>| {
-            if let Command::Configure(Settings { memory_limit, .. })
-            | Command::LimitMemory { memory_limit } = command
-            {
-                return self.cost_of_limit(memory_limit);
+        // The bytes by which earlier commands of the batch may have grown an item.
+        let mut growth = SmallVec::<[(&[u8], u64); 8]>::new();
+        let mut total = body.len() as u64;
+        for command in batch.commands() {
+            let cost = command.cost();
+            let key = command.key();
+            // An item that is only returned is not copied.
+            if cost.rewrites {
+                let found = self.cache.store.find(hash(key), key);
+                let stored = found.map_or(0, |it| MemoryRules::First.item_bytes(it.data_len));
+                let grown = growth.iter().filter(|(of, _)| *of == key).map(|(_, len)| *len);
+                let item_bytes = grown.fold(stored, u64::saturating_add);
+                total = total.saturating_add(cost.for_item(item_bytes));
+                if let Command::Rename { to, .. } = command {
+                    growth.push((to, item_bytes));
+                }
+            } else if key.is_empty() {
+                total = total.saturating_add(self.cost_of_all_keys(&command));
             }
-            if let Command::AssignKeys(_) = command {
-                // `AssignKeys` reclaims all dead items.
-                return self.cost_of_limit(0);
+            if GROWTH_MIN <= command.data_len() {
+                growth.push((key, command.data_len() as u64));
             }
-            if let Command::Reserve { .. } | Command::FlushDatabase(_) = command {
-                return self.cache.store.totals().items * SCAN;
+        }
+        total
+    }
+
+    /// The work of a command without a key.
+    fn cost_of_all_keys(&self, command: &Command<'_>) -> u64 {
+        match command {
+            Command::Configure(Settings { memory_limit, .. })
+            | Command::LimitMemory { memory_limit } => self.cost_of_limit(*memory_limit),
+            // `AssignKeys` reclaims all dead items.
+            Command::AssignKeys(_) => self.cost_of_limit(0),
+            Command::Reserve { .. } | Command::FlushDatabase(_) => {
+                self.cache.store.totals().items * SCAN
             }
-            if let Command::Map(command) = command {
-                return self.cost_of_map(&command);
-            }
-            let found = command.rewrites().and_then(|key| self.cache.store.find(hash(key), key));
-            found.map_or(0, |found| MemoryRules::First.item_bytes(found.data_len))
-        };
-        body.len() as u64 + batch.commands().map(cost).sum::<u64>()
+            Command::Map(command) => self.cost_of_map(command),
+            Command::Arithmetic(_)
+            | Command::Delete(_)
+            | Command::Edit { .. }
+            | Command::FlushAll { .. }
+            | Command::GetAndTouch { .. }
+            | Command::MetaGet(_)
+            | Command::Protect { .. }
+            | Command::Rename { .. }
+            | Command::Store(_)
+            | Command::Tick
+            | Command::Touch { .. } => 0,
+        }
     }
 
     /// The work of looking through the lanes from which the command may drop items.
@@ -115,3 +211,14 @@ impl Reader {
 pub const EVICTION_COST: u64 = 16;
 /// Scanning an item and perhaps dropping it takes as long as copying this many bytes.
 const SCAN: u64 = 256;
+/// The work of one step of an edit, and of one that finds its field in an index.
+const STEP: u64 = 16;
+const FIELD_STEP: u64 = 256;
+/// A batch of smaller commands cannot grow an item by enough to take more than a few milliseconds.
+const GROWTH_MIN: usize = 256;
+
+const FREE: Cost = Cost { fixed: 0, rewrites: false, return_count: 0, scans: false };
+const REWRITE: Cost = Cost { fixed: STEP, rewrites: true, ..FREE };
+
+#[cfg(test)]
+mod tests;

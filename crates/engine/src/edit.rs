@@ -4,6 +4,7 @@
 //! with the same code, from an item that it has looked up.
 
 mod codec;
+mod digests;
 mod fields;
 
 use std::borrow::Cow;
@@ -12,7 +13,7 @@ use operation::{Answer, ExpireIf, Step, StepError, integer};
 
 pub use self::codec::{answers_of, encode_step};
 use self::codec::{decode_step, encode_answer};
-use self::fields::Fields;
+use self::fields::{Fields, Parts};
 pub use self::fields::{HASH_FLAGS, hash_value, is_hash};
 use crate::codec::Cursor;
 use crate::item::Deadline;
@@ -26,18 +27,18 @@ pub fn inspect(
     at: UnixMillis,
     item_len_max: u64,
 ) -> Option<Vec<u8>> {
-    Draft::new(item, at).run(steps, item_len_max).ok()
+    Draft::new(item, false, steps, at).run(item_len_max).ok()
 }
 
-/// Whether the answers of `steps` may be as long as the item.
-pub(crate) fn returns_values(steps: &[u8]) -> bool {
-    let mut rest = Cursor(steps);
-    std::iter::from_fn(|| decode_step(&mut rest))
-        .any(|step| matches!(step, Step::Get | Step::GetField(_) | Step::Fields { .. }))
+/// The steps of an edit, up to the first malformed one.
+pub(crate) fn steps_of(encoded: &[u8]) -> impl Iterator<Item = Step<'_>> {
+    let mut rest = Cursor(encoded);
+    std::iter::from_fn(move || decode_step(&mut rest))
 }
 
 /// An item as the steps so far have left it.
 pub(crate) struct Draft<'a> {
+    steps: &'a [u8],
     content: Content<'a>,
     pub(crate) flags: u32,
     pub(crate) deadline: Deadline,
@@ -56,31 +57,41 @@ enum Content<'a> {
 }
 
 impl<'a> Draft<'a> {
-    pub(crate) fn new(item: Option<&'a Item>, now: UnixMillis) -> Self {
+    /// `is_distinct` tells that no name repeats in the item.
+    pub(crate) fn new(
+        item: Option<&'a Item>,
+        is_distinct: bool,
+        steps: &'a [u8],
+        now: UnixMillis,
+    ) -> Self {
         let content = item.map_or(Content::Absent, |item| {
-            let fields = Fields::decode(item.flags, item.value());
+            let fields = Fields::decode(item.flags, item.value(), is_distinct, steps_of(steps));
             fields.map_or(Content::String(item.value().into()), Content::Hash)
         });
         let (flags, deadline) = item.map_or((0, Deadline::NEVER), |it| (it.flags, it.deadline));
-        Self { content, flags, deadline, is_rewritten: false, is_touched: false, now }
+        Self { steps, content, flags, deadline, is_rewritten: false, is_touched: false, now }
     }
 
     pub(crate) fn exists(&self) -> bool {
         !matches!(self.content, Content::Absent)
     }
 
+    pub(crate) fn field_count(&self) -> usize {
+        self.fields().ok().flatten().map_or(0, Fields::len)
+    }
+
     /// The bytes to store.
-    pub(crate) fn value(&self) -> Cow<'_, [u8]> {
+    pub(crate) fn value(&self) -> Parts<'_> {
         match &self.content {
-            Content::Absent => Cow::default(),
-            Content::String(value) => Cow::Borrowed(value),
-            Content::Hash(fields) => hash_value(fields.iter()).into(),
+            Content::Absent => Parts::new(),
+            Content::String(value) => Parts::from_iter([Cow::Borrowed(&**value)]),
+            Content::Hash(fields) => fields.encode(),
         }
     }
 
     /// Returns the encoded answers, or the outcome of an edit that must have no effect.
-    pub(crate) fn run(&mut self, steps: &'a [u8], item_len_max: u64) -> Result<Vec<u8>, Outcome> {
-        let (mut rest, mut answers, mut is_skipping) = (Cursor(steps), Vec::new(), false);
+    pub(crate) fn run(&mut self, item_len_max: u64) -> Result<Vec<u8>, Outcome> {
+        let (mut rest, mut answers, mut is_skipping) = (Cursor(self.steps), Vec::new(), false);
         while !rest.is_empty() {
             let step = decode_step(&mut rest).ok_or(Outcome::NotStored)?;
             if is_skipping && step != Step::End {
@@ -147,10 +158,14 @@ impl<'a> Draft<'a> {
                 Answer::Number(sum)
             }
             Step::Fields { names, values } => {
-                for (name, value) in self.fields()?.into_iter().flat_map(Fields::iter) {
+                // A pass without answers would escape the limit on their length.
+                let Some(fields) = self.fields()?.filter(|_| names || values) else {
+                    return Ok(());
+                };
+                fields.for_each(|name, value| {
                     let wanted = names.then_some(name).into_iter().chain(values.then_some(value));
                     wanted.for_each(|bytes| give(Answer::Bytes(bytes)));
-                }
+                });
                 return Ok(());
             }
             Step::FieldCount => {

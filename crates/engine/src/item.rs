@@ -193,24 +193,34 @@ impl Data {
     ///
     /// If the key is longer than [`KEY_LEN_MAX`], which every decoder of a key checks.
     pub(crate) fn new(buffer: &mut Vec<u8>, key: &[u8], value: [&[u8]; 2]) -> Self {
+        Self::of_pieces(buffer, key, value, value.iter().map(|piece| piece.len()).sum())
+    }
+
+    /// As [`Data::new`], for any number of pieces, which have `value_len` bytes together.
+    pub(crate) fn of_pieces<'v>(
+        buffer: &mut Vec<u8>,
+        key: &[u8],
+        value: impl IntoIterator<Item = &'v [u8]>,
+        value_len: usize,
+    ) -> Self {
         assert!(key.len() <= KEY_LEN_MAX, "a key of {} bytes", key.len());
         let key_len = u8::try_from(key.len()).unwrap_or(u8::MAX);
+        // Growing and shrinking the kept buffer would copy it twice.
+        let len = GAP.len() + 1 + key.len() + value_len;
+        let buffer = if len <= BUFFER_LEN_MAX { buffer } else { &mut Vec::new() };
         buffer.clear();
+        buffer.reserve_exact(len);
         buffer.extend_from_slice(&GAP);
         buffer.push(key_len);
         buffer.extend_from_slice(key);
-        value.iter().for_each(|piece| buffer.extend_from_slice(piece));
+        value.into_iter().for_each(|piece| buffer.extend_from_slice(piece));
         let bytes = buffer.get(GAP.len()..).unwrap_or_default();
-        let data = Self(ThinArc::from_header_and_slice(xxh3_64(bytes), bytes));
-        buffer.clear();
-        buffer.shrink_to(BUFFER_LEN_MAX);
-        data
+        Self(ThinArc::from_header_and_slice(xxh3_64(bytes), bytes))
     }
 
     /// As [`Data::new`], for a caller without scratch space.
     pub(crate) fn of(key: &[u8], value: &[u8]) -> Self {
-        let mut buffer = Vec::with_capacity(GAP.len() + 1 + key.len() + value.len());
-        Self::new(&mut buffer, key, [value, &[]])
+        Self::new(&mut Vec::new(), key, [value, &[]])
     }
 
     #[inline]

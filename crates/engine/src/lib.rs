@@ -98,7 +98,7 @@ pub use batch::{BatchBuilder, BatchHeader, CorruptBatch, command_at, commands_of
 pub use canaries::assumed_outcomes;
 pub use closed_slice::ClosedSlice;
 pub use command::{Command, Flush, Settings};
-pub use cost::EVICTION_COST;
+pub use cost::{Cost, EVICTION_COST};
 pub use edit::{HASH_FLAGS, answers_of, encode_step, hash_value, inspect, is_hash};
 pub use eviction::Evictions;
 pub use hash::{HashSecret, set_hash_secret};
@@ -106,7 +106,7 @@ pub use ids::{LogIndex, LogPosition, Origin};
 pub use item::{Item, Marks};
 pub use key_map::{ALL_PPM, Holder, HolderId, KeyMap, LANES, MapVersion, MoveLimits};
 pub use listing::{Lanes, Listed, Listing, Page, Scope};
-pub use lookup::{Lookup, Missing, Usage, Wanted, decode_lookups, encode_lookup};
+pub use lookup::{Inspection, Lookup, Missing, Usage, Wanted, decode_lookups, encode_lookup};
 pub use map_command::{ItemCopy, JoinAs, MapCommand};
 pub use operation::{
     Answer, Arithmetic, CasUnique, Database, Delete, Direction, ExpireIf, Expiry, Initial,

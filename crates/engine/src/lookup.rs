@@ -7,6 +7,8 @@
 //! ```text
 //! a tag of one byte: 0 absent, 1 expired, 2 flushed, 4 held elsewhere, 3 an item, followed by:
 //!   marks u8, fetched u8 (0 or 1), idle_s u64, and the rest as in `Value` of `Outcomes`
+//! or, only for a key that was asked for with steps, the tag 5, followed by:
+//!   value_len u64, then the steps and their answers, each as len u32, bytes
 //! ```
 
 use crate::codec::{Cursor, Put};
@@ -21,6 +23,19 @@ pub struct Wanted {
     pub key: Box<[u8]>,
     /// Whether reading the item is a use of it.
     pub is_use: bool,
+    /// The steps of an edit that only reads, if their answers may come in the place of the item.
+    pub steps: Option<Box<[u8]>>,
+}
+
+impl Wanted {
+    /// The longest [`Wanted::steps`] in bytes, for an `HMGET` of some dozen fields.
+    pub const STEPS_LEN_MAX: usize = 1024;
+
+    /// Asks for the whole item.
+    #[inline]
+    pub fn item(key: &[u8], is_use: bool) -> Self {
+        Self { key: key.into(), is_use, steps: None }
+    }
 }
 
 /// The result of a lookup.
@@ -32,6 +47,19 @@ pub enum Lookup {
     Miss(Missing),
     /// The replica cannot tell whether there is an item, for this reason.
     Unknown(Unavailable),
+    /// There is an item, for which the replica has answered [`Wanted::steps`].
+    Inspected(Box<Inspection>),
+}
+
+/// The answers for an item that would take long to fetch.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Inspection {
+    /// The length of the item's value.
+    pub value_len: usize,
+    /// The steps, so that no other read of the key takes the answers for its own.
+    pub steps: Vec<u8>,
+    /// The result of [`inspect`](crate::inspect).
+    pub answers: Vec<u8>,
 }
 
 /// The reason why a reader does not see an item.
@@ -66,6 +94,12 @@ pub fn encode_lookup(lookup: &Lookup, output: &mut Vec<u8>) {
             output.put_u64(*idle_s);
             encode_item(item, output);
         }
+        Lookup::Inspected(inspection) => {
+            output.push(5);
+            output.put_u64(inspection.value_len as u64);
+            output.put_sized(&inspection.steps);
+            output.put_sized(&inspection.answers);
+        }
     }
 }
 
@@ -83,6 +117,11 @@ pub fn decode_lookups(input: &[u8]) -> Option<Vec<Lookup>> {
                 let usage = Usage { fetched, idle_s: cursor.u64()? };
                 Lookup::Hit(Item { marks, ..decode_item(&mut cursor)? }, usage)
             }
+            5 => Lookup::Inspected(Box::new(Inspection {
+                value_len: cursor.u64()?.try_into().ok()?,
+                steps: cursor.sized()?.to_vec(),
+                answers: cursor.sized()?.to_vec(),
+            })),
             _ => return None,
         });
     }
@@ -111,7 +150,7 @@ mod tests {
         lookups.iter().for_each(|lookup| encode_lookup(lookup, &mut bytes));
         assert_eq!(decode_lookups(&bytes), Some(lookups));
         assert_eq!(decode_lookups(&[]), Some(Vec::new()));
-        assert_eq!(decode_lookups(&[5]), None);
+        assert_eq!(decode_lookups(&[6]), None);
         for len in 3..bytes.len() - 2 {
             assert_eq!(decode_lookups(&bytes[..len]), None, "cut to {len} bytes");
         }

@@ -1,5 +1,6 @@
 //! The items and the orders over them, kept in step.
 
+mod distinct;
 mod unsorted;
 
 use std::fmt;
@@ -28,6 +29,7 @@ pub(crate) struct Items {
     pub(crate) policy: Policy,
     totals: Totals,
     pub(crate) rules: MemoryRules,
+    pub(crate) distinct: distinct::DistinctHashes,
 }
 
 impl fmt::Debug for Items {
@@ -76,8 +78,8 @@ impl Items {
     pub(crate) fn new() -> Self {
         let shared = Arc::new(Stripes::new());
         let fronts = Tournament::new(shared.stripes().map(|_| Rank::NONE));
-        let (queues, policy, totals) = Default::default();
-        Self { shared, fronts, queues, policy, totals, rules: MemoryRules::First }
+        let (queues, policy, totals, distinct) = Default::default();
+        Self { shared, fronts, queues, policy, totals, rules: MemoryRules::First, distinct }
     }
 
     pub(crate) fn totals(&self) -> Totals {
@@ -165,6 +167,7 @@ impl Items {
 
     /// Stores an item under a key that has no item yet.
     pub(crate) fn insert(&mut self, hash: u64, version: Version) {
+        self.distinct.forget(&version);
         let slot = new_slot(version);
         self.totals.replace(&Totals::default(), &Totals::of(&slot));
         let place = Place::of(&slot, self.policy.reserves());
@@ -174,6 +177,7 @@ impl Items {
 
     /// Overwrites an item and makes it the newest.
     pub(crate) fn replace(&mut self, found: &ItemHead, version: Version) {
+        self.distinct.forget(&version);
         // The old version is returned, so that its memory is freed outside of the lock.
         self.change(found, |slot| std::mem::replace(slot, new_slot(version)));
     }

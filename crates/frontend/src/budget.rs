@@ -24,7 +24,7 @@ pub(crate) struct Budget {
     held: Vec<Arc<Held>>,
     /// The number of references to each unsent value, by the value's address.
     kept: Mutex<HashMap<usize, usize>>,
-    /// Bytes of all values in `kept`.
+    /// Bytes of all values in `kept`, and of all reservations.
     kept_len: AtomicUsize,
     /// The number of connections that wait for memory.
     waiting_count: AtomicUsize,
@@ -48,6 +48,19 @@ impl Drop for ValueCharge {
             kept.remove(&value.as_ptr().addr());
             self.budget.kept_len.fetch_sub(value.len(), Ordering::Relaxed);
         }
+    }
+}
+
+/// Holds memory for the reply to a write, which cannot be put off once the write is done.
+#[derive(Debug)]
+pub(crate) struct Reservation {
+    budget: Arc<Budget>,
+    pub(crate) len: usize,
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.budget.kept_len.fetch_sub(self.len, Ordering::Relaxed);
     }
 }
 
@@ -130,8 +143,8 @@ impl Account {
         replace(&self.held.output, std::mem::replace(&mut self.between_steps, len), len);
     }
 
-    /// Whether `len` more bytes of requests may wait behind unread replies. They leave half of the
-    /// limit to clients that do read.
+    /// Whether `len` more bytes may be held as a favour: for requests behind unread replies, or for
+    /// a reply that is probably shorter. They leave half of the limit to clients that need it.
     pub(crate) fn can_spare(&self, len: usize) -> bool {
         len.saturating_add(self.budget.total()) <= self.budget.limit / 2
     }
@@ -159,6 +172,12 @@ impl Account {
             self.budget.kept_len.fetch_add(item.value().len(), Ordering::Relaxed);
         }
         ValueCharge { budget: Arc::clone(&self.budget), item: item.clone() }
+    }
+
+    /// Counts `len` bytes until the result is dropped.
+    pub(crate) fn reserve(&self, len: usize) -> Reservation {
+        self.budget.kept_len.fetch_add(len, Ordering::Relaxed);
+        Reservation { budget: Arc::clone(&self.budget), len }
     }
 
     /// Whether `len` more bytes of replies may be held. While at most a quarter of the limit is in

@@ -281,13 +281,7 @@ where
                 write_reply(reply_to, outcome, output);
             }
             (PendingReply::Step, result) => self.step = Some(result),
-            (PendingReply::Edit(answer), Ok(Outcome::Value(answers))) => {
-                answer.write(answers.value(), output.bytes());
-            }
-            (PendingReply::Edit(answer), Ok(refusal)) => {
-                count(Kind::Store, &refusal, counters);
-                write_reply(ReplyTo::Resp(answer.reply), refusal, output);
-            }
+            (PendingReply::Edit(answer), Ok(outcome)) => answer.send(outcome, output, counters),
             (PendingReply::Edit(answer), Err(error)) => {
                 self.failed_edits.push((answer.name, error));
                 unavailable(error.into(), ReplyTo::Resp(answer.reply), output, counters);

@@ -597,7 +597,7 @@ impl<B: Backend> Session<B> {
             Some(Lookup::Hit(item, usage)) => Ok(Ok((item, usage))),
             Some(Lookup::Miss(why)) => Ok(Err(why)),
             Some(Lookup::Unknown(error)) => Err(Halt::Unavailable(error)),
-            None => Err(Halt::Need(Need::Barrier)),
+            Some(Lookup::Inspected(_)) | None => Err(Halt::Need(Need::Barrier)),
         }
     }
 

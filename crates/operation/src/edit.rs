@@ -88,7 +88,30 @@ pub enum StepError {
     Overflow,
 }
 
-impl Step<'_> {
+impl<'a> Step<'a> {
+    /// The one field of a hash that the step reads or changes.
+    pub fn field(&self) -> Option<&'a [u8]> {
+        match *self {
+            Self::GetField(field)
+            | Self::HasField(field)
+            | Self::SetField { field, .. }
+            | Self::DeleteField(field)
+            | Self::CountField { field, .. } => Some(field),
+            Self::End
+            | Self::Require { .. }
+            | Self::Type
+            | Self::Exists
+            | Self::Ttl
+            | Self::Delete
+            | Self::Expire { .. }
+            | Self::Get
+            | Self::Set { .. }
+            | Self::Count(_)
+            | Self::Fields { .. }
+            | Self::FieldCount => None,
+        }
+    }
+
     /// Whether the step may change the item.
     pub fn writes(&self) -> bool {
         matches!(

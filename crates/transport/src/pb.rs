@@ -725,6 +725,10 @@ pub struct BatchReply {
     /// for senders that do not know this field.
     #[prost(bool, tag = "7")]
     pub no_space: bool,
+    /// For each command, the size of the item that it has rewritten, from which an agent learns what
+    /// its clients cost. Empty if all these items are small, or the leader is older than 0.4.
+    #[prost(uint64, repeated, tag = "8")]
+    pub item_bytes: ::prost::alloc::vec::Vec<u64>,
     #[prost(oneof = "batch_reply::Result", tags = "2, 3, 4, 5, 6")]
     pub result: ::core::option::Option<batch_reply::Result>,
 }
@@ -1087,6 +1091,10 @@ pub struct ReadRequest {
     /// The reply ends with the item that makes it longer than this; 0: the replica's own limit.
     #[prost(uint64, tag = "5")]
     pub reply_len: u64,
+    /// The steps of a reading edit for each of the first `keys`, or no bytes. The replica may send
+    /// their answers in the place of a large item.
+    #[prost(bytes = "bytes", repeated, tag = "6")]
+    pub steps: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadReply {

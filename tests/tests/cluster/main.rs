@@ -11,6 +11,7 @@ mod agent_restart;
 mod as_written;
 mod backup;
 mod bad_input;
+mod bursts;
 mod catch_up;
 mod chaos;
 mod client_states;

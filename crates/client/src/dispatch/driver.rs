@@ -151,7 +151,8 @@ impl Driver {
                 let Role::Member(barriers) = &self.dispatcher.role else { return false };
                 let found =
                     Arc::clone(&barriers.copy).find(index, origin, seq).map(move |verdict| {
-                        Event::Stream(stream, StreamEvent::Reply(Reply::Batch { seq, verdict }))
+                        let reply = Reply::Batch { seq, verdict, item_bytes: Vec::new() };
+                        Event::Stream(stream, StreamEvent::Reply(reply))
                     });
                 self.sources.push(found.into_stream().boxed());
             }

@@ -263,7 +263,8 @@ impl Script {
     fn get(&mut self) -> BoxFuture<'static, Result<Fetched, Unavailable>> {
         let (fetcher, key) = (Arc::clone(&self.fetcher), Box::from(*b"k"));
         let mut get =
-            async move { fetcher.fetch(vec![Wanted { key, is_use: true }]).await }.boxed();
+            async move { fetcher.fetch(vec![Wanted { key, is_use: true, steps: None }]).await }
+                .boxed();
         assert!((&mut get).now_or_never().is_none());
         self.run();
         get
@@ -288,7 +289,10 @@ impl Script {
     }
 
     fn judge(&mut self, batch: &Batch, verdict: Verdict) {
-        self.reply(batch.stream, Reply::Batch { seq: batch.header.seq, verdict });
+        self.reply(
+            batch.stream,
+            Reply::Batch { seq: batch.header.seq, verdict, item_bytes: Vec::new() },
+        );
     }
 
     fn apply(&mut self, batch: &Batch) {

@@ -67,6 +67,7 @@ struct InFlight {
     cell: Arc<BatchCell>,
     flight: Flight,
     cost: u64,
+    estimate_count: usize,
     born: Instant,
     done: bool,
 }
@@ -119,8 +120,8 @@ impl Batches {
                     (self.in_flight.len(), greeting.takes_uploads);
                 greeting.clock.into_iter().for_each(|said| self.clock.hear(said, now));
             }
-            StreamEvent::Reply(Reply::Batch { seq, verdict }) => {
-                self.on_verdict(seq, verdict, outside);
+            StreamEvent::Reply(Reply::Batch { seq, verdict, item_bytes }) => {
+                self.on_verdict(seq, verdict, item_bytes, outside);
             }
             StreamEvent::Reply(Reply::PartReceived) => {
                 self.uploader.confirm(&self.batcher.progress, now);
@@ -181,12 +182,19 @@ impl Batches {
             cell: batch.cell,
             flight,
             cost: batch.cost,
+            estimate_count: batch.estimate_count,
             born: batch.born,
             done: false,
         });
     }
 
-    fn on_verdict(&mut self, seq: u64, verdict: Verdict, outside: &mut Outside) {
+    fn on_verdict(
+        &mut self,
+        seq: u64,
+        verdict: Verdict,
+        item_bytes: Vec<u64>,
+        outside: &mut Outside,
+    ) {
         if let Verdict::NoSpace = verdict {
             self.refusals.note_refusal(seq);
         }
@@ -220,6 +228,11 @@ impl Batches {
             batch.done = true;
             let received = result.as_deref().ok().filter(|_| self.copy.is_none());
             self.batcher.answered(batch.flight, received, outside.now);
+            let item_bytes = (!item_bytes.is_empty()).then(|| Arc::new(item_bytes));
+            if item_bytes.is_some() && result.is_ok() {
+                // Large items were rewritten, which explains the wait of later batches.
+                self.batcher.progress.note(outside.now);
+            }
             let is_emptied = result.as_ref().is_ok_and(|it| it.as_slice().is_empty())
                 && batch.flight.command_count != 0;
             let result = if is_emptied { Err(Unavailable::NoSpace) } else { result };
@@ -232,7 +245,7 @@ impl Batches {
                         born: self.batcher.progress.renew(batch.born),
                     })
                 };
-                Answer { outcomes, returned: is_returned.then(returned) }
+                Answer { outcomes, returned: is_returned.then(returned), item_bytes }
             }));
         }
         while self.in_flight.front().is_some_and(|batch| batch.done) {

@@ -56,7 +56,7 @@ impl Fetcher {
     pub(crate) async fn fetch(&self, mut wanted: Vec<Wanted>) -> Result<Fetched, Unavailable> {
         let mut len = 0;
         wanted.retain(|wanted| {
-            len += wanted.key.len() + KEY_OVERHEAD;
+            len += wire_len(wanted);
             len <= REQUEST_LEN_MAX
         });
         let (answer, answered) = oneshot::channel();
@@ -95,8 +95,7 @@ impl Fetcher {
         let (waiting, mut len) = (&mut queue.waiting, 0);
         let fits = waiting.iter().take_while(|waiting| {
             let is_first = len == 0;
-            len +=
-                waiting.wanted.iter().map(|wanted| wanted.key.len() + KEY_OVERHEAD).sum::<usize>();
+            len += waiting.wanted.iter().map(wire_len).sum::<usize>();
             is_first || len <= REQUEST_LEN_MAX
         });
         let count = fits.count();
@@ -107,6 +106,10 @@ impl Fetcher {
         let mut queue = self.queue.lock();
         rest.into_iter().rev().for_each(|one| queue.waiting.push_front(one));
     }
+}
+
+fn wire_len(wanted: &Wanted) -> usize {
+    KEY_OVERHEAD + wanted.key.len() + wanted.steps.as_ref().map_or(0, |steps| steps.len())
 }
 
 /// Limit for the keys of one request, in bytes. A node accepts twice as much.

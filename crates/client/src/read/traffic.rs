@@ -110,10 +110,14 @@ impl Traffic {
         let limit = self.window.limit();
         let mut request = pb::ReadRequest { reply_len: limit as u64 / 2, ..Default::default() };
         let wanted = round.reads.iter().flat_map(|read| &read.wanted);
-        for (position, Wanted { key, is_use }) in (0..).zip(wanted) {
+        for (position, Wanted { key, is_use, steps }) in (0..).zip(wanted) {
             request.keys.push(Bytes::copy_from_slice(key));
             if !is_use {
                 request.looks.push(position);
+            }
+            if let Some(steps) = steps {
+                request.steps.resize(position as usize, Bytes::new());
+                request.steps.push(Bytes::copy_from_slice(steps));
             }
         }
         if round.large_len.is_none() {

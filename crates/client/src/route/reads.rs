@@ -21,8 +21,7 @@ impl Router {
         loop {
             void_overtaking(&mut fetched);
             let moved = fetched.known.iter().filter(|(_, lookup)| is_elsewhere(lookup));
-            let again =
-                moved.map(|(key, _)| Wanted { key: key.clone(), is_use: !looks.contains(key) });
+            let again = moved.map(|(key, _)| Wanted::item(key, !looks.contains(key)));
             let again: Vec<_> = again.collect();
             let Some(first) = again.first() else { return Ok(fetched) };
             if !self.await_retry(&first.key, since).await {

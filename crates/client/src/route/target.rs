@@ -15,7 +15,7 @@ use transport::peer::member::peers_of;
 use crate::link::Link;
 use crate::read::fetcher::Fetched;
 use crate::write::proposal::Proposal;
-use crate::write::queue::Source;
+use crate::write::queue::{Source, charge};
 
 /// A node's own cluster, or a [`Link`].
 pub trait Target: Send + Sync {
@@ -102,8 +102,11 @@ impl Target for Link {
             Ok(false) => return Err(Full),
             Err(refusal) => return Ok(Proposal::refused(refusal)),
         }
-        let cost = command.returns().map_or(0, |_| self.batcher.fetch_cost());
-        self.batcher.propose_from(command, cost, source)
+        let cost = command.cost();
+        let backlog = source.backlog.filter(|_| cost.rewrites);
+        let work = charge(cost, backlog.map_or(0, |backlog| backlog.likely_item_bytes()));
+        let transfer = if cost.return_count == 0 { 0 } else { self.batcher.fetch_cost() };
+        self.batcher.propose_from(command, work.max(transfer), source)
     }
 
     /// A node would refuse the whole batch, with the commands of other clients.

@@ -43,7 +43,8 @@ impl Target for Scripted {
         let outcomes = Outcomes::decode(&[&[0; 8][..], &[1, 0, 0, 0, tag]].concat()).unwrap();
         let body = batch.builder.finish(Origin::default(), 1, 0).into();
         let returned = Some(Box::new(Returned { body, born: batch.born }));
-        batch.cell.complete(Ok(Answer { outcomes: Arc::new(outcomes), returned }));
+        let item_bytes = (command.key() == b"large").then(|| Arc::new(vec![800_000]));
+        batch.cell.complete(Ok(Answer { outcomes: Arc::new(outcomes), returned, item_bytes }));
         proposal
     }
 

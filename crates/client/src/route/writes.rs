@@ -40,6 +40,8 @@ struct Pending {
     /// Whether a write waits for those of the same key, because one of them may be sent again.
     is_careful: bool,
     backlog: Backlog,
+    /// The `writes` that rewrite their item.
+    rewrite_count: usize,
     /// The cluster that had no room for the last command, and that command's lane and version.
     blocked: Option<(Arc<dyn Target>, Option<Lane>, u8)>,
 }
@@ -47,6 +49,7 @@ struct Pending {
 struct Write {
     number: u64,
     len: usize,
+    rewrites: bool,
     /// The hash of the key; `None` for a command about all keys.
     key: Option<u64>,
     /// `None` for a flush that takes several steps.
@@ -94,8 +97,12 @@ impl Writes {
     /// As [`engine::Backend::propose`].
     pub fn propose(&self, command: &Command<'_>, since: Instant) -> Result<RoutedProposal, Full> {
         let len = len_of(command);
+        let rewrites = command.cost().rewrites;
         self.0.router.with_routes(|routes| {
             let (mut pending, key) = (self.0.pending.lock(), key_of(command));
+            if rewrites && REWRITES_MAX <= pending.rewrite_count {
+                return Err(Full);
+            }
             let version = routes.version();
             let is_new_map = std::mem::replace(&mut pending.version, version) != version;
             pending.is_careful |=
@@ -114,7 +121,8 @@ impl Writes {
             pending.last_number += 1;
             let number = pending.last_number;
             pending.backlog.len += len;
-            pending.writes.push_back(Write { number, len, key, last_try, version });
+            pending.rewrite_count += usize::from(rewrites);
+            pending.writes.push_back(Write { number, len, rewrites, key, last_try, version });
             Ok(RoutedProposal { stage, place: Some((Arc::clone(&self.0), number)) })
         })
     }
@@ -275,8 +283,16 @@ impl Connection {
     /// Forgets a write whose outcome is final.
     fn finish(&self, number: u64) {
         let mut pending = self.pending.lock();
-        if let Some(place) = pending.writes.iter().position(|write| write.number == number) {
-            pending.backlog.len -= pending.writes.remove(place).map_or(0, |write| write.len);
+        if let Some(place) = pending.writes.iter().position(|write| write.number == number)
+            && let Some(write) = pending.writes.remove(place)
+        {
+            pending.backlog.len -= write.len;
+            pending.rewrite_count -= usize::from(write.rewrites);
+            if write.rewrites
+                && let Some(item_bytes) = write.last_try.and_then(|it| it.item_bytes())
+            {
+                pending.backlog.note_rewritten(item_bytes);
+            }
         }
         if pending.writes.is_empty() {
             pending.is_careful = false;
@@ -338,6 +354,9 @@ impl Drop for RoutedProposal {
     }
 }
 
+/// The unanswered commands of one connection that rewrite an item, whose size is only estimated.
+/// If each item has 1 MiB instead, other clients wait for about 100 ms.
+const REWRITES_MAX: usize = 64;
 /// An idle connection keeps room for this many writes.
 const KEPT_WRITES: usize = 16;
 

@@ -341,7 +341,7 @@ mod tests {
         let store = Command::Store(Store { key: b"k", value: &vec![0; len], ..Store::default() });
         let source = Source { since: None, backlog: Some(*backlog), run: None };
         let lane = batcher.propose_from(&store, 0, source)?.lane;
-        *backlog = Backlog { len: backlog.len + len_of(&store), lane };
+        *backlog = Backlog { len: backlog.len + len_of(&store), lane, ..*backlog };
         Ok(lane)
     }
 
@@ -432,7 +432,9 @@ mod tests {
     async fn an_expensive_batch_waits_for_others_under_way() {
         let batcher = Arc::new(Batcher::default());
         let _proposal = batcher.propose(&Command::Tick, EXPENSIVE).unwrap();
-        let under_way = |cost| UnderWay { batches: 1, commands: 100, cost };
+        let under_way = |cost| UnderWay { batches: 1, commands: 100, cost, estimate_count: 1 };
+        let many_estimates = UnderWay { estimate_count: 512, ..under_way(0) };
+        assert!(matches!(batcher.take(many_estimates, Instant::now()), Err(None)));
         assert!(matches!(batcher.take(under_way(BATCH_COST_MAX), Instant::now()), Err(None)));
         assert!(
             matches!(batcher.take(under_way(0), Instant::now()), Err(Some(_))),

@@ -21,6 +21,8 @@ pub struct Answer {
     /// The batch itself, if an outcome is `Elsewhere`, so that no command needs a copy in case its
     /// key moves.
     pub(crate) returned: Option<Box<Returned>>,
+    /// The sizes of the large items that the commands have rewritten, by position.
+    pub(crate) item_bytes: Option<Arc<Vec<u64>>>,
 }
 
 /// A batch with commands that are to be sent to another cluster.
@@ -95,7 +97,14 @@ impl Proposal {
         self.cell.peek().map(|answer| self.pick(answer?))
     }
 
-    fn pick(&self, Answer { outcomes, returned }: Answer) -> Result<Polled, Unavailable> {
+    /// The size of the item that the command has rewritten, or 0 for a small one; `None` without
+    /// an outcome.
+    pub(crate) fn item_bytes(&self) -> Option<u64> {
+        let sizes = self.cell.peek()?.ok()?.item_bytes;
+        Some(sizes.and_then(|sizes| sizes.get(self.position).copied()).unwrap_or(0))
+    }
+
+    fn pick(&self, Answer { outcomes, returned, .. }: Answer) -> Result<Polled, Unavailable> {
         // Only a bug of another version could leave an outcome out. The write may have happened.
         let outcome = outcomes.as_slice().get(self.position).ok_or(Unavailable::OutcomeUnknown)?;
         Ok((outcome.clone(), returned.map(|batch| (*batch, self.position))))

@@ -13,7 +13,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use engine::{BatchBuilder, Command, Full, Unavailable};
+use engine::{BatchBuilder, Command, Cost, Full, Unavailable};
 use tokio::time::Instant;
 use transport::env::flow::{ByteWindow, SMALL_LEN_MAX};
 use transport::env::lanes::{Lane, Lanes};
@@ -59,17 +59,30 @@ pub struct Source {
 pub(crate) struct Backlog {
     pub(crate) len: usize,
     pub(crate) lane: Option<Lane>,
+    /// The size of the items that the connection has lately rewritten, as leaders have reported it.
+    pub(crate) item_bytes: Option<u64>,
+}
+
+impl Backlog {
+    /// The likely size of the next item to be rewritten, for an endpoint without a copy of it.
+    pub(crate) fn likely_item_bytes(&self) -> u64 {
+        self.item_bytes.unwrap_or(UNREPORTED_ITEM_BYTES)
+    }
+
+    /// The estimate rises at once and falls slowly, so that it fits a mix of sizes.
+    pub(crate) fn note_rewritten(&mut self, item_bytes: u64) {
+        self.item_bytes = Some(item_bytes.max(self.item_bytes.unwrap_or(0) / 8 * 7));
+    }
 }
 
 /// About the bytes that `command` takes in a batch.
-#[expect(clippy::wildcard_enum_match_arm, reason = "clients send no other long command")]
 pub(crate) fn len_of(command: &Command<'_>) -> usize {
-    let value_len = match command {
-        Command::Store(store) => store.value.len(),
-        Command::Edit { steps: bytes, .. } | Command::Rename { to: bytes, .. } => bytes.len(),
-        _ => 0,
-    };
-    COMMAND_OVERHEAD + command.key().len() + value_len
+    COMMAND_OVERHEAD + command.key().len() + command.data_len()
+}
+
+/// The bytes that a command costs if its item has `item_bytes`. A scan fills a batch.
+pub(crate) fn charge(cost: Cost, item_bytes: u64) -> u64 {
+    if cost.scans { BATCH_COST_MAX } else { cost.for_item(item_bytes) }
 }
 
 /// The batches that were sent to the leader and have no answer.
@@ -79,6 +92,8 @@ pub(crate) struct UnderWay {
     pub(crate) commands: usize,
     /// Bytes of items that these batches rewrite or return.
     pub(crate) cost: u64,
+    /// The commands that add to `cost`.
+    pub(crate) estimate_count: usize,
 }
 
 /// A batch without a number yet.
@@ -88,6 +103,8 @@ pub(crate) struct OpenBatch {
     pub(crate) cell: Arc<BatchCell>,
     /// Bytes of items that the batch rewrites or returns.
     pub(crate) cost: u64,
+    /// The commands that add to `cost`.
+    pub(crate) estimate_count: usize,
     /// When the batch's first command arrived.
     pub(crate) born: Instant,
     pub(crate) is_full: bool,
@@ -97,12 +114,21 @@ pub(crate) struct OpenBatch {
 impl OpenBatch {
     pub(crate) fn new() -> Self {
         let (builder, cell, shares) = (BatchBuilder::new(), Cell::new(), ThreadCells::default());
-        Self { builder, cell, cost: 0, born: Instant::now(), is_full: false, shares }
+        Self {
+            builder,
+            cell,
+            cost: 0,
+            estimate_count: 0,
+            born: Instant::now(),
+            is_full: false,
+            shares,
+        }
     }
 
     /// Adds a command, and returns its position.
     pub(crate) fn push(&mut self, command: &Command<'_>, cost: u64, source: Source) -> usize {
         self.cost = self.cost.saturating_add(cost);
+        self.estimate_count += usize::from(cost != 0);
         self.born = source.since.map_or(self.born, |since| since.min(self.born));
         self.builder.push(command)
     }
@@ -184,7 +210,8 @@ impl Queue {
         // The cost in flight is limited, because clients on all nodes wait while a batch is
         // applied, and because after a failover the cluster must still have the outcomes of all
         // resent batches.
-        let is_costly = BATCH_COST_MAX < oldest.cost.saturating_add(under_way.cost);
+        let is_costly = BATCH_COST_MAX < oldest.cost.saturating_add(under_way.cost)
+            || ESTIMATES_MAX < oldest.estimate_count + under_way.estimate_count;
         let is_congested = WINDOWS_MAX * self.window.limit() <= self.sent_len;
         if 0 < under_way.batches && (is_costly || is_congested) {
             return Err(None);
@@ -229,6 +256,12 @@ pub(crate) const BATCH_COST_MAX: u64 = 4 * 1024 * 1024;
 /// From this cost on, a command counts as expensive: it costs as much as hundreds of usual
 /// commands.
 pub(crate) const EXPENSIVE: u64 = 64 * 1024;
+
+/// The commands in flight whose cost depends on an item. If every estimate is wrong, and each item
+/// has 1 MiB, other endpoints wait for about a second.
+const ESTIMATES_MAX: usize = 2 * BATCH_COMMANDS_MAX;
+/// The estimate for a new connection: not expensive, but 128 such commands fill a batch.
+const UNREPORTED_ITEM_BYTES: u64 = EXPENSIVE / 2;
 
 /// The limits for waiting batches and for each lane, in bytes. One command may exceed each.
 const QUEUE_BYTES_MAX: usize = 4 * 1024 * 1024;

@@ -8,7 +8,7 @@ use transport::timing::Timing;
 
 use crate::write::batcher::Batcher;
 use crate::write::proposal::Proposal;
-use crate::write::queue::Source;
+use crate::write::queue::{Source, charge};
 
 /// Takes commands of clients and of the node itself; for any thread.
 pub struct Writer {
@@ -37,9 +37,10 @@ impl Writer {
         }
         // The cluster keeps the outcomes of all batches under way, but only some megabytes of items
         // in them.
-        let weighty = command.rewrites().or_else(|| command.returns());
-        let cost = weighty.map_or(0, |key| self.reader.item_bytes(key));
-        self.batcher.propose_from(command, cost, source)
+        let cost = command.cost();
+        let item_bytes =
+            if cost.depends_on_item() { self.reader.item_bytes(command.key()) } else { 0 };
+        self.batcher.propose_from(command, charge(cost, item_bytes), source)
     }
 
     /// Proposes a command, waits for it, and ignores the result. The caller checks the state

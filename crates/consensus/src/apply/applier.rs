@@ -49,7 +49,7 @@ impl Applier {
             if Canary::TtlByLocalClock.is_planted() { self.clock.now() } else { stamped_at };
         let (engine, batch) = (Arc::clone(&self.engine), body.clone());
         let cost = engine.lock().cost(body);
-        self.unbroken += cost;
+        self.unbroken = self.unbroken.saturating_add(cost);
         let progress = Arc::clone(&self.applied);
         let apply = move || {
             progress.begin(index.0);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use canary::Canary;
-use engine::UnixMillis;
+use engine::{Reader, UnixMillis, commands_of};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -101,7 +101,7 @@ impl ForwardedStream {
         self.pending.push(Box::pin(async move {
             let len = body.len();
             lead.replica.leading.streams.note_load(len);
-            let mut verdict = lead.propose(body, until, is_restricted).await;
+            let mut verdict = lead.propose(body.clone(), until, is_restricted).await;
             drop(room);
             if let Verdict::Done(_) = verdict {
                 lead.progress.note_delivery(len, Instant::now());
@@ -116,7 +116,12 @@ impl ForwardedStream {
                 lead.replica.leading.streams.hurry(index);
                 verdict = Verdict::ReadLocally { index };
             }
-            Reply::Batch { seq, verdict }
+            let item_bytes = if finds_outcomes {
+                Vec::new()
+            } else {
+                large_rewrites(&body, &lead.replica.reader)
+            };
+            Reply::Batch { seq, verdict, item_bytes }
         }));
     }
 
@@ -135,6 +140,22 @@ impl ForwardedStream {
         None
     }
 }
+
+/// For each command up to the last that has rewritten a large item: that item's size, or else 0.
+fn large_rewrites(body: &[u8], state: &Reader) -> Vec<u64> {
+    let mut sizes = Vec::new();
+    for (position, command) in commands_of(body).enumerate() {
+        let item_bytes = if command.cost().rewrites { state.item_bytes(command.key()) } else { 0 };
+        if REWRITE_REPORTED_MIN <= item_bytes {
+            sizes.resize(position, 0);
+            sizes.push(item_bytes);
+        }
+    }
+    sizes
+}
+
+/// A full batch that rewrites smaller items takes a few milliseconds.
+const REWRITE_REPORTED_MIN: u64 = 16 * 1024;
 
 /// Outcomes with more item bytes are not sent to a node that can find them in its own replica.
 const ITEMS_SENT_MAX: u64 = 64 * 1024;

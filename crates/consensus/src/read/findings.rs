@@ -1,6 +1,6 @@
 //! A replica's reply to the reads of an agent, in which each client has a share of the bytes.
 
-use engine::{Reader, UnixMillis, encode_lookup};
+use engine::{Inspection, Lookup, Reader, UnixMillis, Wanted, encode_lookup, inspect};
 use transport::pb;
 
 /// Looks up the keys of `request` at the time `at`, as far as the reply has room.
@@ -12,26 +12,38 @@ pub fn find(reader: &Reader, request: &pb::ReadRequest, at: UnixMillis) -> pb::R
         key_counts => (key_counts, request.share),
     };
     let (mut findings, mut served) = (Vec::new(), Vec::with_capacity(key_counts.len()));
-    let is_full = |findings: &[u8]| reply_len <= findings.len() as u64;
+    // The bytes of the reply, and a part of the bytes that were inspected for it.
+    let mut spent = 0;
     let mut keys = (0..).zip(&request.keys);
     for key_count in key_counts {
-        let (mut client, start) = (pb::Served::default(), findings.len());
+        let (mut client, start) = (pb::Served::default(), spent);
         for (position, key) in keys.by_ref().take(*key_count as usize) {
-            if client.next_len != 0 || is_full(&findings) {
+            if client.next_len != 0 || reply_len <= spent {
                 continue;
             }
             // The size comes before the lookup, so that a skipped item does not count as used.
             let len = reader.item_bytes(key);
-            if share.saturating_sub((findings.len() - start) as u64) < len {
+            let room = share.saturating_sub(spent - start);
+            let is_use = request.looks.binary_search(&position).is_err();
+            let steps = request.steps.get(position as usize).filter(|_| ANSWERS_LEN_MAX < len);
+            let before_len = findings.len();
+            if let Some(steps) = steps
+                && (client.count == 0 || len / INSPECTED_PER_SENT <= room)
+                && let Some(inspection) = inspection(reader, key, steps, at, is_use)
+            {
+                spent += len / INSPECTED_PER_SENT;
+                encode_lookup(&Lookup::Inspected(Box::new(inspection)), &mut findings);
+            } else if len <= room {
+                encode_lookup(&reader.look(key, at, is_use), &mut findings);
+            } else {
                 client.next_len = len;
                 continue;
             }
-            let is_use = request.looks.binary_search(&position).is_err();
-            encode_lookup(&reader.look(key, at, is_use), &mut findings);
+            spent += (findings.len() - before_len) as u64;
             client.count += 1;
         }
         served.push(client);
-        if is_full(&findings) {
+        if reply_len <= spent {
             break;
         }
     }
@@ -41,5 +53,72 @@ pub fn find(reader: &Reader, request: &pb::ReadRequest, at: UnixMillis) -> pb::R
     pb::ReadReply { proven: true, at: at.0, findings: findings.into(), served }
 }
 
+/// The answers of `steps`; `None` if there are none, or they are too long to pass other reads.
+fn inspection(
+    reader: &Reader,
+    key: &[u8],
+    steps: &[u8],
+    at: UnixMillis,
+    is_use: bool,
+) -> Option<Inspection> {
+    if !(1..=Wanted::STEPS_LEN_MAX).contains(&steps.len()) {
+        return None;
+    }
+    let Lookup::Hit(item, _) = reader.look(key, at, false) else { return None };
+    let answers = inspect(Some(&item), steps, at, ANSWERS_LEN_MAX / 2)?;
+    // The use counts only now, because a read without answers is repeated for the whole item.
+    reader.look(key, at, is_use);
+    Some(Inspection { value_len: item.value().len(), steps: steps.to_vec(), answers })
+}
+
+/// An item up to this size is sent whole, and so is one whose answers are longer.
+const ANSWERS_LEN_MAX: u64 = 16 * 1024;
+/// So many inspected bytes count as one byte of the reply, which thus takes a few milliseconds.
+const INSPECTED_PER_SENT: u64 = 32;
 /// A reply ends with the item that makes it longer than this.
 const REPLY_LEN: u64 = 256 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use engine::{
+        Answer, BatchBuilder, Command, LogIndex, Origin, StateMachine, Step, answers_of,
+        decode_lookups, encode_step,
+    };
+
+    use super::*;
+
+    fn encoded(step: Step<'_>) -> Bytes {
+        let mut steps = Vec::new();
+        encode_step(step, &mut steps);
+        steps.into()
+    }
+
+    #[test]
+    fn a_large_hash_is_inspected_within_the_share_of_each_client() {
+        let mut batch = BatchBuilder::new();
+        for (field, value) in [(b"s", &b"short"[..]), (b"l", &[0; 300_000])] {
+            let steps = &encoded(Step::SetField { field, value, only_new: false });
+            batch.push(&Command::Edit { key: b"h", steps });
+        }
+        let mut state = StateMachine::new();
+        state.apply(LogIndex(1), UnixMillis(1), &batch.finish(Origin::default(), 1, 0)).unwrap();
+        // A pipeline, a read of the long field, another short read, and a read without steps.
+        let mut steps = vec![encoded(Step::GetField(b"s")); 12];
+        steps[10] = encoded(Step::GetField(b"l"));
+        let request = pb::ReadRequest {
+            keys: vec![Bytes::from_static(b"h"); 13],
+            key_counts: vec![10, 1, 1, 1],
+            share: 32 * 1024,
+            steps,
+            ..Default::default()
+        };
+        let reply = find(&state.reader(), &request, UnixMillis(1));
+        assert_eq!(reply.served.iter().map(|it| it.count).collect::<Vec<_>>(), [3, 0, 1, 0]);
+        for lookup in decode_lookups(&reply.findings).unwrap() {
+            let Lookup::Inspected(inspection) = lookup else { panic!("the whole item is sent") };
+            assert_eq!(inspection.steps, request.steps[0]);
+            assert!(answers_of(&inspection.answers).eq([Answer::Bytes(b"short")]));
+        }
+    }
+}

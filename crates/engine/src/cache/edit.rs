@@ -11,8 +11,9 @@ impl Cache {
     pub(super) fn edit(&mut self, key: &[u8], steps: &[u8]) -> Outcome {
         let found = self.live(key);
         let old = found.as_ref().and_then(|found| self.store.slot(found)).map(|slot| slot.item());
-        let mut draft = Draft::new(old.as_ref(), self.times.now);
-        let answers = match draft.run(steps, self.settings.item_len_max) {
+        let is_distinct = self.store.distinct.contains(key);
+        let mut draft = Draft::new(old.as_ref(), is_distinct, steps, self.times.now);
+        let answers = match draft.run(self.settings.item_len_max) {
             Ok(answers) => answers,
             Err(refusal) => return refusal,
         };
@@ -23,6 +24,7 @@ impl Cache {
                 if let Err(refusal) = self.put(key, &draft.value(), flags, deadline) {
                     return refusal;
                 }
+                self.store.distinct.add(key, draft.field_count());
             }
             Some(found) if draft.is_touched => self.renew(key, found, deadline),
             Some(_) | None => {}
@@ -43,7 +45,7 @@ impl Cache {
             return Outcome::Done;
         }
         self.hash = hash(to);
-        if let Err(refusal) = self.put(to, old.data.value(), old.flags, old.deadline) {
+        if let Err(refusal) = self.put(to, &[old.data.value()], old.flags, old.deadline) {
             return refusal;
         }
         // Making room may have moved or evicted the old item.
@@ -78,15 +80,17 @@ impl Cache {
     fn put(
         &mut self,
         key: &[u8],
-        value: &[u8],
+        value: &[impl AsRef<[u8]>],
         flags: u32,
         deadline: Deadline,
     ) -> Result<(), Outcome> {
-        if self.too_large(key, value.len(), flags) {
+        let value_len = value.iter().map(|part| part.as_ref().len()).sum();
+        if self.too_large(key, value_len, flags) {
             return Err(Outcome::TooLarge);
         }
         let made = self.new_metadata(Marks::NONE, None, self.position);
         let (old, made) = (self.live(key), Metadata { flags, deadline, ..made });
-        self.write(key, [value, &[]], old.as_ref(), &made).then_some(()).ok_or(Outcome::OutOfMemory)
+        let parts = value.iter().map(AsRef::as_ref);
+        self.write(key, parts, old.as_ref(), &made).then_some(()).ok_or(Outcome::OutOfMemory)
     }
 }

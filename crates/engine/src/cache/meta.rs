@@ -52,7 +52,7 @@ impl Cache {
             return Outcome::Deleted;
         }
         let made = Metadata { flags: 0, deadline, marks, cas };
-        if self.write(key, [&[], &[]], Some(&found), &made) {
+        if self.write(key, [], Some(&found), &made) {
             Outcome::Deleted
         } else {
             Outcome::OutOfMemory
@@ -98,7 +98,7 @@ impl Cache {
         let made = self.new_metadata(base64.with(Marks::TOKEN_SENT), get.new_cas, position);
         let deadline = self.deadline(expiry);
         let made = Metadata { deadline: deadline.unwrap_or(Deadline(self.times.now.0)), ..made };
-        if !self.write(get.key, [&[], &[]], None, &made) {
+        if !self.write(get.key, [], None, &made) {
             return Outcome::OutOfMemory;
         }
         let Some(found) = self.store.find(self.hash, get.key) else { return Outcome::NotFound };

@@ -132,3 +132,100 @@ fn a_restored_replica_repeats_the_answers_and_not_the_edit() {
     assert_eq!((outcomes.as_slice(), value_of(&copy, b"n")), (&[counted][..], Some(b"-3".into())));
     assert_eq!(value_of(&copy, b"~db1~h"), value_of(&state, b"~db1~h"));
 }
+
+/// Runs a step on a list of distinct fields.
+fn run_on_list<'a>(list: &mut Vec<(&'a [u8], &'a [u8])>, step: Step<'a>) -> Vec<Answer<'a>> {
+    let place = list.iter().position(|(name, _)| Some(*name) == step.field());
+    let flag = |is_set: bool| vec![Answer::Number(is_set.into())];
+    match (step, place) {
+        (Step::GetField(_), _) => vec![place.map_or(Answer::Null, |at| Answer::Bytes(list[at].1))],
+        (Step::SetField { value, .. }, Some(at)) => {
+            list[at].1 = value;
+            flag(false)
+        }
+        (Step::SetField { field, value, .. }, None) => {
+            list.push((field, value));
+            flag(true)
+        }
+        (Step::DeleteField(_), _) => flag(place.map(|at| list.remove(at)).is_some()),
+        (Step::FieldCount, _) => vec![Answer::Number(list.len().try_into().unwrap())],
+        _ => list.iter().flat_map(|(name, value)| [*name, *value]).map(Answer::Bytes).collect(),
+    }
+}
+
+/// Replicas of different releases must store the same bytes, also if a stored name repeats.
+#[test]
+fn a_hash_behaves_as_a_list_of_distinct_fields() {
+    let words: Vec<_> =
+        (0..200).map(|number| "w".repeat(number % 7) + &number.to_string()).collect();
+    for seed in 0..2000 {
+        let mut rng = crate::testing::Rng(seed);
+        let count = rng.pick(&[1, 3, 40, 190]);
+        let word = |rng: &mut crate::testing::Rng| words[rng.index(count + 2)].as_bytes();
+        let mut stored: Vec<_> =
+            words[..count].iter().map(|it| (it.as_bytes(), word(&mut rng))).collect();
+        for _ in 0..rng.pick(&[0, 0, 1, 5]) {
+            stored.insert(rng.index(count), (word(&mut rng), word(&mut rng)));
+        }
+        let mut state = StateMachine::new();
+        let value = hash_value(stored.iter().copied());
+        let store =
+            crate::Store { key: b"h", flags: HASH_FLAGS, value: &value, ..Default::default() };
+        // What an edit has learned of an earlier hash under the key must not count.
+        let earlier: Vec<_> =
+            words[..count].iter().map(|name| field(name.as_bytes(), b"")).collect();
+        edit(&mut state, b"h", &earlier);
+        if rng.below(2) == 0 {
+            edit(&mut state, b"h", &[Step::Delete]);
+        }
+        run(&mut state, Command::Store(store));
+        let mut list = Vec::new();
+        for (name, value) in stored {
+            run_on_list(&mut list, field(name, value));
+        }
+
+        let (mut steps, mut want) = (Vec::new(), Vec::new());
+        let mut want_value = Some(value.clone());
+        if rng.below(4) == 0 {
+            edit(&mut state, b"h", &[field(b"first", b"")]);
+            list.push((b"first", b""));
+            want_value = Some(hash_value(list.iter().copied()));
+        }
+        for _ in 0..=rng.below(6) {
+            let name = word(&mut rng);
+            let set = field(name, word(&mut rng));
+            let all = Step::Fields { names: true, values: true };
+            let step = rng.pick(&[
+                set,
+                Step::GetField(name),
+                Step::DeleteField(name),
+                Step::FieldCount,
+                all,
+            ]);
+            let before_len = list.len();
+            want.extend(run_on_list(&mut list, step));
+            steps.push(step);
+            if step == set || list.len() != before_len {
+                want_value = (!list.is_empty()).then(|| hash_value(list.iter().copied()));
+            }
+        }
+        let Outcome::Value(answers) = edit(&mut state, b"h", &steps) else { panic!("seed {seed}") };
+        assert_eq!(answers_of(answers.value()).collect::<Vec<_>>(), want, "seed {seed}");
+        assert_eq!(value_of(&state, b"h"), want_value, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_value_that_ends_inside_a_field_is_a_string() {
+    let value = hash_value([(&b"f"[..], &b"v"[..]), (b"g", b"w")]);
+    for len in 0..=value.len() {
+        let fields =
+            Fields::decode(HASH_FLAGS, &value[..len], false, [Step::GetField(b"f")].into_iter());
+        let want = [14, 24].contains(&len);
+        assert_eq!(
+            [fields.is_some(), is_hash(HASH_FLAGS, &value[..len])],
+            [want; 2],
+            "{len} bytes"
+        );
+    }
+}

@@ -138,6 +138,10 @@ impl<B: Backend> Session<B> {
         if let resp::Progress::Keys(command) = &self.progress {
             rest = command.add_wanted(input, WANTED_MAX, &mut wanted);
         }
+        if let resp::Progress::Measuring(key) = &self.progress {
+            wanted.push(Wanted::item(key, false));
+            rest = &[];
+        }
         let mut parser = self.parser.clone();
         while wanted.len() < WANTED_MAX
             && let Ok(Some(parsed)) = parser.parse(rest, &self.limits)
@@ -210,7 +214,7 @@ impl<B: Backend> Session<B> {
 }
 
 fn used(key: &[u8]) -> Wanted {
-    Wanted { key: key.into(), is_use: true }
+    Wanted::item(key, true)
 }
 
 /// The key of a single-key read other than `get`.
@@ -219,10 +223,10 @@ fn wanted_by(request: &Request<'_>) -> Option<Wanted> {
         return lower::is_existence_probe(store).then(|| used(store.key));
     }
     if let Request::MetaGet { get, no_bump, .. } = request {
-        return Some(Wanted { key: get.key.into(), is_use: !no_bump });
+        return Some(Wanted::item(get.key, !no_bump));
     }
     if let Request::MetaDebug { key, .. } = request {
-        return Some(Wanted { key: (*key).into(), is_use: false });
+        return Some(Wanted::item(key, false));
     }
     None
 }
@@ -230,4 +234,4 @@ fn wanted_by(request: &Request<'_>) -> Option<Wanted> {
 /// Keys that are fetched at a time for one connection.
 const WANTED_MAX: usize = 256;
 /// A longer get lets the other connections of its thread run in between.
-const KEYS_PER_TURN: u64 = 8192;
+pub(super) const KEYS_PER_TURN: u64 = 8192;

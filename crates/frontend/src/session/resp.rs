@@ -29,6 +29,10 @@ pub(super) enum Progress {
     Equal(engine::CasUnique),
     Flushing(scan::Flushing),
     Keys(Box<ManyKeys>),
+    /// An edit reads the item under this key, to learn the length of its answers.
+    Measuring(Box<[u8]>),
+    /// The answers of an edit will have about this length.
+    Measured(usize),
     Renaming(Box<rename::Renaming>),
     Scanning(Box<scan::Scanning>),
 }
@@ -266,13 +270,13 @@ impl<B: Backend> Session<B> {
         count_max: usize,
         wanted: &mut Vec<Wanted>,
     ) -> bool {
-        let mut add = |key: &[u8], is_use| wanted.push(Wanted { key: key.into(), is_use });
+        let mut add = |key: &[u8], is_use| wanted.push(Wanted::item(key, is_use));
         match request {
             RespRequest::Exists(keys) => keys.take(count_max).for_each(|key| add(key, false)),
             RespRequest::GetAll(keys) => keys.take(count_max).for_each(|key| add(key, true)),
             RespRequest::Ttl { key, .. } => add(key, false),
             RespRequest::Edit(edit) => {
-                return edit::key_to_read(edit).map(|key| add(key, true)).is_some();
+                return edit::wanted_by(edit).map(|one| wanted.push(one)).is_some();
             }
             RespRequest::DeleteIfEqual { key, .. } => {
                 add(key, false);

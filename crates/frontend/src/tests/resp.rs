@@ -349,3 +349,38 @@ async fn a_refusal_that_would_mislead_the_client_closes_the_connection() {
         assert_eq!(fixture.node.proposed_count() == 0, closes, "{before}");
     }
 }
+
+/// Method: thirty clients ask for 300 KB each, and read nothing until all have asked.
+#[tokio::test(start_paused = true)]
+async fn unread_replies_of_edits_stay_within_the_buffer_memory() {
+    const LIMIT: usize = 4 * 1024 * 1024;
+    let requests = [
+        "MULTI; GET large; EXPIRE large 99; EXEC".to_owned(),
+        "SET large v NX GET".to_owned(),
+        format!("HMGET small{}", " f".repeat(100)),
+        format!("MULTI; {} EXPIRE small 99; EXEC", "HVALS small;".repeat(100)),
+    ];
+    for (request, has_lease) in requests.iter().flat_map(|it| [(it, true), (it, false)]) {
+        let options = FrontendConfig { threads: 1, buffers_len_max: LIMIT, ..Default::default() };
+        let fixture = Fixture::with_options(options);
+        let value = "v".repeat(3000);
+        fixture.ask(&format!("SET large {}; HSET small f {value}", value.repeat(100))).await;
+        fixture.node.set_lease(has_lease);
+        let mut clients = Vec::new();
+        for _ in 0..30 {
+            let mut client = fixture.connect_resp(4096);
+            client.write_all(&encode(request)).await.unwrap();
+            clients.push(client);
+            fixture.settle().await;
+        }
+        assert!(fixture.shared.budget.total() <= LIMIT, "{request}");
+        let began = Instant::now();
+        assert_eq!(fixture.ask("SET session 1; GETDEL session").await, "+OK $1 1");
+        assert_eq!(began.elapsed(), Duration::ZERO, "a small item has waited");
+        let reading: Vec<_> =
+            clients.into_iter().map(|it| tokio::spawn(exchange(it, b""))).collect();
+        for replies in reading {
+            assert_eq!(replies.await.unwrap().matches(&value).count(), 100, "{request}");
+        }
+    }
+}

@@ -127,7 +127,7 @@ impl Target for Parts {
                 Some(at) => at,
                 None => self.read_barrier().await?,
             };
-            let known = wanted.into_iter().map(|Wanted { key, is_use }| {
+            let known = wanted.into_iter().map(|Wanted { key, is_use, .. }| {
                 let lookup = self.writer.reader.look(&key, at, is_use);
                 (key, lookup)
             });

@@ -50,6 +50,8 @@ pub enum Reply {
         seq: u64,
         /// The batch's fate.
         verdict: Verdict,
+        /// As [`pb::BatchReply::item_bytes`].
+        item_bytes: Vec<u64>,
     },
     /// The answer to a barrier.
     Barrier {
@@ -148,7 +150,7 @@ impl From<Reply> for pb::ForwardReply {
         use pb::batch_reply::Result as R;
         use pb::forward_reply::What;
         let what = match reply {
-            Reply::Batch { seq, verdict } => {
+            Reply::Batch { seq, verdict, item_bytes } => {
                 let no_space = matches!(verdict, Verdict::NoSpace);
                 let result = match verdict {
                     Verdict::Done(outcomes) => {
@@ -164,7 +166,7 @@ impl From<Reply> for pb::ForwardReply {
                     Verdict::Retry => R::Retry(true),
                     Verdict::ReadLocally { index } => R::AppliedAt(index),
                 };
-                What::Batch(pb::BatchReply { seq, no_space, result: Some(result) })
+                What::Batch(pb::BatchReply { seq, no_space, item_bytes, result: Some(result) })
             }
             Reply::PartReceived => What::PartReceived(true),
             Reply::Progress => What::Progress(true),
@@ -200,7 +202,7 @@ impl Reply {
                     R::Retry(_) => Verdict::Retry,
                     R::AppliedAt(index) => Verdict::ReadLocally { index },
                 };
-                Some(Self::Batch { seq: reply.seq, verdict })
+                Some(Self::Batch { seq: reply.seq, verdict, item_bytes: reply.item_bytes })
             }
             What::PartReceived(_) => Some(Self::PartReceived),
             What::Progress(_) => Some(Self::Progress),

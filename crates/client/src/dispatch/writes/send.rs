@@ -83,6 +83,7 @@ impl Batches {
         UnderWay {
             batches: batches.clone().count(),
             commands,
+            estimate_count: batches.clone().map(|batch| batch.estimate_count).sum(),
             cost: batches.map(|batch| batch.cost).sum(),
         }
     }
@@ -91,7 +92,8 @@ impl Batches {
         if Canary::AckBeforeQuorum.is_planted()
             && let Some(outcomes) = engine::assumed_outcomes(&batch.body)
         {
-            batch.cell.complete(Ok(Answer { outcomes: Arc::new(outcomes), returned: None }));
+            let answer = Answer { outcomes: Arc::new(outcomes), returned: None, item_bytes: None };
+            batch.cell.complete(Ok(answer));
         }
         let until = self.clock.at(self.batcher.progress.renew(batch.born) + outside.timing.budget);
         let request = if is_uploaded {

@@ -50,3 +50,39 @@ async fn a_key_that_no_cluster_serves_fails_within_the_budget() {
     assert_eq!(delete(b"k").unwrap().await, Err(Unavailable::Elsewhere));
     assert!(begun.elapsed() < Timing::default().budget);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_is_charged_for_the_items_that_it_has_rewritten() {
+    let home = Scripted::target(&[DELETED; 5], Vec::new());
+    let writes =
+        Writes::new(Router::new(Some(home), Vec::new(), Arc::default(), Timing::default().budget));
+    let likely = |writes: &Writes| writes.0.pending.lock().backlog.likely_item_bytes();
+    let edit = |key| Command::Edit { key, steps: &[] };
+    let first = writes.propose(&edit(b"small"), Instant::now()).unwrap();
+    assert_ne!(likely(&writes), 0, "a new connection pays nothing");
+    first.await.unwrap();
+    let delete = Command::Delete(Delete { key: b"small", ..Delete::default() });
+    let steps = [
+        (edit(b"small"), 0),
+        (edit(b"large"), 800_000),
+        (delete, 800_000),
+        (edit(b"small"), 700_000),
+    ];
+    for (command, want) in steps {
+        writes.propose(&command, Instant::now()).unwrap().await.unwrap();
+        assert_eq!(likely(&writes), want, "{command:?}");
+    }
+    assert_eq!(likely(&writes.clone()), 32_768, "another connection pays");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_has_few_rewrites_in_flight() {
+    let home = Scripted::target(&[DELETED; 200], Vec::new());
+    let writes =
+        Writes::new(Router::new(Some(home), Vec::new(), Arc::default(), Timing::default().budget));
+    let edit = || writes.propose(&Command::Edit { key: b"k", steps: &[] }, Instant::now()).ok();
+    let mut pipeline: Vec<_> = (0..100).map_while(|_| edit()).collect();
+    assert_eq!(pipeline.len(), 64);
+    pipeline.remove(0).await.unwrap();
+    assert!(edit().is_some());
+}

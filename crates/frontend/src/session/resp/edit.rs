@@ -1,11 +1,14 @@
 //! Commands on hashes and counters, scripts and transactions: each is one edit of one item.
 
-use engine::{Backend, Command, Step, encode_step, inspect};
+use engine::{Backend, Command, Lookup, Step, Wanted, encode_step, inspect};
 use protocol::{Edit, Request, RespError, RespName, RespReply, RespRequest, Shape};
 
+use super::Progress;
+use crate::budget::Reservation;
 use crate::clock::wall_clock;
+use crate::output::COPY_LEN_MAX;
 use crate::pending::PendingReply;
-use crate::pending::edit::{EditReply, Shapes};
+use crate::pending::edit::{EditReply, Shapes, values_len};
 use crate::prefixes::PrefixEvent;
 use crate::session::{Halt, Need, Session};
 use crate::waits::RequestKind;
@@ -60,11 +63,23 @@ impl Program {
     }
 }
 
-/// The key of `edit`, if it only reads.
-pub(super) fn key_to_read(edit: Edit<'_>) -> Option<&[u8]> {
-    let (request, mut writes) = (Request::Resp(RespRequest::Edit(edit)), false);
-    let (key, _) = request.compile(RespReply::default(), &mut |it| writes |= it.writes()).ok()?;
-    (!writes).then_some(key)
+/// The read that `edit` needs, if it only reads.
+pub(super) fn wanted_by(edit: Edit<'_>) -> Option<Wanted> {
+    let mut steps = Vec::new();
+    let mut writes = false;
+    let mut needs_item = false;
+    let mut note = |step: Step<'_>| {
+        writes |= step.writes();
+        needs_item |= matches!(step, Step::Get | Step::Fields { .. });
+        if !writes && steps.len() <= Wanted::STEPS_LEN_MAX {
+            encode_step(step, &mut steps);
+        }
+    };
+    let request = Request::Resp(RespRequest::Edit(edit));
+    let (key, _) = request.compile(RespReply::default(), &mut note).ok()?;
+    note(Step::End);
+    let steps = (!needs_item && steps.len() <= Wanted::STEPS_LEN_MAX).then(|| steps.into());
+    (!writes).then(|| Wanted { key: key.into(), is_use: true, steps })
 }
 
 impl<B: Backend> Session<B> {
@@ -76,17 +91,26 @@ impl<B: Backend> Session<B> {
     ) -> Result<(), Halt> {
         let (request, mut program) = (Request::Resp(RespRequest::Edit(edit)), Program::default());
         let (key, shape) = program.add(&request, reply, self.limits.item_len_max)?;
-        let answer = EditReply { reply, name: edit.name(), shapes: Shapes::One(shape) };
+        let answer =
+            EditReply { reply, name: edit.name(), shapes: Shapes::One(shape), reserved: None };
         if program.writes {
-            return self.propose_edit(key, &program.steps, || answer);
+            return self.propose_edit(key, &program.steps, answer, bytes.len());
         }
         self.awaited = RequestKind::Get;
         let at = self.read_at(bytes.len())?;
-        let found = self.find(key, at, true)?.map(|(item, _)| item);
-        let value_len = found.as_ref().map(|item| item.value().len()).map_err(|why| *why);
-        self.may_keep(value_len.unwrap_or(0))?;
+        let run = |item| inspect(item, &program.steps, at, self.limits.item_len_max);
+        let lookup = self.look(key, at, true);
+        let (value_len, answers) = match &lookup {
+            Some(Lookup::Hit(item, _)) => (Ok(item.value().len()), run(Some(item))),
+            Some(Lookup::Miss(why)) => (Err(*why), run(None)),
+            Some(Lookup::Inspected(it)) if it.steps == program.steps => {
+                (Ok(it.value_len), Some(it.answers.clone()))
+            }
+            Some(Lookup::Unknown(error)) => return Err(Halt::Unavailable(*error)),
+            Some(Lookup::Inspected(_)) | None => return Err(Need::Barrier.into()),
+        };
+        self.may_keep(answers.as_deref().map_or(0, values_len))?;
         self.count_read(key, value_len);
-        let answers = inspect(found.as_ref().ok(), &program.steps, at, self.limits.item_len_max);
         answer.write(&answers.ok_or(Halt::Refused(RespError::TooLarge))?, self.output.bytes());
         Ok(())
     }
@@ -102,7 +126,7 @@ impl<B: Backend> Session<B> {
         let Some(mut transaction) = self.transaction.take() else { return Ok(()) };
         let is_end = matches!(request, Request::Resp(RespRequest::Exec | RespRequest::Discard));
         let done = if *request == Request::Resp(RespRequest::Exec) {
-            self.commit(&transaction, reply)
+            self.commit(&transaction, reply, bytes.len())
         } else if is_end {
             reply.status(b"OK", self.output.bytes());
             Ok(())
@@ -140,7 +164,12 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    fn commit(&mut self, transaction: &Transaction, reply: RespReply) -> Result<(), Halt> {
+    fn commit(
+        &mut self,
+        transaction: &Transaction,
+        reply: RespReply,
+        len: usize,
+    ) -> Result<(), Halt> {
         let Transaction { key, program, shapes, is_aborted } = transaction;
         if *is_aborted {
             reply.refuse(RespError::TransactionAborted, self.output.bytes());
@@ -148,30 +177,62 @@ impl<B: Backend> Session<B> {
             reply.array(0, self.output.bytes());
         } else {
             let name = RespName::of(b"exec");
-            let answer = || EditReply { reply, name, shapes: Shapes::All(shapes.clone()) };
-            self.propose_edit(key, &program.steps, answer)?;
+            let answer =
+                EditReply { reply, name, shapes: Shapes::All(shapes.clone()), reserved: None };
+            self.propose_edit(key, &program.steps, answer, len)?;
         }
         Ok(())
     }
 
+    /// Proposes the edit for the request of `len` bytes at the front of the input.
     fn propose_edit(
         &mut self,
         key: &[u8],
         steps: &[u8],
-        answer: impl FnOnce() -> EditReply,
+        mut answer: EditReply,
+        len: usize,
     ) -> Result<(), Halt> {
         let command = Command::Edit { key, steps };
         self.awaited = RequestKind::Set;
         let since = self.check_age();
+        let returns_values = command.cost().return_count != 0;
         // Values are copied into the reply, so only one such edit is in flight.
-        if since.is_err() || command.returns().is_some() {
+        if since.is_err() || returns_values {
             self.in_order()?;
         }
-        self.propose_at_age(&command, since.map_err(Halt::Failed)?, || {
-            PendingReply::Edit(answer())
-        })?;
+        let since = since.map_err(Halt::Failed)?;
+        let values_len =
+            if returns_values { self.expected_values_len(key, steps, len)? } else { 0 };
+        answer.reserved = self.reserve(answer.len_max(values_len))?;
+        self.propose_at_age(&command, since, || PendingReply::Edit(answer))?;
         self.context.counters.cmd_set.add(1);
         self.count_prefix(key, PrefixEvent::Set);
         Ok(())
+    }
+
+    /// The memory to reserve for the values that an edit returns: their limit while memory is
+    /// plentiful. Otherwise the item is read first, so that a small one need not wait.
+    fn expected_values_len(&mut self, key: &[u8], steps: &[u8], len: usize) -> Result<usize, Halt> {
+        let item_len_max = self.limits.item_len_max;
+        let limit = usize::try_from(item_len_max.saturating_mul(2)).unwrap_or(usize::MAX);
+        if let Progress::Measured(values_len) = self.progress {
+            return Ok(values_len);
+        }
+        // An item that was fetched must be taken, or a later read would find it.
+        if matches!(self.progress, Progress::None) && self.output.account.can_spare(limit) {
+            return Ok(limit);
+        }
+        self.progress = Progress::Measuring(key.into());
+        let at = self.read_at(len)?;
+        let item = self.find(key, at, false)?.ok().map(|(item, _)| item);
+        let answers = inspect(item.as_ref(), steps, at, item_len_max);
+        let values_len = answers.as_deref().map_or(0, values_len);
+        self.progress = Progress::Measured(values_len);
+        Ok(values_len)
+    }
+
+    fn reserve(&self, reply_len: usize) -> Result<Option<Reservation>, Need> {
+        self.may_keep(reply_len)?;
+        Ok((COPY_LEN_MAX <= reply_len).then(|| self.output.account.reserve(reply_len)))
     }
 }

@@ -3,7 +3,7 @@
 //! Such a command waits for the cluster every few hundred keys. It is parsed only once, so that its
 //! cost is linear.
 
-use engine::{Backend, Item, Wanted, is_hash};
+use engine::{Backend, HASH_FLAGS, Item, Wanted, is_hash};
 use protocol::{Arguments, ArgumentsLeft, ReplyTo, RespReply};
 
 use super::{Progress, delete};
@@ -11,6 +11,7 @@ use crate::budget::{ALWAYS_LEN, ValueCharge};
 use crate::output::NO_ROOM;
 use crate::pending::{Deletions, Failure, PendingReply};
 use crate::prefixes::PrefixEvent;
+use crate::session::keys::KEYS_PER_TURN;
 use crate::session::{Halt, Need, Session};
 
 /// A command in progress.
@@ -45,7 +46,7 @@ impl ManyKeys {
         wanted: &mut Vec<Wanted>,
     ) -> &'a [u8] {
         let (bytes, behind) = input.split_at_checked(self.len).unwrap_or_default();
-        let one = |key: &[u8]| Wanted { key: key.into(), is_use: self.verb == Verb::Get };
+        let one = |key: &[u8]| Wanted::item(key, self.verb == Verb::Get);
         wanted.extend(Arguments::resume(bytes, self.left).take(count_max).map(one));
         behind
     }
@@ -86,7 +87,12 @@ impl<B: Backend> Session<B> {
 
     fn read_all(&mut self, command: &mut ManyKeys, mut keys: Arguments<'_>) -> Result<(), Halt> {
         let at = self.read_at(command.len)?;
+        let mut turn_count = 0;
         while let Some(key) = keys.next() {
+            if KEYS_PER_TURN <= turn_count {
+                return Err(Need::Yield.into());
+            }
+            turn_count += 1;
             let found = self.find(key, at, command.verb == Verb::Get)?.map(|(item, _)| item);
             command.left = keys.left();
             command.found_count += u32::from(found.is_ok());
@@ -100,6 +106,9 @@ impl<B: Backend> Session<B> {
                 return Err(Halt::Failed(Failure { text: NO_ROOM, is_uncertain: false }));
             }
             self.count_read(key, found.as_ref().map(|_| value_len).map_err(|why| *why));
+            if found.as_ref().is_ok_and(|item| item.flags() == HASH_FLAGS) {
+                turn_count += value_len as u64 / HASH_BYTES_PER_KEY;
+            }
             let string = found.ok().filter(|item| !is_hash(item.flags(), item.value()));
             command.items.push(string.map(|item| (item.clone(), self.output.account.keep(&item))));
         }
@@ -146,6 +155,9 @@ impl<B: Backend> Session<B> {
         }
     }
 }
+
+/// Telling a hash from a string takes as long for so many bytes as the lookup of a key.
+const HASH_BYTES_PER_KEY: u64 = 256;
 
 const PARTLY_DELETED: Failure =
     Failure { text: "only some of the keys were deleted", is_uncertain: true };

@@ -44,9 +44,13 @@ impl Progress {
         match self {
             Self::Scanning(scanning) => Some(&mut scanning.listing),
             Self::Flushing(Flushing::Looking(listing, _)) => Some(listing),
-            Self::None | Self::Equal(_) | Self::Flushing(_) | Self::Keys(_) | Self::Renaming(_) => {
-                None
-            }
+            Self::None
+            | Self::Equal(_)
+            | Self::Flushing(_)
+            | Self::Keys(_)
+            | Self::Measuring(_)
+            | Self::Measured(_)
+            | Self::Renaming(_) => None,
         }
     }
 }
