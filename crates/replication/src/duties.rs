@@ -232,21 +232,27 @@ async fn change_voters(
     let present = view.voters();
     let mut dead = None;
     if let Some(learner) = voters.difference(&present).next().copied() {
+        let member = view.member(learner).cloned().unwrap_or_default();
+        let put_off = |why: &str| {
+            tracing::info!(target: "details", learner = member.name, "promotion put off: {why}");
+        };
         if present.len() < voters.len() {
             let seats = members.probe_seats(view).await.voters();
             if seats.are_in_doubt() {
+                put_off("a silent voter may be dead or may come back");
                 return CHANGE_PAUSE;
             }
             dead = seats.dead().next().map(|seat| seat.id);
             if dead.is_none() && seats.free(members.voters_max()) == 0 {
-                // The voter for which the learner was admitted has come back.
+                put_off("the voter whose place it was to take has come back");
                 has_changed(members, view, Change::TurnAway(learner)).await;
                 return CHANGE_PAUSE;
             }
         }
         // Promoting a learner that has just died could cost the quorum, and leave no leader to undo
         // the change.
-        if !members.probe(learner, &view.member(learner).cloned().unwrap_or_default()).await {
+        if !members.probe(learner, &member).await {
+            put_off("it does not answer");
             return VOTE_PAUSE;
         }
     }

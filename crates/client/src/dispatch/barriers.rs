@@ -52,8 +52,11 @@ impl Barriers {
                 self.admit(number, proof, outside.now);
             }
             StreamEvent::Reply(Reply::Progress | Reply::Clock(_)) => {}
-            StreamEvent::Reply(_) | StreamEvent::Found(_) | StreamEvent::Broken => {
-                self.line.fail(self.asked.is_empty(), outside);
+            StreamEvent::Broken => {
+                self.line.fail("the connection broke", self.asked.is_empty(), outside)
+            }
+            StreamEvent::Reply(_) | StreamEvent::Found(_) => {
+                self.line.fail("it could not prove that it leads", self.asked.is_empty(), outside);
             }
         }
     }
@@ -108,7 +111,7 @@ impl Barriers {
         }
         let is_silent = |oldest: &Asked| oldest.sent_at + timing.proof() <= now;
         if self.line.open().is_some() && self.asked.front().is_some_and(is_silent) {
-            self.line.fail(false, outside);
+            self.line.fail("a read barrier got no reply in time", false, outside);
         }
         if self.expire_at.take_if(|at| *at <= now).is_some() {
             let before = now.checked_sub(timing.budget);

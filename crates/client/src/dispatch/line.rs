@@ -3,6 +3,7 @@
 
 use transport::forward::message::Request;
 use transport::forward::stream::Route;
+use transport::peer::leader::Leader;
 
 use super::nodes::NodeKey;
 use super::outside::Outside;
@@ -46,16 +47,20 @@ impl Line {
     ) -> Option<NodeKey> {
         let (now, in_use) = (outside.now, self.0.as_ref().map(|stream| stream.node));
         let Some((route, node)) = outside.nodes.route(in_use, outside.timing.call(), now) else {
-            self.close(outside);
+            self.close("no leader is known", outside);
             return None;
         };
         if self.0.as_ref().is_some_and(|it| it.node == node.key && it.route == route) {
             return None;
         }
         let (node, due) = (node.key, outside.nodes.due(node, is_idle, now));
-        self.close(outside);
+        self.close("the leader or the way to it has changed", outside);
         match due {
             Some(due) if due <= now => {
+                if let Some(relay) = &route.via {
+                    let relay = &relay.member.name;
+                    tracing::info!(target: "details", relay, "relay chosen: it still follows the unreachable leader");
+                }
                 let id = outside.open(node, |id| Action::OpenForward(id, route.clone()));
                 self.0 = Some(Stream { id, route, node, is_open: false });
                 return Some(node);
@@ -77,16 +82,25 @@ impl Line {
 
     /// Closes the stream because of its node. An idle endpoint does not poll the nodes before its
     /// next attempt has failed, because all agents lose their streams at once.
-    pub(super) fn fail(&mut self, is_idle: bool, outside: &mut Outside) {
+    pub(super) fn fail(&mut self, why: &str, is_idle: bool, outside: &mut Outside) {
         match &self.0 {
             Some(stream) if is_idle => outside.pause(stream.id),
             Some(stream) => outside.refused(stream.id),
             None => {}
         }
-        self.close(outside);
+        self.close(why, outside);
     }
 
-    pub(super) fn close(&mut self, outside: &mut Outside) {
-        self.0.take().into_iter().for_each(|stream| outside.close(stream.id));
+    /// Logs only a stream that was open, because attempts to open one repeat throughout an outage.
+    pub(super) fn close(&mut self, why: &str, outside: &mut Outside) {
+        let Some(stream) = self.0.take() else { return };
+        if stream.is_open {
+            let leader = match &stream.route.to {
+                Leader::Peer(peer) => &peer.member.name,
+                Leader::Me | Leader::Nobody => "this node",
+            };
+            tracing::info!(target: "details", leader, "stream to the leader closed: {why}");
+        }
+        outside.close(stream.id);
     }
 }

@@ -59,6 +59,10 @@ pub(super) struct Batches {
     numbered_for: u64,
     /// Since when batches have waited for a stream.
     blocked_since: Option<Instant>,
+    /// When unsent batches were last logged as failed, which happens once per budget at most.
+    expiry_logged_at: Option<Instant>,
+    /// The epoch and the number of the newest batch.
+    last_numbered: (u64, u64),
 }
 
 struct InFlight {
@@ -102,6 +106,8 @@ impl Batches {
             numbered_at: now,
             numbered_for: 0,
             blocked_since: None,
+            expiry_logged_at: None,
+            last_numbered: (0, 0),
         }
     }
 
@@ -130,7 +136,9 @@ impl Batches {
             StreamEvent::Reply(Reply::Clock(said)) => self.clock.hear(said, now),
             StreamEvent::Reply(Reply::Barrier { .. })
             | StreamEvent::Found(_)
-            | StreamEvent::Broken => self.line.fail(self.is_idle(), outside),
+            | StreamEvent::Broken => {
+                self.line.fail("the connection broke", self.is_idle(), outside)
+            }
         }
     }
 
@@ -145,6 +153,8 @@ impl Batches {
         self.blocked_since = is_blocked.then(|| self.blocked_since.unwrap_or(outside.now));
         if is_busy {
             self.send_all(outside);
+            self.batcher
+                .check_totals(self.in_flight.iter().filter(|it| !it.done).map(|it| it.flight));
             let deadline = self.next_deadline(outside.timing.budget);
             deadline.into_iter().for_each(|at| outside.timers.wake_at(at));
         }
@@ -173,6 +183,13 @@ impl Batches {
         }
         let seq = self.next_seq;
         self.next_seq += 1;
+        debug_assert!(self.last_numbered < (self.origin.epoch, seq), "a number is used twice");
+        debug_assert!(
+            self.in_flight.back().is_none_or(|last| last.seq + 1 == seq),
+            "a number is skipped"
+        );
+        debug_assert_eq!(self.unsent_count, 0, "a new batch overtakes one that is to be resent");
+        self.last_numbered = (self.origin.epoch, seq);
         let acked = self.in_flight.front().map_or(seq, |oldest| oldest.seq) - 1;
         let flight = self.batcher.depart(&batch.builder, is_large, outside.now);
         let body = Bytes::from(batch.builder.finish(self.origin, seq, acked));
@@ -214,14 +231,14 @@ impl Batches {
             Verdict::Forgotten | Verdict::ReadLocally { .. } => Err(Unavailable::OutcomeUnknown),
             Verdict::Gap { next_seq } => {
                 let oldest = self.in_flight.front().map_or(self.next_seq, |batch| batch.seq);
-                self.line.fail(false, outside);
+                self.line.fail("it refused a batch or misses an earlier one", false, outside);
                 if next_seq < oldest {
                     // The cluster has forgotten this origin, so the fate of its batches is unknown.
-                    self.abandon(outside);
+                    self.abandon("the leader does not continue this epoch", outside);
                 }
                 return;
             }
-            Verdict::Retry => return self.line.fail(false, outside),
+            Verdict::Retry => return self.line.fail("it could not commit a batch", false, outside),
         };
         if let Some(batch) = self.in_flight.iter_mut().find(|batch| batch.seq == seq && !batch.done)
         {
@@ -272,15 +289,24 @@ impl Batches {
         }
         let is_late = |born| self.batcher.progress.renew(born) + budget <= now;
         // Batches without a number have had no effect.
-        self.batcher.expire(is_late);
+        let batches = self.batcher.expire(is_late);
+        if batches != 0 && self.expiry_logged_at.is_none_or(|at| at + budget <= now) {
+            self.expiry_logged_at = Some(now);
+            let why = match (self.line.open(), outside.nodes.leader_node()) {
+                (Some(_), _) => "earlier batches have no outcome yet",
+                (None, Some(_)) => "no stream to the leader is open",
+                (None, None) => "no leader is known",
+            };
+            tracing::info!(target: "details", batches, "writes timed out before they were sent: {why}");
+        }
         if let Some(large) = self.large.take_if(|large| is_late(large.born)) {
             // The leader drops the parts together with the stream.
-            self.line.close(outside);
+            self.line.close("an upload timed out", outside);
             self.batcher.note_failure();
             large.cell.complete(Err(Unavailable::Timeout));
         }
         if self.in_flight.iter().any(|batch| !batch.done && is_late(batch.born)) {
-            self.abandon(outside);
+            self.abandon("no outcome within the operation budget", outside);
         }
     }
 
@@ -289,8 +315,12 @@ impl Batches {
     ///
     /// The stream is dropped, because numbers restart with the epoch: a late answer would be taken
     /// for the answer to the new batch of the same number.
-    fn abandon(&mut self, outside: &mut Outside) {
-        self.line.close(outside);
+    fn abandon(&mut self, why: &str, outside: &mut Outside) {
+        let unanswered = self.in_flight.iter().filter(|batch| !batch.done);
+        let commands: usize = unanswered.map(|batch| batch.flight.command_count).sum();
+        let epoch = self.origin.epoch;
+        tracing::info!(target: "details", epoch, commands, "epoch abandoned, so its writes fail with an unknown outcome: {why}");
+        self.line.close("its epoch was abandoned", outside);
         self.batcher.unsettle();
         for batch in self.in_flight.drain(..) {
             batch.cell.complete(Err(Unavailable::OutcomeUnknown));
@@ -299,6 +329,7 @@ impl Batches {
     }
 
     fn begin_epoch(&mut self) {
+        debug_assert!(self.in_flight.is_empty(), "an epoch ends with batches in flight");
         self.origin.epoch += 1;
         self.next_seq = 1;
         self.refusals = Refusals::default();

@@ -298,13 +298,21 @@ impl Batcher {
         timeout(budget, settled).await.unwrap_or(Err(Unavailable::Timeout))
     }
 
-    /// Fails the batches that were never sent and that `is_late` selects by their birth.
-    pub(crate) fn expire(&self, is_late: impl Fn(Instant) -> bool) {
+    /// Fails the batches that were never sent and that `is_late` selects by their birth. Returns
+    /// their number.
+    pub(crate) fn expire(&self, is_late: impl Fn(Instant) -> bool) -> usize {
         let late = self.queue.lock().remove(is_late);
         if !late.is_empty() {
             self.note_failure();
         }
         late.iter().for_each(|cell| cell.complete(Err(Unavailable::Timeout)));
+        late.len()
+    }
+
+    /// Asserts that flow control counts exactly the `unanswered` batches.
+    pub(crate) fn check_totals(&self, unanswered: impl Iterator<Item = Flight>) {
+        let small = unanswered.filter(|flight| !flight.is_large);
+        debug_assert_eq!(self.queue.lock().sent_len, small.map(|it| it.len).sum::<usize>());
     }
 
     /// Tells the connections that wait for room that commands ahead of them have timed out.

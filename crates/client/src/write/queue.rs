@@ -223,6 +223,7 @@ impl Queue {
     pub(crate) fn pop(&mut self) -> Option<OpenBatch> {
         let batch = self.batches.pop_front()?;
         self.queued_len -= batch.builder.body_len();
+        debug_assert_eq!(self.queued_len, self.batches_len());
         Some(batch)
     }
 
@@ -234,11 +235,16 @@ impl Queue {
             cells.extend(is_late.then(|| Arc::clone(&batch.cell)));
             !is_late
         };
+        debug_assert_eq!(self.queued_len, self.batches_len());
         self.run += 1;
         self.batches.retain(&mut stays);
         self.large.retain(stays);
-        self.queued_len = self.batches.iter().map(|batch| batch.builder.body_len()).sum();
+        self.queued_len = self.batches_len();
         cells
+    }
+
+    fn batches_len(&self) -> usize {
+        self.batches.iter().map(|batch| batch.builder.body_len()).sum()
     }
 
     /// The cost of a command that returns an item of unknown size: the replies in flight fill one

@@ -106,7 +106,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
         loop {
             let Self { window, registration, network, exchange, .. } = &mut *stream;
             if let Err(error) = send(window, registration, network, |it| exchange.send(it)) {
-                return Some((Err(error), None));
+                return Some((stream.fail(error), None));
             }
             if stream.input.is_none() && stream.window.is_drained() {
                 stream.exchange.finish();
@@ -132,15 +132,16 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
                     continue;
                 }
                 Event::Released => continue,
-                Event::Outrun => return Some((Err(unreachable(Outrun).into()), None)),
-                Event::Stalled => return Some((Err(unreachable(Stalled).into()), None)),
+                Event::Outrun => return Some((stream.fail(unreachable(Outrun).into()), None)),
+                Event::Stalled => return Some((stream.fail(unreachable(Stalled).into()), None)),
             };
             stream.stall.note_progress();
             let answered = stream.window.answered();
             answered.into_iter().for_each(|it| stream.network.vitals.note(it.sent_at.elapsed()));
             let result = reply
                 .map_err(refused)
-                .and_then(|reply| stream.network.hear(reply, answered, stream.target));
+                .and_then(|reply| stream.network.hear(reply, answered, stream.target))
+                .or_else(|error| stream.fail(error));
             if let Ok(Ok(matched)) = &result {
                 stream.lag.answered(*matched);
                 let oldest = stream.window.oldest();
@@ -148,6 +149,13 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
             }
             return Some((result, Some(stream)));
         }
+    }
+
+    /// Logs the error with which the stream ends.
+    fn fail(&self, error: RpcError) -> AppendResult {
+        let follower = self.network.peers.find(self.target).map(|member| member.name);
+        tracing::info!(target: "details", follower, "stream of entries closed: {error}");
+        Err(error)
     }
 
     async fn event(&mut self) -> Event {

@@ -70,6 +70,8 @@ impl Table {
         if !self.records.contains_key(&id) {
             self.serial += 1;
             let others = self.records.iter().filter(|(_, it)| it.standing != Standing::Member);
+            // A stream that ends must find its count.
+            let others = others.filter(|(_, it)| it.streams == 0);
             if FORMER_MAX <= others.clone().count()
                 && let Some((&oldest, _)) = others.min_by_key(|(_, it)| it.serial)
             {

@@ -73,7 +73,15 @@ fn targets(verbosity: u8) -> Targets {
         _ => LevelFilter::INFO,
     };
     let hidden = |otherwise| if verbosity == 0 { LevelFilter::OFF } else { otherwise };
+    // These warn of a dead follower at each heartbeat, which would bury the details.
+    let repetitive = [
+        "openraft::core::heartbeat",
+        "openraft::engine::handler::replication_handler",
+        "openraft::replication",
+    ];
+    let repeated = if verbosity < 2 { LevelFilter::ERROR } else { libraries };
     Targets::new()
+        .with_targets(repetitive.map(|name| (name, repeated)))
         .with_default(LevelFilter::INFO)
         .with_targets(["openraft", "h2", "tonic", "hyper"].map(|name| (name, libraries)))
         .with_target("openraft::raft::raft_inner", hidden(libraries))
@@ -99,6 +107,13 @@ mod tests {
             shows("replication::members") && shows("transport::peer") && shows("consensus::lead")
         );
         assert!(!shows("consensus::raft::serve") && !shows("client::link") && !shows("frontend"));
+    }
+
+    #[test]
+    fn details_come_without_a_warning_for_each_heartbeat() {
+        let shows = |target| [0, 1, 2].map(|it| targets(it).would_enable(target, &Level::WARN));
+        assert_eq!(shows("details"), [false, true, true]);
+        assert_eq!(shows("openraft::core::heartbeat::worker"), [false, false, true]);
     }
 
     /// Crate tracing prints warnings if a filter enables a level that is compiled out.

@@ -11,14 +11,22 @@ use transport::peer::member::{Member, Peer, ReplicaId};
 use crate::members::Members;
 use crate::members::error::MemberError;
 
+/// The voter that is to lead, with the reason for the log.
+struct Successor {
+    id: ReplicaId,
+    name: String,
+    why: &'static str,
+}
+
 impl Members {
     /// Moves leadership to the voter called `to`, or to the most up-to-date voter; on the leader.
     /// Returns the name of the node that leads then: if the target is dead, another one is elected.
     pub(crate) async fn move_leader(&self, to: &str) -> Result<String, MemberError> {
-        let (target, name) = self.successor(to).await?;
+        let Successor { id: target, name, why } = self.successor(to).await?;
         if target == self.identity().id {
             return Ok(name);
         }
+        tracing::info!(target: "details", successor = name, "successor chosen: {why}");
         // This node must answer no read once the successor can be elected.
         let timing = self.replica.timing;
         if Canary::LeaseBackTooSoon.is_planted() {
@@ -72,19 +80,25 @@ impl Members {
     /// The voter called `to`, or the best voter that can take over. A stopping voter is never
     /// chosen, because after a transfer request openraft accepts no write until there is another
     /// leader.
-    async fn successor(&self, to: &str) -> Result<(ReplicaId, String), MemberError> {
+    async fn successor(&self, to: &str) -> Result<Successor, MemberError> {
         let candidates = self.candidates(to)?;
         let (mut slow, mut silent) = (None, None);
         for (id, Member { name, peer, .. }) in candidates {
+            let chosen = |why| Successor { id, name: name.clone(), why };
             if id == self.identity().id {
-                return Ok((id, name));
+                return Ok(chosen("it leads already"));
             }
             match self.replica.channels.hello(&peer, Some(&name)).await {
                 Ok(reply) if reply.leaves => {}
-                Ok(reply) if reply.id == id && reply.was_slow => slow = slow.or(Some((id, name))),
-                Ok(reply) if reply.id == id => return Ok((id, name)),
+                Ok(reply) if reply.id == id && reply.was_slow => {
+                    slow = slow.or(Some(chosen("it was slow, but no better candidate answers")))
+                }
+                Ok(reply) if reply.id == id && !to.is_empty() => return Ok(chosen("it was named")),
+                Ok(reply) if reply.id == id => {
+                    return Ok(chosen("it has the longest log of the healthy voters"));
+                }
                 // If this voter is dead, the other voters elect a leader.
-                Ok(_) | Err(_) => silent = silent.or(Some((id, name))),
+                Ok(_) | Err(_) => silent = silent.or(Some(chosen("no candidate answers"))),
             }
         }
         slow.or(silent)

@@ -29,6 +29,7 @@ impl Batches {
     }
 
     fn resend(&mut self, outside: &mut Outside) {
+        debug_assert!(self.unsent_count <= self.in_flight.len(), "an unsent batch is missing");
         while let Some(batch) = self.in_flight.get(self.in_flight.len() - self.unsent_count) {
             if !batch.done {
                 // In one message, a large batch could arrive after its deadline.

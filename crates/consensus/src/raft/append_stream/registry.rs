@@ -173,6 +173,7 @@ impl Drop for Registration {
         drop(pair);
         self.streams.peers.edit(self.target, |record| {
             if self.has_answer {
+                debug_assert_ne!(record.streams, 0, "a stream ends that was not counted");
                 record.streams = record.streams.saturating_sub(1);
             } else {
                 record.broken = Some(self.leader);

@@ -105,6 +105,7 @@ impl Window {
         self.told = self.told.max(commit(&request));
         self.bytes += len;
         self.unanswered.push_back((Message::new(request.vote.leader_id), len));
+        self.check_totals();
         Some(request)
     }
 
@@ -112,7 +113,16 @@ impl Window {
     pub(super) fn answered(&mut self) -> Option<Message> {
         let (message, len) = self.unanswered.pop_front()?;
         self.bytes -= len;
+        self.check_totals();
         Some(message)
+    }
+
+    fn check_totals(&self) {
+        debug_assert_eq!(self.bytes, self.unanswered.iter().map(|(_, len)| len).sum::<usize>());
+        debug_assert!(
+            self.bytes <= BYTES_MAX || self.unanswered.len() == 1,
+            "the window overflows"
+        );
     }
 
     /// Whether everything that raft gave has been sent.
