@@ -52,6 +52,24 @@ fn without_passwords_a_sidecar_is_an_operator() -> Result<()> {
     fleet.finish()
 }
 
+#[test]
+#[ignore = "run by tests/run"]
+fn nodes_with_passwords_form_a_cluster_across_containers() -> Result<()> {
+    if lacks_root() {
+        return Ok(());
+    }
+    let _alone = alone();
+    let mut fleet = Fleet::new(3)?;
+    let users = fleet.dir().join("users");
+    fs::write(&users, "shop:secret\n")?;
+    for node in fleet.all() {
+        fleet.wrap(node, CONTAINER);
+        fleet.start(node, &format!("{} -Y {}", fleet.join(3), users.display()))?;
+    }
+    fleet.wait_members(&fleet.all(), SOON)?;
+    fleet.finish()
+}
+
 /// Method: of two agents in different containers, only the first or only the second has passwords.
 #[test]
 #[ignore = "run by tests/run"]
@@ -90,7 +108,7 @@ fn start(wrapper: &str, has_passwords: bool) -> Result<Fleet> {
     fs::write(&users, "shop:secret\n")?;
     let passwords = if has_passwords { format!("-Y {}", users.display()) } else { String::new() };
     fleet.wrap(0, wrapper);
-    fleet.start(0, &format!("{} {passwords}", fleet.join(1)))?;
+    fleet.start(0, &passwords)?;
     fleet.wait_ready(0, SOON)?;
     Ok(fleet)
 }

@@ -32,7 +32,10 @@ pub(crate) fn prepare(
 ) -> Result<Option<Arc<PeerTls>>, Failure> {
     begin_log(config, name);
     if config.clients.are_restricted {
-        replication::LocalUser::distrust_other_containers();
+        let expects_peers = !config.join.is_empty()
+            || config.bootstrap_expect == Some(0)
+            || config.peer_security == PeerSecurity::Elsewhere;
+        replication::LocalUser::distrust_other_containers(expects_peers);
     }
     crate::run::process::prepare(&config.process, config.clients.frontend.connections_max)?;
     load_peer_tls(config, name).map_err(Failure::bad_option)

@@ -329,15 +329,9 @@ async fn handshake(
 }
 
 /// Refuses other users of this machine, because a password or a file mode may protect the items
-/// from them. Without certificates, every caller from another machine is trusted, so
-/// other containers are refused only on loopback.
+/// from them. Without certificates, every caller from another machine is trusted.
 async fn check_user(caller: SocketAddr, node: SocketAddr) -> io::Result<()> {
-    let user = if node.ip().to_canonical().is_loopback() {
-        LocalUser::with_container_at(caller, node).await
-    } else {
-        LocalUser::at(caller, node)
-    };
-    match user {
+    match LocalUser::of_peer(caller, node).await {
         LocalUser::Own | LocalUser::Elsewhere | LocalUser::Unknown => Ok(()),
         LocalUser::Gone => Err(io::ErrorKind::NotConnected.into()),
         LocalUser::OtherUser => Err(io::Error::new(io::ErrorKind::PermissionDenied, OtherUser)),

@@ -43,8 +43,18 @@ pub enum LocalUser {
 
 impl LocalUser {
     /// Makes this process tell other containers from its own. Until then, only the user counts.
-    pub fn distrust_other_containers() {
+    /// A node that `expects_peers` still admits them to its peer port, because they may run its peers.
+    pub fn distrust_other_containers(expects_peers: bool) {
         DISTRUSTS_CONTAINERS.store(true, Ordering::Relaxed);
+        EXPECTS_PEERS.store(expects_peers, Ordering::Relaxed);
+    }
+
+    /// Identifies the user behind a connection to a peer port without TLS.
+    pub(super) async fn of_peer(caller: SocketAddr, node: SocketAddr) -> Self {
+        if EXPECTS_PEERS.load(Ordering::Relaxed) {
+            return Self::at(caller, node);
+        }
+        Self::with_container_at(caller, node).await
     }
 
     /// Whether the process with these credentials of a Unix socket counts as [`Self::Own`].
@@ -92,6 +102,7 @@ impl LocalUser {
 }
 
 static DISTRUSTS_CONTAINERS: AtomicBool = AtomicBool::new(false);
+static EXPECTS_PEERS: AtomicBool = AtomicBool::new(false);
 
 fn is_own(user: u32) -> bool {
     user == 0 || user == rustix::process::geteuid().as_raw()
