@@ -189,6 +189,9 @@ impl<'a> Order<'a> {
             !dry_run && self.moving.is_none()
         };
         let missed = if waits && is_done { self.missed_goal(&witnesses).await } else { None };
+        if waits && is_done && missed.is_none() && self.action == ResizeAction::Shrink {
+            self.await_agents(tool, &witnesses).await;
+        }
         tool.print_step(match (is_done, self.action) {
             _ if dry_run => "dry run: nothing was changed",
             _ if missed.is_some() => "the move was cancelled",
@@ -230,6 +233,21 @@ impl<'a> Order<'a> {
         self.clusters.iter().map(addresses).collect()
     }
 
+    /// Waits until no agent has the shard that has left on its map. A request that an old map sends
+    /// there would fail when the operator stops the shard.
+    async fn await_agents(&self, tool: &Tool<'_>, witnesses: &[HostPort]) {
+        let began = Instant::now();
+        while !is_interrupted() {
+            let status = status::ask(witnesses).await.ok();
+            let late = status.as_ref().map_or(Some("an agent".to_owned()), agent_with_old_map);
+            let Some(late) = late else { return };
+            if AGENTS_WITHIN <= began.elapsed() {
+                return tool.print_step(&format!("{late} may still send requests to the shard"));
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+
     /// `Some` if the move has ended, and the cluster that was to join or leave has not.
     async fn missed_goal(&self, witnesses: &[HostPort]) -> Option<()> {
         let (party, keys) = (self.addresses().pop()?, status::ask(witnesses).await.ok()?.keys?);
@@ -241,6 +259,13 @@ impl<'a> Order<'a> {
         };
         has_missed.then_some(())
     }
+}
+
+/// An agent whose last report names more shards than there are.
+fn agent_with_old_map(status: &ClusterStatus) -> Option<String> {
+    let shard_count = status.keys.as_ref()?.clusters.len();
+    let mut agents = status.agents.iter();
+    Some(agents.find(|agent| shard_count < agent.reached.len() + agent.unreached.len())?.label())
 }
 
 /// Shows the progress until the move has ended. False after Ctrl-C, or if no node replies any more.
@@ -274,5 +299,7 @@ const NOT_FOUND: u16 = 404;
 const PLAN_LIMIT: Duration = Duration::from_secs(60);
 /// Longer than a node takes to restart.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// An agent reports every second, and a silent one is listed for 12 s.
+const AGENTS_WITHIN: Duration = Duration::from_secs(15);
 const SHOW_EVERY: Duration = Duration::from_secs(2);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
