@@ -91,7 +91,8 @@ impl Dialect {
         match self {
             Self::Classic => out.extend([b"gets ", key, b"\r\n"].concat()),
             Self::Meta | Self::Full => {
-                self.put_meta(b'g', key, if wants_value { "v f t c" } else { "t c" }, out);
+                // With `u`, the read does not count as a use, and leaves the eviction order alone.
+                self.put_meta(b'g', key, if wants_value { "v f t c u" } else { "t c u" }, out);
             }
         }
     }
@@ -270,7 +271,7 @@ mod tests {
             Dialect::Meta.put_get(key.as_bytes(), false, &mut out);
             Dialect::Meta.put_delete(key.as_bytes(), &mut out);
         }
-        let want = "mg s\u{e9} t c\r\ndelete s\u{e9}\r\nmg YSBrZXk= t c b\r\nmd YSBrZXk= b\r\n";
+        let want = "mg s\u{e9} t c u\r\ndelete s\u{e9}\r\nmg YSBrZXk= t c u b\r\nmd YSBrZXk= b\r\n";
         assert_eq!(str::from_utf8(&out), Ok(want));
         let named = [186, 187].map(|len| Dialect::Meta.can_name(&vec![b' '; len]));
         assert_eq!((named, Dialect::Classic.can_name(b"a key")), ([true, false], false));

@@ -34,7 +34,7 @@ use crate::streams::{print_error, print_line};
 use access::{Source, Target};
 use file::{Contents, Reader, Writer};
 use listing::ListedItem;
-use server::{Condition, Server, Stored};
+use server::{Server, Stored};
 use spool::Spool;
 
 pub(crate) use import::{ImportOptions, run as import};
@@ -210,8 +210,7 @@ fn restore_batch(
     let now = now();
     tally.expired +=
         batch.extract_if(.., |item| item.ends_at.is_some_and(|at| at <= now)).count() as u64;
-    let writes: Vec<_> = batch.iter().map(|item| (item, Condition::Absent)).collect();
-    let stored = server.write(&writes).with_context(|| {
+    let stored = server.add(batch).with_context(|| {
         format!(
             "stopped after {} items; to restore the others, run the command again",
             tally.stored

@@ -14,7 +14,8 @@ use std::time::{Duration, Instant};
 
 use super::access::{Access, Source, Target};
 use super::listing::Stats;
-use super::{BATCH_COUNT, Condition, Item, ListedItem, Server, Stored, Tally, batches, now};
+use super::server::Condition;
+use super::{BATCH_COUNT, Item, ListedItem, Server, Stored, Tally, batches, now};
 use crate::commands::progress::{
     EXIT_INTERRUPTED, Progress, catch_interrupt, is_interrupted, sleep_unless_interrupted,
 };

@@ -2,6 +2,7 @@
 //!
 //! Source: `doc/protocol.txt` of memcached, "Meta Commands" and `lru_crawler metadump`.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
@@ -22,6 +23,8 @@ pub(super) struct Server {
     pub(super) shortened: u64,
     /// By how many seconds the clock of [`now`] is ahead of the server's.
     ahead_s: i64,
+    /// `None` until the server has been asked.
+    item_len_max: Option<u64>,
 }
 
 /// When an item may be written.
@@ -70,7 +73,8 @@ impl Server {
             if is_absent { anyhow::anyhow!(why) } else { refused(why) }
         })?;
         let dialect = connection.dialect();
-        let mut server = Self { connection, address, dialect, shortened: 0, ahead_s: 0 };
+        let mut server =
+            Self { connection, address, dialect, shortened: 0, ahead_s: 0, item_len_max: None };
         if dialect == Dialect::Classic {
             // A server that wants a password has refused the probe, too.
             server.stats().map_err(|error| refused(format!("{error:#}")))?;
@@ -183,6 +187,45 @@ impl Server {
         let value = value_len.map(|len| self.connection.value(len)).transpose();
         let value = value.with_context(|| self.lost())?.unwrap_or_default();
         Ok(Some(Item { key: key.to_vec(), flags, ends_at, value, cas }))
+    }
+
+    /// Writes the items whose keys are free. It looks first, because a refused `add` counts as a use
+    /// of the existing item, which would then outlast sessions in a full cache.
+    pub(super) fn add(&mut self, items: &[Item]) -> anyhow::Result<Vec<Stored>> {
+        // An item over the limit is sent in any case, so that its refusal is reported.
+        let len_max = self.item_len_max()?;
+        let len =
+            |item: &Item| engine::item_len(item.key.len(), item.flags, item.value.len() as u64);
+        let keys = items.iter().filter(|item| len(item) <= len_max).map(|item| item.key.as_slice());
+        let keys: Vec<_> = keys.filter(|key| self.dialect.can_name(key)).collect();
+        let mut requests = Vec::new();
+        keys.iter().for_each(|key| self.dialect.put_get(key, false, &mut requests));
+        self.send(&requests)?;
+        let mut taken = BTreeSet::new();
+        for key in keys {
+            // After an error, the write decides.
+            if matches!(self.dialect.parse_get(key, &self.line()?), Ok(Some(_))) {
+                taken.insert(key);
+            }
+        }
+        let is_free = |item: &&Item| !taken.contains(item.key.as_slice());
+        let writes: Vec<_> =
+            items.iter().filter(is_free).map(|it| (it, Condition::Absent)).collect();
+        let mut written = self.write(&writes)?.into_iter().peekable();
+        let outcome = |item| written.next_if(|_| is_free(&item)).unwrap_or(Stored::Kept);
+        Ok(items.iter().map(outcome).collect())
+    }
+
+    /// The server's `-I`, or no limit if it does not tell.
+    fn item_len_max(&mut self) -> anyhow::Result<u64> {
+        if self.item_len_max.is_none() {
+            self.send(b"stats settings\r\n")?;
+            while let Some(stat) = self.line()?.strip_prefix(b"STAT ") {
+                let told = stat.strip_prefix(b"item_size_max ").and_then(number);
+                self.item_len_max = self.item_len_max.or(told);
+            }
+        }
+        Ok(*self.item_len_max.get_or_insert(u64::MAX))
     }
 
     /// Writes items, each where its condition holds.
