@@ -1,9 +1,10 @@
 //! An agent: an endpoint for clients that holds no items.
 
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use nix::sys::signal::Signal;
 
 use crate::{Partitions, Process, Resources, TextClient, binary, free_port};
@@ -11,7 +12,7 @@ use crate::{Partitions, Process, Resources, TextClient, binary, free_port};
 /// A running agent.
 #[derive(Debug)]
 pub struct Agent {
-    process: Process,
+    process: Mutex<Process>,
     port: u16,
     command: String,
     log: PathBuf,
@@ -62,7 +63,11 @@ impl Agent {
         for port in other_ports(options).chain([port]) {
             process.wait_until("listening", |_| TextClient::connect(port).is_ok())?;
         }
-        Ok(Self { process, port, command, log })
+        Ok(Self::adopt(process, port, command, log))
+    }
+
+    pub(crate) fn adopt(process: Process, port: u16, command: String, log: PathBuf) -> Self {
+        Self { process: Mutex::new(process), port, command, log }
     }
 
     /// Replaces the process by a new one with `--take-over`.
@@ -71,15 +76,21 @@ impl Agent {
     ///
     /// When the old process does not exit with status 0 within a minute.
     pub fn take_over(&mut self) -> Result<()> {
-        let new = Process::start(&format!("{} --take-over", self.command), &self.log)?;
-        let status = std::mem::replace(&mut self.process, new).wait(Duration::from_secs(60))?;
+        self.replace_by(|log| Process::start(&format!("{} --take-over", self.command), log))
+    }
+
+    /// Calls `start` with the path of the log, and waits for the old process to exit.
+    pub(crate) fn replace_by(&self, start: impl FnOnce(&Path) -> Result<Process>) -> Result<()> {
+        let mut old = std::mem::replace(&mut *self.process(), start(&self.log)?);
+        let status =
+            old.wait(Duration::from_secs(60)).with_context(|| self.log().unwrap_or_default())?;
         ensure!(status.success(), "the old agent ended with {status}: {}", self.log()?);
         Ok(())
     }
 
     /// The process id.
     pub fn pid(&self) -> u32 {
-        self.process.id()
+        self.process().id()
     }
 
     /// Sends a signal to the agent.
@@ -88,7 +99,7 @@ impl Agent {
     ///
     /// When the process has ended.
     pub fn signal(&mut self, signal: Signal) -> Result<()> {
-        self.process.signal(signal)
+        self.process().signal(signal)
     }
 
     /// The agent's memory use.
@@ -97,7 +108,7 @@ impl Agent {
     ///
     /// When the process has ended.
     pub fn resources(&self) -> Result<Resources> {
-        self.process.resources()
+        self.process().resources()
     }
 
     /// Everything that the agents of one directory have printed.
@@ -106,12 +117,16 @@ impl Agent {
     ///
     /// When the file cannot be read.
     pub fn log(&self) -> Result<String> {
-        self.process.output()
+        self.process().output()
     }
 
     /// The agent's client port.
     pub fn port(&self) -> u16 {
         self.port
+    }
+
+    fn process(&self) -> MutexGuard<'_, Process> {
+        self.process.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -7,6 +7,8 @@
 //!
 //! For comparison, one stock memcached can take the place of n1. Applications then connect to it
 //! over their links, without agents and TLS.
+//!
+//! A [`Site`] is a bed with name servers and a shell on each host, for the commands of the manual.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
@@ -14,10 +16,17 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
+pub use self::names::{Dns, Names};
+pub use self::shell::Shell;
+pub use self::site::Site;
 use crate::client::connect_to;
 use crate::{
     Agent, Certificates, Fleet, Hosts, Link, Process, SlowSyncs, TextClient, binary, skip, wait_for,
 };
+
+mod names;
+mod shell;
+mod site;
 
 /// The server that a bed runs, and the path of its binary.
 #[derive(Debug, Clone)]
@@ -54,9 +63,13 @@ pub struct BedOptions {
 pub struct Bed {
     agents: Vec<Agent>,
     memcached: Option<Process>,
-    /// The options of each node.
+    /// The options of each node; on a site, its whole command.
     words: Vec<String>,
     syncs: Vec<SlowSyncs>,
+    /// The shell of each host of a site.
+    shells: Vec<Shell>,
+    /// The host names of a site.
+    pub names: Names,
     /// The hosts and their links.
     pub hosts: Hosts,
     /// The nodes. None of them runs on a bed of memcached.
@@ -120,8 +133,8 @@ impl Bed {
         let hosts = Hosts::apart(node_count + options.applications, options.link)?;
         let (Server::Raftcached(binary) | Server::Memcached(binary)) = server;
         let nodes = Fleet::on(&hosts, binary, node_count)?;
-        let (agents, words, syncs) = Default::default();
-        let mut bed = Self { agents, memcached: None, words, syncs, hosts, nodes };
+        let (agents, words, syncs, shells, names) = Default::default();
+        let mut bed = Self { agents, memcached: None, words, syncs, shells, names, hosts, nodes };
         match server {
             Server::Raftcached(_) => bed.start_raftcached(binary, options)?,
             Server::Memcached(_) => bed.start_memcached(binary, &options.server)?,
@@ -179,7 +192,11 @@ impl Bed {
     ///
     /// When the node is up, or cannot be started.
     pub fn start_node(&self, node: usize) -> Result<()> {
-        self.nodes.start(node, self.words.get(node).context("no such node")?)
+        let words = self.words.get(node).context("no such node")?;
+        match self.shells.is_empty() {
+            true => self.nodes.start(node, words),
+            false => self.start_in_shell(node, words),
+        }
     }
 
     /// Delays each later sync of a node by `delay`.
@@ -219,7 +236,15 @@ impl Bed {
     ///
     /// When the connection is refused.
     pub fn connect(&self, application: usize) -> Result<TcpStream> {
-        let address = self.endpoint(application);
+        self.connect_to(application, self.endpoint(application))
+    }
+
+    /// As [`Self::connect`], to any server.
+    ///
+    /// # Errors
+    ///
+    /// When the connection is refused.
+    pub fn connect_to(&self, application: usize, address: SocketAddr) -> Result<TcpStream> {
         self.hosts.at(self.host_of(application), || Ok(connect_to(address, PATIENCE)?))
     }
 

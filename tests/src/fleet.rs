@@ -104,6 +104,16 @@ impl Fleet {
         self
     }
 
+    /// Gives all nodes one client port, and the default ports that follow from it.
+    pub(crate) fn with_client_port(mut self, port: u16) -> Self {
+        for node in &mut self.nodes {
+            node.client_port = port;
+            node.peer.set_port(port + 10_000);
+            node.admin_port = port + 20_000;
+        }
+        self
+    }
+
     /// Adds a command prefix for later starts of a node. The prefix must exec the node without a
     /// fork.
     pub fn wrap(&mut self, node: usize, words: &str) {
@@ -137,17 +147,26 @@ impl Fleet {
         node: usize,
         options: &str,
     ) -> Result<()> {
-        let Berth { name, client_port, peer, admin_port, wrapper, log, .. } = self.node(node);
-        let mut process = self.process(node);
-        // A node that has exited by itself, as a removed node does, counts as down.
-        let runs = matches!(process.as_mut().map(Process::ended), Some(Ok(None)));
-        ensure!(!runs, "{name} is up");
+        let Berth { name, client_port, peer, admin_port, wrapper, .. } = self.node(node);
         let command = format!(
             "{wrapper} {before} {} server --name {name} -l 127.0.0.1 -p {client_port} \
              --peer-listen {peer} --admin-listen 127.0.0.1:{admin_port} {options}",
             binary.display()
         );
-        *process = Some(self.hosts.at(node, || Process::start(&command, log))?);
+        self.start_by(node, |log| self.hosts.at(node, || Process::start(&command, log)))
+    }
+
+    /// Starts a node by calling `start` with the path of its log.
+    pub(crate) fn start_by(
+        &self,
+        node: usize,
+        start: impl FnOnce(&Path) -> Result<Process>,
+    ) -> Result<()> {
+        let mut process = self.process(node);
+        // A node that has exited by itself, as a removed node does, counts as down.
+        let runs = matches!(process.as_mut().map(Process::ended), Some(Ok(None)));
+        ensure!(!runs, "{} is up", self.name(node));
+        *process = Some(start(&self.node(node).log)?);
         Ok(())
     }
 

@@ -29,7 +29,7 @@
 //! own (`ROUNDS`, `SECONDS`, `SETS`).
 
 pub use agent::Agent;
-pub use bed::{Bed, BedOptions, Server};
+pub use bed::{Bed, BedOptions, Dns, Names, Server, Shell, Site};
 pub use certificates::Certificates;
 pub use client::{
     BinaryClient, BinaryReply, Client, ClientError, Item, Protocol, RespClient, RespValue, Store,
@@ -47,9 +47,10 @@ pub use journal::Journal;
 pub use load::{Mixed, in_parallel};
 pub use loop_disk::{FileSystem, LoopDisk};
 pub use machine::Undisturbed;
+pub use manual::Manual;
 pub use oracle::testing::Rng;
 pub use partitions::{Narrow, Partitions, Rule};
-pub use poll::{pause, wait_for};
+pub use poll::{pause, wait_every, wait_for};
 pub use ports::{free_addresses, free_port};
 pub use previous::{
     has_older_state, is_before, last_release, newer_binary, previous_binary, releases,
@@ -84,6 +85,7 @@ mod journal;
 mod load;
 mod loop_disk;
 mod machine;
+mod manual;
 mod partitions;
 mod poll;
 mod ports;

@@ -15,7 +15,11 @@ pub fn wait_for<T>(what: &str, within: Duration, probe: impl FnMut() -> Result<T
 }
 
 /// [`wait_for`] with a given polling interval, for probes that put load on the nodes.
-pub(crate) fn wait_every<T>(
+///
+/// # Errors
+///
+/// The last error of `probe`, with `what` as context.
+pub fn wait_every<T>(
     pause: Duration,
     what: &str,
     within: Duration,

@@ -31,6 +31,14 @@ impl SlowSyncs {
         Ok(Self { library, file: dir.join(name) })
     }
 
+    /// Shares the library with a process that has another delay.
+    pub(crate) fn with_own_delay(&self, name: &str) -> Self {
+        Self {
+            library: self.library.clone(),
+            file: self.file.with_file_name(format!("{name}-syncs")),
+        }
+    }
+
     /// The command prefix that preloads the library.
     pub fn words(&self) -> String {
         let Self { library, file } = self;

@@ -31,6 +31,12 @@ pub enum RespValue {
     Status(String),
 }
 
+impl From<TcpStream> for RespClient {
+    fn from(stream: TcpStream) -> Self {
+        Self { stream: BufReader::new(stream) }
+    }
+}
+
 impl RespClient {
     /// Connects to a port of this machine.
     ///
@@ -47,7 +53,7 @@ impl RespClient {
     ///
     /// [`ClientError::Connect`].
     pub fn connect_within(port: u16, patience: Duration) -> Result<Self> {
-        Ok(Self { stream: BufReader::new(connect(port, patience)?) })
+        connect(port, patience).map(Self::from)
     }
 
     /// The bytes of a command.

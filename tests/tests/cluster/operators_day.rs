@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Certificates, Fleet, TextClient, alone, binary, previous_binary, releases, wait_for,
+    Certificates, Fleet, Manual, TextClient, alone, binary, previous_binary, releases, wait_for,
 };
 
 #[test]
@@ -218,19 +218,8 @@ pub(crate) struct Page {
 
 impl Page {
     pub(crate) fn read(name: &str) -> Result<Self> {
-        let path = root().join(format!("docs/operating/{name}.md"));
-        let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
-        let (mut page, mut language) = (Self { says: vec![], commands: vec![] }, "");
-        for line in text.lines() {
-            match (language, line.strip_prefix("```")) {
-                ("", Some(opened)) => language = opened,
-                (_, Some(_)) => language = "",
-                ("text", None) => page.says.push(line.to_owned()),
-                ("sh", None) => page.commands.push(line.to_owned()),
-                _ => {}
-            }
-        }
-        Ok(page)
+        let page = Manual::read(&format!("docs/operating/{name}.md"))?;
+        Ok(Self { says: page.lines_in("text"), commands: page.lines_in("sh") })
     }
 
     /// Waits until the first line of `status` is the one on the page.

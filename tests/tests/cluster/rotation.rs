@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use cluster_tests::{Agent, Fleet, TextClient, alone, binary, wait_for};
+use cluster_tests::{Agent, Fleet, Manual, TextClient, alone, binary, wait_for};
 use nix::sys::signal::Signal;
 
 /// Method: each process has a directory, in which the steps of `docs/security.md` run as written.
@@ -44,7 +44,7 @@ fn status_names_an_overlooked_agent_before_a_request_fails() -> Result<()> {
     };
     let on_nodes = |number| {
         nodes.iter().enumerate().try_for_each(|(node, dir)| {
-            shell(dir, step(number)?)?;
+            shell(dir, &step(number)?)?;
             fleet.signal(node, Signal::SIGHUP)
         })
     };
@@ -200,10 +200,8 @@ fn no_message_shows_more_of_an_address_than_host_and_port() -> Result<()> {
 }
 
 /// The command of a numbered step in the manual.
-fn step(number: u32) -> Result<&'static str> {
-    let mut lines = include_str!("../../../docs/security.md").lines();
-    let line = lines.find(|line| line.starts_with(&format!("{number}. ")));
-    line.and_then(|line| line.split('`').nth(1)).context("the manual lacks the step")
+fn step(number: u32) -> Result<String> {
+    Manual::read("docs/security.md")?.step(number)
 }
 
 /// Runs `script` in `dir`, with the binary as `$R`, and returns its output.
