@@ -43,17 +43,19 @@ build_cluster_tests() {
     "$program" --list --format terse | sed -n 's/: test$//p' > "$scratch/names"
 }
 
-# Runs the tests of the stage's file, one process at a time.
+# cluster [PATTERN...] runs the tests of the stage's file, one process at a time. Regular
+# expressions select tests by name, and ONLY overrides them.
 cluster() {
-    local module=${stage:?} output="$scratch/output-$stage" name status
+    local module=${stage:?} output="$scratch/output-$stage" name status pattern
     module=${module#cluster:}
+    pattern=${ONLY:-$(IFS='|' && echo "$*")}
     with_binary build_cluster_tests || return 1
-    grep "^$module::" "$scratch/names" | while read -r name; do
+    grep "^$module::" "$scratch/names" | grep -E -e "$pattern" | while read -r name; do
         with_binary env --chdir tests "$scratch/cluster" --include-ignored --nocapture --exact "$name" \
             < /dev/null 2>&1 | tee "$output" | sed -u -E "/^(running 1 test|test result: |\$)|$SKIP/d"
         status=${PIPESTATUS[0]}
         judge_test "$name" "$status" "$output"
-    done || { echo "FAILED: $module has no tests: is it a module of main.rs?" && return 1; }
+    done || { echo "FAILED: $module has no tests${pattern:+ like $pattern}: is it a module of main.rs?" && return 1; }
 }
 
 beside_valkey() {
