@@ -1,0 +1,124 @@
+//! No failover waits for a name server, and names may move or have several addresses.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use cluster_tests::{Bed, Dns, Link, Manual, Site, TextClient, alone, binary, seed, wait_for};
+
+use crate::procedures::users::Users;
+
+#[test]
+#[ignore = "run by tests/run"]
+fn the_leader_dies_while_the_first_name_server_is_silent() -> Result<()> {
+    kill_leader_under(Dns::FirstSilent)
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn the_leader_dies_while_look_ups_are_slow() -> Result<()> {
+    kill_leader_under(Dns::Slow(Duration::from_millis(600)))
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn the_leader_dies_while_all_name_servers_are_silent() -> Result<()> {
+    kill_leader_under(Dns::Silent)
+}
+
+/// Method: a new agent gets one name for all nodes. The link of the node that the agent's resolver
+/// lists first is cut.
+#[test]
+#[ignore = "run by tests/run"]
+fn an_agent_serves_although_the_first_address_of_a_name_drops_packets() -> Result<()> {
+    on_site(Site::SMALL, |bed, users| {
+        let shell = bed.shell(bed.host_of(0))?;
+        let listed = shell.run(&format!("getent ahosts {}", Site::GROUP_NAME))?.text;
+        let is_first = |node: &usize| listed.starts_with(&format!("{} ", bed.hosts.address(*node)));
+        bed.hosts.set_link((0..3).find(is_first).with_context(|| listed.clone())?, Link::CUT)?;
+        users.wait_pages(PAGES)?;
+
+        let command = Manual::read("README.md")?.command("raftcached agent")?;
+        let command = command.replace(Site::PEERS, &format!("{}:21211", Site::GROUP_NAME));
+        let began = Instant::now();
+        let agent = shell.start(&format!("{command} --name new -p 11210"))?;
+        let served = wait_for("the new agent to serve", PATIENCE, || {
+            let mut client = TextClient::from(bed.connect_to(0, "127.0.0.1:11210".parse()?)?);
+            Ok(client.set("greeting", 0, 0, b"hello")?)
+        });
+        served.context(agent.output()?)?;
+        println!("the new agent serves after {:.0?}", began.elapsed());
+        Ok(())
+    })
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn a_node_is_found_after_its_name_has_left_an_address_that_refuses() -> Result<()> {
+    move_follower(Link::LAN)
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn a_node_is_found_after_its_name_has_left_an_address_that_drops_packets() -> Result<()> {
+    move_follower(Link::CUT)
+}
+
+/// Method: the name servers never recover, and the leader never returns.
+fn kill_leader_under(dns: Dns) -> Result<()> {
+    on_site(Site::SMALL, |bed, users| {
+        bed.names.set_dns(dns);
+        users.wait_pages(5 * PAGES)?;
+        let leader = bed.nodes.leader(0)?;
+        users.take_longest_pause();
+        bed.nodes.kill(leader)?;
+        users.wait_pages(PAGES)?;
+        println!("the longest pause of pages is {:.0?}", users.take_longest_pause());
+        Ok(())
+    })
+}
+
+/// Method: a follower moves to another machine with its name and its data directory. Then the
+/// leader dies, so that pages depend on the node at its new address.
+fn move_follower(old_link: Link) -> Result<()> {
+    on_site(Site { spare_machines: 1, ..Site::SMALL }, |bed, users| {
+        let leader = bed.nodes.leader(0)?;
+        let (old, new) = ((leader + 1) % 3, 3);
+        let name = bed.nodes.name(old);
+        bed.hosts.set_link(old, old_link)?;
+        bed.nodes.kill(old)?;
+        let archive = bed.nodes.dir().join("data.tar").display().to_string();
+        bed.shell(old)?.run(&format!("tar -cSf {archive} raftcached-data"))?.check(0, "")?;
+        bed.shell(new)?.run(&format!("tar -xf {archive}"))?.check(0, "")?;
+
+        let began = Instant::now();
+        bed.point_name(&format!("{name}.example"), &[new]);
+        bed.start_node_with(new, "--name n4", &format!("--name {name}"))?;
+        bed.nodes.wait_ready(new, PATIENCE)?;
+        println!("{name} is ready at its new address after {:.0?}", began.elapsed());
+        wait_for("the verdict", PATIENCE, || {
+            bed.shell(leader)?.run("raftcached status")?.check(0, "OK: 3 voters")
+        })?;
+        println!("the verdict is OK after {:.0?}", began.elapsed());
+        bed.nodes.kill(leader)?;
+        users.wait_pages(PAGES)
+    })
+}
+
+/// Runs `events` while users click, none of whom may be harmed.
+fn on_site(site: Site, events: impl FnOnce(&Bed, &Users<'_>) -> Result<()>) -> Result<()> {
+    let _alone = alone();
+    if !Bed::is_possible() {
+        return Ok(());
+    }
+    let bed = Bed::start_site(&binary()?, &site)?;
+    let users = Users::arrive(&bed, seed())?;
+    users.click_during(PACE, || events(&bed, &users))?;
+    users.pass_day(0)?;
+    users.harm().check_none()?;
+    bed.finish()
+}
+
+/// The pace is short, because a pause of pages includes it.
+const PACE: Duration = Duration::from_millis(5);
+const PAGES: usize = 10;
+const PATIENCE: Duration = Duration::from_secs(20);

@@ -1,0 +1,152 @@
+//! Each documented procedure runs while users click, alone and beside each ordinary trouble.
+//!
+//! A pair is the test `procedures::PROCEDURE::TROUBLE`. [`check`] states when it passes.
+
+mod check;
+mod copies;
+mod harm;
+mod nodes;
+mod operator;
+mod store;
+mod troubles;
+pub(crate) mod users;
+
+use std::fmt::Display;
+use std::time::{Duration, UNIX_EPOCH};
+
+use anyhow::Result;
+use cluster_tests::Site;
+
+use self::check::check;
+use self::operator::Operator;
+use self::store::OldServer;
+use self::troubles::Trouble;
+
+/// A row of the table.
+#[derive(Clone, Copy)]
+struct Procedure {
+    /// The operator's steps, which call [`Operator::begin`] after their preparations.
+    steps: fn(&Operator<'_>) -> Result<()>,
+    site: Site,
+    /// Whether the site starts with the last release.
+    starts_released: bool,
+    /// Whether the steps stop nodes. They begin with n1, which then is the leader.
+    stops_nodes: bool,
+    /// The server on the first spare machine that holds the sessions at the start.
+    old_server: Option<OldServer>,
+    /// The cache entries at the start.
+    cache_mib: usize,
+    /// The new cache entries of one day.
+    daily_mib: usize,
+    /// The latest start of a trouble, which is about the time that the steps take.
+    span: Duration,
+}
+
+impl Procedure {
+    fn of(steps: fn(&Operator<'_>) -> Result<()>, span_ms: u64) -> Self {
+        Self {
+            steps,
+            site: Site::SMALL,
+            starts_released: false,
+            stops_nodes: false,
+            old_server: None,
+            cache_mib: Site::SMALL.memory_mib,
+            daily_mib: Site::SMALL.memory_mib / 2,
+            span: Duration::from_millis(span_ms),
+        }
+    }
+
+    /// Adapts the site, so that the trouble can have an effect.
+    fn beside(mut self, trouble: Option<Trouble>) -> Self {
+        if trouble == Some(Trouble::SecondOperator) {
+            // Two drains overlap, as they do behind a load balancer.
+            self.site.server = "--drain-delay 3000";
+        } else if trouble == Some(Trouble::NarrowLink) && self.site.is_group {
+            // The three copies take over 30 s, on any machine.
+            self = self.with_full_cache(32);
+        }
+        self
+    }
+
+    fn stopping_nodes(self) -> Self {
+        Self { stops_nodes: true, ..self }
+    }
+
+    fn with_spares(self, spare_machines: usize) -> Self {
+        Self { site: Site { spare_machines, ..self.site }, ..self }
+    }
+
+    fn with_room(self) -> Self {
+        Self { site: Site { memory_mib: 4 * self.cache_mib, ..self.site }, ..self }
+    }
+
+    fn with_full_cache(self, memory_mib: usize) -> Self {
+        Self { site: Site { memory_mib, ..self.site }, cache_mib: memory_mib, ..self }
+    }
+
+    fn leaving(self, old_server: OldServer) -> Self {
+        Self { old_server: Some(old_server), daily_mib: 1, ..self.with_room().with_spares(1) }
+    }
+}
+
+/// Prints an event with the time of day in UTC, which the logs of nodes and agents have too.
+fn say(event: impl Display) {
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+    let (hour, minute) = (now.as_secs() / 3600 % 24, now.as_secs() / 60 % 60);
+    println!("{hour:02}:{minute:02}:{:06.3} {event}", now.as_secs_f64() % 60.0);
+}
+
+/// Makes a module of each row, with one test for each trouble.
+macro_rules! table {
+    ($($name:ident: $row:expr,)*) => {$(
+        mod $name {
+            use super::*;
+
+            table!(@tests $name, $row,
+                untroubled: None,
+                slow_dns: Some(Trouble::SlowDns),
+                dead_node: Some(Trouble::DeadNode),
+                paused_node: Some(Trouble::PausedNode),
+                slow_disks: Some(Trouble::SlowDisks),
+                narrow_link: Some(Trouble::NarrowLink),
+                blocked_connections: Some(Trouble::BlockedConnections),
+                second_operator: Some(Trouble::SecondOperator),
+            );
+        }
+    )*};
+    (@tests $name:ident, $row:expr, $($test:ident: $trouble:expr,)*) => {$(
+        #[test]
+        #[ignore = "run by tests/run"]
+        fn $test() -> Result<()> {
+            check(concat!(stringify!($name), "::", stringify!($test)), $row, $trouble)
+        }
+    )*};
+}
+
+table! {
+    leader_kill: Procedure::of(nodes::kill_leader, 500).stopping_nodes(),
+    rolling_restart: Procedure::of(nodes::restart_all, 2000).stopping_nodes(),
+    upgrade: Procedure {
+        starts_released: true,
+        ..Procedure::of(nodes::upgrade, 2000).stopping_nodes()
+    },
+    replacement: Procedure::of(nodes::replace_machine, 1000).stopping_nodes().with_spares(1),
+    group_renewal: Procedure {
+        site: Site { spare_machines: 3, is_group: true, ..Site::SMALL },
+        ..Procedure::of(nodes::renew_group, 200).stopping_nodes()
+    },
+    rotation: Procedure::of(nodes::rotate_secrets, 4000),
+    grow_and_shrink: Procedure::of(nodes::grow_and_shrink, 2000).with_spares(3),
+    agent_restart: Procedure::of(nodes::restart_agents, 100),
+    nightly_backup: Procedure::of(copies::back_up_one_night, 500),
+    week_of_backups: Procedure {
+        daily_mib: 16,
+        // The planned disk of a smaller node has no room for the third segment of a busy log.
+        ..Procedure::of(copies::back_up_a_week, 5000).with_full_cache(40)
+    },
+    restore: Procedure::of(copies::restore, 300).with_room(),
+    restore_into_full_cache: Procedure::of(copies::restore, 300),
+    import_from_memcached: Procedure::of(copies::import, 3000).leaving(OldServer::RoomyMemcached),
+    import_from_redis: Procedure::of(copies::import, 3000).leaving(OldServer::FullRedis),
+    move_from: Procedure::of(copies::move_on_demand, 1000).leaving(OldServer::FullMemcached),
+}

@@ -1,0 +1,107 @@
+//! The procedures that copy items: backups, restores, and moving in from another server.
+
+use anyhow::{Result, ensure};
+use cluster_tests::{Manual, Site, wait_every};
+use nix::sys::signal::Signal;
+
+use super::nodes::{plain_agent, take_agents_over};
+use super::operator::{LOOK_EVERY, Operator, PATIENCE};
+use super::say;
+use super::store::Store;
+
+pub(super) fn back_up_one_night(operator: &Operator<'_>) -> Result<()> {
+    operator.begin()?;
+    run_backup_timers(operator)
+}
+
+/// The timers fire each night, even if the last backup has failed.
+pub(super) fn back_up_a_week(operator: &Operator<'_>) -> Result<()> {
+    operator.begin()?;
+    let mut completion = Ok(());
+    for _ in 0..7 {
+        completion = completion.and(run_backup_timers(operator));
+        operator.pass_day()?;
+    }
+    completion
+}
+
+/// Runs the command of the package's timer on n1 and n2, onto the disks of their data directories.
+fn run_backup_timers(operator: &Operator<'_>) -> Result<()> {
+    let command = Manual::read("docs/backups.md")?.command("raftcached backup --dir DIR")?;
+    let results = [0, 1].map(|node| {
+        let _machine = operator.occupy(node)?;
+        operator
+            .run(node, &format!("mkdir -p DIR && {command}").replace("DIR", "backups"))
+            .map(drop)
+    });
+    results.into_iter().collect()
+}
+
+/// A mistake deletes the sessions of the idle users, and is repaired before they come back.
+pub(super) fn restore(operator: &Operator<'_>) -> Result<()> {
+    let page = Manual::read("docs/backups.md")?;
+    let delete = |keys: Vec<String>| {
+        let mut connection = Store::agent().connect(operator.bed, 0)?;
+        keys.iter().try_for_each(|key| connection.delete(key))
+    };
+    operator.run(0, &page.command("backup sessions.items")?)?;
+    delete(operator.users.idle_sessions())?;
+    operator.run(0, &page.command("restore --check")?)?;
+    operator.begin()?;
+    let restored = operator.bed.shell(0)?.run(&page.command("restore sessions.items")?)?;
+    say(restored.text.trim());
+    page.check_says("It exits with status 1 if items were refused or evicted")?;
+    restored.check(restored.text.contains("items evicted").into(), "items restored")?;
+    page.check_says("Revoke those sessions again afterwards")?;
+    delete(operator.users.ended_sessions())
+}
+
+/// The old server stays in use for a day while the import follows it.
+pub(super) fn import(operator: &Operator<'_>) -> Result<()> {
+    let command = Manual::read("docs/from-memcached.md")?.command("raftcached import")?;
+    operator.begin()?;
+    say(format_args!("n1$ {command}"));
+    let mut import = operator.bed.shell(0)?.start(&command)?;
+    import.wait_until("past its first round", |import| {
+        import.output().is_ok_and(|output| output.contains("copied"))
+    })?;
+    operator.pass_day()?;
+    let switched = (0..Site::APPLICATIONS).try_for_each(|application| {
+        say(format_args!("app{application} restarts"));
+        operator.users.switch_to_agent(application, |old| wait_imported(operator, application, old))
+    });
+    let ended = import.signal(Signal::SIGINT).and_then(|()| import.wait(PATIENCE));
+    say(import.output()?.trim());
+    ensure!(ended?.success(), "the import has failed: {}", import.output()?);
+    switched
+}
+
+/// Waits for a whole round of the import, which the restart of an application is assumed to take.
+fn wait_imported(operator: &Operator<'_>, application: usize, old: Store) -> Result<()> {
+    let mut old = old.connect(operator.bed, application)?;
+    let mut new = Store::agent().connect(operator.bed, application)?;
+    // The second marker shows that the round of the first one has ended.
+    (0..2).try_for_each(|number| {
+        let marker = format!("marker:{application}:{number}");
+        wait_every(LOOK_EVERY, "a round of the import", PATIENCE, || {
+            // A full server may evict the marker.
+            old.set(&[&marker], 0)?;
+            ensure!(new.get(&marker)?.is_some(), "{marker} is not in the cluster");
+            Ok(())
+        })
+    })
+}
+
+/// The agents lose `--move-from` after a day, on which all users have come back.
+pub(super) fn move_on_demand(operator: &Operator<'_>) -> Result<()> {
+    let command = Manual::read("docs/from-memcached.md")?.command("--move-from old1.example")?;
+    take_agents_over(operator, &command.replace(",old2.example:11211", ""))?;
+    operator.begin()?;
+    for application in 0..Site::APPLICATIONS {
+        say(format_args!("app{application} restarts"));
+        operator.users.switch_to_agent(application, |_| Ok(()))?;
+        operator.users.wait_pages(20)?;
+    }
+    operator.pass_day()?;
+    take_agents_over(operator, &plain_agent()?)
+}

@@ -1,0 +1,216 @@
+//! The ordinary troubles, their timing, and the failed pages that they excuse.
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Condvar, Mutex};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use cluster_tests::{Dns, Link, Rng};
+use nix::sys::signal::Signal;
+
+use super::operator::{Operator, PATIENCE, Record, VOTERS, strict_drain};
+use super::users::lock;
+use super::{Procedure, say};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Trouble {
+    /// Each look-up takes 0.6 s.
+    SlowDns,
+    /// A node is killed, and comes back by itself, except in a group.
+    DeadNode,
+    PausedNode,
+    /// Each sync of each node takes 50 ms.
+    SlowDisks,
+    /// The link of each node has 20 Mbit/s.
+    NarrowLink,
+    /// The followers' firewalls keep open connections, and drop new ones.
+    BlockedConnections,
+    /// Somebody else drains and reboots a node. All nodes have a `--drain-delay`.
+    SecondOperator,
+}
+
+/// The choices of a seed, and the progress of one run with them.
+pub(super) struct Plan {
+    pub(super) trouble: Option<Trouble>,
+    pub(super) leader: usize,
+    /// The node that a trouble strikes. It is never n1, where the operator works.
+    victim: usize,
+    timing: Timing,
+    is_group: bool,
+    phase: Mutex<Phase>,
+    phase_changed: Condvar,
+    is_trouble_over: AtomicBool,
+}
+
+/// The start of the trouble, relative to the procedure's first step.
+#[derive(Debug, Clone, Copy)]
+enum Timing {
+    Before(Duration),
+    During(Duration),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Phase {
+    Preparing,
+    Prepared,
+    Troubled,
+    Done,
+}
+
+impl Plan {
+    pub(super) fn draw(procedure: &Procedure, trouble: Option<Trouble>, seed: u64) -> Self {
+        let mut rng = Rng::new(seed);
+        let (is_before, fraction) = (rng.pick(&[true, false]), rng.below(100) as f64 / 100.0);
+        // Some troubles matter only if they meet the leader's stop, which is the first step. They
+        // stay close to that step, so that each seed gives a pair the same verdict.
+        let timing = match trouble.filter(|_| procedure.stops_nodes) {
+            Some(Trouble::SlowDns | Trouble::NarrowLink | Trouble::BlockedConnections) => {
+                Timing::Before(LEAD_MAX.mul_f64(fraction))
+            }
+            _ if is_before => Timing::Before(LEAD_MAX.mul_f64(fraction)),
+            Some(Trouble::SecondOperator) => Timing::During(LEAD_MAX.mul_f64(fraction)),
+            _ => Timing::During(procedure.span.mul_f64(fraction)),
+        };
+        Self {
+            trouble,
+            leader: if procedure.stops_nodes { 0 } else { rng.index(VOTERS.end) },
+            victim: rng.pick(&[1, 2]),
+            timing,
+            is_group: procedure.site.is_group,
+            phase: Mutex::new(Phase::Preparing),
+            phase_changed: Condvar::new(),
+            is_trouble_over: AtomicBool::new(false),
+        }
+    }
+
+    /// Lets the trouble begin, and returns when the procedure's first step is due.
+    pub(super) fn admit_trouble(&self) -> Result<()> {
+        self.enter(Phase::Prepared);
+        if let (Some(_), Timing::Before(lead)) = (self.trouble, self.timing) {
+            ensure!(self.reaches(Phase::Troubled, PATIENCE), "the trouble does not begin");
+            thread::sleep(lead);
+        }
+        Ok(())
+    }
+
+    pub(super) fn end_procedure(&self) {
+        self.enter(Phase::Done);
+    }
+
+    pub(super) fn is_trouble_pending(&self) -> bool {
+        !self.is_trouble_over.load(Ordering::Relaxed)
+    }
+
+    /// Plays the trouble beside the procedure, and returns the time that it took.
+    pub(super) fn play(&self, operator: &Operator<'_>) -> Result<Option<Range<Instant>>> {
+        let Some(trouble) = self.trouble else { return Ok(None) };
+        ensure!(self.reaches(Phase::Prepared, 3 * PATIENCE), "the procedure does not begin");
+        if let Timing::During(delay) = self.timing {
+            self.reaches(Phase::Done, delay);
+        }
+        let strikes_node = matches!(trouble, Trouble::DeadNode | Trouble::PausedNode);
+        let _machine = strikes_node.then(|| operator.occupy(self.victim)).transpose()?;
+        let (began, Self { timing, leader, victim, .. }) = (Instant::now(), self);
+        let [leader, victim] = [leader, victim].map(|node| operator.bed.nodes.name(*node));
+        say(format_args!("{trouble:?}: {timing:.1?}, leader {leader}, victim {victim}"));
+        self.inflict(trouble, operator)?;
+        self.is_trouble_over.store(true, Ordering::Relaxed);
+        say(format_args!("{trouble:?} is over"));
+        Ok(Some(began..Instant::now()))
+    }
+
+    fn inflict(&self, trouble: Trouble, operator: &Operator<'_>) -> Result<()> {
+        let (bed, victim) = (operator.bed, self.victim);
+        match trouble {
+            Trouble::SlowDns => self.hold(20, |is_on| {
+                let slow = Dns::Slow(Duration::from_millis(600));
+                bed.names.set_dns(if is_on { slow } else { Dns::Healthy });
+                Ok(())
+            }),
+            Trouble::SlowDisks => self.hold(10, |is_on| {
+                let delay = Duration::from_millis(if is_on { 50 } else { 0 });
+                bed.nodes.all().into_iter().try_for_each(|node| bed.delay_syncs(node, delay))
+            }),
+            Trouble::NarrowLink => self.hold(if self.is_group { 40 } else { 10 }, |is_on| {
+                let link = if is_on { Link::with_mbit(20) } else { Link::LAN };
+                bed.nodes.all().into_iter().try_for_each(|node| bed.hosts.set_link(node, link))
+            }),
+            Trouble::BlockedConnections => self.hold(8, |is_on| {
+                let action = if is_on { "--append" } else { "--delete" };
+                let rule = format!("iptables -w {action} INPUT -i wire -p tcp --syn -j DROP");
+                let mut followers = VOTERS.filter(|node| *node != self.leader);
+                followers.try_for_each(|node| bed.shell(node)?.run(&rule)?.check(0, ""))
+            }),
+            Trouble::PausedNode => self.hold(2, |is_on| {
+                bed.nodes.signal(victim, if is_on { Signal::SIGSTOP } else { Signal::SIGCONT })
+            }),
+            Trouble::DeadNode => self.hold(4, |is_on| match is_on {
+                true => bed.nodes.kill(victim),
+                false if self.is_group => Ok(()),
+                false => bed.start_node(victim).and_then(|()| operator.wait_healthy(victim)),
+            }),
+            Trouble::SecondOperator => {
+                self.enter(Phase::Troubled);
+                if self.is_group {
+                    // The group stops this machine too, so the drain may end in any way.
+                    say(bed.shell(victim)?.run(&strict_drain()?)?.text.trim());
+                    return Ok(());
+                }
+                operator.restart(victim)
+            }
+        }
+    }
+
+    /// Switches a trouble on until the procedure is done, but for at most `seconds`.
+    fn hold(&self, seconds: u64, switch: impl Fn(bool) -> Result<()>) -> Result<()> {
+        switch(true)?;
+        self.enter(Phase::Troubled);
+        self.reaches(Phase::Done, Duration::from_secs(seconds));
+        switch(false)
+    }
+
+    /// The times at which the trouble cost the quorum, because a node was down that no guard could
+    /// have kept: one that crashed, or one whose drain could not yet see the trouble.
+    pub(super) fn outages(
+        &self,
+        troubled: &Range<Instant>,
+        record: &Record,
+    ) -> Vec<Range<Instant>> {
+        let mut absences = record.crashes.clone();
+        match (self.trouble, self.timing) {
+            (None | Some(Trouble::SlowDns | Trouble::SlowDisks | Trouble::NarrowLink), _) => {
+                return Vec::new();
+            }
+            (Some(Trouble::DeadNode | Trouble::PausedNode), Timing::During(_)) => {
+                let drains = record.drains.iter().cloned();
+                absences
+                    .extend(drains.filter(|drain| drain.start < troubled.start + NOTICED_WITHIN));
+            }
+            _ => {}
+        }
+        let overlaps = absences
+            .iter()
+            .map(|absence| absence.start.max(troubled.start)..absence.end.min(troubled.end));
+        let overlaps = overlaps.filter(|overlap| !overlap.is_empty());
+        overlaps.map(|overlap| overlap.start..overlap.end + RECOVERY).collect()
+    }
+
+    fn enter(&self, phase: Phase) {
+        let mut current = lock(&self.phase);
+        *current = phase.max(*current);
+        self.phase_changed.notify_all();
+    }
+
+    fn reaches(&self, phase: Phase, within: Duration) -> bool {
+        let is_early = |current: &mut Phase| *current < phase;
+        let waited = self.phase_changed.wait_timeout_while(lock(&self.phase), within, is_early);
+        waited.is_ok_and(|(_, wait)| !wait.timed_out())
+    }
+}
+
+const LEAD_MAX: Duration = Duration::from_secs(1);
+/// `docs/guarantees.md` promises both times.
+const NOTICED_WITHIN: Duration = Duration::from_secs(2);
+const RECOVERY: Duration = Duration::from_secs(2);
