@@ -46,7 +46,7 @@ fn an_agent_serves_although_the_first_address_of_a_name_drops_packets() -> Resul
             Ok(client.set("greeting", 0, 0, b"hello")?)
         });
         served.context(agent.output()?)?;
-        println!("the new agent serves after {:.0?}", began.elapsed());
+        println!("the new agent serves after {} ms", began.elapsed().as_millis());
         Ok(())
     })
 }
@@ -72,7 +72,7 @@ fn kill_leader_under(dns: Dns) -> Result<()> {
         users.take_longest_pause();
         bed.nodes.kill(leader)?;
         users.wait_pages(PAGES)?;
-        println!("the longest pause of pages is {:.0?}", users.take_longest_pause());
+        println!("the longest pause of pages is {} ms", users.take_longest_pause().as_millis());
         Ok(())
     })
 }
@@ -94,11 +94,11 @@ fn move_follower(old_link: Link) -> Result<()> {
         bed.point_name(&format!("{name}.example"), &[new]);
         bed.start_node_with(new, "--name n4", &format!("--name {name}"))?;
         bed.nodes.wait_ready(new, PATIENCE)?;
-        println!("{name} is ready at its new address after {:.0?}", began.elapsed());
+        println!("{name} is ready at its new address after {} ms", began.elapsed().as_millis());
         wait_for("the verdict", PATIENCE, || {
             bed.shell(leader)?.run("raftcached status")?.check(0, "OK: 3 voters")
         })?;
-        println!("the verdict is OK after {:.0?}", began.elapsed());
+        println!("the verdict is OK after {} ms", began.elapsed().as_millis());
         bed.nodes.kill(leader)?;
         users.wait_pages(PAGES)
     })

@@ -93,7 +93,7 @@ impl Pair {
         });
         let (record, page_count) = (lock(&operator.record).clone(), users.page_count());
         if users.are_back() {
-            say(format_args!("longest pause: {:.0?}", users.take_longest_pause()));
+            say(format_args!("longest pause: {} ms", users.take_longest_pause().as_millis()));
             operator.pass_day()?;
         }
         let mut harm = users.harm();

@@ -69,7 +69,11 @@ pub(super) fn upgrade(operator: &Operator<'_>) -> Result<()> {
     }
     take_agents_over(operator, &plain_agent()?)?;
     let finish = Manual::read("docs/operating/upgrade.md")?.command("finish-upgrade")?;
-    operator.run(0, &finish).map(drop)
+    // A release without a new state version has nothing to finish.
+    if bed.shell(0)?.run("raftcached status")?.text.contains("finish-upgrade") {
+        operator.run(0, &finish)?;
+    }
+    Ok(())
 }
 
 /// Three new machines start, and then the three old ones get SIGTERM together.
@@ -139,6 +143,8 @@ pub(super) fn grow_and_shrink(operator: &Operator<'_>) -> Result<()> {
     let (shrink, _) = shrink.rsplit_once(' ').context("no peers")?;
     // The cache was full before it grew.
     operator.run(0, &format!("{shrink} {peers} {}", page.command("--allow-eviction")?))?;
+    // `shrink` may end before an agent has the new shard map, which its next requests fetch.
+    operator.users.pass_day(0)?;
     page.check_says("Stop it once no application or agent names it")?;
     SPARES.into_iter().try_for_each(|node| bed.nodes.signal(node, Signal::SIGTERM))?;
     SPARES.into_iter().try_for_each(|node| operator.wait_stopped(node))
