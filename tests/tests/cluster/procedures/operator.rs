@@ -56,7 +56,8 @@ impl<'a> Operator<'a> {
     }
 
     /// Types a command, which must succeed in the end. A refusal must name its cause, and the
-    /// operator then waits for the cause to pass. Returns when the accepted command was typed.
+    /// operator then waits for the cause to pass. A command that a trouble has interrupted may ask
+    /// to be repeated too. Returns the time at which the accepted command was typed.
     pub(super) fn run(&self, host: usize, line: &str) -> Result<Instant> {
         let shell = self.bed.shell(host)?;
         let mut typed = Instant::now();
@@ -66,7 +67,10 @@ impl<'a> Operator<'a> {
             let said = shell.run(line);
             if let Ok(said) = &said {
                 said.text.lines().for_each(|line| println!("          {line}"));
-                ensure!(said.code != Some(REFUSED) || said.text.trim().is_empty(), "{}", said.text);
+                let is_refused = said.code == Some(REFUSED) && !said.text.trim().is_empty();
+                let is_interrupted =
+                    self.plan.trouble.is_some() && said.text.contains(": repeat it");
+                ensure!(!is_refused && !is_interrupted, "{}", said.text);
             }
             Ok(said)
         })??;
