@@ -45,6 +45,7 @@ build_cluster_tests() {
 
 # cluster [PATTERN...] runs the tests of the stage's file, one process at a time. Regular
 # expressions select tests by name, and ONLY overrides them.
+# shellcheck disable=SC2120 # tests/stages.txt passes the patterns.
 cluster() {
     local module=${stage:?} output="$scratch/output-$stage" name status pattern
     module=${module#cluster:}
