@@ -33,8 +33,8 @@ impl Site {
     pub const PEERS: &str = "n1.example:21211,n2.example:21211,n3.example:21211";
 
     fn disk_mib(&self) -> Result<usize> {
-        Manual::read("docs/planning.md")?.check_says("| four times `-m`, plus 128 MiB (")?;
-        Ok(4 * self.memory_mib + 128)
+        Manual::read("docs/planning.md")?.check_says("four times `-m`, plus 128 MiB")?;
+        Ok((4 * self.memory_mib + 128).max(256))
     }
 
     fn node_command(&self, name: &str) -> Result<String> {

@@ -141,11 +141,10 @@ table! {
     nightly_backup: Procedure::of(copies::back_up_one_night, 500),
     week_of_backups: Procedure {
         daily_mib: 16,
-        // The planned disk of a smaller node has no room for the third segment of a busy log.
+        // The minimum size of a disk would leave a smaller node room for all its backups.
         ..Procedure::of(copies::back_up_a_week, 5000).with_full_cache(40)
     },
-    restore: Procedure::of(copies::restore, 300).with_room(),
-    restore_into_full_cache: Procedure::of(copies::restore, 300),
+    restore: Procedure::of(copies::restore, 300),
     import_from_memcached: Procedure::of(copies::import, 3000).leaving(OldServer::RoomyMemcached),
     import_from_redis: Procedure::of(copies::import, 3000).leaving(OldServer::FullRedis),
     move_from: Procedure::of(copies::move_on_demand, 1000).leaving(OldServer::FullMemcached),

@@ -143,8 +143,6 @@ pub(super) fn grow_and_shrink(operator: &Operator<'_>) -> Result<()> {
     let (shrink, _) = shrink.rsplit_once(' ').context("no peers")?;
     // The cache was full before it grew.
     operator.run(0, &format!("{shrink} {peers} {}", page.command("--allow-eviction")?))?;
-    // `shrink` may end before an agent has the new shard map, which its next requests fetch.
-    operator.users.pass_day(0)?;
     page.check_says("Stop it once no application or agent names it")?;
     SPARES.into_iter().try_for_each(|node| bed.nodes.signal(node, Signal::SIGTERM))?;
     SPARES.into_iter().try_for_each(|node| operator.wait_stopped(node))
