@@ -170,10 +170,18 @@ impl Server {
             let keys: Vec<_> = keys.collect();
             return redis::read(&mut self.connection, &keys).with_context(|| self.lost());
         }
-        let mut requests = Vec::new();
-        keys.clone().for_each(|key| self.dialect.put_get(key, wants_value, &mut requests));
-        self.send(&requests)?;
+        self.send_gets(keys.clone(), wants_value)?;
         keys.map(|key| self.item(key)).collect()
+    }
+
+    fn send_gets<'a>(
+        &mut self,
+        keys: impl Iterator<Item = &'a [u8]>,
+        wants_value: bool,
+    ) -> anyhow::Result<()> {
+        let mut requests = Vec::new();
+        keys.for_each(|key| self.dialect.put_get(key, wants_value, &mut requests));
+        self.send(&requests)
     }
 
     fn item(&mut self, key: &[u8]) -> anyhow::Result<Option<Item>> {
@@ -198,9 +206,7 @@ impl Server {
             |item: &Item| engine::item_len(item.key.len(), item.flags, item.value.len() as u64);
         let keys = items.iter().filter(|item| len(item) <= len_max).map(|item| item.key.as_slice());
         let keys: Vec<_> = keys.filter(|key| self.dialect.can_name(key)).collect();
-        let mut requests = Vec::new();
-        keys.iter().for_each(|key| self.dialect.put_get(key, false, &mut requests));
-        self.send(&requests)?;
+        self.send_gets(keys.iter().copied(), false)?;
         let mut taken = BTreeSet::new();
         for key in keys {
             // After an error, the write decides.
