@@ -23,7 +23,7 @@ pub enum Dns {
     Healthy,
     /// The addresses, after 0.6 s.
     Slow,
-    /// None, so that the lookup fails after 4 s.
+    /// The name server does not reply, and the lookup fails after 4 s.
     Silent,
     /// The name does not exist.
     Failing,

@@ -1,4 +1,4 @@
-//! Every command pays for its time and memory, so that one client's burst fails nobody's page.
+//! A burst of one client must not fail the requests of others, or exceed the memory bound.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpStream};

@@ -73,7 +73,8 @@ fn inspection(
 
 /// An item up to this size is sent whole, and so is one whose answers are longer.
 const ANSWERS_LEN_MAX: u64 = 16 * 1024;
-/// So many inspected bytes count as one byte of the reply, which thus takes a few milliseconds.
+/// A reply is charged one byte for this many inspected bytes, so that its size limit also limits
+/// its CPU time to a few milliseconds.
 const INSPECTED_PER_SENT: u64 = 32;
 /// A reply ends with the item that makes it longer than this.
 const REPLY_LEN: u64 = 256 * 1024;

@@ -171,7 +171,7 @@ fn a_hash_behaves_as_a_list_of_distinct_fields() {
         let value = hash_value(stored.iter().copied());
         let store =
             crate::Store { key: b"h", flags: HASH_FLAGS, value: &value, ..Default::default() };
-        // What an edit has learned of an earlier hash under the key must not count.
+        // The store must forget that an earlier hash under this key had distinct names.
         let earlier: Vec<_> =
             words[..count].iter().map(|name| field(name.as_bytes(), b"")).collect();
         edit(&mut state, b"h", &earlier);

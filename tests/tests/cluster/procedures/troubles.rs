@@ -27,7 +27,7 @@ pub(super) enum Trouble {
     NarrowLink,
     /// The followers' firewalls keep open connections, and drop new ones.
     BlockedConnections,
-    /// Somebody else drains and reboots a node. All nodes have a `--drain-delay`.
+    /// A second operator drains and reboots a node. All nodes have a `--drain-delay`.
     SecondOperator,
 }
 

@@ -1,4 +1,5 @@
-//! Seeded users who log in, click, idle and log out, beside cache entries that nobody reads.
+//! Simulated users log in, click, idle and log out as the seed decides. Unread entries fill the
+//! rest of the cache.
 //!
 //! Each user stays with one application. An application has one connection, repeats no request,
 //! and reconnects only after a failed page.

@@ -156,7 +156,7 @@ impl<B: Backend> Session<B> {
     }
 }
 
-/// Telling a hash from a string takes as long for so many bytes as the lookup of a key.
+/// `is_hash` checks this many bytes in the time that the lookup of one key takes.
 const HASH_BYTES_PER_KEY: u64 = 256;
 
 const PARTLY_DELETED: Failure =
