@@ -5,6 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use nix::sys::signal::{Signal, kill};
+use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
+use nix::unistd::Pid;
 
 /// The replica's directory; a node has one.
 ///
@@ -35,7 +38,22 @@ pub fn snapshot(data_dir: &Path) -> Result<PathBuf> {
     files(&replica(data_dir)?, "snapshot-")?.pop().context("no snapshot")
 }
 
-/// Copies a directory.
+/// Stops the child process `pid` by SIGSTOP, and copies its directory. A running node renames and
+/// deletes files between their listing and their copy.
+///
+/// # Errors
+///
+/// When the process has ended, or `cp` fails.
+pub fn copy_frozen(pid: u32, from: &Path, to: &Path) -> Result<()> {
+    let pid = Pid::from_raw(i32::try_from(pid)?);
+    kill(pid, Signal::SIGSTOP)?;
+    // The parent is told when the last thread has left its system call.
+    let status = waitpid(pid, Some(WaitPidFlag::WUNTRACED))?;
+    ensure!(matches!(status, WaitStatus::Stopped(..)), "{status:?}");
+    copy(from, to)
+}
+
+/// Copies a directory that no process changes.
 ///
 /// # Errors
 ///

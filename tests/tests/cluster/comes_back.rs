@@ -20,7 +20,8 @@ fn a_machine_that_is_set_back_is_a_new_replica() -> Result<()> {
         let leader = fleet.leader(0)?;
         let node = if leads { leader } else { (leader + 1) % 3 };
         let (dir, image) = (data(&fleet, node), fleet.dir().join("image"));
-        data_files::copy(&dir, &image)?;
+        data_files::copy_frozen(fleet.pid(node)?, &dir, &image)?;
+        fleet.signal(node, Signal::SIGCONT)?;
         store_many(&fleet, node, "before")?;
         fleet.kill(node)?;
         std::fs::remove_dir_all(&dir)?;

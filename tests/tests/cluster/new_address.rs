@@ -49,8 +49,7 @@ fn a_copy_of_a_node_is_refused() -> Result<()> {
     fleet.wait_members(&[0, 1], SOON)?;
     fleet.store(0, b"alice")?;
     // A copy that lacks a later entry of the original would be an older image, and join anew.
-    fleet.signal(1, Signal::SIGSTOP)?;
-    data_files::copy(&fleet.dir().join("1"), &fleet.dir().join("copy"))?;
+    data_files::copy_frozen(fleet.pid(1)?, &fleet.dir().join("1"), &fleet.dir().join("copy"))?;
     fleet.start(2, &format!("{} --name n2", at(&fleet, "copy")))?;
     fleet.wait_log(2, "still takes connections: stop it")?;
     fleet.signal(1, Signal::SIGCONT)?;
