@@ -98,6 +98,18 @@ pub enum Canary {
     OwnClockTrusted,
     /// Each connect waits for the name server.
     AddressesForgotten,
+    /// The verdict ignores that new connections fail.
+    OpenConnectionsTrusted,
+    /// A drain counts on a voter that is stopping.
+    StopsUnannounced,
+    /// The last copies stop waiting for a successor that is still copying.
+    LastCopiesGiveUp,
+    /// New nodes form a cluster before their old one can call them.
+    FoundersHurry,
+    /// A leader with a slow disk hands over to a voter with an equally slow one.
+    AnyDiskSucceeds,
+    /// Bulk writers outrun a replica that catches up.
+    BulkWritersUnpaced,
     /// A giver executes commands for the keys of a closed slice.
     ClosedSliceWritten,
     /// A receiver keeps the copies of an earlier attempt, so that a deleted item comes back.
@@ -130,7 +142,7 @@ impl Canary {
     ];
 
     /// All other bugs.
-    pub const OF_ONE_CLUSTER: [Self; 42] = [
+    pub const OF_ONE_CLUSTER: [Self; 48] = [
         Self::AckBeforeQuorum,
         Self::AckBeforeFsync,
         Self::VoteNotPersisted,
@@ -173,6 +185,12 @@ impl Canary {
         Self::BusyLeaderLeaves,
         Self::OwnClockTrusted,
         Self::AddressesForgotten,
+        Self::OpenConnectionsTrusted,
+        Self::StopsUnannounced,
+        Self::LastCopiesGiveUp,
+        Self::FoundersHurry,
+        Self::AnyDiskSucceeds,
+        Self::BulkWritersUnpaced,
     ];
 
     /// Whether the calling thread has this bug.

@@ -9,7 +9,6 @@
 
 pub mod report;
 mod sharing;
-pub mod standby;
 
 use std::future::pending;
 use std::io;
@@ -112,19 +111,15 @@ impl Agent {
 
     /// Whether a replica answers reads.
     pub async fn reaches_cluster(&self) -> bool {
-        self.probe(false).await.is_ok()
+        self.readiness(false).await.is_ok()
     }
 
-    /// Whether a cluster answers a read and applies a write.
+    /// Whether a cluster answers a read, and with `writes` also applies a write.
     ///
     /// # Errors
     ///
     /// The error that a client would get for the same read or write.
-    pub async fn readiness(&self) -> Result<(), Unavailable> {
-        self.probe(true).await
-    }
-
-    async fn probe(&self, writes: bool) -> Result<(), Unavailable> {
+    pub async fn readiness(&self, writes: bool) -> Result<(), Unavailable> {
         let probe = |target: Arc<dyn Target>| async move {
             // No item has this key. The write follows the read, so that an outage causes none.
             target.fetch(vec![Wanted::item(&[], false)]).await?;
@@ -221,16 +216,29 @@ impl Agent {
     pub fn report(&self, status: AgentStatus) {
         let Reach { reached, unreached } = self.writes.router().reach();
         let mut misses = Vec::new();
+        let mut blocked = Vec::new();
         for link in &self.writes.router().routes().links {
             let (health, view) = (link.health.borrow().clone(), link.heard.borrow());
             let missed = view.members.values().filter(|it| health.misses(&it.name, self.budget()));
             misses.extend(missed.map(|it| it.peer.clone()));
+            blocked.extend(health.blocked);
         }
         let tls = self.dialer.tls.as_ref().map(|tls| tls.trust().into());
-        let status = AgentStatus { reached, unreached, misses, tls, ..status };
+        let status = AgentStatus { reached, unreached, misses, blocked, tls, ..status };
         let report = serde_json::to_string(&status);
         let report = report.unwrap_or_default();
         self.dialer.report.send_if_modified(|last| std::mem::replace(last, report) != *last);
+    }
+
+    /// Ends [`Agent::report`], for a process that the clusters list as a node from now on.
+    pub fn stop_reporting(&self) {
+        self.dialer.report.send_replace(String::new());
+    }
+
+    /// Whether a write with an unknown outcome may still take effect. [`Agent::fetch`] waits that out.
+    #[inline]
+    pub fn is_unsettled(&self) -> bool {
+        self.writes.router().is_unsettled()
     }
 
     /// The cluster as one of its nodes sees it, in the JSON of a `ClusterStatus`.

@@ -36,11 +36,12 @@ use transport::forward::stream::{Greeting, Route};
 use transport::pb;
 use transport::peer::identity::Identity;
 use transport::peer::leader::Leader;
-use transport::peer::member::Peer;
+use transport::peer::member::{Peer, ReplicaId};
 use transport::timing::Timing;
 
 use self::barriers::Barriers;
 use self::lookout::Lookout;
+use self::lookout::probes::AskedBy;
 use self::nodes::Contact;
 use self::outside::Outside;
 use self::reads::Reads;
@@ -80,6 +81,8 @@ pub(crate) enum Event {
     Report(String),
     /// The status of a node, or why there is none.
     Polled(Contact, Result<Box<pb::StatusReply>, String>),
+    /// For each replica: whether a call on a new connection has succeeded, or why not.
+    Probed(Vec<(ReplicaId, Result<(), String>)>, AskedBy),
     Stream(StreamId, StreamEvent),
 }
 
@@ -102,6 +105,8 @@ pub(crate) enum Action {
     Close(StreamId),
     /// Calls a node for its status, with this timeout.
     Poll(Contact, Box<pb::StatusRequest>, std::time::Duration),
+    /// Calls each of these nodes on a new connection.
+    Probe(Vec<Peer>, AskedBy),
     /// Closes the connection for polls.
     Forget(Contact),
     /// Finds the verdict of a batch in this node's own copy, as a reply on the stream.
@@ -156,6 +161,9 @@ impl Dispatcher {
         outside.now = now;
         match (event, role) {
             (Event::Leader(leader), _) => outside.nodes.follow(leader),
+            (Event::Stream(stream, StreamEvent::Reply(Reply::Probe(probe))), Role::Guest(..)) => {
+                Lookout::probe_now(stream, probe, outside);
+            }
             (Event::Stream(stream, event), role) => {
                 if !outside.note(stream, &event) {
                     return;
@@ -172,6 +180,9 @@ impl Dispatcher {
             (Event::Report(report), Role::Guest(lookout, _)) => lookout.report(report, outside),
             (Event::Polled(contact, reply), Role::Guest(lookout, _)) => {
                 lookout.hear(&contact, reply, outside);
+            }
+            (Event::Probed(results, asked_by), Role::Guest(lookout, _)) => {
+                lookout.note_probes(&results, asked_by, outside);
             }
             // Only a guest polls nodes.
             (_, Role::Once | Role::Member(_)) => {}

@@ -8,6 +8,7 @@ pub(crate) mod confirmations;
 pub(crate) mod convert;
 pub mod disk_space;
 mod error;
+pub mod guests;
 mod heartbeats;
 pub mod leader;
 pub mod leading;

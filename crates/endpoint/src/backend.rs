@@ -1,4 +1,4 @@
-//! The replicated cache, as the clients of an agent see it.
+//! The replicated cache, as the clients of an agent or a standby see it.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -7,41 +7,71 @@ use std::time::Instant;
 use engine::{
     Backend, Command, EngineStats, Full, Listing, Lookup, Scope, Unavailable, UnixMillis, Wanted,
 };
-use replication::{Agent, Fetched, Prefetched, RoutedProposal};
+use replication::{Agent, Client, Fetched, Prefetched, RoutedProposal};
 
 use crate::moving::{ConnectionMigration, Migration};
+use crate::own_copy::{CopyReader, OwnCopy};
 
 /// The backend of an agent. Each connection has its own handle, which holds the items that were
 /// fetched for that connection.
 pub(crate) struct AgentBackend {
     agent: Agent,
     mover: Option<ConnectionMigration>,
+    /// Only a standby has one.
+    reader: Option<CopyReader>,
     fetched: Prefetched,
 }
 
 impl AgentBackend {
     /// `old` names the servers of `--move-from`, if any.
-    pub(crate) fn new(agent: Agent, old: Option<Arc<Migration>>) -> Self {
-        Self { agent, mover: old.map(ConnectionMigration::new), fetched: Prefetched::default() }
+    pub(crate) fn new(agent: Agent, old: Option<Arc<Migration>>, copy: Option<OwnCopy>) -> Self {
+        let mover = old.map(ConnectionMigration::new);
+        Self { agent, mover, reader: copy.map(CopyReader::new), fetched: Prefetched::default() }
+    }
+
+    fn node(&self) -> Option<Arc<Client>> {
+        self.reader.as_ref()?.node()
+    }
+
+    fn reader_in_use(&self) -> Option<&CopyReader> {
+        self.reader.as_ref().filter(|reader| reader.is_in_use())
     }
 }
 
 impl Clone for AgentBackend {
     fn clone(&self) -> Self {
-        Self::new(self.agent.clone(), self.mover.as_ref().map(ConnectionMigration::servers))
+        let old = self.mover.as_ref().map(ConnectionMigration::servers);
+        Self::new(self.agent.clone(), old, self.reader.as_ref().map(CopyReader::copy))
     }
 }
 
 impl Backend for AgentBackend {
-    const IS_AGENT: bool = true;
-
     type Proposal = RoutedProposal;
 
+    fn is_agent(&self) -> bool {
+        self.node().is_none()
+    }
+
+    fn fetches(&self) -> bool {
+        self.reader_in_use().is_none()
+    }
+
     fn read_now(&self) -> Option<UnixMillis> {
-        None
+        self.reader_in_use()?.read_now().filter(|_| !self.agent.is_unsettled())
     }
 
     async fn read_barrier(&self, wanted: Vec<Wanted>) -> Result<UnixMillis, Unavailable> {
+        if let Some(reader) = &self.reader {
+            let was_in_use = reader.is_in_use();
+            self.fetched.set(Fetched::default());
+            // Boxed, because every connection of an agent would otherwise have room for this future.
+            match Box::pin(reader.pass(!self.agent.is_unsettled())).await {
+                Some(passed) => return passed,
+                // The lookup finds nothing fetched, and the next barrier names the keys.
+                None if was_in_use => return Ok(UnixMillis::default()),
+                None => {}
+            }
+        }
         let mut fetched = self.agent.fetch(wanted).await?;
         if let Some(mover) = &self.mover {
             mover.complete(&self.agent, &mut fetched).await;
@@ -51,8 +81,11 @@ impl Backend for AgentBackend {
         Ok(at)
     }
 
-    fn look(&self, key: &[u8], _at: UnixMillis, _is_use: bool) -> Option<Lookup> {
-        self.fetched.take(key)
+    fn look(&self, key: &[u8], at: UnixMillis, is_use: bool) -> Option<Lookup> {
+        match self.reader_in_use() {
+            Some(reader) => reader.look(key, at, is_use),
+            None => self.fetched.take(key),
+        }
     }
 
     fn forget(&self) {
@@ -61,6 +94,12 @@ impl Backend for AgentBackend {
     }
 
     fn propose(&self, command: &Command<'_>, since: Instant) -> Result<RoutedProposal, Full> {
+        if let Command::LimitMemory { .. } = command
+            && let Some(node) = self.node()
+        {
+            // On a node, the limit is that of its own shard.
+            return Client::clone(&node).propose(command, since);
+        }
         match self.mover.as_ref().map(|mover| mover.is_settled(command)) {
             None | Some(Ok(true)) => self.agent.propose(command, since),
             Some(Ok(false)) => Err(Full),
@@ -80,19 +119,22 @@ impl Backend for AgentBackend {
     }
 
     fn accepting(&self) -> bool {
-        !self.agent.is_isolated()
+        self.node().map_or_else(|| !self.agent.is_isolated(), |node| node.accepting())
     }
 
     async fn refresh_stats(&self) {
-        self.agent.refresh_stats().await;
+        match self.node() {
+            Some(node) => node.refresh_stats().await,
+            None => self.agent.refresh_stats().await,
+        }
     }
 
     fn engine_stats(&self) -> EngineStats {
-        self.agent.engine_stats()
+        self.node().map_or_else(|| self.agent.engine_stats(), |node| node.engine_stats())
     }
 
     fn memory_limit_max(&self) -> u64 {
-        self.agent.memory_limit_max()
+        self.node().map_or_else(|| self.agent.memory_limit_max(), |node| node.memory_limit_max())
     }
 
     fn list(&self, scope: Scope) -> Listing {
@@ -103,6 +145,9 @@ impl Backend for AgentBackend {
     }
 
     fn cluster_stats(&self, stat: &mut dyn FnMut(&str, &dyn Display)) {
+        if let Some(node) = self.node() {
+            return node.cluster_stats(stat);
+        }
         self.agent.cluster_stats(stat);
         if let Some(mover) = &self.mover {
             stat("moved_items", &mover.moved());

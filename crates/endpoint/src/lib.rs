@@ -9,6 +9,7 @@ mod backend;
 mod connection;
 mod moving;
 mod old_server;
+mod own_copy;
 mod redis;
 
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use crate::moving::Migration;
 
 pub use connection::{BlockingConnection, Login, Route};
 pub use old_server::OldItem;
+pub use own_copy::OwnCopy;
 pub use redis::Scanned;
 
 /// The memcached or Redis servers that items are moved out of, and how to connect to them.
@@ -79,7 +81,21 @@ pub fn open_agent(
     old_servers: Option<OldServers>,
 ) -> Result<Serving, RunError> {
     let moving = old_servers.map(|old| Arc::new(Migration::new(&old)));
-    server.open(listeners, AgentBackend::new(agent, moving))
+    server.open(listeners, AgentBackend::new(agent, moving, None))
+}
+
+/// Opens `listeners` for clients of a standby, which reads from `copy` while it has one.
+///
+/// # Errors
+///
+/// See [`Server::open`].
+pub fn open_standby(
+    server: Server,
+    listeners: Vec<Listener>,
+    agent: Agent,
+    copy: OwnCopy,
+) -> Result<Serving, RunError> {
+    server.open(listeners, AgentBackend::new(agent, None, Some(copy)))
 }
 
 /// Returns the task that serves a simulated client of a node.
@@ -89,5 +105,5 @@ pub fn serve_node(connection: SimulatedConnection, node: Client) -> BoxFuture<'s
 
 /// Returns the task that serves a simulated client of an agent.
 pub fn serve_agent(connection: SimulatedConnection, agent: Agent) -> BoxFuture<'static, ()> {
-    connection.serve(AgentBackend::new(agent, None))
+    connection.serve(AgentBackend::new(agent, None, None))
 }

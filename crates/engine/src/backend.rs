@@ -17,19 +17,21 @@ use crate::{
 /// connection turns the request into a command, calls [`Backend::propose`], and awaits the
 /// proposal.
 pub trait Backend: Clone + Send + Sync + 'static {
-    /// Whether this endpoint has no copy of any items.
-    const IS_AGENT: bool = false;
-
     /// The future outcome of one proposed command.
     ///
     /// The proposals of one handle must be awaited in the order in which they were made. A proposal
     /// has its own timeout, the operation budget, so that a connection needs no timer.
     type Proposal: Future<Output = Result<Outcome, Unavailable>> + Send + Unpin;
 
+    /// Whether this endpoint has no copy of any items at the moment.
+    fn is_agent(&self) -> bool {
+        false
+    }
+
     /// Whether the next barrier fetches the wanted items for this handle, because the items may be
     /// in another process.
     fn fetches(&self) -> bool {
-        Self::IS_AGENT
+        self.is_agent()
     }
 
     /// The time at which expiry is judged if reads may be answered at once (valid lease), else

@@ -108,7 +108,7 @@ impl<B: Backend> ClientAcceptor<B> {
                     past = count;
                     more.set(standstills.more_than(past));
                 }
-                _ = poll.tick(), if !B::IS_AGENT => {}
+                _ = poll.tick(), if !self.backend.is_agent() => {}
             }
             if !self.takes_clients() && self.listener.can_suspend() {
                 return Ok(());
@@ -119,7 +119,7 @@ impl<B: Backend> ClientAcceptor<B> {
     /// An agent takes clients during an outage, too: they have no other endpoint to turn to, and
     /// get the reason as an error.
     fn takes_clients(&self) -> bool {
-        B::IS_AGENT || self.backend.accepting()
+        self.backend.is_agent() || self.backend.accepting()
     }
 
     /// Accepts nothing while there are too many connections, as long as the node may take clients.

@@ -18,10 +18,10 @@ use crate::state::{Figures, ServerState};
 
 /// Whether the reply has figures of the whole cluster. On a node, `stats cluster` describes that
 /// node, however far it lags behind.
-pub(crate) fn shows_cluster<B: Backend>(topic: StatsTopic<'_>) -> bool {
+pub(crate) fn shows_cluster(backend: &impl Backend, topic: StatsTopic<'_>) -> bool {
     use StatsTopic::{General, Items, Other, Settings, Slabs};
     matches!(topic, General | Settings | Items | Slabs)
-        || B::IS_AGENT && matches!(topic, Other(b"cluster"))
+        || backend.is_agent() && matches!(topic, Other(b"cluster"))
 }
 
 /// Appends the whole answer to one `stats` request that is no dump.

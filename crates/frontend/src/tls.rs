@@ -110,9 +110,8 @@ struct Material {
     /// Contents of the files, to notice that they have changed.
     bytes: FileBytes,
     config: Arc<ServerConfig>,
+    chain: Vec<Vec<u8>>,
     /// When the files were last read without an error.
-    /// The first certificate of the chain, in DER.
-    certificate: Vec<u8>,
     read_at: Instant,
 }
 
@@ -151,9 +150,9 @@ impl ClientTls {
         Ok(true)
     }
 
-    /// The certificate that new connections are shown, in DER.
-    pub fn certificate(&self) -> Vec<u8> {
-        self.current.lock().certificate.clone()
+    /// The certificates that new connections are shown, in DER, the endpoint's own first.
+    pub fn chain(&self) -> Vec<Vec<u8>> {
+        self.current.lock().chain.clone()
     }
 
     /// How long ago the files were read without an error (`time_since_server_cert_refresh`).
@@ -184,7 +183,7 @@ impl Material {
             ciphers::restrict(&mut provider.cipher_suites, names)?;
         }
         let key = bytes.certified_key(options, &provider)?;
-        let certificate = key.cert.first().map(|der| der.to_vec()).unwrap_or_default();
+        let chain = key.cert.iter().map(|der| der.to_vec()).collect();
         let roots = bytes.roots(options)?;
         let provider = Arc::new(provider);
         let verifier = verifier(options, roots, &provider)?;
@@ -199,7 +198,7 @@ impl Material {
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
         }
-        Ok(Self { bytes, config: Arc::new(config), certificate, read_at: Instant::now() })
+        Ok(Self { bytes, config: Arc::new(config), chain, read_at: Instant::now() })
     }
 }
 

@@ -61,7 +61,7 @@ pub(crate) async fn serve<B: Backend>(
                     continue;
                 };
                 let request = datagram.get(..len).unwrap_or_default();
-                if !(B::IS_AGENT || backend.accepting()) {
+                if !(backend.is_agent() || backend.accepting()) {
                     // Without an answer the client asks another node.
                     shared.admissions.lock().unaccepted += 1;
                 } else if let Some((number, request)) = request_in(request) {

@@ -65,10 +65,6 @@ pub(crate) struct Config {
     pub(crate) drain_time_ms: u64,
     pub(crate) drain_delay: Duration,
     pub(crate) begin_from: Option<PathBuf>,
-    /// If set, the process holds no items and acts as an agent of this member's cluster.
-    pub(crate) without_copy: Option<HostPort>,
-    /// The leader that has a vote for this node, which served without a copy before.
-    pub(crate) called_up_by: Option<HostPort>,
     pub(crate) memory_limit: u64,
     pub(crate) evict: bool,
     /// Together at most `memory_limit`.
@@ -116,8 +112,6 @@ impl TryFrom<Options> for Config {
             drain_delay: drain_delay(&options)?,
             reserves: reserves(&options, memory_limit)?,
             begin_from: options.begin_from,
-            without_copy: options.without_copy,
-            called_up_by: options.called_up_by,
             memory_limit,
             evict: !options.disable_evictions.unwrap_or(false),
             item_len_max,

@@ -21,9 +21,11 @@ use consensus::raft::view::RaftView;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
-use transport::peer::member::ReplicaId;
+use transport::pb;
+use transport::peer::member::{Peer, ReplicaId};
 
 use crate::members::Members;
+use crate::members::successor::Need;
 
 pub(crate) mod due;
 pub(crate) mod failure_detector;
@@ -37,7 +39,7 @@ pub(crate) mod tick;
 pub(crate) mod trim_log;
 pub(crate) mod verify_clock;
 
-use due::{Duty, due, due_removal, heir};
+use due::{Duty, due, due_removal};
 use looks::Looks;
 
 /// The task that maintains the lease, the disk space flags and the set of voters.
@@ -83,6 +85,7 @@ impl Duties {
             }
             lease::renew(&self.members.replica, &view, now);
             leading.catch_ups.watch_commits(&view);
+            leading.catch_ups.pace_writers(&view, self.members.replica.log.appended());
             self.looks.notify();
             look_at = self.next_look(&view, now);
             let due = self.check_disks(&view);
@@ -108,7 +111,8 @@ impl Duties {
     /// follower's election timer runs from when the next heartbeat is overdue.
     async fn keep_leading(&self, view: &RaftView, is_due: bool, followed_at: Instant) -> bool {
         let replica = &self.members.replica;
-        replica.watch_timers(!view.leads() && replica.overdue() <= Instant::now());
+        let is_overdue = replica.overdue() <= Instant::now() && !self.members.standby.is_waiting();
+        replica.watch_timers(!view.leads() && is_overdue);
         let is_silent = view.leads() && self.is_silent(view, followed_at);
         replica.set_silent(is_silent);
         if !view.leads() || !is_due {
@@ -160,16 +164,16 @@ impl Duties {
         let is_dead = |id| records.is_silent_for(id, timing.voter_gone());
         let takes_writes = |set| is_writable(set, disk_space.is_closed(), is_full, is_dead);
         disk_space.close(!view.voter_sets().iter().all(takes_writes));
-        let heir = if self.members.replica.disk_stuck().is_some() {
-            let is_ahead = |_, stored| log.durable() < stored;
-            heir(view, &records, lately, is_ahead).map(|to| (to, "disk stuck"))
-        } else if is_short {
-            let has_room = |id, _| is_full(id) == Some(false);
-            heir(view, &records, lately, has_room).map(|to| (to, "disk full"))
-        } else {
-            None
+        let trouble = match self.members.replica.disk_stuck() {
+            Some(stuck) => Some((Need::FasterDisk { durable: log.durable(), stuck }, "disk stuck")),
+            None => is_short.then_some((Need::Room, "disk full")),
         };
-        due(view, &records, heir, lately).or_else(|| {
+        if let Some((need, why)) = trouble
+            && self.members.likely_successor(&need).is_some()
+        {
+            return Some(Duty::Transfer { need, why });
+        }
+        due(view, &records, lately).or_else(|| {
             due_removal(view, &self.members.seats_by(view, &records), self.members.voters_max())
         })
     }
@@ -206,12 +210,12 @@ async fn perform(members: Arc<Members>, view: RaftView, due: Duty) -> Duration {
             has_changed(&members, &view, Change::TurnAway(id)).await;
             CHANGE_PAUSE
         }
-        Duty::Transfer { to, why } => {
-            tracing::info!(
-                "transferring leadership to {}: {why}",
-                to.as_deref().unwrap_or("another node")
-            );
-            match members.move_leader(&to.unwrap_or_default()).await {
+        Duty::Transfer { need, why } => {
+            let Ok(successor) = members.choose_successor(&need).await else {
+                return TRANSFER_PAUSE;
+            };
+            tracing::info!("transferring leadership to {}: {why}", successor.member.name);
+            match members.transfer(successor).await {
                 Ok(_) => Duration::ZERO,
                 Err(error) => {
                     tracing::warn!(%error, "cannot transfer leadership; retrying");
@@ -236,24 +240,30 @@ async fn change_voters(
         let put_off = |why: &str| {
             tracing::info!(target: "details", learner = member.name, "promotion put off: {why}");
         };
+        let mut seats = None;
         if present.len() < voters.len() {
-            let seats = members.probe_seats(view).await.voters();
+            seats = Some(members.probe_seats(view).await.voters());
+        }
+        // Promoting a learner that has just died could cost the quorum, and leave no leader to undo
+        // the change.
+        let peer = Peer { id: learner, member: member.clone() };
+        let heard = members.ask(&peer, pb::StatusRequest::default()).await;
+        let Some(said) = heard.result().ok().filter(|said| !said.leaves) else {
+            put_off("it does not answer, or is stopping");
+            return VOTE_PAUSE;
+        };
+        if let Some(seats) = seats {
             if seats.are_in_doubt() {
                 put_off("a silent voter may be dead or may come back");
                 return CHANGE_PAUSE;
             }
             dead = seats.dead().next().map(|seat| seat.id);
-            if dead.is_none() && seats.free(members.voters_max()) == 0 {
+            let is_named = said.is_named == Some(true);
+            if dead.is_none() && seats.free_for(is_named, members.voters_max()) == 0 {
                 put_off("the voter whose place it was to take has come back");
                 has_changed(members, view, Change::TurnAway(learner)).await;
                 return CHANGE_PAUSE;
             }
-        }
-        // Promoting a learner that has just died could cost the quorum, and leave no leader to undo
-        // the change.
-        if !members.probe(learner, &member).await {
-            put_off("it does not answer");
-            return VOTE_PAUSE;
         }
     }
     voters.retain(|id| Some(*id) != dead);

@@ -49,7 +49,6 @@ mod resize;
 mod service;
 pub mod status;
 
-pub use client::agent::standby::Standby;
 pub use client::agent::{Agent, AgentConfig};
 pub use client::link::NoStatus;
 pub use client::read::fetcher::Fetched;

@@ -28,14 +28,20 @@ pub(crate) mod join;
 mod links;
 pub(crate) mod new_addresses;
 pub(crate) mod plan;
+pub(crate) mod proof;
 pub(crate) mod removal;
 pub(crate) mod seats;
+mod standby;
 pub(crate) mod standbys;
+pub(crate) mod stops;
+pub(crate) mod successor;
 pub(crate) mod transfer;
 
 use absent::AbsentMembers;
 use invitation::JoinState;
+use standby::Standby;
 use standbys::Standbys;
+use stops::Stops;
 
 /// Limits for voters that this node applies while it leads.
 #[derive(Debug, Clone, Copy)]
@@ -54,16 +60,17 @@ pub(crate) struct Members {
     pub(crate) waiting: JoinState,
     pub(crate) absent: AbsentMembers,
     pub(crate) standbys: Standbys,
-    /// Whether this node is stopping, and another one may have its vote.
-    pub(crate) leaves: AtomicBool,
+    /// This node's own wait for a vote.
+    pub(crate) standby: Standby,
+    pub(crate) stops: Stops,
     rules: VoterRules,
     changing: AtomicBool,
 }
 
 impl Members {
     pub(crate) fn new(replica: Arc<Replica>, rules: VoterRules) -> Self {
-        let (waiting, absent, standbys, leaves, changing) = Default::default();
-        Self { replica, waiting, absent, standbys, leaves, rules, changing }
+        let (waiting, absent, standbys, standby, stops, changing) = Default::default();
+        Self { replica, waiting, absent, standbys, standby, stops, rules, changing }
     }
 
     pub(crate) fn identity(&self) -> &Identity {

@@ -36,9 +36,11 @@ use crate::status::{
 
 mod client;
 mod config;
+mod hand_over;
 mod leave;
 mod life;
 mod readiness;
+mod standby;
 mod start;
 mod upgrade;
 
@@ -274,13 +276,6 @@ impl Node {
         Ok(())
     }
 
-    /// Whether the cluster comes back with all items if all of its nodes stop now, because it has
-    /// them on disk.
-    pub async fn survives_stop_of_all(&self) -> bool {
-        let members = Arc::clone(&self.members);
-        self.on_raft_thread(async move { members.are_on_disk().await }).await == Some(true)
-    }
-
     fn forward(&self) -> Forward {
         let channels = Arc::clone(&self.members.replica.channels);
         let lead = self.client.parts.lead.clone();
@@ -297,9 +292,9 @@ impl Node {
         let _ = self.on_raft_thread(async {}).await;
     }
 
-    /// Hands the vote and leadership over, then stops raft.
+    /// Gives up leadership, and without a data directory the vote, then stops raft. Call this after
+    /// [`Node::hand_over`].
     pub async fn shutdown(&self) {
-        self.hand_over().await;
         if self.members.replica.leader.current() == Leader::Me
             && 1 < self.view().voters.len()
             && let Err(error) = self.move_leader(None).await
@@ -308,6 +303,11 @@ impl Node {
         }
         self.client.parts.writer.batcher.drain();
         self.leave().await;
+        self.halt().await;
+    }
+
+    /// Stops raft and all tasks of this node.
+    pub async fn halt(&self) {
         let replica = Arc::clone(&self.members.replica);
         let stop = Arc::clone(&self.stop);
         let storage = Arc::clone(&self.storage);

@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 use crate::name_server::ALL_HOSTS;
 use crate::network::Network;
 use crate::process::Process;
-use crate::scenario::Setup;
+use crate::scenario::{Joins, Setup};
 use crate::wire::HostNet;
 
 /// A machine whose agent may freeze, but never ends. Its host number follows those of the nodes.
@@ -36,7 +36,11 @@ impl AgentHost {
         network.power_on(host);
         let process = Process::start(seed, setup.freezes)?;
         // The agent learns the other nodes from the first one that it reaches.
-        let first = if setup.renews() { ALL_HOSTS.to_owned() } else { network.address(0) };
+        let first = if setup.renews() && setup.joins == Joins::OneName {
+            ALL_HOSTS.to_owned()
+        } else {
+            network.address(0)
+        };
         let config = AgentConfig {
             clusters: vec![vec![first]],
             tls: None,

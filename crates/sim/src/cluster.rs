@@ -292,6 +292,10 @@ impl Cluster {
 
     /// Notes that a host has lost its state, so that its replica id must not be used again.
     pub fn lose(&mut self, host: HostId) {
+        // A standby that has crashed is started again like any other node.
+        if self.turned_away.remove(&host) {
+            self.away.remove(&host);
+        }
         self.doomed.remove(&host);
         self.last_views.remove(&host);
         self.lost.push(host);
@@ -330,17 +334,20 @@ impl Cluster {
         self.away.insert(host);
     }
 
-    /// Makes a standby of the node on `id`, to which `member` has refused a vote.
-    ///
-    /// # Errors
-    ///
-    /// If the process cannot have a runtime.
-    pub fn turn_away(&mut self, id: HostId, member: &str) -> std::io::Result<()> {
-        let Some(host) = self.hosts.get_mut(id).filter(|_| self.away.insert(id)) else {
-            return Ok(());
-        };
-        self.turned_away.insert(id);
-        host.stand_by(&self.setup, self.now_us, member)
+    /// Notes whether the node on `id` has become a standby or was called up, and says which.
+    pub fn watch_standby(&mut self, id: HostId) -> Option<&'static str> {
+        let host = self.hosts.get_mut(id)?;
+        if host.begins_to_stand_by() {
+            self.away.insert(id);
+            self.turned_away.insert(id);
+            self.last_views.remove(&id);
+            return Some("is turned away");
+        }
+        host.is_called_up().then(|| {
+            self.away.remove(&id);
+            self.turned_away.remove(&id);
+            "is called up"
+        })
     }
 
     /// The hosts without a machine.
@@ -465,7 +472,7 @@ pub const TICK_US: u64 = 1000;
 
 /// How far all wall clocks are ahead in [`Drill::WrongDates`], until `CLOCKS_SET_US`.
 const CLOCKS_OFF_MS: i64 = 3_600_000;
-const CLOCKS_SET_US: u64 = 900_000;
+const CLOCKS_SET_US: u64 = 1_400_000;
 
 /// A learner this close to the leader gets a vote.
 const CAUGHT_UP_ENTRIES: u64 = 64;

@@ -22,6 +22,8 @@ pub struct Drawn {
     draw: Draw,
     kinds: Vec<Kind>,
     next_at_us: u64,
+    /// Until this time the cluster is forming, and faults follow each other quickly.
+    early_until_us: u64,
     /// When all faults end, in milliseconds.
     end_ms: u64,
     /// The node whose wall clock may be an hour off.
@@ -115,6 +117,8 @@ pub enum Kind {
     StallDisk,
     /// A firewall drops the packets between the agent and one node, or all but one.
     Firewall,
+    /// New connections to some nodes, or from one endpoint, fail, while open ones go on.
+    Block,
     /// A node or the agent is stopped in the middle of its work.
     Freeze,
     /// A node misses megabytes of writes.
@@ -131,6 +135,7 @@ impl Kind {
                 | Self::CutOff
                 | Self::CutLinks
                 | Self::Bridge
+                | Self::Block
                 | Self::Split
                 | Self::Pause
                 | Self::Suspend
@@ -211,6 +216,32 @@ fn fits(setup: &Setup, kind: Kind) -> bool {
                 && !kind.needs_own_setup()
 }
 
+/// The kinds that a drill draws; none if it has a script.
+fn kinds_of(drill: Drill) -> Vec<Kind> {
+    match drill {
+        Drill::Heir => vec![Kind::Replace],
+        Drill::Removal => vec![Kind::RemoveMember],
+        Drill::Power => vec![Kind::PowerLossAll],
+        Drill::Transfer => vec![Kind::MoveLeader],
+        Drill::LatePackets => vec![Kind::CutOff],
+        Drill::PartialLinks => vec![Kind::CutLinks],
+        Drill::SlowDisks | Drill::WrongDates => vec![Kind::Kill],
+        Drill::Standstill => vec![Kind::SuspendMost],
+        Drill::Disks => vec![Kind::SetBack, Kind::CutShort, Kind::CopyDisk],
+        Drill::Stops => vec![Kind::StopTogether],
+        Drill::Recovery => vec![Kind::Disaster],
+        Drill::NarrowLink
+        | Drill::Backlog
+        | Drill::ClockAhead
+        | Drill::StaleMap
+        | Drill::LongSyncs
+        | Drill::LastCopies
+        | Drill::NamedNodes
+        | Drill::BulkWriter
+        | Drill::Sick => Vec::new(),
+    }
+}
+
 impl Drawn {
     /// Picks a few kinds for the seed, because subsets find other bugs than all kinds together.
     pub fn new(setup: &Setup) -> Self {
@@ -225,30 +256,15 @@ impl Drawn {
             kinds.retain(|kind| *kind != Kind::Rename);
         }
         if let Some(drill) = setup.drill {
-            kinds = match drill {
-                Drill::Heir => vec![Kind::Replace],
-                Drill::Removal => vec![Kind::RemoveMember],
-                Drill::Power => vec![Kind::PowerLossAll],
-                Drill::Transfer => vec![Kind::MoveLeader],
-                Drill::LatePackets => vec![Kind::CutOff],
-                Drill::PartialLinks => vec![Kind::CutLinks],
-                Drill::SlowDisks | Drill::WrongDates => vec![Kind::Kill],
-                Drill::Standstill => vec![Kind::SuspendMost],
-                Drill::Disks => vec![Kind::SetBack, Kind::CutShort, Kind::CopyDisk],
-                Drill::Stops => vec![Kind::StopTogether],
-                Drill::Recovery => vec![Kind::Disaster],
-                Drill::NarrowLink
-                | Drill::Backlog
-                | Drill::ClockAhead
-                | Drill::StaleMap
-                | Drill::Sick => Vec::new(),
-            };
+            kinds = kinds_of(drill);
         } else if setup.grows {
             kinds.extend([Kind::Grow, Kind::Grow]);
         }
-        kinds.extend(iter::repeat_n(Kind::Freeze, 2 * usize::from(setup.freezes)));
-        kinds.extend(iter::repeat_n(Kind::Lag, 2 * usize::from(setup.imports)));
-        kinds.extend(iter::repeat_n(Kind::Renew, 4 * usize::from(setup.renews())));
+        if setup.drill.is_none() {
+            kinds.extend(iter::repeat_n(Kind::Freeze, 2 * usize::from(setup.freezes)));
+            kinds.extend(iter::repeat_n(Kind::Lag, 2 * usize::from(setup.imports)));
+            kinds.extend(iter::repeat_n(Kind::Renew, 4 * usize::from(setup.renews())));
+        }
         // Faults may hit the bootstrap if all nodes found the cluster together, because no client
         // gets a reply before the cluster exists.
         let is_early = setup.lists_all()
@@ -261,10 +277,12 @@ impl Drawn {
             let first_us = if setup.far { 10 * FIRST_US } else { FIRST_US };
             draw.between(first_us, 2 * first_us)
         };
+        let formed_us = u64::try_from(setup.timing().listening().as_micros()).unwrap_or(0);
         Self {
             draw,
             kinds,
-            next_at_us,
+            next_at_us: formed_us + next_at_us,
+            early_until_us: formed_us + EARLY_US,
             end_ms: setup.end_ms,
             hour_off: None,
             is_drill: setup.drill.is_some(),
@@ -282,7 +300,7 @@ impl Drawn {
 
     /// Whether the next fault comes while the cluster is forming.
     pub fn hits_bootstrap(&self) -> bool {
-        self.next_at_us < EARLY_US
+        self.next_at_us < self.early_until_us
     }
 
     /// How long a node that has just ended is down.
@@ -317,7 +335,7 @@ impl Drawn {
         {
             return Vec::new();
         }
-        let pause_us = if cluster.now_us < EARLY_US {
+        let pause_us = if cluster.now_us < self.early_until_us {
             self.draw.between(1000, 60_000)
         } else if kinds_take_long(&self.kinds) || 0 < cluster.setup.disk_ms && self.is_drill {
             self.draw.between(3 * PAUSE_US, 4 * PAUSE_US)
@@ -417,6 +435,7 @@ impl Drawn {
             Kind::Distance => self.distance(),
             Kind::StallDisk => self.stall(cluster, node),
             Kind::Firewall => self.firewall(cluster, node, &others),
+            Kind::Block => self.block(cluster, node, others),
             Kind::Freeze => self.freeze(cluster, node),
             Kind::Lag => self.lag(cluster),
             Kind::Renew => self.renew(cluster),
@@ -752,7 +771,7 @@ fn link_quality(
 const SLOW: DiskPace = DiskPace { least_us: 100_000, most_us: 300_000 };
 /// The earliest time of the first fault, unless faults are to hit the bootstrap.
 const FIRST_US: u64 = 1_000_000;
-/// Until this time the cluster is forming, and faults follow each other quickly.
+/// The time in which a cluster forms, after its nodes have listened for an older one.
 const EARLY_US: u64 = 400_000;
 /// The longest pause between two faults; slow drills use a multiple.
 const PAUSE_US: u64 = 1_500_000;

@@ -20,9 +20,10 @@ use crate::client;
 use crate::cluster::Cluster;
 use crate::drawn::Drawn;
 use crate::host::{DiskPace, Host};
-use crate::network::{HostId, LinkQuality};
+use crate::network::{HostId, LinkQuality, Network};
 use crate::operator::Operator;
 use crate::plan::{Fault, Name, Planned, Sickness};
+use crate::process::shut_down;
 
 /// Carries out faults, each at its time.
 pub struct Faults {
@@ -242,7 +243,8 @@ impl Faults {
         self.planned.push(Planned { ms: cluster.now_ms() + down_ms, fault: start });
     }
 
-    fn carry_out(&mut self, cluster: &mut Cluster, fault: &Fault) -> Result<()> {
+    /// Carries out a fault now, whether or not the simulator would have dared to.
+    pub(crate) fn carry_out(&mut self, cluster: &mut Cluster, fault: &Fault) -> Result<()> {
         if let Fault::Start { node } = fault
             && host(cluster, *node)?.is_up()
         {
@@ -265,6 +267,7 @@ impl Faults {
             Fault::PowerLoss { node } => self.crash(cluster, node, true)?,
             Fault::Stop { node } => stop(cluster, node),
             Fault::StopTogether { ref nodes } => nodes.iter().for_each(|node| stop(cluster, *node)),
+            Fault::StopVoters { for_good } => stop_voters(cluster, for_good),
             Fault::TornPowerLoss { node, change } => tear(cluster, node, change)?,
             Fault::Start { node } => cluster.start_host(node.0)?,
             Fault::Wipe { node } => wipe(cluster, node)?,
@@ -273,11 +276,8 @@ impl Faults {
             Fault::CutShort { node, file } => self.cut_short(cluster, node, file)?,
             Fault::CopyDisk { node, of } => copy_disk(cluster, node, of)?,
             Fault::FlipBit { node, file, bit } => self.flip_bit(cluster, node, file, bit)?,
-            Fault::Cut { ref from, ref to } => {
-                for (from, to) in from.iter().flat_map(|from| to.iter().map(move |to| (from, to))) {
-                    cluster.network.cut(from.0, to.0);
-                }
-            }
+            Fault::Cut { ref from, ref to } => sever(cluster, from, to, Network::cut),
+            Fault::Block { ref from, ref to } => sever(cluster, from, to, Network::block),
             Fault::HealLinks => cluster.network.heal(),
             Fault::Pause { node } => pause(host(cluster, node)?, now_us),
             Fault::Freeze { node, polls } => freeze(cluster, node, polls),
@@ -398,6 +398,23 @@ pub(crate) fn has_usable_links(cluster: &Cluster) -> bool {
     links == cluster.setup.calm() || links.loss_per_mille == 0 && links.latency_us.1 <= 30_000
 }
 
+fn sever(cluster: &Cluster, from: &[Name], to: &[Name], how: fn(&Network, HostId, HostId)) {
+    for (from, to) in from.iter().flat_map(|from| to.iter().map(move |to| (from, to))) {
+        how(&cluster.network, from.0, to.0);
+    }
+}
+
+fn stop_voters(cluster: &mut Cluster, for_good: bool) {
+    for host in cluster.intact_voters() {
+        if for_good {
+            cluster.terminate(host);
+        }
+        stop(cluster, Name(host));
+        // The last copies wait for as long as it takes.
+        cluster.excuse(host, cluster.setup.end_ms * 1000);
+    }
+}
+
 fn pause(host: &mut Host, now_us: u64) {
     host.paused_us.get_or_insert(now_us);
 }
@@ -421,6 +438,7 @@ fn infect(cluster: &mut Cluster, node: Name, how: Sickness) {
         Sickness::Delay => cluster.network.impair(node.0, 12_000, 0),
         Sickness::Pauses | Sickness::Quota => host.starved = Some(how),
         Sickness::Syncs => host.disk = DiskPace { least_us: 100_000, most_us: 100_000 },
+        Sickness::LongSyncs => host.disk = DiskPace { least_us: 600_000, most_us: 1_300_000 },
     }
 }
 
@@ -492,7 +510,11 @@ fn repair_host(cluster: &mut Cluster, id: HostId) {
 /// Shuts a node down, as SIGTERM does.
 fn stop(cluster: &mut Cluster, name: Name) {
     let Some(host) = cluster.hosts.get_mut(name.0) else { return };
-    if host.ask(|node| async move { node.shutdown().await }).is_some() {
+    let ending = host.ask(|node| async move {
+        node.hand_over(|| ()).await;
+        shut_down(&node).await;
+    });
+    if ending.is_some() {
         host.is_stopping = true;
         cluster.excuse(name.0, STOP_EXCUSE_US);
         if cluster.forgets(false) {
@@ -512,7 +534,7 @@ pub const DOWN_MS: u64 = 2000;
 /// The longest time from `TornPowerLoss` to the `PowerLoss` that completes it.
 pub const TORN_WITHIN_MS: u64 = 300;
 /// The longest time that a shutdown may take, when the peers are distant and unreachable.
-const STOP_EXCUSE_US: u64 = 30_000_000;
+const STOP_EXCUSE_US: u64 = 50_000_000;
 const DISASTER_EXCUSE_US: u64 = 60_000_000;
 /// How long after a fault of its disk a node may still end because of it.
 const EXCUSE_US: u64 = 20_000_000;

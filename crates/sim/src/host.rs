@@ -10,9 +10,7 @@ use frontend::SimulatedServer;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use replication::world::{Effort, Offload, Uptime, World};
-use replication::{
-    Addresses, AgentConfig, DataDir, LogLimits, Node, NodeConfig, RecoveryImage, Standby, Timing,
-};
+use replication::{Addresses, DataDir, LogLimits, Node, NodeConfig, RecoveryImage, Timing};
 use tokio::io::DuplexStream;
 use tokio::task::JoinHandle;
 use wal::Steps;
@@ -21,7 +19,7 @@ use crate::files::HostFiles;
 use crate::name_server::ALL_HOSTS;
 use crate::network::{HostId, Network};
 use crate::plan::Sickness;
-use crate::process::{NodeProcess, Process, poll_task};
+use crate::process::NodeProcess;
 use crate::scenario::{Drill, Joins, Load, Setup};
 use crate::wire::HostNet;
 
@@ -59,10 +57,8 @@ pub struct Host {
     /// For how long the machine has been suspended, in microseconds.
     slept_us: Arc<AtomicU64>,
     process: Option<NodeProcess>,
-    /// The process of a node that was turned away, and its task that waits for a vote.
-    standby: Option<(Process, JoinHandle<String>)>,
-    /// The leader that has called the standby up, until the node starts.
-    called_up_by: Option<String>,
+    /// The process while its node waits for a vote, in place of `process`.
+    standby: Option<NodeProcess>,
     server: SimulatedServer,
     /// How often a process has been started.
     pub starts: u64,
@@ -125,7 +121,6 @@ impl Host {
             slept_us: Arc::default(),
             process: None,
             standby: None,
-            called_up_by: None,
             server: setup.server(),
             starts: 0,
             started_us: 0,
@@ -192,7 +187,7 @@ impl Host {
             },
             join: self.join(setup),
             bootstrap_expect: self.founders(setup),
-            called_up_by: self.called_up_by.take(),
+            standby_of: Vec::new(),
             voters_max: if setup.renews() { setup.voters } else { VOTERS_MAX },
             silent_max: Duration::from_millis(if setup.gives_up { 1000 } else { 60_000 }),
             timing: self.timing(setup),
@@ -247,6 +242,7 @@ impl Host {
     fn founders(&self, setup: &Setup) -> Option<usize> {
         match setup.joins {
             _ if self.waits => Some(0),
+            Joins::Voters => None,
             // New machines that reach only each other would found another cluster.
             _ if setup.renews() => Some(if self.renamed.is_some() { 0 } else { setup.voters }),
             Joins::OneName => Some(setup.nodes),
@@ -272,6 +268,7 @@ impl Host {
         match setup.joins {
             _ if self.waits => Vec::new(),
             Joins::All => all.map(address).collect(),
+            Joins::Voters => (0..setup.voters).map(address).collect(),
             Joins::First => vec![address(0)],
             Joins::Others => all.filter(|host| *host != self.id).map(address).collect(),
             Joins::OneMissing => {
@@ -283,6 +280,7 @@ impl Host {
 
     /// Kills the process. With `power`, the machine loses power too.
     pub fn crash(&mut self, power: bool) {
+        self.standby = None;
         self.network.crash(self.id, power);
         self.steps.abandon();
         self.process = None;
@@ -400,7 +398,7 @@ impl Host {
             return;
         }
         let until_ms = self.local_ms(now_us);
-        if let Some(NodeProcess { process, .. }) = &mut self.process {
+        if let Some(NodeProcess { process, .. }) = self.process.as_mut().or(self.standby.as_mut()) {
             if self.busy_until_us != 0 {
                 // No other task has run meanwhile.
                 process.skip(until_ms.saturating_sub(1));
@@ -409,40 +407,29 @@ impl Host {
             self.most_taken = self.most_taken.max(memory.bytes_max);
             self.paused_us = process.is_frozen().then_some(now_us);
         }
-        self.standby.iter_mut().for_each(|(process, _)| process.run(until_ms));
         let worked_us = u64::try_from(self.effort.take().as_micros()).unwrap_or(u64::MAX);
         self.busy_until_us = if worked_us < tick_us { 0 } else { now_us + worked_us };
     }
 
-    /// Waits for a vote, as the real program does while it serves as an agent.
-    ///
-    /// # Errors
-    ///
-    /// If the runtime cannot be built.
-    pub fn stand_by(&mut self, setup: &Setup, now_us: u64, member: &str) -> std::io::Result<()> {
-        self.network.power_on(self.id);
-        (self.started_us, self.ahead_us, self.busy_until_us) = (now_us, 0, 0);
-        let (clusters, name) =
-            (vec![[self.join(setup), vec![member.to_owned()]].concat()], self.name());
-        let net = Arc::new(HostNet::new(&self.network, self.id, setup));
-        let config = AgentConfig { clusters, tls: None, timing: setup.timing(), net };
-        let process = Process::start(self.rng.random(), false)?;
-        let task = process.spawn(async move { Standby::new(name, config).called_up().await });
-        self.standby = task.map(|task| (process, task));
-        Ok(())
+    /// Whether the node has just become a standby. It then counts as no part of the cluster.
+    pub fn begins_to_stand_by(&mut self) -> bool {
+        let begins = !self.is_stopping && self.node().is_some_and(|node| node.stands_by());
+        if begins {
+            self.standby = self.process.take();
+        }
+        begins
     }
 
-    /// Whether the standby has been called up, so that the node is to start.
+    /// Whether the standby has just been called up.
     pub fn is_called_up(&mut self) -> bool {
-        self.called_up_by = self.standby.as_mut().and_then(|(_, task)| poll_task(task)?);
-        self.called_up_by.is_some()
+        let called = self.standby.take_if(|it| it.node().is_some_and(|node| !node.stands_by()));
+        called.map(|process| self.process = Some(process)).is_some()
     }
 
     /// Ends the process of the standby, if there is one.
     pub fn stop_standing_by(&mut self) {
         if self.standby.is_some() {
-            self.network.crash(self.id, false);
-            self.standby = None;
+            self.crash(false);
         }
     }
 
@@ -477,7 +464,7 @@ impl Host {
 
     /// Resumes a paused or suspended process.
     pub fn resume(&mut self, now_us: u64) {
-        self.process.iter().for_each(|node| node.process.thaw());
+        self.process.iter().chain(&self.standby).for_each(|node| node.process.thaw());
         if self.paused_us.take().is_none() {
             return;
         }

@@ -52,6 +52,8 @@ pub(crate) struct State {
     busy: Vec<EndId>,
     deliveries: u64,
     cuts: BTreeSet<(HostId, HostId)>,
+    /// The links that drop only the first packet of a connection.
+    blocks: BTreeSet<(HostId, HostId)>,
     link_quality: LinkQuality,
     /// A hash of the time, length and receiver of all delivered data, equal for equal runs.
     digest: u64,
@@ -150,6 +152,7 @@ impl Network {
             busy: Vec::new(),
             deliveries: 0,
             cuts: BTreeSet::new(),
+            blocks: BTreeSet::new(),
             link_quality: LinkQuality { latency_us: (1000, 1000), loss_per_mille: 0 },
             digest: 0,
         };
@@ -222,10 +225,23 @@ impl Network {
         self.state.lock().cuts.contains(&(self.global(from), self.global(to)))
     }
 
-    /// Ends the cuts among `hosts`, and no others.
+    /// Keeps one host from opening connections to another. Those that are open go on.
+    pub fn block(&self, from: HostId, to: HostId) {
+        self.state.lock().blocks.insert((self.global(from), self.global(to)));
+    }
+
+    /// Whether [`Network::block`] is in force.
+    pub fn is_blocked(&self, from: HostId, to: HostId) -> bool {
+        self.state.lock().blocks.contains(&(self.global(from), self.global(to)))
+    }
+
+    /// Ends the cuts and blocks among `hosts`, and no others.
     pub fn heal_among(&self, hosts: &[HostId]) {
         let is_among = |host: &HostId| hosts.iter().any(|it| self.global(*it) == *host);
-        self.state.lock().cuts.retain(|(from, to)| !is_among(from) || !is_among(to));
+        let State { cuts, blocks, .. } = &mut *self.state.lock();
+        for links in [cuts, blocks] {
+            links.retain(|(from, to)| !is_among(from) || !is_among(to));
+        }
     }
 
     /// Ends the cuts between clusters, each of which has so many hosts.
@@ -238,12 +254,9 @@ impl Network {
         self.state.lock().host(self.global(host)).backlog.is_some()
     }
 
-    /// Ends all cuts between the hosts of this handle.
+    /// Ends all cuts and blocks between the hosts of this handle.
     pub fn heal(&self) {
-        self.state
-            .lock()
-            .cuts
-            .retain(|(from, to)| !self.hosts.contains(from) || !self.hosts.contains(to));
+        self.heal_among(&Vec::from_iter(0..self.hosts()));
     }
 
     /// Powers a host on. Its kernel resets new connections until a process listens.
@@ -380,13 +393,15 @@ impl State {
     fn deliver_next(&mut self, to: EndId, wakers: &mut Vec<Waker>) -> bool {
         let (now, is_lossy) = (self.now_us, self.loss_per_mille(to) != 0);
         let next = self.way(to).and_then(|way| way.packets.front_mut());
+        let is_first = matches!(next, Some((_, Packet::Syn)));
         if !next.is_some_and(|(arrival, _)| arrival.is_due(now, is_lossy)) {
             return false;
         }
         let other = to.other();
         let from = self.end(other).map_or(0, |end| end.host);
         let at = self.end(to).map_or(0, |end| end.host);
-        if self.cuts.contains(&(from, at)) || !self.host(at).powered {
+        let is_blocked = is_first && self.blocks.contains(&(from, at));
+        if is_blocked || self.cuts.contains(&(from, at)) || !self.host(at).powered {
             let jitter = self.rng.random_range(0..RETRY_US / 4);
             if let Some(way) = self.way(to) {
                 let pause = (RETRY_US << way.tries.min(TRIES_COUNTED)) + jitter;

@@ -21,6 +21,8 @@ pub enum Fault {
     Stop { node: Name },
     /// These processes are told to end at the same moment, as an orchestrator does.
     StopTogether { nodes: Vec<Name> },
+    /// All voters of a group are told to end beside its standbys; with `for_good`, their machines go.
+    StopVoters { for_good: bool },
     /// The process is started, if it does not run.
     Start { node: Name },
     /// All files are removed.
@@ -38,7 +40,9 @@ pub enum Fault {
     FlipBit { node: Name, file: u64, bit: u64 },
     /// Packets from the nodes in `from` to the nodes in `to` are held back.
     Cut { from: Vec<Name>, to: Vec<Name> },
-    /// All cuts end.
+    /// As `Cut`, for new connections only: a stateful firewall, or an expired certificate.
+    Block { from: Vec<Name>, to: Vec<Name> },
+    /// All cuts and blocks end.
     HealLinks,
     /// The process is paused, as by SIGSTOP.
     Pause { node: Name },
@@ -125,6 +129,8 @@ pub enum Sickness {
     Quota,
     /// Each sync takes 100 ms.
     Syncs,
+    /// Each sync takes from 0.6 to 1.3 s, so that the disk often counts as stuck.
+    LongSyncs,
 }
 
 /// A fault and its time, in milliseconds since the cluster was started.

@@ -11,7 +11,7 @@ use replication::{Fatal, Node, NodeConfig};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, advance, sleep_until};
+use tokio::time::{Instant, advance, sleep_until, timeout};
 
 /// A runtime with a paused clock, for a node or an agent.
 pub struct Process {
@@ -180,8 +180,15 @@ pub fn poll_task<T>(task: &mut JoinHandle<T>) -> Option<Option<T>> {
     task.now_or_never().map(Result::ok)
 }
 
-/// Begins the reason for the end of a node for which no vote is left. A peer address follows.
-pub const TURNED_AWAY: &str = "turned away by ";
+/// The reason for the end of a former standby that has given its vote back.
+pub const DISPLACED: &str = "displaced";
+
+/// Ends a node by the steps of the real program.
+pub(crate) async fn shut_down(node: &Node) {
+    // The node ends whether or not leadership has moved.
+    let _ = timeout(Duration::from_secs(1), node.give_up_leadership()).await;
+    node.shutdown().await;
+}
 
 async fn live(config: NodeConfig, outcome: Arc<Mutex<Outcome>>) {
     let (node, life) = match replication::start_here(config).await {
@@ -199,18 +206,21 @@ async fn live(config: NodeConfig, outcome: Arc<Mutex<Outcome>>) {
     };
     outcome.lock().node = Some(node.clone());
     let told = Arc::clone(&outcome);
-    let watch = async move {
+    let mut end = "stopped";
+    let yielding = async {
+        node.turned_away().await;
+        node.displaced().await;
+        end = DISPLACED;
+        shut_down(&node).await;
+        std::future::pending::<()>().await;
+    };
+    let watch = async {
         let fatal = match node.serving().await {
             Err(fatal) => fatal,
             Ok(()) => node.stopped().await,
         };
-        let why = if let Fatal::Enough { by, .. } = &fatal {
-            format!("{TURNED_AWAY}{by}")
-        } else if fatal == Fatal::Removed {
-            "removed".to_owned()
-        } else {
-            format!("died: {fatal}")
-        };
+        let why =
+            if fatal == Fatal::Removed { "removed".to_owned() } else { format!("died: {fatal}") };
         // An orderly stop ends the node's tasks one by one, and `life` returns after the last.
         if !why.ends_with("the raft thread has stopped") {
             // The cluster ends the process: raft cannot be dropped from within.
@@ -222,8 +232,9 @@ async fn live(config: NodeConfig, outcome: Arc<Mutex<Outcome>>) {
         biased;
         () = life => {}
         () = watch => {}
+        () = yielding => {}
     }
-    outcome.lock().ended.get_or_insert_with(|| "stopped".to_owned());
+    outcome.lock().ended.get_or_insert_with(|| end.to_owned());
 }
 
 #[cfg(tokio_unstable)]

@@ -7,8 +7,10 @@ pub enum Promise {
     Readiness,
     /// As many voters as `status` tolerates may stop.
     Tolerance,
-    /// A drain that is allowed keeps the quorum.
+    /// The drains that are allowed keep the quorum, however they overlap.
     Drain,
+    /// A leader that begins a transfer has chosen a voter that takes over.
+    Transfer,
     /// Service resumes soon after a quorum can talk, and the term then stays.
     Recovery,
     /// A group that has enough machines gets all its voters without an operator.

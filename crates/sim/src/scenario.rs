@@ -219,11 +219,21 @@ pub enum Drill {
     /// The leader, a follower or all nodes are alive, but slow. Leadership leaves a single slow
     /// node, and then stays where it is.
     Sick,
+    /// All disks take about a second for each sync. The leader stays.
+    LongSyncs,
+    /// All voters of a group are terminated together. Their successors copy slowly, or pause.
+    LastCopies,
+    /// The nodes that every `--join` names restart beside standbys, in turn or together. They
+    /// regain their votes, and form no second cluster.
+    NamedNodes,
+    /// Bulk writers fill the leader's link while a follower without a disk restarts. It gets its
+    /// vote, and no request fails.
+    BulkWriter,
 }
 
 impl Drill {
     /// The drills that seeds draw. `StaleMap` has two clusters, and needs `--drill`.
-    const DRAWN: [Self; 16] = [
+    const DRAWN: [Self; 20] = [
         Self::Heir,
         Self::Removal,
         Self::Power,
@@ -240,6 +250,10 @@ impl Drill {
         Self::Backlog,
         Self::ClockAhead,
         Self::Sick,
+        Self::LongSyncs,
+        Self::LastCopies,
+        Self::NamedNodes,
+        Self::BulkWriter,
     ];
 }
 
@@ -258,6 +272,8 @@ pub enum Joins {
     OneMissing,
     /// Every node lists one name that resolves to all nodes, and has `--bootstrap-expect`.
     OneName,
+    /// Every node of a group lists its first voters.
+    Voters,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -352,6 +368,10 @@ impl Setup {
             | Drill::Backlog
             | Drill::ClockAhead
             | Drill::StaleMap
+            | Drill::LongSyncs
+            | Drill::LastCopies
+            | Drill::NamedNodes
+            | Drill::BulkWriter
             | Drill::Sick => {
                 return self.for_script(drill);
             }
@@ -411,7 +431,20 @@ impl Setup {
         let plain = self.for_drill(Drill::LatePackets);
         let plain =
             Self { drill: Some(drill), hurry: false, gives_up: false, end_ms: 8000, ..plain };
+        let in_memory = Self { storage: Storage::Memory, ..plain.clone() };
+        let group =
+            Self { voters: 3, nodes: 6, drift_ppm: vec![0; 6], clients: 2, ..in_memory.clone() };
         match plain.drill {
+            Some(Drill::LongSyncs) => Self { storage: Storage::Fsync, end_ms: 14_000, ..plain },
+            Some(Drill::LastCopies) => {
+                let imports = Draw::new(plain.seed, 0x6c63).once_in(3);
+                let end_ms = if imports { 40_000 } else { 12_000 };
+                Self { joins: Joins::OneName, imports, end_ms, ..group }
+            }
+            Some(Drill::NamedNodes) => Self { joins: Joins::Voters, end_ms: 20_000, ..group },
+            Some(Drill::BulkWriter) => {
+                Self { imports: true, clients: 9, end_ms: 25_000, ..in_memory }
+            }
             Some(Drill::NarrowLink) => Self { clients: 9, mbit: 1000, ..plain },
             Some(Drill::Backlog) => Self { clients: 6, end_ms: 14_000, ..plain },
             Some(Drill::Sick) => {
@@ -435,9 +468,9 @@ impl Setup {
             load: Load::Mixed,
             joins: Joins::All,
             end_ms: if Aim::draw(&self) == Some(Aim::Copies) {
-                4000
+                4500
             } else {
-                draw.between(2000, 3300)
+                draw.between(2500, 3800)
             },
             disk_ms: self.disk_ms / 10,
             election_ms: Vec::new(),
@@ -485,7 +518,7 @@ impl Setup {
 
     /// Whether nothing fails in the run, so that every request must succeed.
     pub fn is_healthy(&self) -> bool {
-        matches!(self.drill, Some(Drill::NarrowLink | Drill::StaleMap))
+        matches!(self.drill, Some(Drill::NarrowLink | Drill::StaleMap | Drill::BulkWriter))
     }
 
     /// Creates the client side of a node or an agent.
@@ -522,7 +555,7 @@ impl Setup {
         };
         let load = if draw.once_in(10) { Load::Flood } else { Load::Mixed };
         let clients = u32::try_from(draw.between(3, 8)).unwrap_or(3);
-        let end_ms = draw.between(4, 8) * 1000;
+        let end_ms = draw.between(4, 8) * 1000 + 500;
         let mut drift_ppm = vec![0; nodes];
         if draw.once_in(3) {
             let mut draw = Draw::new(seed, 0x6472);

@@ -3,7 +3,7 @@
 use replication::View;
 
 use crate::network::HostId;
-use crate::plan::{Fault, Planned};
+use crate::plan::{Fault, Planned, Sickness};
 
 #[derive(Default)]
 pub(crate) struct Settling {
@@ -33,6 +33,10 @@ impl Settling {
         {
             return Err(format!("n{} counts as slow, with {how:?} on {nodes:?}", host + 1));
         }
+        let term = views.iter().map(|(_, view)| view.term).max().unwrap_or(0);
+        if *how == Sickness::LongSyncs && *self.term.get_or_insert(term) != term {
+            return Err("leadership moves between disks that are all slow".to_owned());
+        }
         let Some((_, view)) = views.iter().find(|(host, _)| Some(*host) == sick) else {
             return Ok(());
         };
@@ -44,7 +48,6 @@ impl Settling {
         if view.leads && (self.was_known || later.is_empty()) {
             return Err(format!("{nodes:?} leads after {} ms with {how:?}", now_ms - ms));
         }
-        let term = views.iter().map(|(_, view)| view.term).max().unwrap_or(0);
         if later.is_empty() && *self.term.get_or_insert(term) != term {
             return Err(format!("leadership does not settle, with {how:?} on {nodes:?}"));
         }

@@ -12,7 +12,7 @@ use crate::faults::Faults;
 use crate::invariants::Invariants;
 use crate::network::Network;
 use crate::plan::{Fault, Name, Planned};
-use crate::process::TURNED_AWAY;
+use crate::process::DISPLACED;
 use crate::scenario::{Drill, Load, Scenario, Setup};
 use crate::settling::Settling;
 
@@ -179,8 +179,7 @@ impl Site {
                     (why == "removed" || is_by_command) && self.cluster.take_removed(id);
                 // The real program restarts itself with an empty state in this case.
                 let has_voted = why.contains("was never formed");
-                let refused_by = why.strip_prefix(TURNED_AWAY);
-                let is_known = was_removed || has_voted || was_given_up || refused_by.is_some();
+                let is_known = was_removed || has_voted || was_given_up || why == DISPLACED;
                 if !is_known && !self.cluster.is_excused(id) {
                     return Err(format!("n{} ended by itself: {why}", id + 1));
                 }
@@ -196,17 +195,15 @@ impl Site {
                     }
                     self.cluster.lose(id);
                 }
-                if let Some(member) = refused_by {
-                    self.cluster.turn_away(id, member).map_err(|error| error.to_string())?;
-                }
                 if was_removed && self.cluster.leave(id) {
                     continue;
                 }
                 self.faults.restart_soon(&self.cluster, Name(id));
             }
-            if self.cluster.hosts.get_mut(id).is_some_and(|host| host.is_called_up()) {
-                self.faults.note(&self.cluster, format!("{:?} is called up", Name(id)));
-                self.cluster.start_host(id).map_err(|error| error.to_string())?;
+            if let Some(what) =
+                self.setup.renews().then(|| self.cluster.watch_standby(id)).flatten()
+            {
+                self.faults.note(&self.cluster, format!("{:?} {what}", Name(id)));
             }
             let host = self.cluster.hosts.get(id);
             let taken = host.map_or(0, |host| host.most_taken);
@@ -261,8 +258,11 @@ impl Site {
             Some(Drill::SlowDisks) => 1_000_000 + 6000 * self.setup.disk_ms,
             Some(Drill::Standstill) => 1_000_000,
             Some(Drill::ClockAhead) => return self.check_transfer(),
+            Some(Drill::BulkWriter | Drill::NamedNodes) => return self.check_founders(),
             Some(
                 Drill::Heir
+                | Drill::LastCopies
+                | Drill::LongSyncs
                 | Drill::Removal
                 | Drill::Power
                 | Drill::Transfer
@@ -300,6 +300,20 @@ impl Site {
             return Err(format!("{node:?} does not lead after a transfer\n{}", self.describe()));
         }
         Ok(())
+    }
+
+    /// Checks that the first three machines are the voters again before the drill's load ends.
+    fn check_founders(&self) -> Result<(), String> {
+        if self.cluster.now_ms() != self.setup.end_ms {
+            return Ok(());
+        }
+        let mut voters = self.cluster.intact_voters();
+        voters.sort_unstable();
+        if voters == [0, 1, 2] {
+            return Ok(());
+        }
+        let voters: Vec<_> = voters.into_iter().map(Name).collect();
+        Err(format!("the voters that serve are {voters:?}\n{}", self.describe()))
     }
 
     /// Checks that no node refuses clients.

@@ -519,6 +519,9 @@ pub struct JoinRequest {
     /// As in `StatusReply`.
     #[prost(uint32, tag = "20")]
     pub state_version: u32,
+    /// As in `StatusReply`.
+    #[prost(bool, tag = "21")]
+    pub is_named: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JoinReply {
@@ -662,7 +665,7 @@ pub struct ForwardRequest {
     /// leader refuses it; 0: no limit.
     #[prost(uint64, tag = "3")]
     pub until: u64,
-    #[prost(oneof = "forward_request::What", tags = "1, 2, 4, 5")]
+    #[prost(oneof = "forward_request::What", tags = "1, 2, 4, 5, 6")]
     pub what: ::core::option::Option<forward_request::What>,
 }
 /// Nested message and enum types in `ForwardRequest`.
@@ -682,6 +685,9 @@ pub mod forward_request {
         /// The header that turns the uploaded parts into a batch, in place of their first bytes.
         #[prost(bytes, tag = "5")]
         UploadHeader(::prost::bytes::Bytes),
+        /// The answer to `ForwardReply.probe`.
+        #[prost(message, tag = "6")]
+        Probed(super::Probed),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -692,14 +698,14 @@ pub struct UploadPart {
     #[prost(uint64, tag = "2")]
     pub left: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ForwardReply {
-    #[prost(oneof = "forward_reply::What", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "forward_reply::What", tags = "1, 2, 3, 4, 5, 6")]
     pub what: ::core::option::Option<forward_reply::What>,
 }
 /// Nested message and enum types in `ForwardReply`.
 pub mod forward_reply {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum What {
         #[prost(message, tag = "1")]
         Batch(super::BatchReply),
@@ -714,7 +720,30 @@ pub mod forward_reply {
         /// The leader's cluster time in milliseconds, every few seconds. Since version 5.
         #[prost(uint64, tag = "5")]
         Clock(u64),
+        /// For agents and nodes of other clusters. Since version 6.
+        #[prost(message, tag = "6")]
+        Probe(super::Probe),
     }
+}
+/// Asks an endpoint to call each voter on a new connection.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Probe {
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub voters: ::prost::alloc::vec::Vec<MemberOf>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Probed {
+    /// As in `Probe`.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// The voters that have answered.
+    #[prost(uint64, repeated, tag = "2")]
+    pub reaches: ::prost::alloc::vec::Vec<u64>,
+    /// As in `StatusRequest`.
+    #[prost(string, tag = "3")]
+    pub agent: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BatchReply {
@@ -729,6 +758,9 @@ pub struct BatchReply {
     /// its clients cost. Empty if all these items are small, or the leader is older than 0.4.
     #[prost(uint64, repeated, tag = "8")]
     pub item_bytes: ::prost::alloc::vec::Vec<u64>,
+    /// The bytes per second that each client connection may write while a replica catches up; 0: any.
+    #[prost(uint32, tag = "9")]
+    pub write_rate: u32,
     #[prost(oneof = "batch_reply::Result", tags = "2, 3, 4, 5, 6")]
     pub result: ::core::option::Option<batch_reply::Result>,
 }
@@ -800,6 +832,19 @@ pub struct StatusRequest {
     /// Whether the node is to call the members again whose `links` are bad, before it replies.
     #[prost(bool, tag = "10")]
     pub checks_links: bool,
+    /// Whether the node is to call each voter on a new connection before it replies. A leader also has
+    /// its agents do so.
+    #[prost(bool, tag = "11")]
+    pub probes: bool,
+    /// The member to which the node passes this request on, and whose reply it returns; 0: none.
+    #[prost(uint64, tag = "12")]
+    pub relay_to: u64,
+    /// `StatusReply.is_named` of the `standby`.
+    #[prost(bool, tag = "13")]
+    pub standby_is_named: bool,
+    /// The `standby` is stopping, and wants no vote any more.
+    #[prost(bool, tag = "14")]
+    pub standby_stops: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StatusReply {
@@ -958,6 +1003,43 @@ pub struct StatusReply {
     /// For members: agents that have just called this node, and miss other members.
     #[prost(message, repeated, tag = "62")]
     pub exposed_agents: ::prost::alloc::vec::Vec<ExposedAgent>,
+    /// Absent if the node is older than 0.4.
+    #[prost(message, optional, tag = "63")]
+    pub stops: ::core::option::Option<Stops>,
+    /// Whether an entry of the node's --join stands for this node alone; absent: unknown.
+    #[prost(bool, optional, tag = "64")]
+    pub is_named: ::core::option::Option<bool>,
+    /// The node has been a standby, and can give its vote back without disturbing its clients.
+    #[prost(bool, tag = "65")]
+    pub yields: bool,
+    /// From a leader: the voter that is one too many, and yields; 0: none.
+    #[prost(uint64, tag = "66")]
+    pub surplus: u64,
+    /// The time that the last write to the log has taken, or that the present one has waited.
+    #[prost(uint64, tag = "67")]
+    pub disk_write_ms: u64,
+    /// The items that the node has received of the snapshot that is arriving.
+    #[prost(uint64, tag = "68")]
+    pub loaded_items: u64,
+    /// From a leader, as in `BatchReply`.
+    #[prost(uint32, tag = "69")]
+    pub write_rate: u32,
+    /// After `probes`: the agents that have just reached all voters, as in `ExposedAgent.agents`.
+    #[prost(string, repeated, tag = "70")]
+    pub proven_agents: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The stops that a node has announced: its own, and on a leader the removal of another voter.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Stops {
+    /// Those that are decided.
+    #[prost(uint64, repeated, tag = "1")]
+    pub decided: ::prost::alloc::vec::Vec<u64>,
+    /// Those that are being checked.
+    #[prost(uint64, repeated, tag = "2")]
+    pub checked: ::prost::alloc::vec::Vec<u64>,
+    /// The node has been asked to stop within the last seconds.
+    #[prost(bool, tag = "3")]
+    pub is_asked: bool,
 }
 /// An agent that misses some members.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -968,6 +1050,12 @@ pub struct ExposedAgent {
     /// The members that answer it.
     #[prost(uint64, repeated, tag = "2")]
     pub reaches: ::prost::alloc::vec::Vec<u64>,
+    /// Those of them to which it cannot open a new connection.
+    #[prost(uint64, repeated, tag = "3")]
+    pub blocked: ::prost::alloc::vec::Vec<u64>,
+    /// The name and client address of each agent whose last report says the same.
+    #[prost(string, repeated, tag = "4")]
+    pub agents: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The secrets or CAs of a process. Each is named by eight hexadecimal digits of a hash of its
 /// public key.
@@ -979,7 +1067,7 @@ pub struct Trust {
     /// Those whose certificates the process accepts.
     #[prost(string, repeated, tag = "2")]
     pub trusts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// When the certificate of the process expires, in seconds since 1970.
+    /// When the certificate of the process or an intermediate expires, in seconds since 1970.
     #[prost(uint64, tag = "3")]
     pub expires: u64,
 }
@@ -1000,6 +1088,9 @@ pub struct PeerLink {
     /// From a leader, if the other member lacks entries that were committed over a second ago.
     #[prost(message, optional, tag = "5")]
     pub lag: ::core::option::Option<Lag>,
+    /// The cause, if the last call on a new connection has failed.
+    #[prost(string, optional, tag = "6")]
+    pub probe_failure: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Lag {

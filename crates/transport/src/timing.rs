@@ -47,6 +47,17 @@ impl Timing {
         self.at_least(300)
     }
 
+    /// The timeout of a call on a new connection, with all its attempts.
+    pub fn probe(&self) -> Duration {
+        2 * self.call()
+    }
+
+    /// The timeout of the check whether a voter may stop. By default, it is below the two seconds
+    /// for which the command `drain` of earlier releases waits.
+    pub fn stop_check(&self) -> Duration {
+        3 * self.probe()
+    }
+
     /// The timeout of a call to a silent member.
     pub fn call_back(&self) -> Duration {
         self.at_least(170)

@@ -36,6 +36,9 @@ pub struct AgentStatus {
     /// The peer addresses of the nodes that have not answered it for an operation budget.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub misses: Vec<String>,
+    /// The peer addresses of the nodes that answer it only on connections that are already open.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub blocked: Vec<String>,
     /// The agent's secrets or CAs; `None` without TLS, or if it is too old to report them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tls: Option<TlsStatus>,
@@ -51,6 +54,11 @@ impl AgentStatus {
     /// The words that name the agent in a message.
     pub fn label(&self) -> String {
         format!("agent {} ({})", self.name, self.address)
+    }
+
+    /// Tells the agent from others by its own words, because a relay hides its address.
+    pub fn tag(&self) -> String {
+        format!("{} {}", printable(&self.name), printable(&self.client))
     }
 }
 
@@ -123,3 +131,17 @@ pub struct Rates {
     /// Requests that got `SERVER_ERROR`, and connections that were refused.
     pub errors: u64,
 }
+
+/// An agent's words reach terminals and the labels of metrics, so they must not contain control
+/// characters, quotation marks or backslashes.
+pub fn printable(text: &str) -> String {
+    printable_up_to(text, TEXT_LEN_MAX)
+}
+
+/// As [`printable`], for the first `len` characters.
+pub fn printable_up_to(text: &str, len: usize) -> String {
+    let is_plain = |it: char| it == ' ' || it.is_ascii_graphic() && !['"', '\\'].contains(&it);
+    text.chars().take(len).map(|it| if is_plain(it) { it } else { '?' }).collect()
+}
+
+const TEXT_LEN_MAX: usize = 128;

@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::{self, BoxStream, SelectAll};
 use futures_util::{FutureExt, StreamExt};
 use tokio::time::Instant;
@@ -147,11 +147,21 @@ impl Driver {
                 };
                 self.sources.push(poll.into_stream().boxed());
             }
+            Action::Probe(peers, asked_by) => {
+                let channels = forward().channels;
+                let probe = async move {
+                    let all =
+                        peers.iter().map(|it| channels.probe(&it.member).map(|got| (it.id, got)));
+                    Event::Probed(join_all(all).await, asked_by)
+                };
+                self.sources.push(probe.into_stream().boxed());
+            }
             Action::Find { stream, index, origin, seq } => {
                 let Role::Member(barriers) = &self.dispatcher.role else { return false };
                 let found =
                     Arc::clone(&barriers.copy).find(index, origin, seq).map(move |verdict| {
-                        let reply = Reply::Batch { seq, verdict, item_bytes: Vec::new() };
+                        let reply =
+                            Reply::Batch { seq, verdict, item_bytes: Vec::new(), write_rate: 0 };
                         Event::Stream(stream, StreamEvent::Reply(reply))
                     });
                 self.sources.push(found.into_stream().boxed());

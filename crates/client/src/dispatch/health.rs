@@ -13,6 +13,8 @@ pub(crate) struct Health {
     pub(super) outage: Option<(Unavailable, Instant)>,
     /// The names of the members that do not answer polls, each with the time of its first failure.
     pub(crate) silent: Vec<(String, Instant)>,
+    /// The peer addresses of the members that answer only on open connections.
+    pub(crate) blocked: Vec<String>,
     /// Since when some node has reported a leader.
     pub(super) led_since: Option<Instant>,
 }
@@ -50,7 +52,12 @@ impl NodeHealth {
 impl Health {
     /// Before the first reply.
     pub(crate) fn new(now: Instant) -> Self {
-        Self { outage: Some((Unavailable::Unreachable, now)), silent: Vec::new(), led_since: None }
+        Self {
+            outage: Some((Unavailable::Unreachable, now)),
+            silent: Vec::new(),
+            blocked: Vec::new(),
+            led_since: None,
+        }
     }
 
     /// Whether the member `name` has been silent for `time` while the cluster had a leader. Silence

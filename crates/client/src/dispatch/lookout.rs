@@ -21,6 +21,7 @@ use super::outside::Outside;
 use super::view::{ClusterView, Sought, part_from, stats_of};
 
 mod polls;
+pub(super) mod probes;
 
 /// Leader discovery for an endpoint outside of a cluster. Other tasks read `view` and `health`.
 pub(crate) struct Lookout {
@@ -206,6 +207,7 @@ impl Lookout {
             });
         }
         self.update_nodes(outside);
+        Self::probe_if_due(key, outside);
         self.update_health(outside);
     }
 
@@ -227,8 +229,10 @@ impl Lookout {
         let silent = nodes().filter(|(_, said)| said.health == NodeHealth::Silent);
         let silent = silent
             .filter_map(|(node, said)| Some((node.contact.1.clone()?, said.trouble.as_ref()?.0)));
-        let health =
-            Health { outage: why.zip(self.outage_since), silent: silent.collect(), led_since };
+        let blocked = outside.nodes.all.iter().filter(|node| node.blocked_since.is_some());
+        let blocked = blocked.map(|node| node.contact.0.clone()).collect();
+        let outage = why.zip(self.outage_since);
+        let health = Health { outage, silent: silent.collect(), blocked, led_since };
         self.health.send_if_modified(|known| std::mem::replace(known, health) != *known);
 
         if why.is_none() && !std::mem::take(&mut self.told).is_empty() {
@@ -358,6 +362,8 @@ impl Lookout {
     ) -> bool {
         let is_replaced = |contact: &Contact| self.answers.get(contact) == Some(&cluster);
         [0, cluster].contains(&known.cluster)
+            // Its founder was seen only before the first election, and may have died there.
+            || (known.term, known.leader, known.share_at) == (1, 0, 0)
             || members.values().any(|member| member.succeeds == known.cluster)
             || self.heard_at + GONE_AFTER <= now
             // All nodes of the known cluster have lost their memory.

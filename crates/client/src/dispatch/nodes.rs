@@ -30,6 +30,9 @@ pub(super) struct Node {
     pub(super) unreached_since: Option<Instant>,
     /// When a stream last carried a message of the node.
     pub(super) heard_at: Option<Instant>,
+    /// Since when probes have failed although polls succeed, and when the next probe is due.
+    pub(super) blocked_since: Option<Instant>,
+    pub(super) probe_at: Option<Instant>,
 
     /// The result of the last poll that has ended.
     pub(super) said: Option<Said>,
@@ -188,7 +191,8 @@ impl Nodes {
         now: Instant,
     ) -> Option<(Route, &Node)> {
         let leader = self.leader_node()?;
-        let relay = leader.unreached_since.and_then(|since| {
+        let blocked_since = leader.blocked_since.filter(|_| in_use != Some(leader.key));
+        let relay = blocked_since.or(leader.unreached_since).and_then(|since| {
             let follows = |said: &Said| {
                 (said.health, said.term) == (NodeHealth::Follows, self.term)
                     && since + patience <= said.asked_at
@@ -198,6 +202,7 @@ impl Nodes {
             let able = self.replicas().filter(|(node, _)| {
                 node.key != leader.key && relays(node) && node.said.as_ref().is_some_and(follows)
             });
+            let able = able.filter(|(it, _)| it.blocked_since.is_none() || Some(it.key) == in_use);
             able.min_by_key(|(node, _)| (Some(node.key) != in_use, self.due(node, false, now)))
         });
         let route = Route { to: self.leader.clone(), via: relay.map(|(_, peer)| Arc::clone(peer)) };

@@ -182,6 +182,12 @@ impl Script {
                 let failure = Event::Polled(contact.clone(), Err("no reply".to_owned()));
                 return self.call(id, Event::Polled(contact, Ok(reply)), failure, limit);
             }
+            Action::Probe(peers, asked_by) => {
+                let is_up = |id| matches!(self.state(id), Node::Up | Node::Slow(_));
+                let result = |id| if is_up(id) { Ok(()) } else { Err("no reply".to_owned()) };
+                let results = peers.iter().map(|peer| (peer.id, result(peer.id)));
+                return Some(Event::Probed(results.collect(), asked_by));
+            }
             Action::Forget(_) => {}
             Action::OpenForward(..) | Action::Find { .. } => panic!("{action:?}"),
         }
@@ -291,7 +297,7 @@ impl Script {
     fn judge(&mut self, batch: &Batch, verdict: Verdict) {
         self.reply(
             batch.stream,
-            Reply::Batch { seq: batch.header.seq, verdict, item_bytes: Vec::new() },
+            Reply::Batch { seq: batch.header.seq, verdict, item_bytes: Vec::new(), write_rate: 0 },
         );
     }
 

@@ -126,14 +126,16 @@ impl Batches {
                     (self.in_flight.len(), greeting.takes_uploads);
                 greeting.clock.into_iter().for_each(|said| self.clock.hear(said, now));
             }
-            StreamEvent::Reply(Reply::Batch { seq, verdict, item_bytes }) => {
-                self.on_verdict(seq, verdict, item_bytes, outside);
+            StreamEvent::Reply(Reply::Batch { seq, verdict, item_bytes, write_rate }) => {
+                self.on_verdict(seq, verdict, item_bytes, write_rate, outside);
             }
             StreamEvent::Reply(Reply::PartReceived) => {
                 self.uploader.confirm(&self.batcher.progress, now);
             }
             StreamEvent::Reply(Reply::Progress) => self.batcher.progress.note(now),
             StreamEvent::Reply(Reply::Clock(said)) => self.clock.hear(said, now),
+            // Only an endpoint with a `Lookout` stays long enough to need a failover.
+            StreamEvent::Reply(Reply::Probe(_)) => {}
             StreamEvent::Reply(Reply::Barrier { .. })
             | StreamEvent::Found(_)
             | StreamEvent::Broken => {
@@ -210,6 +212,7 @@ impl Batches {
         seq: u64,
         verdict: Verdict,
         item_bytes: Vec<u64>,
+        write_rate: u32,
         outside: &mut Outside,
     ) {
         if let Verdict::NoSpace = verdict {
@@ -262,7 +265,7 @@ impl Batches {
                         born: self.batcher.progress.renew(batch.born),
                     })
                 };
-                Answer { outcomes, returned: is_returned.then(returned), item_bytes }
+                Answer { outcomes, returned: is_returned.then(returned), item_bytes, write_rate }
             }));
         }
         while self.in_flight.front().is_some_and(|batch| batch.done) {

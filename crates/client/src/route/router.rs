@@ -117,6 +117,12 @@ impl Router {
         self.with_routes(|routes| routes.targets.iter().find_map(|target| target.outage()))
     }
 
+    /// Whether a write that a link has given up may still take effect.
+    #[inline]
+    pub(crate) fn is_unsettled(&self) -> bool {
+        self.with_routes(|routes| routes.links.iter().any(|link| link.batcher.is_unsettled()))
+    }
+
     /// Whether the newest map lacks this node's cluster, which its own log may not say yet.
     #[inline]
     pub fn has_left(&self) -> bool {

@@ -44,7 +44,12 @@ impl Target for Scripted {
         let body = batch.builder.finish(Origin::default(), 1, 0).into();
         let returned = Some(Box::new(Returned { body, born: batch.born }));
         let item_bytes = (command.key() == b"large").then(|| Arc::new(vec![800_000]));
-        batch.cell.complete(Ok(Answer { outcomes: Arc::new(outcomes), returned, item_bytes }));
+        batch.cell.complete(Ok(Answer {
+            write_rate: 0,
+            outcomes: Arc::new(outcomes),
+            returned,
+            item_bytes,
+        }));
         proposal
     }
 

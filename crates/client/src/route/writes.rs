@@ -5,6 +5,8 @@
 //! runs. If a later write was executed, an earlier one is not sent again and fails, because it would
 //! overwrite the later one.
 
+mod allowance;
+
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,9 +16,10 @@ use engine::{Command, Full, MapVersion, Outcome, Unavailable, command_at, map_ha
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Duration, Instant, sleep};
 use transport::env::lanes::Lane;
 
+use self::allowance::Allowance;
 use super::router::{Router, Routes};
 use super::target::Target;
 use crate::write::proposal::{Proposal, Returned, Run};
@@ -42,6 +45,8 @@ struct Pending {
     backlog: Backlog,
     /// The `writes` that rewrite their item.
     rewrite_count: usize,
+    /// Set from a reply with a write rate until no reply has had one for a while.
+    allowance: Option<Allowance>,
     /// The cluster that had no room for the last command, and that command's lane and version.
     blocked: Option<(Arc<dyn Target>, Option<Lane>, u8)>,
 }
@@ -100,7 +105,9 @@ impl Writes {
         let rewrites = command.cost().rewrites;
         self.0.router.with_routes(|routes| {
             let (mut pending, key) = (self.0.pending.lock(), key_of(command));
-            if rewrites && REWRITES_MAX <= pending.rewrite_count {
+            pending.allowance.take_if(|allowance| allowance.has_lapsed(since));
+            let is_paced = pending.allowance.is_some_and(|it| it.is_used_up(pending.backlog.len));
+            if is_paced || rewrites && REWRITES_MAX <= pending.rewrite_count {
                 return Err(Full);
             }
             let version = routes.version();
@@ -280,6 +287,14 @@ impl Connection {
         (writes.next().and_then(|own| own.version), tries)
     }
 
+    /// The delay of the reply to the write `number`, at `rate` bytes per second.
+    fn delay(&self, number: u64, rate: u32) -> Duration {
+        let mut pending = self.pending.lock();
+        let len = pending.writes.iter().find(|it| it.number == number).map_or(0, |it| it.len);
+        let now = Instant::now();
+        pending.allowance.get_or_insert(Allowance::new(now)).spend(len, rate, now)
+    }
+
     /// Forgets a write whose outcome is final.
     fn finish(&self, number: u64) {
         let mut pending = self.pending.lock();
@@ -341,6 +356,14 @@ impl Future for RoutedProposal {
                     connection.finish(number);
                     outcome
                 }));
+                self.poll(cx)
+            }
+            ((outcome, _), Some((connection, number))) if proposal.write_rate != 0 => {
+                let delay = connection.delay(*number, proposal.write_rate);
+                if delay.is_zero() {
+                    return Poll::Ready(Ok(outcome));
+                }
+                *stage = Stage::Steps(sleep(delay).map(|()| Ok(outcome)).boxed());
                 self.poll(cx)
             }
             ((outcome, _), _) => Poll::Ready(Ok(outcome)),

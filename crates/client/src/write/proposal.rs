@@ -2,7 +2,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use engine::{Outcome, SharedOutcomes, Unavailable};
@@ -23,6 +23,8 @@ pub struct Answer {
     pub(crate) returned: Option<Box<Returned>>,
     /// The sizes of the large items that the commands have rewritten, by position.
     pub(crate) item_bytes: Option<Arc<Vec<u64>>>,
+    /// The bytes per second that each connection may write; 0: any.
+    pub(crate) write_rate: u32,
 }
 
 /// A batch with commands that are to be sent to another cluster.
@@ -41,6 +43,8 @@ pub struct Proposal {
     /// The lane, if the command waits for an upload.
     pub(crate) lane: Option<Lane>,
     pub(crate) run: Run,
+    /// As in [`Answer`], once the outcome has been polled.
+    pub(crate) write_rate: u32,
 }
 
 /// Commands of one batch without a command about the map between them. The cluster either serves a
@@ -54,7 +58,7 @@ pub(crate) struct Run {
 
 impl Proposal {
     pub(crate) fn new(cell: Arc<BatchCell>, position: usize, lane: Option<Lane>) -> Self {
-        Self { cell, position, place: None, lane, run: Run::default() }
+        Self { cell, position, place: None, lane, run: Run::default(), write_rate: 0 }
     }
 
     /// Returns an already failed proposal, for a command that was not queued.
@@ -89,7 +93,9 @@ impl Proposal {
 
     /// The outcome; with the batch and the command's position in it, if the batch was returned.
     pub(crate) fn poll_outcome(&mut self, cx: &Context<'_>) -> Poll<Result<Polled, Unavailable>> {
-        self.cell.poll(cx, &mut self.place).map(|answer| self.pick(answer?))
+        let answer = ready!(self.cell.poll(cx, &mut self.place))?;
+        self.write_rate = answer.write_rate;
+        Poll::Ready(self.pick(answer))
     }
 
     /// As [`Proposal::poll_outcome`], without a waker.

@@ -1,5 +1,7 @@
 //! The leader's end of a node's stream: batches and barriers in, their replies out.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use canary::Canary;
 use engine::{Reader, UnixMillis, commands_of};
@@ -39,9 +41,12 @@ impl ForwardedStream {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut clock = interval_at(Instant::now() + CLOCK_EVERY, CLOCK_EVERY);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let Sender { id, protocol, .. } = self.end.sender;
-        let needs_clock =
-            Versions::RELAYS <= protocol && id != self.lead.replica.channels.identity.id;
+        let Sender { id, protocol, finds_outcomes, .. } = self.end.sender;
+        let is_remote = id != self.lead.replica.channels.identity.id;
+        let needs_clock = is_remote && Versions::RELAYS <= protocol;
+        let leading = Arc::clone(&self.lead.replica.leading);
+        let is_guest = is_remote && !finds_outcomes && Versions::PROBES <= protocol;
+        let listed = is_guest.then(|| leading.guests.list(&self.end.replies));
         loop {
             let has_room = self.pending.len() < PENDING_MAX;
             let is_busy = !self.pending.is_empty() || self.upload.len() != 0;
@@ -53,6 +58,10 @@ impl ForwardedStream {
                 request = self.end.requests.next(), if has_room => match request? {
                     Request::Batch { seq, body, until } => {
                         self.batch(seq, body, until, None);
+                        None
+                    }
+                    Request::Probed(probed) => {
+                        listed.as_ref()?.note(probed);
                         None
                     }
                     Request::Barrier { number } => self.barrier(number),
@@ -121,7 +130,8 @@ impl ForwardedStream {
             } else {
                 large_rewrites(&body, &lead.replica.reader)
             };
-            Reply::Batch { seq, verdict, item_bytes }
+            let write_rate = lead.replica.leading.catch_ups.write_rate();
+            Reply::Batch { seq, verdict, item_bytes, write_rate }
         }));
     }
 

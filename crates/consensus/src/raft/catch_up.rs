@@ -2,23 +2,27 @@
 //!
 //! Heartbeats to that follower pass the same queues as the clients' messages. The rate rises for as
 //! long as they are prompt, and falls as soon as they queue. A floor keeps the catch-up ahead of new
-//! writes, so that it ends.
+//! writes, so that it ends. If the link has no room for that, bulk writers are slowed (`arrears`).
 //!
-//! The throttle spares clients only while their writes commit without that follower. Otherwise there
-//! is none, so that it can delay a recovery by [`Timing::alive_within`] at most.
+//! The throttle spares clients only while their writes commit without that follower. Otherwise a
+//! voter has none, so that it can delay a recovery by [`Timing::alive_within`] at most.
 //!
 //! Source: the idea of LEDBAT, RFC 6817, and the jitter of RFC 3550.
 
+mod arrears;
+
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use canary::Canary;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use transport::env::throttle::Throttle;
 use transport::peer::member::ReplicaId;
 use transport::timing::Timing;
 
+use self::arrears::{Arrears, Totals};
 use crate::raft::peers::{Peers, Record};
 use crate::raft::view::RaftView;
 
@@ -32,6 +36,7 @@ pub struct CatchUps {
     peers: Arc<Peers>,
     /// The number of [`CatchUp`]s of all followers, which each message reports.
     under_way: AtomicUsize,
+    write_rate: AtomicU32,
 }
 
 /// The part of a follower's record that concerns its catch-up.
@@ -43,6 +48,8 @@ pub(super) struct Pace {
     /// The number of [`CatchUp`]s.
     under_way: usize,
     ended: Option<Instant>,
+    /// No commit waits for a learner, so a faster copy could only delay them further.
+    is_learner: bool,
 }
 
 /// The lowest rate of a catch-up.
@@ -51,12 +58,16 @@ pub(super) struct Floor {
     bytes_per_second: u64,
     /// The floor is at least this share of the rate of new writes.
     percent_of_writes: u64,
+    /// The bytes by which writes may exceed that share before any writer is slowed.
+    grace_len: u64,
 }
 
 #[derive(Debug, Clone)]
 struct Rate {
     bytes_per_second: u64,
     floor: Floor,
+    /// The catch-ups that share the leader's link, and so [`Floor::bytes_per_second`].
+    sharers: u64,
     /// The shortest round trip since the rate was at its floor.
     fastest: Duration,
     /// The last round trip.
@@ -69,6 +80,7 @@ struct Rate {
     /// The bytes of the log at the start of the current measurement of `writes_per_second`.
     log: Option<(Instant, u64)>,
     writes_per_second: u64,
+    arrears: Arrears,
 }
 
 /// A catch-up that is throttled until this value is dropped.
@@ -79,13 +91,19 @@ pub(super) struct CatchUp {
 
 impl Floor {
     /// For entries of the log: the lag must shrink.
-    pub(super) const OF_LOG: Self = Self { bytes_per_second: RATE_MIN, percent_of_writes: 150 };
+    pub(super) const OF_LOG: Self =
+        Self { bytes_per_second: RATE_MIN, percent_of_writes: 150, grace_len: GRACE_LEN_MIN };
 
     /// For a snapshot of `bytes`: it ends before the writes since its start take a third of
     /// `memory_limit`, which the log then keeps.
     pub(super) fn of_snapshot(bytes: u64, memory_limit: u64) -> Self {
         let bytes_per_second = (bytes / SNAPSHOT_SECONDS_MAX).max(RATE_MIN);
-        Self { bytes_per_second, percent_of_writes: (bytes * 300 / memory_limit.max(1)).min(300) }
+        let percent_of_writes = (bytes * PERCENT_MAX / memory_limit.max(1)).min(PERCENT_MAX);
+        Self {
+            bytes_per_second,
+            percent_of_writes,
+            grace_len: GRACE_LEN_MIN.max(memory_limit / 32),
+        }
     }
 }
 
@@ -95,12 +113,14 @@ impl Rate {
             // A faster start could fill the queue before `fastest` has seen it empty.
             bytes_per_second: floor.bytes_per_second,
             floor,
+            sharers: 1,
             fastest: Duration::MAX,
             last: None,
             jitter: Duration::ZERO,
             careful_below: 0,
             log: None,
             writes_per_second: 0,
+            arrears: Arrears::default(),
         }
     }
 
@@ -109,8 +129,10 @@ impl Rate {
     fn hear(&mut self, round_trip: Duration, queue_max: Duration, is_used_up: bool) {
         let last = self.last.replace(round_trip).unwrap_or(round_trip);
         self.jitter = (self.jitter * 7 + round_trip.abs_diff(last)) / 8;
-        let Floor { bytes_per_second, percent_of_writes } = self.floor;
-        let floor = bytes_per_second.max(self.writes_per_second * percent_of_writes / 100);
+        let Floor { bytes_per_second, percent_of_writes, .. } = self.floor;
+        let floor =
+            (bytes_per_second / self.sharers).max(self.writes_per_second * percent_of_writes / 100);
+        let floor = if self.arrears.are_high(self.floor) { 2 * floor } else { floor };
         if self.bytes_per_second <= floor {
             // A delay that remains at the floor is not this transfer's, so the search begins anew.
             (self.fastest, self.careful_below) = (round_trip, 0);
@@ -143,6 +165,16 @@ impl Rate {
 }
 
 impl Pace {
+    fn set_throttle(&self, commits: bool) {
+        let applies = self.under_way != 0 && (commits || self.is_learner);
+        self.throttle.set(self.rate.as_ref().filter(|_| applies).map(|it| it.bytes_per_second));
+    }
+
+    /// When the catch-up that is under way last advanced.
+    pub(super) fn advanced_at(&self) -> Option<Instant> {
+        self.rate.as_ref().filter(|_| self.under_way != 0)?.arrears.advanced_at()
+    }
+
     pub(super) fn is_behind(&self) -> bool {
         self.under_way != 0 || self.ended.is_some_and(|ended| ended.elapsed() < KEPT)
     }
@@ -150,19 +182,59 @@ impl Pace {
 
 impl CatchUps {
     pub(crate) fn new(peers: Arc<Peers>, timing: Timing) -> Self {
-        Self { timing, commit: Mutex::default(), peers, under_way: AtomicUsize::new(0) }
+        Self {
+            timing,
+            commit: Mutex::default(),
+            peers,
+            under_way: AtomicUsize::new(0),
+            write_rate: AtomicU32::new(0),
+        }
     }
 
-    /// Notes whether entries commit, and lifts all throttles if they do not.
+    /// Notes whether entries commit, and lifts the throttles of voters if they do not.
     pub fn watch_commits(&self, view: &RaftView) {
         let (mut commit, index) = (self.commit.lock(), view.commit_index());
         let waits = commit.filter(|(known, _)| *known == index && index < view.last_index());
         let has_committed = view.leads() && view.applied_term() == view.term();
         *commit = has_committed.then(|| waits.unwrap_or((index, Instant::now())));
         drop(commit);
-        if self.is_under_way() && !self.commits() {
-            self.peers.for_each(|record| record.catch_up.throttle.set(None));
+        if !self.is_under_way() {
+            return;
         }
+        let commits = self.commits();
+        for (id, _) in view.members() {
+            let is_learner = view.learners().any(|learner| learner == id);
+            self.peers.edit(id, |Record { catch_up: pace, .. }| {
+                pace.is_learner = is_learner;
+                if !commits && !is_learner {
+                    pace.throttle.set(None);
+                }
+            });
+        }
+    }
+
+    /// Sets [`CatchUps::write_rate`]. `written` are the bytes appended to the log so far.
+    pub fn pace_writers(&self, view: &RaftView, written: u64) {
+        let limit = |record: &mut Record| {
+            let Pace { throttle, rate: Some(rate), under_way: 1.., .. } = &mut record.catch_up
+            else {
+                return None;
+            };
+            rate.arrears.note(
+                Totals { written, copied: throttle.sent() },
+                rate.floor,
+                Instant::now(),
+            )
+        };
+        let members = view.members().filter(|_| self.is_under_way());
+        let lowest = members.filter_map(|(id, _)| self.peers.edit(id, limit)).min();
+        let lowest = lowest.filter(|_| !Canary::BulkWritersUnpaced.is_planted());
+        self.write_rate.store(lowest.unwrap_or(0), Ordering::Relaxed);
+    }
+
+    /// The bytes per second that each client connection may write; 0: any.
+    pub fn write_rate(&self) -> u32 {
+        self.write_rate.load(Ordering::Relaxed)
     }
 
     fn commits(&self) -> bool {
@@ -176,13 +248,15 @@ impl CatchUps {
 
     pub(super) fn begin(self: &Arc<Self>, target: ReplicaId, floor: Floor) -> CatchUp {
         let commits = self.commits();
+        let sharers = self.under_way.fetch_add(1, Ordering::Relaxed) as u64 + 1;
         self.peers.edit(target, |Record { catch_up: pace, .. }| {
             let kept = pace.rate.take().filter(|_| pace.is_behind());
-            let rate = Rate { floor, ..kept.unwrap_or_else(|| Rate::new(floor)) };
-            pace.throttle.set(commits.then_some(rate.bytes_per_second));
-            (pace.rate, pace.under_way) = (Some(rate), pace.under_way + 1);
+            let bytes_per_second = floor.bytes_per_second / sharers;
+            let first = Rate { bytes_per_second, ..Rate::new(floor) };
+            pace.rate = Some(Rate { floor, ..kept.unwrap_or(first) });
+            pace.under_way += 1;
+            pace.set_throttle(commits);
         });
-        self.under_way.fetch_add(1, Ordering::Relaxed);
         CatchUp { all: Arc::clone(self), target }
     }
 
@@ -200,9 +274,10 @@ impl CatchUps {
         let (appended, commits) = (appended(), self.commits());
         self.peers.edit(target, |record| {
             if let Pace { throttle, rate: Some(rate), under_way: 1.., .. } = &mut record.catch_up {
+                rate.sharers = self.under_way.load(Ordering::Relaxed).max(1) as u64;
                 rate.count_writes(appended);
                 rate.hear(round_trip, self.timing.heartbeat / 16, throttle.has_held_back());
-                throttle.set(commits.then_some(rate.bytes_per_second));
+                record.catch_up.set_throttle(commits);
             }
         });
     }
@@ -229,6 +304,10 @@ impl Drop for CatchUp {
 const RATE_MIN: u64 = 1_000_000;
 /// A snapshot yields to clients for this long at most, because the cluster lacks a copy meanwhile.
 const SNAPSHOT_SECONDS_MAX: u64 = 300;
+/// The rate of a full cache's snapshot, in percent of the rate of new writes.
+const PERCENT_MAX: u64 = 300;
+/// Two of the largest usual items.
+const GRACE_LEN_MIN: u64 = 2 * 1024 * 1024;
 const WRITES_COUNTED: Duration = Duration::from_millis(500);
 const KEPT: Duration = Duration::from_secs(5);
 
@@ -325,6 +404,13 @@ mod tests {
             let written = stream.write_all(&[0; 10_000]).now_or_never();
             assert_eq!(written.is_none(), is_throttled, "{step}");
         }
+    }
+
+    #[test]
+    fn copies_that_share_a_narrow_link_share_the_floor() {
+        let third = Rate { sharers: 3, bytes_per_second: MB / 3, ..Rate::new(Floor::OF_LOG) };
+        let (_, queue_us) = run(third, 2 * MB / 3, |_| Duration::ZERO);
+        assert!(queue_us < 8000, "{queue_us} us");
     }
 
     #[test]

@@ -9,6 +9,7 @@ use transport::timing::Timing;
 use crate::raft::append_stream::registry::AppendStreams;
 use crate::raft::catch_up::CatchUps;
 use crate::raft::confirmations::Confirmations;
+use crate::raft::guests::Guests;
 use crate::raft::lease::Lease;
 use crate::raft::peers::Peers;
 use crate::raft::quiet::Quiet;
@@ -26,6 +27,8 @@ pub struct Leading {
     pub streams: Arc<AppendStreams>,
     /// The throttles of followers that catch up.
     pub catch_ups: Arc<CatchUps>,
+    /// The streams of agents and other clusters.
+    pub guests: Guests,
     /// Whether clients use the cluster.
     pub quiet: Quiet,
     /// Whether this leader sends no heartbeats for now.
@@ -41,6 +44,7 @@ impl Leading {
             announced: AtomicU64::new(0),
             streams: Arc::new(AppendStreams::new(Arc::clone(peers))),
             catch_ups: Arc::new(CatchUps::new(Arc::clone(peers), timing)),
+            guests: Guests::default(),
             quiet: Quiet::new(),
             is_silent: AtomicBool::new(false),
             gap_ms: AtomicU64::new(0),

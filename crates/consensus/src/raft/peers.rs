@@ -58,8 +58,9 @@ struct Tenure {
 }
 
 /// The records of the members at one moment, from which all judgements are made.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct Records {
+    at: Instant,
     records: BTreeMap<ReplicaId, Record>,
     /// Whether this replica leads, and the records are those of its term.
     leads: bool,
@@ -99,16 +100,12 @@ impl Peers {
         self.table.lock().records.values().any(is_so)
     }
 
-    pub(super) fn for_each(&self, visit: impl FnMut(&Record)) {
-        self.table.lock().records.values().for_each(visit);
-    }
-
     /// The records of the members of `view`.
     pub fn of(&self, view: &RaftView) -> Records {
         let table = self.table.lock();
         let record = |(id, _)| (id, table.records.get(&id).cloned().unwrap_or_default());
         let leads = view.leads() && table.tenure.is_some_and(|it| it.term == view.term());
-        Records { records: view.members().map(record).collect(), leads }
+        Records { at: Instant::now(), records: view.members().map(record).collect(), leads }
     }
 
     /// Takes the members from the log. If they have changed, reported addresses are forgotten,
@@ -253,10 +250,25 @@ impl Records {
         self.get(id).is_some_and(is_so)
     }
 
+    /// Whether the member `id` has accepted a message of this leader within `limit`.
+    pub fn has_answered(&self, id: ReplicaId, limit: Duration) -> bool {
+        self.is(id, |record| record.answered_at.is_some_and(|at| self.at - at < limit))
+    }
+
+    /// Whether a call to the member `id` has succeeded within `limit`.
+    pub fn was_reached(&self, id: ReplicaId, limit: Duration) -> bool {
+        self.is(id, |record| record.reached_at.is_some_and(|at| self.at - at < limit))
+    }
+
+    /// Whether the member `id` has taken bytes of a catch-up within `limit`.
+    pub fn has_copied(&self, id: ReplicaId, limit: Duration) -> bool {
+        self.is(id, |record| record.catch_up.advanced_at().is_some_and(|at| self.at - at < limit))
+    }
+
     /// Whether this replica leads, and has had no answer to calls or appends from `id` for `time`.
     pub fn is_silent_for(&self, id: ReplicaId, time: Duration) -> bool {
-        let has_failed = |it: &Record| it.failure.as_ref().is_some_and(|it| time <= it.0.elapsed());
-        self.leads && self.is(id, |it| has_failed(it) && !it.answered_within(time))
+        let has_failed = |it: &Record| it.failure.as_ref().is_some_and(|it| time <= self.at - it.0);
+        self.leads && self.is(id, has_failed) && !self.has_answered(id, time)
     }
 
     /// Whether a quorum answers the calls of this replica, and would not without the voters that
@@ -266,7 +278,7 @@ impl Records {
             let answers = |record: &Record| match record.call_backs {
                 CallBacks::NeverFailed => true,
                 CallBacks::Failing => false,
-                CallBacks::AnsweredSince(at) => least <= at.elapsed(),
+                CallBacks::AnsweredSince(at) => least <= self.at - at,
             };
             spare_voters(view.voter_sets(), |id| id == view.id() || self.is(id, answers)).is_some()
         };

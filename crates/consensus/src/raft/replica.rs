@@ -230,7 +230,12 @@ impl Replica {
         self.raft.runtime_config().elect(false);
     }
 
-    /// Whether [`Replica::retire`] was called.
+    /// Ends [`Replica::retire`], because the cluster may have no other candidate.
+    pub fn stand_again(&self) {
+        self.is_retiring.store(false, Ordering::Release);
+    }
+
+    /// Whether [`Replica::retire`] is in force.
     pub fn is_retiring(&self) -> bool {
         self.is_retiring.load(Ordering::Acquire)
     }

@@ -48,7 +48,7 @@ impl<B: Backend> Session<B> {
                 return Err(Need::Memory(DUMP_ROOM_LEN));
             }
             Admin::Stats { topic } => {
-                if stats::shows_cluster::<B>(topic) {
+                if stats::shows_cluster(&*self.backend, topic) {
                     self.with_fresh_stats()?;
                 }
                 let (backend, shared) = (&*self.backend, &self.context.shared);

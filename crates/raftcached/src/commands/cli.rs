@@ -442,6 +442,13 @@ pub(crate) struct HealthOptions {
     /// Check only liveness
     #[arg(long)]
     pub(crate) live: bool,
+
+    /// Count a process that can only read as ready
+    ///
+    /// For load balancers, which would otherwise turn full disks into an outage.
+    #[arg(long, value_name = "CHECK", value_parser = ["write"])]
+    #[arg(env = "RAFTCACHED_HEALTH_EXCLUDE", hide_env_values = true)]
+    pub(crate) exclude: Option<String>,
 }
 
 /// Options of `drain`.

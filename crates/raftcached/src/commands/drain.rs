@@ -3,13 +3,14 @@
 use std::time::{Duration, Instant};
 
 use crate::commands::cli::DrainOptions;
-use crate::commands::http;
+use crate::commands::http::{self, Late};
 use crate::commands::member::Exit;
+use crate::config::values::HostPort;
 use crate::run::admin::{FORCE, STRICT};
 use crate::streams::{print_error, print_line};
 
-/// Exit status 0 once the node has ended, 4 if the cluster would lose its quorum, else 1; with the
-/// reason.
+/// Exit status 0 once the node has ended, 4 without proof that the others can take over, else 1; with
+/// the reason.
 pub(crate) fn run(options: &DrainOptions) -> anyhow::Result<u8> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(drain(options))
@@ -22,7 +23,13 @@ async fn drain(options: &DrainOptions) -> anyhow::Result<u8> {
         DrainOptions { strict_quorum_check: true, .. } => format!("/v1/drain?{STRICT}"),
         DrainOptions { .. } => "/v1/drain".to_owned(),
     };
-    match http::post(admin, &path, "", REPLY_LIMIT).await {
+    // The node limits its own check, by timeouts that are longer between distant machines.
+    let reply = tokio::select! {
+        biased;
+        reply = http::post(admin, &path, "", END_LIMIT) => reply,
+        late = hangs(admin) => Err(late),
+    };
+    match reply {
         Ok(reply) if reply.status == 200 => {
             if let Some(warning) = reply.text("warning") {
                 print_error(format_args!(
@@ -41,6 +48,10 @@ async fn drain(options: &DrainOptions) -> anyhow::Result<u8> {
             }
             return Ok(Exit::NotDone as u8);
         }
+        Err(error) if options.strict_quorum_check && error.is::<Late>() => {
+            print_line(format_args!("{admin}: undecided: {error:#}; repeat the command"));
+            return Ok(Exit::Unsafe as u8);
+        }
         Err(error) => {
             print_line(format_args!("{admin}: {error:#}"));
             return Ok(1);
@@ -49,7 +60,7 @@ async fn drain(options: &DrainOptions) -> anyhow::Result<u8> {
     let deadline = Instant::now() + END_LIMIT;
     while Instant::now() < deadline {
         // A node closes its admin port last.
-        if http::get(admin, "/livez", REPLY_LIMIT).await.is_err() {
+        if http::get(admin, "/livez", REPLY_LIMIT).await.is_err_and(|error| !error.is::<Late>()) {
             print_line(format_args!("{admin}: stopped"));
             return Ok(0);
         }
@@ -57,6 +68,18 @@ async fn drain(options: &DrainOptions) -> anyhow::Result<u8> {
     }
     print_line(format_args!("{admin}: still running after {} s, see its log", END_LIMIT.as_secs()));
     Ok(1)
+}
+
+/// Resolves once the admin port has left a request unanswered.
+async fn hangs(admin: &HostPort) -> anyhow::Error {
+    loop {
+        tokio::time::sleep(LOOK_EVERY).await;
+        if let Err(error) = http::get(admin, "/livez", REPLY_LIMIT - LOOK_EVERY).await
+            && error.is::<Late>()
+        {
+            return error;
+        }
+    }
 }
 
 const REPLY_LIMIT: Duration = Duration::from_secs(2);

@@ -4,14 +4,19 @@ use std::time::Duration;
 
 use crate::commands::cli::HealthOptions;
 use crate::commands::http;
+use crate::run::admin::EXCLUDE_WRITE;
 use crate::streams::print_line;
 
 /// Returns 0 if the node is ready, or with `--live` alive. Otherwise prints why and returns 1.
 pub(crate) fn run(options: &HealthOptions) -> anyhow::Result<u8> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let admin = &options.admin;
-    let (path, good) = if options.live { ("/livez", "live") } else { ("/readyz", "ready") };
-    match runtime.block_on(http::get(admin, path, LIMIT)) {
+    let (path, good) = match options {
+        HealthOptions { live: true, .. } => ("/livez".to_owned(), "live"),
+        HealthOptions { exclude: Some(_), .. } => (format!("/readyz?{EXCLUDE_WRITE}"), "ready"),
+        HealthOptions { .. } => ("/readyz".to_owned(), "ready"),
+    };
+    match runtime.block_on(http::get(admin, &path, LIMIT)) {
         Ok(reply) if reply.status == 200 => {
             print_line(format_args!("{admin}: {good}"));
             Ok(0)

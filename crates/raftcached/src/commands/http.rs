@@ -6,7 +6,7 @@ pub(crate) mod fuzzing;
 use std::io;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -89,6 +89,11 @@ fn other_port(address: &HostPort, error: &anyhow::Error) -> Option<String> {
 #[error("the reply is not HTTP")]
 struct NotHttp;
 
+/// The error of a request that has timed out.
+#[derive(Debug, thiserror::Error)]
+#[error("no reply within {} ms", .0.as_millis())]
+pub(crate) struct Late(Duration);
+
 async fn exchange_at(
     address: &HostPort,
     method: &str,
@@ -108,8 +113,7 @@ async fn exchange_at(
         stream.write_all(request.as_bytes()).await?;
         stream.take(REPLY_LEN_MAX + 1).read_to_end(&mut bytes).await
     };
-    let late = || format!("no reply within {} ms", limit.as_millis());
-    tokio::time::timeout(limit, exchanged).await.ok().with_context(late)??;
+    tokio::time::timeout(limit, exchanged).await.map_err(|_| Late(limit))??;
     ensure!(bytes.len() as u64 <= REPLY_LEN_MAX, "the reply is longer than {REPLY_LEN_MAX} bytes");
     parse(&bytes)
 }

@@ -79,7 +79,7 @@ pub(crate) enum MemberCommand {
     ///
     /// Clients keep their connections, and see a pause of some milliseconds.
     MoveLeader {
-        /// Name of the next leader [default: the most up-to-date voter]
+        /// Name of the next leader [default: the fittest voter]
         #[arg(value_parser = name_in_query)]
         name: Option<String>,
     },

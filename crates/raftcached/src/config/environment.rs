@@ -194,8 +194,13 @@ fn is_link(name: &str, value: &str) -> bool {
 }
 
 const AGENT_CLUSTER: &str = "RAFTCACHED_AGENT_CLUSTER";
-const OF_OTHER_COMMANDS: [&str; 4] =
-    [AGENT_CLUSTER, "RAFTCACHED_ADMIN", "RAFTCACHED_AGENT_MOVE_FROM", "RAFTCACHED_CLUSTER"];
+const OF_OTHER_COMMANDS: [&str; 5] = [
+    AGENT_CLUSTER,
+    "RAFTCACHED_HEALTH_EXCLUDE",
+    "RAFTCACHED_ADMIN",
+    "RAFTCACHED_AGENT_MOVE_FROM",
+    "RAFTCACHED_CLUSTER",
+];
 
 #[cfg(test)]
 mod tests {

@@ -508,18 +508,6 @@ pub(crate) struct Options {
     #[serde(skip)]
     pub(crate) begin_from: Option<PathBuf>,
 
-    /// Serve clients without a copy of the items, as an agent of the cluster of this member: a node starts
-    /// itself again with it when its cluster has enough voters.
-    #[arg(long, hide = true)]
-    #[serde(skip)]
-    pub(crate) without_copy: Option<HostPort>,
-
-    /// Join the cluster of this member: a node without a copy starts itself again with it when a vote is
-    /// free.
-    #[arg(long, hide = true)]
-    #[serde(skip)]
-    pub(crate) called_up_by: Option<HostPort>,
-
     /// The text of the secret, which only the environment can give.
     #[arg(skip)]
     #[serde(skip)]
@@ -590,8 +578,6 @@ macro_rules! first_said {
             verbose: if $flags.verbose == 0 { $file.verbose } else { $flags.verbose },
             silent_max: $flags.silent_max,
             begin_from: $flags.begin_from,
-            without_copy: $flags.without_copy,
-            called_up_by: $flags.called_up_by,
             config: $flags.config,
             check: $flags.check,
             ignored: $flags.ignored,

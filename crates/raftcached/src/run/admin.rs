@@ -129,9 +129,10 @@ async fn console() -> Response {
     (headers, Html(include_str!("admin/console.html"))).into_response()
 }
 
-async fn readyz<R: Role>(State(admin): State<Admin<R>>) -> Response {
+async fn readyz<R: Role>(State(admin): State<Admin<R>>, uri: Uri) -> Response {
+    let writes = !uri.query().is_some_and(|query| query.split('&').any(|it| it == EXCLUDE_WRITE));
     let why_not = match admin.phase.now() {
-        Phase::OPEN => match admin.role.outage().await {
+        Phase::OPEN => match admin.role.outage(writes).await {
             None => return "ready\n".into_response(),
             Some(why) => why.to_owned(),
         },
@@ -318,6 +319,8 @@ impl AsyncWrite for BoundedStream {
 /// The console may use inline styles and scripts, and send requests to this node only.
 const CONSOLE_POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; \
     script-src 'unsafe-inline'; connect-src 'self'; img-src data:; frame-ancestors 'none'";
+/// The query of `/readyz` with which reads are enough.
+pub(crate) const EXCLUDE_WRITE: &str = "exclude=write";
 /// The query of `/v1/drain` that skips the quorum check.
 pub(crate) const FORCE: &str = "force=true";
 /// The query of `/v1/drain` that refuses to lose the quorum even if the items are on disk. An older

@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use endpoint::OldServers;
-use futures_util::FutureExt as _;
 use replication::tls::PeerTls;
 use replication::world::World;
-use replication::{Agent, AgentConfig, Standby};
+use replication::{Agent, AgentConfig};
 
 use crate::config::extended::Tuning;
 use crate::config::values::HostPorts;
 use crate::config::{ClientAddress, Config};
 use crate::failure::Failure;
 use crate::run::addresses::bind_http;
+use crate::run::admin::Role as _;
 use crate::run::clients::Clients;
 use crate::run::handover::{Handover, Inherited};
 use crate::run::life::{AdminPort, Host, Life};
@@ -65,41 +65,30 @@ pub(crate) fn run_until_stopped(
     warn_of_unprotected(clients.unprotected_addresses());
 
     let host = Host::new(config, &clients, tls.clone())?;
-    let (timing, net) = (config.timing, World::real().net);
-    let of_cluster = || AgentConfig {
-        clusters: clusters.clone(),
-        tls: tls.clone(),
-        timing,
-        net: Arc::clone(&net),
-    };
-    let agent = Agent::start(of_cluster()).context("cannot start a thread")?;
-    let standby =
-        config.without_copy.as_ref().map(|_| Standby::new(config.name.clone(), of_cluster()));
+    let of_cluster = AgentConfig { clusters, tls, timing: config.timing, net: World::real().net };
+    let agent = Agent::start(of_cluster).context("cannot start a thread")?;
     clients.options.runtime = agent.runtime().filter(|_| clients.options.threads == 1);
     let admin = AdminPort {
         listeners: (admin.sockets, metrics),
         hosts: Vec::new(),
         // An agent is no member: with a member's name, its metrics would be those of that node.
-        name: config.without_copy.as_ref().map(|_| config.name.clone()).unwrap_or_default(),
+        name: String::new(),
         certificates: host.certificates.clone(),
         read_config: None,
     };
     let life = async {
         tokio::select! {
-            status = serve(config, (&agent, setup.old_servers, standby), clients, admin, (inherited, sockets)) => status,
-            // A node without a copy ignores a mismatch: it serves the keys of its own cluster.
-            why = agent.mismatch(), if config.without_copy.is_none() => {
-                Err(anyhow::anyhow!(why).context("--cluster"))
-            }
+            status = serve(config, (&agent, setup.old_servers), clients, admin, (inherited, sockets)) => status,
+            why = agent.mismatch() => Err(anyhow::anyhow!(why).context("--cluster")),
         }
     };
-    Ok(host.run(&agent, life)?)
+    Ok(host.run(async || agent.pulse().await, life)?)
 }
 
 /// Serves clients and the admin port until the agent has drained, and returns the exit status.
 async fn serve(
     config: &Config,
-    (agent, old_servers, mut standby): (&Agent, Option<OldServers>, Option<Standby>),
+    (agent, old_servers): (&Agent, Option<OldServers>),
     clients: Clients,
     admin: AdminPort,
     (inherited, sockets): (Inherited, Vec<std::os::fd::OwnedFd>),
@@ -131,23 +120,11 @@ async fn serve(
         tracing::info!("ready for clients");
         std::future::pending().await
     };
-    let (options, count) = (config.clients.visible_options(), || server.figures().into());
-    let refused = || server.refused_commands().into();
     let successor = tokio::select! {
         ending = life.next_ending() => ending.map(|_| None)?,
         successor = handover.taken_over() => Some(successor),
-        () = keep_reporting(agent, &config.name, &client, &options, count, refused) => None,
+        () = report(agent, config, &client, &server) => None,
         () = announcing => None,
-        leader = called_up(&mut standby) => {
-            tracing::info!("a vote is free: restarting with a copy of the items");
-            // The leader keeps the vote for as long as this node asks for it.
-            let asking = async { loop { called_up(&mut standby).await; } };
-            tokio::select! {
-                () = life.drain(serving.end_after(async {})) => {}
-                () = asking => {}
-            }
-            return restart_as_node(life, &leader).await;
-        }
     };
     if let Some(successor) = successor {
         tracing::info!("another agent has taken over: stopping");
@@ -164,26 +141,19 @@ async fn serve(
     Ok(life.end().await)
 }
 
-/// The leader that has a vote for `standby`; never resolves without one.
-async fn called_up(standby: &mut Option<Standby>) -> String {
-    match standby {
-        Some(standby) => standby.called_up().await,
-        None => std::future::pending().await,
-    }
+/// Reports the clients of `server`, whose first address is `client`. Never resolves.
+pub(super) async fn report(
+    agent: &Agent,
+    config: &Config,
+    client: &str,
+    server: &frontend::Server,
+) {
+    let (options, count) = (config.clients.visible_options(), || server.figures().into());
+    let refused = || server.refused_commands().into();
+    keep_reporting(agent, &config.name, client, &options, count, refused).await;
 }
 
-/// Re-executes the program as a node that joins through `leader`, unless it was told to end meanwhile.
-async fn restart_as_node(mut life: Life, leader: &str) -> anyhow::Result<u8> {
-    if life.is_cut_short() || life.next_ending().now_or_never().is_some() {
-        life.close_admin_port().await;
-        return Ok(0);
-    }
-    life.close_admin_port().await;
-    let words = process::original_args().into_iter();
-    Err(process::execute_again(words.chain([process::CALLED_UP_BY.into(), leader.into()])))
-}
-
-async fn reach_cluster(agent: &Agent) {
+pub(super) async fn reach_cluster(agent: &Agent) {
     while !agent.reaches_cluster().await {
         tokio::time::sleep(LOOK_EVERY).await;
     }

@@ -41,7 +41,9 @@ impl Certificates {
     /// When each certificate in use expires, in seconds since 1970, by the port that shows it.
     pub(crate) fn expiries(&self) -> Vec<(&'static str, u64)> {
         let peer = self.peers().map(|tls| ("peer", tls.trust().expires));
-        let client = self.clients.as_ref().and_then(|tls| expiry(&tls.certificate()));
+        // Every client needs the first two. Further ones may be cross-signatures for old clients.
+        let chain = self.clients.iter().flat_map(|tls| tls.chain()).take(2);
+        let client = chain.filter_map(|certificate| expiry(&certificate)).min();
         peer.into_iter().chain(client.map(|at| ("client", at))).collect()
     }
 

@@ -55,17 +55,17 @@ impl Host {
         Ok(Self { runtime, certificates, reloading: reloading.boxed_local() })
     }
 
-    /// Runs `life`, and feeds systemd's watchdog for as long as `role` has a pulse.
+    /// Runs `life`, and feeds systemd's watchdog for as long as `pulse` resolves.
     pub(crate) fn run(
         self,
-        role: &impl Role,
+        pulse: impl AsyncFn(),
         life: impl Future<Output = anyhow::Result<u8>>,
     ) -> anyhow::Result<u8> {
         self.runtime.block_on(async {
             tokio::select! {
                 status = life => status,
                 () = self.reloading => Ok(1),
-                () = service::keep_watchdog(async || role.pulse().await) => Ok(1),
+                () = service::keep_watchdog(pulse) => Ok(1),
             }
         })
     }
@@ -86,7 +86,8 @@ pub(crate) struct AdminPort {
 pub(crate) struct Life {
     pub(crate) server: frontend::Server,
     endings: Endings,
-    phase: Phase,
+    admin: Admin<()>,
+    listeners: (Vec<TcpListener>, Vec<TcpListener>),
     http: JoinSet<anyhow::Result<()>>,
     end_admin: oneshot::Sender<()>,
     drain_delay: Duration,
@@ -111,13 +112,12 @@ impl Life {
         hosts.extend(config.admin_allowed_hosts.iter().map(|host| host.0.clone()));
         let scratch =
             config.data_dir.as_ref().map_or_else(std::env::temp_dir, |dir| dir.path.clone());
-        let (phase, hosts) = (Phase::default(), hosts.into());
         let admin = Admin {
-            role,
-            phase: phase.clone(),
+            role: (),
+            phase: Phase::default(),
             clients: server.clone(),
             name,
-            hosts,
+            hosts: hosts.into(),
             scratch,
             disk: DiskMeter::new(config.data_dir.as_ref().map(|dir| dir.path.clone())),
             history: admin::History::default(),
@@ -125,16 +125,35 @@ impl Life {
             certificates,
             read_config,
         };
+        let mut life = Self {
+            server,
+            endings,
+            admin,
+            listeners,
+            http: JoinSet::new(),
+            end_admin: oneshot::channel().0,
+            drain_delay: config.drain_delay,
+            ports: (clients.tcp(), clients.udp()),
+            cut_short: None,
+        };
+        life.answer_as(role)?;
+        Ok(life)
+    }
+
+    /// Has the admin port speak for `role` from now on. Requests in progress are finished.
+    pub(crate) fn answer_as(&mut self, role: impl Role) -> anyhow::Result<()> {
+        let listeners = (duplicate(&self.listeners.0)?, duplicate(&self.listeners.1)?);
         let (end_admin, admin_ends) = oneshot::channel::<()>();
-        let http = admin::serve(listeners, admin, admin_ends.map(drop));
-        let (drain_delay, ports) = (config.drain_delay, (clients.tcp(), clients.udp()));
-        Ok(Self { server, endings, phase, http, end_admin, drain_delay, ports, cut_short: None })
+        let admin = self.admin.clone().with_role(role);
+        self.http = admin::serve(listeners, admin, admin_ends.map(drop));
+        self.end_admin = end_admin;
+        Ok(())
     }
 
     /// Announces that clients can connect.
     pub(crate) fn open(&self) -> anyhow::Result<()> {
         runtime_files::write_ports(&self.ports.0, &self.ports.1)?;
-        self.phase.enter(Phase::OPEN);
+        self.admin.phase.enter(Phase::OPEN);
         service::ready();
         Ok(())
     }
@@ -165,7 +184,7 @@ impl Life {
 
     /// Fails health checks, and runs `closing` after `--drain-delay`.
     pub(crate) async fn drain(&mut self, closing: impl Future<Output = ()>) {
-        self.phase.enter(Phase::DRAINING);
+        self.admin.phase.enter(Phase::DRAINING);
         service::stopping("closing client connections");
         self.finish(tokio::time::sleep(self.drain_delay)).await;
         self.finish(closing).await;
@@ -181,14 +200,19 @@ impl Life {
         }
     }
 
-    /// Whether a signal has interrupted [`Life::finish`].
-    pub(crate) fn is_cut_short(&self) -> bool {
-        self.cut_short.is_some()
+    /// As [`Life::finish`], where the first signal has yet to come. An orchestrator sends it after a
+    /// drain that takes long, and does not mean to cut that short.
+    pub(crate) async fn finish_unsignalled(&mut self, step: impl Future<Output = ()>) {
+        let mut step = std::pin::pin!(step);
+        tokio::select! {
+            () = &mut step => {}
+            _ = self.endings.signal() => self.finish(step).await,
+        }
     }
 
     /// Answers pending admin requests without waiting for slow callers.
     pub(crate) async fn close_admin_port(mut self) -> Option<SignalKind> {
-        drop(self.end_admin);
+        drop((self.end_admin, self.listeners));
         let _ = tokio::time::timeout(ADMIN_END_LIMIT, self.http.join_next()).await;
         self.cut_short
     }
@@ -203,6 +227,11 @@ impl Life {
         // A shell reports the same status for a process that this signal has killed.
         u8::try_from(128 + signal.as_raw_value()).unwrap_or(1)
     }
+}
+
+/// Further handles of `listeners`. An address stays open until its last handle is closed.
+pub(super) fn duplicate(listeners: &[TcpListener]) -> anyhow::Result<Vec<TcpListener>> {
+    listeners.iter().map(|it| it.try_clone().context("cannot share a socket")).collect()
 }
 
 const ADMIN_END_LIMIT: Duration = Duration::from_millis(500);

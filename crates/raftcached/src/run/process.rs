@@ -79,11 +79,11 @@ pub(crate) fn execute_again(words: impl IntoIterator<Item = OsString>) -> anyhow
     error.context("cannot execute the program again")
 }
 
-/// The arguments of this process, without the options that it has given itself for one restart.
+/// The arguments of this process, without the option that it has given itself for one restart.
 pub(crate) fn original_args() -> Vec<OsString> {
     let (mut words, mut kept) = (std::env::args_os().skip(1), Vec::new());
     while let Some(word) = words.next() {
-        if [BEGIN_FROM, CALLED_UP_BY, WITHOUT_COPY].iter().any(|option| word == *option) {
+        if word == BEGIN_FROM {
             words.next();
         } else {
             kept.push(word);
@@ -93,8 +93,6 @@ pub(crate) fn original_args() -> Vec<OsString> {
 }
 
 pub(crate) const BEGIN_FROM: &str = "--begin-from";
-pub(crate) const CALLED_UP_BY: &str = "--called-up-by";
-pub(crate) const WITHOUT_COPY: &str = "--without-copy";
 
 /// Sets the process name from `argv[0]`, because the name is `exe` after [`execute_again`].
 pub(crate) fn take_name() {

@@ -10,32 +10,29 @@
 //! End: a standby takes over, health checks fail, leadership is transferred, clients' requests are answered and their
 //! connections closed over `--drain-time`, raft stops, exit status 0.
 
-use std::net::TcpListener;
+mod standby;
+mod starter;
+
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use frontend::Serving;
 use replication::status::ClientFigures;
-use replication::tls::PeerTls;
-use replication::world::{Listener, World};
-use replication::{
-    Addresses, DataDir, Fatal, Loading, LogLimits, MemberError, Node, NodeConfig, RecoveryImage,
-};
+use replication::{DataDir, Fatal, MemberError, Node};
 
+use self::starter::{Current, Starter};
 use crate::config::extended::Tuning;
-use crate::config::values::HostPorts;
 use crate::config::{Config, PeerSecurity};
 use crate::failure::Failure;
 use crate::run::addresses::{self, Advertised, Listeners};
 use crate::run::admin::members::RECOVERY_SUFFIX;
 use crate::run::admin::{self, ReadConfig};
-use crate::run::agent::{self, AgentSetup};
 use crate::run::clients::Clients;
 use crate::run::ending::{Ending, Request};
 use crate::run::handover::Inherited;
 use crate::run::life::{AdminPort, Host, Life};
-use crate::run::process::{self, BEGIN_FROM, WITHOUT_COPY};
+use crate::run::process::{self, BEGIN_FROM};
 use crate::run::service;
 use crate::run::setup::{prepare, warn_of_unprotected};
 
@@ -50,12 +47,6 @@ pub(crate) fn run_until_stopped(
     read_config: ReadConfig,
 ) -> Result<u8, Failure> {
     let peer_tls = prepare(config, Some(&config.name))?;
-    if let Some(member) = config.without_copy.clone() {
-        // A node that was invited has no --join.
-        let clusters = vec![HostPorts([config.join.clone(), vec![member]].concat())];
-        let setup = AgentSetup { clusters, old_servers: None, takes_over: false };
-        return agent::run_until_stopped(config, tuning, setup, peer_tls);
-    }
     let clients = Clients::open(config, tuning, &mut Inherited::default())?;
     let listeners = Listeners::bind(config)?;
     addresses::warn_of_unreachable(config, listeners.peer.main);
@@ -65,9 +56,9 @@ pub(crate) fn run_until_stopped(
     let host = Host::new(config, &clients, peer_tls.clone())?;
     let _pidfile = process::write_pidfile(config)?;
     engine::set_hash_secret(rand::random());
-    let start = |loading| {
-        service::busy(|| start_node(config, &advertised, listeners.peer.sockets, peer_tls, loading))
-    };
+    let peer_listeners = listeners.peer.sockets;
+    let starter = Starter { config, advertised: &advertised, peer_listeners, peer_tls };
+    let start = |loading| service::busy(|| starter.start(loading, Vec::new()));
     let ports = listeners.admin.sockets.iter().chain(&listeners.metrics);
     let node = admin::while_loading(&config.name, ports.collect(), start)?;
     delete_abandoned_recovery_files(config);
@@ -79,28 +70,17 @@ pub(crate) fn run_until_stopped(
         certificates: host.certificates.clone(),
         read_config: Some(read_config),
     };
-    let served = host.run(&node, serve(config, &node, clients, admin));
+    let current = Current(node.into());
+    let pulse = async || current.get().pulse().await;
+    let served = host.run(pulse, serve(starter, &current, clients, admin));
     served.map_err(|error| start_again(config, error))
 }
 
-/// Re-executes the program without a copy of the items, or as an empty replica, if `error` calls
-/// for that. Returns any other error, or the failure of the restart.
+/// Re-executes the program as an empty replica, if `error` calls for that. Returns any other error,
+/// or the failure of the restart.
 fn start_again(config: &Config, error: anyhow::Error) -> Failure {
     match error.downcast_ref() {
-        Some(fatal @ Fatal::Enough { by, .. }) => {
-            let name = &config.name;
-            tracing::warn!(
-                "{fatal}: {name} serves its clients without a copy of the items, until a vote is free"
-            );
-            let words = process::original_args().into_iter();
-            process::execute_again(words.chain([WITHOUT_COPY.into(), by.into()])).into()
-        }
-        Some(
-            fatal @ (Fatal::Missed { .. }
-            | Fatal::Strayed(_)
-            | Fatal::Succeeded { .. }
-            | Fatal::Voted),
-        ) => {
+        Some(fatal) if calls_for_new_replica(fatal) => {
             match service::busy(|| config.data_dir.as_ref().map(DataDir::put_aside).transpose()) {
                 Ok(None) => tracing::warn!("{fatal}: restarting as a new replica without items"),
                 Ok(Some(aside)) => {
@@ -114,26 +94,39 @@ fn start_again(config: &Config, error: anyhow::Error) -> Failure {
     }
 }
 
+/// Whether a node that has ended with `fatal` goes on without its items.
+fn calls_for_new_replica(fatal: &Fatal) -> bool {
+    matches!(
+        fatal,
+        Fatal::Missed { .. } | Fatal::Strayed(_) | Fatal::Succeeded { .. } | Fatal::Voted
+    )
+}
+
 async fn serve(
-    config: &Config,
-    node: &Node,
+    starter: Starter<'_>,
+    current: &Current,
     clients: Clients,
     admin: AdminPort,
 ) -> anyhow::Result<u8> {
-    let mut life = Life::begin(config, node.clone(), &clients, admin)?;
-    let (counted, refusing) = (life.server.clone(), life.server.clone());
-    node.count_clients_by(
-        move || client_figures(&counted),
-        move || refusing.refused_commands().into(),
-    );
+    let config = starter.config;
+    let mut life = Life::begin(config, current.get(), &clients, admin)?;
+    count_clients(&current.get(), &life.server);
     if let Some(Ending::Request(Request::BeginFrom(path))) =
-        serve_until_stopped(config, node, &mut life, clients).await?
+        serve_until_stopped(starter, current, &mut life, clients).await?
     {
         life.close_admin_port().await;
         return Err(restart_recovered(&path));
     }
-    life.finish(stop(node)).await;
+    life.finish(stop(config, &current.get())).await;
     Ok(life.end().await)
+}
+
+fn count_clients(node: &Node, server: &frontend::Server) {
+    let (counted, refusing) = (server.clone(), server.clone());
+    node.count_clients_by(
+        move || client_figures(&counted),
+        move || refusing.refused_commands().into(),
+    );
 }
 
 /// Figures of this node's clients, for `raftcached top`.
@@ -150,47 +143,71 @@ fn client_figures(server: &frontend::Server) -> ClientFigures {
 /// Waits until the node has joined, serves clients until the node is told to end, and drains them.
 /// Returns `None` if the node was removed from its cluster.
 async fn serve_until_stopped(
-    config: &Config,
-    node: &Node,
+    starter: Starter<'_>,
+    current: &Current,
     life: &mut Life,
     clients: Clients,
 ) -> anyhow::Result<Option<Ending>> {
+    let config = starter.config;
+    let node = current.get();
     service::status("joining the cluster");
-    tokio::select! {
+    let is_standby = tokio::select! {
+        biased;
+        () = node.turned_away() => true,
         joined = node.serving() => match joined {
-            Err(Fatal::Removed) => {
-                removed(config);
-                return Ok(None);
-            }
-            joined => joined?,
+            Ok(()) => false,
+            Err(fatal) => return end_by(config, fatal),
         },
         ending = life.next_ending() => {
             tracing::info!("stopping before the node was ready");
             return ending.map(Some);
         }
+    };
+    let (serving, ending) = if is_standby {
+        drop(node);
+        standby::serve(starter, current, life, clients).await?
+    } else {
+        // The node may move to another peer address, and must then be able to close this one.
+        drop(starter);
+        serve_as_voter(config, &node, life, clients).await?
+    };
+    let node = current.get();
+    let handing_over = node.hand_over(service::extend_stop);
+    match ending {
+        Some(Ending::Request(Request::BeginFrom(_))) => return Ok(ending),
+        Some(Ending::Signal(_)) => life.finish(handing_over).await,
+        Some(_) | None => life.finish_unsignalled(handing_over).await,
     }
-    delete_recovery_file(config);
+    // Transfer leadership first, so that the clients' last requests find a leader.
+    life.drain(serving.end_after(move_leader_away(&node))).await;
+    Ok(ending)
+}
 
+async fn serve_as_voter(
+    config: &Config,
+    node: &Node,
+    life: &mut Life,
+    clients: Clients,
+) -> anyhow::Result<(Serving, Option<Ending>)> {
+    delete_recovery_file(config);
     let serving = endpoint::open_node(life.server.clone(), clients.listeners, node.client());
     let serving = serving.context("clients")?;
     life.open()?;
     tracing::info!(name = config.name, "ready for clients");
     let ending = tokio::select! {
-        fatal = node.stopped() => {
-            if fatal != Fatal::Removed {
-                return Err(fatal.into());
-            }
-            removed(config);
-            None
-        }
+        fatal = node.stopped() => end_by(config, fatal)?,
         ending = life.next_ending() => Some(ending?),
     };
-    if !matches!(ending, Some(Ending::Request(Request::BeginFrom(_)))) {
-        life.finish(node.hand_over()).await;
-        // Transfer leadership first, so that the clients' last requests find a leader.
-        life.drain(serving.end_after(move_leader_away(node))).await;
+    Ok((serving, ending))
+}
+
+/// Only a node that was removed ends without an error.
+fn end_by(config: &Config, fatal: Fatal) -> anyhow::Result<Option<Ending>> {
+    if fatal != Fatal::Removed {
+        return Err(fatal.into());
     }
-    Ok(ending)
+    removed(config);
+    Ok(None)
 }
 
 fn removed(config: &Config) {
@@ -256,55 +273,11 @@ async fn move_leader_away(node: &Node) {
 }
 
 /// Stops replication.
-async fn stop(node: &Node) {
-    if tokio::time::timeout(STOP_LIMIT, node.shutdown()).await.is_err() {
-        tracing::warn!("replication did not stop within {} s", STOP_LIMIT.as_secs());
+async fn stop(config: &Config, node: &Node) {
+    let limit = if config.data_dir.is_some() { STOP_LIMIT } else { LEAVE_LIMIT };
+    if tokio::time::timeout(limit, node.shutdown()).await.is_err() {
+        tracing::warn!("replication did not stop within {} s", limit.as_secs());
     }
-}
-
-fn start_node(
-    config: &Config,
-    advertised: &Advertised,
-    peer_listener: Vec<TcpListener>,
-    peer_tls: Option<Arc<PeerTls>>,
-    loading: Loading,
-) -> anyhow::Result<Node> {
-    let begin_from = config.begin_from.as_deref().map(|path| {
-        RecoveryImage::read(path).with_context(|| format!("{BEGIN_FROM} {}", path.display()))
-    });
-    let node = replication::start(NodeConfig {
-        name: config.name.clone(),
-        peer_listener: Listener::Tcp(peer_listener),
-        peer_tls,
-        advertise: Addresses {
-            client: advertised.client.clone(),
-            peer: advertised.peer.to_string(),
-            admin: advertised.admin.to_string(),
-        },
-        join: config.join.iter().map(ToString::to_string).collect(),
-        bootstrap_expect: config.bootstrap_expect,
-        called_up_by: config.called_up_by.as_ref().map(ToString::to_string),
-        voters_max: config.voters_max,
-        silent_max: config.silent_max,
-        timing: config.timing,
-        quorum_reads: config.quorum_reads,
-        detects_slow_nodes: config.detects_slow_nodes,
-        loading,
-        reserves: config.reserves.clone(),
-        settings: engine::Settings {
-            memory_limit: config.memory_limit,
-            evict: config.evict,
-            item_len_max: config.item_len_max,
-        },
-        waits_for_map: config.waits_for_map,
-        client_options: config.clients.visible_options(),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        data_dir: config.data_dir.clone(),
-        begin_from: begin_from.transpose()?,
-        log_limits: LogLimits::default(),
-        world: World::real(),
-    });
-    node.context("cannot start replication")
 }
 
 fn describe(config: &Config, clients: &Clients, listeners: &Listeners, advertised: &Advertised) {
@@ -331,3 +304,5 @@ fn describe(config: &Config, clients: &Clients, listeners: &Listeners, advertise
 const MOVE_LIMIT: Duration = Duration::from_secs(1);
 /// Orchestrators wait for ten seconds or more before they kill a process.
 const STOP_LIMIT: Duration = Duration::from_secs(8);
+/// Without a disk, a node tries for up to 20 s to give up a vote that would cost the quorum.
+const LEAVE_LIMIT: Duration = Duration::from_secs(25);

@@ -16,6 +16,12 @@ pub(crate) fn stopping(how: &str) {
     notify(&[NotifyState::Stopping, NotifyState::Status(how)]);
 }
 
+/// Asks for more time to stop, because a successor's copy of the items has advanced.
+pub(crate) fn extend_stop() {
+    let status = NotifyState::Status("waiting until another node has copied the items");
+    notify(&[NotifyState::ExtendTimeoutUsec(EXTENSION_US), status]);
+}
+
 /// Sets the status line that `systemctl status` shows.
 pub(crate) fn status(what: &str) {
     notify(&[NotifyState::Status(what)]);
@@ -64,4 +70,6 @@ fn notify(states: &[NotifyState<'_>]) {
     }
 }
 
+/// systemd's default timeout, which thus counts from the last progress.
+const EXTENSION_US: u32 = 90_000_000;
 const SHORTEST: Duration = Duration::from_millis(10);

@@ -1,14 +1,15 @@
 //! Decides what a leader has to do for its group, from its view and the members' records.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use consensus::raft::peers::Records;
-use consensus::raft::quorum::spare_voters;
 use consensus::raft::view::RaftView;
 use transport::peer::member::ReplicaId;
 
+use crate::members::fitness::is_impaired;
 use crate::members::seats::Seats;
+use crate::members::successor::Need;
 
 /// A duty of the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,28 +20,19 @@ pub(super) enum Duty {
     WithoutDead(BTreeSet<ReplicaId>),
     /// Remove a learner that has died.
     WithoutLearner(ReplicaId),
-    /// Transfer leadership to the voter of this name; `None`: to the best one.
-    Transfer { to: Option<String>, why: &'static str },
+    /// Transfer leadership to the best voter that meets `need`.
+    Transfer { need: Need, why: &'static str },
 }
 
-/// The leader's next duty, if any. `heir` takes over from a leader whose disk fails, and comes
-/// with the reason. A learner that has not answered within `lately` is not promoted.
-pub(super) fn due(
-    view: &RaftView,
-    records: &Records,
-    heir: Option<(String, &'static str)>,
-    lately: Duration,
-) -> Option<Duty> {
+/// The leader's next duty, if any. A learner that has not answered within `lately` is not promoted.
+pub(super) fn due(view: &RaftView, records: &Records, lately: Duration) -> Option<Duty> {
     if !view.leads() {
         return None;
-    }
-    if let Some((to, why)) = heir {
-        return Some(Duty::Transfer { to: Some(to), why });
     }
     let voters = due_voters(view, records, lately)?;
     // The next leader completes the change that is under way.
     let is_replaced = !voters.contains(&view.id());
-    let transfer = Duty::Transfer { to: None, why: "this node is being replaced" };
+    let transfer = Duty::Transfer { need: Need::Quorum, why: "this node is being replaced" };
     Some(if is_replaced { transfer } else { Duty::Voters(voters) })
 }
 
@@ -66,12 +58,15 @@ fn due_voters(view: &RaftView, records: &Records, lately: Duration) -> Option<BT
     if let [_, .., target] = view.voter_sets() {
         return Some(target.clone());
     }
+    let said = |id: &ReplicaId| records.get(*id)?.said.as_deref();
     // While there are no writes, a dead replica does not lag behind.
     let is_ready = |id: &ReplicaId| {
         view.lag(*id).is_some_and(|lag| lag <= CAUGHT_UP_ENTRIES)
-            && records.is(*id, |record| record.answered_within(lately))
+            && records.has_answered(*id, lately)
+            && !said(id).is_some_and(|said| said.leaves)
     };
-    let caught_up = view.learners().find(is_ready)?;
+    let caught_up =
+        view.learners().filter(is_ready).min_by_key(|id| said(id).is_some_and(is_impaired))?;
     let member = view.member(caught_up)?;
     let name = if member.replaces.is_empty() { &member.name } else { &member.replaces };
     let mut voters = view.voters();
@@ -82,32 +77,6 @@ fn due_voters(view: &RaftView, records: &Records, lately: Duration) -> Option<BT
     }
     voters.insert(caught_up);
     Some(voters)
-}
-
-/// The name of the voter that takes over from a leader whose disk fails. `stores` says whether the
-/// disk of a member works, given its last entry.
-///
-/// Such voters must be a quorum, together with those that only the heir reaches. Otherwise nobody
-/// could commit, and reads go on only if this leader stays.
-pub(super) fn heir(
-    view: &RaftView,
-    records: &Records,
-    lately: Duration,
-    stores: impl Fn(ReplicaId, u64) -> bool,
-) -> Option<String> {
-    let answers = |id| id == view.id() || records.is(id, |it| it.answered_within(lately));
-    let able =
-        view.replicas().filter(|(id, last)| *id != view.id() && answers(*id) && stores(*id, *last));
-    let able: BTreeMap<_, _> = able.collect();
-    let heir = view
-        .voters()
-        .into_iter()
-        .max_by_key(|id| able.get(id))
-        .filter(|id| able.contains_key(id))?;
-    let links = records.get(heir)?.said.as_ref().map_or(&[][..], |said| &said.links);
-    let is_hidden = |id| !answers(id) && links.iter().any(|it| it.id == id && it.failure.is_none());
-    spare_voters(view.voter_sets(), |id| able.contains_key(&id) || is_hidden(id))?;
-    view.member(heir).map(|member| member.name.clone())
 }
 
 /// A learner that lags by at most this many entries needs no snapshot and counts as caught up.
@@ -139,7 +108,7 @@ mod tests {
     const LATELY: Duration = Duration::from_secs(1);
 
     fn voters(view: &RaftView) -> Option<Vec<ReplicaId>> {
-        match due(view, &heard_from(&[1, 2, 3, 4]).of(view), None, LATELY)? {
+        match due(view, &heard_from(&[1, 2, 3, 4]).of(view), LATELY)? {
             Duty::Voters(voters) => Some(voters.into_iter().collect()),
             other @ (Duty::WithoutDead(_) | Duty::WithoutLearner(_) | Duty::Transfer { .. }) => {
                 panic!("{other:?}")
@@ -181,7 +150,7 @@ mod tests {
     fn a_learner_that_has_died_gets_no_vote() {
         let members = [(1, "n1", LAST), (2, "n2", LAST)];
         let view = view(&[&[1]], &members);
-        assert_eq!(due(&view, &heard_from(&[]).of(&view), None, LATELY), None);
+        assert_eq!(due(&view, &heard_from(&[]).of(&view), LATELY), None);
     }
 
     /// A leader may be deposed between the two steps. Unless a later leader ends the joint phase,
@@ -215,34 +184,22 @@ mod tests {
     fn a_leader_that_is_replaced_hands_over_first() {
         let members = [(1, "n1", LAST), (2, "n2", LAST), (3, "n1", LAST)];
         let view = view(&[&[1, 2]], &members);
-        let due = due(&view, &heard_from(&[2, 3]).of(&view), None, LATELY);
-        assert!(matches!(due, Some(Duty::Transfer { to: None, .. })), "{due:?}");
+        let due = due(&view, &heard_from(&[2, 3]).of(&view), LATELY);
+        assert!(matches!(due, Some(Duty::Transfer { need: Need::Quorum, .. })), "{due:?}");
     }
 
     #[test]
-    fn a_leader_whose_disk_fails_hands_over_only_if_a_quorum_stores_without_it() {
-        // The last entries of n2 and n3, of which more than 8 show a working disk; the members that
-        // answer the leader; whether n2 reaches n3.
-        let cases: [(u64, u64, &[_], bool, _); 6] = [
-            (20, 19, &[2, 3], true, Some("n2")),
-            (19, 20, &[2, 3], true, Some("n3")),
-            (20, 7, &[2, 3], true, None),
-            (20, 7, &[2], true, Some("n2")),
-            (20, 7, &[2], false, None),
-            (20, 20, &[], true, None),
-        ];
-        for case @ (n2, n3, answering, reaches, want) in cases {
-            let view = view(&[&[1, 2, 3]], &[(1, "n1", 7), (2, "n2", n2), (3, "n3", n3)]);
-            let peers = heard_from(answering);
-            let link =
-                pb::PeerLink { id: 3, failure: (!reaches).then(String::new), ..Default::default() };
-            let said = pb::StatusReply { links: vec![link], ..Default::default() };
-            peers.edit(2, |record| record.said = Some(said.into()));
-            let records = peers.of(&view);
-            let heir = heir(&view, &records, LATELY, |_, last| 8 < last);
-            assert_eq!(heir.as_deref(), want, "{case:?}");
-            let transfer = heir.clone().map(|to| Duty::Transfer { to: Some(to), why: "why" });
-            assert_eq!(due(&view, &records, heir.map(|to| (to, "why")), LATELY), transfer);
+    fn a_learner_that_stops_gets_no_vote_and_an_impaired_one_comes_last() {
+        let view = view(&[&[1]], &[(1, "n1", LAST), (2, "n2", LAST), (3, "n3", LAST)]);
+        let full = pb::StatusReply { short_of_space: true, ..Default::default() };
+        let stopping = pb::StatusReply { leaves: true, ..Default::default() };
+        for (said, answering, want) in
+            [(&full, [2, 3], Some(3)), (&full, [2, 2], Some(2)), (&stopping, [2, 2], None)]
+        {
+            let peers = heard_from(&answering);
+            peers.edit(2, |record| record.said = Some(said.clone().into()));
+            let want = want.map(|id| Duty::Voters([1, id].into()));
+            assert_eq!(due(&view, &peers.of(&view), LATELY), want);
         }
     }
 }

@@ -1,7 +1,9 @@
 //! The one loop that polls other members, and acts on their answers.
 //!
 //! Every node runs it, because each may lead later, and because a link between two followers must
-//! work before the leader fails. A healthy cluster makes one call per second and pair of nodes.
+//! work before the leader fails. A healthy cluster makes one call per second and pair of nodes,
+//! and every five seconds another on a new connection.
+//!
 //! Errands run beside each other, so that a peer or a name server that hangs delays only one.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,6 +43,7 @@ enum Errand {
     CallBack,
     AskForRemoval,
     AnnounceAddresses,
+    Probe,
 }
 
 /// The facts that decide which errands are needed.
@@ -60,8 +63,13 @@ struct Situation {
 }
 
 impl Errand {
-    const ALL: [Self; 4] =
-        [Self::AskStatus, Self::CallBack, Self::AskForRemoval, Self::AnnounceAddresses];
+    const ALL: [Self; 5] = [
+        Self::AskStatus,
+        Self::CallBack,
+        Self::AskForRemoval,
+        Self::AnnounceAddresses,
+        Self::Probe,
+    ];
 
     /// The time between the beginnings of two rounds; `None` if none is needed.
     fn period(self, now: Situation) -> Option<Duration> {
@@ -75,6 +83,7 @@ impl Errand {
             Self::AnnounceAddresses if now.has_moved => Some(OFTEN),
             // A node that lags behind may not know its addresses in the log.
             Self::AnnounceAddresses => (now.is_out_of_touch && !now.leads).then_some(SELDOM),
+            Self::Probe => Some(PROBE_EVERY),
         }
     }
 }
@@ -109,8 +118,8 @@ impl RollCall {
                 biased;
                 Some(errand) = errands.next() => drop(under_way.remove(&errand)),
                 // A new member is asked at once, because it may be the next one to die.
-                changed = changes.changed() => if changed.is_ok() { begun.clear() } else { return },
-                () = replica.peers.moved() => begun.clear(),
+                changed = changes.changed() => if changed.is_ok() { hurry(&mut begun) } else { return },
+                () = replica.peers.moved() => hurry(&mut begun),
                 () = looks.from(look_at) => {}
             }
         }
@@ -140,6 +149,7 @@ impl RollCall {
             Errand::CallBack => members.call_back(&view).await,
             Errand::AskForRemoval => members.check_removal(&self.join, &self.removed_since).await,
             Errand::AnnounceAddresses => members.announce_addresses(&view, &self.join).await,
+            Errand::Probe => members.probe_voters(|record| record.failure.is_none()).await,
         }
         errand
     }
@@ -158,6 +168,11 @@ impl RollCall {
         log_isolation(reporter, &answers, &mut self.logged.lock());
         self.settings.keep(reporter, &self.writer, &answers).await
     }
+}
+
+/// Makes the errands due, but for the probes, whose handshakes would compete with a failover.
+fn hurry(begun: &mut BTreeMap<Errand, Instant>) {
+    begun.retain(|errand, _| *errand == Errand::Probe);
 }
 
 /// Ends this node if its items are not those of its cluster.
@@ -188,6 +203,7 @@ fn log_isolation(reporter: &Reporter, answers: &[MemberStatus], logged: &mut Str
 /// With the timeout of a call, this is less than a restarted node listens for its cluster.
 const OFTEN: Duration = Duration::from_millis(100);
 const SELDOM: Duration = Duration::from_secs(1);
+const PROBE_EVERY: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {
@@ -199,14 +215,14 @@ mod tests {
         let lost = Situation { has_silent: true, is_out_of_touch: true, ..calm };
         // The period of each of `Errand::ALL`, in milliseconds; 0: not needed.
         let cases = [
-            (calm, [1000, 0, 0, 0]),
-            (Situation { misses_former: true, ..calm }, [1000, 100, 0, 0]),
-            (Situation { has_moved: true, ..calm }, [1000, 0, 0, 100]),
-            (Situation { needs_heir: true, ..calm }, [1000, 0, 0, 0]),
-            (Situation { needs_heir: true, has_silent: true, ..calm }, [100, 100, 0, 0]),
-            (lost, [1000, 100, 100, 1000]),
-            (Situation { is_isolated: true, ..lost }, [1000, 100, 1000, 1000]),
-            (Situation { leads: true, ..lost }, [1000, 100, 100, 0]),
+            (calm, [1000, 0, 0, 0, 5000]),
+            (Situation { misses_former: true, ..calm }, [1000, 100, 0, 0, 5000]),
+            (Situation { has_moved: true, ..calm }, [1000, 0, 0, 100, 5000]),
+            (Situation { needs_heir: true, ..calm }, [1000, 0, 0, 0, 5000]),
+            (Situation { needs_heir: true, has_silent: true, ..calm }, [100, 100, 0, 0, 5000]),
+            (lost, [1000, 100, 100, 1000, 5000]),
+            (Situation { is_isolated: true, ..lost }, [1000, 100, 1000, 1000, 5000]),
+            (Situation { leads: true, ..lost }, [1000, 100, 100, 0, 5000]),
         ];
         for (situation, want) in cases {
             let periods =

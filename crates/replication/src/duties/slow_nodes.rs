@@ -28,6 +28,7 @@ use transport::peer::member::{Peer, ReplicaId};
 use self::decide::{Decision, Strikes, decide};
 use crate::duties::looks::Looks;
 use crate::members::Members;
+use crate::members::successor::Need;
 
 /// The task of a leader that checks the voters.
 pub(crate) struct SlowNodes {
@@ -92,10 +93,9 @@ impl SlowNodes {
             ))
         };
         join_all(decision.slow.iter().filter_map(tell)).await;
-        let has_room = |id: &&ReplicaId| replica.peers.get(**id).is_short != Some(true);
+        let need = Need::OneOf(decision.prompt.clone());
         if let Some(finding) = decision.slow.get(&view.id())
-            && let Some(successor) =
-                decision.successors.iter().find(has_room).and_then(|id| peer(*id))
+            && let Some(successor) = self.members.likely_successor(&need).and_then(peer)
         {
             self.leave(*finding, successor, load).await;
         }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use canary::Canary;
 use consensus::raft::membership::Change;
+use consensus::raft::peers::Removal;
 use consensus::raft::view::RaftView;
 use transport::peer::member::{Member, ReplicaId};
 
@@ -27,7 +28,12 @@ pub(crate) enum NotAdmitted {
 
 impl Members {
     /// Adds a replica as a learner, and returns the cluster id. Idempotent.
-    pub(crate) async fn admit(&self, id: ReplicaId, member: Member) -> Result<u64, NotAdmitted> {
+    pub(crate) async fn admit(
+        &self,
+        id: ReplicaId,
+        member: Member,
+        is_named: bool,
+    ) -> Result<u64, NotAdmitted> {
         let (cluster, view) = (self.identity().cluster(), self.replica.view());
         if view.voters().contains(&id) {
             // A voter is accepted even without a quorum, because a founder that restarted before it
@@ -42,6 +48,10 @@ impl Members {
         }
         if view.member(id).is_some() {
             return Ok(cluster);
+        }
+        if self.replica.peers.get(id).removal == Some(Removal::Silent) {
+            // The replica learns of its removal with its next call, and starts anew.
+            return Err(NotAdmitted::Later);
         }
         if 1 < view.voter_sets().len() {
             // A change of the voters is between its two steps, and this change would end it.
@@ -83,7 +93,7 @@ impl Members {
         let takes_a_place = !member.replaces.is_empty() || has_voter(&view, &member.name);
         if !takes_a_place {
             let earlier: Vec<_> = earlier.iter().map(|(id, _)| *id).collect();
-            self.check_room(&view, &earlier).await?;
+            self.check_room(&view, &earlier, is_named).await?;
         }
         // Earlier learners never voted and are simply removed. An earlier voter must be replaced.
         let stale = earlier.iter().map(|(old, _)| *old).filter(|old| !voters.contains(old));
@@ -99,13 +109,18 @@ impl Members {
     }
 
     /// Checks that there is a vote for one more node, which takes the place of the `earlier` ones.
-    async fn check_room(&self, view: &RaftView, earlier: &[ReplicaId]) -> Result<(), NotAdmitted> {
+    async fn check_room(
+        &self,
+        view: &RaftView,
+        earlier: &[ReplicaId],
+        is_named: bool,
+    ) -> Result<(), NotAdmitted> {
         if view.members().count() - earlier.len() < self.rules.count_max {
             return Ok(());
         }
         let mut seats = self.probe_seats(view).await;
         seats.0.retain(|seat| !earlier.contains(&seat.id));
-        match seats.free(self.rules.count_max) {
+        match seats.free_for(is_named, self.rules.count_max) {
             0 if seats.are_in_doubt() => Err(NotAdmitted::Later),
             0 => Err(NotAdmitted::Enough),
             _ => Ok(()),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use consensus::raft::membership::{Change, NotChanged};
 use consensus::raft::peers::{Record, Removal};
-use consensus::raft::view::MembershipId;
+use consensus::raft::view::RaftView;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
@@ -15,7 +15,7 @@ use transport::peer::member::{InvalidMessage, Member, Peer, ReplicaId, required}
 
 use crate::members::Members;
 use crate::members::error::MemberError;
-use crate::members::fitness::Fitness;
+use crate::members::fitness::Going;
 use crate::members::plan::{Action, MemberChange, MemberRow, MemberTable, Plan, plan};
 
 /// The progress of a change that this node was asked for.
@@ -98,9 +98,13 @@ impl Members {
         };
         let mut done = Vec::new();
         loop {
-            let Some((view, decided_on, fitness)) = self.survey(change).await else {
+            let before = self.replica.view();
+            if !before.leads() {
                 return later();
-            };
+            }
+            let goes = going_voter(&before, change);
+            let announced = goes.filter(|_| !dry_run).map(|id| self.stops.announce(id));
+            let view = self.survey(&before, change, goes).await;
             let leaver = self.leaving_member(change);
             let Plan { steps, action } = match plan(&view, change) {
                 Err(MemberError::Unknown(_)) if let Some(name) = self.absent_member(change) => {
@@ -110,12 +114,8 @@ impl Members {
                     let step = format!("{name} is removed: it had left, and is not expected back");
                     return Ok(ChangeProgress::Begun(vec![step]));
                 }
-                planned => planned.map_err(|error| fitness.explain(error))?,
+                planned => planned?,
             };
-            if let MemberChange::Remove { name } = change {
-                let mut removed = view.seats.iter().filter(|seat| seat.name == *name && seat.alive);
-                removed.try_for_each(|seat| fitness.check_agents(seat.id))?;
-            }
             let goes_on = matches!(action, Action::Forget { then_voter: true, .. }) && !dry_run;
             let change = match action {
                 Action::Invite { name, peer, replaces } => {
@@ -133,7 +133,11 @@ impl Members {
                 Action::Keep(voters) => Some(Change::Voters(voters)),
             };
             if let Some(change) = change {
-                self.commit(decided_on, change).await?;
+                let announced = announced.filter(|_| matches!(change, Change::Voters(_)));
+                self.commit(&before, change).await?;
+                if let Some(announced) = announced {
+                    announced.keep();
+                }
                 // A node that has passed its vote on is not expected back.
                 let is_missed = |_: &Member| self.replica.view().voters().len() < self.voters_max();
                 leaver.filter(is_missed).into_iter().for_each(|leaver| self.absent.leave(leaver));
@@ -182,39 +186,41 @@ impl Members {
             .then_some(name)
     }
 
-    /// Probes each member, and returns the results for a plan of `change`; `None` if this node does
-    /// not lead.
+    /// Calls each member, and returns the results for a plan of `change`, by which the voter
+    /// `goes` ends.
     ///
     /// A heartbeat that was answered a moment ago is not enough: a node that died since would be
     /// counted, and a change that needs it could never be committed.
-    async fn survey(&self, change: &MemberChange) -> Option<(MemberTable, MembershipId, Fitness)> {
-        let view = self.replica.view();
-        if !view.leads() {
-            return None;
-        }
+    async fn survey(
+        &self,
+        view: &RaftView,
+        change: &MemberChange,
+        goes: Option<ReplicaId>,
+    ) -> MemberTable {
         let (voters, others) = (view.voters(), view.members().filter(|(id, _)| *id != view.id()));
-        join_all(others.map(|(id, member)| self.probe(id, member))).await;
-        let fitness = self.fitness().await;
-        let goes = |(id, member): &(ReplicaId, &Member)| match change {
-            MemberChange::Add { .. } => false,
-            MemberChange::Leave { id: leaver } => id == leaver,
-            MemberChange::Remove { name } | MemberChange::Replace { old: name, .. } => {
-                member.name == *name && voters.contains(id)
+        join_all(others.map(|(id, member)| self.reaches(id, member))).await;
+        let fitness = self.fitness().await.at_present();
+        let is_up = |id| self.replica.peers.get(id).failure.is_none();
+        let may_remove = match goes {
+            Some(id) if matches!(change, MemberChange::Remove { .. }) && is_up(id) => {
+                self.check_stop(id, Going::IsRemoved).await
             }
+            // The vote of a node that has ended, or is about to, helps in no failover.
+            Some(id) => fitness.check_stop(view.voter_sets(), id, Going::IsRemoved),
+            None => Ok(()),
         };
-        let counted = fitness.counted(view.members().find(goes).map(|(id, _)| id));
+        let counted = fitness.counted(goes);
         let seats = view.members().map(|(id, member)| MemberRow {
             id,
             name: member.name.clone(),
             peer: member.peer.clone(),
             votes: voters.contains(&id),
-            alive: self.replica.peers.get(id).failure.is_none(),
+            alive: is_up(id),
             is_impaired: !counted.contains(&id),
             lag: view.lag(id).unwrap_or_else(|| view.last_index().saturating_sub(1)),
         });
         let settled = view.is_settled() && view.voter_sets().len() == 1;
-        let table = MemberTable { leader: view.id(), seats: seats.collect(), settled };
-        Some((table, view.membership_id(), fitness))
+        MemberTable { leader: view.id(), seats: seats.collect(), settled, may_remove }
     }
 
     /// The id of the node at `peer`, if that node is blank and is called `name`.
@@ -272,7 +278,8 @@ impl Members {
         }
     }
 
-    async fn commit(&self, decided_on: MembershipId, change: Change) -> Result<(), MemberError> {
+    async fn commit(&self, before: &RaftView, change: Change) -> Result<(), MemberError> {
+        let decided_on = before.membership_id();
         let changed =
             timeout(COMMIT_TIMEOUT, self.replica.change_members(decided_on, change)).await;
         let changed = changed.map_err(|_| {
@@ -288,6 +295,17 @@ impl Members {
             NotChanged::Undecided(why) => MemberError::Undecided(why),
         })
     }
+}
+
+/// The voter that `change` removes or replaces.
+fn going_voter(view: &RaftView, change: &MemberChange) -> Option<ReplicaId> {
+    view.voters().into_iter().find(|id| match change {
+        MemberChange::Add { .. } => false,
+        MemberChange::Leave { id: leaver } => id == leaver,
+        MemberChange::Remove { name } | MemberChange::Replace { old: name, .. } => {
+            view.member(*id).is_some_and(|member| member.name == *name)
+        }
+    })
 }
 
 pub(crate) fn change_to(from: &MemberChange, dry_run: bool) -> pb::ChangeMemberRequest {

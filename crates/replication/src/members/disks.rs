@@ -1,28 +1,24 @@
 //! Whether a cluster comes back with all items after all of its nodes have stopped.
 
 use consensus::raft::quorum::majority;
-use futures_util::future::join_all;
 use transport::pb;
 
 use crate::members::Members;
 
 impl Members {
-    /// Whether a majority of the voters responds and has a data directory.
+    /// Whether this node's stop loses no item and no vote, by the records.
     ///
-    /// These replicas then hold every acknowledged write between them, and are a quorum as soon as
-    /// they run again.
-    pub(crate) async fn are_on_disk(&self) -> bool {
-        let (view, identity) = (self.replica.view(), self.identity());
-        let voters = view.voters();
-        let others = view.members().filter(|(id, _)| *id != identity.id && voters.contains(id));
-        let calls = others.map(|(id, member)| async move {
-            let reply = self.replica.channels.hello(&member.peer, Some(&member.name)).await;
-            // A replica with another id is a successor of this voter, and has not kept its items.
-            reply.is_ok_and(|reply| reply.id == id && reply.on_disk)
-        });
-        let replies = join_all(calls).await;
-        let count = replies.into_iter().filter(|on_disk| *on_disk).count();
-        majority(voters.len()) <= count + usize::from(identity.on_disk)
+    /// A responding majority with data directories holds every acknowledged write, and is a quorum as
+    /// soon as it runs again. Once the quorum is gone, only this node's own disk matters.
+    pub(crate) fn are_on_disk(&self) -> bool {
+        let voters = self.replica.view().voters();
+        let records = voters.iter().map(|id| self.replica.peers.get(*id));
+        let responding = records.filter(|record| record.failure.is_none());
+        let quorum = majority(voters.len());
+        if responding.clone().count() < quorum {
+            return self.identity().on_disk;
+        }
+        quorum <= responding.filter(|record| record.on_disk == Some(true)).count()
     }
 }
 

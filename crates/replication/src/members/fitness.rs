@@ -1,15 +1,18 @@
 //! Which voters the cluster can count on: those that store entries, and could form a quorum with
-//! each other now. The tolerated failures, the verdict and `drain` all follow from this.
+//! each other on new connections. The verdict, each stop and each transfer follow from this.
+
+mod reliance;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use consensus::raft::quorum::{majority, spare_voters};
+use canary::Canary;
+use consensus::raft::quorum::majority;
 use transport::pb;
-use transport::peer::member::ReplicaId;
-use transport::peer::version::Versions;
+use transport::peer::member::{Member, ReplicaId};
 use transport::timing::Timing;
 
+use self::reliance::Reliance;
 use crate::members::error::MemberError;
 use crate::members::heard::{Heard, MemberStatus};
 
@@ -17,15 +20,20 @@ use crate::members::heard::{Heard, MemberStatus};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Impairment {
     DiskFull,
-    DiskStuck { seconds: u64 },
+    /// The voter cannot catch up once it has fallen behind.
+    NoRoomForSnapshot,
+    DiskStuck {
+        seconds: u64,
+    },
     NoDescriptors,
 }
 
 impl Impairment {
     fn of(said: &pb::StatusReply) -> Option<Self> {
-        // Without room for a snapshot, a voter that has fallen behind cannot catch up.
-        if said.short_of_space || said.snapshot_blocked {
+        if said.short_of_space {
             Some(Self::DiskFull)
+        } else if said.snapshot_blocked {
+            Some(Self::NoRoomForSnapshot)
         } else if said.disk_stuck_ms != 0 {
             Some(Self::DiskStuck { seconds: said.disk_stuck_ms / 1000 })
         } else {
@@ -33,9 +41,13 @@ impl Impairment {
         }
     }
 
+    fn stops_writes(self) -> bool {
+        matches!(self, Self::DiskFull | Self::DiskStuck { .. })
+    }
+
     fn of_node(self, name: &str) -> String {
         match self {
-            Self::DiskFull => format!("no space on the disk of {name}"),
+            Self::DiskFull | Self::NoRoomForSnapshot => format!("no space on the disk of {name}"),
             Self::DiskStuck { seconds } => {
                 format!("the disk of {name} has finished no write for {seconds} s")
             }
@@ -44,58 +56,76 @@ impl Impairment {
     }
 }
 
-/// Two voters that both answer, and could not work together.
+/// Two voters that both answer, and could not work together after a failover.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct BadLink {
     from: ReplicaId,
     to: ReplicaId,
+    kind: LinkFault,
     why: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum LinkFault {
+    Cut,
+    /// Only new connections fail.
+    Blocked,
+    Long,
+}
+
+/// The way in which a voter goes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Going {
+    /// It keeps its vote, and its items on disk.
+    Stops,
+    /// It gives its vote up, if the cluster can commit that.
+    StopsForGood,
+    IsRemoved,
 }
 
 /// The faults of the voters that answer.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Fitness {
-    /// The voters that answer, and are not impaired.
-    sound: BTreeSet<ReplicaId>,
-    impaired: Vec<String>,
+    names: BTreeMap<ReplicaId, String>,
+    answering: BTreeSet<ReplicaId>,
+    leader: ReplicaId,
+    impaired: Vec<(ReplicaId, Impairment)>,
+    stopping: BTreeSet<ReplicaId>,
     bad_links: Vec<BadLink>,
     /// The voters that would first have to catch up, each with the text for the operator.
     lagging: BTreeMap<ReplicaId, String>,
-    /// The few members on which some agent depends, each set with the text for the operator.
-    relied_on: BTreeMap<BTreeSet<ReplicaId>, String>,
+    reliances: Vec<Reliance>,
     /// A voter that does not answer, with the cause.
     silent: Option<String>,
+}
+
+/// What the cluster lacks without some voters.
+enum Loss<'a> {
+    Quorum { voters: usize, up: usize },
+    Agent(&'a Reliance),
 }
 
 impl Fitness {
     pub(crate) fn of(members: &[MemberStatus], timing: &Timing) -> Self {
         let voters =
             || members.iter().filter(|it| it.voter).filter_map(|it| Some((it, it.reply()?)));
-        let mut fitness = Self::default();
+        let names = members.iter().map(|it| (it.id, it.member.name.clone())).collect();
+        let mut fitness = Self { names, ..Self::default() };
         for (voter, said) in voters() {
-            match Impairment::of(said) {
-                Some(impairment) => fitness.impaired.push(impairment.of_node(&voter.member.name)),
-                None => drop(fitness.sound.insert(voter.id)),
-            }
-            let bad = said.links.iter().filter_map(|link| {
-                let (other, _) = voters().find(|(other, _)| other.id == link.id)?;
-                let why = fault_of(link, &voter.member.name, other, timing)?;
-                Some(BadLink { from: voter.id, to: other.id, why })
-            });
-            fitness.bad_links.extend(bad);
-            // Open connections outlast a change of secrets, but a new leader opens new ones.
-            let refused =
-                voters().filter(|(other, its)| other.id != voter.id && distrusts(said, its));
-            fitness.bad_links.extend(refused.map(|(other, _)| {
-                let (name, refused) = (&voter.member.name, &other.member.name);
-                let why = format!("{name} does not trust the secret or CA of {refused}");
-                BadLink { from: other.id, to: voter.id, why }
-            }));
+            fitness.answering.insert(voter.id);
+            fitness.impaired.extend(Impairment::of(said).map(|it| (voter.id, it)));
+            fitness.stopping.extend(said.leaves.then_some(voter.id));
+            fitness.stopping.extend(said.stops.iter().flat_map(|stops| &stops.decided));
+            let others = voters().filter(|(other, _)| other.id != voter.id);
+            fitness
+                .bad_links
+                .extend(others.filter_map(|(other, _)| bad_link(voter, other, timing)));
         }
         // A deposed leader does not know what its successor has sent.
         let term = voters().map(|(_, said)| said.term).max();
-        let links = voters().filter(|(_, said)| Some(said.term) == term).flat_map(|it| &it.1.links);
-        let lagging = links.filter_map(|link| {
+        let current = || voters().map(|(_, said)| said).filter(|said| Some(said.term) == term);
+        fitness.leader = current().map(|said| said.leader).max().unwrap_or_default();
+        let lagging = current().flat_map(|said| &said.links).filter_map(|link| {
             let (pb::Lag { entries, per_second }, id) = (link.lag?, link.id);
             let name = &voters().find(|(voter, _)| voter.id == id)?.0.member.name;
             let text = match entries {
@@ -107,8 +137,7 @@ impl Fitness {
             Some((id, text))
         });
         fitness.lagging = lagging.collect();
-        let exposed = voters().flat_map(|(_, said)| &said.exposed_agents);
-        fitness.relied_on = exposed.filter_map(|agent| relied_on(agent, members)).collect();
+        fitness.reliances = Reliance::of_all(members, fitness.leader);
         fitness.silent = members.iter().filter(|it| it.voter).find_map(|it| {
             let Heard::Unreachable { why, .. } = &it.said else { return None };
             Some(format!("{} does not answer: {why}", it.member.name))
@@ -116,11 +145,36 @@ impl Fitness {
         fitness
     }
 
-    /// Sound voters other than `stopping`, of which each two work together. Voters with the most
-    /// bad links are left out first, which may count too few, but never too many.
-    pub(crate) fn counted(&self, stopping: Option<ReplicaId>) -> BTreeSet<ReplicaId> {
-        let mut counted = self.sound.clone();
-        counted.retain(|id| Some(*id) != stopping && !self.lagging.contains_key(id));
+    /// Counts `others` as stopping, too.
+    pub(crate) fn with_stopping(mut self, others: impl IntoIterator<Item = ReplicaId>) -> Self {
+        self.stopping.extend(others);
+        self
+    }
+
+    /// Leaves out the faults of links, which have yet to be tried again. They still explain a lag.
+    pub(crate) fn without_links(mut self) -> Self {
+        for link in self.bad_links.iter().filter(|link| link.from == self.leader) {
+            self.lagging.entry(link.to).and_modify(|why| why.clone_from(&link.why));
+        }
+        Self { bad_links: Vec::new(), reliances: Vec::new(), ..self }
+    }
+
+    /// Keeps only the faults that prevent a commit now, for a voter that goes in any case.
+    pub(crate) fn at_present(mut self) -> Self {
+        self.bad_links.retain(|link| link.kind != LinkFault::Blocked);
+        Self { stopping: BTreeSet::new(), reliances: Vec::new(), ..self }
+    }
+
+    /// The voters other than `gone` that stay, store entries and work with each other.
+    pub(crate) fn counted(&self, gone: Option<ReplicaId>) -> BTreeSet<ReplicaId> {
+        self.connected(|id| Some(id) != gone && !self.is_impaired(id) && !self.lags(id))
+    }
+
+    /// Staying voters for which `counts` is true, of which each two work together. Voters with the
+    /// most bad links are left out first, which may count too few, but never too many.
+    fn connected(&self, counts: impl Fn(ReplicaId) -> bool) -> BTreeSet<ReplicaId> {
+        let mut counted = self.answering.clone();
+        counted.retain(|id| counts(*id) && !self.is_stopping(*id));
         loop {
             let is_within = |it: &&BadLink| counted.contains(&it.from) && counted.contains(&it.to);
             let links = || self.bad_links.iter().filter(is_within);
@@ -132,43 +186,125 @@ impl Fitness {
         }
     }
 
-    /// How many of the voters in `sets` may stop, so that a quorum is left and each agent reaches it.
-    pub(crate) fn can_lose(&self, sets: &[BTreeSet<ReplicaId>]) -> usize {
-        let counted = self.counted(None);
-        let of_agents = self.relied_on.keys().map(|it| it.intersection(&counted).skip(1).count());
-        of_agents.fold(spare_voters(sets, |id| counted.contains(&id)).unwrap_or(0), usize::min)
+    /// Whether the voters `left` can elect a leader of `sets` and serve the agents without `gone`,
+    /// and how many more of them may stop then. An agent that is cut off anyway is no loss.
+    fn spare(
+        &self,
+        sets: &[BTreeSet<ReplicaId>],
+        left: &BTreeSet<ReplicaId>,
+        gone: Option<ReplicaId>,
+    ) -> Result<usize, Loss<'_>> {
+        let mut spare = left.len();
+        for set in sets {
+            let up = set.intersection(left).count();
+            let loss = Loss::Quorum { voters: set.len(), up };
+            spare = spare.min(up.checked_sub(majority(set.len())).ok_or(loss)?);
+        }
+        for reliance in &self.reliances {
+            let ways = reliance.ways.intersection(left).count();
+            if ways == 0 && gone.is_some_and(|id| reliance.ways.contains(&id)) {
+                return Err(Loss::Agent(reliance));
+            }
+            spare = spare.min(ways.saturating_sub(1));
+        }
+        Ok(spare)
     }
 
-    /// Refuses to do without the only member that some agent reaches.
-    pub(crate) fn check_agents(&self, stopping: ReplicaId) -> Result<(), MemberError> {
-        let refusal = |fault| MemberError::Refused(format!("{fault}, and would be cut off"));
-        self.relied_on.get(&[stopping].into()).map(refusal).map_or(Ok(()), Err)
+    /// How many of the voters in `sets` may stop, whichever they are.
+    pub(crate) fn can_lose(&self, sets: &[BTreeSet<ReplicaId>]) -> usize {
+        self.spare(sets, &self.counted(None), None).unwrap_or(0)
+    }
+
+    /// Refuses to do without the member `id`, if that makes things worse. A learner may always go,
+    /// and so may the only voter.
+    pub(crate) fn check_stop(
+        &self,
+        sets: &[BTreeSet<ReplicaId>],
+        id: ReplicaId,
+        going: Going,
+    ) -> Result<(), MemberError> {
+        let mut sets = sets.to_vec();
+        sets.retain(|set| set.contains(&id) && 1 < set.len());
+        if sets.is_empty() {
+            return Ok(());
+        }
+        let commits = || self.spare(&sets, &self.counted(None), None).is_ok();
+        if going == Going::IsRemoved || going == Going::StopsForGood && commits() {
+            sets.iter_mut().for_each(|set| set.retain(|voter| *voter != id));
+        }
+        // Writes gain nothing from such a follower, so its repair only has to keep reads alive.
+        let is_repair = going == Going::Stops
+            && id != self.leader
+            && self.impaired.iter().any(|(of, impairment)| *of == id && impairment.stops_writes());
+        let left = if is_repair { self.connected(|it| it != id) } else { self.counted(Some(id)) };
+        let why = match self.spare(&sets, &left, Some(id)) {
+            Ok(_) => return Ok(()),
+            Err(Loss::Agent(reliance)) => format!("{}, and would be cut off", reliance.why),
+            Err(Loss::Quorum { voters, up }) => {
+                let doing = if going == Going::IsRemoved { "removing" } else { "stopping" };
+                let cause = self.faults().chain(self.silent.clone()).next();
+                format!(
+                    "{doing} {} would lose the quorum: {voters} voters would remain, quorum {}, \
+                     {up} up{}",
+                    self.name(id),
+                    majority(voters),
+                    cause.map(|cause| format!("; {cause}")).unwrap_or_default(),
+                )
+            }
+        };
+        Err(MemberError::Refused(why))
     }
 
     /// For the operator, the worst first.
-    pub(crate) fn faults(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn faults(&self) -> impl Iterator<Item = String> {
+        let impaired = self.impaired.iter().map(|(id, it)| it.of_node(self.name(*id)));
+        let stopping = self.stopping.intersection(&self.answering);
+        let stopping = stopping.map(|id| format!("{} is stopping", self.name(*id)));
         let links = self.bad_links.iter().map(|link| &link.why);
-        self.impaired
-            .iter()
-            .chain(links)
-            .chain(self.lagging.values())
-            .chain(self.relied_on.values())
+        let agents = self.reliances.iter().filter(|it| it.is_fault).map(|it| &it.why);
+        impaired.chain(stopping).chain(links.chain(self.lagging.values()).chain(agents).cloned())
     }
 
-    /// Adds the worst fault to a refusal.
-    pub(crate) fn explain(&self, error: MemberError) -> MemberError {
-        match (error, self.faults().chain(&self.silent).next()) {
-            (MemberError::Refused(why), Some(fault)) => {
-                MemberError::Refused(format!("{why}; {fault}"))
-            }
-            (error, _) => error,
-        }
+    fn name(&self, id: ReplicaId) -> &str {
+        self.names.get(&id).map_or("?", String::as_str)
     }
 
     /// The voters that report a bad link.
     pub(super) fn reporters(&self) -> BTreeSet<ReplicaId> {
         self.bad_links.iter().map(|link| link.from).collect()
     }
+
+    pub(super) fn is_impaired(&self, id: ReplicaId) -> bool {
+        self.impaired.iter().any(|(of, _)| *of == id)
+    }
+
+    pub(super) fn lags(&self, id: ReplicaId) -> bool {
+        self.lagging.contains_key(&id)
+    }
+
+    pub(crate) fn is_stopping(&self, id: ReplicaId) -> bool {
+        self.stopping.contains(&id) && !Canary::StopsUnannounced.is_planted()
+    }
+
+    /// The number of bad links from and to `id`.
+    pub(super) fn bad_link_count(&self, id: ReplicaId) -> usize {
+        self.bad_links.iter().filter(|link| link.from == id || link.to == id).count()
+    }
+
+    /// Whether a new connection from one voter to another fails.
+    pub(super) fn fails_to_connect(&self, from: ReplicaId, to: ReplicaId) -> bool {
+        self.bad_links.iter().any(|it| (it.from, it.to) == (from, to) && it.kind != LinkFault::Long)
+    }
+
+    /// Whether some agent would need a detour if `id` led.
+    pub(super) fn is_missed_by_agent(&self, id: ReplicaId) -> bool {
+        self.reliances.iter().any(|reliance| !reliance.ways.contains(&id))
+    }
+}
+
+/// Whether a member that has said this could not serve after a failover.
+pub(crate) fn is_impaired(said: &pb::StatusReply) -> bool {
+    Impairment::of(said).is_some()
 }
 
 fn distrusts(one: &pb::StatusReply, other: &pb::StatusReply) -> bool {
@@ -176,162 +312,38 @@ fn distrusts(one: &pb::StatusReply, other: &pb::StatusReply) -> bool {
     both.is_some_and(|(one, other)| !one.trusts.contains(&other.uses))
 }
 
-fn fault_of(link: &pb::PeerLink, from: &str, to: &MemberStatus, timing: &Timing) -> Option<String> {
-    let (name, peer) = (&to.member.name, &to.member.peer);
-    if let Some(cause) = &link.failure {
-        return Some(format!("{from} cannot reach {name} at {peer}: {cause}"));
+fn bad_link(from: &MemberStatus, to: &MemberStatus, timing: &Timing) -> Option<BadLink> {
+    let said = from.reply()?;
+    let link = said.links.iter().find(|link| link.id == to.id).cloned().unwrap_or_default();
+    let caller = &from.member.name;
+    let Member { name, peer, .. } = &to.member;
+    let bad = |kind, why| Some(BadLink { from: from.id, to: to.id, kind, why });
+    if let Some(cause) = link.failure {
+        return bad(LinkFault::Cut, format!("{caller} cannot reach {name} at {peer}: {cause}"));
+    }
+    for (one, other) in [(from, to), (to, from)] {
+        if distrusts(one.reply()?, other.reply()?) {
+            let [one, other] = [one, other].map(|it| &it.member.name);
+            let why = format!("{one} does not trust the secret or CA of {other}");
+            return bad(LinkFault::Blocked, why);
+        }
+    }
+    if let Some(cause) = link.probe_failure
+        && !Canary::OpenConnectionsTrusted.is_planted()
+    {
+        let why = format!("{caller} cannot open a new connection to {name} at {peer}: {cause}");
+        return bad(LinkFault::Blocked, why);
     }
     let round_trip = Duration::from_micros(link.round_trip_us);
-    let ms = round_trip.as_millis();
-    (timing.round_trip_max() < round_trip).then(|| {
-        format!(
-            "the round trip from {from} to {name} takes {ms} ms: give all nodes --heartbeat {ms} \
-             --election-timeout {}..{}",
-            ms * 4,
-            ms * 6
-        )
-    })
-}
-
-/// The members of which `agent` needs one, with the text for the operator. `None` if it keeps one as
-/// long as the cluster keeps its quorum, or is cut off already.
-fn relied_on(
-    agent: &pb::ExposedAgent,
-    members: &[MemberStatus],
-) -> Option<(BTreeSet<ReplicaId>, String)> {
-    let (reached, missed): (Vec<_>, Vec<_>) =
-        members.iter().partition(|it| agent.reaches.contains(&it.id));
-    let is_new = |said: &pb::StatusReply| Versions::RELAYS <= said.protocol;
-    // A follower must be able to pass writes on to each missed voter that may become the leader.
-    let serves = |said: &pb::StatusReply| {
-        let mut leaders = missed.iter().filter(|it| it.voter).filter_map(|it| it.reply());
-        said.leader == said.id
-            || leaders.all(|leader| is_new(said) && (said.trust.is_none() || is_new(leader)))
-    };
-    let ways: Vec<_> = reached.iter().filter(|it| it.reply().is_none_or(serves)).collect();
-    let quorum = majority(members.iter().filter(|it| it.voter).count());
-    // Members that have left have no id.
-    if ways.is_empty() || members.iter().filter(|it| it.id != 0).count() < ways.len() + quorum {
-        return None;
-    }
-    let names = ways.iter().map(|it| it.member.name.as_str()).collect::<Vec<_>>().join(", ");
-    let text = if ways.len() == reached.len() {
-        format!("{} reaches only {names}", agent.name)
-    } else {
-        format!("{} misses a voter, and needs {names} until all nodes are upgraded", agent.name)
-    };
-    Some((ways.iter().map(|it| it.id).collect(), text))
+    let ms = (timing.round_trip_max() < round_trip).then_some(round_trip.as_millis())?;
+    let why = format!(
+        "the round trip from {caller} to {name} takes {ms} ms: give all nodes --heartbeat {ms} \
+         --election-timeout {}..{}",
+        ms * 4,
+        ms * 6
+    );
+    bad(LinkFault::Long, why)
 }
 
 #[cfg(test)]
-mod tests {
-    use transport::peer::member::Member;
-
-    use super::*;
-
-    type Change = fn(&mut [pb::StatusReply]);
-
-    /// The fitness of voters 1 to `count`, whose replies `change` has changed.
-    fn fitness(count: u64, change: Change) -> Fitness {
-        let reply = |id| pb::StatusReply { id, protocol: Versions::RELAYS, ..Default::default() };
-        let mut replies: Vec<_> = (1..=count).map(reply).collect();
-        change(&mut replies);
-        let members = (1..).zip(replies).map(|(id, said)| MemberStatus {
-            id,
-            member: Member {
-                name: format!("n{id}"),
-                peer: format!("h{id}:1"),
-                ..Member::default()
-            },
-            voter: true,
-            said: if said.state == "down" { Heard::Replaced } else { Heard::Status(said.into()) },
-        });
-        Fitness::of(&members.collect::<Vec<_>>(), &Timing::default())
-    }
-
-    fn cut(id: ReplicaId) -> pb::PeerLink {
-        pb::PeerLink { id, failure: Some("refused".to_owned()), ..Default::default() }
-    }
-
-    fn away(id: ReplicaId, ms: u64) -> pb::PeerLink {
-        pb::PeerLink { id, round_trip_us: ms * 1000, ..Default::default() }
-    }
-
-    fn lags(id: ReplicaId) -> pb::PeerLink {
-        pb::PeerLink { id, lag: Some(pb::Lag { entries: 90, per_second: 7 }), ..Default::default() }
-    }
-
-    #[test]
-    fn a_voter_counts_if_it_stores_and_works_with_the_others() {
-        let cases: &[(u64, Change, usize, &str)] = &[
-            (3, |_| (), 3, ""),
-            (3, |it| it[2].state = "down".to_owned(), 2, ""),
-            (3, |it| it[2].short_of_space = true, 2, "no space on the disk of n3"),
-            (3, |it| it[2].disk_stuck_ms = 4200, 2, "the disk of n3 has finished no write for 4 s"),
-            (3, |it| it[0].lacks_descriptors = true, 2, "n1 has no file descriptors left"),
-            (3, |it| it[0].links = vec![cut(3)], 2, "n1 cannot reach n3 at h3:1: refused"),
-            (3, |it| it[0].links = vec![away(2, 60), away(3, 60)], 3, ""),
-            (
-                3,
-                |it| it[0].links = vec![away(3, 150)],
-                2,
-                "the round trip from n1 to n3 takes 150 ms",
-            ),
-            (3, |it| it[0].links = vec![lags(3)], 2, "n3 lacks 90 log entries, and stores 7 per"),
-            (3, |it| (it[0].links, it[1].term) = (vec![lags(3)], 1), 3, ""),
-            (3, |it| (it[0].links, it[2].state) = (vec![lags(3)], "down".to_owned()), 2, ""),
-            (5, |it| it[0].links = vec![cut(2), cut(3), cut(4)], 4, "n1 cannot reach n2"),
-            (5, |it| (it[0].links, it[2].links) = (vec![cut(2)], vec![cut(4)]), 3, "n1 cannot"),
-            (3, |it| (it[0].links, it[2].state) = (vec![cut(3)], "down".to_owned()), 2, ""),
-        ];
-        for (number, (count, change, counted, fault)) in cases.iter().enumerate() {
-            let fitness = fitness(*count, *change);
-            let first = fitness.faults().next().map_or("", String::as_str);
-            assert_eq!(fitness.counted(None).len(), *counted, "case {number}");
-            assert!(first.starts_with(fault) && first.is_empty() == fault.is_empty(), "{first}");
-        }
-    }
-
-    #[test]
-    fn no_failure_is_tolerated_that_cuts_an_agent_off() {
-        fn agent(reaches: &[ReplicaId]) -> Vec<pb::ExposedAgent> {
-            vec![pb::ExposedAgent { name: "agent a".to_owned(), reaches: reaches.to_vec() }]
-        }
-        let cases: &[(u64, Change, usize, bool)] = &[
-            (3, |_| (), 1, true),
-            (3, |it| it[1].exposed_agents = agent(&[2]), 0, false),
-            (3, |it| it[0].exposed_agents = agent(&[1]), 0, true),
-            (3, |it| it[1].exposed_agents = agent(&[1, 2]), 1, true),
-            (3, |it| (it[1].exposed_agents, it[0].protocol) = (agent(&[1, 2]), 0), 0, false),
-            (3, |it| (it[1].exposed_agents, it[2].protocol) = (agent(&[1, 2]), 0), 1, true),
-            (
-                3,
-                |it| {
-                    (it[1].exposed_agents, it[1].leader, it[2].protocol) = (agent(&[1, 2]), 2, 0);
-                    it[0].trust = Some(pb::Trust::default());
-                },
-                0,
-                false,
-            ),
-            (5, |it| it[1].exposed_agents = agent(&[2, 4]), 1, true),
-            (
-                5,
-                |it| (it[1].exposed_agents, it[3].short_of_space) = (agent(&[2, 4]), true),
-                0,
-                true,
-            ),
-        ];
-        for (number, (count, change, can_lose, may_n2_stop)) in cases.iter().enumerate() {
-            let fitness = fitness(*count, *change);
-            let have =
-                (fitness.can_lose(&[(1..=*count).collect()]), fitness.check_agents(2).is_ok());
-            assert_eq!(have, (*can_lose, *may_n2_stop), "case {number}");
-        }
-    }
-
-    #[test]
-    fn either_end_of_a_bad_link_may_stop_but_not_the_node_between() {
-        let fitness = fitness(3, |it| it[0].links = vec![cut(3)]);
-        assert_eq!([1, 2, 3].map(|id| fitness.counted(Some(id)).len()), [2, 1, 2]);
-    }
-}
+pub(crate) mod tests;

@@ -85,7 +85,8 @@ impl MemberStatus {
         Some((finding, u128::from(finding.age_ms) < CURRENT.as_millis()))
     }
 
-    /// For the operator: how far the member has loaded its items, or that it stops or was slow.
+    /// For the operator: how far the member has loaded its items, that it slows writers, or that
+    /// it was slow.
     pub(crate) fn note(&self) -> Option<String> {
         let name = &self.member.name;
         match (&self.said, self.slowness()) {
@@ -93,7 +94,11 @@ impl MemberStatus {
             (Heard::Status(said), _) if !said.loading.is_empty() => {
                 Some(format!("{name} is {}", said.loading))
             }
-            (Heard::Status(said), _) if said.leaves => Some(format!("{name} is stopping")),
+            (Heard::Status(said), _) if said.write_rate != 0 => Some(format!(
+                "Writes outrun the node that catches up, so bulk writers are slowed to {} KiB/s \
+                 for each connection.",
+                said.write_rate / 1024
+            )),
             (_, Some((finding, true))) => {
                 Some(format!("{name}: {finding}; it is the last choice for leader"))
             }

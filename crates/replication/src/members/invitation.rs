@@ -32,10 +32,11 @@ pub(crate) struct JoinState {
     met: Mutex<BTreeSet<ReplicaId>>,
     /// Whether the options let this node form a cluster without any other.
     pub(crate) needs_nobody: AtomicBool,
+    pub(super) is_named: AtomicBool,
 }
 
 /// An invitation to join a cluster.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Invitation {
     /// The peer address to join through.
     pub(crate) join: String,

@@ -32,6 +32,7 @@ use transport::peer::version::Versions;
 
 use crate::members::Members;
 use crate::members::invitation::Invitation;
+use crate::members::standby::referred_to;
 
 /// The operator's options for the beginning of a cluster.
 #[derive(Debug, Clone, Default)]
@@ -68,6 +69,10 @@ struct Round {
     others: Vec<FoundPeer>,
     /// Whether one of the addresses is this node's own.
     lists_me: bool,
+    /// Whether an entry stands for this node alone.
+    names_me: bool,
+    /// The addresses of members that have lately answered a standby.
+    referred: BTreeSet<String>,
     /// Entries of `--join` without any reply, and silent addresses of host names that several
     /// machines share.
     silent: Vec<String>,
@@ -111,9 +116,15 @@ impl Members {
                 self.waiting.explain(String::new());
                 return Ok(has_formed);
             }
+            if self.standby.is_waiting() {
+                self.waiting.explain("for a free vote".to_owned());
+                sleep(ROUND_EVERY).await;
+                continue;
+            }
             let invited = self.waiting.invitation().map(|invitation| invitation.join);
             let addresses = formation.join.iter().chain(&invited);
             let round = self.greet_all(addresses).await;
+            self.waiting.is_named.store(round.names_me, Ordering::Relaxed);
             note_risk(round.lists_me && (formation.expect.is_some() || round.shared.is_none()));
             if round.others.iter().any(|found| found.gave_me_up) {
                 let why = "the other nodes have removed this node, because it was silent for too long \
@@ -126,7 +137,11 @@ impl Members {
                 if leaderless.is_some_and(|since| ELECTION_TAKES < since.elapsed()) {
                     self.waiting.explain(no_leader(host));
                 }
-            } else if round.others.is_empty() && Instant::now() < listens_until {
+            } else if self.standby.has_begun() && self.identity().cluster() == 0 {
+                self.standby.begin(None);
+            } else if Instant::now() < listens_until
+                && (round.others.is_empty() || !Canary::FoundersHurry.is_planted())
+            {
                 // A cluster that misses this node calls it: see `call_back`.
             } else if self.identity().cluster() == 0 && invited.is_none() {
                 has_formed |= self.form(formation, &round).await?;
@@ -137,7 +152,7 @@ impl Members {
         }
     }
 
-    /// How long a lone node waits for a call of its old cluster before it forms a new cluster. A
+    /// How long a node waits for a call of its old cluster before it forms a new cluster. A
     /// standalone node on a loopback address does not wait, because no peer will call.
     fn listening_time(&self, formation: &Formation) -> Duration {
         let peer: Result<SocketAddr, _> = self.identity().me().peer.parse();
@@ -176,7 +191,10 @@ impl Members {
         for (address, greeted) in join_all(calls).await {
             match greeted {
                 Ok(peer) => drop(found.insert(address.as_str(), peer)),
-                Err(cause) => round.causes.push(format!("{address}: {cause}")),
+                Err(refusal) => {
+                    round.causes.push(format!("{address}: {}", trouble::why(&refusal)));
+                    round.referred.extend(referred_to(&refusal));
+                }
             }
         }
         for (entry, addresses) in &entries {
@@ -188,7 +206,16 @@ impl Members {
         let (id, own) = (self.identity().id, self.identity().me().peer);
         round.lists_me = entries.iter().any(|(entry, _)| **entry == own)
             || found.values().any(|found| found.id == id);
-        let others: BTreeMap<_, _> = found.into_values().map(|found| (found.id, found)).collect();
+        let is_me = |address: &String| found.get(address.as_str()).is_some_and(|it| it.id == id);
+        round.names_me = entries
+            .iter()
+            .any(|(entry, all)| **entry == own || !all.is_empty() && all.iter().all(is_me));
+        let mut others: BTreeMap<_, _> = found.into_values().map(|it| (it.id, it)).collect();
+        if others.values().all(|found| found.member.cluster == 0) {
+            let members = join_all(round.referred.iter().map(|address| self.greet(address))).await;
+            let members = members.into_iter().flatten().filter(|found| found.member.cluster != 0);
+            others.extend(members.map(|found| (found.id, found)));
+        }
         round.others = others.into_values().filter(|found| found.id != id).collect();
         self.waiting.meet(round.others.iter().map(|found| found.id).collect());
         round
@@ -203,20 +230,18 @@ impl Members {
         resolved.unwrap_or_default()
     }
 
-    /// The error is the cause of the failure.
-    async fn greet(&self, address: &str) -> Result<FoundPeer, String> {
+    async fn greet(&self, address: &str) -> Result<FoundPeer, Status> {
         let reply = self.replica.channels.hello(address, None).await;
-        let reply = reply.inspect_err(|status| self.log_refusal(address, status));
-        let reply = reply.map_err(|status| trouble::why(&status))?;
+        let reply = reply.inspect_err(|status| self.log_refusal(address, status))?;
         let theirs = Versions { min: reply.version_min, max: reply.version_max };
         if let Err(error) = Versions::OURS.common(theirs) {
             self.replica
                 .channels
                 .refusals
                 .log(RefusalKind::Version, format_args!("peer {address}: {error}"));
-            return Err(error.to_string());
+            return Err(Status::failed_precondition(error.to_string()));
         }
-        let member = member_from(reply.member).map_err(|error| error.to_string())?;
+        let member = member_from(reply.member)?;
         Ok(FoundPeer {
             id: reply.id,
             member,
@@ -249,7 +274,7 @@ impl Members {
         }
         let mut address = host.peer.clone();
         for _ in 0..JOIN_HOPS_MAX {
-            let Ok(reply) = self.replica.channels.join(&address, &me).await else {
+            let Ok(reply) = self.replica.channels.join(&address, &me, self.is_named()).await else {
                 return Ok(true);
             };
             match reply.result {
@@ -263,7 +288,15 @@ impl Members {
                     return Ok(true);
                 }
                 Some(R::Refused(why)) => return Err(Fatal::Refused(why)),
-                Some(R::Enough(voters)) => return Err(Fatal::Enough { voters, by: address }),
+                Some(R::Enough(voters)) => {
+                    tracing::warn!(
+                        "the cluster has {voters} voters, which is as many as --voters allows: {} \
+                         serves its clients without a copy of the items, until a vote is free",
+                        me.name
+                    );
+                    self.standby.begin([address]);
+                    return Ok(true);
+                }
                 // The address of an invitation may have been that of an earlier machine.
                 Some(R::Later(_)) if me.peer != self.identity().me().peer => {
                     me.peer = self.identity().me().peer;
@@ -395,6 +428,9 @@ fn no_leader(host: &Member) -> String {
 /// and be silent for the moment. Forming an empty cluster beside theirs would lose all items.
 fn may_form(formation: &Formation, round: &Round) -> Result<(), String> {
     let Round { others, silent, .. } = round;
+    if let Some(member) = round.referred.first() {
+        return Err(format!("for the cluster of {member}, which has just answered a standby"));
+    }
     let here = others.len() + 1;
     let expect = match (formation.expect, &round.shared) {
         (Some(0), _) => return Err("for a cluster to join".to_owned()),
@@ -523,5 +559,7 @@ mod tests {
         assert!(may_form(&formation, &shared).unwrap_err().contains("--bootstrap-expect"));
         formation.expect = Some(3);
         assert_eq!(may_form(&formation, &shared), Ok(()));
+        let beside_standby = Round { referred: ["n7:1".to_owned()].into(), ..shared };
+        assert!(may_form(&formation, &beside_standby).unwrap_err().contains("n7:1"));
     }
 }

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use transport::pb;
 use transport::peer::member::{Member, Peer, ReplicaId};
 use transport::peer::trouble::why;
 
 use crate::members::Members;
 use crate::members::fitness::Fitness;
-use crate::members::heard::{Heard, MemberStatus};
+use crate::members::heard::{Heard, MemberStatus, on_disk, sort_by_name};
 
 impl Members {
     /// Whether the replica `id`, which need not be a member, answers at the address of `member`.
@@ -19,7 +19,7 @@ impl Members {
     }
 
     /// As [`Members::finds`], for a member at its address in the log, whose record gets the result.
-    pub(crate) async fn probe(&self, id: ReplicaId, member: &Member) -> bool {
+    pub(crate) async fn reaches(&self, id: ReplicaId, member: &Member) -> bool {
         let (begun, result) = (Instant::now(), self.call_at(id, member).await);
         let is_alive = result.is_ok();
         self.replica.peers.edit(id, |record| record.note_call(begun, result));
@@ -31,6 +31,58 @@ impl Members {
             Ok(reply) if reply.id == id => Ok(()),
             Ok(_) => Err("another replica has its address".to_owned()),
             Err(status) => Err(why(&status)),
+        }
+    }
+
+    /// Unless the call `is_plain`, the member has called others, so that it measures no round trip.
+    pub(crate) fn note_answer(&self, id: ReplicaId, begun: Instant, is_plain: bool, said: &Heard) {
+        self.replica.peers.edit(id, |record| {
+            let result = said.result().map(|said| {
+                (record.on_disk, record.said) = (on_disk(said), Some(Arc::clone(said)));
+            });
+            if is_plain || result.is_err() {
+                record.note_call(begun, result);
+            } else {
+                record.failure = None;
+            }
+        });
+    }
+
+    /// Asks a member for its status, and notes the answer in its record.
+    pub(crate) async fn ask(&self, peer: &Peer, request: pb::StatusRequest) -> Heard {
+        let begun = Instant::now();
+        let is_plain = !request.checks_links;
+        let said = self.hear(peer, request).await;
+        self.note_answer(peer.id, begun, is_plain, &said);
+        said
+    }
+
+    async fn hear(&self, peer: &Peer, request: pb::StatusRequest) -> Heard {
+        let channels = &self.replica.channels;
+        match channels.status_with(peer, request).await {
+            Ok(reply) if reply.id == peer.id => Heard::Status(Arc::new(reply)),
+            Err(status) if status.code() == tonic::Code::Aborted => {
+                Heard::Starting(status.message().to_owned())
+            }
+            // Another replica has the address. If it has the same name, the expected replica has
+            // ended.
+            Err(status) if status.code() == tonic::Code::NotFound => {
+                let Member { name, peer: address, .. } = &peer.member;
+                let reply = channels.hello(address, Some(name)).await;
+                match reply {
+                    Ok(reply) if reply.name == *name => Heard::Replaced,
+                    Ok(reply) => {
+                        let why = format!("another node, {}, has this address", reply.name);
+                        Heard::unreachable(why, false)
+                    }
+                    Err(status) => Heard::of_failed_call(&status),
+                }
+            }
+            Ok(reply) => {
+                let why = format!("replica {} replies, expected {}", reply.id, peer.id);
+                Heard::unreachable(why, false)
+            }
+            Err(status) => Heard::of_failed_call(&status),
         }
     }
 
@@ -46,7 +98,10 @@ impl Members {
             let record = self.replica.peers.get(*id);
             record.failure.is_some() || Some(longest) < record.round_trip()
         });
-        join_all(bad.map(|(id, member)| self.probe(id, member))).await;
+        let calls = join_all(bad.map(|(id, member)| self.reaches(id, member)));
+        let probes = self.probe_voters(|record| record.probe_failure.is_some());
+        // A probe that is cut short leaves the failure in the record.
+        let _ = tokio::join!(calls, timeout(self.replica.timing.call(), probes));
     }
 
     /// Has the ends of bad links try them again, and puts the results into `answers`. A link may be
@@ -64,12 +119,19 @@ impl Members {
             Some((*id, self.replica.channels.status_with(&peer, request).await.ok()?.links))
         });
         for (id, links) in join_all(checks).await.into_iter().flatten() {
-            set_links(answers, id, links);
+            edit(answers, id, |said| said.links = links);
         }
     }
 
-    /// The fitness of the voters by their records.
+    /// The fitness of the voters by their records, with bad links tried again.
     pub(crate) async fn fitness(&self) -> Fitness {
+        let mut answers = self.recorded();
+        self.check_links(&mut answers).await;
+        Fitness::of(&answers, &self.replica.timing)
+    }
+
+    /// The last answer of each member.
+    pub(crate) fn recorded(&self) -> Vec<MemberStatus> {
         let view = self.replica.view();
         let voters = view.voters();
         let answer = |(id, member): (ReplicaId, &Member)| {
@@ -82,20 +144,26 @@ impl Members {
         };
         let mut answers: Vec<_> = view.members().map(answer).collect();
         self.add_own_links(&mut answers);
-        self.check_links(&mut answers).await;
-        Fitness::of(&answers, &self.replica.timing)
+        edit(&mut answers, view.id(), |said| said.stops = Some(self.stops.report(view.id())));
+        sort_by_name(&mut answers);
+        answers
     }
 
     /// Puts this node's present records into its own answer.
     pub(crate) fn add_own_links(&self, answers: &mut [MemberStatus]) {
-        set_links(answers, self.identity().id, self.links());
+        edit(answers, self.identity().id, |said| said.links = self.links());
     }
 }
 
-fn set_links(answers: &mut [MemberStatus], id: ReplicaId, links: Vec<pb::PeerLink>) {
+/// Changes the reply of `id`, if it has given one.
+pub(super) fn edit(
+    answers: &mut [MemberStatus],
+    id: ReplicaId,
+    change: impl FnOnce(&mut pb::StatusReply),
+) {
     if let Some(Heard::Status(said)) =
         answers.iter_mut().find(|it| it.id == id).map(|it| &mut it.said)
     {
-        Arc::make_mut(said).links = links;
+        change(Arc::make_mut(said));
     }
 }

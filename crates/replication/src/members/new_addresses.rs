@@ -100,7 +100,8 @@ impl Members {
             return;
         }
         let addresses = self.addresses_of_others(view, join).await;
-        let replies = addresses.iter().map(|address| self.replica.channels.join(address, &me));
+        let replies =
+            addresses.iter().map(|address| self.replica.channels.join(address, &me, false));
         for reply in join_all(replies).await.into_iter().flatten() {
             if let Some(JoinResult::Refused(why)) = reply.result {
                 self.replica.fatal.raise(Fatal::Refused(why));

@@ -5,8 +5,8 @@
 //! 1. *One at a time.* A learner, or voters in two sets, are a change under way: nothing else is
 //!    begun. Only giving up a learner is always allowed, for it never voted, and a voter that
 //!    stops may leave beside a learner.
-//! 2. *Never below the quorum.* The voters that are left and alive must be a majority of those
-//!    that are left.
+//! 2. *Never below the quorum.* A voter is removed only if `fitness` finds that the others can do
+//!    without it.
 //! 3. *The membership records a change in progress*, so that the next leader ends it: a learner
 //!    is to vote, `Member::replaces` says instead of whom, two sets are to become the second.
 
@@ -70,6 +70,8 @@ pub(crate) struct MemberTable {
     pub(crate) seats: Vec<MemberRow>,
     /// Whether there is one set of voters and it is committed.
     pub(crate) settled: bool,
+    /// Whether the others can do without the voter that the change removes.
+    pub(crate) may_remove: Result<(), MemberError>,
 }
 
 /// The plan of a change.
@@ -147,7 +149,7 @@ fn plan_remove(view: &MemberTable, seat: &MemberRow) -> Result<Plan, MemberError
         )));
     }
     let left = view.alive().count() - usize::from(seat.is_up());
-    keeps_quorum(&format!("removing {name}"), voters - 1, left)?;
+    view.may_remove.clone()?;
     let removed = format!("{name} is removed: {}", arithmetic(voters - 1, left));
     if seat.id == view.leader {
         let steps = vec![
@@ -174,32 +176,6 @@ fn plan_remove_both(view: &MemberTable, learner: &MemberRow, voter: &MemberRow) 
         Err(why) => steps.push(format!("the vote of {name} stays: {why}")),
     }
     Plan { steps, action: Action::Forget { id: learner.id, then_voter } }
-}
-
-/// Checks that the quorum survives if the voter called `name` stops. There are `voters` voters, of
-/// which `up` run, and `left` others can be counted on. With `leaves`, the voter gives up its vote first.
-pub(crate) fn check_end(
-    name: &str,
-    voters: usize,
-    (up, left): (usize, usize),
-    leaves: bool,
-) -> Result<(), MemberError> {
-    // A single node may end, and so may any node if there is no quorum to lose.
-    if voters == 1 || up < majority(voters) {
-        return Ok(());
-    }
-    keeps_quorum(&format!("stopping {name}"), voters - usize::from(leaves), left)
-}
-
-/// Refuses an action after which the `up` running voters would be no quorum of `voters`.
-fn keeps_quorum(doing: &str, voters: usize, up: usize) -> Result<(), MemberError> {
-    let need = majority(voters);
-    if need <= up {
-        return Ok(());
-    }
-    Err(MemberError::Refused(format!(
-        "{doing} would lose the quorum: {voters} voters would remain, quorum {need}, {up} up"
-    )))
 }
 
 fn plan_replace(view: &MemberTable, old: &str, new: &str, peer: &str) -> Result<Plan, MemberError> {
@@ -315,7 +291,7 @@ mod tests {
             is_impaired: false,
             lag: 0,
         });
-        MemberTable { leader: 1, seats: seats.collect(), settled: true }
+        MemberTable { leader: 1, seats: seats.collect(), settled: true, may_remove: Ok(()) }
     }
 
     fn learner(alive: bool) -> MemberRow {
@@ -372,11 +348,6 @@ mod tests {
     fn refusals_say_why() {
         let refused = |why: &str| MemberError::Refused(why.to_owned());
         let cases: &[(Members, MemberChange, MemberError)] = &[
-            (
-                N3_DEAD,
-                remove("n1"),
-                refused("removing n1 would lose the quorum: 2 voters would remain, quorum 2, 1 up"),
-            ),
             (&[("n1", true)], remove("n1"), refused("n1 is the last voter and cannot be removed")),
             (ALL, add("n2", "h9:1"), refused("the name n2 is in use by the node at h2:1")),
             (ALL, add("n4", "h2:1"), refused("h2:1 is the peer address of n2")),
@@ -394,24 +365,6 @@ mod tests {
         assert!(
             matches!(same, Err(MemberError::Refused(why)) if why.contains("cannot replace itself"))
         );
-    }
-
-    #[test]
-    fn a_quorum_is_not_ended_without_a_word() {
-        for (voters, up, leaves, may) in [
-            (1, 1, false, true),
-            (3, 3, false, true),
-            (3, 2, false, false),
-            (3, 2, true, false),
-            (3, 1, false, true),
-            (2, 2, false, false),
-            (2, 2, true, true),
-            (5, 4, true, true),
-            (5, 3, false, false),
-        ] {
-            let have = check_end("n1", voters, (up, up - 1), leaves);
-            assert_eq!(have.is_ok(), may, "{up} of {voters} up, leaves: {leaves}: {have:?}");
-        }
     }
 
     #[test]
@@ -455,7 +408,8 @@ mod tests {
         let both = plan(&with_learner(N3_DEAD), &remove("n3")).unwrap();
         assert_eq!(both.action, Action::Forget { id: 9, then_voter: true });
         assert!(both.steps[1].contains("n3 is removed: 2 voters"), "{both:?}");
-        let too_few = with_learner(&[("n1", true), ("n2", false), ("n3", false)]);
+        let may_remove = Err(MemberError::Refused("removing n3 would lose the quorum".to_owned()));
+        let too_few = MemberTable { may_remove, ..with_learner(N3_DEAD) };
         let one = plan(&too_few, &remove("n3")).unwrap();
         assert_eq!(one.action, Action::Forget { id: 9, then_voter: false });
         assert!(one.steps[1].contains("the vote of n3 stays: removing n3 would lose"), "{one:?}");

@@ -7,7 +7,6 @@
 //! a vote much sooner, because the cluster loses nothing by that.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use consensus::raft::peers::Records;
@@ -24,6 +23,18 @@ pub(crate) struct Seat {
     pub(crate) id: ReplicaId,
     pub(crate) votes: bool,
     pub(crate) presence: Presence,
+    pub(crate) claim: Claim,
+}
+
+/// How firmly a member holds its vote.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Claim {
+    /// Its `--join` names it, or it has a disk, or it does not say.
+    Firm,
+    /// Its vote keeps no named node from getting one.
+    Weak,
+    /// As `Weak`, and it returns to being a standby if there are too many voters.
+    Yields,
 }
 
 /// Whether a member will use its vote.
@@ -50,6 +61,20 @@ impl Seats {
     pub(crate) fn free(&self, count_max: usize) -> usize {
         let is_taken = |seat: &&Seat| matches!(seat.presence, Presence::Here | Presence::Silent);
         count_max.saturating_sub(self.0.iter().filter(is_taken).count())
+    }
+
+    /// As [`Seats::free`], for a node that its `--join` names or not. Agents and new nodes may know
+    /// only the named nodes, and such nodes would form a second cluster among themselves.
+    pub(crate) fn free_for(&self, is_named: bool, count_max: usize) -> usize {
+        let rivals = self.0.iter().filter(|seat| !is_named || seat.claim == Claim::Firm);
+        Self(rivals.copied().collect()).free(count_max)
+    }
+
+    /// The voter that is to give its vote back, preferably not `leader`.
+    pub(crate) fn surplus(&self, count_max: usize, leader: ReplicaId) -> Option<ReplicaId> {
+        let here = self.0.iter().filter(|seat| seat.votes && seat.presence == Presence::Here);
+        let yielding = here.clone().filter(|seat| seat.claim == Claim::Yields).map(|seat| seat.id);
+        yielding.min_by_key(|id| *id == leader).filter(|_| count_max < here.count())
     }
 
     /// Whether a member may only be pausing, so that a decision about its place has to wait.
@@ -98,8 +123,11 @@ fn presence(
         None if leaves => Presence::Leaving,
         None => Presence::Here,
         Some(_) if votes && record.on_disk != Some(false) => Presence::Here,
+        // A copy can fill a narrow link, so that calls time out, and it moves in bursts then.
+        Some(_) if !leaves && records.has_copied(id, gone) => Presence::Here,
         Some(_) if records.is_silent_for(id, given_up) => Presence::GivenUp,
         Some(_) if !records.is_silent_for(id, gone) => Presence::Silent,
+        Some(_) if !leaves && records.has_copied(id, 3 * gone) => Presence::Gone,
         // Nobody expects these back.
         Some(_) if leaves || !votes && record.on_disk != Some(true) => Presence::GivenUp,
         Some(_) => Presence::Gone,
@@ -118,10 +146,15 @@ impl Members {
         let limits = (self.replica.timing.voter_gone(), self.rules.silent_max);
         let seat = |(id, _)| {
             let votes = voters.contains(&id);
-            let leaves = id == view.id() && self.leaves.load(Ordering::Relaxed);
+            let leaves = id == view.id() && self.leaves();
             let presence =
                 if leaves { Presence::Leaving } else { presence(records, id, votes, limits) };
-            Seat { id, votes, presence }
+            let claim = match records.get(id).and_then(|record| record.said.as_deref()) {
+                Some(said) if said.yields => Claim::Yields,
+                Some(said) if said.is_named == Some(false) && !said.on_disk => Claim::Weak,
+                Some(_) | None => Claim::Firm,
+            };
+            Seat { id, votes, presence, claim }
         };
         Seats(view.members().map(seat).collect())
     }
@@ -133,8 +166,14 @@ impl Members {
         let may_go =
             |id| !voters.contains(&id) || self.replica.peers.get(id).on_disk == Some(false);
         let members = view.members().filter(|(id, _)| *id != view.id() && may_go(*id));
-        join_all(members.map(|(id, member)| self.probe(id, member))).await;
+        join_all(members.map(|(id, member)| self.reaches(id, member))).await;
         self.seats(&self.replica.view())
+    }
+
+    /// As [`Seats::surplus`], on a leader that has no change under way.
+    pub(crate) fn surplus(&self, view: &RaftView) -> Option<ReplicaId> {
+        let is_calm = view.leads() && !view.is_changing();
+        is_calm.then(|| self.seats(view).surplus(self.voters_max(), view.id()))?
     }
 
     /// The most voters that the cluster may have.
@@ -186,17 +225,22 @@ mod tests {
     }
 
     /// A letter for each member, a capital one for a voter: here, leaving, silent, gone, or given
-    /// up (x).
+    /// up (x); or here with a weak claim, or yielding.
     fn seats(letters: &str) -> Seats {
         let seat = |(letter, id): (char, _)| {
             let presence = match letter.to_ascii_lowercase() {
-                'h' => Presence::Here,
+                'h' | 'w' | 'y' => Presence::Here,
                 'l' => Presence::Leaving,
                 's' => Presence::Silent,
                 'g' => Presence::Gone,
                 _ => Presence::GivenUp,
             };
-            Seat { id, votes: letter.is_ascii_uppercase(), presence }
+            let claim = match letter {
+                'W' => Claim::Weak,
+                'Y' => Claim::Yields,
+                _ => Claim::Firm,
+            };
+            Seat { id, votes: letter.is_ascii_uppercase(), presence, claim }
         };
         Seats(letters.chars().zip(1..).map(seat).collect())
     }
@@ -215,6 +259,25 @@ mod tests {
         ];
         for (letters, free) in cases {
             assert_eq!(seats(letters).free(3), free, "{letters}");
+        }
+    }
+
+    #[test]
+    fn a_named_node_gets_a_vote_that_a_former_standby_then_gives_back() {
+        // The votes for a named node and for another one, and the voter that is one too many.
+        let cases = [
+            ("HHH", [0, 0], None),
+            ("HWY", [2, 0], None),
+            ("HHYh", [0, 0], None),
+            ("HHYH", [0, 0], Some(3)),
+            ("YHYH", [1, 0], Some(3)),
+            ("HSYH", [0, 0], None),
+            ("HHWH", [0, 0], None),
+        ];
+        for (letters, free, surplus) in cases {
+            let seats = seats(letters);
+            let have = [true, false].map(|is_named| seats.free_for(is_named, 3));
+            assert_eq!((have, seats.surplus(3, 1)), (free, surplus), "{letters}");
         }
     }
 

@@ -4,11 +4,13 @@
 //! free, and a voter that stops waits until one of them has joined.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::raft::view::RaftView;
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use transport::pb;
 
 use crate::members::Members;
 
@@ -19,10 +21,17 @@ pub(crate) struct Standbys(Mutex<BTreeMap<String, Instant>>);
 impl Standbys {
     fn note(&self, name: &str) {
         let mut calls = self.0.lock();
-        calls.retain(|_, at| at.elapsed() < REMEMBERED);
+        if calls.len() == COUNT_MAX {
+            calls.retain(|_, at| at.elapsed() < REMEMBERED);
+        }
         if name.len() <= NAME_LEN_MAX && (calls.len() < COUNT_MAX || calls.contains_key(name)) {
             calls.insert(name.to_owned(), Instant::now());
         }
+    }
+
+    /// Whether the calls of `name` have ended, and it has not said that it stops.
+    pub(crate) fn is_silent(&self, name: &str) -> bool {
+        self.0.lock().get(name).is_some_and(|at| REMEMBERED <= at.elapsed())
     }
 
     /// Those that have called lately and have not joined since, in the order of their turns.
@@ -35,20 +44,33 @@ impl Standbys {
 }
 
 impl Members {
-    /// Notes a call of the standby `name`, and returns whether a vote is free for it. Only as many
-    /// standbys restart as can join, because each closes its clients' connections for that.
-    pub(crate) fn has_vote_for(&self, name: &str) -> bool {
-        self.standbys.note(name);
+    /// Notes the call of a standby, and returns whether a vote is free for it.
+    pub(crate) fn has_vote_for(&self, call: &pb::StatusRequest) -> bool {
+        let name = &call.standby;
         let view = self.replica.view();
-        let free = self.seats(&view).free(self.voters_max());
+        if call.standby_stops {
+            self.standbys.0.lock().remove(name);
+            // Until its snapshot is complete, a learner knows no leader to ask for its removal.
+            for id in
+                view.learners().filter(|id| view.member(*id).is_some_and(|it| it.name == *name))
+            {
+                self.replica
+                    .peers
+                    .edit(id, |it| Arc::make_mut(it.said.get_or_insert_default()).leaves = true);
+            }
+            return false;
+        }
+        self.standbys.note(name);
+        let free = self.seats(&view).free_for(call.standby_is_named, self.voters_max());
+        let turn = self.standbys.waiting(&view).iter().position(|waiting| waiting == name);
         view.leads()
             && !self.replica.contact.lacks_quorum(&self.replica.timing)
-            && self.standbys.waiting(&view).iter().take(free).any(|waiting| waiting == name)
+            && turn.is_some_and(|turn| turn < free || call.standby_is_named && free != 0)
     }
 }
 
-/// Covers the restart of a standby that is called up.
-const REMEMBERED: Duration = Duration::from_secs(4);
+/// A standby and a member count on each other for so long after a call.
+pub(super) const REMEMBERED: Duration = Duration::from_secs(4);
 /// Further standbys get their turn when these have joined or gone.
 const COUNT_MAX: usize = 64;
 const NAME_LEN_MAX: usize = 255;

@@ -1,8 +1,7 @@
 //! Hands leadership over to another voter, as planned.
 
-use std::cmp::Reverse;
-
 use canary::Canary;
+use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
 use tonic::Code;
 use transport::pb;
@@ -10,23 +9,35 @@ use transport::peer::member::{Member, Peer, ReplicaId};
 
 use crate::members::Members;
 use crate::members::error::MemberError;
-
-/// The voter that is to lead, with the reason for the log.
-struct Successor {
-    id: ReplicaId,
-    name: String,
-    why: &'static str,
-}
+use crate::members::fitness::Fitness;
+use crate::members::successor::{Field, Flaws, Need};
 
 impl Members {
-    /// Moves leadership to the voter called `to`, or to the most up-to-date voter; on the leader.
-    /// Returns the name of the node that leads then: if the target is dead, another one is elected.
+    /// Moves leadership to the voter called `to`, or else to the best one; on the leader. Returns
+    /// the name of the node that leads then: if the target is dead, another one is elected.
     pub(crate) async fn move_leader(&self, to: &str) -> Result<String, MemberError> {
-        let Successor { id: target, name, why } = self.successor(to).await?;
-        if target == self.identity().id {
-            return Ok(name);
+        if to.is_empty() {
+            let need = if self.stops.is_stopping() { Need::Anyone } else { Need::Link };
+            return self.transfer(self.choose_successor(&need).await?).await;
         }
-        tracing::info!(target: "details", successor = name, "successor chosen: {why}");
+        if to == self.identity().me().name {
+            return self.replica.view().leads().then(|| to.to_owned()).ok_or(MemberError::NoLeader);
+        }
+        let named = self.candidates()?.into_iter().filter(|voter| voter.member.name == to);
+        let unknown = || MemberError::Refused(format!("`{to}` is not a voter of this cluster"));
+        // A node that has lost its memory is a voter twice for a moment.
+        let successor = named.max_by_key(|it| self.replica.peers.get(it.id).answered_at);
+        let successor = successor.ok_or_else(unknown)?;
+        if self.is_retiring(&successor).await {
+            return Err(MemberError::Refused(format!("{to} is stopping")));
+        }
+        tracing::info!(target: "details", successor = to, "successor chosen: it was named");
+        self.transfer(successor).await
+    }
+
+    /// Hands leadership to `successor`, and returns the name of the node that leads then.
+    pub(crate) async fn transfer(&self, successor: Peer) -> Result<String, MemberError> {
+        let Peer { id: target, member: Member { name, .. } } = successor;
         // This node must answer no read once the successor can be elected.
         let timing = self.replica.timing;
         if Canary::LeaseBackTooSoon.is_planted() {
@@ -77,64 +88,66 @@ impl Members {
         Err(timed_out())
     }
 
-    /// The voter called `to`, or the best voter that can take over. A stopping voter is never
-    /// chosen, because after a transfer request openraft accepts no write until there is another
-    /// leader.
-    async fn successor(&self, to: &str) -> Result<Successor, MemberError> {
-        let candidates = self.candidates(to)?;
-        let (mut slow, mut silent) = (None, None);
-        for (id, Member { name, peer, .. }) in candidates {
-            let chosen = |why| Successor { id, name: name.clone(), why };
-            if id == self.identity().id {
-                return Ok(chosen("it leads already"));
+    /// Asks the live voters anew, and returns the best one that meets `need`.
+    pub(crate) async fn choose_successor(&self, need: &Need) -> Result<Peer, MemberError> {
+        let mut voters = self.candidates()?;
+        let refuse = |why: &str| MemberError::Refused(why.to_owned());
+        if voters.is_empty() {
+            return Err(refuse("there is no other voter"));
+        }
+        let retiring = async |voter: &Peer| {
+            let record = self.replica.peers.get(voter.id);
+            if record.failure.is_some()
+                && !record.answered_within(self.replica.timing.alive_within())
+            {
+                return None;
             }
-            match self.replica.channels.hello(&peer, Some(&name)).await {
-                Ok(reply) if reply.leaves => {}
-                Ok(reply) if reply.id == id && reply.was_slow => {
-                    slow = slow.or(Some(chosen("it was slow, but no better candidate answers")))
-                }
-                Ok(reply) if reply.id == id && !to.is_empty() => return Ok(chosen("it was named")),
-                Ok(reply) if reply.id == id => {
-                    return Ok(chosen("it has the longest log of the healthy voters"));
-                }
-                // If this voter is dead, the other voters elect a leader.
-                Ok(_) | Err(_) => silent = silent.or(Some(chosen("no candidate answers"))),
+            let status = self.ask(voter, pb::StatusRequest::default());
+            tokio::join!(self.is_retiring(voter), status).0.then_some(voter.id)
+        };
+        let retiring = join_all(voters.iter().map(retiring)).await;
+        voters.retain(|voter| !retiring.contains(&Some(voter.id)));
+        if voters.is_empty() {
+            return Err(refuse("the other voters are stopping"));
+        }
+        let fitness = self.fitness().await;
+        for (id, flaws) in self.rank(need, &fitness) {
+            if let Some(voter) = voters.iter().find(|voter| voter.id == id) {
+                let successor = &voter.member.name;
+                tracing::info!(target: "details", successor, ?flaws, "successor chosen: it ranks first");
+                return Ok(voter.clone());
             }
         }
-        slow.or(silent)
-            .ok_or_else(|| MemberError::Refused("the other voters are stopping".to_owned()))
+        let cause = fitness.faults().next().map(|fault| format!("; {fault}")).unwrap_or_default();
+        Err(refuse(&format!("no other voter can take over{cause}")))
     }
 
-    /// The voter called `to`, or all others, the best one first.
-    fn candidates(&self, to: &str) -> Result<Vec<(ReplicaId, Member)>, MemberError> {
-        let view = self.replica.view();
-        if !view.leads() {
-            return Err(MemberError::NoLeader);
-        }
-        let lately = self.replica.timing.alive_within();
-        let mut voters: Vec<_> = view.voters().into_iter().collect();
-        if to.is_empty() {
-            voters.retain(|id| *id != view.id());
-            // A dead voter must not be chosen because its log was long.
-            voters.sort_by_key(|id| {
-                let replica = view.replicas().find(|(replica, _)| replica == id);
-                Reverse((
-                    self.replica.peers.get(*id).answered_within(lately),
-                    replica.map(|(_, matched)| matched),
-                ))
-            });
-        }
-        let voters = voters.into_iter().filter_map(|id| Some((id, view.member(id)?.clone())));
-        let candidates: Vec<_> =
-            voters.filter(|(_, member)| to.is_empty() || member.name == to).collect();
-        if !candidates.is_empty() {
-            return Ok(candidates);
-        }
-        Err(MemberError::Refused(if to.is_empty() {
-            "there is no other voter".to_owned()
-        } else {
-            format!("`{to}` is not a voter of this cluster")
-        }))
+    /// The best voter that meets `need` by the records, without a call.
+    pub(crate) fn likely_successor(&self, need: &Need) -> Option<ReplicaId> {
+        let fitness = Fitness::of(&self.recorded(), &self.replica.timing);
+        self.rank(need, &fitness).first().map(|(id, _)| *id)
+    }
+
+    fn rank(&self, need: &Need, fitness: &Fitness) -> Vec<(ReplicaId, Flaws)> {
+        let view = &self.replica.view();
+        let records = &self.replica.peers.of(view);
+        Field { view, records, fitness, lately: self.replica.timing.alive_within() }
+            .successors(need)
+    }
+
+    fn candidates(&self) -> Result<Vec<Peer>, MemberError> {
+        self.replica
+            .view()
+            .leads()
+            .then(|| self.replica.other_voters())
+            .ok_or(MemberError::NoLeader)
+    }
+
+    /// Whether `voter` refuses leadership. It must not be chosen then, because after a transfer
+    /// request openraft accepts no write until there is another leader.
+    async fn is_retiring(&self, Peer { member, .. }: &Peer) -> bool {
+        let reply = self.replica.channels.hello(&member.peer, Some(&member.name)).await;
+        reply.is_ok_and(|reply| reply.leaves)
     }
 }
 

@@ -74,6 +74,15 @@ impl Client {
         Self::of(parts, Writes::new(router))
     }
 
+    /// As [`Backend::look`], in this node's copy alone; `None` for a key of another cluster.
+    #[inline]
+    pub fn look_here(&self, key: &[u8], at: UnixMillis, is_use: bool) -> Option<Lookup> {
+        let lookup = self.parts.lead.replica.reader.look(key, at, is_use);
+        let is_foreign = is_elsewhere(&lookup) && self.parts.share().is_some();
+        // The copy of a cluster that was written off is stale until its log has the map.
+        (!is_foreign && !self.writes.router().has_left()).then_some(lookup)
+    }
+
     fn of(parts: Arc<Parts>, writes: Writes) -> Self {
         Self { parts, writes, fetches: AtomicBool::new(false), fetched: Prefetched::default() }
     }
@@ -205,14 +214,11 @@ impl Backend for Client {
         if self.fetches() {
             return self.fetched.take(key);
         }
-        let lookup = self.parts.lead.replica.reader.look(key, at, is_use);
-        // The copy of a cluster that was written off is stale until its log has the map.
-        if is_elsewhere(&lookup) && self.parts.share().is_some() || self.writes.router().has_left()
-        {
+        let lookup = self.look_here(key, at, is_use);
+        if lookup.is_none() {
             self.fetches.store(true, Ordering::Relaxed);
-            return None;
         }
-        Some(lookup)
+        lookup
     }
 
     fn forget(&self) {

@@ -43,11 +43,9 @@ pub struct NodeConfig {
     /// How many blank nodes form a new cluster; 0: this node only joins an existing cluster;
     /// `None`: all nodes in `join`.
     pub bootstrap_expect: Option<usize>,
-    /// The peer address of a leader that has a vote for this node, which was a [`Standby`]. The node
-    /// then forms no cluster, and joins this one even if `join` names none of its members.
-    ///
-    /// [`Standby`]: crate::Standby
-    pub called_up_by: Option<String>,
+    /// Peer addresses of members, if this node begins as their standby. It then forms no cluster, and
+    /// joins this one even if `join` names none of its members.
+    pub standby_of: Vec<String>,
     /// While this node leads, a node that joins beyond that many members gets no copy.
     pub voters_max: usize,
     /// While this node leads, a voter without a data directory that is silent for this long is

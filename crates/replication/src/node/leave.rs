@@ -1,59 +1,59 @@
-//! A node that stops: whether it may, and how one without a data directory passes its vote on.
+//! A node that stops: whether it may, and how one without a data directory gives its vote up.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use canary::Canary;
+use consensus::raft::quorum::majority;
 use futures_util::FutureExt as _;
 use tokio::time::{Instant, sleep, timeout};
 use transport::env::fatal::Fatal;
 
 use crate::members::error::MemberError;
+use crate::members::fitness::Going;
 use crate::members::plan::MemberChange;
+use crate::members::stops::undecided;
 use crate::node::Node;
+use crate::node::hand_over::{Outlook, PATIENCE};
 use crate::node::life::NodeState;
-use crate::status::Reporter;
 
 impl Node {
-    /// Whether the cluster keeps its quorum when this node ends.
+    /// Marks this node as stopping, if the other voters prove that they can take over. Unless the
+    /// check `is_strict`, a cluster with disks only gets a warning, which is returned. Cancel safe.
     ///
     /// # Errors
     ///
-    /// [`MemberError::Refused`], with the number of voters that would remain.
-    pub async fn check_end(&self) -> Result<(), MemberError> {
-        let (reporter, leaves) = (Arc::clone(self.reporter()), self.is_in_memory());
-        let checked = self.on_raft_thread(async move { reporter.check_end(leaves).await }.boxed());
-        checked.await.unwrap_or(Ok(()))
+    /// [`MemberError::Refused`], also if there is no proof in time.
+    pub async fn ask_to_stop(&self, is_strict: bool) -> Result<Option<String>, MemberError> {
+        let members = &self.members;
+        if members.stops.is_stopping() {
+            return Ok(None);
+        }
+        let id = members.identity().id;
+        members.stops.note_request();
+        let _announced = members.stops.announce(id);
+        let going = if members.identity().on_disk { Going::Stops } else { Going::StopsForGood };
+        let reporter = Arc::clone(self.reporter());
+        let check = async move {
+            reporter.ask_self();
+            reporter.members.check_stop(id, going).await
+        };
+        let limit = members.replica.timing.stop_check();
+        let begun = Instant::now();
+        let checked = timeout(limit, self.on_raft_thread(check.boxed())).await.ok().flatten();
+        // A proof from before a pause of this process is out of date.
+        let checked = checked.filter(|_| begun.elapsed() < limit);
+        let warning = match checked.unwrap_or_else(|| Err(undecided())) {
+            Err(error) if is_strict || !members.are_on_disk() => return Err(error),
+            checked => checked.err().map(|error| error.to_string()),
+        };
+        self.announce_stop();
+        Ok(warning)
     }
 
-    /// Waits until a standby or a learner has become a voter in this node's place, if there is one
-    /// and this node's items end with the process. The node serves clients meanwhile.
-    ///
-    /// Gives up after 20 s, unless this is the last voter.
-    pub async fn hand_over(&self) {
-        let is_serving = *self.state.borrow() == NodeState::Serving;
-        if !is_serving || !self.is_in_memory() || self.members.leaves.swap(true, Ordering::Relaxed)
-        {
-            return;
-        }
-        let reporter = Arc::clone(self.reporter());
-        let wait = async move {
-            let (begun, mut is_logged) = (Instant::now(), false);
-            let is_last = || reporter.members.replica.view().voters().len() == 1;
-            while awaits_successor(&reporter) && (begun.elapsed() < HAND_OVER_MAX || is_last()) {
-                if !std::mem::replace(&mut is_logged, true) {
-                    tracing::info!("waiting until another node has taken this node's vote");
-                }
-                sleep(LOOK_AGAIN).await;
-                reporter.ask_members().await;
-            }
-        };
-        tokio::select! {
-            biased;
-            _ = self.stopped() => {}
-            _ = self.on_raft_thread(wait.boxed()) => {}
-        }
+    /// Marks this node as stopping without a check, so that no other stop counts on it.
+    pub fn announce_stop(&self) {
+        self.members.stops.decide();
     }
 
     /// Gives up this replica's vote if its memory ends with the process: its id never comes back,
@@ -62,15 +62,15 @@ impl Node {
     /// Several nodes may leave at the same moment, the leader among them. So a refusal is not
     /// final.
     pub(super) async fn leave(&self) {
-        let id = self.members.identity().id;
+        let identity = self.members.identity();
         let is_removed = *self.state.borrow() == NodeState::Dead(Fatal::Removed);
-        if is_removed || !self.is_in_memory() {
+        if is_removed || identity.on_disk {
             return;
         }
         let mut refusal = "there was no answer in time".to_owned();
         let leave = async {
-            while 1 < self.view().voters.len() {
-                match self.change_members(MemberChange::Leave { id }, false).await {
+            while 1 < self.view().voters.len() || self.view().learners.contains(&identity.id) {
+                match self.change_members(MemberChange::Leave { id: identity.id }, false).await {
                     Ok(_) | Err(MemberError::Unknown(_)) => return true,
                     Err(error) => refusal = error.to_string(),
                 }
@@ -81,34 +81,59 @@ impl Node {
             }
             false
         };
-        // The successor may be stopping as well, so that one transfer can fail.
-        let limit = 3 * self.members.replica.timing.transfer();
-        match timeout(limit, leave).await {
-            Ok(true) => tracing::info!("left the cluster"),
-            Ok(false) | Err(_) if self.view().voters.len() < 2 => {}
-            Ok(false) | Err(_) => tracing::info!("this node keeps its vote: {refusal}"),
+        let has_left = tokio::select! {
+            biased;
+            has_left = leave => has_left,
+            () = self.hold_quorum() => false,
+        };
+        let replica = &self.members.replica;
+        let voters = self.view().voters;
+        let had_peers = 1 < voters.len() || !replica.peers.missed().is_empty();
+        if has_left {
+            tracing::info!("left the cluster");
+        } else if !voters.contains(&identity.id) || !had_peers {
+            // A node that was always alone stops as silently as memcached.
+        } else if voters.len() == 1 {
+            let items = replica.reader.stats().items;
+            tracing::warn!(
+                items,
+                "this was the last voter, and it has no disk: the items are gone"
+            );
+        } else if Outlook::of(&self.members).staying != 0 {
+            tracing::info!("this node keeps its vote: {refusal}");
+        } else {
+            tracing::warn!("no other voter answers and stays: unless one does, the items are gone");
         }
     }
 
-    /// Whether this replica's state is lost when the process ends.
-    fn is_in_memory(&self) -> bool {
-        self.storage.disk.is_none()
+    /// Resolves when the attempts to leave have lasted long enough. They go on for longer if the
+    /// voters that stay would have no quorum beside this node's vote.
+    async fn hold_quorum(&self) {
+        let replica = &self.members.replica;
+        let begun = Instant::now();
+        // The successor may be stopping as well, so that one transfer can fail.
+        let least = 3 * replica.timing.transfer();
+        loop {
+            sleep(replica.timing.call()).await;
+            // After a failed transfer, only a stopping voter may have the log to be elected.
+            if replica.contact.lacks_quorum(&replica.timing) {
+                replica.stand_again();
+            }
+            let view = replica.view();
+            let voters = view.voters();
+            let alive =
+                voters.iter().filter(|id| replica.peers.get(**id).failure.is_none()).count();
+            let outlook = Outlook::of(&self.members);
+            let is_needed = voters.contains(&view.id())
+                && (outlook.staying != 0 || outlook.has_successor)
+                && outlook.staying < majority(voters.len())
+                && majority(voters.len() - 1) < alive
+                && !replica.fatal.is_raised();
+            if least.max(if is_needed { PATIENCE } else { Duration::ZERO }) <= begun.elapsed() {
+                return;
+            }
+        }
     }
 }
 
-/// Whether the voters that stay are too few, and a node is on its way to a vote. Without a quorum,
-/// none can get one.
-fn awaits_successor(reporter: &Reporter) -> bool {
-    let (members, replica) = (&reporter.members, &reporter.members.replica);
-    let view = replica.view();
-    let seats = members.seats(&view);
-    // The leader removes a learner that has died.
-    let is_coming = !members.standbys.waiting(&view).is_empty() || view.learners().count() != 0;
-    let is_short = seats.voters().free(members.voters_max()) != 0 || 1 < view.voter_sets().len();
-    is_coming && is_short && !replica.contact.is_isolated(&replica.timing)
-}
-
-/// Leaves time for the rest of the shutdown within the 30 s that Kubernetes grants by default.
-const HAND_OVER_MAX: Duration = Duration::from_secs(20);
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
 const LEAVE_AGAIN: Duration = Duration::from_millis(20);

@@ -25,12 +25,18 @@ pub(super) async fn watch_life(node: Node, formation: Formation, state: watch::S
     let reporter = node.reporter();
     let members = &reporter.members;
     let begun = async {
-        let is_new = members.enter_cluster(&formation).await?;
+        let is_new = tokio::select! {
+            biased;
+            entered = members.enter_cluster(&formation) => entered?,
+            never = Box::pin(members.keep_asking_for_vote(&formation.join)) => match never {},
+        };
         if is_new && members.waiting.has_just_begun_alone() {
             node.storage.note_alone();
         }
         let caught_up = async {
             catch_up(&node).await;
+            // After a long wait for its cluster, the node would turn its first clients away.
+            members.replica.contact.confirm_quorum();
             Box::pin(node.map_keeper().confirm_place()).await;
         };
         // A silent member holds the calls up until their timeout, so they begin first.

@@ -52,35 +52,40 @@ impl Condition {
 }
 
 impl Node {
-    /// Checks that this node serves, that writes can be stored, and that a read succeeds before
+    /// Checks that this node serves, with `writes` that writes can be stored, and that a read
+    /// succeeds before
     /// `timeout` resolves. For that, a leader with a quorum must reply, and this replica must have
     /// what that leader has committed.
     ///
     /// # Errors
     ///
     /// The first cause that an operator should look at.
-    pub async fn readiness(&self, timeout: impl Future<Output = ()>) -> Result<(), NotReady> {
-        self.condition().readiness(true)?;
+    pub async fn readiness(
+        &self,
+        writes: bool,
+        timeout: impl Future<Output = ()>,
+    ) -> Result<(), NotReady> {
+        self.condition(writes).readiness(true)?;
         let reads = tokio::select! {
             biased;
             read = self.client.parts.read_barrier() => read.is_ok(),
             () = timeout => false,
         };
-        self.condition().readiness(reads)
+        self.condition(writes).readiness(reads)
     }
 
     /// As [`Node::readiness`], within the operation budget.
     pub async fn is_ready(&self) -> bool {
-        self.readiness(std::future::pending()).await.is_ok()
+        self.readiness(true, std::future::pending()).await.is_ok()
     }
 
-    fn condition(&self) -> Condition {
+    fn condition(&self, writes: bool) -> Condition {
         let Replica { contact, disk_space, timing, .. } = &*self.members.replica;
         Condition {
             serves: self.is_serving(),
             lacks_quorum: contact.lacks_quorum(timing),
-            is_disk_stuck: self.members.replica.disk_stuck().is_some(),
-            is_read_only: disk_space.is_closed(),
+            is_disk_stuck: writes && self.members.replica.disk_stuck().is_some(),
+            is_read_only: writes && disk_space.is_closed(),
         }
     }
 }

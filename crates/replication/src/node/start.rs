@@ -45,7 +45,6 @@ use crate::duties::trim_log::{MemoryTrimmer, trim_disk_log};
 use crate::duties::verify_clock::verify_clock;
 use crate::duties::{Duties, tick};
 use crate::members::Members;
-use crate::members::invitation::Invitation;
 use crate::members::join::Formation;
 use crate::node::Node;
 use crate::node::client::{Client, Parts};
@@ -132,9 +131,7 @@ async fn build(mut config: NodeConfig) -> Result<(Node, JoinSet<()>), StartError
     if let Some(ago) = storage.alone_for() {
         members.waiting.begin_alone(ago);
     }
-    if let Some(join) = config.called_up_by.take() {
-        members.waiting.invite(Invitation { join, replaces: String::new(), peer: String::new() });
-    }
+    members.standby.begin(std::mem::take(&mut config.standby_of));
     recall_cluster(&members, &storage, &config.join).await;
     let may_vote = !replica.fatal.is_raised();
     replica.allow_elections(may_vote);

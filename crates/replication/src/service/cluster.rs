@@ -105,6 +105,7 @@ impl ClusterService {
         request: Request<pb::HelloRequest>,
     ) -> Result<pb::HelloReply, Status> {
         self.check_name(&request, &request.get_ref().name)?;
+        self.members.standby.refer()?;
         let pb::HelloRequest { id: asking, past, .. } = request.into_inner();
         self.members.note_caller(asking);
         let (view, identity) = (self.members.replica.view(), self.members.identity());
@@ -147,6 +148,8 @@ impl ClusterService {
         let named = request.members.iter().any(|member| member.id == identity.id);
         let refused = if !named {
             format!("replica {} is not a member of the new cluster", identity.id)
+        } else if self.members.standby.has_begun() {
+            "this node is a standby of another cluster".to_owned()
         } else if identity.has_predecessor {
             "the data directory has files of an earlier replica, which may be the last copy of \
              the items"
@@ -181,7 +184,7 @@ impl ClusterService {
             Ok(()) if self.members.replica.leader.current() == Leader::Me && !is_member => {
                 match self.reporter.too_old(request.state_version) {
                     Some(why) => Err(NotAdmitted::Never(why)),
-                    None => self.members.admit(request.id, member).await,
+                    None => self.members.admit(request.id, member, request.is_named).await,
                 }
             }
             // Any node answers a known member, because the founder may be the only node that knows

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
+use client::agent::report::{printable, printable_up_to};
 use client::link::survey::first_reply;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -35,6 +36,9 @@ pub struct SilentAgent {
     pub seconds: u64,
 }
 
+/// A member with its peer address and its secrets.
+type Contact<'a> = (ReplicaId, &'a str, Option<pb::Trust>);
+
 struct Report {
     status: AgentStatus,
     /// The newest version of the peer protocol that the agent speaks.
@@ -54,6 +58,7 @@ impl Agents {
                 reached: printable_all(&said.reached),
                 unreached: printable_all(&said.unreached),
                 misses: printable_all(&said.misses),
+                blocked: printable_all(&said.blocked),
                 tls: said.tls.as_ref().map(|tls| TlsStatus {
                     uses: printable(&tls.uses),
                     trusts: printable_words(&tls.trusts),
@@ -110,22 +115,31 @@ impl Agents {
         silent
     }
 
-    /// The agents that miss some of the `members` at their peer addresses, one for each set of
-    /// members.
-    pub(super) fn exposed(&self, members: &[(ReplicaId, &str)]) -> Vec<pb::ExposedAgent> {
+    /// The agents that miss some of the `members` at their peer addresses, or could not connect to
+    /// them again; one for each such set of members.
+    pub(super) fn exposed(&self, members: &[Contact<'_>]) -> Vec<pb::ExposedAgent> {
         let (agents, mut exposed) = (self.0.lock(), BTreeMap::new());
-        for Report { status, at, .. } in agents.values().filter(|it| !it.status.misses.is_empty()) {
-            let reached =
-                members.iter().filter(|(_, peer)| status.misses.iter().all(|it| it != peer));
-            let reaches: Vec<_> = reached.map(|(id, _)| *id).collect();
-            if at.elapsed() < CURRENT_FOR && reaches.len() < members.len() {
-                exposed.entry(reaches).or_insert(status);
+        for Report { status, at, .. } in agents.values().filter(|report| report.is_recent()) {
+            let is_reached = |(_, peer, _): &&Contact<'_>| {
+                status.misses.iter().all(|it| it != peer) || CURRENT_FOR <= at.elapsed()
+            };
+            let is_blocked = |(_, peer, trust): &&Contact<'_>| {
+                status.blocked.iter().any(|it| it == peer)
+                    || status.tls.as_ref().zip(trust.as_ref()).is_some_and(|(agent, node)| {
+                        !agent.trusts.contains(&node.uses) || !node.trusts.contains(&agent.uses)
+                    })
+            };
+            if members.iter().any(|it| !is_reached(&it) || is_blocked(&it)) {
+                let reached = members.iter().filter(is_reached);
+                let blocked: Vec<_> = reached.clone().filter(is_blocked).map(|it| it.0).collect();
+                let reaches: Vec<_> = reached.map(|it| it.0).collect();
+                let alike = exposed.entry((reaches.clone(), blocked.clone()));
+                let first =
+                    || pb::ExposedAgent { name: status.label(), reaches, blocked, agents: vec![] };
+                alike.or_insert_with(first).agents.push(status.tag());
             }
         }
-        exposed
-            .into_iter()
-            .map(|(reaches, it)| pb::ExposedAgent { name: it.label(), reaches })
-            .collect()
+        exposed.into_values().collect()
     }
 
     /// The addresses of some agents that cannot follow a map of the keys.
@@ -196,12 +210,6 @@ pub(crate) fn agents_in(reply: &pb::StatusReply) -> Option<Vec<AgentStatus>> {
     serde_json::from_str(&reply.agents).ok()
 }
 
-/// An agent's words reach terminals and the labels of metrics, so they must not contain control
-/// characters, quotation marks or backslashes.
-fn printable(text: &str) -> String {
-    printable_up_to(text, TEXT_LEN_MAX)
-}
-
 /// As [`printable`], for the addresses of clusters.
 fn printable_all(clusters: &[String]) -> Vec<String> {
     let clusters = clusters.iter().take(engine::KeyMap::HOLDERS_MAX);
@@ -213,11 +221,6 @@ fn printable_words(words: &[String]) -> Vec<String> {
     words.iter().take(WORDS_MAX).map(|word| printable_up_to(word, WORD_LEN_MAX)).collect()
 }
 
-fn printable_up_to(text: &str, len: usize) -> String {
-    let is_plain = |it: char| it == ' ' || it.is_ascii_graphic() && !['"', '\\'].contains(&it);
-    text.chars().take(len).map(|it| if is_plain(it) { it } else { '?' }).collect()
-}
-
 /// Agents call every node every five seconds.
 const GONE_AFTER: Duration = Duration::from_secs(12);
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(3600);
@@ -225,7 +228,6 @@ const FORGOTTEN_AFTER: Duration = Duration::from_secs(3600);
 const CURRENT_FOR: Duration = Duration::from_secs(3);
 /// A node has connections for fewer agents.
 const AGENTS_MAX: usize = 4096;
-const TEXT_LEN_MAX: usize = 128;
 /// More than the CAs of a public bundle.
 const WORDS_MAX: usize = 256;
 const WORD_LEN_MAX: usize = 32;
@@ -276,15 +278,40 @@ mod tests {
         agents.note(HOST, 4, r#"{"name":"a","misses":["of another shard"]}"#);
         agents.note(HOST, 4, r#"{"name":"b","misses":["h1","h3"]}"#);
         agents.note(HOST, 4, r#"{"name":"c","misses":["h1","h3"]}"#);
-        let exposed = || agents.exposed(&[(1, "h1"), (2, "h2"), (3, "h3")]);
+        let exposed = || agents.exposed(&[(1, "h1", None), (2, "h2", None), (3, "h3", None)]);
         assert_eq!(
             exposed(),
-            [pb::ExposedAgent { name: "agent b (10.0.0.7)".into(), reaches: vec![2] }]
+            [pb::ExposedAgent {
+                name: "agent b (10.0.0.7)".into(),
+                reaches: vec![2],
+                blocked: vec![],
+                agents: vec!["b ".into(), "c ".into()]
+            }]
         );
         tokio::time::advance(CURRENT_FOR).await;
         assert_eq!(exposed(), []);
         agents.note(HOST, 4, r#"{"name":"b","misses":["h1"]}"#);
         assert_eq!(exposed().into_iter().map(|it| it.reaches).collect::<Vec<_>>(), [[2, 3]]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failed_probe_and_distrust_count_until_the_agent_is_gone() {
+        let agents = Agents::default();
+        agents.note(HOST, 6, r#"{"name":"a","blocked":["h1"],"tls":{"uses":"o","trusts":["o"]}}"#);
+        let trust = |uses: &str, trusts: &str| {
+            Some(pb::Trust { uses: uses.into(), trusts: vec![trusts.into()], expires: 0 })
+        };
+        let members = [
+            (1, "h1", None),
+            (2, "h2", trust("o", "o")),
+            (3, "h3", trust("n", "o")),
+            (4, "h4", trust("o", "n")),
+        ];
+        let blocked = || agents.exposed(&members).pop().map(|it| it.blocked);
+        tokio::time::advance(CURRENT_FOR).await;
+        assert_eq!(blocked(), Some(vec![1, 3, 4]));
+        tokio::time::advance(GONE_AFTER).await;
+        assert_eq!(blocked(), None);
     }
 
     #[test]

@@ -1,18 +1,19 @@
 //! Combines the members' replies into one status.
 
+use std::collections::BTreeSet;
+
 use consensus::raft::quorum::spare_voters;
 use transport::pb;
 use transport::peer::member::{Member, ReplicaId};
 
-use crate::members::error::MemberError;
+use crate::members::Members;
 use crate::members::fitness::Fitness;
 use crate::members::heard::{Heard, MemberStatus, on_disk, sort_by_name};
-use crate::members::{Members, plan};
 use crate::status::options::differences;
 use crate::status::overall::some_of;
 use crate::status::reserves::eviction_note;
 use crate::status::risks;
-use crate::status::verdict::{Severity, names, verdict};
+use crate::status::verdict::{Facts, Severity, names, verdict};
 use crate::status::{
     ClientFigures, ClusterStatus, Downtime, NodeStatus, ReplicaStatus, Reporter, ShardStatus,
     Slowness,
@@ -77,22 +78,6 @@ impl Reporter {
         summarize(answers, &self.members)
     }
 
-    /// Whether the voters that can be counted on are a quorum without this node, and all agents
-    /// reach another one. With `leaves`, it gives its vote up first.
-    pub(crate) async fn check_end(&self, leaves: bool) -> Result<(), MemberError> {
-        let (answers, identity) = (self.ask_with_links().await, self.members.identity());
-        let fitness = Fitness::of(&answers, &self.members.replica.timing);
-        let (view, left) = (self.members.replica.view(), fitness.counted(Some(identity.id)));
-        let is_up = |id: &&u64| answers.iter().any(|it| it.id == **id && it.is_alive());
-        let mut sets = view.voter_sets().iter().filter(|set| set.contains(&identity.id));
-        let checked = sets.try_for_each(|set| {
-            let counts = (set.iter().filter(is_up).count(), set.intersection(&left).count());
-            plan::check_end(&identity.me().name, set.len(), counts, leaves)
-        });
-        checked.map_err(|error| fitness.explain(error))?;
-        fitness.check_agents(identity.id)
-    }
-
     /// The members that have left and are expected back, if fewer than `wanted` nodes vote.
     pub(super) fn absent(&self, members: &[MemberStatus], wanted: usize) -> Vec<MemberStatus> {
         if wanted <= members.iter().filter(|member| member.voter).count() {
@@ -153,7 +138,14 @@ fn summarize(answers: &[MemberStatus], here: &Members) -> ClusterStatus {
     let spare = leader.and_then(|_| spare_voters(here.replica.view().voter_sets(), is_alive));
     let (quorum, fitness) = (spare.is_some(), Fitness::of(answers, &here.replica.timing));
     let can_lose = if quorum { fitness.can_lose(here.replica.view().voter_sets()) } else { 0 };
-    let (severity, verdict) = verdict(answers, here, quorum.then_some((&fitness, can_lose)));
+    let facts = Facts {
+        id: here.identity().id,
+        name: here.identity().me().name,
+        is_read_only: here.replica.disk_space.is_closed(),
+        waiting: here.waiting.reason(),
+        lacks_members: here.identity().cluster() != 0 && here.replica.view().members().count() == 0,
+    };
+    let (severity, verdict) = verdict(answers, &facts, quorum.then_some((&fitness, can_lose)));
     let shard = ShardStatus {
         shard: 0,
         term,
@@ -162,8 +154,10 @@ fn summarize(answers: &[MemberStatus], here: &Members) -> ClusterStatus {
         gap_ms: leader.and_then(MemberStatus::reply).map_or(0, |said| said.gap_ms),
         replicas: replicas(answers),
     };
+    let mut shown = BTreeSet::new();
+    let is_news = |fault: &String| !verdict.contains(fault) && shown.insert(fault.clone());
     ClusterStatus {
-        notes: fitness.faults().filter(|fault| !verdict.contains(*fault)).cloned().collect(),
+        notes: fitness.faults().filter(is_news).collect(),
         verdict,
         severity: Some(severity),
         quorum,

@@ -99,7 +99,8 @@ impl ClusterStatus {
         let clusters = self.others().map(|(_, status)| status).chain([self]);
         let voters = clusters.flat_map(|it| &it.nodes).filter(|it| it.voter && it.state != "down");
         let note = |NodeStatus { name, peer, .. }: &NodeStatus| {
-            let agents = self.agents.iter().filter(|agent| agent.misses.contains(peer));
+            let misses = |it: &&AgentStatus| it.misses.contains(peer) || it.blocked.contains(peer);
+            let agents = self.agents.iter().filter(misses);
             let agents: Vec<_> = agents.map(AgentStatus::label).collect();
             (!agents.is_empty()).then(|| {
                 format!(

@@ -118,13 +118,27 @@ impl Reporter {
     /// As [`Reporter::own`], with what only members judge.
     pub(crate) fn own_for_members(&self) -> pb::StatusReply {
         let view = self.members.replica.view();
-        let members: Vec<_> = view.members().map(|(id, it)| (id, it.peer.as_str())).collect();
+        let trust = |id| self.members.replica.peers.get(id).said?.trust.clone();
+        let members: Vec<_> = view.members().map(|(id, it)| (id, &*it.peer, trust(id))).collect();
         let exposed_agents = self.agents.exposed(&members);
         let digests = self.members.replica.applied.digests().into_iter();
         let digests = digests.map(|(index, digest)| pb::DigestAt { index, digest }).collect();
         let refused = self.clients.get().and_then(|it| json_unless_empty((it.refused)()));
         let refused_commands = refused.unwrap_or_default();
-        pb::StatusReply { exposed_agents, digests, refused_commands, ..self.own() }
+        let replica = &self.members.replica;
+        pb::StatusReply {
+            exposed_agents,
+            digests,
+            refused_commands,
+            stops: Some(self.members.stops.report(view.id())),
+            is_named: Some(self.members.is_named()),
+            yields: self.members.yields(),
+            surplus: self.members.surplus(&view).unwrap_or_default(),
+            disk_write_ms: micros(replica.log.writes().latest()) / 1000,
+            loaded_items: replica.loading.done(),
+            write_rate: replica.leading.catch_ups.write_rate(),
+            ..self.own()
+        }
     }
 
     /// This node's part of the status.
@@ -149,7 +163,6 @@ impl Reporter {
             items: stats.items,
             bytes: stats.bytes,
             serving: self.is_serving(),
-            digests: Vec::new(),
             waiting: self.members.waiting.reason(),
             short_of_space: disk_space.is_short(),
             snapshot_blocked: snapshots.as_ref().is_some_and(|it| it.lacks_space()),
@@ -159,7 +172,6 @@ impl Reporter {
             clients: clients.map(|ClientFigures { connections, gets, hits, sets }| {
                 pb::ClientFigures { connections, gets, hits, sets }
             }),
-            refused_commands: String::new(),
             started_with: Some(self.options.settings.into()),
             reserves: self.options.reserves.encode().into(),
             state_version: STATE_VERSION.into(),
@@ -170,16 +182,13 @@ impl Reporter {
             }),
             answered: self.answered(&view),
             absent: self.members.absent.list(&view).iter().map(Into::into).collect(),
-            cluster: String::new(),
             share: reader.share().map(|share| share.encode()).unwrap_or_default().into(),
             state_in_use: reader.state_version().into(),
             on_disk: identity.on_disk,
             awaits_map: self.awaits_map(),
             old_agents: self.agents.without_maps(),
-            exposed_agents: Vec::new(),
             counters: Some(counters(&stats)),
             lacks_quorum: contact.lacks_quorum(timing),
-            agents: String::new(),
             client_options: self.options.of_clients.clone(),
             flush_in_ms: reader.flush_in_ms().unwrap_or_default(),
             slow: vitals.finding(),
@@ -188,15 +197,15 @@ impl Reporter {
             unreached,
             disk_stuck_ms: stuck.map_or(0, |stuck| micros(stuck) / 1000),
             lacks_descriptors: self.lacks_descriptors.load(Ordering::Relaxed),
-            leaves: self.members.leaves.load(Ordering::Relaxed),
+            leaves: self.members.leaves(),
             links: self.members.links(),
-            calls_standby_up: false,
             forms_alone: !identity.on_disk
                 && self.members.waiting.needs_nobody.load(Ordering::Relaxed),
             forgets_map: !identity.on_disk && !self.options.waits_for_map,
             protocol: Versions::OURS.max,
             trust: self.members.replica.channels.tls().map(|tls| tls.trust()),
             move_obstacle: self.moves.obstacle.lock().unwrap_or_default().to_owned(),
+            ..Default::default()
         }
     }
 }

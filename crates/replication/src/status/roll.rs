@@ -6,9 +6,9 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 use transport::pb;
-use transport::peer::member::{Member, Peer, ReplicaId, member_from};
+use transport::peer::member::{Peer, ReplicaId, member_from};
 
-use crate::members::heard::{Heard, MemberStatus, on_disk, sort_by_name};
+use crate::members::heard::{Heard, MemberStatus, sort_by_name};
 use crate::status::Reporter;
 
 impl Reporter {
@@ -22,13 +22,15 @@ impl Reporter {
         members.entry(identity.id).or_insert_with(|| (identity.member(), false));
         let answers = members.into_iter().map(|(id, (member, voter))| async move {
             let peer = Peer { id, member };
-            let begun = Instant::now();
             let said = if id == identity.id {
-                Heard::Status(Arc::new(self.own_for_members()))
+                self.ask_self()
             } else {
-                self.ask(&peer).await
+                // The choice of an heir depends on the links between the others.
+                let checks_links = self.members.replica.needs_heir();
+                self.members
+                    .ask(&peer, pb::StatusRequest { checks_links, ..Default::default() })
+                    .await
             };
-            self.note_answer(id, begun, &said);
             MemberStatus { id, member: peer.member, voter, said }
         });
         let mut answers = join_all(answers).await;
@@ -56,45 +58,11 @@ impl Reporter {
         answers
     }
 
-    fn note_answer(&self, id: ReplicaId, begun: Instant, said: &Heard) {
-        self.members.replica.peers.edit(id, |record| {
-            let result = said.result().map(|said| {
-                (record.on_disk, record.said) = (on_disk(said), Some(Arc::clone(said)));
-            });
-            record.note_call(begun, result);
-        });
-    }
-
-    async fn ask(&self, peer: &Peer) -> Heard {
-        let channels = &self.members.replica.channels;
-        // The choice of an heir depends on the links between the others.
-        let checks_links = self.members.replica.needs_heir();
-        let request = pb::StatusRequest { checks_links, ..Default::default() };
-        match channels.status_with(peer, request).await {
-            Ok(reply) if reply.id == peer.id => Heard::Status(Arc::new(reply)),
-            Err(status) if status.code() == tonic::Code::Aborted => {
-                Heard::Starting(status.message().to_owned())
-            }
-            // Another replica has the address. If it has the same name, the expected replica has
-            // ended.
-            Err(status) if status.code() == tonic::Code::NotFound => {
-                let Member { name, peer: address, .. } = &peer.member;
-                let reply = channels.hello(address, Some(name)).await;
-                match reply {
-                    Ok(reply) if reply.name == *name => Heard::Replaced,
-                    Ok(reply) => {
-                        let why = format!("another node, {}, has this address", reply.name);
-                        Heard::unreachable(why, false)
-                    }
-                    Err(status) => Heard::of_failed_call(&status),
-                }
-            }
-            Ok(reply) => {
-                let why = format!("replica {} replies, expected {}", reply.id, peer.id);
-                Heard::unreachable(why, false)
-            }
-            Err(status) => Heard::of_failed_call(&status),
-        }
+    /// Brings this node's own record up to date.
+    pub(crate) fn ask_self(&self) -> Heard {
+        let said = Heard::Status(Arc::new(self.own_for_members()));
+        self.members.note_answer(self.members.identity().id, Instant::now(), true, &said);
+        said
     }
 
     /// Whether `id` lives: it calls this node, or this node follows it.

@@ -5,9 +5,8 @@ use std::net::IpAddr;
 use consensus::raft::quorum::majority;
 use serde::{Deserialize, Serialize};
 use transport::pb;
-use transport::peer::member::Member;
+use transport::peer::member::{Member, ReplicaId};
 
-use crate::members::Members;
 use crate::members::fitness::Fitness;
 use crate::members::heard::{Heard, MemberStatus};
 use crate::members::plan::tolerance;
@@ -43,10 +42,23 @@ impl ClusterStatus {
     }
 }
 
+/// What the node that gives the verdict knows by itself.
+#[derive(Debug, Default)]
+pub(super) struct Facts {
+    pub(super) id: ReplicaId,
+    pub(super) name: String,
+    /// Whether the leader refuses writes for lack of space.
+    pub(super) is_read_only: bool,
+    /// Why the node has no cluster yet, in words that follow "waiting"; or nothing.
+    pub(super) waiting: String,
+    /// Whether the node has been admitted, and its log names no member yet.
+    pub(super) lacks_members: bool,
+}
+
 /// `quorum` has the fitness of the voters and the tolerated failures, if there is a quorum.
 pub(super) fn verdict(
     answers: &[MemberStatus],
-    here: &Members,
+    here: &Facts,
     quorum: Option<(&Fitness, usize)>,
 ) -> (Severity, String) {
     match quorum {
@@ -57,7 +69,7 @@ pub(super) fn verdict(
 
 fn with_quorum(
     answers: &[MemberStatus],
-    here: &Members,
+    here: &Facts,
     fitness: &Fitness,
     can_lose: usize,
 ) -> (Severity, String) {
@@ -66,7 +78,7 @@ fn with_quorum(
     let full = names(answers, |it| is_full(it) || it.reply().is_some_and(|it| it.snapshot_blocked));
     let full_voters = answers.iter().filter(|answer| answer.voter && is_full(answer)).count();
     // The leader refuses writes already, or is about to.
-    let closed = here.replica.disk_space.is_closed() || voters - full_voters < majority(voters);
+    let closed = here.is_read_only || voters - full_voters < majority(voters);
     if closed {
         let text = format!("READ ONLY: no space on the disks of {full}, writes are refused");
         return (Severity::ReadOnly, text);
@@ -81,11 +93,11 @@ fn with_quorum(
     } else if !full.is_empty() {
         format!("no space on the disk of {full}")
     } else if let Some(fault) = fitness.faults().next() {
-        fault.clone()
+        fault
     } else if !idle.is_empty() {
         format!("{idle} {} not serve clients", if idle.contains(", ") { "do" } else { "does" })
     } else if !unreachable.is_empty() {
-        format!("{} cannot reach {unreachable}", here.identity().me().name)
+        format!("{} cannot reach {unreachable}", here.name)
     } else if !slow.is_empty() {
         format!("{slow} {} slow", is_or_are(&slow))
     } else {
@@ -95,13 +107,12 @@ fn with_quorum(
     (Severity::Degraded, format!("DEGRADED: {fault}; {tolerance}"))
 }
 
-fn without_quorum(answers: &[MemberStatus], here: &Members) -> String {
-    let me = here.identity().me().name;
-    let waiting = here.waiting.reason();
+fn without_quorum(answers: &[MemberStatus], here: &Facts) -> String {
+    let Facts { name: me, waiting, .. } = here;
     if !waiting.is_empty() {
         return format!("NO QUORUM: {me} is waiting {waiting}");
     }
-    if here.identity().cluster() != 0 && here.replica.view().members().next().is_none() {
+    if here.lacks_members {
         return format!("NO QUORUM: {me} is joining and knows no member yet; the others may serve");
     }
     let down = names(answers, |answer| answer.reply().is_none());
@@ -114,7 +125,7 @@ fn without_quorum(answers: &[MemberStatus], here: &Members) -> String {
     let count = voters.clone().count();
     let is_followed = |leader: &MemberStatus| {
         let follows = |said: &pb::StatusReply| said.leader == leader.id && !said.lacks_quorum;
-        let others = left.clone().filter(|answer| answer.id != here.identity().id);
+        let others = left.clone().filter(|answer| answer.id != here.id);
         leader.reply().is_none() && others.filter_map(MemberStatus::reply).any(follows)
     };
     let leader = names(answers, is_followed);
@@ -150,7 +161,7 @@ fn without_quorum(answers: &[MemberStatus], here: &Members) -> String {
              secrets or certificates"
         );
     }
-    let Some(survivor) = left.max_by_key(|answer| answer.id == here.identity().id) else {
+    let Some(survivor) = left.max_by_key(|answer| answer.id == here.id) else {
         return format!("NO QUORUM: {me} cannot reach {down}; reads and writes fail");
     };
     let recover = recover(survivor, here);
@@ -170,9 +181,9 @@ fn without_quorum(answers: &[MemberStatus], here: &Members) -> String {
 }
 
 /// The command that recovers the cluster from `survivor`.
-fn recover(survivor: &MemberStatus, here: &Members) -> String {
+fn recover(survivor: &MemberStatus, here: &Facts) -> String {
     let Member { name, admin, .. } = &survivor.member;
-    let place = if survivor.id != here.identity().id && is_loopback(admin) {
+    let place = if survivor.id != here.id && is_loopback(admin) {
         format!("on the machine of {name}: ")
     } else {
         String::new()
@@ -193,4 +204,44 @@ fn is_loopback(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use transport::timing::Timing;
+
+    use super::*;
+    use crate::members::fitness::tests::{Change, answers, blocked, stops};
+
+    #[test]
+    fn the_verdict_names_the_worst_fault() {
+        let cases: &[(Change, bool, &str)] = &[
+            (|_| (), true, "OK: 3 voters, tolerates 1 failure"),
+            (|it| it[2].serving = false, true, "DEGRADED: n3 does not serve clients; tolerates 1"),
+            (|it| it[2].stops = stops(3), true, "DEGRADED: n3 is stopping; tolerates no failure"),
+            (
+                |it| it[1].links = vec![blocked(3)],
+                true,
+                "DEGRADED: n2 cannot open a new connection",
+            ),
+            (|it| it[2].state = "down".into(), true, "DEGRADED: n3 is down; tolerates no failure"),
+            (|it| it[1..].iter_mut().for_each(|it| it.short_of_space = true), true, "READ ONLY"),
+            (|_| (), false, "NO QUORUM: no leader is elected yet"),
+            (|it| it[2].state = "down".into(), false, "NO QUORUM: n3 is down, and the others have"),
+            (
+                |it| it[1..].iter_mut().for_each(|it| it.state = "down".into()),
+                false,
+                "NO QUORUM: n2, n3 came back with empty memory",
+            ),
+        ];
+        let here = Facts { id: 1, name: "n1".to_owned(), ..Facts::default() };
+        for (change, has_quorum, want) in cases {
+            let answers = answers(3, *change);
+            let fitness = Fitness::of(&answers, &Timing::default());
+            let quorum = has_quorum.then(|| (&fitness, fitness.can_lose(&[[1, 2, 3].into()])));
+            let (severity, verdict) = verdict(&answers, &here, quorum);
+            assert!(verdict.starts_with(want), "{verdict}");
+            assert_eq!(ClusterStatus { verdict, ..ClusterStatus::default() }.severity(), severity);
+        }
+    }
 }

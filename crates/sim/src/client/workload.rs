@@ -52,7 +52,7 @@ impl Workload {
         let len = match setup.drill {
             Some(Drill::StaleMap) => BURST.saturating_sub(self.count),
             Some(Drill::Backlog) => self.draw.between(1, 8),
-            Some(Drill::NarrowLink) if self.id < BULK_CLIENTS => 1,
+            Some(Drill::NarrowLink | Drill::BulkWriter) if self.id < BULK_CLIENTS => 1,
             _ if setup.pipelines && self.draw.once_in(rarity) => self.draw.between(2, 4),
             _ => 1,
         };
@@ -95,6 +95,10 @@ impl Workload {
             Some(Drill::Heir | Drill::Transfer) if 2 <= self.id => ("key0".to_owned(), Input::Get),
             Some(Drill::StaleMap) => (format!("burst{}", self.count), set(value)),
             Some(Drill::NarrowLink) if self.id < BULK_CLIENTS => self.bulk(setup, &value),
+            Some(Drill::BulkWriter) if self.id < BULK_CLIENTS => (
+                format!("large{}", self.id),
+                set(format!("{value}*{}", 20_000 + setup.seed % 5 * 15_000)),
+            ),
             Some(Drill::Backlog) => self.session(key, value),
             // The item outlasts the run, but not the jump of the clock.
             Some(Drill::ClockAhead) => match self.session(key, value) {
@@ -196,7 +200,7 @@ pub(super) fn keys() -> impl Iterator<Item = String> {
 
 /// A value of this length exceeds the limit of the log in memory, and one read of a connection.
 const LARGE_LEN: usize = 20_000;
-/// The clients of [`Drill::NarrowLink`] that use large values.
+/// The clients of a drill that use large values.
 const BULK_CLIENTS: u32 = 6;
 /// The length of the pipeline in [`Drill::StaleMap`].
 const BURST: u64 = 1000;

@@ -35,6 +35,24 @@ impl Drawn {
         self.cut_between(&[Name(cluster.setup.nodes)], behind)
     }
 
+    pub(super) fn block(
+        &mut self,
+        cluster: &Cluster,
+        node: Name,
+        others: Vec<Name>,
+    ) -> Vec<(u64, Fault)> {
+        let all: Vec<_> = (0..cluster.network.hosts()).map(Name).collect();
+        let agent = vec![Name(cluster.setup.nodes)];
+        let (from, to) = match self.draw.between(0, if cluster.setup.agent { 4 } else { 2 }) {
+            0 => (all, vec![node]),
+            1 => (all, others),
+            2 => (vec![node], others),
+            3 => (agent, others),
+            _ => (agent, all),
+        };
+        vec![(0, Fault::Block { from, to }), (self.ms(500, 6000), Fault::HealLinks)]
+    }
+
     /// Stalls one disk, or all disks just before the leader dies. Each stall has its own end.
     pub(super) fn stall(&mut self, cluster: &Cluster, node: Name) -> Vec<(u64, Fault)> {
         let leader = cluster.leader().filter(|_| self.draw.once_in(2));

@@ -42,10 +42,56 @@ pub(super) fn draw(cluster: &Cluster, draw: &mut Draw) -> Option<Vec<Planned>> {
             };
             vec![(0, Fault::Sick { nodes, how }), (16_000, Fault::MoveLeader { asked: follower })]
         }
+        Some(Drill::LongSyncs) => {
+            let nodes = (0..setup.nodes).map(Name).collect();
+            vec![(0, Fault::Sick { nodes, how: Sickness::LongSyncs })]
+        }
+        Some(Drill::LastCopies) => terminate_voters(cluster, leader, draw),
+        Some(Drill::NamedNodes) => restart_named_nodes(cluster, draw),
+        Some(Drill::BulkWriter) => vec![
+            (0, Fault::Import { node: leader }),
+            (2000, Fault::Bandwidth { node: leader, mbit: 30 }),
+            // The last link that is set selects the clients' endpoint.
+            (2000, Fault::Bandwidth { node: endpoint(&[agent, leader])?, mbit: 30 }),
+            (3000, Fault::Kill { node: follower }),
+        ],
         _ => return None,
     };
     let planned = |(ms, fault)| Planned { ms: cluster.now_ms() + ms, fault };
     Some(faults.into_iter().map(planned).collect())
+}
+
+fn terminate_voters(cluster: &Cluster, leader: Name, draw: &mut Draw) -> Vec<(u64, Fault)> {
+    let mut faults =
+        Vec::from_iter(cluster.setup.imports.then_some((0, Fault::Import { node: leader })));
+    let pauses = !cluster.setup.imports && draw.once_in(2);
+    let stop_ms = draw.between(2000, 3000);
+    for (node, _) in cluster.free_hosts().into_iter().map(Name).zip(0..draw.between(1, 3)) {
+        faults.push((draw.between(0, 1000), Fault::Launch { node }));
+        // The import then takes over 21 s, and otherwise the pause often hits the copy.
+        faults
+            .push((0, Fault::Bandwidth { node, mbit: if cluster.setup.imports { 3 } else { 1 } }));
+        if pauses {
+            let at = stop_ms + draw.between(0, 1500);
+            faults.push((at, Fault::Pause { node }));
+            faults.push((at + draw.between(500, 6000), Fault::Resume { node }));
+        }
+    }
+    faults.push((stop_ms, Fault::StopVoters { for_good: true }));
+    faults
+}
+
+fn restart_named_nodes(cluster: &Cluster, draw: &mut Draw) -> Vec<(u64, Fault)> {
+    let standbys = cluster.free_hosts().into_iter();
+    let mut faults: Vec<_> = standbys.map(|it| (0, Fault::Launch { node: Name(it) })).collect();
+    let named = (0..cluster.setup.voters).map(Name);
+    if draw.once_in(2) {
+        faults.push((1000, Fault::StopVoters { for_good: false }));
+        faults.extend(named.map(|node| (8000 + draw.between(0, 20), Fault::Start { node })));
+    } else {
+        faults.extend(named.zip([1000, 5000, 9000]).map(|(node, ms)| (ms, Fault::Stop { node })));
+    }
+    faults
 }
 
 fn partition(cluster: &Cluster, node: Name, ms: u64) -> Vec<(u64, Fault)> {

@@ -31,6 +31,7 @@ impl Fault {
             Self::WallJump { .. } => return !is_new || cluster.intact_voters().len() != 1,
             // Nodes that stop cleanly give up their votes first.
             Self::StopTogether { .. } => return cluster.is_whole(),
+            Self::StopVoters { .. } => return !cluster.turned_away.is_empty(),
             // At least the survivor's disk must be intact.
             Self::Disaster { survivor } => {
                 let may_lag = cluster.setup.loses_writes() && cluster.is_whole();
@@ -40,6 +41,7 @@ impl Fault {
             Self::Start { .. }
             | Self::TakeImage { .. }
             | Self::Cut { .. }
+            | Self::Block { .. }
             | Self::HealLinks
             | Self::Pause { .. }
             | Self::Freeze { .. }

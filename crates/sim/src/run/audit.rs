@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use replication::MemberError;
 use replication::status::ClusterStatus;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -19,7 +20,8 @@ use crate::scenario::Storage;
 impl Run {
     /// Waits until no fault has begun for a while, and then takes the cluster at its word.
     pub(super) fn audit(&mut self) -> Result<(), String> {
-        if !self.await_quiet()? {
+        let drains = self.draw.between(0, 4) < 2;
+        if !self.await_quiet(drains)? {
             self.note("the verdict is not tested: faults keep beginning".to_owned());
             return Ok(());
         }
@@ -28,31 +30,36 @@ impl Run {
             return Ok(());
         }
         let serving = self.check_readiness()?;
+        if drains {
+            return self.check_drains(serving);
+        }
         let nodes: Vec<_> = serving.iter().copied().filter(|it| *it < self.setup.nodes).collect();
         let Some(asked) = self.draw.pick(&nodes) else { return Ok(()) };
-        if self.draw.once_in(3) {
-            self.check_drain(asked, serving)
+        if self.draw.once_in(6) {
+            self.check_transfer(&nodes)
         } else {
             self.check_tolerance(asked, serving)
         }
     }
 
-    /// Returns `false` if nodes keep ending by themselves.
-    fn await_quiet(&mut self) -> Result<bool, String> {
+    /// Returns `false` if nodes keep ending by themselves. A check of `drains` does not wait for
+    /// the regular probes, because a drain makes its own.
+    fn await_quiet(&mut self, drains: bool) -> Result<bool, String> {
         // All periods are longer between distant machines.
         let quiet_ms = QUIET_MS * if self.setup.far { 4 } else { 1 } + self.draw.between(0, 500);
-        let give_up_ms = self.setup.end_ms + 3 * quiet_ms + AGENT_REPORTS_MS;
+        let give_up_ms = self.setup.end_ms + 3 * quiet_ms;
         let site = self.site();
         site.faults.wane(&site.cluster);
         loop {
             let site = self.site();
             let now_ms = site.cluster.now_ms();
-            let quiet_ms =
-                quiet_ms + if is_agent_cut(&site.cluster) { AGENT_REPORTS_MS } else { 0 };
-            if site.faults.troubled_ms + quiet_ms <= now_ms && has_usable_links(&site.cluster) {
+            let hidden_ms = hidden_ms(&site.cluster, drains);
+            if site.faults.troubled_ms + quiet_ms + hidden_ms <= now_ms
+                && has_usable_links(&site.cluster)
+            {
                 return site.faults.hold(&mut site.cluster).map(|()| true).map_err(text);
             }
-            if give_up_ms <= now_ms {
+            if give_up_ms + hidden_ms.max(UNUSED_LINKS_MS) <= now_ms {
                 return Ok(false);
             }
             self.step(true)?;
@@ -68,7 +75,7 @@ impl Run {
         });
         let agent = cluster.agent.iter().map(|agent| {
             agent.ask(|agent| async move {
-                timeout(READY_WITHIN, agent.readiness()).await.map(|it| it.is_ok())
+                timeout(READY_WITHIN, agent.readiness(true)).await.map(|it| it.is_ok())
             })
         });
         let asked: Vec<_> = (0..).zip(nodes.chain(agent)).collect();
@@ -105,23 +112,59 @@ impl Run {
         victims.truncate(can_lose);
         let has_power = self.setup.storage == Storage::Os || self.draw.once_in(2);
         let stop = |node| if has_power { Fault::Kill { node } } else { Fault::PowerLoss { node } };
-        self.stop(Promise::Tolerance, &victims, stop, serving, &format!("status says `{verdict}`"))
+        let site = self.site();
+        let mut stopped = Vec::new();
+        for host in victims {
+            let is_done = site.faults.inflict(&mut site.cluster, &stop(Name(host)));
+            stopped.extend(is_done.map_err(text)?.then_some(host));
+        }
+        self.check_without(
+            Promise::Tolerance,
+            &stopped,
+            serving,
+            &format!("status says `{verdict}`"),
+        )
     }
 
-    /// Stops a node if `drain --strict-quorum-check` allows it.
-    fn check_drain(&mut self, drained: HostId, serving: Vec<HostId>) -> Result<(), String> {
-        let host = self.site().cluster.hosts.get(drained);
-        // The last voter may end, but nothing serves then.
-        let check = host.and_then(|host| {
-            host.ask(|node| async move {
-                node.check_end().await.is_ok() && 1 < node.view().voters.len()
-            })
-        });
-        if self.answer(drained, check)? != Some(true) || !self.may_end(drained) {
-            return Ok(());
+    /// Has up to three operators run `drain --strict-quorum-check`, at once or in turn. The nodes
+    /// whose drains are allowed then stop together, as after a `--drain-delay`.
+    fn check_drains(&mut self, serving: Vec<HostId>) -> Result<(), String> {
+        let mut hosts = self.running();
+        hosts.retain(|host| self.may_end(*host) && self.site().cluster.paused_us(*host).is_none());
+        self.draw.shuffle(&mut hosts);
+        let mut asked = Vec::new();
+        for (host, _) in hosts.into_iter().zip(0..self.draw.between(1, 3)) {
+            // The last voter may end, but nothing serves then.
+            let drain = |node: replication::Node| async move {
+                1 < node.view().voters.len() && node.ask_to_stop(true).await.is_ok()
+            };
+            asked.push((host, self.site().cluster.hosts.get(host).and_then(|it| it.ask(drain))));
+            (0..self.draw.pick(&[0, 0, 2, 200]).unwrap_or(0)).try_for_each(|_| self.step(true))?;
         }
-        let stop = |node| Fault::Stop { node };
-        self.stop(Promise::Drain, &[drained], stop, serving, "the drain is allowed")
+        let mut allowed = Vec::new();
+        for (host, task) in asked {
+            allowed.extend((self.answer(host, task)? == Some(true)).then_some(host));
+        }
+        let site = self.site();
+        for node in allowed.iter().copied().map(Name) {
+            site.faults.carry_out(&mut site.cluster, &Fault::Stop { node }).map_err(text)?;
+        }
+        self.check_without(Promise::Drain, &allowed, serving, "the drains are allowed")
+    }
+
+    /// Runs `member move-leader` without a name, if the leader is among the `serving` nodes.
+    fn check_transfer(&mut self, serving: &[HostId]) -> Result<(), String> {
+        let cluster = &self.site().cluster;
+        let Some(leader) = cluster.leader().filter(|it| serving.contains(it)) else {
+            return Ok(());
+        };
+        let host = cluster.hosts.get(leader);
+        let task = host.and_then(|it| it.ask(|node| async move { node.move_leader(None).await }));
+        self.tested.insert(Promise::Transfer);
+        if let Some(Err(MemberError::Undecided(why))) = self.answer(leader, task)? {
+            return Err(self.breach(Promise::Transfer, &format!("{:?} says: {why}", Name(leader))));
+        }
+        Ok(())
     }
 
     /// Whether the node on `host` would find its cluster again if it restarted.
@@ -129,24 +172,18 @@ impl Run {
         host != 0 || self.setup.lists_all() || self.setup.storage == Storage::Fsync
     }
 
-    /// Ends the nodes of `victims`, and checks that the other endpoints go on `serving`.
-    fn stop(
+    /// Checks that the other endpoints go on `serving` when the `stopped` nodes have ended.
+    fn check_without(
         &mut self,
         promise: Promise,
-        victims: &[HostId],
-        fault: impl Fn(Name) -> Fault,
+        stopped: &[HostId],
         mut serving: Vec<HostId>,
         because: &str,
     ) -> Result<(), String> {
         let (failover, site) = (self.setup.timing().budget * 3 / 4, self.site());
         let within_us = allow(&site.cluster, failover);
-        let mut stopped = Vec::new();
-        for host in victims {
-            let is_done = site.faults.inflict(&mut site.cluster, &fault(Name(*host)));
-            stopped.extend(is_done.map_err(text)?.then_some(*host));
-        }
         serving.retain(|host| !stopped.contains(host));
-        if stopped.is_empty() || serving.is_empty() {
+        if stopped.is_empty() {
             return Ok(());
         }
         let mut others = self.running();
@@ -156,6 +193,9 @@ impl Run {
         while self.now_us < due_us && self.running().iter().any(|it| stopped.contains(it)) {
             self.step(true)?;
         }
+        if serving.is_empty() {
+            return Ok(());
+        }
         let outage = self.await_service(&serving, within_us, 0)?;
         if !others.iter().all(|host| self.running().contains(host)) {
             self.note("the verdict is not tested: another node has ended by itself".to_owned());
@@ -164,7 +204,7 @@ impl Run {
         self.tested.insert(promise);
         let Some(text) = outage else { return Ok(()) };
         let text =
-            format!("{because}, but without {}, {text}", names(&self.site().cluster, &stopped));
+            format!("{because}, but without {}, {text}", names(&self.site().cluster, stopped));
         Err(self.breach(promise, &text))
     }
 
@@ -216,16 +256,26 @@ impl Run {
     }
 }
 
-/// Whether one of the agent's links is cut.
-fn is_agent_cut(Cluster { network, setup, .. }: &Cluster) -> bool {
-    let is_cut = |node| network.is_cut(setup.nodes, node) || network.is_cut(node, setup.nodes);
-    setup.agent && (0..setup.nodes).any(is_cut)
+/// How much later than other faults the present ones may show.
+fn hidden_ms(Cluster { network, setup, .. }: &Cluster, drains: bool) -> u64 {
+    let (nodes, agent) = (|| 0..setup.nodes, setup.nodes);
+    let is_blocked = |from| !drains && nodes().any(|to| network.is_blocked(from, to));
+    let is_cut = |node| network.is_cut(agent, node) || network.is_cut(node, agent);
+    if setup.agent && is_blocked(agent) {
+        AGENT_PROBES_MS
+    } else if setup.agent && nodes().any(is_cut) || nodes().any(is_blocked) {
+        UNUSED_LINKS_MS
+    } else {
+        0
+    }
 }
 
 /// The verdict must hold once no fault has begun for so long.
 const QUIET_MS: u64 = 3000;
-/// An agent tries the links that it does not use only every 5 s, so their faults show later.
-const AGENT_REPORTS_MS: u64 = 7000;
+/// Every 5 s, an agent tries the links that it does not use, and a node opens new connections.
+const UNUSED_LINKS_MS: u64 = 7000;
+/// An agent opens new connections within 45 s.
+const AGENT_PROBES_MS: u64 = 50_000;
 /// The timeout of `/readyz`.
 const READY_WITHIN: Duration = Duration::from_secs(1);
 const ALL_CLEAR_US: u64 = 10_000_000;

@@ -109,7 +109,8 @@ impl Watched {
 fn cannot_keep_up(cluster: &Cluster, host: HostId) -> bool {
     let Some(node) = cluster.hosts.get(host).and_then(|host| host.node()) else { return false };
     let (network, setup, view) = (&cluster.network, &cluster.setup, node.view());
-    let is_cut = |leader| network.is_cut(host, leader) || network.is_cut(leader, host);
+    let fails = |from, to| network.is_cut(from, to) || network.is_blocked(from, to);
+    let is_cut = |leader| fails(host, leader) || fails(leader, host);
     cluster.leader().is_some_and(is_cut) || setup.saturates_cpus() && view.applied < view.committed
 }
 

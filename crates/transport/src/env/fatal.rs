@@ -30,14 +30,6 @@ pub enum Fatal {
     /// before replicating an entry. The node holds no items.
     #[error("this node has voted in a cluster that was never formed")]
     Voted,
-    /// The cluster already has the maximum number of voters.
-    #[error("the cluster has {voters} voters, which is as many as --voters allows")]
-    Enough {
-        /// The number of voters.
-        voters: u32,
-        /// Peer address of the member that refused this node.
-        by: String,
-    },
     /// An operator has recovered a new cluster from a copy of this node's cluster.
     #[error("the cluster of {by} has replaced this node's cluster")]
     Succeeded {

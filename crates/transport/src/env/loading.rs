@@ -29,6 +29,11 @@ impl Loading {
         self.0.lock().as_ref().filter(|load| SHOWN_AFTER <= load.begun.elapsed()).map(Load::text)
     }
 
+    /// The units that the present load has finished; 0 if there is none.
+    pub fn done(&self) -> u64 {
+        self.0.lock().as_ref().map_or(0, |load| load.done)
+    }
+
     /// Begins to report on `what`.
     pub fn begin(&self, what: &'static str) -> Step {
         let begun = Instant::now();

@@ -3,6 +3,7 @@
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -12,7 +13,10 @@ use tokio::time::{Instant, Sleep, sleep};
 
 /// A token bucket, whose rate can be changed and lifted at any time.
 #[derive(Debug, Default)]
-pub struct Throttle(Mutex<Option<Bucket>>);
+pub struct Throttle {
+    bucket: Mutex<Option<Bucket>>,
+    sent: AtomicU64,
+}
 
 #[derive(Debug)]
 struct Bucket {
@@ -25,7 +29,7 @@ struct Bucket {
 impl Throttle {
     /// Sets the bytes per second; `None` for no limit.
     pub fn set(&self, rate: Option<u64>) {
-        let mut bucket = self.0.lock();
+        let mut bucket = self.bucket.lock();
         let used_until = bucket.as_ref().map_or_else(Instant::now, |it| it.used_until);
         *bucket =
             rate.map(|bytes_per_second| Bucket { bytes_per_second, used_until, has_waited: false });
@@ -33,12 +37,17 @@ impl Throttle {
 
     /// Whether a write has had to wait since the rate was set.
     pub fn has_held_back(&self) -> bool {
-        self.0.lock().as_ref().is_some_and(|bucket| bucket.has_waited)
+        self.bucket.lock().as_ref().is_some_and(|bucket| bucket.has_waited)
+    }
+
+    /// The bytes that have passed so far, with or without a limit.
+    pub fn sent(&self) -> u64 {
+        self.sent.load(Ordering::Relaxed)
     }
 
     /// How many of `len` bytes may be sent now.
     fn allowance(&self, len: usize) -> usize {
-        let mut bucket = self.0.lock();
+        let mut bucket = self.bucket.lock();
         let Some(bucket) = bucket.as_mut() else { return len };
         let now = Instant::now();
         bucket.used_until = bucket.used_until.max(now.checked_sub(BURST).unwrap_or(now));
@@ -54,7 +63,8 @@ impl Throttle {
     }
 
     fn spend(&self, len: usize) {
-        if let Some(bucket) = self.0.lock().as_mut() {
+        self.sent.fetch_add(len as u64, Ordering::Relaxed);
+        if let Some(bucket) = self.bucket.lock().as_mut() {
             bucket.used_until +=
                 Duration::from_nanos(len as u64 * 1_000_000_000 / bucket.bytes_per_second.max(1));
         }

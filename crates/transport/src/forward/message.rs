@@ -39,6 +39,8 @@ pub enum Request {
         /// The cluster time at which the sender gives the batch up, if it does.
         until: Option<UnixMillis>,
     },
+    /// The answer to [`Reply::Probe`].
+    Probed(pb::Probed),
 }
 
 /// A reply of the leader.
@@ -52,6 +54,8 @@ pub enum Reply {
         verdict: Verdict,
         /// As [`pb::BatchReply::item_bytes`].
         item_bytes: Vec<u64>,
+        /// As [`pb::BatchReply::write_rate`].
+        write_rate: u32,
     },
     /// The answer to a barrier.
     Barrier {
@@ -66,6 +70,8 @@ pub enum Reply {
     Progress,
     /// The leader's cluster time.
     Clock(UnixMillis),
+    /// Asks the sender to try a new connection to each voter.
+    Probe(pb::Probe),
 }
 
 /// The fate of a batch, as far as its sender must know.
@@ -111,6 +117,7 @@ impl From<Request> for pb::ForwardRequest {
             Request::Barrier { number } => (What::Barrier(number), None),
             Request::Part { bytes, left } => (What::Part(pb::UploadPart { bytes, left }), None),
             Request::Uploaded { header, until } => (What::UploadHeader(header), until),
+            Request::Probed(probed) => (What::Probed(probed), None),
         };
         Self { what: Some(what), until: until.unwrap_or_default().0 }
     }
@@ -128,6 +135,7 @@ impl Request {
             What::Barrier(number) => Some(Self::Barrier { number }),
             What::Part(pb::UploadPart { bytes, left }) => Some(Self::Part { bytes, left }),
             What::UploadHeader(header) => Some(Self::Uploaded { header, until }),
+            What::Probed(probed) => Some(Self::Probed(probed)),
         }
     }
 }
@@ -150,7 +158,7 @@ impl From<Reply> for pb::ForwardReply {
         use pb::batch_reply::Result as R;
         use pb::forward_reply::What;
         let what = match reply {
-            Reply::Batch { seq, verdict, item_bytes } => {
+            Reply::Batch { seq, verdict, item_bytes, write_rate } => {
                 let no_space = matches!(verdict, Verdict::NoSpace);
                 let result = match verdict {
                     Verdict::Done(outcomes) => {
@@ -166,11 +174,18 @@ impl From<Reply> for pb::ForwardReply {
                     Verdict::Retry => R::Retry(true),
                     Verdict::ReadLocally { index } => R::AppliedAt(index),
                 };
-                What::Batch(pb::BatchReply { seq, no_space, item_bytes, result: Some(result) })
+                What::Batch(pb::BatchReply {
+                    seq,
+                    no_space,
+                    item_bytes,
+                    write_rate,
+                    result: Some(result),
+                })
             }
             Reply::PartReceived => What::PartReceived(true),
             Reply::Progress => What::Progress(true),
             Reply::Clock(at) => What::Clock(at.0),
+            Reply::Probe(probe) => What::Probe(probe),
             Reply::Barrier { number, proof } => {
                 let proven = proof.is_some();
                 let (index, at) = proof.map_or((0, 0), |proof| (proof.index, proof.at.0));
@@ -202,11 +217,13 @@ impl Reply {
                     R::Retry(_) => Verdict::Retry,
                     R::AppliedAt(index) => Verdict::ReadLocally { index },
                 };
-                Some(Self::Batch { seq: reply.seq, verdict, item_bytes: reply.item_bytes })
+                let pb::BatchReply { seq, item_bytes, write_rate, .. } = reply;
+                Some(Self::Batch { seq, verdict, item_bytes, write_rate })
             }
             What::PartReceived(_) => Some(Self::PartReceived),
             What::Progress(_) => Some(Self::Progress),
             What::Clock(at) => Some(Self::Clock(UnixMillis(at))),
+            What::Probe(probe) => Some(Self::Probe(probe)),
             What::Barrier(pb::BarrierReply { number, proven, index, at }) => {
                 let proof = proven.then_some(Proof { index, at: UnixMillis(at) });
                 Some(Self::Barrier { number, proof })

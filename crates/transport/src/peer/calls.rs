@@ -51,10 +51,16 @@ impl Channels {
     }
 
     /// Asks the node at `address` to take this replica, described by `member`, into its cluster.
-    pub async fn join(&self, address: &str, member: &Member) -> Result<pb::JoinReply, Status> {
+    /// `is_named` is as in [`pb::StatusReply::is_named`].
+    pub async fn join(
+        &self,
+        address: &str,
+        member: &Member,
+        is_named: bool,
+    ) -> Result<pb::JoinReply, Status> {
         let channel = self.channel(address, Traffic::Forward)?;
         let (id, member) = (self.identity.id, Some(member.into()));
-        let request = pb::JoinRequest { id, member, state_version: STATE_VERSION.into() };
+        let request = pb::JoinRequest { id, member, state_version: STATE_VERSION.into(), is_named };
         self.within(self.timing.relayed_call(), pb::JOIN.ask(channel, greeting(request))).await
     }
 
@@ -95,7 +101,8 @@ impl Channels {
         request: pb::StatusRequest,
     ) -> Result<pb::StatusReply, Status> {
         let channel = self.channel_to(&of.member, Traffic::Forward)?;
-        let limit = self.timing.call() * (1 + u32::from(request.checks_links));
+        let calls = 1 + u32::from(request.checks_links) + u32::from(request.relay_to != 0);
+        let limit = self.timing.call() * calls + self.timing.probe() * u32::from(request.probes);
         let request = self.identity.envelope(of.id).wrap(request);
         self.within(limit, pb::STATUS.ask(channel, request)).await
     }
@@ -187,7 +194,7 @@ impl Channels {
     }
 
     /// The reply, if it comes within `limit`.
-    async fn within<T>(
+    pub(super) async fn within<T>(
         &self,
         limit: Duration,
         call: impl Future<Output = Result<T, Status>>,

@@ -40,7 +40,7 @@ pub struct Channels {
     channels: Mutex<BTreeMap<Target, Channel>>,
     /// The timeout for connecting, and for the answer to a keepalive ping.
     pub patience: Duration,
-    is_of_agent: bool,
+    pub(super) is_of_agent: bool,
 }
 
 /// The destination of a channel.
@@ -174,7 +174,7 @@ impl Channels {
         self.connect(Dial { throttle: Some(throttle), ..self.dial_to(member) }, Traffic::Bulk)
     }
 
-    fn connect(&self, dial: Dial, traffic: Traffic) -> Result<Channel, BadAddress> {
+    pub(super) fn connect(&self, dial: Dial, traffic: Traffic) -> Result<Channel, BadAddress> {
         let endpoint = Endpoint::from_shared(format!("http://{}", dial.address));
         let endpoint = endpoint.map_err(|_| BadAddress(dial.address.clone()))?;
         let (silence, ping) = match traffic {

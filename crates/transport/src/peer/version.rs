@@ -14,7 +14,7 @@ pub struct Versions {
 
 impl Versions {
     /// The versions of this program. Version 2 has `applied_at` in the reply to a batch.
-    pub const OURS: Self = Self { min: 1, max: Self::RELAYS };
+    pub const OURS: Self = Self { min: 1, max: Self::PROBES };
 
     /// From this version on, an agent follows a map of the keys.
     pub const MAPS: u32 = 3;
@@ -24,6 +24,8 @@ impl Versions {
     /// From this version on, followers pass streams on to the leader, the leader repeats its clock,
     /// and empty nodes listen for [`Timing::listening`](crate::timing::Timing::listening).
     pub const RELAYS: u32 = 5;
+    /// From this version on, endpoints try new connections when their leader asks.
+    pub const PROBES: u32 = 6;
 
     /// The newest version that both sides speak.
     ///

@@ -93,7 +93,12 @@ impl Batches {
         if Canary::AckBeforeQuorum.is_planted()
             && let Some(outcomes) = engine::assumed_outcomes(&batch.body)
         {
-            let answer = Answer { outcomes: Arc::new(outcomes), returned: None, item_bytes: None };
+            let answer = Answer {
+                outcomes: Arc::new(outcomes),
+                returned: None,
+                item_bytes: None,
+                write_rate: 0,
+            };
             batch.cell.complete(Ok(answer));
         }
         let until = self.clock.at(self.batcher.progress.renew(batch.born) + outside.timing.budget);

@@ -29,6 +29,8 @@ pub struct Record {
     pub on_disk: Option<bool>,
     /// Since when all calls have failed, and the cause of the last failure.
     pub failure: Option<(Instant, String)>,
+    /// The cause, if the last call on a new connection has failed. It never costs a vote.
+    pub probe_failure: Option<String>,
     /// When a call last succeeded.
     pub reached_at: Option<Instant>,
     /// The durations of the last two calls that succeeded.
@@ -175,6 +177,7 @@ impl Record {
         pb::PeerLink {
             id,
             failure: self.failure.as_ref().map(|(_, cause)| cause.clone()),
+            probe_failure: self.probe_failure.clone(),
             round_trip_us: self.round_trip().map_or(0, micros),
             on_disk: self.on_disk,
             lag,

@@ -32,8 +32,8 @@ pub(crate) trait Role: Clone + Send + Sync + 'static {
     /// Resolves once the thread that speaks to the cluster has run a task.
     fn pulse(&self) -> impl Future<Output = ()>;
 
-    /// The reason why clients would get errors, if there is one.
-    fn outage(&self) -> impl Future<Output = Option<&'static str>> + Send;
+    /// The reason why clients would get errors, if there is one. Without `writes`, only reads count.
+    fn outage(&self, writes: bool) -> impl Future<Output = Option<&'static str>> + Send;
 
     /// The body of `/v1/status`.
     fn status(&self) -> impl Future<Output = Result<String, (StatusCode, String)>> + Send;
@@ -68,8 +68,8 @@ impl Role for Node {
         self.pulse().await;
     }
 
-    async fn outage(&self) -> Option<&'static str> {
-        self.readiness(sleep(READY_WITHIN)).await.err().map(NotReady::text)
+    async fn outage(&self, writes: bool) -> Option<&'static str> {
+        self.readiness(writes, sleep(READY_WITHIN)).await.err().map(NotReady::text)
     }
 
     async fn status(&self) -> Result<String, (StatusCode, String)> {
@@ -98,14 +98,10 @@ impl Role for Node {
     /// Where the items are on disk, only warns, so that all nodes can be drained in turn.
     async fn check_drain(&self, query: Option<&str>) -> Result<Option<String>, MemberError> {
         if query == Some(FORCE) {
+            self.announce_stop();
             return Ok(None);
         }
-        match self.check_end().await {
-            Err(error) if query != Some(STRICT) && self.survives_stop_of_all().await => {
-                Ok(Some(error.to_string()))
-            }
-            checked => checked.map(|()| None),
-        }
+        self.ask_to_stop(query == Some(STRICT)).await
     }
 }
 
@@ -116,8 +112,8 @@ impl Role for Agent {
         }
     }
 
-    async fn outage(&self) -> Option<&'static str> {
-        let ready = timeout(READY_WITHIN, self.readiness()).await.ok();
+    async fn outage(&self, writes: bool) -> Option<&'static str> {
+        let ready = timeout(READY_WITHIN, self.readiness(writes)).await.ok();
         let why = match ready {
             Some(Ok(())) => return None,
             Some(Err(why)) => Some(why),
@@ -135,7 +131,7 @@ impl Role for Agent {
 
     async fn figures(&self, _name: &str) -> Cache {
         let (outage, status, ()) =
-            tokio::join!(Role::outage(self), self.status(false), self.refresh_stats());
+            tokio::join!(Role::outage(self, true), self.status(false), self.refresh_stats());
         Cache {
             serving: outage.is_none(),
             accepting: !self.is_isolated(),

@@ -33,6 +33,25 @@ pub(crate) struct Admin<R = Node> {
     pub(crate) read_config: Option<ReadConfig>,
 }
 
+impl Admin<()> {
+    /// The same state, for a process that has `role` now.
+    pub(crate) fn with_role<R>(self, role: R) -> Admin<R> {
+        Admin {
+            role,
+            phase: self.phase,
+            clients: self.clients,
+            name: self.name,
+            hosts: self.hosts,
+            scratch: self.scratch,
+            disk: self.disk,
+            history: self.history,
+            requests: self.requests,
+            certificates: self.certificates,
+            read_config: self.read_config,
+        }
+    }
+}
+
 /// Reads the options of this node again, with the current content of `--config`. It may block.
 pub(crate) type ReadConfig = fn() -> anyhow::Result<Config>;
 

@@ -1,4 +1,4 @@
-//! Decides which voters are slow, and which should lead instead. No clock, no I/O.
+//! Decides which voters are slow. No clock, no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,6 +6,8 @@ use consensus::raft::quorum::majority;
 use transport::pb;
 use transport::pb::slowness::Cause;
 use transport::peer::member::ReplicaId;
+
+use crate::members::successor::TIMES;
 
 /// For each suspect, the checks in which it stood out, less those in which it did not.
 pub(super) type Strikes = BTreeMap<ReplicaId, u8>;
@@ -24,8 +26,8 @@ pub(super) struct Decision {
     pub(super) strikes: Strikes,
     /// The nodes that have stood out often enough, and do so now.
     pub(super) slow: BTreeMap<ReplicaId, pb::Slowness>,
-    /// The followers without a strike, the best one first.
-    pub(super) successors: Vec<ReplicaId>,
+    /// The followers that were measured, and have no strike.
+    pub(super) prompt: BTreeSet<ReplicaId>,
     /// Whether no count of strikes has changed.
     pub(super) is_settled: bool,
 }
@@ -41,12 +43,10 @@ pub(super) fn decide(before: &Strikes, all: &AllVitals, rules: &Rules) -> Decisi
         if strikes != 0 {
             decision.strikes.insert(*id, strikes);
         } else if *id != rules.leader && reach_us(*id, all, rules).is_some() {
-            decision.successors.push(*id);
+            decision.prompt.insert(*id);
         }
         decision.slow.extend(finding.filter(|_| strikes == STRIKES).map(|it| (*id, it)));
     }
-    let was_slow = |id: &ReplicaId| all.get(id).map(|vitals| vitals.was_slow);
-    decision.successors.sort_by_key(|id| (was_slow(id), reach_us(*id, all, rules)));
     decision.is_settled = decision.strikes == *before;
     decision
 }
@@ -57,7 +57,7 @@ fn stands_out(id: ReplicaId, all: &AllVitals, rules: &Rules) -> Option<pb::Slown
         let others = all.keys().filter(|other| **other != id);
         let (own_us, best_us) = (figure(id)?, others.filter_map(|other| figure(*other)).min()?);
         let finding = pb::Slowness { cause: cause.into(), own_us, best_us, age_ms: 0 };
-        (best_us.saturating_mul(TIMES).max(best_us.saturating_add(margin)) <= own_us)
+        (best_us.saturating_mul(TIMES.into()).max(best_us.saturating_add(margin)) <= own_us)
             .then_some(finding)
     };
     let (margin, wait) = (rules.noticeable_us, |id| Some(all.get(&id)?.wait_us));
@@ -87,7 +87,6 @@ fn reach_us(id: ReplicaId, all: &AllVitals, rules: &Rules) -> Option<u64> {
 }
 
 const STRIKES: u8 = 3;
-const TIMES: u64 = 4;
 /// A disk that writes a snapshot is some milliseconds slower for a while.
 const DISK_MARGINS: u64 = 4;
 const WAITS_PER_PING: u64 = 16;
@@ -156,7 +155,11 @@ mod tests {
         for (nodes, slow, successors) in cases {
             let decision = after(&vec![vitals(nodes); 3], nodes.len() as u64);
             let found: Vec<_> = decision.slow.iter().map(|(id, it)| (*id, it.cause())).collect();
-            assert_eq!((&*found, &*decision.successors), (*slow, *successors), "{nodes:?}");
+            assert_eq!(
+                (&*found, &*Vec::from_iter(decision.prompt)),
+                (*slow, *successors),
+                "{nodes:?}"
+            );
         }
     }
 
@@ -167,7 +170,7 @@ mod tests {
             let checks: Vec<_> =
                 checks.chars().map(|it| if it == 's' { &sick } else { &well }).cloned().collect();
             let decision = after(&checks, 3);
-            (decision.slow.contains_key(&2), decision.successors.contains(&2))
+            (decision.slow.contains_key(&2), decision.prompt.contains(&2))
         };
         for checks in ["s", "ss", "swswswsws", "sssww"] {
             assert_eq!(state(checks), (false, false), "{checks}");
@@ -183,13 +186,11 @@ mod tests {
         let mut checks = vec![vitals(&[LINK, WELL, WELL]); 3];
         checks[2].remove(&2);
         let decision = after(&checks, 3);
-        assert_eq!((decision.slow.contains_key(&1), decision.successors), (true, vec![3]));
+        assert_eq!((decision.slow.contains_key(&1), decision.prompt), (true, [3].into()));
     }
 
     #[test]
-    fn a_silent_voter_is_no_successor_and_one_that_was_slow_is_the_last() {
-        let mut all = vitals(&[DISK, WELL, WELL, WELL]);
-        all.get_mut(&2).unwrap().was_slow = true;
-        assert_eq!(after(&[all], 5).successors, [3, 4, 2]);
+    fn a_silent_voter_is_not_prompt() {
+        assert_eq!(after(&[vitals(&[DISK, WELL, WELL, WELL])], 5).prompt, [2, 3, 4].into());
     }
 }

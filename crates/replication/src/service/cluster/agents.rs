@@ -15,7 +15,8 @@ use transport::peer::channels::versions;
 use transport::peer::stream::Caller;
 use transport::peer::version::Versions;
 
-use super::ClusterService;
+use super::{ClusterService, is_agent};
+use crate::members::proof::AgentsProof;
 
 impl ClusterService {
     pub(crate) async fn read(
@@ -78,6 +79,15 @@ impl ClusterService {
         request: Request<pb::StatusRequest>,
     ) -> Result<pb::StatusReply, Status> {
         let protocol = versions(request.metadata().as_ref()).map(|theirs| theirs.max);
+        let is_agent = is_agent(&request);
+        if is_agent && let Some(referral) = self.members.referral() {
+            let pb::StatusRequest { wants_cluster, wants_agents, .. } = request.into_inner();
+            let refusal = || Status::unavailable("it is a standby");
+            return (!wants_cluster && !wants_agents).then_some(referral).ok_or_else(refusal);
+        }
+        if !is_agent && request.get_ref().relay_to != 0 {
+            return self.members.relay(request.into_inner()).await;
+        }
         if let Some(Caller::Agent { address: Some(address), .. }) = request.extensions().get()
             && let Some(protocol) = protocol
             && request.get_ref().standby.is_empty()
@@ -97,7 +107,10 @@ impl ClusterService {
         if request.awaits_term != 0 {
             self.await_leader(request.awaits_term).await;
         }
-        if request.checks_links && !is_restricted {
+        let mut proof = AgentsProof::default();
+        if request.probes && !is_agent {
+            proof = self.members.prove().await;
+        } else if request.checks_links && !is_restricted {
             self.members.check_own_links().await;
         }
         let mut reply = if request.agent.is_empty() {
@@ -105,8 +118,9 @@ impl ClusterService {
         } else {
             self.reporter.own()
         };
+        proof.add_to(&mut reply);
         if !request.standby.is_empty() && !is_restricted {
-            reply.calls_standby_up = self.members.has_vote_for(&request.standby);
+            reply.calls_standby_up = self.members.has_vote_for(&request);
         }
         if protocol < Some(Versions::REPORTS)
             && let Some(mut share) = Share::decode(&reply.share)

@@ -69,7 +69,7 @@ impl Under {
             },
             join: Vec::new(),
             bootstrap_expect: None,
-            called_up_by: None,
+            standby_of: Vec::new(),
             voters_max: 5,
             silent_max: Duration::from_secs(60),
             timing: crate::Timing::default(),
@@ -384,7 +384,12 @@ async fn a_node_speaks_for_itself_alone() {
         assert_eq!(have, Some(want), "Hello as {name:?}");
     }
     let member = pb::Member { name: "n1".to_owned(), ..pb::Member::default() };
-    let join = framed(&pb::JoinRequest { id: 9, member: Some(member.clone()), state_version: 0 });
+    let join = framed(&pb::JoinRequest {
+        is_named: false,
+        id: 9,
+        member: Some(member.clone()),
+        state_version: 0,
+    });
     let have = call(&good, &path("Cluster/Join"), bare(), &join).await;
     assert_eq!(have, Some(Code::PermissionDenied), "Join as n1");
     let members = vec![pb::MemberOf { id: under.id, member: Some(member) }];

@@ -1,6 +1,7 @@
 //! Names the secrets or CAs of a process, so that `status` can compare those of all processes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
@@ -28,6 +29,13 @@ pub(super) fn describe(
             && verifier.verify(own, intermediates, now).is_ok()
         {
             trust.uses.clone_from(&id);
+            // The file may have intermediates that the chain does not need.
+            let ends_chain = |date: &u64| {
+                let after = UnixTime::since_unix_epoch(Duration::from_secs(date + 1));
+                now < after && verifier.verify(own, intermediates, after).is_err()
+            };
+            let dates = intermediates.iter().filter_map(|it| expiry(it));
+            trust.expires = dates.filter(ends_chain).fold(trust.expires, u64::min);
         }
         if !trust.trusts.contains(&id) {
             trust.trusts.push(id);

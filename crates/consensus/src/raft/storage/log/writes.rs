@@ -8,6 +8,7 @@ pub struct Writes {
     begun: u64,
     ended: u64,
     total: Duration,
+    last: Duration,
     /// Since when the disk has had work, and has finished none.
     silent_since: Option<Instant>,
 }
@@ -21,6 +22,7 @@ impl Writes {
     pub(super) fn end(&mut self, begun: Instant) {
         let now = Instant::now();
         (self.ended, self.total) = (self.ended + 1, self.total + (now - begun));
+        self.last = now - begun;
         self.silent_since = (self.ended < self.begun).then_some(now);
     }
 
@@ -29,6 +31,11 @@ impl Writes {
     pub fn mean_since(&self, before: &Self) -> Option<Duration> {
         let count = u32::try_from(self.ended - before.ended).unwrap_or(u32::MAX);
         (self.total - before.total).checked_div(count).or_else(|| self.silent_for())
+    }
+
+    /// The time that the last append has taken, or for which the disk is silent, if that is longer.
+    pub fn latest(&self) -> Duration {
+        self.last.max(self.silent_for().unwrap_or_default())
     }
 
     pub(super) fn silent_for(&self) -> Option<Duration> {

@@ -1,0 +1,90 @@
+//! Decides when a new connection to a node is tried: now and then, and when the leader asks.
+//!
+//! A probe follows a poll that the node has answered. So it needs no timer, and its failure means
+//! that only new connections fail.
+
+use std::time::Duration;
+
+use transport::forward::message::Request;
+use transport::pb;
+use transport::peer::member::{Peer, ReplicaId, members_from};
+
+use super::Lookout;
+use crate::dispatch::health::NodeHealth;
+use crate::dispatch::nodes::NodeKey;
+use crate::dispatch::outside::Outside;
+use crate::dispatch::{Action, StreamId};
+
+/// The stream on which the leader has asked for a probe, and that probe's number.
+pub(crate) type AskedBy = Option<(StreamId, u64)>;
+
+impl Lookout {
+    /// Probes the node `key`, whose poll has just ended, if that is due.
+    pub(super) fn probe_if_due(key: NodeKey, outside: &mut Outside) {
+        let Outside { now, identity, nodes, actions, .. } = outside;
+        let Some(node) = nodes.get(key) else { return };
+        if node.health() == Some(NodeHealth::Silent) {
+            node.blocked_since = None;
+            return;
+        }
+        // Agents that start together must not probe together.
+        let phase = PROBE_EVERY * u32::try_from(identity.id % 1000).unwrap_or(0) / 1000;
+        let due = node.probe_at.get_or_insert(*now + phase);
+        if let Some(peer) = node.peer.as_deref().filter(|_| due <= now) {
+            *due = *now + PROBE_EVERY;
+            actions.push_back(Action::Probe(vec![peer.clone()], None));
+        }
+    }
+
+    /// Begins the probe for which the leader has asked on `stream`.
+    pub(in crate::dispatch) fn probe_now(
+        stream: StreamId,
+        probe: pb::Probe,
+        outside: &mut Outside,
+    ) {
+        let voters = members_from(probe.voters).unwrap_or_default();
+        let is_known = |id: &ReplicaId| outside.nodes.replicas().any(|(_, peer)| peer.id == *id);
+        if !voters.keys().all(is_known) {
+            outside.nodes.doubt();
+        }
+        let voters = voters.into_iter().map(|(id, member)| Peer { id, member }).collect();
+        outside.actions.push_back(Action::Probe(voters, Some((stream, probe.number))));
+    }
+
+    /// Takes the result of a probe for each replica.
+    pub(in crate::dispatch) fn note_probes(
+        &mut self,
+        results: &[(ReplicaId, Result<(), String>)],
+        asked_by: AskedBy,
+        outside: &mut Outside,
+    ) {
+        for node in &mut outside.nodes.all {
+            let Some(peer) = node.peer.as_deref() else { continue };
+            match results.iter().find(|(id, _)| *id == peer.id) {
+                Some((_, Ok(()))) => node.blocked_since = None,
+                Some((_, Err(why))) if node.health() != Some(NodeHealth::Silent) => {
+                    if node.blocked_since.is_none() {
+                        tracing::warn!(
+                            "cannot open a new connection to {}: {why}",
+                            peer.member.name
+                        );
+                        node.blocked_since = Some(outside.now);
+                    }
+                    node.probe_at = Some(outside.now + RETRY_AFTER);
+                }
+                Some(_) | None => {}
+            }
+        }
+        self.update_health(outside);
+        if let Some((stream, number)) = asked_by {
+            let reaches = results.iter().filter(|it| it.1.is_ok()).map(|it| it.0).collect();
+            let probed = pb::Probed { number, reaches, agent: self.report.clone() };
+            outside.actions.push_back(Action::Forward(stream, Request::Probed(probed)));
+        }
+    }
+}
+
+/// With the wait for the next poll and for the next report, a fault shows within a minute.
+const PROBE_EVERY: Duration = Duration::from_secs(40);
+/// A failed probe is repeated with the next regular poll.
+const RETRY_AFTER: Duration = Duration::from_secs(3);

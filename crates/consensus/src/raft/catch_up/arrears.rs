@@ -1,0 +1,123 @@
+//! How far new writes have outrun a catch-up, and the rate to which that limits each writer.
+//!
+//! The limit is the same for every client connection, so it meets the heaviest writers first. It
+//! falls until the copy keeps up, and rises as the copy makes up for the arrears.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{Floor, PERCENT_MAX};
+
+/// Running totals, in bytes.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Totals {
+    /// Appended to the leader's log.
+    pub(super) written: u64,
+    /// Sent to the replica that catches up.
+    pub(super) copied: u64,
+}
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Arrears {
+    /// The written bytes that the copy has not matched by [`Floor::percent_of_writes`].
+    bytes: u64,
+    /// Whether writers have been slowed. They then get the smallest share, to end the copy soon.
+    has_limited: bool,
+    /// The last time at which the copy advanced, with the totals then.
+    advanced: Option<(Instant, Totals)>,
+}
+
+impl Arrears {
+    /// Takes the totals at `now`. Returns the bytes per second of each writer, if there is a limit.
+    pub(super) fn note(&mut self, totals: Totals, floor: Floor, now: Instant) -> Option<u32> {
+        let (at, before) = *self.advanced.get_or_insert((now, totals));
+        let copied = totals.copied - before.copied;
+        let owed = self.bytes + (totals.written - before.written);
+        let percent = if self.has_limited { PERCENT_MAX } else { floor.percent_of_writes.max(1) };
+        let owed = owed.saturating_sub(copied * 100 / percent);
+        if ADVANCE_LEN_MIN <= copied {
+            self.bytes = owed.min(3 * floor.grace_len);
+            self.advanced = Some((now, totals));
+        } else if STALLED_AFTER <= now - at {
+            return None;
+        }
+        let halvings = owed.checked_sub(floor.grace_len)? * HALVINGS / floor.grace_len;
+        self.has_limited = true;
+        Some(WRITE_RATE_MIN << HALVINGS.saturating_sub(halvings))
+    }
+
+    /// When the copy began, or last advanced.
+    pub(super) fn advanced_at(&self) -> Option<Instant> {
+        self.advanced.map(|(at, _)| at)
+    }
+
+    /// Whether writers are about to be slowed. The copy then takes what its link has left first.
+    pub(super) fn are_high(&self, floor: Floor) -> bool {
+        floor.grace_len / 2 < self.bytes
+    }
+}
+
+/// Bytes per second. A connection that writes less is never slowed.
+const WRITE_RATE_MIN: u32 = 64 * 1024;
+/// The limit falls from 64 MiB/s to its minimum while the arrears grow by another grace.
+const HALVINGS: u64 = 10;
+/// A copy that sends less than this in [`STALLED_AFTER`] slows nobody.
+const ADVANCE_LEN_MIN: u64 = 64 * 1024;
+const STALLED_AFTER: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MB: u64 = 1_000_000;
+
+    /// Copies a full cache of 64 MB over a link of `link` bytes per second, of which writers with
+    /// these demands get up to half. Returns the bytes written meanwhile, and the lowest limit.
+    fn copy(link: u64, demands: &[u64]) -> (u64, u64) {
+        let floor = Floor::of_snapshot(64 * MB, 64 * MB);
+        let mut arrears = Arrears::default();
+        let mut totals = Totals::default();
+        let mut now = Instant::now();
+        let mut lowest = u64::MAX;
+        while totals.copied < 64 * MB {
+            let limit = arrears.note(totals, floor, now).map_or(u64::MAX, u64::from);
+            let written = demands.iter().map(|it| limit.min(*it)).sum::<u64>().min(link / 2);
+            totals.written += written / 100;
+            totals.copied += (link - written) / 100;
+            lowest = lowest.min(limit);
+            now += Duration::from_millis(10);
+        }
+        (totals.written, lowest)
+    }
+
+    #[test]
+    fn a_copy_ends_before_bulk_writers_fill_the_log() {
+        for (link, count) in [(2 * MB, 1), (12 * MB, 1), (12 * MB, 40), (120 * MB, 8)] {
+            let (written, _) = copy(link, &vec![1000 * MB; count]);
+            assert!((16 * MB..28 * MB).contains(&written), "{written} of {count} at {link}");
+        }
+    }
+
+    #[test]
+    fn lighter_writers_keep_their_rate() {
+        assert_eq!(copy(12 * MB, &[MB, MB]).1, u64::MAX);
+        assert!(MB / 2 < copy(12 * MB, &[MB / 2, MB / 2, 1000 * MB]).1);
+    }
+
+    #[test]
+    fn a_copy_that_stands_still_slows_nobody() {
+        let mut arrears = Arrears::default();
+        let start = Instant::now();
+        let mut note = |written, copied, ms| {
+            arrears.note(
+                Totals { written, copied },
+                Floor::OF_LOG,
+                start + Duration::from_millis(ms),
+            )
+        };
+        assert_eq!(note(0, 0, 0), None);
+        assert_eq!(note(900 * MB, MB, 100), Some(WRITE_RATE_MIN));
+        assert_eq!(note(901 * MB, MB + 100, 1100), None);
+    }
+}
