@@ -114,7 +114,7 @@ address_is_late() {
 
 disk_is_late() {
     systemctl stop raftcached var-lib-raftcached.mount
-    mkdir /away && mount --move /disk /away && rmdir /disk
+    mkdir -p /away && mount --move /disk /away && rmdir /disk
     fails systemctl start raftcached
     status_says "Dependency failed"
     status_says "whose disk is not there" raftcached-retry
@@ -188,6 +188,43 @@ stop_takes_long() {
     serves_and_remembers
 }
 
+is_closing() { [ "$(property StatusText "$1")" = "closing client connections" ]; }
+is_stopped() { [[ -z $(property Job "$1") && $(property ActiveState "$1") =~ ^(inactive|failed)$ ]]; }
+
+# A retry unit that has ended has either started the service, or never will.
+stays_stopped() {
+    soon is_stopped "$1"
+    soon is_stopped "$1-retry"
+    is_stopped "$1"
+}
+
+# Ends the stop of a service by a second signal, by a crash, and by systemd's timeout. Signal 0 has
+# no effect.
+cut_stops_short() {
+    local service=$1 signal own=/run/systemd/system/$1.service.d
+    mkdir "$own"
+    printf '%s\n' '[Service]' Environment=RAFTCACHED_DRAIN_DELAY=30000 TimeoutStopSec=3 > "$own/slow.conf"
+    systemctl daemon-reload
+    for signal in TERM INT KILL 0; do
+        systemctl restart "$service"
+        systemctl stop --no-block "$service"
+        soon is_closing "$service"
+        kill "-$signal" "$(property MainPID "$service")"
+        stays_stopped "$service"
+    done
+    [ "$(property Result "$service")" = timeout ]
+    rm -r "$own"
+    systemctl daemon-reload
+}
+
+node_stop_fails() {
+    cut_stops_short raftcached
+    # The unit is still marked as failed, which must not prevent retries.
+    disk_is_late
+}
+
+agent_stop_fails() { cut_stops_short raftcached-agent; }
+
 node_crashes() {
     local crash
     for crash in {1..3}; do
@@ -221,6 +258,32 @@ cluster_is_restarted() {
         store "after-$node" 0 "1221$((node % 3 + 1))"
     done
     raftcached status --cluster 127.0.0.1:32211 | grep "^OK: 3 voters"
+}
+
+# The only voter has no disk, and its standby needs longer for the copy than systemd allows a stop.
+last_copy_waits() {
+    local node item value before own=/run/systemd/system/raftcached-n1.service.d
+    systemctl stop raftcached-n{1,2,3}
+    mkdir "$own" && printf '%s\n' '[Service]' TimeoutStopSec=4 > "$own/short.conf"
+    systemctl daemon-reload
+    for node in 1 2; do
+        sed -i 's/^join = .*/join = ["127.0.0.1:22211"]/' "/etc/raftcached/n$node.toml"
+        printf '%s\n' "voters = 1" "peer-listen = \"127.0.0.1:2221$node\"" >> "/etc/raftcached/n$node.toml"
+        systemctl start "raftcached-n$node"
+    done
+    (
+        set +x
+        value=$(head --bytes 75000 /dev/urandom | base64 --wrap 0)
+        for item in {1..80}; do ask 12211 "set large-$item 0 0 ${#value}" "$value" | grep -q STORED; done
+    )
+    tc qdisc add dev lo root tbf rate 8mbit burst 128k latency 200ms
+    before=$SECONDS
+    systemctl stop raftcached-n1
+    tc qdisc delete dev lo root
+    echo "figure: the stop took $((SECONDS - before)) s"
+    [ "$(property Result raftcached-n1)" = success ]
+    [ $((SECONDS - before)) -gt 5 ]
+    soon has large-80 12212
 }
 
 # The packaged node becomes n1 of three nodes with data directories, as on the operators' pages.
@@ -431,9 +494,11 @@ else
     echo "SKIPPED: libfaketime is not installed"
 fi
 play "a stop may take as long as --drain-time" stop_takes_long
+play "a node stays stopped, however its stop ends" node_stop_fails
 play "a node that crashes three times comes back" node_crashes
 play "docs: the timer is enabled, and its backup restores" backup_is_scheduled
 play "three nodes are restarted one after the other" cluster_is_restarted
+play "the last copy extends the timeout of its stop" last_copy_waits
 play "docs: the service is enabled, and two nodes join" two_nodes_join
 play "docs: one, all and two nodes are down" nodes_are_down
 play "docs: a machine is replaced" machine_is_replaced
@@ -443,6 +508,7 @@ play "docs: an agent is restarted 20 times, and no request fails" agent_is_resta
 play "an agent that cannot start refuses clients, and is tried once a second" agent_fails_to_start
 play "an agent that is killed comes back" agent_crashes
 play "4000 connections survive a restart of the agent" agent_keeps_many_connections
+play "an agent stays stopped, however its stop ends" agent_stop_fails
 play "docs: each command of this stage has run" all_is_typed
 play "an upgrade of the package leaves the node alone" upgraded
 play "the package is removed, comes back and is purged" removed
