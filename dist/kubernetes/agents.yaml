@@ -53,6 +53,8 @@ spec:
               value: "raftcached-0.raftcached-nodes:21211,raftcached-1.raftcached-nodes:21211,raftcached-2.raftcached-nodes:21211"
             - {name: RAFTCACHED_LISTEN, value: "*"}
             - {name: RAFTCACHED_METRICS_LISTEN, value: "[::]:31212"}
+            # Probes succeed while reads work, so that full disks do not empty the service.
+            - {name: RAFTCACHED_HEALTH_EXCLUDE, value: write}
             # The service still sends connections to a pod for a moment after it was told to end.
             - {name: RAFTCACHED_DRAIN_DELAY, value: "5000"}
             #secret - {name: RAFTCACHED_SECRET_FILE, value: /secret/agent.secret}

@@ -35,7 +35,7 @@ spec:
     - {name: peers, port: 21211, targetPort: peers}
     - {name: metrics, port: 31212, targetPort: metrics}
 ---
-# Resolves while a node is ready and is not being deleted: see the hook of the StatefulSet.
+# Resolves while a node is ready and is not being deleted. Hooks need it with images up to 0.3.
 apiVersion: v1
 kind: Service
 metadata:
@@ -148,6 +148,8 @@ spec:
             - {name: RAFTCACHED_LISTEN, value: "*"}
             - {name: RAFTCACHED_PEER_LISTEN, value: "[::]:21211"}
             - {name: RAFTCACHED_METRICS_LISTEN, value: "[::]:31212"}
+            # Probes succeed while reads work, so that full disks do not empty the service.
+            - {name: RAFTCACHED_HEALTH_EXCLUDE, value: write}
             # MiB for items. If you change it, change `resources` as well.
             - {name: RAFTCACHED_MEMORY_LIMIT, value: "512"}
             - {name: RAFTCACHED_INSECURE_PEERS, value: "true"}
@@ -184,8 +186,8 @@ spec:
             timeoutSeconds: 3
             terminationGracePeriodSeconds: 30
           # The StatefulSet controller replaces a pod even while another one is down, so a node waits
-          # until the others have a quorum without it. It stops waiting if no pod is left that is ready
-          # and stays, as when the StatefulSet is deleted.
+          # until the others have a quorum without it. It stops waiting only on evidence that the
+          # whole cluster ends: all voters keep being asked to stop, or their Service is deleted.
           lifecycle:
             preStop:
               exec:
@@ -193,10 +195,23 @@ spec:
                   - sh
                   - -c
                   - |
-                    misses=0
-                    while raftcached drain --strict-quorum-check; [ $? = 4 ] && [ $misses -lt 5 ]; do
-                      if getent ahosts raftcached-ready; then misses=0; else misses=$((misses + 1)); fi
-                      sleep 1
+                    resolves() { timeout 1 getent ahosts "$1"; }
+                    service=raftcached-nodes rounds=0 seen=$(date +%s)
+                    # Images up to 0.3 lack this option, and never report that all voters are asked.
+                    raftcached health --help | grep -q -e --exclude || service=raftcached-ready
+                    while said=$(raftcached drain --strict-quorum-check); [ $? = 4 ]; do
+                      sleep 1 &
+                      case $rounds:$said in
+                        *"all running voters are asked to stop"*) rounds=$((rounds + 1)) ;;
+                        0:*) ;;
+                        # The first node to finish its count takes the quorum with it. A leader stays
+                        # healthy until its lease ends, so one success must not reset the count.
+                        *) if raftcached health; then rounds=$((rounds / 2)); else rounds=$((rounds + 1)); fi ;;
+                      esac
+                      if ! resolves kubernetes.default || resolves $service; then seen=$(date +%s); fi
+                      # One refused drain counts as a request for 5 s, and DNS caches last 30 s.
+                      if [ $rounds -ge 8 ] || [ $(($(date +%s) - seen)) -ge 35 ]; then break; fi
+                      wait
                     done > /dev/null
           securityContext:
             allowPrivilegeEscalation: false

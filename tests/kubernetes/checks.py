@@ -6,6 +6,7 @@ import shutil
 import socket
 import subprocess
 import sys
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
@@ -13,11 +14,12 @@ from chart import check_chart
 from clients import Client, Endpoint, Proxy, Standstill
 from cluster import http_get, wait_until
 from controllers import DaemonSet, StatefulSet
-from kubelet import Image, Manifest, Pod, Surroundings
+from kubelet import GRACE_S, Image, Manifest, Pod, Surroundings
 from manifests import (
     REPORT,
     check_memory,
     check_policy,
+    check_probes,
     check_schemas,
     load,
 )
@@ -245,7 +247,10 @@ def on_disks(cluster: Cluster) -> None:
     cluster.during("two of three machines die", lose_majority, {})
 
     def end_all() -> None:
+        began = time.monotonic()
         nodes.scale(0)
+        took_s = time.monotonic() - began
+        cluster.check("no hook waits when all pods end", took_s < GRACE_S, f"{took_s:.1f} s")
         nodes.scale(NODES)
         nodes.wait_ready()
 
@@ -289,6 +294,7 @@ def main(chosen: list[str]) -> int:
         "schemas": check_schemas,
         "memory": check_memory,
         "policy": check_policy,
+        "probes": check_probes,
         "ipv4": lambda: play("IPv4", (4,), load("raftcached.yaml") + agents, in_memory),
         "ipv6": lambda: play(
             "IPv6, disks, certificates",

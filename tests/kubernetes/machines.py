@@ -40,6 +40,8 @@ class Machines:
         for name in (f"disk-{number}" for number in range(DISKS)):
             spec = disk | {"hostPath": {"path": str(StatefulSet.claim(name))}}
             api("/api/v1/persistentvolumes", "POST", {"metadata": {"name": name}, "spec": spec})
+        # The hook of a node takes this name as proof that DNS works.
+        around.network.publish("kubernetes.default", "127.0.0.1")
         threading.Thread(target=self.watch, daemon=True).start()
 
     def watch(self) -> None:
@@ -49,7 +51,7 @@ class Machines:
             for name, secret in listed("secrets").items():
                 files = secret["data"].items()
                 self.around.secrets[name] = {file: base64.b64decode(text) for file, text in files}
-            for name in ("raftcached", "raftcached-ready"):
+            for name in ("raftcached", "raftcached-nodes", "raftcached-ready"):
                 address = next((address for address, _ in endpoints(name)), None)
                 if self.around.network.names.get(name) != address:
                     self.around.network.publish(name, address)

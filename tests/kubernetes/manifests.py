@@ -66,6 +66,15 @@ def check_memory() -> None:
         REPORT.check("memory: the limit is above what a node needs", limit > needed, found)
 
 
+def check_probes() -> None:
+    """Full disks must not take all pods out of a service, because reads still work."""
+    for each in load("raftcached.yaml") + load("agents.yaml"):
+        if template := each["spec"].get("template"):
+            variables = template["spec"]["containers"][0]["env"]
+            holds = {"name": "RAFTCACHED_HEALTH_EXCLUDE", "value": "write"} in variables
+            REPORT.check(f"probes: {name_of(each)} is ready without writes", holds, holds)
+
+
 def check_policy() -> None:
     """The network policy must let nodes and agents reach the port for peers."""
     check_admission(load("raftcached.yaml") + load("agents.yaml") + load("application.yaml"))

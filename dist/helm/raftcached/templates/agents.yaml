@@ -48,6 +48,8 @@ spec:
             - {name: RAFTCACHED_REDIS_LISTEN, value: "*:6379"}
             {{- end }}
             - {name: RAFTCACHED_METRICS_LISTEN, value: "[::]:31212"}
+            # Probes succeed while reads work, so that full disks do not empty the service.
+            - {name: RAFTCACHED_HEALTH_EXCLUDE, value: write}
             # The service still sends connections to a pod for a moment after it was told to end.
             - {name: RAFTCACHED_DRAIN_DELAY, value: "5000"}
             {{- if .Values.certificates }}
