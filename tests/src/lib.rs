@@ -31,6 +31,7 @@
 pub use agent::Agent;
 pub use bed::{Bed, BedOptions, Dns, Names, Server, Shell, Site};
 pub use certificates::Certificates;
+pub use clicks::while_clicking;
 pub use client::{
     BinaryClient, BinaryReply, Client, ClientError, Item, Protocol, RespClient, RespValue, Store,
     TextClient,
@@ -71,6 +72,7 @@ pub use writers::Writers;
 mod agent;
 mod bed;
 mod certificates;
+mod clicks;
 mod client;
 mod cluster;
 mod cluster_options;

@@ -41,6 +41,17 @@ impl Rule {
         Self(format!("-s {from} -d {to} -j DROP"))
     }
 
+    /// Drops the attempts of `from` to connect to `to`. Open connections keep working.
+    pub fn drop_new(from: usize, to: usize) -> Self {
+        Self(format!("-p tcp --syn {}", Self::cut(from, to).0))
+    }
+
+    /// As [`Self::drop_new`], but answers each attempt with a reset.
+    pub fn reject_new(from: usize, to: usize) -> Self {
+        let (from, to) = (Partitions::host(from), Partitions::host(to));
+        Self(format!("-p tcp --syn -s {from} -d {to} -j REJECT --reject-with tcp-reset"))
+    }
+
     /// Drops all packets between `node` and the other nodes.
     pub fn isolate(node: usize) -> [Self; 2] {
         let host = Partitions::host(node);

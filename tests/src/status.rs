@@ -74,6 +74,14 @@ impl Status {
         self.shards.first().and_then(|shard| shard.leader.as_deref())
     }
 
+    /// The names of the voters that are up, in alphabetical order.
+    pub fn voters(&self) -> Vec<&str> {
+        let votes = |node: &&NodeStatus| matches!(node.state.as_str(), "leader" | "follower");
+        let mut names: Vec<_> = self.nodes.iter().filter(votes).map(|it| &*it.name).collect();
+        names.sort_unstable();
+        names
+    }
+
     /// The term of every shard, in the order of the shards.
     pub fn terms(&self) -> Vec<u64> {
         self.shards.iter().map(|shard| shard.term).collect()

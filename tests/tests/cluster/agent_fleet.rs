@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, ensure};
 use cluster_tests::{
     Agent, ClientError, Cluster, ClusterOptions, Durability, Figures, Hosts, TextClient, alone,
-    count, http, wait_for,
+    count, http, in_parallel, wait_for,
 };
 use nix::sys::signal::Signal;
 use serde_json::Value;
@@ -197,6 +197,52 @@ fn a_fleet_is_served_soon_after_a_loss_of_the_quorum() -> Result<()> {
         shards.into_iter().try_for_each(Cluster::finish)?;
     }
     Ok(())
+}
+
+/// Method: `AGENTS` idle agents use TLS. The nodes are measured for 45 s, in which each agent tries
+/// a new connection to each of them. Then a strict drain makes all agents try at once.
+#[test]
+#[ignore = "run by tests/run"]
+fn idle_agents_with_tls_hold_up_no_drain() -> Result<()> {
+    let _alone = alone();
+    let size = usize::try_from(count("AGENTS", 500, 50))?;
+    let cluster = Cluster::start_with(ClusterOptions { peer_tls: true, ..Default::default() })?;
+    let certificates = cluster.certificates()?;
+    certificates.issue_to_agent("shop")?;
+    let start = |_| {
+        let agent = Agent::start(&cluster.peers(3), cluster.dir(), &certificates.options("shop"))?;
+        wait_for("a new agent", SOON, || Ok(TextClient::connect(agent.port())?.get("first")?))?;
+        Ok(agent)
+    };
+    let agents = (0..size).map(start).collect::<Result<Vec<_>>>()?;
+    let leader = wait_for("the list of agents", SOON, || {
+        let leader = cluster.leader()?;
+        let count = listed(&cluster, leader)?.len();
+        ensure!(count == size, "{count} agents are listed");
+        Ok(leader)
+    })?;
+    let terms = cluster.status(leader)?.terms();
+    in_parallel(3, |node| {
+        let (pid, began) = (cluster.pid(node)?, Instant::now());
+        let before = cpu_time(pid)?;
+        // The length of the measurement, not a wait for a condition.
+        thread::sleep(Duration::from_secs(45));
+        let cpu = 100.0 * cpu_time(pid)?.saturating_sub(before).div_duration_f64(began.elapsed());
+        let role = if node == leader { "the leader" } else { "a follower" };
+        println!("{size} idle agents: {role} uses {cpu:.1} % of a CPU");
+        Ok(())
+    })?;
+    let (began, measured) = (Instant::now(), cluster.status(leader)?.terms());
+    let said = cluster.drain((leader + 1) % 3, "--strict-quorum-check")?;
+    println!("{size} idle agents: a strict drain takes {:.1?}", began.elapsed());
+    println!(
+        "terms: {terms:?}, {measured:?} before the drain, then {:?}",
+        cluster.status(leader)?.terms()
+    );
+    said.check(0, "stopped")?;
+    cluster.wait_exit((leader + 1) % 3, SOON)?;
+    agents.iter().try_for_each(|agent| TextClient::connect(agent.port())?.get("last").map(drop))?;
+    cluster.finish()
 }
 
 /// Starts one agent of a fleet, and waits until it serves.

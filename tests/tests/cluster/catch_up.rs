@@ -45,16 +45,19 @@ fn a_snapshot_ends_under_steady_writes() -> Result<()> {
     bed.finish()
 }
 
-/// Method: n3's link holds the snapshot up while a client writes 42 % of `-m`.
+/// Method: n3's link holds the snapshot up while clients write 42 % of `-m`. Each write has its own
+/// connection, because a bulk writer would be slowed until the snapshot is complete.
 #[test]
 #[ignore = "run by tests/run"]
 fn the_log_waits_for_a_snapshot_up_to_its_limit() -> Result<()> {
     let _alone = alone();
     let options = BedOptions { server: "-m 120".into(), ..BedOptions::default() };
     let Some(bed) = Bed::start_if_possible(&options)? else { return Ok(()) };
-    let (nodes, mut client, mut rng) = (&bed.nodes, bed.client(0)?, Rng::new(1));
-    let mut write = |count| {
-        (0..count).try_for_each(|key| client.set(&format!("p:{key}"), 0, 0, &rng.bytes(100_000)))
+    let (nodes, mut rng) = (&bed.nodes, Rng::new(1));
+    let mut write = |count| -> Result<()> {
+        (0..count).try_for_each(|key| {
+            Ok(bed.client(0)?.set(&format!("p:{key}"), 0, 0, &rng.bytes(100_000))?)
+        })
     };
     nodes.move_leader(1, 0)?;
     write(500)?;
@@ -125,7 +128,7 @@ fn a_node_that_loads_its_data_is_live_and_says_so() -> Result<()> {
     bed.finish()
 }
 
-fn status(bed: &Bed, node: usize) -> Result<String> {
+pub(crate) fn status(bed: &Bed, node: usize) -> Result<String> {
     let words = format!("status --cluster 127.0.0.1:{}", bed.nodes.admin_port(node));
     Ok(bed.hosts.at(node, || bed.nodes.run(&words))?.text)
 }

@@ -8,12 +8,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
     Agent, ClientError, Cluster, ClusterOptions, Durability, FileSystem, LoopDisk, Rng, TextClient,
-    alone, data_files, is_before, lacks_root, previous_binary, releases, wait_for,
+    alone, data_files, free_port, http, is_before, lacks_root, previous_binary, releases, wait_for,
 };
 use nix::sys::signal::Signal;
 
 /// Method: a client counts and stores through an agent until it is refused. Then that agent and
-/// those of the releases offer more than the log's reserve, and read after each write.
+/// those of the releases offer more than the log's reserve, and read after each write. Probes that
+/// exclude writes must succeed meanwhile, and fail once the quorum is lost.
 #[test]
 #[ignore = "run by tests/run"]
 fn agents_are_refused_and_go_on_reading() -> Result<()> {
@@ -23,7 +24,9 @@ fn agents_are_refused_and_go_on_reading() -> Result<()> {
     }
     let dir = tempfile::tempdir()?;
     let (disks, cluster) = start(dir.path(), 3)?;
-    let mut agents = vec![Agent::start(&cluster.peers(3), dir.path(), PATIENT)?];
+    let admin_port = free_port()?;
+    let options = format!("{PATIENT} --admin-listen 127.0.0.1:{admin_port}");
+    let mut agents = vec![Agent::start(&cluster.peers(3), dir.path(), &options)?];
     let mut refusals = vec![NO_SPACE];
     for release in releases() {
         refusals.push(if is_before(release, "0.2") { "SERVER_ERROR" } else { NO_SPACE });
@@ -49,6 +52,8 @@ fn agents_are_refused_and_go_on_reading() -> Result<()> {
         ensure!(said.contains("the disks of a majority are full"), "{said}");
         Ok(())
     })?;
+    let mut admin_ports = (0..3).map(|node| cluster.admin_port(node)).chain([admin_port]);
+    admin_ports.try_for_each(|port| wait_probes(&cluster, port, true))?;
     for (number, (client, want)) in clients.iter_mut().zip(refusals).enumerate() {
         for _ in 0..150 {
             let reply = client.set("count", 0, 0, &value);
@@ -64,7 +69,25 @@ fn agents_are_refused_and_go_on_reading() -> Result<()> {
         count += 1;
         ensure!(client.incr("count", 1)? == Some(count), "the counter is not at {count}");
     }
+    (1..3).try_for_each(|node| cluster.kill(node))?;
+    wait_probes(&cluster, cluster.admin_port(0), false)?;
+    wait_probes(&cluster, admin_port, false)?;
     cluster.finish()
+}
+
+/// Waits until an endpoint is not ready, and the probes that exclude writes say whether it reads.
+fn wait_probes(cluster: &Cluster, port: u16, reads: bool) -> Result<()> {
+    let health = format!("health --admin 127.0.0.1:{port}");
+    let without_writes = ("/readyz?exclude=write", "env RAFTCACHED_HEALTH_EXCLUDE=write", reads);
+    [("/readyz", "", false), without_writes].into_iter().try_for_each(|(path, env, is_ready)| {
+        wait_for(path, SOON, || {
+            let reply = http::get(port, path)?;
+            ensure!(reply.code == if is_ready { 200 } else { 503 }, "{reply:?}");
+            let said = cluster.run_as(env, &health)?;
+            ensure!((said.code == Some(0)) == is_ready, "{said:?}");
+            Ok(())
+        })
+    })
 }
 
 /// Method: the disk has room for one more segment of the log, but not for the snapshot. Later

@@ -90,10 +90,14 @@ impl Procedure {
 }
 
 /// Prints an event with the time of day in UTC, which the logs of nodes and agents have too.
-fn say(event: impl Display) {
+pub(crate) fn say(event: impl Display) {
+    println!("{} {event}", time_of_day());
+}
+
+pub(crate) fn time_of_day() -> String {
     let now = UNIX_EPOCH.elapsed().unwrap_or_default();
     let (hour, minute) = (now.as_secs() / 3600 % 24, now.as_secs() / 60 % 60);
-    println!("{hour:02}:{minute:02}:{:06.3} {event}", now.as_secs_f64() % 60.0);
+    format!("{hour:02}:{minute:02}:{:06.3}", now.as_secs_f64() % 60.0)
 }
 
 /// Makes a module of each row, with one test for each trouble.

@@ -56,7 +56,10 @@ fn status_names_an_overlooked_agent_before_a_request_fails() -> Result<()> {
     on_nodes(1).and_then(|()| on_agent(&mut shop1, 1))?;
     expect(0, "is trusted by all but agent shop2 (127.0.0.1), and used by none")?;
     on_nodes(2).and_then(|()| on_agent(&mut shop1, 2))?;
-    expect(1, "DEGRADED: a new connection between agent shop2 (127.0.0.1) and n1, n2, n3 would")?;
+    expect(1, "DEGRADED: agent shop2 (127.0.0.1) cannot open a new connection to n1, n2, n3")?;
+    expect(1, "but not trusted by agent shop2 (127.0.0.1). Repeat the steps")?;
+    ensure!(fleet.status(0)?.can_lose == 0, "the verdict tolerates a failure");
+    fleet.drain(fleet.leader(0)?, "--strict-quorum-check")?.check(4, "would be cut off")?;
     on_agent(&mut shop2, 1).and_then(|()| on_agent(&mut shop2, 2))?;
     expect(0, "is trusted by all, and used by none")?;
     on_nodes(3).and_then(|()| on_agent(&mut shop1, 3)).and_then(|()| on_agent(&mut shop2, 3))?;
@@ -205,7 +208,7 @@ fn step(number: u32) -> Result<String> {
 }
 
 /// Runs `script` in `dir`, with the binary as `$R`, and returns its output.
-fn shell(dir: &Path, script: &str) -> Result<String> {
+pub(crate) fn shell(dir: &Path, script: &str) -> Result<String> {
     let mut bash = Command::new("bash");
     bash.args(["-ec", &format!("umask 077; {script}")]).current_dir(dir).env("R", binary()?);
     let output = bash.output()?;

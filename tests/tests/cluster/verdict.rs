@@ -138,7 +138,7 @@ fn status_does_not_count_on_voters_that_cannot_reach_each_other() -> Result<()> 
     says(&fleet, "n1 cannot reach n3 at ")?;
     let verdict = fleet.status(SICK)?.verdict;
     ensure!(verdict.starts_with("NO QUORUM: n3 cannot reach the leader n1"), "{verdict}");
-    fleet.member(OTHER, "remove n2")?.check(4, "n3 does not answer: ")?;
+    fleet.member(OTHER, "remove n2")?.check(4, "n1 cannot reach n3 at ")?;
     operator(&fleet, &[]).stop_tolerated(&fleet.status(OTHER)?, &[OTHER], Stop::Kill)?;
     fleet.finish()
 }

@@ -105,7 +105,7 @@ impl<'a> Users<'a> {
         })
     }
 
-    pub(super) fn page_count(&self) -> usize {
+    pub(crate) fn page_count(&self) -> usize {
         self.page_count.load(Ordering::Relaxed)
     }
 
@@ -305,7 +305,7 @@ impl Application {
     }
 }
 
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

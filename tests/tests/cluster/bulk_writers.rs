@@ -1,0 +1,100 @@
+//! A node gets its copy although a bulk writer fills the network, and sessions do not pay for it.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::{
+    Bed, BedOptions, Figures, Link, Rng, alone, in_parallel, wait_every, while_clicking,
+};
+
+use crate::catch_up::status;
+use crate::stops::CALM;
+
+#[test]
+#[ignore = "run by tests/run"]
+fn a_copy_completes_while_a_writer_fills_the_link_of_the_leader() -> Result<()> {
+    restart_under_flood(LEADER, 100, 4).map(drop)
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn a_writer_that_outruns_a_copy_is_slowed_and_status_says_so() -> Result<()> {
+    let is_shown = restart_under_flood(FOLLOWER, 50, 1)?;
+    ensure!(is_shown != Some(false), "status has never said {SLOWED:?}");
+    Ok(())
+}
+
+/// Restarts a diskless follower with 56 MB to copy, while the link of `narrow` has `mbit`. One
+/// agent serves a session and a bulk writer with `connections`. Returns whether `status`
+/// has said that the writer is slowed, or `None` if the test is skipped.
+fn restart_under_flood(narrow: usize, mbit: u32, connections: usize) -> Result<Option<bool>> {
+    let _alone = alone();
+    let options = BedOptions { server: format!("-m 64 {CALM}"), ..BedOptions::default() };
+    let Some(bed) = Bed::start_if_possible(&options)? else { return Ok(None) };
+    let (nodes, mut client, mut rng) = (&bed.nodes, bed.client(0)?, Rng::new(1));
+    nodes.move_leader(1, LEADER)?;
+    (0..560).try_for_each(|key| client.set(&format!("page:{key}"), 0, 0, &rng.bytes(VALUE_LEN)))?;
+    nodes.kill(FOLLOWER)?;
+    bed.hosts.set_link(narrow, Link::with_mbit(mbit))?;
+    let runs = AtomicBool::new(true);
+    let is_shown = thread::scope(|scope| {
+        let writer = scope.spawn(|| in_parallel(connections, |_| flood(&bed, &runs)));
+        let is_shown = while_clicking([client], || rejoin(&bed));
+        runs.store(false, Ordering::Relaxed);
+        writer.join().ok().context("the writer has panicked")?.context("a bulk write").and(is_shown)
+    })?;
+    bed.hosts.set_link(narrow, Link::LAN)?;
+    nodes.wait_equal(&nodes.all(), SOON)?;
+    wait_every(LOOK_EVERY, "the note to go", SOON, || {
+        ensure!(!says_slowed(&bed)?, "{SLOWED}");
+        Ok(())
+    })?;
+    bed.finish().map(|()| Some(is_shown))
+}
+
+/// Starts the follower, and returns whether writers were slowed before it was ready.
+fn rejoin(bed: &Bed) -> Result<bool> {
+    let (began, mut is_shown) = (Instant::now(), false);
+    bed.start_node(FOLLOWER)?;
+    let ready = wait_every(LOOK_EVERY, "the follower to be ready", SOON, || {
+        is_shown = is_shown || says_slowed(bed)?;
+        bed.nodes.check_ready(FOLLOWER)
+    });
+    let snapshots = bed.nodes.log(FOLLOWER).matches("snapshot received").count();
+    println!("{snapshots} snapshots in {:.1?}; writers slowed: {is_shown}", began.elapsed());
+    ready?;
+    ensure!(snapshots <= 1, "the follower has needed {snapshots} snapshots");
+    Ok(is_shown)
+}
+
+/// Writes as fast as the replies come.
+fn flood(bed: &Bed, runs: &AtomicBool) -> Result<()> {
+    let (mut client, mut waits, mut rng) = (bed.client(0)?, Figures::default(), Rng::new(2));
+    let mut pipeline = Vec::new();
+    for key in 0..DEPTH {
+        pipeline.extend(format!("set page:{key} 0 0 {VALUE_LEN}\r\n").bytes());
+        pipeline.extend(rng.bytes(VALUE_LEN).into_iter().chain(*b"\r\n"));
+    }
+    while runs.load(Ordering::Relaxed) {
+        let began = Instant::now();
+        client.send(&pipeline).and_then(|()| client.all_stored(DEPTH))?;
+        waits.push(began.elapsed());
+    }
+    println!("bulk writes: {waits}");
+    Ok(())
+}
+
+fn says_slowed(bed: &Bed) -> Result<bool> {
+    Ok(status(bed, 1)?.contains(SLOWED))
+}
+
+const LEADER: usize = 0;
+const FOLLOWER: usize = 2;
+const SLOWED: &str = "bulk writers are slowed";
+/// The writes in one pipeline.
+const DEPTH: usize = 4;
+const VALUE_LEN: usize = 100_000;
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+const SOON: Duration = Duration::from_secs(60);

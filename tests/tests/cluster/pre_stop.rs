@@ -1,0 +1,193 @@
+//! The `preStop` hook of the Kubernetes manifest keeps the quorum, and lets a whole cluster stop.
+//!
+//! The hook's own text runs against real nodes. A script in place of `getent` plays cluster DNS.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use std::{env, thread};
+
+use anyhow::{Context, Result, anyhow, ensure};
+use cluster_tests::{
+    Cluster, ClusterOptions, Durability, Process, alone, binary, last_release, previous_binary,
+    wait_every,
+};
+use nix::sys::signal::Signal;
+
+/// Method: one node is dead, and the second runs its hook beside a trouble. The hook must end only
+/// when the first node is back, and the item must survive.
+#[test]
+#[ignore = "run by tests/run"]
+fn keeps_waiting_while_a_node_is_down() -> Result<()> {
+    let troubles = [Trouble::SilentDns, Trouble::Pause, Trouble::RefusedDrain];
+    side_by_side(&binary()?, &troubles, |pods, trouble| {
+        let cluster = &pods.cluster;
+        cluster.kill(0)?;
+        cluster.leader()?;
+        pods.set_dns(if trouble == Trouble::SilentDns { SILENT } else { NO_POD_IS_READY })?;
+        let mut hook = pods.start_hook(1)?;
+        check_waits(&mut hook, Duration::from_secs(1))?;
+        match trouble {
+            Trouble::SilentDns => {}
+            Trouble::Pause => cluster.signal(2, Signal::SIGSTOP)?,
+            Trouble::RefusedDrain => cluster.drain(2, "--strict-quorum-check")?.check(4, "")?,
+        }
+        check_waits(&mut hook, TROUBLE_LASTS)?;
+        cluster.signal(2, Signal::SIGCONT)?;
+        cluster.restart(0)?;
+        ensure!(hook.wait(SOON)?.success(), "{}", hook.output()?);
+        ensure!(cluster.wait_exit(1, SOON)?.success(), "the drain failed");
+        wait_every(LOOK_EVERY, "the item", SOON, || cluster.expect(&[0, 2], b"alice"))
+    })
+}
+
+/// Method: all running pods are deleted at once, with none or one dead, and without help from DNS.
+#[test]
+#[ignore = "run by tests/run"]
+fn whole_cluster_stops() -> Result<()> {
+    side_by_side(&binary()?, &[0, 1], |pods, dead_count| pods.delete_all(dead_count, SILENT, SOON))
+}
+
+/// Method: two nodes are dead. The third waits for longer than DNS caches last, unless DNS works
+/// and the Service is gone.
+#[test]
+#[ignore = "run by tests/run"]
+fn only_an_uninstall_ends_the_wait_without_a_quorum() -> Result<()> {
+    side_by_side(&binary()?, &[UNINSTALLED, NO_POD_IS_READY, SILENT, FAILING], |pods, dns| {
+        if dns == UNINSTALLED {
+            return pods.delete_all(2, dns, DNS_DECIDES_WITHIN);
+        }
+        (0..2).try_for_each(|node| pods.cluster.kill(node))?;
+        pods.set_dns(dns)?;
+        check_waits(&mut pods.start_hook(2)?, DNS_DECIDES_WITHIN)
+    })
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn the_last_release_scales_to_zero() -> Result<()> {
+    let Some(release) = previous_binary(last_release())? else { return Ok(()) };
+    side_by_side(&release, &[1], |pods, dead_count| {
+        pods.delete_all(dead_count, NO_POD_IS_READY, DNS_DECIDES_WITHIN)
+    })
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Trouble {
+    SilentDns,
+    /// The third node is suspended.
+    Pause,
+    /// An operator tries once to drain the third node.
+    RefusedDrain,
+}
+
+/// Plays each case with and without disks. All run at once, because they mostly wait.
+fn side_by_side<T: Copy + Send + std::fmt::Debug>(
+    program: &Path,
+    cases: &[T],
+    play: fn(&Pods, T) -> Result<()>,
+) -> Result<()> {
+    let _alone = alone();
+    thread::scope(|scope| {
+        let mut runs = Vec::new();
+        for data in [None, Some(Durability::Os)] {
+            for &case in cases {
+                let run = scope.spawn(move || {
+                    let pods = Pods::start(program, data)?;
+                    let began = Instant::now();
+                    play(&pods, case)?;
+                    println!("{case:?}, disks {data:?}: {:.1?}", began.elapsed());
+                    pods.cluster.finish()
+                });
+                runs.push((format!("{case:?}, disks {data:?}"), run));
+            }
+        }
+        runs.into_iter().try_for_each(|(title, run)| {
+            run.join().map_err(|_| anyhow!("a case panicked"))?.context(title)
+        })
+    })
+}
+
+/// Three nodes with one item, and the programs that their hooks call.
+struct Pods {
+    cluster: Cluster,
+    programs: PathBuf,
+}
+
+impl Pods {
+    fn start(program: &Path, data: Option<Durability>) -> Result<Self> {
+        // Many clusters share the processor.
+        let args = "--heartbeat 100 --election-timeout 300..450".to_owned();
+        let binary = Some(program.to_owned());
+        let options = ClusterOptions { binary, args, data, ..ClusterOptions::default() };
+        let cluster = Cluster::start_with(options)?;
+        cluster.store(0, b"alice")?;
+        let programs = cluster.dir().join("bin");
+        fs::create_dir(&programs)?;
+        symlink(program, programs.join("raftcached"))?;
+        Ok(Self { cluster, programs })
+    }
+
+    fn set_dns(&self, script: &str) -> Result<()> {
+        let getent = self.programs.join("getent");
+        fs::write(&getent, format!("#!/bin/sh\n{script}\n"))?;
+        Ok(fs::set_permissions(getent, Permissions::from_mode(0o755))?)
+    }
+
+    fn start_hook(&self, node: usize) -> Result<Process> {
+        let path = format!("PATH={}:{}", self.programs.display(), env::var("PATH")?);
+        let admin = format!("RAFTCACHED_ADMIN=127.0.0.1:{}", self.cluster.admin_port(node));
+        let words = [&path, &admin, "RAFTCACHED_HEALTH_EXCLUDE=write", "sh", "-c", &hook_text()?];
+        Process::spawn("env", words, &self.cluster.dir().join(format!("hook-{node}.log")))
+    }
+
+    /// Kills the first nodes. The others get SIGTERM when their hooks end, as from a kubelet.
+    fn delete_all(&self, dead_count: usize, dns: &str, within: Duration) -> Result<()> {
+        (0..dead_count).try_for_each(|node| self.cluster.kill(node))?;
+        self.set_dns(dns)?;
+        let mut running = dead_count..self.cluster.nodes();
+        let hooks = running.clone().map(|node| Ok((node, self.start_hook(node)?)));
+        let mut hooks = hooks.collect::<Result<Vec<_>>>()?;
+        wait_every(LOOK_EVERY, "all hooks to end", within, || {
+            hooks.retain_mut(|(node, hook)| {
+                let has_ended = matches!(hook.ended(), Ok(Some(_)));
+                if has_ended {
+                    // The signal fails if the hook has stopped the node.
+                    let _ = self.cluster.signal(*node, Signal::SIGTERM);
+                }
+                !has_ended
+            });
+            ensure!(hooks.is_empty(), "{} still wait", hooks.len());
+            Ok(())
+        })?;
+        running.try_for_each(|node| self.cluster.wait_exit(node, SOON).map(drop))
+    }
+}
+
+fn check_waits(hook: &mut Process, time: Duration) -> Result<()> {
+    thread::sleep(time);
+    ensure!(hook.ended()?.is_none(), "the hook stopped waiting: {}", hook.output()?);
+    Ok(())
+}
+
+/// The block scalar below `preStop`. Stage `kubernetes` checks that the chart has the same.
+fn hook_text() -> Result<String> {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../dist/kubernetes/raftcached.yaml");
+    let manifest = fs::read_to_string(path)?;
+    let (_, hook) = manifest.split_once("preStop:").context("the manifest has no hook")?;
+    let (_, block) = hook.split_once("- |\n").context("the hook has no script")?;
+    let indent = " ".repeat(block.len() - block.trim_start().len());
+    Ok(block.lines().map_while(|line| line.strip_prefix(&indent)).collect::<Vec<_>>().join("\n"))
+}
+
+// Scripts for `getent ahosts NAME`.
+const SILENT: &str = "sleep 2; exit 2";
+const FAILING: &str = "exit 2";
+const NO_POD_IS_READY: &str = "[ $2 = kubernetes.default ] || [ $2 = raftcached-nodes ] || exit 2";
+const UNINSTALLED: &str = "[ $2 = kubernetes.default ] || exit 2";
+
+const TROUBLE_LASTS: Duration = Duration::from_secs(15);
+const DNS_DECIDES_WITHIN: Duration = Duration::from_secs(50);
+const SOON: Duration = Duration::from_secs(30);
+const LOOK_EVERY: Duration = Duration::from_millis(50);
