@@ -65,7 +65,7 @@ fn forwarded(bytes: &[u8]) -> Option<()> {
         What::Batch(body) => {
             engine::BatchHeader::check(&body).ok()?;
         }
-        What::Barrier(_) | What::Part(_) | What::UploadHeader(_) => {}
+        What::Barrier(_) | What::Part(_) | What::UploadHeader(_) | What::Probed(_) => {}
     }
     Some(())
 }
