@@ -537,7 +537,9 @@ async fn an_entry_of_unknown_type_stops_the_node() {
         ..pb::AppendRequest::default()
     };
     let stream = tokio_stream::iter([request]);
-    let _ = pb::APPEND.open(under.dial(None, None).http2, under.envelope(2).wrap(stream)).await;
+    // Dropping the replies would cancel the call, perhaps before the node has read the entry.
+    let call = pb::APPEND.open(under.dial(None, None).http2, under.envelope(2).wrap(stream));
+    let _replies = call.await;
     let stopped = tokio::time::timeout(Duration::from_secs(5), under.node.stopped()).await;
     let fatal = stopped.expect("the node stops");
     assert!(matches!(&fatal, Fatal::TooOld { what, .. } if what.contains("entry 42")), "{fatal}");
