@@ -68,7 +68,9 @@ struct Rate {
     floor: Floor,
     /// The catch-ups that share the leader's link, and so [`Floor::bytes_per_second`].
     sharers: u64,
-    /// The shortest round trip since the rate was at its floor.
+    /// The heartbeats in a row that have found the rate at its floor.
+    beats_at_floor: u32,
+    /// The shortest round trip since the rate last stayed at its floor.
     fastest: Duration,
     /// The last round trip.
     last: Option<Duration>,
@@ -114,6 +116,7 @@ impl Rate {
             bytes_per_second: floor.bytes_per_second,
             floor,
             sharers: 1,
+            beats_at_floor: 0,
             fastest: Duration::MAX,
             last: None,
             jitter: Duration::ZERO,
@@ -122,6 +125,16 @@ impl Rate {
             writes_per_second: 0,
             arrears: Arrears::default(),
         }
+    }
+
+    /// Makes room for further copies, and returns whether there are any.
+    fn share_among(&mut self, sharers: u64) -> bool {
+        let before = std::mem::replace(&mut self.sharers, sharers);
+        let least = self.floor.bytes_per_second / sharers;
+        if before < sharers {
+            self.bytes_per_second = (self.bytes_per_second * before / sharers).max(least);
+        }
+        before < sharers
     }
 
     /// Takes the round trip of a heartbeat. A queue makes two in a row longer than the fastest, by
@@ -133,7 +146,9 @@ impl Rate {
         let floor =
             (bytes_per_second / self.sharers).max(self.writes_per_second * percent_of_writes / 100);
         let floor = if self.arrears.are_high(self.floor) { 2 * floor } else { floor };
-        if self.bytes_per_second <= floor {
+        let is_at_floor = self.bytes_per_second <= floor;
+        self.beats_at_floor = if is_at_floor { self.beats_at_floor.saturating_add(1) } else { 0 };
+        if DRAIN_BEATS <= self.beats_at_floor {
             // A delay that remains at the floor is not this transfer's, so the search begins anew.
             (self.fastest, self.careful_below) = (round_trip, 0);
         }
@@ -202,12 +217,14 @@ impl CatchUps {
             return;
         }
         let commits = self.commits();
+        let sharers = self.under_way.load(Ordering::Relaxed).max(1) as u64;
         for (id, _) in view.members() {
             let is_learner = view.learners().any(|learner| learner == id);
             self.peers.edit(id, |Record { catch_up: pace, .. }| {
                 pace.is_learner = is_learner;
-                if !commits && !is_learner {
-                    pace.throttle.set(None);
+                let has_yielded = pace.rate.as_mut().is_some_and(|rate| rate.share_among(sharers));
+                if has_yielded || !commits && !is_learner {
+                    pace.set_throttle(commits);
                 }
             });
         }
@@ -251,9 +268,8 @@ impl CatchUps {
         let sharers = self.under_way.fetch_add(1, Ordering::Relaxed) as u64 + 1;
         self.peers.edit(target, |Record { catch_up: pace, .. }| {
             let kept = pace.rate.take().filter(|_| pace.is_behind());
-            let bytes_per_second = floor.bytes_per_second / sharers;
-            let first = Rate { bytes_per_second, ..Rate::new(floor) };
-            pace.rate = Some(Rate { floor, ..kept.unwrap_or(first) });
+            let rate = Rate { floor, ..kept.unwrap_or_else(|| Rate::new(floor)) };
+            pace.rate.insert(rate).share_among(sharers);
             pace.under_way += 1;
             pace.set_throttle(commits);
         });
@@ -274,7 +290,6 @@ impl CatchUps {
         let (appended, commits) = (appended(), self.commits());
         self.peers.edit(target, |record| {
             if let Pace { throttle, rate: Some(rate), under_way: 1.., .. } = &mut record.catch_up {
-                rate.sharers = self.under_way.load(Ordering::Relaxed).max(1) as u64;
                 rate.count_writes(appended);
                 rate.hear(round_trip, self.timing.heartbeat / 16, throttle.has_held_back());
                 record.catch_up.set_throttle(commits);
@@ -302,6 +317,9 @@ impl Drop for CatchUp {
 
 /// Bytes per second.
 const RATE_MIN: u64 = 1_000_000;
+/// The heartbeats in which all copies on a link slow down, and their queue drains. A full queue
+/// that became the baseline would stay full, and drop the clients' packets.
+const DRAIN_BEATS: u32 = 16;
 /// A snapshot yields to clients for this long at most, because the cluster lacks a copy meanwhile.
 const SNAPSHOT_SECONDS_MAX: u64 = 300;
 /// The rate of a full cache's snapshot, in percent of the rate of new writes.
@@ -411,6 +429,27 @@ mod tests {
         let third = Rate { sharers: 3, bytes_per_second: MB / 3, ..Rate::new(Floor::OF_LOG) };
         let (_, queue_us) = run(third, 2 * MB / 3, |_| Duration::ZERO);
         assert!(queue_us < 8000, "{queue_us} us");
+    }
+
+    /// Method: three copies begin in turn on a link with little room, and clients send bursts.
+    #[test]
+    fn copies_do_not_take_each_others_queue_for_the_baseline() {
+        let third = Rate { sharers: 3, bytes_per_second: MB / 3, ..Rate::new(Floor::OF_LOG) };
+        let (mut copies, mut rng) = (vec![third; 3], StdRng::seed_from_u64(1));
+        let (mut queue_us, mut overflows, free) = (0, 0, MB * 13 / 10);
+        for beat in 0..3000 {
+            let copies = &mut copies[..(1 + beat / 50).min(3)];
+            let sent: u64 = copies.iter().map(|it| it.bytes_per_second).sum();
+            let burst_us = if rng.random_ratio(1, 50) { rng.random_range(0..20_000) } else { 0 };
+            queue_us = (queue_us + burst_us + 20_000 * sent / free).saturating_sub(20_000);
+            overflows += u32::from(20_000 < queue_us);
+            queue_us = queue_us.min(20_000);
+            for copy in copies {
+                let delay = Duration::from_micros(queue_us + rng.random_range(0..2000));
+                copy.hear(BASE + delay, LIMIT, copy.bytes_per_second < free);
+            }
+        }
+        assert!(overflows < 90, "the queue overflows at {overflows} of 3000 heartbeats");
     }
 
     #[test]
