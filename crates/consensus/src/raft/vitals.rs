@@ -58,7 +58,7 @@ impl Vitals {
 }
 
 /// The leader repeats a finding every three seconds, for as long as it holds. A cluster that has
-/// been healthy for ten seconds must say OK, and a check takes a second.
-pub const CURRENT: Duration = Duration::from_secs(8);
+/// been healthy for ten seconds must say OK, after its last slow sync and a check that counts it.
+pub const CURRENT: Duration = Duration::from_secs(7);
 /// A node with a CPU quota may look healthy as soon as it does not lead any more.
 const REMEMBERED: Duration = Duration::from_secs(600);
