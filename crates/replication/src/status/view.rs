@@ -37,6 +37,8 @@ pub struct View {
     pub serving: bool,
     /// Whether the replica has been found slow since its start.
     pub was_slow: bool,
+    /// Whether the replica knows that its disk is full.
+    pub is_short_of_space: bool,
 }
 
 impl Reporter {
@@ -60,6 +62,7 @@ impl Reporter {
             settled: !view.is_changing(),
             serving: self.is_serving(),
             was_slow: replica.vitals.has_finding(),
+            is_short_of_space: replica.log.is_short(),
         }
     }
 }

@@ -188,6 +188,7 @@ impl Run {
         }
         let mut others = self.running();
         others.retain(|host| !stopped.contains(host));
+        let unaware = with_room(&self.site().cluster, &others);
         // A node that stops in order goes on serving for a moment.
         let due_us = self.now_us + 3 * within_us;
         while self.now_us < due_us && self.running().iter().any(|it| stopped.contains(it)) {
@@ -199,6 +200,11 @@ impl Run {
         let outage = self.await_service(&serving, within_us, 0)?;
         if !others.iter().all(|host| self.running().contains(host)) {
             self.note("the verdict is not tested: another node has ended by itself".to_owned());
+            return Ok(());
+        }
+        // docs/guarantees.md states this limit.
+        if outage.is_some() && with_room(&self.site().cluster, &unaware) != unaware {
+            self.note("the verdict is not tested: another log has run out of space".to_owned());
             return Ok(());
         }
         self.tested.insert(promise);
@@ -254,6 +260,12 @@ impl Run {
         }
         Ok(None)
     }
+}
+
+/// Those of `hosts` whose logs still have their next file.
+fn with_room(cluster: &Cluster, hosts: &[HostId]) -> Vec<HostId> {
+    let is_short = |host: HostId| Some(cluster.hosts.get(host)?.node()?.view().is_short_of_space);
+    hosts.iter().copied().filter(|host| is_short(*host) == Some(false)).collect()
 }
 
 /// How much later than other faults the present ones may show.
