@@ -39,6 +39,7 @@ mod config;
 mod hand_over;
 mod leave;
 mod life;
+mod outlook;
 mod readiness;
 mod standby;
 mod start;

@@ -44,6 +44,28 @@ fn the_voters_outlast_a_pause_of_their_successor() -> Result<()> {
     })
 }
 
+/// Method: two of three voters get SIGTERM while the third one is paused, as by a lack of CPU time.
+#[test]
+#[ignore = "run by tests/run"]
+fn the_voters_outlast_a_pause_of_the_one_that_stays() -> Result<()> {
+    let _alone = alone();
+    let fleet = Fleet::new(3)?;
+    fleet.form(3)?;
+    fleet.store(0, b"alice")?;
+    let stays = (fleet.leader(0)? + 1) % 3;
+    let stopping = [1, 2].map(|step| (stays + step) % 3);
+    fleet.signal(stays, Signal::SIGSTOP)?;
+    stopping.into_iter().try_for_each(|node| fleet.signal(node, Signal::SIGTERM))?;
+    // The length of the fault, not a wait for a condition.
+    thread::sleep(Duration::from_secs(8));
+    fleet.signal(stays, Signal::SIGCONT)?;
+    stopping.into_iter().try_for_each(|node| fleet.wait_exit(node, SOON).map(drop))?;
+    fleet.wait_ready(stays, AT_ONCE)?;
+    wait_every(LOOK_EVERY, "the client port to reopen", AT_ONCE, || fleet.client(stays))?;
+    fleet.expect(&[stays], b"alice")?;
+    fleet.finish()
+}
+
 /// Method: the successor restarts after 8 MB, and its second copy is watched from 3 to 6 MB.
 #[test]
 #[ignore = "run by tests/run"]

@@ -113,6 +113,22 @@ fn named_nodes_that_restart_together_find_their_cluster() -> Result<()> {
     Ok(())
 }
 
+/// Method: the agent knows only the old voters, and has no request while all three are replaced.
+#[test]
+#[ignore = "run by tests/run"]
+fn an_idle_agent_follows_a_renewal() -> Result<()> {
+    let _alone = alone();
+    let fleet = form(6, 3)?;
+    let agent = Agent::start(&fleet.peers(3), fleet.dir(), "")?;
+    let mut client = TextClient::connect(agent.port())?;
+    ensure!(client.get("session")?.is_some(), "the agent misses the session");
+    fleet.member(STANDBY, "move-leader")?.check(4, "run the command on a voter's machine")?;
+    NAMED.into_iter().try_for_each(|node| fleet.signal(node, Signal::SIGTERM))?;
+    NAMED.into_iter().try_for_each(|node| fleet.wait_exit(node, SOON).map(drop))?;
+    ensure!(client.get("session")?.is_some(), "the session is lost");
+    fleet.finish()
+}
+
 /// Method: a follower is unplugged until the standby has a part of its copy. Then it is unplugged
 /// until the standby votes.
 #[test]

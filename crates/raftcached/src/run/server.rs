@@ -304,5 +304,5 @@ fn describe(config: &Config, clients: &Clients, listeners: &Listeners, advertise
 const MOVE_LIMIT: Duration = Duration::from_secs(1);
 /// Orchestrators wait for ten seconds or more before they kill a process.
 const STOP_LIMIT: Duration = Duration::from_secs(8);
-/// Without a disk, a node tries for up to 20 s to give up a vote that would cost the quorum.
-const LEAVE_LIMIT: Duration = Duration::from_secs(25);
+/// Without a disk, a node tries for up to 120 s to give up a vote that would cost the quorum.
+const LEAVE_LIMIT: Duration = Duration::from_secs(125);

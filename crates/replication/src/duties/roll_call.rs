@@ -165,6 +165,7 @@ impl RollCall {
         let round_trip = voters.filter_map(|voter| peers.get(voter.id).round_trip()).max();
         patience.set_round_trip(round_trip.unwrap_or_default().min(timing.round_trip_max()));
         compare_copies(reporter, &answers);
+        reporter.forget_promoted_agents();
         log_isolation(reporter, &answers, &mut self.logged.lock());
         self.settings.keep(reporter, &self.writer, &answers).await
     }

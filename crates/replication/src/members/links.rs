@@ -40,6 +40,8 @@ impl Members {
             let result = said.result().map(|said| {
                 (record.on_disk, record.said) = (on_disk(said), Some(Arc::clone(said)));
             });
+            record.has_ended =
+                matches!(said, Heard::Replaced | Heard::Unreachable { is_gone: true, .. });
             if is_plain || result.is_err() {
                 record.note_call(begun, result);
             } else {
@@ -99,7 +101,10 @@ impl Members {
             record.failure.is_some() || Some(longest) < record.round_trip()
         });
         let calls = join_all(bad.map(|(id, member)| self.reaches(id, member)));
-        let probes = self.probe_voters(|record| record.probe_failure.is_some());
+        // Probes also fail for lack of CPU time, so their rate must not grow with that of callers.
+        let is_over = |at: Instant| self.replica.timing.probe() <= at.elapsed();
+        let probes =
+            self.probe_voters(|it| it.probe_failure.is_some() && it.probed_at.is_none_or(is_over));
         // A probe that is cut short leaves the failure in the record.
         let _ = tokio::join!(calls, timeout(self.replica.timing.call(), probes));
     }

@@ -7,6 +7,7 @@ use consensus::raft::peers::Record;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use tokio::time::Instant;
 use tonic::Status;
 use transport::pb;
 use transport::peer::member::{Peer, ReplicaId, members_to};
@@ -36,6 +37,7 @@ impl Members {
         let mut voters = self.replica.other_voters();
         voters.retain(|voter| due(&peers.get(voter.id)));
         let probe = async |voter: &Peer| {
+            peers.edit(voter.id, |record| record.probed_at = Some(Instant::now()));
             let failure = self.replica.channels.probe(&voter.member).await.err();
             peers.edit(voter.id, |record| record.probe_failure = failure);
         };

@@ -12,68 +12,8 @@ use transport::peer::member::ReplicaId;
 
 use crate::members::Members;
 use crate::node::Node;
+use crate::node::outlook::{Outlook, PATIENCE, Wait, is_leaving, staying};
 use crate::status::Reporter;
-
-/// The cluster, as a stopping voter sees it.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Outlook {
-    /// The voters that answer and are not stopping.
-    pub(super) staying: usize,
-    /// A standby or a learner is on its way to a vote.
-    pub(super) has_successor: bool,
-    /// A standby or a learner has fallen silent during this stop. It may only have paused.
-    has_lost_successor: bool,
-    /// The voters that stay are fewer than `--voters`.
-    is_short: bool,
-    has_quorum: bool,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Wait {
-    No,
-    /// Until [`PATIENCE`] has passed.
-    Briefly,
-    /// The items would be lost, so only the service manager sets a limit.
-    Indefinitely,
-}
-
-impl Outlook {
-    pub(super) fn of(members: &Members) -> Self {
-        let replica = &members.replica;
-        let view = replica.view();
-        let seats = members.seats(&view);
-        let stays = |id: &&ReplicaId| {
-            let record = replica.peers.get(**id);
-            **id != view.id()
-                && record.failure.is_none()
-                && record.said.is_some_and(|it| !it.leaves)
-        };
-        let is_changing = 1 < view.voter_sets().len() || !view.is_settled();
-        Self {
-            staying: view.voter_sets().first().into_iter().flatten().filter(stays).count(),
-            has_successor: !members.standbys.waiting(&view).is_empty()
-                || view.learners().any(|id| !is_leaving(members, id))
-                || matches!(view.voter_sets(), [old, new] if !new.is_subset(old)),
-            has_lost_successor: false,
-            is_short: seats.voters().free(members.voters_max()) != 0 || is_changing,
-            has_quorum: !replica.contact.is_isolated(&replica.timing),
-        }
-    }
-
-    fn wait(self) -> Wait {
-        match self {
-            Self { staying: 0, has_successor: true, has_quorum: true, .. } => Wait::Indefinitely,
-            Self { staying: 0, has_successor: true, .. }
-            | Self { staying: 0, has_lost_successor: true, .. }
-            | Self { has_successor: true, is_short: true, has_quorum: true, .. } => Wait::Briefly,
-            _ => Wait::No,
-        }
-    }
-}
-
-fn is_leaving(members: &Members, id: ReplicaId) -> bool {
-    members.replica.peers.get(id).said.is_some_and(|said| said.leaves)
-}
 
 /// The furthest that any copy has come, so that one which starts over shows no progress.
 #[derive(Debug, Default)]
@@ -92,18 +32,52 @@ impl HighWater {
     }
 }
 
+/// The standbys and learners that have been seen during this stop.
+#[derive(Debug, Default)]
+struct Successors {
+    standbys: BTreeSet<String>,
+    learners: BTreeSet<ReplicaId>,
+    high_water: HighWater,
+}
+
+impl Successors {
+    /// Reads the records, and returns whether a copy has advanced.
+    fn advance(&mut self, members: &Members) -> bool {
+        let replica = &members.replica;
+        let view = replica.view();
+        self.learners.extend(view.learners());
+        self.learners.retain(|id| !is_leaving(members, *id));
+        self.standbys.extend(members.standbys.waiting(&view));
+        self.standbys.retain(|name| view.members().all(|(_, member)| member.name != *name));
+        let mut has_advanced = false;
+        for said in view.learners().filter_map(|id| replica.peers.get(id).said) {
+            let lag = replica.applied.index().saturating_sub(said.applied);
+            has_advanced |= self.high_water.rises(said.loaded_items, lag);
+        }
+        has_advanced
+    }
+
+    fn has_silent(&self, members: &Members) -> bool {
+        let removal = |id| members.replica.peers.get(id).removal;
+        self.standbys.iter().any(|name| members.standbys.is_silent(name))
+            || self.learners.iter().any(|id| removal(*id) == Some(Removal::Silent))
+    }
+}
+
 impl Node {
     /// Marks this node as stopping. If its items end with the process, it then waits for a standby or
     /// a learner to become a voter, and calls `on_progress` whenever a copy has advanced.
-    pub async fn hand_over(&self, on_progress: impl Fn() + Send + 'static) {
+    pub async fn hand_over(&self, on_progress: impl Fn() + Send + Sync + 'static) {
         self.announce_stop();
         let reporter = Arc::clone(self.reporter());
         let wait = async move {
             let members = &reporter.members;
-            if !members.replica.view().voters().contains(&members.identity().id) {
+            let voters = members.replica.view().voters();
+            if !voters.contains(&members.identity().id) {
                 members.withdraw_standby().await;
             } else if members.leaves() {
                 await_successor(&reporter, on_progress).await;
+                await_agents(&reporter, &voters).await;
             }
         };
         tokio::select! {
@@ -115,66 +89,54 @@ impl Node {
 }
 
 async fn await_successor(reporter: &Reporter, on_progress: impl Fn()) {
-    let replica = &reporter.members.replica;
-    let hurries = Canary::LastCopiesGiveUp.is_planted();
+    let (members, hurries) = (&reporter.members, Canary::LastCopiesGiveUp.is_planted());
     let mut until = Instant::now() + PATIENCE;
-    let mut high_water = HighWater::default();
-    let mut learners = BTreeSet::new();
-    let mut standbys = BTreeSet::new();
-    for round in 0_u64.. {
-        let answers = reporter.ask_members().await;
-        for learner in answers.iter().filter(|answer| !answer.voter) {
-            learners.insert(learner.id);
-            let Some(said) = learner.reply() else { continue };
-            let lag = replica.applied.index().saturating_sub(said.applied);
-            if high_water.rises(said.loaded_items, lag) {
-                on_progress();
-            }
+    let mut successors = Successors::default();
+    let mut waits = || {
+        if successors.advance(members) {
+            on_progress();
         }
-        learners.retain(|id| !is_leaving(&reporter.members, *id));
-        let view = replica.view();
-        standbys.extend(reporter.members.standbys.waiting(&view));
-        standbys.retain(|name| view.members().all(|(_, member)| member.name != *name));
-        let has_lost_successor = standbys.iter().any(|it| reporter.members.standbys.is_silent(it))
-            || learners.iter().any(|id| replica.peers.get(*id).removal == Some(Removal::Silent));
-        match (Outlook { has_lost_successor, ..Outlook::of(&reporter.members) }).wait() {
+        let has_lost_successor = successors.has_silent(members);
+        match (Outlook { has_lost_successor, ..Outlook::of(members) }).wait() {
             Wait::Indefinitely if !hurries => until = Instant::now() + PATIENCE,
-            Wait::Briefly | Wait::Indefinitely if Instant::now() < until => {}
-            Wait::No | Wait::Briefly | Wait::Indefinitely => return,
+            Wait::Briefly | Wait::Indefinitely => {}
+            Wait::No => return false,
+        }
+        Instant::now() < until
+    };
+    for round in 0_u64.. {
+        // The records of the roll call are enough to keep waiting, but not to go.
+        reporter.ask_members().await;
+        if !waits() {
+            return;
         }
         if round == 0 {
             tracing::info!("waiting until another node has taken this node's vote");
         }
+        while waits() {
+            sleep(LOOK_AGAIN).await;
+        }
+    }
+}
+
+/// If none of the `former` voters stays, waits until each agent has asked for the members again.
+/// An idle agent asks seldom, and may know no other address.
+async fn await_agents(reporter: &Reporter, former: &BTreeSet<ReplicaId>) {
+    let (members, since) = (&reporter.members, Instant::now());
+    let staying = staying(members);
+    if staying.is_empty() || !staying.is_disjoint(former) {
+        return;
+    }
+    while !reporter.agents.have_all_called_since(since) {
         sleep(LOOK_AGAIN).await;
     }
 }
 
-/// Leaves time for the rest of the shutdown within the 30 s that Kubernetes grants by default.
-pub(super) const PATIENCE: Duration = Duration::from_secs(20);
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_the_last_copies_wait_without_a_limit() {
-        let alone = Outlook { is_short: true, has_quorum: true, ..Outlook::default() };
-        let last = Outlook { has_successor: true, ..alone };
-        let cases = [
-            (alone, Wait::No),
-            (last, Wait::Indefinitely),
-            (Outlook { has_quorum: false, ..last }, Wait::Briefly),
-            (Outlook { has_lost_successor: true, ..alone }, Wait::Briefly),
-            (Outlook { staying: 1, has_lost_successor: true, ..alone }, Wait::No),
-            (Outlook { staying: 1, ..last }, Wait::Briefly),
-            (Outlook { staying: 1, has_quorum: false, ..last }, Wait::No),
-            (Outlook { staying: 3, is_short: false, ..last }, Wait::No),
-        ];
-        for (outlook, want) in cases {
-            assert_eq!(outlook.wait(), want, "{outlook:?}");
-        }
-    }
 
     #[test]
     fn a_copy_that_starts_over_is_no_progress() {

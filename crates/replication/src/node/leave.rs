@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use canary::Canary;
-use consensus::raft::quorum::majority;
 use futures_util::FutureExt as _;
 use tokio::time::{Instant, sleep, timeout};
 use transport::env::fatal::Fatal;
@@ -14,8 +13,8 @@ use crate::members::fitness::Going;
 use crate::members::plan::MemberChange;
 use crate::members::stops::undecided;
 use crate::node::Node;
-use crate::node::hand_over::{Outlook, PATIENCE};
 use crate::node::life::NodeState;
+use crate::node::outlook::Outlook;
 
 impl Node {
     /// Marks this node as stopping, if the other voters prove that they can take over. Unless the
@@ -84,6 +83,8 @@ impl Node {
         let has_left = tokio::select! {
             biased;
             has_left = leave => has_left,
+            // The reply to the request that has succeeded may be lost.
+            fatal = self.stopped() => fatal == Fatal::Removed,
             () = self.hold_quorum() => false,
         };
         let replica = &self.members.replica;
@@ -120,16 +121,9 @@ impl Node {
                 replica.stand_again();
             }
             let view = replica.view();
-            let voters = view.voters();
-            let alive =
-                voters.iter().filter(|id| replica.peers.get(**id).failure.is_none()).count();
-            let outlook = Outlook::of(&self.members);
-            let is_needed = voters.contains(&view.id())
-                && (outlook.staying != 0 || outlook.has_successor)
-                && outlook.staying < majority(voters.len())
-                && majority(voters.len() - 1) < alive
-                && !replica.fatal.is_raised();
-            if least.max(if is_needed { PATIENCE } else { Duration::ZERO }) <= begun.elapsed() {
+            let is_needed =
+                view.voters().contains(&view.id()) && Outlook::of(&self.members).needs_vote();
+            if least.max(if is_needed { HOLD_MAX } else { Duration::ZERO }) <= begun.elapsed() {
                 return;
             }
         }
@@ -137,3 +131,5 @@ impl Node {
 }
 
 const LEAVE_AGAIN: Duration = Duration::from_millis(20);
+/// Ends the attempts if the cluster keeps refusing them. systemd gives up after 90 s by default.
+const HOLD_MAX: Duration = Duration::from_secs(120);

@@ -142,6 +142,11 @@ impl Agents {
         exposed.into_values().collect()
     }
 
+    /// Whether each agent has called since `time`, or has stopped calling.
+    pub(crate) fn have_all_called_since(&self, time: Instant) -> bool {
+        self.0.lock().values().all(|report| time <= report.at || !report.is_recent())
+    }
+
     /// The addresses of some agents that cannot follow a map of the keys.
     pub(super) fn without_maps(&self) -> Vec<String> {
         let agents = self.0.lock();
@@ -157,6 +162,19 @@ impl Report {
 }
 
 impl Reporter {
+    /// Drops the reports of former standbys, which are no agents once they vote.
+    pub(crate) fn forget_promoted_agents(&self) {
+        let view = self.members.replica.view();
+        let voters = view.voters().into_iter().filter_map(|id| view.member(id));
+        // An agent on the same machine has the same name.
+        let port = |client: &str| client.rsplit(':').next().map(str::to_owned);
+        for voter in voters.filter(|voter| self.members.standbys.has_called(&voter.name)) {
+            self.agents.0.lock().retain(|[name, _, client], _| {
+                *name != voter.name || port(client) != port(&voter.client)
+            });
+        }
+    }
+
     /// The agents that have called any member, and those that tell another shard that they cannot.
     /// The leader has the newest report of each agent that reaches it.
     pub(crate) async fn gather_agents(&self) -> Vec<AgentStatus> {

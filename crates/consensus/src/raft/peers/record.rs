@@ -29,6 +29,10 @@ pub struct Record {
     pub on_disk: Option<bool>,
     /// Since when all calls have failed, and the cause of the last failure.
     pub failure: Option<(Instant, String)>,
+    /// The last question for its status has proven that its process has ended, not only paused.
+    pub has_ended: bool,
+    /// When the last call on a new connection began.
+    pub probed_at: Option<Instant>,
     /// The cause, if the last call on a new connection has failed. It never costs a vote.
     pub probe_failure: Option<String>,
     /// When a call last succeeded.
