@@ -129,6 +129,27 @@ fn an_idle_agent_follows_a_renewal() -> Result<()> {
     fleet.finish()
 }
 
+/// Method: each voter stops as soon as the replacement of the previous one is ready, the leader last.
+#[test]
+#[ignore = "run by tests/run"]
+fn an_idle_agent_follows_quick_replacements() -> Result<()> {
+    let _alone = alone();
+    let fleet = form(6, 0)?;
+    let leader = fleet.leader(0)?;
+    let agent = Agent::start(&fleet.peers(3), fleet.dir(), "")?;
+    let mut client = TextClient::connect(agent.port())?;
+    ensure!(client.get("session")?.is_some(), "the agent misses the session");
+    for new in 3..6 {
+        let old = (leader + 1 + new) % 3;
+        fleet.signal(old, Signal::SIGTERM)?;
+        fleet.wait_exit(old, SOON)?;
+        fleet.start(new, &format!("{} --voters 3", fleet.join(new)))?;
+        fleet.wait_ready(new, SOON)?;
+    }
+    ensure!(client.get("session")?.is_some(), "the session is lost");
+    fleet.finish()
+}
+
 /// Method: a follower is unplugged until the standby has a part of its copy. Then it is unplugged
 /// until the standby votes.
 #[test]

@@ -135,7 +135,10 @@ impl Peers {
             }
         }
         for (id, member) in view.members() {
+            let has_address = |it: &&Record| it.member.iter().any(|it| it.peer == member.peer);
+            let earlier = table.records.values().find(has_address).map(|it| it.arrived_at);
             let record = table.entry(id);
+            record.arrived_at = earlier.unwrap_or_else(|| is_witness.then(Instant::now));
             (record.standing, record.member) = (Standing::Member, Some(Arc::new(member.clone())));
         }
     }

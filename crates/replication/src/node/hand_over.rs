@@ -72,12 +72,11 @@ impl Node {
         let reporter = Arc::clone(self.reporter());
         let wait = async move {
             let members = &reporter.members;
-            let voters = members.replica.view().voters();
-            if !voters.contains(&members.identity().id) {
+            if !members.replica.view().voters().contains(&members.identity().id) {
                 members.withdraw_standby().await;
             } else if members.leaves() {
                 await_successor(&reporter, on_progress).await;
-                await_agents(&reporter, &voters).await;
+                await_agents(&reporter).await;
             }
         };
         tokio::select! {
@@ -119,15 +118,19 @@ async fn await_successor(reporter: &Reporter, on_progress: impl Fn()) {
     }
 }
 
-/// If none of the `former` voters stays, waits until each agent has asked for the members again.
-/// An idle agent asks seldom, and may know no other address.
-async fn await_agents(reporter: &Reporter, former: &BTreeSet<ReplicaId>) {
-    let (members, since) = (&reporter.members, Instant::now());
-    let staying = staying(members);
-    if staying.is_empty() || !staying.is_disjoint(former) {
-        return;
+/// Waits until each agent has heard of a voter that stays. An agent asks for the members only
+/// every few seconds, and may know no other address.
+async fn await_agents(Reporter { members, agents, .. }: &Reporter) {
+    let unaware = || {
+        let arrivals =
+            staying(members).into_iter().map(|id| members.replica.peers.get(id).arrived_at);
+        let mut names = agents.without_call_since(arrivals.min()??).into_iter();
+        names.find(|name| !members.standbys.is_silent(name))
+    };
+    if let Some(agent) = unaware() {
+        tracing::info!(agent, "waiting until all agents know the new voters");
     }
-    while !reporter.agents.have_all_called_since(since) {
+    while unaware().is_some() {
         sleep(LOOK_AGAIN).await;
     }
 }

@@ -142,9 +142,11 @@ impl Agents {
         exposed.into_values().collect()
     }
 
-    /// Whether each agent has called since `time`, or has stopped calling.
-    pub(crate) fn have_all_called_since(&self, time: Instant) -> bool {
-        self.0.lock().values().all(|report| time <= report.at || !report.is_recent())
+    /// The names of the agents that have called lately, but not since `time`.
+    pub(crate) fn without_call_since(&self, time: Instant) -> Vec<String> {
+        let agents = self.0.lock();
+        let late = agents.values().filter(|report| report.at < time && report.is_recent());
+        late.map(|report| report.status.name.clone()).collect()
     }
 
     /// The addresses of some agents that cannot follow a map of the keys.

@@ -18,6 +18,8 @@ pub struct Record {
     pub(super) serial: u64,
     /// The name and addresses that the log has, or had last.
     pub member: Option<Arc<Member>>,
+    /// When its peer address entered the membership; `None` if no later than this replica.
+    pub arrived_at: Option<Instant>,
     /// The addresses that the member has reported since.
     pub moved: Option<Arc<Member>>,
     /// Why a leader has removed the member, or has tried to.
