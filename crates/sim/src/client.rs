@@ -91,7 +91,9 @@ impl Client {
         }
         self.workload.has_flushed &= asking == Asking::AfterFlush;
         let may_send = !self.is_waiting() || cluster.setup.drill == Some(Drill::Backlog);
-        let is_due = asking == Asking::InAHurry || self.idle_until_us < cluster.now_us;
+        // A frozen agent would add an unknown outcome with each tick, too many for the oracle.
+        let is_stuck = self.has_agent && cluster.paused_us(cluster.setup.nodes).is_some();
+        let is_due = asking == Asking::InAHurry && !is_stuck || self.idle_until_us < cluster.now_us;
         if asking != Asking::Nothing && may_send && is_due {
             self.send(cluster, asking);
         }

@@ -19,7 +19,7 @@ use crate::files::HostFiles;
 use crate::name_server::ALL_HOSTS;
 use crate::network::{HostId, Network};
 use crate::plan::Sickness;
-use crate::process::NodeProcess;
+use crate::process::{DISPLACED, NodeProcess};
 use crate::scenario::{Drill, Joins, Load, Setup};
 use crate::wire::HostNet;
 
@@ -45,6 +45,8 @@ pub struct Host {
     pub renamed: Option<String>,
     /// The name of the node whose disk an operator has copied to this host by mistake.
     pub copy_of: Option<String>,
+    /// The members that a displaced voter has known. The real program stays their standby.
+    pub standby_of: Vec<String>,
     /// Whether the node starts without `--join`, and waits for an operator's `member add`.
     pub waits: bool,
     /// Whether the process has shut down cleanly, so that all its files are synced.
@@ -112,6 +114,7 @@ impl Host {
             drift_ppm: 0,
             renamed: None,
             copy_of: None,
+            standby_of: Vec::new(),
             waits: false,
             rests: false,
             most_taken: 0,
@@ -187,7 +190,7 @@ impl Host {
             },
             join: self.join(setup),
             bootstrap_expect: self.founders(setup),
-            standby_of: Vec::new(),
+            standby_of: std::mem::take(&mut self.standby_of),
             voters_max: if setup.renews() { setup.voters } else { VOTERS_MAX },
             silent_max: Duration::from_millis(if setup.gives_up { 1000 } else { 60_000 }),
             timing: self.timing(setup),
@@ -366,6 +369,8 @@ impl Host {
     /// Removes a process that has exited by itself, and returns the reason for the exit.
     pub fn take_end(&mut self) -> Option<String> {
         let why = self.process.as_ref()?.ended()?;
+        let displaced = self.process.as_ref()?.node().filter(|_| why == DISPLACED);
+        self.standby_of = displaced.map(|node| node.peers()).unwrap_or_default();
         self.crash(false);
         self.rests = why == "stopped";
         Some(why)

@@ -1,7 +1,7 @@
 //! `cargo sim --seed N`: searches for a lost write, a stale read, an outage that does not end or
 //! a wrong verdict, and prints the command that replays what it found.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fs;
 use std::ops::{ControlFlow, Range};
 use std::path::{Path, PathBuf};
@@ -232,18 +232,22 @@ fn run_all(
             });
         }
         drop(reports);
-        let (mut done, mut print_at) = (0, Instant::now() + PROGRESS_EVERY);
+        let mut open = VecDeque::from_iter(scenarios);
+        let mut print_at = Instant::now() + PROGRESS_EVERY;
         loop {
             let patience = print_at.saturating_duration_since(Instant::now());
             match finished.recv_timeout(patience) {
                 Ok((scenario, report)) => {
-                    done += 1;
+                    let place = open.iter().position(|it| std::ptr::eq(*it, scenario));
+                    place.and_then(|place| open.remove(place));
                     if take(scenario, report).is_break() {
                         return;
                     }
                 }
                 Err(RecvTimeoutError::Timeout) => {
-                    println!("{done} of {} runs done", scenarios.len());
+                    let (done, count) = (scenarios.len() - open.len(), scenarios.len());
+                    let oldest = open.front().map_or("", |scenario| &scenario.options);
+                    println!("{done} of {count} runs done; the oldest one left is {oldest}");
                     print_at += PROGRESS_EVERY;
                 }
                 Err(RecvTimeoutError::Disconnected) => return,
