@@ -49,6 +49,12 @@ impl Run {
         }
     }
 
+    /// The bytes from the nearest point at or before entry `index` to the end of the run.
+    pub(crate) fn bytes_from(&self, index: u64) -> u64 {
+        let end = self.points.last().map_or(0, |point| point.offset) + self.since_point;
+        self.seek(index.max(self.first)).map_or(0, |(_, offset)| end - offset)
+    }
+
     /// The index and offset of the nearest point at or before entry `index`.
     pub(crate) fn seek(&self, index: u64) -> Option<(u64, u64)> {
         let behind = self.points.partition_point(|point| point.index <= index);

@@ -189,6 +189,13 @@ impl Wal {
         read(&runs, from..to, bytes_max)
     }
 
+    /// About the bytes of the written entries from `from` on: the sparse index adds up to 64 KiB,
+    /// and truncated entries may count.
+    pub fn bytes_from(&self, from: u64) -> u64 {
+        let runs = self.handle.shared.log.lock().runs(from, u64::MAX);
+        runs.iter().map(|run| run.bytes_from(from)).sum()
+    }
+
     /// Bytes appended and not yet written.
     pub fn queued_bytes(&self) -> usize {
         self.handle.shared.queue.bytes()

@@ -133,6 +133,30 @@ fn a_snapshot_that_does_not_fit_is_reported_and_the_node_starts_again() -> Resul
 }
 
 /// Starts nodes on disks of their own, and waits until each has its spare segment.
+/// Method: a node restarts after every 40 MB of writes, which is less than makes a snapshot due.
+#[test]
+#[ignore = "run by tests/run"]
+fn restarts_do_not_let_the_log_outgrow_the_planned_disk() -> Result<()> {
+    let _alone = alone();
+    let (data, args) = (Some(Durability::Fsync), format!("-m 8 {PATIENT}"));
+    let cluster =
+        Cluster::start_with(ClusterOptions { nodes: 1, data, args, ..ClusterOptions::default() })?;
+    let value = Rng::new(1).bytes(VALUE_LEN);
+    for _ in 0..4 {
+        cluster.kill(0)?;
+        cluster.restart(0)?;
+        cluster.wait_ready(0, SOON)?;
+        let mut client = TextClient::connect_within(cluster.client_port(0), SOON)?;
+        (0..80).try_for_each(|_| client.set("large", 0, 0, &value))?;
+    }
+    wait_for("the log to be trimmed", SOON, || {
+        let segments = data_files::segments(&cluster.data_dir(0))?;
+        ensure!(segments.len() <= 3, "{segments:?}");
+        Ok(())
+    })?;
+    cluster.finish()
+}
+
 fn start(dir: &Path, nodes: usize) -> Result<(Vec<LoopDisk>, Cluster)> {
     let create = |node| LoopDisk::create(dir, &format!("disk{node}"), FileSystem::Ext4, 512 << 20);
     let disks = (0..nodes).map(create).collect::<Result<Vec<_>>>()?;

@@ -143,12 +143,10 @@ pub(crate) async fn trim_disk_log(
     replica: Arc<Replica>,
     snapshots: Arc<SnapshotStore>,
     snapshot_every: u64,
-    segment_len: u64,
 ) {
     let (log, mut changes) = (&replica.log, replica.watch());
-    // The log of earlier runs counts, or a restart would put off a snapshot that is due. The
-    // oldest, the current and the next segment may hold no entries after the last snapshot.
-    let inherited = log.disk_bytes().saturating_sub(3 * segment_len);
+    // The log of earlier runs counts, or a restart would put off a snapshot until the disk is full.
+    let inherited = log.disk_bytes_after(snapshots.latest().index);
     let mut covered = 0;
     loop {
         let appended = inherited + log.appended();

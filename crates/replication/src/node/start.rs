@@ -283,10 +283,7 @@ fn spawn_duties(tasks: &mut JoinSet<()>, node: &Node, config: &NodeConfig) {
         }
         Some(disk) => {
             let snapshots = Arc::clone(&disk.snapshots);
-            let segment_len = config.data_dir.as_ref().map_or(0, |dir| dir.segment_len);
-            tasks.spawn(
-                trim_disk_log(replica(), snapshots, limits.snapshot_every, segment_len).boxed(),
-            );
+            tasks.spawn(trim_disk_log(replica(), snapshots, limits.snapshot_every).boxed());
         }
     }
     tasks.spawn(replace_dead_leader(replica()).boxed());

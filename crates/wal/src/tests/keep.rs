@@ -152,7 +152,10 @@ fn a_read_begins_anywhere() {
     for index in 1..=300 {
         let want = vec![(index, Bytes::from(body(index, 3000)))];
         assert_eq!(wal.read(index, index + 1, 0).unwrap(), want);
+        let (count, bytes) = (301 - index, wal.bytes_from(index));
+        assert!((count * 3000..(count + 23) * 3300).contains(&bytes), "{bytes} from {index}");
     }
+    assert_eq!(wal.bytes_from(301), 0);
     assert_eq!(wal.queued_bytes(), 0);
 }
 

@@ -232,6 +232,11 @@ impl ReplicaLog {
         self.wal().map_or(0, Wal::disk_bytes)
     }
 
+    /// About the bytes on disk of the entries after `index`, which counts from 1.
+    pub fn disk_bytes_after(&self, index: u64) -> u64 {
+        self.wal().map_or(0, |wal| wal.bytes_from(index))
+    }
+
     /// Waits until `bytes` more have been appended, and at least one entry. For one task at a time.
     pub async fn grown(&self, bytes: u64) {
         let wanted = self.appended() + bytes.max(1);
