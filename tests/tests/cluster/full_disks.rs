@@ -132,7 +132,6 @@ fn a_snapshot_that_does_not_fit_is_reported_and_the_node_starts_again() -> Resul
     cluster.finish()
 }
 
-/// Starts nodes on disks of their own, and waits until each has its spare segment.
 /// Method: a node restarts after every 40 MB of writes, which is less than makes a snapshot due.
 #[test]
 #[ignore = "run by tests/run"]
@@ -157,6 +156,7 @@ fn restarts_do_not_let_the_log_outgrow_the_planned_disk() -> Result<()> {
     cluster.finish()
 }
 
+/// Starts nodes on disks of their own, and waits until each has its spare segment.
 fn start(dir: &Path, nodes: usize) -> Result<(Vec<LoopDisk>, Cluster)> {
     let create = |node| LoopDisk::create(dir, &format!("disk{node}"), FileSystem::Ext4, 512 << 20);
     let disks = (0..nodes).map(create).collect::<Result<Vec<_>>>()?;

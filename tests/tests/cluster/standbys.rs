@@ -119,13 +119,11 @@ fn named_nodes_that_restart_together_find_their_cluster() -> Result<()> {
 fn an_idle_agent_follows_a_renewal() -> Result<()> {
     let _alone = alone();
     let fleet = form(6, 3)?;
-    let agent = Agent::start(&fleet.peers(3), fleet.dir(), "")?;
-    let mut client = TextClient::connect(agent.port())?;
-    ensure!(client.get("session")?.is_some(), "the agent misses the session");
-    fleet.member(STANDBY, "move-leader")?.check(4, "run the command on a voter's machine")?;
-    NAMED.into_iter().try_for_each(|node| fleet.signal(node, Signal::SIGTERM))?;
-    NAMED.into_iter().try_for_each(|node| fleet.wait_exit(node, SOON).map(drop))?;
-    ensure!(client.get("session")?.is_some(), "the session is lost");
+    beside_idle_agent(&fleet, || {
+        fleet.member(STANDBY, "move-leader")?.check(4, "run the command on a voter's machine")?;
+        NAMED.into_iter().try_for_each(|node| fleet.signal(node, Signal::SIGTERM))?;
+        NAMED.into_iter().try_for_each(|node| fleet.wait_exit(node, SOON).map(drop))
+    })?;
     fleet.finish()
 }
 
@@ -136,17 +134,16 @@ fn an_idle_agent_follows_quick_replacements() -> Result<()> {
     let _alone = alone();
     let fleet = form(6, 0)?;
     let leader = fleet.leader(0)?;
-    let agent = Agent::start(&fleet.peers(3), fleet.dir(), "")?;
-    let mut client = TextClient::connect(agent.port())?;
-    ensure!(client.get("session")?.is_some(), "the agent misses the session");
-    for new in 3..6 {
-        let old = (leader + 1 + new) % 3;
-        fleet.signal(old, Signal::SIGTERM)?;
-        fleet.wait_exit(old, SOON)?;
-        fleet.start(new, &format!("{} --voters 3", fleet.join(new)))?;
-        fleet.wait_ready(new, SOON)?;
-    }
-    ensure!(client.get("session")?.is_some(), "the session is lost");
+    beside_idle_agent(&fleet, || {
+        for new in 3..6 {
+            let old = (leader + 1 + new) % 3;
+            fleet.signal(old, Signal::SIGTERM)?;
+            fleet.wait_exit(old, SOON)?;
+            fleet.start(new, &format!("{} --voters 3", fleet.join(new)))?;
+            fleet.wait_ready(new, SOON)?;
+        }
+        Ok(())
+    })?;
     fleet.finish()
 }
 
@@ -242,6 +239,16 @@ fn wait_replaced(fleet: &Fleet, node: usize) -> Result<()> {
         ensure!(is_replaced && status.can_lose == 1, "{}", status.verdict);
         Ok(())
     })
+}
+
+/// An agent that knows only the named nodes must find the session before and after `events`.
+fn beside_idle_agent(fleet: &Fleet, events: impl FnOnce() -> Result<()>) -> Result<()> {
+    let agent = Agent::start(&fleet.peers(3), fleet.dir(), "")?;
+    let mut client = TextClient::connect(agent.port())?;
+    ensure!(client.get("session")?.is_some(), "the agent misses the session");
+    events()?;
+    ensure!(client.get("session")?.is_some(), "the session is lost");
+    Ok(())
 }
 
 fn check_new_agent(fleet: &Fleet, binary: &Path, peers: &str) -> Result<()> {
