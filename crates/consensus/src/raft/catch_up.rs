@@ -148,7 +148,8 @@ impl Rate {
         let floor = if self.arrears.are_high(self.floor) { 2 * floor } else { floor };
         let is_at_floor = self.bytes_per_second <= floor;
         self.beats_at_floor = if is_at_floor { self.beats_at_floor.saturating_add(1) } else { 0 };
-        if DRAIN_BEATS <= self.beats_at_floor {
+        let others_slow_down = if self.sharers == 1 { 0 } else { DRAIN_BEATS };
+        if others_slow_down < self.beats_at_floor {
             // A delay that remains at the floor is not this transfer's, so the search begins anew.
             (self.fastest, self.careful_below) = (round_trip, 0);
         }
