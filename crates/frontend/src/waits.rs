@@ -58,7 +58,7 @@ impl RequestKind {
                     Self::Get
                 }
                 RespRequest::DeleteAll(_) | RespRequest::DeleteIfEqual { .. } => Self::Delete,
-                RespRequest::Persist(_) => Self::Touch,
+                RespRequest::Extend(_) | RespRequest::Persist(_) => Self::Touch,
                 RespRequest::Edit(_) | RespRequest::Exec | RespRequest::Rename { .. } => Self::Set,
                 RespRequest::Discard
                 | RespRequest::Echo(_)

@@ -67,5 +67,7 @@ pub use reply::{
 pub use request::{
     Admin, DumpClasses, DumpForm, Keys, Request, StatsDetail, StatsTopic, WatchTopics, decode_key,
 };
-pub use resp::{Arguments, ArgumentsLeft, Edit, RespError, RespName, RespRequest, Scan, ScanForm};
+pub use resp::{
+    Arguments, ArgumentsLeft, Edit, Extension, RespError, RespName, RespRequest, Scan, ScanForm,
+};
 pub use step::Parsed;

@@ -25,6 +25,7 @@ pub use self::error::{RespError, RespName};
 pub use self::frame::{Arguments, ArgumentsLeft};
 use self::frame::{Frame, Header};
 pub use self::scan::{Scan, ScanForm};
+pub use self::script::Extension;
 use crate::step::{AuthState, Step};
 use crate::{
     Limits, ProtocolError, RESP_REQUEST_EXTRA_LEN, ReplyTo, Request, RespReply, RespVersion,
@@ -54,6 +55,8 @@ pub enum RespRequest<'a> {
     FlushDatabase,
     /// `EXISTS`.
     Exists(Arguments<'a>),
+    /// A script that adds to the TTL of a lock.
+    Extend(Extension<'a>),
     /// `MGET`.
     GetAll(Arguments<'a>),
     /// `HELLO`.

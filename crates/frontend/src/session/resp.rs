@@ -5,14 +5,15 @@
 
 mod edit;
 mod info;
+mod lock;
 mod many_keys;
 mod rename;
 mod scan;
 
-use engine::{
-    Backend, Command, Database, Expiry, MetaGet, Outcome, StepError, UnixMillis, Wanted, is_hash,
+use engine::{Backend, Command, Database, Expiry, MetaGet, Outcome, UnixMillis, Wanted};
+use protocol::{
+    Extension, ProtocolError, ReplyTo, RespError, RespName, RespReply, RespRequest, RespVersion,
 };
-use protocol::{ProtocolError, ReplyTo, RespError, RespName, RespReply, RespRequest, RespVersion};
 
 pub(super) use self::edit::Transaction;
 pub(super) use self::many_keys::ManyKeys;
@@ -27,6 +28,8 @@ pub(super) enum Progress {
     None,
     /// A compare-and-delete has found the item with this cas unique equal.
     Equal(engine::CasUnique),
+    /// An extension has found its lock, which is to get this expiry.
+    Extending(Box<(engine::Item, Expiry)>),
     Flushing(scan::Flushing),
     Keys(Box<ManyKeys>),
     /// An edit reads the item under this key, to learn the length of its answers.
@@ -55,6 +58,7 @@ impl<B: Backend> Session<B> {
             RespRequest::DeleteIfEqual { key, value } => {
                 self.delete_if_equal(key, value, reply, len)
             }
+            RespRequest::Extend(extension) => self.extend(extension, reply, len),
             RespRequest::Ttl { key, unit_ms } => self.ttl(key, unit_ms, reply, len),
             RespRequest::Rename { key, to } => self.rename(key, to, reply, len),
             RespRequest::Scan(scan) => self.scan(scan, reply),
@@ -224,43 +228,6 @@ impl<B: Backend> Session<B> {
         Ok(())
     }
 
-    /// Reads the item, and deletes it on the condition that its cas unique is still the same. If
-    /// not, begins again, because the new value may be equal too.
-    fn delete_if_equal(
-        &mut self,
-        key: &[u8],
-        value: &[u8],
-        reply: RespReply,
-        len: usize,
-    ) -> Result<(), Halt> {
-        self.in_order()?;
-        self.deadlines.begin_steps();
-        let is_deleted = loop {
-            if let Progress::Equal(cas) = self.progress {
-                let outcome = self.outcome_of(&delete(key, Some(cas)))?;
-                if outcome != Outcome::Exists {
-                    crate::pending::count(Kind::Delete, &outcome, &self.context.counters);
-                    self.count_prefix(key, crate::prefixes::PrefixEvent::Delete);
-                    break outcome == Outcome::Deleted;
-                }
-                self.progress = Progress::None;
-            }
-            let at = self.read_at(len)?;
-            match self.find(key, at, false)? {
-                Ok((item, _)) if is_hash(item.flags(), item.value()) => {
-                    reply.refuse(RespError::Failed(StepError::WrongType), self.output.bytes());
-                    return Ok(());
-                }
-                Ok((item, _)) if item.value() == value => {
-                    self.progress = Progress::Equal(item.cas_unique());
-                }
-                Ok(_) | Err(_) => break false,
-            }
-        };
-        reply.integer(is_deleted.into(), self.output.bytes());
-        Ok(())
-    }
-
     /// Adds up to `count_max` keys that `request` reads. Returns whether the reads of the next
     /// request may be fetched together with them.
     #[expect(clippy::wildcard_enum_match_arm, reason = "no other command reads an item")]
@@ -278,7 +245,7 @@ impl<B: Backend> Session<B> {
             RespRequest::Edit(edit) => {
                 return edit::wanted_by(edit).map(|one| wanted.push(one)).is_some();
             }
-            RespRequest::DeleteIfEqual { key, .. } => {
+            RespRequest::DeleteIfEqual { key, .. } | RespRequest::Extend(Extension { key, .. }) => {
                 add(key, false);
                 return false;
             }

@@ -61,6 +61,36 @@ async fn a_pipeline_is_answered_in_order_with_and_without_a_lease() {
     }
 }
 
+/// Method: each script meets no item, another token, its token with 5 s, and its token without a
+/// TTL. Each pair is a reply and the TTL afterwards. Stage `locks` runs the libraries themselves.
+#[tokio::test]
+async fn scripts_change_only_their_own_lock() {
+    let cases = [
+        ("d5f94f1848f0c54fff99d99dbc4d54184a157c02", "7 9", "0 -2, 0 5, 1 9, 1 9"),
+        ("d5f94f1848f0c54fff99d99dbc4d54184a157c02", "7 0", "0 -2, 0 5, 1 -1, 1 -1"),
+        ("5688a2541c9edd77746bcd2385e65ff3639a664f", "7 9000", "1 9, 0 5, 0 5, 0 -1"),
+        ("c3f8721cbb97f72bc19e972846bd7aaf91901658", "7", "0 -2, 0 5, 1 -2, 1 -2"),
+        ("86adac77e1e4eac7090cbbe12386ad98a2b4124c", "7 9000", "0 -2, 0 5, 1 9, 1 9"),
+        ("86adac77e1e4eac7090cbbe12386ad98a2b4124c", "7 0", "0 -2, 0 5, 1 5, 1 -1"),
+        ("4a484ac024e9b025224cd9f8e1d59dbf3c15d00d", "7 9000", "0 -2, 0 5, 1 14, 0 -1"),
+        ("a4e8783852e6b949f9ef3a97212805108459a890", "7 9000 1", "0 -2, 0 5, 1 9, 0 -1"),
+        ("a4e8783852e6b949f9ef3a97212805108459a890", "7 -9000 0", "0 -2, 0 5, 1 -2, 0 -1"),
+        ("f335028e570b0f7f958d558097d9857b8dd9b09b", "7 -9000 0", "0 -2, 0 5, 1 5, 0 -1"),
+        ("f4a7da3e5d8ea3b46642af08427151cae0190400", "2", "$-1 -2, 10 5, 9 5, 9 -1"),
+        ("4d15273b16b10c15e1d9202cbe93c959ab7d250b", "2", "2 -1, 10 5, 9 5, 9 -1"),
+        ("e950836ed1e694540c503ef9972b8de518044d3b", "7", "-1 -2, 0 5, 1 -2, 1 -2"),
+        ("b6b55c439e02c6f52ffb8be7ec8c0d0ac816ea79", "7 9000", "1 9, 0 5, 1 9, 1 9"),
+    ];
+    for (digest, arguments, want) in cases {
+        let (fixture, mut have) = (Fixture::new(), Vec::new());
+        for before in ["DEL k", "SET k 8 EX 5", "SET k 7 EX 5", "SET k 7"] {
+            fixture.ask(before).await;
+            have.push(fixture.ask(&format!("EVALSHA {digest} 1 k {arguments}; TTL k")).await);
+        }
+        assert_eq!(have.join(", ").replace(':', ""), want, "{digest} {arguments}");
+    }
+}
+
 #[tokio::test]
 async fn both_protocols_share_items_and_statistics() {
     let fixture = Fixture::new();

@@ -39,6 +39,8 @@ pub enum Shape {
     NotNegative,
     /// The first answer, which is milliseconds or negative, in seconds.
     Seconds,
+    /// The last answer as a number, or -1 if the first answer is 0.
+    Last,
     /// The sum of the numbers, in which a stored string counts 1.
     Sum,
     /// `OK`.
@@ -87,6 +89,8 @@ impl RespReply {
             ) => {
                 self.answer(answers.first().copied().unwrap_or(Answer::Null), out);
             }
+            (Shape::Last, [Answer::Number(0), ..]) => self.integer(-1, out),
+            (Shape::Last, _) => self.integer(answers.last().map_or(0, number), out),
             (Shape::Sum, _) => self.integer(answers.iter().map(number).sum(), out),
             (Shape::OkOrNull, [.., Answer::Null]) => self.null(out),
             (Shape::Ok | Shape::OkOrNull, _) => self.ok(out),

@@ -2,9 +2,8 @@
 
 use operation::{Database, Delete, Expiry, Store, StoreMode, UnixMillis};
 
-use super::script::{self, Script};
-use super::{Arguments, Edit, RespError, RespName, RespRequest, Scan};
-use crate::{Admin, Keys, Request, RespVersion, Shape};
+use super::{Arguments, Edit, RespError, RespName, RespRequest, Scan, script};
+use crate::{Admin, Keys, Request, RespVersion};
 
 /// A request, and its [`crate::RespReply::is_counted`].
 pub(super) type Parsed<'a> = Result<(Request<'a>, bool), RespError>;
@@ -56,7 +55,7 @@ fn parse_own<'a>(
             let [key, value] = command.exactly()?;
             RespRequest::DeleteIfEqual { key: command.checked(key)?, value }
         }
-        b"EVAL" | b"EVALSHA" => command.evaluate(name == b"EVALSHA")?,
+        b"EVAL" | b"EVALSHA" => script::parse(name == b"EVALSHA", command)?,
         b"SCRIPT" => command.script()?,
         b"EXISTS" => RespRequest::Exists(command.keys()?),
         b"MGET" => RespRequest::GetAll(command.keys()?),
@@ -276,17 +275,6 @@ impl<'a> Command<'a> {
         Ok(RespRequest::DeleteIfEqual { key: self.checked(key)?, value })
     }
 
-    /// The plain unlock scripts need no edit, so they work before an upgrade is finished.
-    fn evaluate(mut self, is_digest: bool) -> Result<RespRequest<'a>, RespError> {
-        let whole = self;
-        Ok(match script::begin(is_digest, &mut self)? {
-            (Script::Unlock(Shape::Sum), key) => {
-                self.take().map(|[value]| RespRequest::DeleteIfEqual { key, value })?
-            }
-            _ => RespRequest::Edit(Edit(whole)),
-        })
-    }
-
     fn script(&mut self) -> Result<RespRequest<'a>, RespError> {
         let [subcommand] = self.take()?;
         match keyword(subcommand, &mut [0; KEYWORD_LEN_MAX]) {
@@ -369,7 +357,7 @@ pub(super) fn integer(text: &[u8]) -> Result<i64, RespError> {
 }
 
 /// Redis refuses a TTL whose end does not fit 63 bits. This one fits until the year 2109.
-const TTL_MS_MAX: u64 = (1 << 63) - (1 << 42);
+pub(super) const TTL_MS_MAX: u64 = (1 << 63) - (1 << 42);
 /// The length of `PEXPIREAT`, the longest name of a command or an option.
 pub(super) const KEYWORD_LEN_MAX: usize = 9;
 /// The user of an `AUTH` that has only a password.

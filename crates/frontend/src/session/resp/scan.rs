@@ -47,6 +47,7 @@ impl Progress {
             Self::None
             | Self::Equal(_)
             | Self::Flushing(_)
+            | Self::Extending(_)
             | Self::Keys(_)
             | Self::Measuring(_)
             | Self::Measured(_)
