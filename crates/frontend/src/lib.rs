@@ -96,6 +96,7 @@ pub use listener::{Address, ListenError, Listener, OperatorSocket};
 pub use options::{Auth, DRAIN_AT_ONCE, FrontendConfig, Shutdown};
 pub use protocol::{Compat, Protocol, RespVersion};
 pub use server::{RunError, Server, Serving};
+pub use session::log::REQUESTS_TARGET;
 pub use simulated::{SimulatedConnection, SimulatedServer};
 pub use state::{Admissions, Figures};
 pub use stats::OnlyClass;

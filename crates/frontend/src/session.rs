@@ -31,6 +31,7 @@ mod admin;
 mod auth;
 mod dump;
 mod keys;
+pub(crate) mod log;
 mod meta;
 mod resp;
 mod watching;
@@ -89,6 +90,10 @@ pub(crate) struct Session<B: Backend> {
     sasl_started: bool,
     /// The kind of the last request, under which its wait time is counted.
     pub(crate) awaited: RequestKind,
+    /// Whether requests are logged. Those on the operator's socket are not.
+    logs_requests: bool,
+    /// Whether the request at the front, which is parsed again after each wait, awaits its log line.
+    must_log: bool,
 }
 
 /// The event that [`Session::step`] waits for.
@@ -184,7 +189,10 @@ impl<B: Backend> Session<B> {
             parser.mark_authenticated();
         }
         parser.set_database(context.client.database);
+        let logs_requests = !context.is_operator && log::is_enabled();
         Self {
+            logs_requests,
+            must_log: logs_requests,
             backend,
             database: context.client.database,
             transaction: None,
@@ -293,6 +301,9 @@ impl<B: Backend> Session<B> {
                 return Need::Watch;
             }
             self.deadlines.advance(input.len());
+            if self.must_log {
+                self.log_request(input.filled());
+            }
             match self.front(input.filled()) {
                 Ok(consumed) => {
                     let here = input.consume(consumed);
@@ -300,6 +311,7 @@ impl<B: Backend> Session<B> {
                     self.covers = self.covers.saturating_sub(here);
                     self.old_len = self.old_len.saturating_sub(here);
                     self.turn_count += 1;
+                    self.must_log = self.logs_requests;
                 }
                 Err(need) => return need,
             }

@@ -50,6 +50,7 @@ mod reply;
 mod request;
 mod resp;
 mod step;
+mod summary;
 mod text;
 mod words;
 

@@ -38,6 +38,30 @@ pub(crate) const SASL_STEP: u8 = 0x22;
 pub(crate) const GATK: u8 = 0x23;
 pub(crate) const GATKQ: u8 = 0x24;
 
+/// The name of the command, which its quiet form shares.
+pub(crate) fn name(opcode: u8) -> &'static str {
+    match opcode {
+        GET | GETQ | GETK | GETKQ => "get",
+        GAT | GATQ | GATK | GATKQ => "gat",
+        SET | SETQ => "set",
+        ADD | ADDQ => "add",
+        REPLACE | REPLACEQ => "replace",
+        APPEND | APPENDQ => "append",
+        PREPEND | PREPENDQ => "prepend",
+        DELETE | DELETEQ => "delete",
+        INCREMENT | INCREMENTQ => "incr",
+        DECREMENT | DECREMENTQ => "decr",
+        FLUSH | FLUSHQ => "flush_all",
+        QUIT | QUITQ => "quit",
+        TOUCH => "touch",
+        NOOP => "noop",
+        VERSION => "version",
+        STAT => "stats",
+        SASL_LIST | SASL_AUTH | SASL_STEP => "sasl",
+        _ => "other",
+    }
+}
+
 /// Whether the success (of a get: the miss) of this opcode goes unanswered.
 pub(crate) fn is_quiet(opcode: u8) -> bool {
     matches!(

@@ -420,11 +420,11 @@ fn the_text_of_a_secret_works_in_its_variable() -> Result<()> {
         Ok(format!("sh {}", script.display()))
     };
     fleet.wrap(0, &with_secret("node.secret")?);
-    fleet.start(0, &format!("{} -vv", fleet.join(1)))?;
+    fleet.start(0, &format!("{} -vvv", fleet.join(1)))?;
     fleet.start(1, &format!("{} --secret-file {}/node.secret", fleet.join(1), dir.display()))?;
     let (port, wrapper, program) = (free_port()?, with_secret("agent.secret")?, binary()?);
     let line =
-        format!("{wrapper} {} agent -vv -p {port} --cluster {}", program.display(), fleet.peer(0));
+        format!("{wrapper} {} agent -vvv -p {port} --cluster {}", program.display(), fleet.peer(0));
     let agent = Process::start(&line, &dir.join("agent.log"))?;
     let within = Duration::from_secs(30);
     fleet.wait_ready(1, within)?;

@@ -21,13 +21,13 @@ fn a_failover_and_a_stop_need_no_log_reader() -> Result<()> {
     let _alone = alone();
     let fleet = Fleet::new(3)?;
     let start = |node| {
-        let options = format!("{} -vv", fleet.join(3));
+        let options = format!("{} -vvv", fleet.join(3));
         let log = fleet.dir().join(format!("{}.log", fleet.name(node)));
         Pipe::at(&log, State::Empty, || fleet.start(node, &options)).map(|(pipe, ())| pipe)
     };
     let (_of_leader, mut stalled, closed) = (start(0)?, start(1)?, start(2)?);
     let port = free_port()?;
-    let line = format!("agent -l 127.0.0.1 -p {port} --cluster {} -vv", fleet.peers(3));
+    let line = format!("agent -l 127.0.0.1 -p {port} --cluster {} -vvv", fleet.peers(3));
     let (mut of_agent, mut agent) = piped(&line, State::Empty)?;
     fleet.wait_members(&fleet.all(), PATIENCE)?;
     wait_for("the agent", PATIENCE, || Ok(TextClient::connect(port)?.set("k", 0, 0, b"old")?))?;

@@ -71,6 +71,7 @@ mod recovery;
 mod redis;
 mod released;
 mod replacement;
+mod request_log;
 mod rolling;
 mod rotation;
 mod secret;

@@ -60,7 +60,7 @@ fn metrics_follow_the_disk_and_the_certificate() -> Result<()> {
 #[ignore = "run by tests/run"]
 fn every_line_of_a_json_log_is_an_object() -> Result<()> {
     let fleet = Fleet::new(1)?;
-    fleet.start(0, "--log-format json -vv")?;
+    fleet.start(0, "--log-format json -vvv")?;
     fleet.wait_log(0, "ready for clients")?;
     let parse = |log: &str| -> Result<Vec<Value>> {
         let whole = log.split_inclusive('\n').filter(|line| line.ends_with('\n'));

@@ -335,7 +335,7 @@ pub(crate) struct NodeFlags {
     /// Range of the Raft election timeout in milliseconds
     #[arg(long, value_name = "MIN..MAX")]
     election_timeout: Option<String>,
-    /// Log details and library warnings; -vv: all library messages
+    /// Log details; -vv: also requests; -vvv: also all library messages
     #[arg(short = 'v', long, action = clap::ArgAction::Count)]
     verbose: u8,
 }

@@ -182,7 +182,7 @@ pub(crate) struct Options {
     #[serde(deserialize_with = "values::switch")]
     pub(crate) track_sizes: Option<bool>,
 
-    /// Log details and library warnings; -vv: all library messages
+    /// Log details; -vv: also requests; -vvv: also all library messages
     #[arg(short = 'v', long, action = clap::ArgAction::Count, help_heading = "Logging")]
     pub(crate) verbose: u8,
 

@@ -114,6 +114,10 @@ The command line overrides the environment, which overrides the [TOML file](exam
 of `--config`. Its keys are the long names: `memory-limit = 1024`. Options without a variable are for
 the command line only, except `verbose`. A switch also takes `true`, `false`, `yes`, `no`, `on`, `off`,
 `1` or `0`, in any case.
+
+`-vv` logs each request on the node or agent that receives it: the client, the command, up to 8 keys,
+and the length and TTL of a stored value. Values, passwords and replies are never logged. **Keys are
+often session ids,** so protect that log. `RUST_LOG=warn,requests=info` also shows requests.
 ";
 
 const AGENT: &str = "\

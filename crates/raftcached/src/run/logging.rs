@@ -7,6 +7,7 @@ mod json;
 
 use std::io::{self, IsTerminal as _};
 
+use frontend::REQUESTS_TARGET;
 use tracing::Level;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -20,7 +21,7 @@ pub(crate) fn init(verbosity: u8, format: LogFormat) {
     let told = std::env::var("RUST_LOG").ok().and_then(|told| told.parse().ok());
     let filter: Targets = told.map_or_else(|| targets(verbosity), with_parts_of_replication);
     let output = tracing_subscriber::fmt::layer().with_writer(|| LogWriter);
-    let subscriber = tracing_subscriber::registry().with(filter);
+    let subscriber = tracing_subscriber::registry().with(hiding_requests(filter, verbosity));
     // Initialization fails only if a subscriber is already installed.
     let _ = match format {
         LogFormat::Text => subscriber.with(output.with_ansi(io::stderr().is_terminal())).try_init(),
@@ -31,6 +32,15 @@ pub(crate) fn init(verbosity: u8, format: LogFormat) {
             subscriber.with(output.event_format(json::Json)).try_init()
         }
     };
+}
+
+/// Hides requests unless `-vv` or their target's name asks for them, so that `RUST_LOG=info` puts no
+/// session id into the log.
+fn hiding_requests(filter: Targets, verbosity: u8) -> Targets {
+    if 2 <= verbosity || filter.iter().any(|(target, _)| target == REQUESTS_TARGET) {
+        return filter;
+    }
+    filter.with_target(REQUESTS_TARGET, LevelFilter::OFF)
 }
 
 /// Extends each directive for `replication` to the crates that it is built from, unless they have
@@ -69,7 +79,7 @@ fn targets(verbosity: u8) -> Targets {
     // raftcached logs the reason for an unexpected stop itself.
     let libraries = match verbosity {
         0 => LevelFilter::ERROR,
-        1 => LevelFilter::WARN,
+        1 | 2 => LevelFilter::WARN,
         _ => LevelFilter::INFO,
     };
     let hidden = |otherwise| if verbosity == 0 { LevelFilter::OFF } else { otherwise };
@@ -79,7 +89,7 @@ fn targets(verbosity: u8) -> Targets {
         "openraft::engine::handler::replication_handler",
         "openraft::replication",
     ];
-    let repeated = if verbosity < 2 { LevelFilter::ERROR } else { libraries };
+    let repeated = if verbosity < 3 { LevelFilter::ERROR } else { libraries };
     Targets::new()
         .with_targets(repetitive.map(|name| (name, repeated)))
         .with_default(LevelFilter::INFO)
@@ -111,9 +121,19 @@ mod tests {
 
     #[test]
     fn details_come_without_a_warning_for_each_heartbeat() {
-        let shows = |target| [0, 1, 2].map(|it| targets(it).would_enable(target, &Level::WARN));
+        let shows = |target| [0, 2, 3].map(|it| targets(it).would_enable(target, &Level::WARN));
         assert_eq!(shows("details"), [false, true, true]);
         assert_eq!(shows("openraft::core::heartbeat::worker"), [false, false, true]);
+    }
+
+    #[test]
+    fn requests_are_logged_only_on_demand() {
+        let shows = |filter, verbosity| {
+            hiding_requests(filter, verbosity).would_enable(REQUESTS_TARGET, &Level::INFO)
+        };
+        assert_eq!([0, 1, 2, 3].map(|it| shows(targets(it), it)), [false, false, true, true]);
+        let told = ["info", "warn,requests=info"].map(|it| shows(it.parse().unwrap(), 0));
+        assert_eq!(told, [false, true]);
     }
 
     /// Crate tracing prints warnings if a filter enables a level that is compiled out.
