@@ -9,6 +9,7 @@ mod hosts;
 pub(crate) mod members;
 mod opening;
 mod operator;
+mod referral;
 mod role;
 mod starting;
 mod state;

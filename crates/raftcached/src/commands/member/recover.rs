@@ -67,6 +67,11 @@ async fn ask<'a>(
     let mut why_not = Vec::new();
     for address in tool.cluster {
         match http::post(address, "/v1/members/recover", &request, SAVE_LIMIT).await {
+            Ok(reply) if reply.status == FORBIDDEN => {
+                let why = reply.error().unwrap_or_default();
+                let error = format!("{why}: run the command on the machine of {from}");
+                return (Some(address), Exit::Unsafe, json!({ "error": error }));
+            }
             Ok(reply) if reply.status != MISDIRECTED => {
                 let (exit, answer) = read(&reply);
                 return (Some(address), exit, answer);
@@ -79,7 +84,8 @@ async fn ask<'a>(
             Err(error) => why_not.push(format!("{address}: {error:#}")),
         }
     }
-    let error = format!("{from} does not respond ({})", why_not.join("; "));
+    let error =
+        format!("{from} does not respond ({}): run the command on its machine", why_not.join("; "));
     (None, Exit::NotDone, json!({ "error": error }))
 }
 
@@ -128,6 +134,7 @@ async fn wait_for_leader(address: &HostPort, name: &str) -> (Exit, String) {
     (Exit::NotDone, format!("{name} does not lead a new cluster after {seconds} s, see its log"))
 }
 
+const FORBIDDEN: u16 = 403;
 const MISDIRECTED: u16 = 421;
 /// Longer than the node keeps an admin connection open.
 const SAVE_LIMIT: Duration = Duration::from_secs(130);

@@ -53,7 +53,7 @@ pub(super) fn routes() -> Router<Admin> {
         .route("/v1/members/finish-upgrade", post(finish_upgrade))
 }
 
-const RESIZE_ROUTES: [(&str, ResizeAction); 7] = [
+pub(super) const RESIZE_ROUTES: [(&str, ResizeAction); 7] = [
     ("/v1/grow", ResizeAction::Grow),
     ("/v1/shrink", ResizeAction::Shrink),
     ("/v1/shards/rebalance", ResizeAction::Rebalance),

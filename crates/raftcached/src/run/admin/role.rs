@@ -4,12 +4,12 @@ use std::convert::Infallible;
 
 use axum::Router;
 use axum::http::StatusCode;
-use axum::routing::{any, get, post};
+use axum::routing::{get, post};
 use engine::Backend as _;
 use replication::{Agent, MemberError, NoStatus, Node, NotReady};
 use tokio::time::{Duration, sleep, timeout};
 
-use super::{Admin, FORCE, STRICT, failed, history, members, move_leader};
+use super::{Admin, FORCE, STRICT, history, members, move_leader, referral};
 use crate::run::metrics::Cache;
 
 /// A node, or an endpoint without a copy of the items.
@@ -105,13 +105,7 @@ impl Role for Node {
 
 impl Role for Agent {
     fn routes() -> Router<Admin<Self>> {
-        let refer = async || {
-            let why = "this is an agent or a standby: run the command on a voter's machine, which \
-                       raftcached status lists";
-            failed(StatusCode::NOT_FOUND, why)
-        };
-        let of_voters = ["/v1/leader", "/v1/members/{change}"];
-        of_voters.into_iter().fold(Router::new(), |routes, path| routes.route(path, any(refer)))
+        referral::routes()
     }
 
     async fn pulse(&self) {
