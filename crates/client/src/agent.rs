@@ -55,6 +55,7 @@ pub struct Agent {
     writes: Writes,
     mismatch: watch::Receiver<Option<String>>,
     dialer: Dialer,
+    started_at: tokio::time::Instant,
     /// The thread that speaks to the clusters, if the agent has one of its own.
     worker: Option<Arc<Worker>>,
 }
@@ -247,6 +248,11 @@ impl Agent {
     ///
     /// [`NoStatus`], if no node reports the status or there are several clusters without a map.
     pub async fn status(&self, with_agents: bool) -> Result<String, NoStatus> {
+        // Right after its start, an agent knows neither the members nor the map.
+        let found_by = self.started_at + 4 * self.dialer.timing.call();
+        if tokio::time::Instant::now() < found_by {
+            let _ = tokio::time::timeout_at(found_by, self.reaches_cluster()).await;
+        }
         let routes = self.writes.router().routes();
         if routes.map.is_none() && 1 < routes.links.len() {
             return Err(NoStatus::Several);
@@ -310,7 +316,14 @@ fn build(config: AgentConfig, worker: Option<Worker>) -> (Agent, impl Future<Out
     let sharing = Sharing::new(links.clone(), dialer.clone(), mismatch_sender);
     let router = Router::new(None, links, news, timing.budget);
     let writes = Writes::new(Arc::clone(&router));
-    let agent = Agent { writes, mismatch, dialer: dialer.clone(), worker: worker.map(Arc::new) };
+    let started_at = tokio::time::Instant::now();
+    let agent = Agent {
+        started_at,
+        writes,
+        mismatch,
+        dialer: dialer.clone(),
+        worker: worker.map(Arc::new),
+    };
     let life = async move {
         if let Some(map) = sharing.run(&router.news).await {
             Directory::new(router, dialer, None, map).run().await;

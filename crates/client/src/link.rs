@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use engine::{Command, Holder, Outcome, STATE_VERSION, Unavailable};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use futures_util::{FutureExt, StreamExt, stream};
 use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt;
@@ -140,6 +140,10 @@ impl Link {
 
     /// The cluster as its leader sees it, or another node if that does not reply.
     pub(crate) async fn status(&self, wants_agents: bool) -> Result<pb::StatusReply, NoStatus> {
+        let knows_no_member = self.heard.borrow().members.is_empty();
+        if knows_no_member && let Some(reply) = self.status_of_blank_node().await {
+            return Ok(reply);
+        }
         let view = self.heard.borrow().clone();
         let mut members: Vec<_> = view.members.iter().collect();
         members.sort_by_key(|(id, _)| **id != view.leader);
@@ -152,6 +156,15 @@ impl Link {
             }
         }
         Err(why)
+    }
+
+    /// The status from a given node that has no cluster yet, which says what the node waits for.
+    async fn status_of_blank_node(&self) -> Option<pb::StatusReply> {
+        let (given, limit) = (self.sought.lock().given.clone(), 2 * self.channels.timing.call());
+        let request = || pb::StatusRequest { wants_cluster: true, ..Default::default() };
+        let calls = given.iter().map(|it| self.channels.status_at(it, None, request(), limit));
+        let mut replies = join_all(calls).await.into_iter().flatten();
+        replies.find(|reply| reply.members.is_empty() && !reply.cluster.is_empty())
     }
 }
 
