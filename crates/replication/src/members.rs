@@ -22,6 +22,7 @@ pub(crate) mod change;
 pub(crate) mod disks;
 pub(crate) mod error;
 pub(crate) mod fitness;
+mod founder;
 pub(crate) mod heard;
 pub(crate) mod invitation;
 pub(crate) mod join;

@@ -1,9 +1,12 @@
 //! The operator's commands show what is down, and say which address they need.
 
+use std::io::Write as _;
+use std::net::TcpStream;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Agent, Fleet, Process, binary, wait_for};
+use cluster_tests::{Agent, Fleet, Process, binary, free_port, http, wait_for};
+use nix::sys::signal::Signal;
 
 #[test]
 #[ignore = "run by tests/run"]
@@ -66,6 +69,78 @@ fn top_outlives_its_node_and_keeps_it_in_view() -> Result<()> {
     status.check(1, " s: connection refused\n")?;
     ensure!(status.text.lines().all(|line| line.len() <= 80), "{}", status.text);
     fleet.finish()
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn advice_on_an_agents_machine_works_or_names_another() -> Result<()> {
+    let fleet = formed()?;
+    let (_agent, admin) = agent(&fleet, &fleet.peers(3), "")?;
+    let run =
+        |words: &str| fleet.run_as(&format!("env RAFTCACHED_CLUSTER=127.0.0.1:{admin}"), words);
+    fleet.kill(0)?;
+    wait_for("the verdict", SOON, || run("status")?.check(1, "DEGRADED: n1 is down"))?;
+    ensure!(run("member list")?.text.contains("n3"));
+    let plain = ["member finish-upgrade", "member remove n1", "shard rebalance", "shard cancel"];
+    let of_shards = ["grow", "shrink", "shard locate", "shard write-off", "shard forget"];
+    let of_shards = of_shards.map(|it| format!("{it} --cluster {}", fleet.peer(0)));
+    for command in plain.map(String::from).iter().chain(&of_shards) {
+        wait_for(command, SOON, || {
+            run(command)?.check(4, "machine: n2 (127.0.0.1), n3 (127.0.0.1)\n")
+        })?;
+    }
+    run("member recover --from n3")?.check(4, "machine: n3 (127.0.0.1)\n")?;
+    let elsewhere = fleet.member(0, "recover --from n3")?;
+    elsewhere.check(1, "run the command on its machine")?;
+    fleet.finish()
+}
+
+/// Method: the agent's only node is paused until the request has been sent. A long heartbeat
+/// interval widens the agent's timeouts.
+#[test]
+#[ignore = "run by tests/run"]
+fn an_agent_that_has_just_started_has_the_verdict() -> Result<()> {
+    let fleet = Fleet::new(1)?;
+    fleet.form(1)?;
+    fleet.signal(0, Signal::SIGSTOP)?;
+    let (_agent, admin) = agent(
+        &fleet,
+        &fleet.peer(0),
+        "--heartbeat 1000 --election-timeout 3000..6000 --operation-budget 20000",
+    )?;
+    let mut asking = TcpStream::connect(("127.0.0.1", admin))?;
+    asking.write_all(b"GET /v1/status HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
+    http::get(admin, "/livez")?;
+    fleet.signal(0, Signal::SIGCONT)?;
+    let reply = std::io::read_to_string(asking)?;
+    ensure!(reply.contains("OK: 1 voter"), "{reply}");
+    fleet.finish()
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn a_typo_in_one_join_is_named_everywhere() -> Result<()> {
+    let (fleet, typo) = (Fleet::new(3)?, format!("127.0.0.1:{}", free_port()?));
+    fleet.start(0, &format!("{},{typo}", fleet.join(2)))?;
+    (1..3).try_for_each(|node| fleet.start(node, &fleet.join(3)))?;
+    let (_agent, admin) = agent(&fleet, &fleet.peer(2), "")?;
+    for port in [fleet.admin_port(1), fleet.admin_port(2), admin] {
+        let status = format!("status -o json --cluster 127.0.0.1:{port}");
+        wait_for("the cause", SOON, || {
+            fleet.run(&status)?.check(3, &format!("n1 is waiting for {typo}"))
+        })?;
+    }
+    fleet.kill(0)?;
+    fleet.start(0, &fleet.join(3))?;
+    fleet.wait_members(&fleet.all(), SOON)?;
+    fleet.finish()
+}
+
+/// An agent and its admin port.
+fn agent(fleet: &Fleet, peers: &str, options: &str) -> Result<(Agent, u16)> {
+    let admin = free_port()?;
+    let options = format!("--admin-listen 127.0.0.1:{admin} {options}");
+    Ok((Agent::start(peers, fleet.dir(), &options)?, admin))
 }
 
 fn formed() -> Result<Fleet> {

@@ -31,6 +31,7 @@ use transport::peer::trouble;
 use transport::peer::version::Versions;
 
 use crate::members::Members;
+use crate::members::founder::Founder;
 use crate::members::invitation::Invitation;
 use crate::members::standby::referred_to;
 
@@ -105,6 +106,7 @@ impl Members {
     /// Resolves once this replica is a member of a cluster. Returns whether this replica formed it.
     pub(crate) async fn enter_cluster(&self, formation: &Formation) -> Result<bool, Fatal> {
         let (mut promised, mut leaderless, mut has_formed) = (None, None, false);
+        let mut founder = Founder::default();
         let listens_until = Instant::now() + self.listening_time(formation);
         let note_risk = |lists_me| {
             self.waiting.needs_nobody.fetch_or(formation.needs_nobody(lists_me), Ordering::Relaxed)
@@ -144,7 +146,7 @@ impl Members {
             {
                 // A cluster that misses this node calls it: see `call_back`.
             } else if self.identity().cluster() == 0 && invited.is_none() {
-                has_formed |= self.form(formation, &round).await?;
+                has_formed |= self.form(formation, &round, &mut founder).await?;
             } else if self.identity().cluster() != 0 {
                 forget_promise(self.identity(), &mut promised);
             }
@@ -313,7 +315,12 @@ impl Members {
     }
 
     /// Forms the cluster if this node is its founder, and returns whether the cluster was formed.
-    async fn form(&self, formation: &Formation, round: &Round) -> Result<bool, Fatal> {
+    async fn form(
+        &self,
+        formation: &Formation,
+        round: &Round,
+        founder: &mut Founder,
+    ) -> Result<bool, Fatal> {
         let (found, id, me) = (&round.others, self.identity().id, self.identity().me());
         if let Some(namesake) = found.iter().find(|found| found.member.name == me.name) {
             return Err(Fatal::Formation(format!(
@@ -335,7 +342,9 @@ impl Members {
             self.waiting.explain([&[why][..], &round.causes].concat().join("; "));
             return Ok(false);
         }
-        if found.iter().any(|found| found.member.name < me.name) {
+        let first = found.iter().map(|found| &found.member).min_by_key(|member| &member.name);
+        if let Some(first) = first.filter(|first| first.name < me.name) {
+            self.waiting.explain(founder.wait_for(first, &self.replica.channels).await);
             return Ok(false);
         }
         if self.replica.view().term() != 0 {
@@ -418,7 +427,8 @@ fn no_leader(host: &Member) -> String {
     let Member { name, peer, admin, .. } = host;
     format!(
         "for the cluster of {name} ({peer}) to have a quorum, so that it can take this node in: \
-         start its other nodes; to see which are missing, run raftcached status --cluster {admin}"
+         start its other nodes; to see which are missing, run on its machine: raftcached status \
+         --cluster {admin}"
     )
 }
 
