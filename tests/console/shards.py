@@ -1,4 +1,4 @@
-"""Reads the console of two shards while an agent, a node and then a whole shard die.
+"""Reads the console of two shards while an agent is cut off, and a node and then a shard die.
 
 usage: PYTHONPATH=tests/shared python3 tests/console/shards.py [DIR]
 
@@ -87,6 +87,19 @@ class Console:
             self.see(f"the latency graph has {line}", f"#{line}", r"[\d.]+ m?s")
         self.save("healthy", DESKTOP)
 
+    def look_at_cut_agent(self) -> None:
+        self.see("the banner names the agent", "#verdict", f"^ALARM: .*{AGENT}.*Nodes: OK")
+        see("the loss of all traffic is an outage", self.banner, "^OUTAGE, filled$")
+        self.page.resize(PHONE)
+        excess = self.page.run("document.documentElement.scrollWidth - innerWidth")
+        report.check("the alarm fits a phone", excess <= 0, excess)
+        self.page.resize(DESKTOP)
+        self.save("agent", DESKTOP)
+        status = [self.own.binary(), "status", "--admin", self.own.admin]
+        said = subprocess.run(status, check=False, capture_output=True, text=True)
+        is_told = "\nALARM: " in said.stdout and said.returncode == 0
+        report.check("status has the alarm, and its exit status stays", is_told, said.stdout[:160])
+
     def look_at_dead_node(self) -> None:
         self.wait_for_verdict("n6 is down")
         see("one dead node is no outage", self.banner, "^Needs attention, plain$")
@@ -153,15 +166,17 @@ def main(pictures: str | None = None) -> None:
         grow = [own.binary(), "grow", "--admin", own.admin, "--cluster", ",".join(other.peers)]
         subprocess.run(grow, check=True, stdout=subprocess.DEVNULL, timeout=60)
 
-        agent, _ = own.agent(directory)
+        agent, port = own.agent(directory)
         stack.callback(agent.kill)
         agent.start("--name", AGENT)
         bench = [own.binary(), "bench", "--rate", 50, "--connections", 2, "--seconds", 600]
         load = Process("load", [*bench, f"{HOST}:{own.client_ports[0]}"], directory)
         stack.callback(load.kill)
-        load.start()
         wait_for("the agent", lambda: own.status(0).get("agents"))
-        agent.kill()
+        pages = Process("pages", [*bench, "--keys", 10, f"{HOST}:{port}"], directory)
+        stack.callback(pages.kill)
+        pages.start()
+        wait_for("pages", lambda: 100 < own.status(0)["agents"][0]["total"]["gets"], PATIENCE_S)
 
         host = own.admin
         if path := os.environ.get("CONSOLE_PAGE"):
@@ -172,6 +187,12 @@ def main(pictures: str | None = None) -> None:
         console = Console(browser.open(f"http://{host}/"), own, other, pictures)
         console.page.resize(DESKTOP)
         console.look_at_health()
+        # To the nodes, a frozen agent is one behind a cut: its connections stay open and silent.
+        assert agent.child
+        agent.child.send_signal(signal.SIGSTOP)
+        console.look_at_cut_agent()
+        load.start()
+        console.see("traffic that has moved is a warning", "#verdict", f"^WARNING: .*{AGENT}")
         other.kill(2)
         console.look_at_dead_node()
         other.stop()

@@ -231,9 +231,20 @@ impl Agent {
         self.dialer.report.send_if_modified(|last| std::mem::replace(last, report) != *last);
     }
 
-    /// Ends [`Agent::report`], for a process that the clusters list as a node from now on.
+    /// Ends [`Agent::report`], for a process whose successor reports in its place.
     pub fn stop_reporting(&self) {
         self.dialer.report.send_replace(String::new());
+    }
+
+    /// Ends [`Agent::report`], and tells the clusters that the silence which follows is no failure.
+    pub async fn say_goodbye(&self) {
+        let Ok(last) = serde_json::from_str(&self.dialer.report.borrow()) else { return };
+        let report = serde_json::to_string(&AgentStatus { has_stopped: true, ..last });
+        let report = report.unwrap_or_default();
+        // Polls repeat it for as long as the process runs.
+        self.dialer.report.send_replace(report.clone());
+        let links = self.writes.router().routes().links.clone();
+        join_all(links.iter().map(|link| link.tell_members(&report))).await;
     }
 
     /// Whether a write with an unknown outcome may still take effect. [`Agent::fetch`] waits that out.

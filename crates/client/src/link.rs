@@ -138,6 +138,18 @@ impl Link {
         let _ = timeout_at(since + 2 * self.channels.timing.call(), fresh).await;
     }
 
+    /// Sends an agent's `report` to all members, and waits for a majority or one call's timeout.
+    pub(crate) async fn tell_members(&self, report: &str) {
+        let (members, channels) = (self.heard.borrow().members.clone(), &self.channels);
+        let calls = members.values().map(|Member { peer, name, .. }| {
+            let request = pb::StatusRequest { agent: report.to_owned(), ..Default::default() };
+            channels.status_at(peer, Some(name), request, channels.timing.call())
+        });
+        let replies = calls.collect::<stream::FuturesUnordered<_>>();
+        let told = replies.filter(|reply| std::future::ready(reply.is_ok()));
+        told.take(members.len() / 2 + 1).count().await;
+    }
+
     /// The cluster as its leader sees it, or another node if that does not reply.
     pub(crate) async fn status(&self, wants_agents: bool) -> Result<pb::StatusReply, NoStatus> {
         let knows_no_member = self.heard.borrow().members.is_empty();

@@ -63,6 +63,7 @@ pub(crate) async fn serve<B: Backend>(
     if connection.input.filled().starts_with(TLS_HANDSHAKE) {
         // The client could not read a reply.
         shared.refusals.log(connection.entry.address(), "TLS on a port without TLS: see -Z");
+        connection.context.counters.refused_logins.add(1);
         return linger(connection.stream).await.map(|()| End::Closed);
     }
     loop {

@@ -87,6 +87,10 @@ counters! {
     incr_misses,
     /// Connections closed because buffer memory was short.
     read_buf_oom,
+    /// Wrong passwords, refused TLS handshakes, and requests without a login.
+    refused_logins,
+    /// Refusals of Redis commands other than those of handshakes and monitoring tools.
+    refused_requests,
     /// TLS handshakes that failed.
     ssl_handshake_errors,
     /// TLS sessions begun that may be resumed.

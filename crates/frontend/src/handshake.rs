@@ -40,6 +40,9 @@ pub(crate) async fn handshake<S: ClientStream>(
         failed => {
             context.counters.ssl_handshake_errors.add(1);
             if let Ok(Err((error, mut stream))) = failed {
+                // A health check only connects, and closes.
+                let is_refusal = error.kind() == io::ErrorKind::InvalidData;
+                context.counters.refused_logins.add(is_refusal.into());
                 if let Some(why) = certificate_refusal(&error) {
                     context.shared.refusals.log(client, why);
                 }

@@ -70,6 +70,15 @@ impl RefusedCommands {
     }
 }
 
+/// Whether healthy clients send this command when they connect, or monitoring tools poll it. They
+/// carry on after a refusal. Any other refusal fails an application, which may hide that.
+pub(crate) fn is_probe(name: RespName) -> bool {
+    let command = name.as_str().split('|').next();
+    PROBES.split(' ').any(|probe| Some(probe) == command)
+}
+
+const PROBES: &str = "acl client cluster command config dbsize echo hello info latency memory \
+                      module ping quit readonly role sentinel slowlog subscribe time unsubscribe";
 const LOG_EVERY_MS: u64 = 10_000;
 /// Some clients probe for a missing command at each connect.
 const LOG_NAME_EVERY_MS: u64 = 60_000;
@@ -90,6 +99,13 @@ mod tests {
         assert_eq!(flood.count(), NAMES_MAX);
         let counts = refused.counts();
         assert_eq!((counts["sadd"], counts["other"], counts.len()), (3, 937, NAMES_MAX + 1));
+    }
+
+    #[test]
+    fn handshakes_are_told_from_requests() {
+        let names = ["config|get", "sentinel", "subscribe", "evalsha", "script|load", "sadd"];
+        let probes = names.map(|name| is_probe(RespName::of(name.as_bytes())));
+        assert_eq!(probes, [true, true, true, false, false, false]);
     }
 
     #[test]

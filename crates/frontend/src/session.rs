@@ -482,6 +482,10 @@ impl<B: Backend> Session<B> {
         self.refused = close.then_some(error);
         if let ProtocolError::Resp(error) = error {
             self.note_refused(RespName::of_command(input), error);
+        } else if self.parser.awaits_authentication()
+            && !["version", "stats", "quit"].iter().any(|it| input.starts_with(it.as_bytes()))
+        {
+            self.context.counters.refused_logins.add(1);
         }
         if let Some(why) = logged_as(error, close) {
             self.context.shared.refusals.log(self.socket.address(), why);

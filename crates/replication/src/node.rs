@@ -30,9 +30,7 @@ use crate::resize::keeper::MapKeeper;
 use crate::resize::request::{Resize, ResizePlan};
 use crate::status::collect::no_status;
 use crate::status::view::View;
-use crate::status::{
-    AgentStatus, ClientFigures, Clients, ClusterStatus, RefusedCommands, Reporter,
-};
+use crate::status::{ClientFigures, Clients, ClusterStatus, RefusedCommands, Reporter};
 
 mod client;
 mod config;
@@ -116,13 +114,6 @@ impl Node {
         let reporter = Arc::clone(self.reporter());
         let status = self.on_raft_thread(async move { reporter.gather_all().await }.boxed()).await;
         status.unwrap_or_else(no_status)
-    }
-
-    /// The agents of the cluster, which [`Node::status`] leaves out because there may be hundreds.
-    pub async fn agents(&self) -> Vec<AgentStatus> {
-        let reporter = Arc::clone(self.reporter());
-        let agents = self.on_raft_thread(async move { reporter.gather_agents().await }).await;
-        agents.unwrap_or_default()
     }
 
     /// Sets the callbacks that count this node's clients. Only the first call has an effect.

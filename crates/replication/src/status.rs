@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub use agents::SilentAgent;
+pub use agents::{AgentTrouble, SilentAgent};
 pub use client::agent::report::{AgentStatus, Rates, RefusedCommands, TlsStatus};
 pub use keys::{HolderStatus, KeysStatus, MoveStatus, percent};
 pub(crate) use own::{Clients, Reporter};
@@ -55,9 +55,12 @@ pub struct ClusterStatus {
     /// The agents that have called the cluster lately, ordered by name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub agents: Vec<AgentStatus>,
-    /// The agents that have stopped calling within the last hour, the latest first.
+    /// The agents that have vanished within the last hour, the latest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub silent_agents: Vec<SilentAgent>,
+    /// Present while agents are silent or fail their clients.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub agent_trouble: Option<AgentTrouble>,
 }
 
 /// One node.

@@ -845,6 +845,9 @@ pub struct StatusRequest {
     /// The `standby` is stopping, and wants no vote any more.
     #[prost(bool, tag = "14")]
     pub standby_stops: bool,
+    /// The reply to `wants_agents` may have `agent_records` instead.
+    #[prost(bool, tag = "20")]
+    pub reads_agent_records: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StatusReply {
@@ -1027,6 +1030,9 @@ pub struct StatusReply {
     /// After `probes`: the agents that have just reached all voters, as in `ExposedAgent.agents`.
     #[prost(string, repeated, tag = "70")]
     pub proven_agents: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// JSON: the agents of `agents` and those that have stopped calling, with their recent traffic.
+    #[prost(string, tag = "80")]
+    pub agent_records: ::prost::alloc::string::String,
 }
 /// The stops that a node has announced: its own, and on a leader the removal of another voter.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -51,6 +51,13 @@ fn each_node_lists_the_agents_and_their_traffic() -> Result<()> {
     let top = cluster.run(&format!("top --once --cluster 127.0.0.1:{leader}"))?;
     top.check(0, "1 clients. Agents: 2.")?;
 
+    let mut polite = start("polite")?;
+    let is_listed = || listed(&cluster, 0)?.get(2).cloned().context("two agents");
+    wait_for("the third agent", SOON, is_listed)?;
+    polite.take_over()?;
+    TextClient::connect(polite.port())?.get("session")?;
+    polite.signal(Signal::SIGTERM)?;
+    wait_for("the goodbye", SOON, || is_listed().err().context("three agents"))?;
     drop(idle);
     cluster.kill(cluster.leader()?)?;
     wait_for("the new leader to list the agent that is left", SOON, || {
@@ -58,6 +65,10 @@ fn each_node_lists_the_agents_and_their_traffic() -> Result<()> {
         ensure!(matches!(agents.as_slice(), [one] if one["name"] == "shop"), "{agents:?}");
         Ok(())
     })?;
+    let admin = cluster.admin_port(cluster.leader()?);
+    let status = cluster.run(&format!("status --cluster 127.0.0.1:{admin}"))?;
+    status.check(1, "WARNING: no call and no goodbye from agent idle (127.0.0.1)\n")?;
+    ensure!(!status.text.contains("polite"), "{}", status.text);
     cluster.finish()
 }
 

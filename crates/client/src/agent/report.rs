@@ -48,6 +48,21 @@ pub struct AgentStatus {
     /// The Redis commands that the agent has refused most often.
     #[serde(skip_serializing_if = "RefusedCommands::is_empty")]
     pub refused_commands: RefusedCommands,
+    /// The refusals of Redis commands other than those of handshakes and monitoring tools.
+    pub refused_requests: u64,
+    /// Wrong passwords, failed TLS handshakes, and requests without a login.
+    pub refused_logins: u64,
+    /// When the certificate for clients expires, in seconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_certificate_expires: Option<u64>,
+    /// The last successful `backup --dir` through the agent, in seconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_backup: Option<u64>,
+    /// A random number that changes with each start; 0 if the agent is too old to say goodbye.
+    pub instance: u64,
+    /// Set in the agent's goodbye, after which it is no longer listed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_stopped: bool,
 }
 
 impl AgentStatus {
@@ -91,12 +106,13 @@ impl RefusedCommands {
     }
 }
 
-/// Keeps the five most frequent of the names that are short and printable.
+/// Keeps the ten most frequent of the names that are short and printable. The handshake of .NET
+/// alone has five.
 impl From<BTreeMap<String, u64>> for RefusedCommands {
     fn from(mut counts: BTreeMap<String, u64>) -> Self {
-        counts.retain(|name, _| name.len() <= 32 && name.bytes().all(|it| it.is_ascii_graphic()));
+        counts.retain(|name, _| *name == printable_up_to(name, 32) && !name.contains(' '));
         let all = Self(counts);
-        Self(all.ranked().into_iter().take(5).map(|(name, count)| (name.into(), count)).collect())
+        Self(all.ranked().into_iter().take(10).map(|(name, count)| (name.into(), count)).collect())
     }
 }
 

@@ -70,6 +70,7 @@ impl<B: Backend> Session<B> {
             self.parser.mark_authenticated();
         } else {
             counters.auth_errors.add(1);
+            counters.refused_logins.add(1);
             self.logins_failed += 1;
             // Close after many failures, so that guessing passwords costs new connections.
             self.closing |= LOGINS_FAILED_MAX <= self.logins_failed;

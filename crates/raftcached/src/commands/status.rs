@@ -148,6 +148,7 @@ mod tests {
             severity: None,
             agents: Vec::new(),
             silent_agents: Vec::new(),
+            agent_trouble: None,
             reserves: Vec::new(),
             verdict: "OK: 2 voters, tolerates 1 failure".to_owned(),
             notes: vec!["There is something to do.".to_owned()],

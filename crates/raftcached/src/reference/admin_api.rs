@@ -113,12 +113,13 @@ fn link(text: &str, source: &str, objects: &mut Vec<String>) -> String {
 }
 
 /// The modules with the serialized structs, below `crates/`. The first one has the routers.
-const SOURCES: [&str; 5] = [
+const SOURCES: [&str; 6] = [
     "raftcached/src/run/admin",
     "client/src/agent/report",
     "replication/src/recover/survivor",
     "replication/src/resize/request",
     "replication/src/status",
+    "replication/src/status/agents/fleet",
 ];
 
 /// Each request with its body, and its effect and reply.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use endpoint::OldServers;
+use replication::status::AgentStatus;
 use replication::tls::PeerTls;
 use replication::world::World;
 use replication::{Agent, AgentConfig};
@@ -101,7 +102,7 @@ async fn serve(
     let mut life = Life::begin(config, agent.clone(), &clients, admin)?;
     let addresses: Vec<_> = clients.listeners.iter().map(|it| it.address().clone()).collect();
     let (server, listeners) = (life.server.clone(), clients.listeners);
-    let serving = endpoint::open_agent(server.clone(), listeners, agent.clone(), old_servers);
+    let serving = endpoint::open_agent(server, listeners, agent.clone(), old_servers);
     let mut serving = serving.context("clients")?;
     // No client is accepted before the next `.await`, so a failure until then costs no connection.
     let pidfile = process::write_pidfile(config)?;
@@ -120,14 +121,16 @@ async fn serve(
         tracing::info!("ready for clients");
         std::future::pending().await
     };
+    let reporting = report(agent, config, &client, &life);
     let successor = tokio::select! {
         ending = life.next_ending() => ending.map(|_| None)?,
         successor = handover.taken_over() => Some(successor),
-        () = report(agent, config, &client, &server) => None,
+        () = reporting => None,
         () = announcing => None,
     };
     if let Some(successor) = successor {
         tracing::info!("another agent has taken over: stopping");
+        agent.stop_reporting();
         life.finish(successor.take(serving)).await;
     } else {
         let closing = async {
@@ -136,21 +139,35 @@ async fn serve(
                 None => serving.end_after(async {}).await,
             }
         };
-        life.drain(closing).await;
+        life.drain(async { tokio::join!(closing, agent.say_goodbye()).0 }).await;
     }
     Ok(life.end().await)
 }
 
-/// Reports the clients of `server`, whose first address is `client`. Never resolves.
-pub(super) async fn report(
-    agent: &Agent,
-    config: &Config,
-    client: &str,
-    server: &frontend::Server,
-) {
-    let (options, count) = (config.clients.visible_options(), || server.figures().into());
-    let refused = || server.refused_commands().into();
-    keep_reporting(agent, &config.name, client, &options, count, refused).await;
+/// Reports the clients of `life`, whose first address is `client`. Never resolves.
+pub(super) fn report<'a>(
+    agent: &'a Agent,
+    config: &'a Config,
+    client: &'a str,
+    life: &Life,
+) -> impl Future<Output = ()> + use<'a> {
+    let (server, counted, certificates) =
+        (life.server.clone(), life.server.clone(), life.certificates());
+    let describe = move || {
+        let frontend::Figures { totals, last_backup_s, .. } = server.figures();
+        AgentStatus {
+            name: config.name.clone(),
+            client: client.to_owned(),
+            options: config.clients.visible_options(),
+            refused_commands: server.refused_commands().into(),
+            refused_requests: totals.refused_requests,
+            refused_logins: totals.refused_logins,
+            client_certificate_expires: certificates.client_expiry(),
+            last_backup: Some(last_backup_s).filter(|at| *at != 0),
+            ..AgentStatus::default()
+        }
+    };
+    keep_reporting(agent, describe, move || counted.figures().into())
 }
 
 pub(super) async fn reach_cluster(agent: &Agent) {

@@ -41,10 +41,13 @@ impl Certificates {
     /// When each certificate in use expires, in seconds since 1970, by the port that shows it.
     pub(crate) fn expiries(&self) -> Vec<(&'static str, u64)> {
         let peer = self.peers().map(|tls| ("peer", tls.trust().expires));
+        peer.into_iter().chain(self.client_expiry().map(|at| ("client", at))).collect()
+    }
+
+    pub(crate) fn client_expiry(&self) -> Option<u64> {
         // Every client needs the first two. Further ones may be cross-signatures for old clients.
         let chain = self.clients.iter().flat_map(|tls| tls.chain()).take(2);
-        let client = chain.filter_map(|certificate| expiry(&certificate)).min();
-        peer.into_iter().chain(client.map(|at| ("client", at))).collect()
+        chain.filter_map(|certificate| expiry(&certificate)).min()
     }
 
     pub(crate) fn peers(&self) -> Option<Arc<PeerTls>> {

@@ -150,6 +150,10 @@ impl Life {
         Ok(())
     }
 
+    pub(crate) fn certificates(&self) -> Certificates {
+        self.admin.certificates.clone()
+    }
+
     /// Announces that clients can connect.
     pub(crate) fn open(&self) -> anyhow::Result<()> {
         runtime_files::write_ports(&self.ports.0, &self.ports.1)?;

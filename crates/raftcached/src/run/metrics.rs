@@ -132,7 +132,7 @@ impl Collector for Metrics {
                 counts.map(|(name, count)| ([("command", name.as_str())], *count)),
             )?;
         }
-        agents::encode(&self.cluster.agents, &mut families)
+        agents::encode(&self.cluster, &mut families)
     }
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use frontend::{Figures, WAIT_BOUNDS_US, Waits};
 use replication::Agent;
-use replication::status::{AgentStatus, Rates, RefusedCommands};
+use replication::status::{AgentStatus, Rates};
 use tokio::time::{Instant, sleep};
 
 /// The counters of an agent's clients at one moment.
@@ -15,16 +15,14 @@ pub(crate) struct Sample {
     pub(crate) waits: Waits,
 }
 
-/// Reports the clients that `count` knows, every second, with the agent's `options` as in
-/// [`AgentStatus::options`]. Never resolves.
+/// Reports every second what `describe` says, with the traffic that `count` knows. Never resolves.
 pub(crate) async fn keep_reporting(
     agent: &Agent,
-    name: &str,
-    client: &str,
-    options: &[String],
+    describe: impl Fn() -> AgentStatus,
     count: impl Fn() -> Sample,
-    refused: impl Fn() -> RefusedCommands,
 ) {
+    // Exact in JavaScript too.
+    let instance = rand::random_range(1..1 << 53);
     // Newest first.
     let mut earlier = [count(); LATENCY_SAMPLES];
     let mut counted_at = Instant::now();
@@ -32,17 +30,14 @@ pub(crate) async fn keep_reporting(
         let (now, [last, .., oldest]) = (count(), &earlier);
         let took = std::mem::replace(&mut counted_at, Instant::now()).elapsed();
         agent.report(AgentStatus {
-            name: name.to_owned(),
-            client: client.to_owned(),
+            instance,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             connections: now.connections,
             total: now.total,
             per_second: rates(last.total, now.total, took.max(REPORT_EVERY)),
             latency_us_p50: percentile_us(&oldest.waits, &now.waits, 50),
             latency_us_p99: percentile_us(&oldest.waits, &now.waits, 99),
-            options: options.to_vec(),
-            refused_commands: refused(),
-            ..AgentStatus::default()
+            ..describe()
         });
         earlier.rotate_right(1);
         earlier[0] = now;
@@ -53,7 +48,8 @@ pub(crate) async fn keep_reporting(
 impl From<Figures> for Sample {
     fn from(Figures { connections_open, admissions, totals, waits, .. }: Figures) -> Self {
         let refused = totals.store_too_large + totals.store_no_memory + totals.read_buf_oom;
-        let errors = totals.unavailable + refused + admissions.rejected;
+        let errors =
+            totals.unavailable + refused + admissions.rejected + admissions.listen_disabled;
         let total =
             Rates { gets: totals.cmd_get, hits: totals.get_hits, sets: totals.cmd_set, errors };
         let mut all = Waits::default();

@@ -165,7 +165,10 @@ impl RollCall {
         let round_trip = voters.filter_map(|voter| peers.get(voter.id).round_trip()).max();
         patience.set_round_trip(round_trip.unwrap_or_default().min(timing.round_trip_max()));
         compare_copies(reporter, &answers);
-        reporter.forget_promoted_agents();
+        let clients = answers.iter().filter_map(|it| Some((it.id, it.reply()?.clients?)));
+        reporter
+            .agents
+            .count_traffic(clients.map(|(id, it)| (id, it.gets.saturating_add(it.sets))));
         log_isolation(reporter, &answers, &mut self.logged.lock());
         self.settings.keep(reporter, &self.writer, &answers).await
     }

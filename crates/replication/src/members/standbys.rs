@@ -29,10 +29,6 @@ impl Standbys {
         }
     }
 
-    pub(crate) fn has_called(&self, name: &str) -> bool {
-        self.0.lock().contains_key(name)
-    }
-
     /// Whether the calls of `name` have ended, and it has not said that it stops.
     pub(crate) fn is_silent(&self, name: &str) -> bool {
         self.0.lock().get(name).is_some_and(|at| REMEMBERED <= at.elapsed())

@@ -124,8 +124,7 @@ async fn await_agents(Reporter { members, agents, .. }: &Reporter) {
     let unaware = || {
         let arrivals =
             staying(members).into_iter().map(|id| members.replica.peers.get(id).arrived_at);
-        let mut names = agents.without_call_since(arrivals.min()??).into_iter();
-        names.find(|name| !members.standbys.is_silent(name))
+        agents.without_call_since(arrivals.min()??)
     };
     if let Some(agent) = unaware() {
         tracing::info!(agent, "waiting until all agents know the new voters");

@@ -1,49 +1,50 @@
 //! The agents that call this node, and those that have stopped.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod fleet;
+mod gather;
+mod meter;
+
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
 use client::agent::report::{printable, printable_up_to};
-use client::link::survey::first_reply;
-use futures_util::future::join_all;
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use transport::pb;
-use transport::peer::member::{Member, Peer, ReplicaId};
+use transport::peer::member::ReplicaId;
 use transport::peer::version::Versions;
 
-use crate::status::{AgentStatus, Rates, Reporter, TlsStatus};
+use self::fleet::{AgentRecord, WARNING_FOR};
+pub use self::fleet::{AgentTrouble, SilentAgent};
+use self::meter::Meter;
+use crate::status::{AgentStatus, Rates, TlsStatus};
 
-/// The last report of each agent, by name, address and client address. A restarted agent therefore
-/// takes the place of its predecessor.
+/// This node's record of each agent.
 #[derive(Default)]
-pub(crate) struct Agents(Mutex<BTreeMap<[String; 3], Report>>);
+pub(crate) struct Agents(Mutex<Table>);
 
-/// An agent that has stopped calling: it has ended, or is cut off.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SilentAgent {
-    /// The agent's `--name`, or its host name.
-    pub name: String,
-    /// The IP address from which the agent has called.
-    pub address: String,
-    /// The agent's first address for clients.
-    pub client: String,
-    /// The version of the program.
-    pub version: String,
-    /// Seconds since its last call.
-    pub seconds: u64,
+#[derive(Default)]
+struct Table {
+    /// By name, address and client address, so a restarted agent takes its predecessor's place.
+    reports: BTreeMap<[String; 3], Report>,
+    /// The requests of each member's own clients.
+    nodes: BTreeMap<ReplicaId, Meter>,
+    /// The recent requests of all nodes and agents at the last roll call.
+    requests_of_all: f64,
 }
 
 /// A member with its peer address and its secrets.
 type Contact<'a> = (ReplicaId, &'a str, Option<pb::Trust>);
 
 struct Report {
-    status: AgentStatus,
+    /// As it was at `at`.
+    record: AgentRecord,
+    at: Instant,
     /// The newest version of the peer protocol that the agent speaks.
     protocol: u32,
-    at: Instant,
+    requests: Meter,
+    failures: Meter,
 }
 
 impl Agents {
@@ -72,54 +73,58 @@ impl Agents {
             Err(_) if Versions::REPORTS <= protocol => return,
             Err(_) => AgentStatus { name: address.clone(), address, ..AgentStatus::default() },
         };
-        let key = key_of(&status);
-        let mut agents = self.0.lock();
-        if !status.version.is_empty() && !agents.contains_key(&key) {
-            // An upgraded agent replaces its row without a name. Another one there returns at once.
-            agents.remove(&[status.address.clone(), status.address.clone(), String::new()]);
-        }
-        if AGENTS_MAX <= agents.len() {
-            agents.retain(|_, report| report.is_recent());
-        }
-        if agents.len() < AGENTS_MAX || agents.contains_key(&key) {
-            agents.insert(key, Report { status, protocol, at: Instant::now() });
-        }
+        self.0.lock().note(status, protocol);
     }
 
-    /// The agents that this node knows, ordered by name.
+    /// Takes the requests that each member has served itself so far.
+    pub(crate) fn count_traffic(&self, totals: impl IntoIterator<Item = (ReplicaId, u64)>) {
+        let table = &mut *self.0.lock();
+        let mut before = std::mem::take(&mut table.nodes);
+        for (id, total) in totals {
+            table.nodes.entry(id).or_insert(before.remove(&id).unwrap_or_default()).note(total);
+        }
+        let of_agents = table.reports.values().map(|report| &report.requests);
+        table.requests_of_all = table.nodes.values().chain(of_agents).map(Meter::recent).sum();
+    }
+
+    pub(super) fn requests_of_nodes(&self) -> f64 {
+        self.0.lock().nodes.values().map(Meter::recent).sum()
+    }
+
+    /// The agents that call this node, ordered by name.
     pub(crate) fn list(&self) -> Vec<AgentStatus> {
-        let mut agents = self.0.lock();
-        agents.retain(|_, report| report.at.elapsed() < FORGOTTEN_AFTER);
-        let current = |Report { status, at, .. }: &Report| {
-            let per_second =
-                if at.elapsed() < CURRENT_FOR { status.per_second } else { Rates::default() };
-            AgentStatus { per_second, ..status.clone() }
-        };
-        agents.values().filter(|report| report.is_recent()).map(current).collect()
+        self.0.lock().live().map(|report| report.now().status).collect()
     }
 
-    /// The agents that have called this node, and whose names are not among the `live` ones.
-    pub(super) fn silent(&self, live: &[AgentStatus]) -> Vec<SilentAgent> {
-        // An agent that is restarted in a container has another address.
-        let live: BTreeSet<_> = live.iter().map(|agent| (&agent.name, &agent.client)).collect();
-        let is_silent = |it: &&Report| {
-            (GONE_AFTER..FORGOTTEN_AFTER).contains(&it.at.elapsed())
-                && !live.contains(&(&it.status.name, &it.status.client))
-        };
-        let shown = |Report { status, at, .. }: &Report| {
-            let AgentStatus { name, address, client, version, .. } = status.clone();
-            SilentAgent { name, address, client, version, seconds: at.elapsed().as_secs() }
-        };
-        let mut silent: Vec<_> = self.0.lock().values().filter(is_silent).map(shown).collect();
-        silent.sort_by_key(|agent| agent.seconds);
-        silent
+    /// Also those that have stopped calling.
+    pub(crate) fn records(&self) -> Vec<AgentRecord> {
+        let mut table = self.0.lock();
+        table.prune();
+        table.reports.values().map(Report::now).collect()
+    }
+
+    /// Keeps what other nodes know of departed agents, so that it outlasts their restarts.
+    fn adopt(&self, records: &[AgentRecord]) {
+        let mut table = self.0.lock();
+        for record in records.iter().filter(|it| !it.is_live()) {
+            let key = key_of(&record.status);
+            let is_news = table.reports.get(&key).is_none_or(|own| {
+                let is_explained = record.has_left() && !own.record.has_left();
+                // Ages leave out the time on the wire, and must not shrink with each exchange.
+                !own.is_live()
+                    && (is_explained || GONE_AFTER < own.age().saturating_sub(record.age))
+            });
+            if is_news {
+                table.reports.insert(key, Report::of(record.clone()));
+            }
+        }
     }
 
     /// The agents that miss some of the `members` at their peer addresses, or could not connect to
     /// them again; one for each such set of members.
     pub(super) fn exposed(&self, members: &[Contact<'_>]) -> Vec<pb::ExposedAgent> {
         let (agents, mut exposed) = (self.0.lock(), BTreeMap::new());
-        for Report { status, at, .. } in agents.values().filter(|report| report.is_recent()) {
+        for Report { record: AgentRecord { status, .. }, at, .. } in agents.live() {
             let is_reached = |(_, peer, _): &&Contact<'_>| {
                 status.misses.iter().all(|it| it != peer) || CURRENT_FOR <= at.elapsed()
             };
@@ -142,82 +147,98 @@ impl Agents {
         exposed.into_values().collect()
     }
 
-    /// The names of the agents that have called lately, but not since `time`.
-    pub(crate) fn without_call_since(&self, time: Instant) -> Vec<String> {
-        let agents = self.0.lock();
-        let late = agents.values().filter(|report| report.at < time && report.is_recent());
-        late.map(|report| report.status.name.clone()).collect()
+    /// The name of an agent that has called lately, but not since `time`.
+    pub(crate) fn without_call_since(&self, time: Instant) -> Option<String> {
+        self.0.lock().live().find(|it| it.at < time).map(|it| it.record.status.name.clone())
     }
 
     /// The addresses of some agents that cannot follow a map of the keys.
     pub(super) fn without_maps(&self) -> Vec<String> {
         let agents = self.0.lock();
-        let old = agents.values().filter(|it| it.protocol < Versions::MAPS && it.is_recent());
-        old.take(OLD_AGENTS_MAX).map(|report| report.status.address.clone()).collect()
+        let old = agents.live().filter(|it| it.protocol < Versions::MAPS);
+        old.take(OLD_AGENTS_MAX).map(|report| report.record.status.address.clone()).collect()
+    }
+}
+
+impl Table {
+    fn live(&self) -> impl Iterator<Item = &Report> {
+        self.reports.values().filter(|report| report.is_live())
+    }
+
+    fn note(&mut self, status: AgentStatus, protocol: u32) {
+        let key = key_of(&status);
+        let known = self.reports.get(&key);
+        let same = known.filter(|it| it.record.status.instance == status.instance);
+        if same.is_some_and(|it| it.record.status.has_stopped) {
+            return;
+        }
+        let (mut requests, mut failures) =
+            same.map(|it| (it.requests, it.failures)).unwrap_or_default();
+        if same.is_none() && !known.is_some_and(Report::is_live) {
+            self.admit(&status);
+        }
+        requests.note(status.total.gets.saturating_add(status.total.sets));
+        failures.note(status.total.errors.saturating_add(status.refused_logins));
+        let record = AgentRecord {
+            status,
+            requests: requests.recent(),
+            requests_of_all: self.requests_of_all,
+            is_failing: failures.has_grown_within(CURRENT_FOR)
+                && FAILURES_MIN.max(requests.recent() / 100.0) <= failures.recent(),
+            ..AgentRecord::default()
+        };
+        if self.reports.len() < AGENTS_MAX || self.reports.contains_key(&key) {
+            self.reports.insert(key, Report { protocol, requests, failures, ..Report::of(record) });
+        }
+    }
+
+    /// Makes room for a new agent, and ends the records of those that it may replace. One of them
+    /// that still runs corrects this with its next call.
+    fn admit(&mut self, AgentStatus { name, address, client, .. }: &AgentStatus) {
+        // An agent before 0.2 is named by its address.
+        self.reports.remove(&[address.clone(), address.clone(), String::new()]);
+        // An agent that is restarted in a container has another address.
+        let later = self.reports.range_mut([name.clone(), String::new(), String::new()]..);
+        for (_, report) in later.take_while(|([other, ..], _)| other == name) {
+            report.record.is_replaced |= report.record.status.client == *client;
+        }
+        if AGENTS_MAX <= self.reports.len() {
+            self.prune();
+        }
+    }
+
+    fn prune(&mut self) {
+        self.reports.retain(|_, it| {
+            it.age() < if it.record.has_left() { WARNING_FOR } else { FORGOTTEN_AFTER }
+        });
+        let departed = self.reports.iter().filter(|(_, it)| !it.is_live());
+        let mut departed: Vec<_> =
+            departed.map(|(key, it)| (it.record.has_left(), it.age(), key.clone())).collect();
+        departed.sort_unstable();
+        departed.iter().skip(DEPARTED_MAX).for_each(|(.., key)| drop(self.reports.remove(key)));
     }
 }
 
 impl Report {
-    fn is_recent(&self) -> bool {
-        self.at.elapsed() < GONE_AFTER
+    fn of(record: AgentRecord) -> Self {
+        let (protocol, requests, failures) = Default::default();
+        Self { record, at: Instant::now(), protocol, requests, failures }
     }
-}
 
-impl Reporter {
-    /// Drops the reports of former standbys, which are no agents once they vote.
-    pub(crate) fn forget_promoted_agents(&self) {
-        let view = self.members.replica.view();
-        let voters = view.voters().into_iter().filter_map(|id| view.member(id));
-        // An agent on the same machine has the same name.
-        let port = |client: &str| client.rsplit(':').next().map(str::to_owned);
-        for voter in voters.filter(|voter| self.members.standbys.has_called(&voter.name)) {
-            self.agents.0.lock().retain(|[name, _, client], _| {
-                *name != voter.name || port(client) != port(&voter.client)
-            });
+    fn age(&self) -> Duration {
+        self.record.age.saturating_add(self.at.elapsed())
+    }
+
+    fn is_live(&self) -> bool {
+        self.age() < GONE_AFTER && !self.record.status.has_stopped
+    }
+
+    fn now(&self) -> AgentRecord {
+        let mut record = AgentRecord { age: self.age(), ..self.record.clone() };
+        if CURRENT_FOR <= record.age {
+            record.status.per_second = Rates::default();
         }
-    }
-
-    /// The agents that have called any member, and those that tell another shard that they cannot.
-    /// The leader has the newest report of each agent that reaches it.
-    pub(crate) async fn gather_agents(&self) -> Vec<AgentStatus> {
-        let replica = &self.members.replica;
-        let share = replica.reader.share();
-        // Agents call only the clusters of the map.
-        if let Some(share) = share.as_ref().filter(|it| it.map.holder(it.id).is_none()) {
-            let peers: Vec<_> = share.map.holders.iter().flat_map(|it| it.peers.clone()).collect();
-            return self.agents_at(&peers).await;
-        }
-        let other =
-            share.as_ref().and_then(|own| own.map.holders.iter().find(|it| it.id != own.id));
-        let other = other.map(|holder| self.addresses_of(holder)).unwrap_or_default();
-        let view = replica.view();
-        let mut members: Vec<_> = view.members().collect();
-        members.sort_by_key(|(id, _)| Some(*id) == view.leader());
-        let ask = async |(id, member): (ReplicaId, &Member)| {
-            if id == view.id() {
-                return Some(self.agents.list());
-            }
-            let request = pb::StatusRequest { wants_agents: true, ..Default::default() };
-            let peer = Peer { id, member: member.clone() };
-            agents_in(&replica.channels.status_with(&peer, request).await.ok()?)
-        };
-        let (lists, elsewhere) =
-            tokio::join!(join_all(members.into_iter().map(ask)), self.agents_at(&other));
-        let cut_off = elsewhere.into_iter().filter(|agent| !agent.unreached.is_empty());
-        let mut all: Vec<_> = lists.into_iter().flatten().flatten().collect();
-        let leader = view.leader().and_then(|id| view.member(id));
-        all.sort_by_key(|agent| leader.is_some_and(|leader| agent.misses.contains(&leader.peer)));
-        // The last report of each agent stays.
-        let all = cut_off.chain(all).map(|agent| (key_of(&agent), agent));
-        all.collect::<BTreeMap<_, _>>().into_values().collect()
-    }
-
-    /// The agents that one of the nodes at `peers` knows.
-    async fn agents_at(&self, peers: &[String]) -> Vec<AgentStatus> {
-        let request = pb::StatusRequest { wants_agents: true, ..Default::default() };
-        let limit = self.members.replica.timing.call();
-        let reply = first_reply(self.outside(), peers, request, limit).await;
-        reply.as_ref().and_then(agents_in).unwrap_or_default()
+        record
     }
 }
 
@@ -248,6 +269,10 @@ const FORGOTTEN_AFTER: Duration = Duration::from_secs(3600);
 const CURRENT_FOR: Duration = Duration::from_secs(3);
 /// A node has connections for fewer agents.
 const AGENTS_MAX: usize = 4096;
+/// The records of agents that have stopped calling, which each status carries between the nodes.
+const DEPARTED_MAX: usize = 1024;
+/// Fewer recent failures are no warning, and neither are those below 1 % of the requests.
+const FAILURES_MIN: f64 = 3.0;
 /// More than the CAs of a public bundle.
 const WORDS_MAX: usize = 256;
 const WORD_LEN_MAX: usize = 32;
@@ -257,100 +282,4 @@ const PEERS_LEN_MAX: usize = 9 * 260;
 const OLD_AGENTS_MAX: usize = 16;
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const HOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 7));
-
-    #[tokio::test(start_paused = true)]
-    async fn a_silent_agent_loses_its_rates_and_then_its_row() {
-        let agents = Agents::default();
-        agents.note(HOST, 4, r#"{"name":"a\u001b[2J\"","address":"x","per_second":{"gets":9}}"#);
-        agents.note(HOST, 4, "");
-        let shown = |it: AgentStatus| (it.name, it.address, it.per_second.gets);
-        let rows = || agents.list().into_iter().map(shown).collect::<Vec<_>>();
-        assert_eq!(rows(), [("a?[2J?".to_owned(), "10.0.0.7".to_owned(), 9)]);
-        tokio::time::advance(CURRENT_FOR).await;
-        assert_eq!(rows().pop().map(|row| row.2), Some(0));
-        tokio::time::advance(GONE_AFTER).await;
-        assert_eq!(rows(), []);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn an_agent_that_stops_calling_is_remembered_until_it_is_back() {
-        let agents = Agents::default();
-        let silent = |live: &[AgentStatus]| {
-            agents.silent(live).into_iter().map(|it| (it.name, it.seconds)).collect::<Vec<_>>()
-        };
-        agents.note(HOST, 4, r#"{"name":"a"}"#);
-        assert_eq!(silent(&[]), []);
-        tokio::time::advance(GONE_AFTER).await;
-        assert_eq!(silent(&agents.list()), [("a".to_owned(), 12)]);
-        let elsewhere = AgentStatus { name: "a".to_owned(), ..AgentStatus::default() };
-        assert_eq!(silent(&[elsewhere]), []);
-        tokio::time::advance(FORGOTTEN_AFTER).await;
-        assert_eq!(silent(&[]), []);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn an_agent_is_exposed_while_it_reports_that_it_misses_members() {
-        let agents = Agents::default();
-        agents.note(HOST, 4, r#"{"name":"a","misses":["of another shard"]}"#);
-        agents.note(HOST, 4, r#"{"name":"b","misses":["h1","h3"]}"#);
-        agents.note(HOST, 4, r#"{"name":"c","misses":["h1","h3"]}"#);
-        let exposed = || agents.exposed(&[(1, "h1", None), (2, "h2", None), (3, "h3", None)]);
-        assert_eq!(
-            exposed(),
-            [pb::ExposedAgent {
-                name: "agent b (10.0.0.7)".into(),
-                reaches: vec![2],
-                blocked: vec![],
-                agents: vec!["b ".into(), "c ".into()]
-            }]
-        );
-        tokio::time::advance(CURRENT_FOR).await;
-        assert_eq!(exposed(), []);
-        agents.note(HOST, 4, r#"{"name":"b","misses":["h1"]}"#);
-        assert_eq!(exposed().into_iter().map(|it| it.reaches).collect::<Vec<_>>(), [[2, 3]]);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_failed_probe_and_distrust_count_until_the_agent_is_gone() {
-        let agents = Agents::default();
-        agents.note(HOST, 6, r#"{"name":"a","blocked":["h1"],"tls":{"uses":"o","trusts":["o"]}}"#);
-        let trust = |uses: &str, trusts: &str| {
-            Some(pb::Trust { uses: uses.into(), trusts: vec![trusts.into()], expires: 0 })
-        };
-        let members = [
-            (1, "h1", None),
-            (2, "h2", trust("o", "o")),
-            (3, "h3", trust("n", "o")),
-            (4, "h4", trust("o", "n")),
-        ];
-        let blocked = || agents.exposed(&members).pop().map(|it| it.blocked);
-        tokio::time::advance(CURRENT_FOR).await;
-        assert_eq!(blocked(), Some(vec![1, 3, 4]));
-        tokio::time::advance(GONE_AFTER).await;
-        assert_eq!(blocked(), None);
-    }
-
-    #[test]
-    fn an_upgraded_agent_is_listed_once() {
-        let agents = Agents::default();
-        agents.note(HOST, 3, "");
-        agents.note(HOST, 4, r#"{"name":"a","version":"0.3.0"}"#);
-        assert_eq!(agents.list().into_iter().map(|it| it.name).collect::<Vec<_>>(), ["a"]);
-    }
-
-    #[test]
-    fn an_agent_of_an_earlier_release_is_listed_by_its_address() {
-        let agents = Agents::default();
-        agents.note(HOST, 3, "");
-        assert_eq!(
-            (agents.list().remove(0).name.as_str(), agents.without_maps().len()),
-            ("10.0.0.7", 0)
-        );
-        agents.note(HOST, 2, "");
-        assert_eq!(agents.without_maps(), ["10.0.0.7"]);
-    }
-}
+mod tests;

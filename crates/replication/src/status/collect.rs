@@ -31,8 +31,7 @@ impl Reporter {
     pub(crate) async fn gather_all(&self) -> ClusterStatus {
         let others = Box::pin(async { tokio::join!(self.gather_keys(true), self.gather_agents()) });
         let (mut status, (keys, agents)) = tokio::join!(self.gather_own(), others);
-        status.silent_agents = self.agents.silent(&agents);
-        status.agents = agents;
+        status.add_agents(agents, self.agents.requests_of_nodes());
         keys.into_iter().for_each(|keys| status.add_keys(keys));
         status.notes.extend(status.missed_nodes());
         status.compare_endpoints();
@@ -164,10 +163,7 @@ fn summarize(answers: &[MemberStatus], here: &Members) -> ClusterStatus {
         can_lose,
         nodes: answers.iter().map(|answer| node_status(answer, here, leader_id, quorum)).collect(),
         shards: vec![shard],
-        keys: None,
-        reserves: Vec::new(),
-        agents: Vec::new(),
-        silent_agents: Vec::new(),
+        ..ClusterStatus::default()
     }
 }
 

@@ -13,6 +13,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use engine::{Arithmetic, Command, Expiry, Initial, Outcome};
 use parking_lot::Mutex;
+use replication::status::AgentStatus;
 use replication::world::World;
 use replication::{Agent, AgentConfig, Timing};
 use serde_json::json;
@@ -59,9 +60,10 @@ impl Page {
             .route("/click", post(click))
             .with_state((agent.clone(), Arc::clone(&clicks)));
         let client = self.0.local_addr()?.to_string();
+        let page = AgentStatus { name: "page".to_owned(), client, ..AgentStatus::default() };
         tokio::select! {
             served = axum::serve(tokio::net::TcpListener::from_std(self.0)?, router) => Ok(served?),
-            () = keep_reporting(&agent, "page", &client, &[], || *clicks.lock(), Default::default) => Ok(()),
+            () = keep_reporting(&agent, || page.clone(), || *clicks.lock()) => Ok(()),
         }
     }
 }

@@ -61,9 +61,10 @@ pub(crate) fn shards(status: &ClusterStatus) -> Vec<Shard<'_>> {
     [own].into_iter().chain(others).collect()
 }
 
-/// The verdict, then dead shards and nodes, then the notes, then agents that have stopped calling.
+/// The verdict and the agents' trouble, then dead shards and nodes, the notes, and silent agents.
 pub(crate) fn headlines(status: &ClusterStatus) -> Vec<String> {
     let (mut lines, shards) = (vec![status.verdict.clone()], shards(status));
+    lines.extend(status.agent_trouble.iter().map(|it| it.text.clone()));
     let mut notes: Vec<_> = status.notes.iter().collect();
     for holder in shards.iter().filter_map(|shard| shard.holder) {
         let (label, peers) = (holder.label(), holder.peers.join(","));

@@ -8,7 +8,7 @@ use axum::Json;
 use axum::extract::State;
 use frontend::{RequestKind, WAIT_BOUNDS_US, Waits};
 use parking_lot::Mutex;
-use replication::status::{AgentStatus, ClientFigures, ClusterStatus, Severity};
+use replication::status::{AgentStatus, AgentTrouble, ClientFigures, ClusterStatus, Severity};
 use serde::Serialize;
 use tokio::time::{Duration, Instant, sleep};
 
@@ -36,6 +36,9 @@ struct Sample {
     severity: Severity,
     /// The verdict.
     verdict: String,
+    /// As in the status.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    agent_trouble: Option<AgentTrouble>,
     /// Keys that clients have asked for, per second.
     gets: f64,
     /// Storage commands per second.
@@ -115,6 +118,7 @@ impl Sample {
             age_s: 0,
             severity: status.severity(),
             verdict: status.verdict.clone(),
+            agent_trouble: status.agent_trouble.clone(),
             gets: rate(|node| node.gets, |agent| agent.per_second.gets),
             sets: rate(|node| node.sets, |agent| agent.per_second.sets),
             p50_us: latency(50, |agent| agent.latency_us_p50),

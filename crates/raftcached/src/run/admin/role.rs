@@ -82,7 +82,7 @@ impl Role for Node {
         if first.is_none_or(|first| first.is_own)
             && cluster.shards.iter().any(|shard| shard.leader.as_deref() == Some(name))
         {
-            cluster.agents = self.agents().await;
+            cluster = self.status_of_all().await;
         }
         Cache {
             serving: cluster.nodes.iter().any(|node| node.name == name && node.serving),

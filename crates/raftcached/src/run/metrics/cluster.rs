@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use engine::EngineStats;
 use frontend::RequestKind;
-use replication::status::{KeysStatus, ReserveStatus, ShardStatus};
+use replication::status::{KeysStatus, ReserveStatus, Severity, ShardStatus};
 
 use super::Metrics;
 use super::families::Families;
+use crate::run::report::Sample;
 
 /// Writes the metrics of the cluster and of this node's role in it.
 pub(super) fn encode(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Result {
@@ -24,6 +25,7 @@ pub(super) fn encode(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Res
         metrics.process.log_lines_dropped,
     )?;
     node(metrics, families)?;
+    failures(&metrics.clients, families)?;
     members(metrics, families)?;
     metrics.cluster.keys.iter().try_for_each(|status| keys(status, families))?;
     reserves(&metrics.cluster.reserves, families)?;
@@ -144,6 +146,24 @@ fn node(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Result {
     removals(engine, families)
 }
 
+fn failures(clients: &frontend::Figures, families: &mut Families<'_>) -> fmt::Result {
+    families.counter(
+        "raftcached_errors",
+        "Requests that got SERVER_ERROR, and refused connections.",
+        Sample::from(*clients).total.errors,
+    )?;
+    families.counter(
+        "raftcached_refused_logins",
+        "Wrong passwords, refused TLS handshakes, and requests without a login.",
+        clients.totals.refused_logins,
+    )?;
+    families.counter(
+        "raftcached_redis_refused_requests",
+        "Refused Redis commands and scripts, except those of handshakes and monitoring tools.",
+        clients.totals.refused_requests,
+    )
+}
+
 fn removals(engine: &EngineStats, families: &mut Families<'_>) -> fmt::Result {
     families.counter(
         "raftcached_evicted_unexpired",
@@ -169,6 +189,20 @@ fn removals(engine: &EngineStats, families: &mut Families<'_>) -> fmt::Result {
 
 fn members(metrics: &Metrics, families: &mut Families<'_>) -> fmt::Result {
     let cluster = &metrics.cluster;
+    let kinds = [
+        ("ok", Severity::Ok),
+        ("degraded", Severity::Degraded),
+        ("read_only", Severity::ReadOnly),
+        ("failing", Severity::Failing),
+        ("no_quorum", Severity::NoQuorum),
+    ];
+    // An agent that reaches no node has no verdict.
+    let severity = if cluster.quorum { cluster.severity() } else { Severity::NoQuorum };
+    families.gauges(
+        "raftcached_verdict",
+        "1 for the present kind of the verdict: ok, degraded, read_only, failing or no_quorum.",
+        kinds.map(|(name, kind)| ([("kind", name)], u64::from(kind == severity))),
+    )?;
     families.gauge(
         "raftcached_quorum",
         "Whether there is a quorum: a majority of the voters is up and has a leader.",

@@ -1,6 +1,6 @@
 //! The manual's page of metrics, from the text of scrapes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use replication::status::{AgentStatus, KeysStatus, ReserveStatus};
@@ -56,7 +56,14 @@ fn sections() -> [(&'static str, Metrics); 8] {
 }
 
 fn agent() -> AgentStatus {
-    AgentStatus { version: "0.3.0".to_owned(), ..AgentStatus::default() }
+    AgentStatus {
+        version: "0.4.0".to_owned(),
+        instance: 1,
+        refused_commands: BTreeMap::from([("sadd".to_owned(), 1)]).into(),
+        client_certificate_expires: Some(1),
+        last_backup: Some(1),
+        ..AgentStatus::default()
+    }
 }
 
 fn page() -> String {

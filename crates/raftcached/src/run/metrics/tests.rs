@@ -88,6 +88,7 @@ fn cluster() -> ClusterStatus {
     ClusterStatus {
         agents: Vec::new(),
         silent_agents: Vec::new(),
+        agent_trouble: None,
         keys: None,
         reserves: Vec::new(),
         verdict: "DEGRADED: n3 is down, tolerates no further failure".to_owned(),

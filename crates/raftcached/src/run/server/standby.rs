@@ -96,23 +96,25 @@ impl Standby<'_> {
 
     /// Lets `node` answer reads and the admin port as soon as it votes, and waits for its end.
     async fn accompany(&self, node: &Node, life: &mut Life) -> anyhow::Result<End> {
-        let server = life.server.clone();
         let announcing = async {
             reach_cluster(&self.agent).await;
             tracing::info!(name = self.config.name, "ready for clients");
         };
-        let reporting = report(&self.agent, self.config, &self.client, &server);
+        let reporting = report(&self.agent, self.config, &self.client, life);
         tokio::select! {
-            ending = life.next_ending() => return ending.map(End::Told),
+            ending = life.next_ending() => {
+                self.agent.say_goodbye().await;
+                return ending.map(End::Told);
+            }
             joined = node.serving() => if let Err(fatal) = joined {
                 return Ok(End::Failed(fatal));
             },
             _ = futures_util::future::join(announcing, reporting) => {}
         }
         tracing::info!("this node has a copy of the items, and votes");
-        self.agent.stop_reporting();
         self.copy.set(Some(node.client()));
         life.answer_as(node.clone())?;
+        self.agent.say_goodbye().await;
         tokio::select! {
             biased;
             ending = life.next_ending() => ending.map(End::Told),

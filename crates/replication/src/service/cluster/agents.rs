@@ -135,6 +135,8 @@ impl ClusterService {
                 (false, false) => self.reporter.gather().await,
             };
             reply.cluster = json(&status)?;
+        } else if request.wants_agents && request.reads_agent_records {
+            reply.agent_records = json(&self.reporter.agents.records())?;
         } else if request.wants_agents {
             reply.agents = json(&self.reporter.agents.list())?;
         }
