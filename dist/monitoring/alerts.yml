@@ -1,9 +1,112 @@
 # Alerts for Prometheus, which scrapes each node at --metrics-listen or --admin-listen.
 #
-# The first two need a job that is called `raftcached` and has only nodes: an agent that runs would hide
-# that all nodes are down. If your job has another name, change it there. The annotation `runbook` is the
-# path of a page in raftcached's repository.
+# The scrape interval must be 30 s or less. RaftcachedAllDown and RaftcachedNotWatched need a job that is
+# called `raftcached` and has only nodes: an agent that runs would hide that all nodes are down. If your job
+# has another name, change it there. The annotation `runbook` is the path of a page in raftcached's
+# repository, and below /usr/share/doc/raftcached.
 groups:
+  # What users notice. The series of agents move with the leader, so these rules drop `instance` from
+  # them. One failover is within a rate for less than the 75 s for which an alert waits.
+  - name: raftcached-users
+    interval: 15s
+    rules:
+      - record: endpoint:raftcached_requests:rate1m
+        expr: >-
+          sum by (job, agent) (rate(raftcached_agent_gets_total[1m]) + rate(raftcached_agent_sets_total[1m]))
+          or sum by (job, instance) (rate(memcached_commands_total[1m]) and on (job, instance) raftcached_build_info)
+      - record: endpoint:raftcached_errors:rate1m
+        expr: >-
+          sum by (job, agent) (rate(raftcached_agent_errors_total[1m]))
+          or sum by (job, instance) (rate(raftcached_errors_total[1m]))
+      - record: endpoint:raftcached_refused_logins:rate1m
+        expr: >-
+          sum by (job, agent) (rate(raftcached_agent_refused_logins_total[1m]))
+          or sum by (job, instance) (rate(raftcached_refused_logins_total[1m]))
+      - record: endpoint:raftcached_redis_refusals:rate1m
+        expr: >-
+          sum by (job, agent) (rate(raftcached_agent_redis_refused_requests_total[1m]))
+          or sum by (job, instance) (rate(raftcached_redis_refused_requests_total[1m]))
+      - record: job:raftcached_requests:rate1m
+        expr: sum by (job) (endpoint:raftcached_requests:rate1m)
+
+      - alert: RaftcachedRequestsFail
+        expr: endpoint:raftcached_errors:rate1m > 0.05 * endpoint:raftcached_requests:rate1m
+        for: 75s
+        labels: {severity: critical}
+        annotations:
+          summary: "Over 5 % of the requests fail at {{ or $labels.agent $labels.instance }}"
+          action: "raftcached status; read the log of that agent or node"
+          runbook: docs/operating/pages-fail.md
+
+      - alert: RaftcachedSomeRequestsFail
+        expr: sum by (job) (endpoint:raftcached_errors:rate1m) > 0
+        for: 75s
+        labels: {severity: warning}
+        annotations:
+          summary: "Requests keep failing: {{ $value | humanize }} a second"
+          action: "raftcached status shows the errors of each agent"
+          runbook: docs/operating/pages-fail.md
+
+      - alert: RaftcachedRequestsSlow
+        expr: >-
+          max by (job, agent) (max_over_time(raftcached_agent_latency_seconds{quantile="0.99"}[45s])) > 0.25
+          or histogram_quantile(0.99, sum by (job, instance, le)
+          (rate(raftcached_request_seconds_bucket{command!="other"}[1m]))) > 0.25
+        for: 75s
+        labels: {severity: warning}
+        annotations:
+          summary: "1 % of the requests at {{ or $labels.agent $labels.instance }} take over {{ $value | humanizeDuration }}"
+          action: "raftcached top; look for a slow disk, link or machine"
+          runbook: docs/operating/pages-fail.md
+
+      - alert: RaftcachedAgentSilent
+        expr: max by (job) (max_over_time(raftcached_agents_silent[45s])) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Agents that have vanished without a goodbye: {{ $value }}"
+          action: "raftcached status names them; start them again, or mend their network"
+          runbook: docs/operating/pages-fail.md
+
+      - alert: RaftcachedTrafficVanished
+        expr: max by (job) (max_over_time(raftcached_agents_traffic_vanished[45s])) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Most of the traffic has vanished with agents that no longer call"
+          action: "raftcached status names them; start them again, or mend their network"
+          runbook: docs/operating/pages-fail.md
+
+      - alert: RaftcachedTrafficStopped
+        # For agents that have said goodbye and do not come back.
+        expr: >-
+          job:raftcached_requests:rate1m == 0
+          and min_over_time(job:raftcached_requests:rate1m[10m] offset 15m) > 1
+        for: 15s
+        labels: {severity: warning}
+        annotations:
+          summary: "No request reaches the job {{ $labels.job }}, which had steady traffic 15 minutes ago"
+          action: "check that the agents run and reach the cluster"
+          runbook: docs/operating/pages-fail.md
+
+      - alert: RaftcachedLoginsRefused
+        expr: endpoint:raftcached_refused_logins:rate1m > 0
+        for: 75s
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients cannot log in at {{ or $labels.agent $labels.instance }}"
+          action: "compare their password and TLS settings with the endpoint's"
+          runbook: docs/operating/pages-fail.md
+
+      - alert: RaftcachedRedisRefuses
+        # One refusal is enough, because libraries hide it, and it may leave a lock behind.
+        expr: max_over_time(endpoint:raftcached_redis_refusals:rate1m[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ or $labels.agent $labels.instance }} refuses Redis commands or scripts: writes, locks or limits have no effect"
+          action: "raftcached status names the commands, and the log their clients"
+          runbook: docs/operating/pages-fail.md
+
   - name: raftcached
     rules:
       - alert: RaftcachedAllDown
@@ -44,6 +147,18 @@ groups:
           action: "raftcached status says which nodes are down; start them again"
           runbook: docs/operating/one-node-down.md
 
+      - alert: RaftcachedDegraded
+        # It outlasts a rolling restart.
+        expr: >-
+          max by (job) (raftcached_verdict{kind!="ok"}) == 1
+          unless on (job) ALERTS{alertname=~"Raftcached(NodeDown|CannotLoseANode|NoQuorum)", alertstate="firing"}
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The verdict of the job {{ $labels.job }} is not OK"
+          action: "raftcached status names the cause"
+          runbook: docs/operating/pages-fail.md
+
       - alert: RaftcachedNodeDown
         expr: raftcached_peer_up == 0
         for: 1m
@@ -81,14 +196,14 @@ groups:
           runbook: docs/operating/disk-full.md
 
       - alert: RaftcachedEvicting
-        # If a reserve is in use, evictions of the other keys are expected.
+        # Items that were never read log no user out. If a reserve is in use, evictions of the other keys are expected.
         expr: >-
-          rate(raftcached_evicted_unexpired_total[5m]) > 0
+          rate(raftcached_evicted_in_use_total[5m]) > 0
           unless on (job, instance) raftcached_reserve_used_bytes > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} removes items that have not expired: users may be logged out"
+          summary: "{{ $labels.instance }} evicts items that are in use: users may be logged out"
           action: "raise --memory-limit on all nodes"
           runbook: docs/operating/items-are-evicted.md
 
@@ -121,10 +236,12 @@ groups:
           runbook: docs/operating/slow-node.md
 
       - alert: RaftcachedCertificateExpires
-        expr: raftcached_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        expr: >-
+          (raftcached_certificate_expiry_timestamp_seconds
+          or min by (job, agent, port) (raftcached_agent_certificate_expiry_timestamp_seconds)) - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
-          summary: "The {{ $labels.port }} certificate of {{ $labels.instance }} expires within 14 days"
+          summary: "The {{ $labels.port }} certificate of {{ or $labels.agent $labels.instance }} expires within 14 days"
           action: "issue a new certificate and replace the files"
           runbook: docs/operating/certificate-expires.md
 
@@ -139,7 +256,9 @@ groups:
 
       - alert: RaftcachedBackupOld
         # Only the process that served a backup knows of it, and only until it restarts.
-        expr: time() - max by (job) (max_over_time(raftcached_last_backup_timestamp_seconds[14d])) > 26 * 3600
+        expr: >-
+          time() - max by (job) (max_over_time(raftcached_last_backup_timestamp_seconds[14d])
+          or max_over_time(raftcached_agent_last_backup_timestamp_seconds[14d])) > 26 * 3600
         labels: {severity: warning}
         annotations:
           summary: "The last good backup of the job {{ $labels.job }} is {{ $value | humanizeDuration }} old"

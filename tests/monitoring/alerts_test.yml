@@ -29,7 +29,7 @@ tests:
       # As with five nodes: the term changes at each restart, and n1 begins at 0.
       - {series: 'raftcached_term{job="raftcached", instance="n1", shard="0"}', values: "7x39 stale _ 0 8x6 9x3 10x3 11x3 12x80"}
       - {series: 'raftcached_disk_full{job="raftcached", instance="n1"}', values: "0x39 stale _ 0x100"}
-      - {series: 'raftcached_evicted_unexpired_total{job="raftcached", instance="n1"}', values: "90x39 stale _ 0x100"}
+      - {series: 'raftcached_evicted_in_use_total{job="raftcached", instance="n1"}', values: "90x39 stale _ 0x100"}
       - {series: 'raftcached_diverged{job="raftcached", instance="n1", shard="0"}', values: "0x39 stale _ 0x100"}
     promql_expr_test:
       - expr: count_over_time(ALERTS{alertstate="firing"}[35m])
@@ -124,7 +124,7 @@ tests:
     interval: 15s
     input_series:
       - {series: 'up{job="raftcached", instance="n1"}', values: "1x60"}
-      - {series: 'raftcached_evicted_unexpired_total{instance="n1"}', values: "1+9x60"}
+      - {series: 'raftcached_evicted_in_use_total{instance="n1"}', values: "1+9x60"}
       - {series: 'raftcached_reserve_size_bytes{instance="n1", prefix="a"}', values: "100x60"}
       - {series: 'raftcached_reserve_used_bytes{instance="n1", prefix="a"}', values: "91x60"}
       - {series: 'raftcached_reserve_evictions_total{instance="n1", prefix="b"}', values: "0x8 5x52"}
@@ -143,7 +143,7 @@ tests:
     input_series:
       - {series: 'up{job="raftcached", instance="n1"}', values: "1x60"}
       - {series: 'raftcached_disk_full{instance="n1"}', values: "0x3 1x60"}
-      - {series: 'raftcached_evicted_unexpired_total{instance="n2"}', values: "0x3 1+1x60"}
+      - {series: 'raftcached_evicted_in_use_total{instance="n2"}', values: "0x3 1+1x60"}
       - {series: 'raftcached_term{instance="n3", shard="0"}', values: "1x3 2+1x60"}
       - {series: 'raftcached_diverged{instance="n4", shard="0"}', values: "0x3 1x60"}
     promql_expr_test:

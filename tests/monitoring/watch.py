@@ -1,6 +1,7 @@
 """Runs three nodes and a Prometheus; see run.sh."""
 
 import json
+import math
 import os
 import re
 import signal
@@ -24,7 +25,7 @@ class Prometheus:
     def __init__(self, directory: str, admins: list[int]) -> None:
         self.port = free_port()
         with open("dist/monitoring/alerts.yml") as rules:
-            text = re.sub(r"for: \w+", "for: 1s", rules.read())
+            text = re.sub(r"for: \w+", "for: 1s", rules.read()).replace(": 15s", ": 1s")
         # Shorten the ranges from minutes to seconds.
         text = re.sub(r"\[(5|10)m\]", "[20s]", text)
         with open(f"{directory}/alerts.yml", "w") as rules:
@@ -49,6 +50,10 @@ class Prometheus:
         query = urllib.parse.urlencode(parameters)
         with urllib.request.urlopen(f"http://127.0.0.1:{self.port}/api/v1/{path}?{query}") as reply:
             return json.load(reply)["data"]
+
+    def has_numbers(self, query: str) -> bool:
+        rows = self.ask("query", query=query)["result"]
+        return bool(rows) and all(math.isfinite(float(row["value"][1])) for row in rows)
 
     def firing(self) -> set[str]:
         alerts = self.ask("alerts")["alerts"]
@@ -126,6 +131,8 @@ def main() -> int:
     agent_port = free_port()
     command = [PROGRAM, "agent", "-p", str(agent_port), "--cluster", f"127.0.0.1:{port + 10_000}"]
     command += ["--admin-listen", f"127.0.0.1:{free_port()}"]
+    redis_port = free_port()
+    command += ["--redis-listen", f"127.0.0.1:{redis_port}"]
     agent = subprocess.Popen(command, stdout=log, stderr=log)
 
     def fires(alert: str, seconds: float = 60) -> None:
@@ -184,7 +191,7 @@ def main() -> int:
             60,
             lambda: len(prometheus.ask("query", query="raftcached_quorum == 1")["result"]) == 3,
         )
-        # The load writes more than fits into 16 MiB.
+        # The load writes more than fits into 16 MiB. As in README, it all passes an agent.
         load = subprocess.Popen(
             [
                 PROGRAM,
@@ -199,17 +206,19 @@ def main() -> int:
                 "2000",
                 "--seconds",
                 "60",
-                *(f"127.0.0.1:{port + node}" for node in range(3)),
                 f"127.0.0.1:{agent_port}",
             ],
             stdout=log,
             stderr=log,
         )
+        # The handshake of a healthy .NET client.
+        for probe in (b"CLIENT ID", b"CONFIG GET a", b"SENTINEL MASTERS", b"CLUSTER NODES"):
+            talk(redis_port, probe + b"\r\n")
         for title, query in queries():
             found = wait_for(
                 f"{title} has no data: {query}",
                 30,
-                lambda query=query: prometheus.ask("query", query=query)["result"],
+                lambda query=query: prometheus.has_numbers(query),
             )
             results.append(found)
         print(f"{sum(results)} queries of the dashboard have data")
@@ -217,11 +226,17 @@ def main() -> int:
         talk(port, b"set sess:1 0 0 850\r\n" + b"v" * 850 + b"\r\n")
         fires("RaftcachedReserveFull")
         play("items-are-evicted")
+        results.append("RaftcachedRedisRefuses" not in prometheus.firing())
+        talk(redis_port, b"EVAL unknown 1 lock\r\n")
+        fires("RaftcachedRedisRefuses")
+        agent.kill()
         for move in range(14):
             to = f"http://127.0.0.1:{port + 20_000}/v1/leader?to=n{move % 3 + 1}"
             urllib.request.urlopen(urllib.request.Request(to, method="POST")).close()
             time.sleep(1.2)  # Each term is to be seen by a scrape.
         fires("RaftcachedManyElections")
+        fires("RaftcachedAgentSilent")
+        play("pages-fail")
         play("many-elections")
         play("not-watched")
         results.append(

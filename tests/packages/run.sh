@@ -87,6 +87,8 @@ install_and_remove='
 dpkg --install "'"$target"'"/packages/raftcached_*.deb
 test "$(stat -c "%U %a" /etc/raftcached)" = "root 750"
 test -s /usr/share/man/man1/raftcached.1.gz
+test -s /usr/share/raftcached/monitoring/alerts.yml
+test -s /usr/share/raftcached/monitoring/grafana.json
 bash -n /usr/share/bash-completion/completions/raftcached
 systemd-analyze verify /lib/systemd/system/raftcached*.service
 

@@ -45,7 +45,8 @@ impl Site {
             let size = "--voters 3 --bootstrap-expect 3";
             command = substitute(&command, "--data-dir raftcached-data", size)?;
         }
-        Ok(format!("{command} {}", self.server))
+        let metrics = Manual::read("docs/monitoring.md")?.command("--metrics-listen")?;
+        Ok(format!("{command} {metrics} {}", self.server))
     }
 
     fn command(&self, part: &str) -> Result<String> {

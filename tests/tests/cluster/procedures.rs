@@ -7,6 +7,8 @@ mod copies;
 mod harm;
 mod nodes;
 mod operator;
+mod outages;
+mod prometheus;
 mod store;
 mod troubles;
 pub(crate) mod users;

@@ -5,10 +5,11 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use cluster_tests::{Bed, alone, binary, lacks, last_release, previous_binary, seed};
+use cluster_tests::{Bed, alone, binary, count, lacks, last_release, previous_binary, seed};
 
 use super::harm::Harm;
 use super::operator::Operator;
+use super::prometheus::Prometheus;
 use super::store::Store;
 use super::troubles::{Plan, Trouble};
 use super::users::{Users, lock};
@@ -32,9 +33,13 @@ struct Outcome {
 
 /// Passes if the procedure completes, and users suffer no more than in a control run, which has
 /// the same seed, trouble, pages and days, but no procedure. A run without harm needs no control.
+/// Without a trouble, no alert may fire, and the dashboard must be plausible.
 pub(super) fn check(name: &str, procedure: Procedure, trouble: Option<Trouble>) -> Result<()> {
     let _alone = alone();
-    if !Bed::is_possible() || procedure.old_server.is_some_and(|old| lacks(old.program())) {
+    if !Bed::is_possible()
+        || lacks("prometheus")
+        || procedure.old_server.is_some_and(|old| lacks(old.program()))
+    {
         return Ok(());
     }
     let first_binary = match procedure.starts_released {
@@ -84,6 +89,9 @@ impl Pair {
     ) -> Result<Outcome> {
         let plan = Plan::draw(&self.procedure, self.trouble, self.seed);
         let operator = Operator::new(bed, users, self.procedure, &plan);
+        // The short form shares the CPU with other stages, so an alert about latency may be right.
+        let is_watched = self.trouble.is_none() && count("ALERTS", 1, 0) == 1;
+        let prometheus = is_watched.then(|| Prometheus::start(bed, 2)).transpose()?;
         let mut troubled = Ok(None);
         let completion = thread::scope(|scope| {
             scope.spawn(|| troubled = plan.play(&operator));
@@ -97,6 +105,10 @@ impl Pair {
             operator.pass_day()?;
         }
         let mut harm = users.harm();
+        let completion = completion.and_then(|()| {
+            let Some(prometheus) = prometheus else { return Ok(()) };
+            prometheus.check_quiet().and_then(|()| prometheus.check_dashboard())
+        });
         for outage in troubled.iter().flatten().flat_map(|time| plan.outages(time, &record)) {
             println!("{} pages failed while the trouble cost the quorum", harm.excuse(&outage));
         }
