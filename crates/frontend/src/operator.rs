@@ -65,3 +65,6 @@ async fn place(stream: UnixStream, listener: &Arc<SocketRecord>, placer: &Placer
 
 /// The pause after a failure to accept, such as a lack of descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// The largest `-I` of any node. An agent's own `-I` does not apply to this socket, so that the agent
+/// can restore every item that it has saved.
+pub(crate) const AGENT_ITEM_LEN_MAX: u64 = 1 << 30;

@@ -181,7 +181,11 @@ enum PartialRequest {
 impl<B: Backend> Session<B> {
     pub(crate) fn new(backend: Arc<B>, context: IoThreadState, socket: Arc<SocketRecord>) -> Self {
         let options = &context.shared.options;
-        let limits = Limits { item_len_max: options.item_len_max as u64, compat: options.compat };
+        let item_len_max = match context.is_operator && backend.is_agent() {
+            true => crate::operator::AGENT_ITEM_LEN_MAX,
+            false => options.item_len_max as u64,
+        };
+        let limits = Limits { item_len_max, compat: options.compat };
         let output = Output::new(options.cas_disabled, context.open_account());
         let mut parser =
             if context.is_operator { Parser::new() } else { parser(options, context.client) };
