@@ -108,6 +108,7 @@ impl Reporter {
         let lease = &self.members.replica.leading.lease;
         each("cluster_id", &identity.cluster());
         each("node_name", &identity.me().name);
+        each("admin_address", &identity.me().admin);
         each("replica_id", &identity.id);
         each("state", &own.state);
         each("term", &own.term);
