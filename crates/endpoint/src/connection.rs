@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use crate::old_server::{OldItem, Request};
-use crate::redis::{Redis, Scanned};
+use crate::redis::{Redis, RedisReply};
 
 /// A user of a server.
 #[derive(Clone, PartialEq, Eq)]
@@ -195,29 +195,32 @@ impl BlockingConnection {
         self.connection.redis.map(|redis| redis.database_count)
     }
 
-    /// One section of the `INFO` of a Redis.
-    pub fn redis_info(&mut self, section: &str) -> io::Result<String> {
-        wait(&self.runtime, REPLY_WITHIN, self.connection.redis_info(section))
-    }
-
-    /// One `SCAN` of a Redis.
-    pub fn redis_scan(&mut self, database: Database, cursor: &[u8]) -> io::Result<Scanned> {
-        wait(&self.runtime, REPLY_WITHIN, self.connection.redis_scan(database, cursor))
-    }
-
-    /// Passes each of `keys` to `take`, with the item that a Redis has under it.
-    pub fn redis_read(
+    /// Pipelines commands with short replies to a Redis, each in its database.
+    pub fn redis_ask(
         &mut self,
-        keys: &[&[u8]],
-        take: &mut dyn FnMut(&[u8], Option<OldItem>),
-    ) -> io::Result<()> {
+        commands: &[(Database, Vec<&[u8]>)],
+    ) -> io::Result<Vec<RedisReply>> {
+        wait(&self.runtime, REPLY_WITHIN, self.connection.redis_ask(commands))
+    }
+
+    /// The next message of a Redis to a subscriber.
+    pub fn redis_receive(&mut self) -> io::Result<RedisReply> {
+        wait(&self.runtime, REPLY_WITHIN, self.connection.redis_receive(0))
+    }
+
+    /// The item that a Redis has under each key, or an error for a key that the user may not read.
+    pub fn redis_read(&mut self, keys: &[&[u8]]) -> io::Result<Vec<io::Result<Option<OldItem>>>> {
         let mut requests = Vec::new();
         keys.iter().for_each(|key| self.connection.put(Request::Get, key, &mut requests));
         self.send(&requests)?;
-        keys.iter().try_for_each(|key| {
+        let items = keys.iter().map(|key| {
             let reply = self.connection.reply(Request::Get, key, u32::MAX.into());
-            wait(&self.runtime, REPLY_WITHIN, reply).map(|item| take(key, item))
-        })
+            match wait(&self.runtime, REPLY_WITHIN, reply) {
+                Err(error) if error.kind() != io::ErrorKind::PermissionDenied => Err(error),
+                item => Ok(item),
+            }
+        });
+        items.collect()
     }
 
     /// The commands that the server knows.

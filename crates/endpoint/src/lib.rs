@@ -25,7 +25,7 @@ use crate::moving::Migration;
 pub use connection::{BlockingConnection, Login, Route};
 pub use old_server::OldItem;
 pub use own_copy::OwnCopy;
-pub use redis::Scanned;
+pub use redis::RedisReply;
 
 /// The memcached or Redis servers that items are moved out of, and how to connect to them.
 #[derive(Debug, Clone, Default)]

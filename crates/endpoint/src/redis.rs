@@ -5,7 +5,7 @@
 use std::io;
 use std::time::Duration;
 
-use engine::{Database, Expiry, HASH_FLAGS, KEY_LEN_MAX, hash_value};
+use engine::{Database, Expiry, HASH_FLAGS, hash_value};
 use protocol::RespReply;
 
 use crate::connection::{Connection, Login, wrong_kind};
@@ -22,9 +22,42 @@ pub(crate) struct Redis {
     read_from: Database,
 }
 
-/// The reply to one `SCAN`: the next cursor, and the keys of the items. A key that no item can have
-/// is `None`.
-pub type Scanned = (Vec<u8>, Vec<Option<Vec<u8>>>);
+/// A whole reply of a Redis that holds no value of an item.
+#[derive(Debug, PartialEq, Eq)]
+pub enum RedisReply {
+    /// A simple or a bulk string.
+    Text(Vec<u8>),
+    /// An error, with control bytes escaped.
+    Error(String),
+    /// An integer.
+    Number(i64),
+    /// A null, or a string that was too long to keep.
+    Null,
+    /// An array.
+    List(Vec<Self>),
+}
+
+impl RedisReply {
+    /// The bytes of a string.
+    pub fn text(&self) -> Option<&[u8]> {
+        if let Self::Text(text) = self { Some(text) } else { None }
+    }
+
+    /// The value of an integer that is not negative.
+    pub fn number(&self) -> Option<u64> {
+        if let Self::Number(number) = self { u64::try_from(*number).ok() } else { None }
+    }
+
+    /// The elements of an array. Other replies have none.
+    pub fn list(&self) -> &[Self] {
+        if let Self::List(list) = self { list } else { &[] }
+    }
+
+    /// Whether an ACL has refused the command.
+    pub fn is_forbidden(&self) -> bool {
+        matches!(self, Self::Error(why) if why.starts_with("NOPERM"))
+    }
+}
 
 /// A reply, or an element of one.
 #[derive(Debug, PartialEq, Eq)]
@@ -78,7 +111,7 @@ impl Connection {
                 return Err(wrong_kind(format!("the Redis refuses the password: {why}")));
             }
         }
-        let info = self.redis_info("default").await?;
+        let info = self.redis_description().await?;
         let has = |field: &str| info.lines().any(|line| line.ends_with(field));
         if has("_mode:sentinel") || has("_mode:cluster") || has("cluster_enabled:1") {
             return Err(wrong_kind("a Sentinel or a Redis Cluster is no source: name one primary"));
@@ -97,41 +130,65 @@ impl Connection {
         Ok(())
     }
 
-    /// One section of `INFO`.
-    pub(crate) async fn redis_info(&mut self, section: &str) -> io::Result<String> {
-        self.send_command(&[b"INFO", section.as_bytes()]).await?;
-        match self.element(INFO_LEN_MAX).await? {
-            Element::Bulk(Some(text)) => Ok(String::from_utf8_lossy(&text).into_owned()),
+    /// The reply to `INFO`. If that is forbidden or renamed, the mode and the role in the same form.
+    async fn redis_description(&mut self) -> io::Result<String> {
+        self.send_command(&[b"INFO", b"default"]).await?;
+        match self.element(TEXT_LEN_MAX).await? {
+            Element::Bulk(Some(text)) => return Ok(String::from_utf8_lossy(&text).into_owned()),
+            Element::Error(why) if why.starts_with("NOPERM") || why.starts_with("ERR unknown") => {}
             Element::Error(why) if why.starts_with("NO") => {
-                Err(wrong_kind(format!("the Redis refuses INFO: {why}")))
+                return Err(wrong_kind(format!("the Redis refuses INFO: {why}")));
             }
-            other => Err(unexpected(&other)),
+            other => return Err(unexpected(&other)),
         }
+        self.send_command(&[b"HELLO", b"2"]).await?;
+        let hello = self.redis_receive(0).await?;
+        let lines = hello.list().iter().filter_map(|word| match word.text()? {
+            b"sentinel" => Some("redis_mode:sentinel\n"),
+            b"cluster" => Some("redis_mode:cluster\n"),
+            b"replica" => Some("role:slave\n"),
+            _ => None,
+        });
+        Ok(lines.collect())
     }
 
-    /// One `SCAN`.
-    pub(crate) async fn redis_scan(
+    pub(crate) async fn redis_ask(
         &mut self,
-        database: Database,
-        cursor: &[u8],
-    ) -> io::Result<Scanned> {
-        let mut out = Vec::new();
-        self.redis.iter_mut().for_each(|redis| redis.put_select(database, &mut out));
-        put_command(&[b"SCAN", cursor, b"COUNT", b"1000"], &mut out);
-        self.send(&out).await?;
-        self.read_select(database).await?;
-        self.array().await?;
-        let cursor = self.bulk(KEY_LEN_MAX as u64).await?.ok_or(io::ErrorKind::InvalidData)?;
-        let mut keys = Vec::new();
-        for _ in 0..self.array().await? {
-            let key = self.bulk(database.key_len_max() as u64).await?;
-            keys.push(key.filter(|key| !key.is_empty()).map(|key| database.join(&key)));
+        commands: &[(Database, Vec<&[u8]>)],
+    ) -> io::Result<Vec<RedisReply>> {
+        let (mut out, mut replies) = (Vec::new(), Vec::new());
+        for (database, words) in commands {
+            self.redis.iter_mut().for_each(|redis| redis.put_select(*database, &mut out));
+            put_command(words, &mut out);
         }
-        Ok((cursor, keys))
+        self.send(&out).await?;
+        for (database, _) in commands {
+            self.read_select(*database).await?;
+            replies.push(self.redis_receive(0).await?);
+        }
+        Ok(replies)
+    }
+
+    /// Reads a reply, or an element within `depth` arrays.
+    pub(crate) async fn redis_receive(&mut self, depth: u8) -> io::Result<RedisReply> {
+        Ok(match self.element(TEXT_LEN_MAX).await? {
+            Element::Status(text) | Element::Bulk(Some(text)) => RedisReply::Text(text),
+            Element::Error(why) => RedisReply::Error(why),
+            Element::Number(number) => RedisReply::Number(number),
+            Element::Null | Element::Bulk(None) => RedisReply::Null,
+            Element::Array(count @ ..=ELEMENTS_MAX) if depth < DEPTH_MAX => {
+                let mut list = Vec::new();
+                for _ in 0..count {
+                    list.push(Box::pin(self.redis_receive(depth + 1)).await?);
+                }
+                RedisReply::List(list)
+            }
+            other => return Err(unexpected(&other)),
+        })
     }
 
     /// Reads the replies to what [`Redis::put`] has appended. An item that is too large, or neither a
-    /// string nor a hash, has no value.
+    /// string nor a hash, has no value. After a forbidden `Get`, the connection stays usable.
     pub(crate) async fn redis_reply(
         &mut self,
         request: Request,
@@ -140,7 +197,12 @@ impl Connection {
     ) -> io::Result<Option<OldItem>> {
         self.read_select(Database::split(key).0).await?;
         let content = match request {
-            Request::Get => self.content(value_len_max).await?,
+            Request::Get => match self.content(value_len_max).await {
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                    return self.element(0).await.and(Err(error));
+                }
+                content => content?,
+            },
             // Other types never move, so a write of their key must not delete them.
             Request::Look => match self.element(0).await? {
                 Element::Status(kind) => {
@@ -183,6 +245,7 @@ impl Connection {
             // The key was deleted or created between the two.
             (string, Element::Array(0)) if string == Element::Null || is_other(&string) => None,
             (Element::Null, hash) if is_other(&hash) => None,
+            (string, other) if is_other(&string) => return Err(unexpected(&other)),
             (Element::Null, other) | (other, _) => return Err(unexpected(&other)),
         })
     }
@@ -202,11 +265,6 @@ impl Connection {
         self.send(&out).await
     }
 
-    async fn array(&mut self) -> io::Result<u64> {
-        let reply = self.element(0).await?;
-        if let Element::Array(count) = reply { Ok(count) } else { Err(unexpected(&reply)) }
-    }
-
     async fn bulk(&mut self, len_max: u64) -> io::Result<Option<Vec<u8>>> {
         let reply = self.element(len_max).await?;
         if let Element::Bulk(bytes) = reply { Ok(bytes) } else { Err(unexpected(&reply)) }
@@ -221,7 +279,7 @@ impl Connection {
             (b'+', ..) => Element::Status(rest.to_vec()),
             (b'-', ..) => Element::Error(rest.escape_ascii().to_string()),
             (b':', Some(number), _) => Element::Number(number),
-            (b'$', Some(-1), _) => Element::Null,
+            (b'$' | b'*', Some(-1), _) => Element::Null,
             (b'$', _, Some(len)) => Element::Bulk(self.value(len, len <= len_max).await?),
             (b'*', _, Some(count)) => Element::Array(count),
             _ => return Err(io::Error::other("the server's reply is not in the Redis protocol")),
@@ -248,7 +306,12 @@ fn put_command(words: &[&[u8]], out: &mut Vec<u8>) {
 /// Quotes only errors, because other replies hold clients' data.
 fn unexpected(reply: &Element) -> io::Error {
     let why = if let Element::Error(why) = reply { why } else { "something unexpected" };
-    io::Error::other(format!("the Redis replies {why}"))
+    let is_forbidden = why.starts_with("NOPERM");
+    let kind = if is_forbidden { io::ErrorKind::PermissionDenied } else { io::ErrorKind::Other };
+    io::Error::new(kind, format!("the Redis replies {why}"))
 }
 
-const INFO_LEN_MAX: u64 = 1 << 20;
+const TEXT_LEN_MAX: u64 = 1 << 20;
+const ELEMENTS_MAX: u64 = 1 << 20;
+/// `HELLO` nests the arguments of modules four deep.
+const DEPTH_MAX: u8 = 8;

@@ -101,7 +101,7 @@ pub(crate) enum CliCommand {
     ///
     /// To migrate without losing an item, run with --follow, switch the clients to the cluster,
     /// then press Ctrl-C. Items that clients have stored in the cluster are never overwritten. Exit
-    /// status: 0 done, 1 item refused or no server, 2 usage.
+    /// status: 0 complete, 1 items may be missing, 2 usage.
     Import(ImportOptions),
     /// Save all items to a file
     ///

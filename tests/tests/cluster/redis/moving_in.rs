@@ -115,7 +115,10 @@ fn import_follows_a_redis() -> Result<()> {
         let import = Process::launch(&command, &log).and_then(|import| {
             wait_for("the first round", LONG, || {
                 let said = std::fs::read_to_string(&log)?;
-                ensure!(said.contains("2 items not stored") && said.contains("changed"), "{said}");
+                ensure!(
+                    said.matches("1 items not stored").count() == 2 && said.contains("changed"),
+                    "{said}"
+                );
                 Ok(())
             })
             .map(|()| import)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use endpoint::{Login, Route};
+use endpoint::{BlockingConnection, Login, Route};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
@@ -46,6 +46,8 @@ pub(crate) struct Target {
     to_ca: Option<PathBuf>,
 
     /// Admin address of a local node or agent, instead of --to; needs no password
+    ///
+    /// RAFTCACHED_ADMIN applies if no option names a server.
     #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["to", "to_password", "to_ca"])]
     admin: Option<HostPort>,
 }
@@ -59,6 +61,26 @@ pub(super) struct Access {
     password: Option<PathBuf>,
     ca: Option<PathBuf>,
     admin: Option<HostPort>,
+}
+
+/// An open connection to a server of any kind.
+pub(super) struct Link {
+    pub(super) connection: BlockingConnection,
+    /// The admin address if the connection uses the operator socket, and otherwise the client address.
+    pub(super) address: HostPort,
+    pub(super) is_operator: bool,
+}
+
+impl Link {
+    pub(super) fn lost(&self) -> String {
+        format!("the connection to {} failed", self.address)
+    }
+}
+
+/// The value of `RAFTCACHED_ADMIN`. clap does not read it, because it would conflict with `--from`.
+pub(super) fn admin_of_environment() -> anyhow::Result<Option<HostPort>> {
+    let text = std::env::var_os("RAFTCACHED_ADMIN").filter(|text| !text.is_empty());
+    text.map(|text| text.to_string_lossy().parse().context("RAFTCACHED_ADMIN")).transpose()
 }
 
 impl Source {
@@ -76,25 +98,42 @@ impl Target {
 }
 
 impl Access {
+    pub(super) fn connect(&self) -> anyhow::Result<Link> {
+        let (address, route) = self.route()?;
+        let is_operator = matches!(route, Route::Operator(_));
+        match BlockingConnection::open(&route) {
+            Ok(connection) => Ok(Link { connection, address, is_operator }),
+            Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
+                bail!("cannot connect to {address}: {error}")
+            }
+            Err(error) => bail!("cannot connect to {address}: {error}; {}", self.advice()),
+        }
+    }
+
     /// The server's name for messages, and the way to it. Without any option, the operator socket
     /// of the default endpoint is preferred, because it works in every configuration.
-    pub(super) fn route(&self) -> anyhow::Result<(String, Route)> {
+    fn route(&self) -> anyhow::Result<(HostPort, Route)> {
         if let Some(admin) = &self.admin {
             let socket = OperatorSocket::ask(admin).with_context(|| format!("--admin {admin}"))?;
-            return Ok((admin.to_string(), Route::Operator(socket.name)));
+            return Ok((admin.clone(), Route::Operator(socket.name)));
         }
         let default = HostPort::new(LOOPBACK, CLIENT_PORT);
         if self.address.is_none() && self.password.is_none() && self.ca.is_none() {
+            if let Some(admin) = admin_of_environment()? {
+                let socket = OperatorSocket::ask(&admin);
+                let socket = socket.with_context(|| format!("RAFTCACHED_ADMIN={admin}"))?;
+                return Ok((admin, Route::Operator(socket.name)));
+            }
             let admin = HostPort::new(LOOPBACK, CLIENT_PORT + ADMIN_PORT_OFFSET);
             if let Some(socket) = OperatorSocket::ask(&admin).ok().filter(|it| it.is_default()) {
-                return Ok((admin.to_string(), Route::Operator(socket.name)));
+                return Ok((admin, Route::Operator(socket.name)));
             }
         }
-        let (option, address) = (self.option, self.address.clone().unwrap_or(default).to_string());
+        let (option, address) = (self.option, self.address.clone().unwrap_or(default));
         let login = self.password.as_deref().map(|path| login(&format!("{option}-password"), path));
         let tls = self.ca.as_deref().map(|path| tls(&format!("{option}-ca"), path));
         let (login, tls) = (login.transpose()?, tls.transpose()?);
-        Ok((address.clone(), Route::Client { address, login, tls }))
+        Ok((address.clone(), Route::Client { address: address.to_string(), login, tls }))
     }
 
     /// The remedies for a server that does not let this client in.

@@ -12,42 +12,27 @@
 //! ```
 
 use std::fs::File;
-use std::io::{BufReader, BufWriter, Read, Write as _};
-use std::path::{Path, PathBuf};
+use std::io::{BufReader, BufWriter, Read, Write};
+use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
-use tempfile::NamedTempFile;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use super::Item;
+use super::disk::SYNC_LEN;
+use super::pace::Pace;
 
-/// Writes a file that has its name only when it is complete.
-pub(super) struct Writer {
-    file: BufWriter<NamedTempFile>,
-    path: PathBuf,
-    replaces: bool,
+/// Writes items one after the other.
+pub(super) struct Writer<W: Write> {
+    file: BufWriter<W>,
     hash: Xxh3Default,
     count: u64,
 }
 
-impl Writer {
-    /// Creates a file with access for its owner alone. With `replaces`, an existing file stays
-    /// until the new one is complete.
-    pub(super) fn create(path: &Path, replaces: bool) -> anyhow::Result<Self> {
-        ensure!(
-            replaces || !path.exists(),
-            "{} exists already: to replace it, add --replace",
-            path.display()
-        );
-        let file = tempfile::Builder::new()
-            .prefix(PARTIAL_PREFIX)
-            .tempfile_in(directory_of(path))
-            .with_context(|| format!("cannot create {}", path.display()))?;
-        // The lock tells `remove_abandoned` that the file is in use. Where a file system has no
-        // locks, that function removes nothing.
-        let _ = file.as_file().try_lock();
-        let (file, path) = (BufWriter::with_capacity(BUFFER_LEN, file), path.to_owned());
-        let mut writer = Self { file, path, replaces, hash: Xxh3Default::new(), count: 0 };
+impl<W: Write> Writer<W> {
+    pub(super) fn new(file: W) -> anyhow::Result<Self> {
+        let file = BufWriter::with_capacity(SYNC_LEN, file);
+        let mut writer = Self { file, hash: Xxh3Default::new(), count: 0 };
         writer.write(MAGIC)?;
         writer.write(&[VERSION])?;
         Ok(writer)
@@ -68,50 +53,18 @@ impl Writer {
         Ok(())
     }
 
-    /// The number of items so far.
-    pub(super) fn count(&self) -> u64 {
-        self.count
-    }
-
     /// Ends the file, and returns how many items it has.
     pub(super) fn finish(mut self) -> anyhow::Result<u64> {
         self.write(&[END])?;
         self.write(&self.count.to_le_bytes())?;
         self.write(&self.hash.digest().to_le_bytes())?;
-        let unsaved = || format!("cannot write {}", self.path.display());
-        let file = self.file.into_inner().map_err(|error| error.into_error());
-        let file = file.with_context(unsaved)?;
-        file.as_file().sync_all().with_context(unsaved)?;
-        if self.replaces {
-            file.persist(&self.path).with_context(unsaved)?;
-        } else {
-            file.persist_noclobber(&self.path).with_context(unsaved)?;
-        }
-        replication::sync_parent(&self.path).with_context(unsaved)?;
+        self.file.flush()?;
         Ok(self.count)
     }
 
     fn write(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
         self.hash.update(bytes);
-        let written = self.file.write_all(bytes);
-        written.with_context(|| format!("cannot write {}", self.path.display()))
-    }
-}
-
-/// The directory that holds `path`.
-pub(super) fn directory_of(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
-}
-
-/// Removes the partial files of backups that were killed, so that they cannot fill the disk.
-pub(super) fn remove_abandoned(directory: &Path) {
-    for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
-        if entry.file_name().to_string_lossy().starts_with(PARTIAL_PREFIX)
-            && File::options().write(true).open(entry.path()).is_ok_and(|it| it.try_lock().is_ok())
-        {
-            // The next backup tries again.
-            let _ = std::fs::remove_file(entry.path());
-        }
+        Ok(self.file.write_all(bytes)?)
     }
 }
 
@@ -123,47 +76,52 @@ pub(super) struct Contents {
     pub(super) live: u64,
 }
 
-/// Reads a whole file, and changes nothing.
-///
-/// # Errors
-///
-/// If the file is damaged, truncated, or not a backup.
-pub(super) fn check(path: &Path) -> anyhow::Result<Contents> {
-    let (mut reader, mut contents, now) = (Reader::open(path)?, Contents::default(), super::now());
-    while let Some(item) = reader.next()? {
-        contents.count += 1;
-        contents.live += u64::from(item.ends_at.is_none_or(|at| now < at));
-    }
-    Ok(contents)
+pub(super) fn open(path: &Path) -> anyhow::Result<File> {
+    ensure!(!path.is_dir(), "{} is a directory: name one of its files", path.display());
+    File::open(path).with_context(|| format!("cannot read {}", path.display()))
+}
+
+/// [`Reader::check`] of the file at `path`.
+pub(super) fn check(path: &Path, pace: Pace) -> anyhow::Result<Contents> {
+    Reader::new(open(path)?, &path.display().to_string())?.check(pace)
 }
 
 /// Reads the items of a file one after the other.
-pub(super) struct Reader {
-    file: BufReader<File>,
-    path: PathBuf,
+pub(super) struct Reader<R> {
+    file: BufReader<R>,
+    name: String,
     hash: Xxh3Default,
     count: u64,
 }
 
-impl Reader {
-    pub(super) fn open(path: &Path) -> anyhow::Result<Self> {
-        ensure!(!path.is_dir(), "{} is a directory: name one of its files", path.display());
-        let file = File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
-        let (file, path) = (BufReader::with_capacity(BUFFER_LEN, file), path.to_owned());
-        let mut reader = Self { file, path, hash: Xxh3Default::new(), count: 0 };
+impl<R: Read> Reader<R> {
+    pub(super) fn new(file: R, name: &str) -> anyhow::Result<Self> {
+        let (file, name) = (BufReader::with_capacity(SYNC_LEN, file), name.to_owned());
+        let mut reader = Self { file, name, hash: Xxh3Default::new(), count: 0 };
         let magic = reader.read::<{ MAGIC.len() }>();
         ensure!(
             magic.is_ok_and(|magic| magic == *MAGIC),
             "{} was not created by raftcached backup",
-            reader.path.display()
+            reader.name
         );
         let [version] = reader.read()?;
         ensure!(
             version == VERSION,
             "{} has format {version}, and this program reads format {VERSION}",
-            reader.path.display()
+            reader.name
         );
         Ok(reader)
+    }
+
+    /// Reads all items, and fails if the file is damaged or truncated.
+    pub(super) fn check(mut self, mut pace: Pace) -> anyhow::Result<Contents> {
+        let (mut contents, now) = (Contents::default(), super::now());
+        while let Some(item) = self.next()? {
+            pace.pass(item.key.len() + item.value.len());
+            contents.count += 1;
+            contents.live += u64::from(item.ends_at.is_none_or(|at| now < at));
+        }
+        Ok(contents)
     }
 
     /// The next item; `None` after the last one, if the checksum is right.
@@ -171,7 +129,7 @@ impl Reader {
         match self.read()? {
             [ITEM] => self.item().map(Some),
             [END] => self.end().map(|()| None),
-            [_] => bail!("{} is damaged", self.path.display()),
+            [_] => bail!("{} is damaged", self.name),
         }
     }
 
@@ -190,17 +148,17 @@ impl Reader {
         let count = u64::from_le_bytes(self.read()?);
         let hash = self.hash.digest();
         let is_whole = count == self.count && hash == u64::from_le_bytes(self.read()?);
-        ensure!(is_whole, "{} is damaged", self.path.display());
+        ensure!(is_whole, "{} is damaged", self.name);
         // Other bytes after the end, such as the padding of a tape, hold no items.
         let has_more = self.read::<{ MAGIC.len() }>().is_ok_and(|next| next == *MAGIC);
-        ensure!(!has_more, "{} holds several backups: restore each by itself", self.path.display());
+        ensure!(!has_more, "{} holds several backups: restore each by itself", self.name);
         Ok(())
     }
 
     fn read<const N: usize>(&mut self) -> anyhow::Result<[u8; N]> {
         let mut bytes = [0; N];
         let read = self.file.read_exact(&mut bytes);
-        read.with_context(|| format!("{} is cut short", self.path.display()))?;
+        read.with_context(|| format!("{} is cut short", self.name))?;
         self.hash.update(&bytes);
         Ok(bytes)
     }
@@ -209,19 +167,17 @@ impl Reader {
     fn bytes(&mut self, len: u32) -> anyhow::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         let read = (&mut self.file).take(len.into()).read_to_end(&mut bytes);
-        read.with_context(|| format!("cannot read {}", self.path.display()))?;
-        ensure!(bytes.len() == len as usize, "{} is cut short", self.path.display());
+        read.with_context(|| format!("cannot read {}", self.name))?;
+        ensure!(bytes.len() == len as usize, "{} is cut short", self.name);
         self.hash.update(&bytes);
         Ok(bytes)
     }
 }
 
 const MAGIC: &[u8; 16] = b"raftcached items";
-const PARTIAL_PREFIX: &str = ".raftcached-partial-";
 const VERSION: u8 = 1;
 const END: u8 = 0;
 const ITEM: u8 = 1;
-const BUFFER_LEN: usize = 1024 * 1024;
 
 #[cfg(test)]
 mod tests {
@@ -241,8 +197,8 @@ mod tests {
         ]
     }
 
-    fn read(path: &Path) -> anyhow::Result<Vec<Item>> {
-        let mut reader = Reader::open(path)?;
+    fn read(bytes: &[u8]) -> anyhow::Result<Vec<Item>> {
+        let mut reader = Reader::new(bytes, "items")?;
         std::iter::from_fn(|| reader.next().transpose()).collect()
     }
 
@@ -250,54 +206,32 @@ mod tests {
     #[test]
     fn version_1_is_what_the_fixture_says() {
         let fixture = include_bytes!("file/version-1.items");
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("items");
-        let mut writer = Writer::create(&path, false).unwrap();
+        let mut bytes = Vec::new();
+        let mut writer = Writer::new(&mut bytes).unwrap();
         items().iter().for_each(|item| writer.push(item).unwrap());
         assert_eq!(writer.finish().unwrap(), 2);
-        assert_eq!(std::fs::read(&path).unwrap(), fixture);
-        assert_eq!(read(&path).unwrap(), items());
-        let refused = Writer::create(&path, false).err().unwrap().to_string();
-        assert!(refused.ends_with("exists already: to replace it, add --replace"), "{refused}");
-        assert_eq!(Writer::create(&path, true).unwrap().finish().unwrap(), 0);
-        assert_eq!(read(&path).unwrap(), []);
-    }
-
-    #[test]
-    fn only_partial_files_without_a_writer_are_removed() {
-        let directory = tempfile::tempdir().unwrap();
-        let abandoned = directory.path().join(format!("{PARTIAL_PREFIX}killed"));
-        std::fs::write(&abandoned, MAGIC).unwrap();
-        let writer = Writer::create(&directory.path().join("items"), false).unwrap();
-        remove_abandoned(directory.path());
-        assert!(!abandoned.exists());
-        writer.finish().unwrap();
+        assert_eq!(bytes, fixture);
+        assert_eq!(read(fixture).unwrap(), items());
     }
 
     #[test]
     fn a_second_backup_in_a_file_is_not_ignored() {
         let fixture = &include_bytes!("file/version-1.items")[..];
-        let file = NamedTempFile::new().unwrap();
         for (rest, is_accepted) in [(fixture, false), (&[0; 512], true)] {
-            std::fs::write(&file, [fixture, rest].concat()).unwrap();
-            assert_eq!(check(file.path()).is_ok(), is_accepted);
+            assert_eq!(read(&[fixture, rest].concat()).is_ok(), is_accepted);
         }
     }
 
     #[test]
     fn every_flipped_bit_and_every_cut_is_seen() {
         let fixture = include_bytes!("file/version-1.items");
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("items");
         for bit in 0..fixture.len() * 8 {
             let mut bytes = fixture.to_vec();
             bytes[bit / 8] ^= 1 << (bit % 8);
-            std::fs::write(&path, bytes).unwrap();
-            assert!(check(&path).is_err(), "bit {bit}");
+            assert!(read(&bytes).is_err(), "bit {bit}");
         }
         for len in 0..fixture.len() {
-            std::fs::write(&path, &fixture[..len]).unwrap();
-            assert!(check(&path).is_err(), "{len} bytes");
+            assert!(read(&fixture[..len]).is_err(), "{len} bytes");
         }
     }
 }

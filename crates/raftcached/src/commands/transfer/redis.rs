@@ -1,87 +1,290 @@
 //! A Redis or Valkey as a source of items.
 //!
-//! Redis has no cas uniques, so a digest of the value takes their place, and a listing reads every
-//! item.
+//! `SCAN`, `TYPE`, `MEMORY USAGE` and `OBJECT IDLETIME` never count as a use of a key. Reads of
+//! values do, unless the server accepts `CLIENT NO-TOUCH`.
 
-use endpoint::{BlockingConnection, OldItem};
+use anyhow::{Context as _, bail, ensure};
+use endpoint::{OldItem, RedisReply};
 use engine::Database;
-use protocol::client::number;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::listing::{ListedItem, Stats, UnnamedCount};
-use super::{Item, now};
+use super::access::Link;
+use super::listing::{Figures, Filter, Gaps, ListedItem, Stats};
+use super::spool::Spool;
+use super::{BATCH_LEN, Item, now};
 
-/// Passes each string and each hash of the databases 0 to 15 to `take`, some perhaps twice.
-pub(super) fn list(
-    connection: &mut BlockingConnection,
-    take: &mut dyn FnMut(ListedItem) -> anyhow::Result<()>,
-) -> anyhow::Result<UnnamedCount> {
-    let mut skipped = in_other_databases(&connection.redis_info("keyspace")?);
-    for database in (0..connection.redis_databases().unwrap_or(0)).filter_map(Database::new) {
-        let mut cursor = b"0".to_vec();
-        loop {
-            let (next, keys) = connection.redis_scan(database, &cursor)?;
-            let named: Vec<_> = keys.iter().flatten().map(Vec::as_slice).collect();
-            skipped += (keys.len() - named.len()) as u64;
-            let mut listed = Vec::new();
-            connection.redis_read(&named, &mut |key, old| match old.map(|old| item(key, old)) {
-                Some(Some(Item { key, ends_at, value, cas, .. })) => {
-                    listed.push(ListedItem { key, len: value.len(), ends_at, cas });
+pub(super) struct Redis {
+    link: Link,
+    /// The last reply to `INFO`; empty if the server refuses that command.
+    info: Figures,
+    is_replica: bool,
+    /// Whether a read counts as a use.
+    touches: bool,
+    /// Whether the next listing selects only keys that clients have just written, so that reading
+    /// them does not change the eviction order.
+    pub(super) lists_only_recent: bool,
+}
+
+impl Redis {
+    pub(super) fn new(link: Link) -> anyhow::Result<Self> {
+        let info = Figures::default();
+        let mut redis =
+            Self { link, info, is_replica: false, touches: true, lists_only_recent: false };
+        redis.touches = redis.ask("CLIENT NO-TOUCH ON")?.text() != Some(b"OK");
+        redis.stats()?;
+        Ok(redis)
+    }
+
+    pub(super) fn name(&self) -> String {
+        let version = |name, field| Some(format!("{name} {}", self.info.text(field)?));
+        let kind = version("Valkey", "valkey_version").or(version("Redis", "redis_version"));
+        let role = if self.is_replica { ", a replica" } else { "" };
+        format!("{} at {}{role}", kind.as_deref().unwrap_or("Redis"), self.link.address)
+    }
+
+    pub(super) fn warnings(&self) -> Vec<&'static str> {
+        let all = [(self.info.0.is_empty(), NO_INFO), (self.reads_change_order(), TOUCHES)];
+        all.into_iter().filter_map(|(applies, warning)| applies.then_some(warning)).collect()
+    }
+
+    fn reads_change_order(&self) -> bool {
+        let is_by_use = |policy: &str| policy.ends_with("lru") || policy.ends_with("lfu");
+        self.touches
+            && !self.is_replica
+            && self.info.number("maxmemory") != Some(0)
+            && self.info.text("maxmemory_policy").is_none_or(is_by_use)
+    }
+
+    /// The bytes of one batch of replies, which count towards `maxmemory`.
+    pub(super) fn batch_len(&self) -> usize {
+        let free = match (self.info.number("maxmemory"), self.info.number("used_memory")) {
+            (Some(0), _) => u64::MAX,
+            (Some(limit), Some(used)) => limit.saturating_sub(used),
+            _ => 0,
+        };
+        usize::try_from(free / 8).unwrap_or(usize::MAX).clamp(BATCH_LEN_MIN, BATCH_LEN)
+    }
+
+    pub(super) fn stats(&mut self) -> anyhow::Result<Stats> {
+        self.info = Figures::default();
+        for command in ["INFO default", "INFO commandstats"] {
+            let reply = self.ask(command)?;
+            let lines = reply.text().unwrap_or_default().split(|byte| b"\r\n".contains(byte));
+            lines.for_each(|line| self.info.add(line, ':'));
+        }
+        self.is_replica = match self.info.text("role") {
+            Some(role) => role != "master",
+            // No ACL can forbid `HELLO`.
+            None => self.ask("HELLO 2")?.list().iter().any(|it| it.text() == Some(b"replica")),
+        };
+        let info = &self.info;
+        let figure = |name: &str| info.number(name).unwrap_or(0);
+        let flushes = ["cmdstat_flushall", "cmdstat_flushdb", "cmdstat_swapdb"].map(figure);
+        let history = info.text("master_replid").unwrap_or_default();
+        Ok(Stats {
+            time: now(),
+            instance: info.text("run_id").map(|id| format!("{id} {history} {}", self.is_replica)),
+            hides_evictions: self.is_replica,
+            traffic: figure("total_net_input_bytes"),
+            evictions: info.number("evicted_keys"),
+            flushes: info
+                .text("cmdstat_info")
+                .map(|_| flushes.into_iter().fold(0, u64::wrapping_add)),
+            item_count: self.key_counts().map(|(_, count)| count).fold(0, u64::saturating_add),
+            used: figure("used_memory"),
+            limit: match info.text("maxmemory_policy") {
+                Some("noeviction") => 0,
+                _ => figure("maxmemory"),
+            },
+            ..Stats::default()
+        })
+    }
+
+    /// Each database that has keys, with their number.
+    fn key_counts(&self) -> impl Iterator<Item = (u64, u64)> {
+        let names = self.info.0.keys();
+        names.filter_map(|it| Some((it.strip_prefix("db")?.parse().ok()?, self.info.number(it)?)))
+    }
+
+    /// Adds the wanted strings and hashes to `spool`, some perhaps twice, without reading a value.
+    pub(super) fn list(
+        &mut self,
+        filter: &Filter,
+        spool: &mut Spool,
+        is_wanted: &mut dyn FnMut(&ListedItem) -> anyhow::Result<bool>,
+    ) -> anyhow::Result<Gaps> {
+        let (mut gaps, mut is_empty) = (self.unreachable_keys(filter)?, true);
+        let numbers = (0..self.database_count()).filter(|it| filter.has_database((*it).into()));
+        for database in numbers.filter_map(Database::new) {
+            let mut cursor = Some(b"0".to_vec());
+            while let Some(at) = cursor {
+                let reply =
+                    self.ask_all(&[(database, vec![b"SCAN", &at, b"COUNT", b"500"])])?.pop();
+                if let Some(RedisReply::Error(why)) = &reply {
+                    bail!("{} does not list its keys: {why}", self.link.address);
                 }
-                Some(None) => skipped += 1,
-                None => {}
-            })?;
-            listed.into_iter().try_for_each(&mut *take)?;
-            cursor = next;
-            if cursor == b"0" {
-                break;
+                let Some([RedisReply::Text(next), names]) = reply.as_ref().map(RedisReply::list)
+                else {
+                    bail!("{} sends a malformed reply to SCAN", self.link.address);
+                };
+                is_empty &= names.list().is_empty();
+                let mut wanted = Vec::new();
+                let names = names.list().iter().map(|name| name.text().unwrap_or_default());
+                for name in names.filter(|name| filter.has_name(name)) {
+                    let item = ListedItem { key: database.join(name), ..ListedItem::default() };
+                    let fits = (1..=database.key_len_max()).contains(&name.len());
+                    if !fits || Database::split(&item.key).0 != database {
+                        gaps.add(BAD_KEY, 1);
+                    } else if is_wanted(&item)? {
+                        wanted.push(item);
+                    }
+                }
+                self.measure(wanted, spool, &mut gaps)?;
+                cursor = (next != b"0").then(|| next.clone());
             }
         }
+        if self.is_replica && self.info.0.is_empty() && is_empty {
+            gaps.add_unknown("the source is an empty replica that may never have synced");
+        }
+        Ok(gaps)
     }
-    Ok(skipped)
+
+    fn database_count(&self) -> u8 {
+        self.link.connection.redis_databases().unwrap_or(0)
+    }
+
+    /// The keys within the filter that no scan will find.
+    fn unreachable_keys(&mut self, filter: &Filter) -> anyhow::Result<Gaps> {
+        let (mut gaps, address) = (Gaps::default(), &self.link.address);
+        if self.info.text("master_link_status").is_some_and(|link| link != "up") {
+            ensure!(
+                self.key_counts().next().is_some(),
+                "{address} is a replica that has not synced with its primary: name the primary"
+            );
+            gaps.add_unknown("the source is a replica without a link to its primary");
+        }
+        for (number, count) in self.key_counts().filter(|(it, _)| filter.has_database(*it)) {
+            if u64::from(self.database_count()) <= number {
+                gaps.add(if number < 16 { NO_SELECT } else { HIGH_DATABASE }, count);
+            }
+        }
+        if self.info.0.is_empty()
+            && (1..16).any(|number| filter.has_database(number))
+            && self.ask("SELECT 0")?.is_forbidden()
+        {
+            gaps.add_unknown(NO_SELECT);
+        }
+        Ok(gaps)
+    }
+
+    /// Adds those items to `spool` that can be copied, with their sizes and perhaps idle times.
+    fn measure(
+        &mut self,
+        items: Vec<ListedItem>,
+        spool: &mut Spool,
+        gaps: &mut Gaps,
+    ) -> anyhow::Result<()> {
+        let needs_order = self.reads_change_order() && !self.lists_only_recent;
+        let mut commands = Vec::new();
+        for (database, name) in items.iter().map(|item| Database::split(&item.key)) {
+            commands.push((database, vec![&b"TYPE"[..], name]));
+            // The default of five samples would miss the one large field of a session.
+            commands.push((database, vec![b"MEMORY", b"USAGE", name, b"SAMPLES", b"100"]));
+            if needs_order {
+                commands.push((database, vec![b"OBJECT", b"IDLETIME", name]));
+            }
+        }
+        let replies = self.ask_all(&commands)?;
+        for (item, replies) in items.into_iter().zip(replies.chunks(2 + usize::from(needs_order))) {
+            let number = |index| replies.get(index).and_then(RedisReply::number);
+            let len = number(1).and_then(|len| len.try_into().ok()).unwrap_or(0);
+            match replies.first() {
+                // The other cause of `NOPERM` is a forbidden command, which no copy needs.
+                Some(RedisReply::Error(why)) if why.contains("permissions to access") => {
+                    gaps.add(FORBIDDEN, 1);
+                }
+                Some(RedisReply::Text(kind)) if kind == b"none" => {}
+                Some(RedisReply::Text(kind)) if kind != b"string" && kind != b"hash" => {
+                    gaps.add(OTHER_TYPE, 1);
+                }
+                _ => spool.push(&ListedItem { len, idle_s: number(2), ..item })?,
+            }
+        }
+        Ok(())
+    }
+
+    /// The items under these keys, as they are now.
+    pub(super) fn read(
+        &mut self,
+        listed: &[ListedItem],
+        gaps: &mut Gaps,
+    ) -> anyhow::Result<Vec<Option<Item>>> {
+        let keys: Vec<_> = listed.iter().map(|item| item.key.as_slice()).collect();
+        let found = self.link.connection.redis_read(&keys).with_context(|| self.link.lost())?;
+        let items = keys.iter().zip(found).map(|(key, found)| {
+            let found = found.map_err(|_| FORBIDDEN).transpose()?;
+            let item = found.and_then(|old| item(key, old).ok_or(OTHER_TYPE));
+            item.inspect_err(|cause| gaps.add(cause, 1)).ok()
+        });
+        Ok(items.collect())
+    }
+
+    /// Whether each key exists.
+    pub(super) fn exist(&mut self, keys: &[&[u8]]) -> anyhow::Result<Vec<bool>> {
+        let replies = self.ask_each(b"PTTL", keys.iter().copied())?;
+        let exists = |reply: &RedisReply| match reply {
+            RedisReply::Number(left) => Ok(*left != -2),
+            RedisReply::Error(why) => bail!("{} replies to PTTL: {why}", self.link.address),
+            RedisReply::Null | RedisReply::Text(_) | RedisReply::List(_) => bail!(self.link.lost()),
+        };
+        replies.iter().map(exists).collect()
+    }
+
+    /// Marks keys as used, if the user may.
+    pub(super) fn touch(&mut self, listed: &[ListedItem]) -> anyhow::Result<()> {
+        self.ask_each(b"TOUCH", listed.iter().map(|item| item.key.as_slice())).map(drop)
+    }
+
+    fn ask_each<'a>(
+        &mut self,
+        command: &'a [u8],
+        keys: impl Iterator<Item = &'a [u8]>,
+    ) -> anyhow::Result<Vec<RedisReply>> {
+        let commands = keys.map(Database::split).map(|(at, name)| (at, vec![command, name]));
+        self.ask_all(&commands.collect::<Vec<_>>())
+    }
+
+    fn ask_all(&mut self, commands: &[(Database, Vec<&[u8]>)]) -> anyhow::Result<Vec<RedisReply>> {
+        self.link.connection.redis_ask(commands).with_context(|| self.link.lost())
+    }
+
+    fn ask(&mut self, command: &str) -> anyhow::Result<RedisReply> {
+        ask(&mut self.link, command)
+    }
 }
 
-/// The number of keys in databases above 15, by the lines `dbN:keys=COUNT,...` of `INFO`.
-fn in_other_databases(info: &str) -> u64 {
-    let count = |line: &str| {
-        let (database, rest) = line.strip_prefix("db")?.split_once(":keys=")?;
-        let is_ours = database.parse().ok().and_then(Database::new).is_some();
-        number(rest.split(',').next()?.as_bytes()).filter(|_| !is_ours)
-    };
-    info.lines().filter_map(count).sum()
-}
-
-/// The items under these keys, as they are now.
-pub(super) fn read(
-    connection: &mut BlockingConnection,
-    keys: &[&[u8]],
-) -> std::io::Result<Vec<Option<Item>>> {
-    let mut items = Vec::new();
-    connection.redis_read(keys, &mut |key, old| items.push(old.and_then(|old| item(key, old))))?;
-    Ok(items)
-}
-
-pub(super) fn stats(connection: &mut BlockingConnection) -> std::io::Result<Stats> {
-    let info = connection.redis_info("stats")? + &connection.redis_info("commandstats")?;
-    let sum = |prefixes: &[&str]| {
-        let rests = info.lines().flat_map(|line| prefixes.iter().map(|it| line.strip_prefix(it)));
-        rests.flatten().filter_map(|rest| number(rest.split(',').next()?.as_bytes())).sum()
-    };
-    let evictions: u64 = sum(&["evicted_keys:"]);
-    let flushes = ["cmdstat_flushall:calls=", "cmdstat_flushdb:calls=", "cmdstat_swapdb:calls="];
-    // A flush of Redis has no delay, so it concerns only the round in which it happens.
-    Ok(Stats { time: now(), evictions, removals: evictions + sum(&flushes), flushes: 0 })
+/// Sends a command whose words are separated by spaces.
+pub(super) fn ask(link: &mut Link, command: &str) -> anyhow::Result<RedisReply> {
+    let command = (Database::FIRST, command.split(' ').map(str::as_bytes).collect());
+    let mut replies = link.connection.redis_ask(&[command]).with_context(|| link.lost())?;
+    replies.pop().with_context(|| link.lost())
 }
 
 fn item(key: &[u8], old: OldItem) -> Option<Item> {
     // Rounded up, so that no session ends early.
     let ends_at = old.ttl().map(|left| now().saturating_add(left.as_secs() + 1));
-    let (flags, value) = (old.flags, old.value?);
-    let cas = xxh3_64_with_seed(&value, flags.into()).max(1);
-    Some(Item { key: key.to_vec(), flags, ends_at, value, cas })
+    Some(Item { key: key.to_vec(), flags: old.flags, ends_at, value: old.value?, cas: 0 })
 }
 
-/// Why keys were left out.
-pub(super) const SKIPPED: &str = "keys that are too long or in databases above 15, and values that are neither strings nor hashes";
-/// Two readings of one deadline differ by up to this many seconds.
-pub(super) const JITTER_S: u64 = 1;
+const BATCH_LEN_MIN: usize = 128 * 1024;
+
+const BAD_KEY: &str = "their keys are empty, too long, or begin with ~dbN~ in database 0";
+const OTHER_TYPE: &str = "they are neither strings nor hashes";
+const HIGH_DATABASE: &str = "they are in databases above 15";
+const NO_SELECT: &str =
+    "the user may not select other databases; allow +select, or import with --database 0";
+const FORBIDDEN: &str = "the user may not read them; allow +@read on their keys, or import only \
+    the other keys with --prefix";
+const NO_INFO: &str = "the source refuses INFO, so its evictions, its replication and databases \
+    above 15 cannot be checked; allow +info";
+const TOUCHES: &str = "the source refuses CLIENT NO-TOUCH (Redis 7.2), so reads change its \
+    eviction order, and a full Redis may evict sessions early; raise maxmemory to be safe";

@@ -9,12 +9,14 @@ use anyhow::{Context as _, ensure};
 use time::OffsetDateTime;
 
 use super::file;
-use crate::streams::{print_error, print_line};
+use super::output::directory_of;
+use super::pace::Pace;
+use crate::streams::print_line;
 
 /// Fails unless a backup of `count` items may replace the file at `path`, if there is one.
-pub(super) fn check_replace(path: &Path, count: u64) -> anyhow::Result<()> {
+pub(super) fn check_replace(path: &Path, count: u64, pace: Pace) -> anyhow::Result<()> {
     // A missing, damaged or foreign file counts as empty, so it may be replaced.
-    let live = file::check(path).map_or(0, |contents| contents.live);
+    let live = file::check(path, pace).map_or(0, |contents| contents.live);
     ensure!(
         !is_far_larger(live, count),
         "{} is not replaced: it has {live} unexpired items, and the server only {count}; if that \
@@ -38,16 +40,35 @@ fn is_file_name(name: &str) -> bool {
     shape == "raftcached-00000000T000000.000Z.items"
 }
 
-/// Removes the backups beside `new`, which has `count` items, except the newest `keep - 1`.
-pub(super) fn prune(new: &Path, mut count: u64, keep: usize) -> anyhow::Result<()> {
+/// Removes the backups beyond `keep` before `new` is written, so that a lower `--keep` makes room.
+pub(super) fn prune_before(new: &Path, keep: usize, pace: Pace) -> anyhow::Result<()> {
+    let earlier = others(new)?;
+    // A corrupt file replaces no other.
+    if let Some(newest) = earlier.last().filter(|_| keep < earlier.len())
+        && let Ok(contents) = file::check(newest, pace)
+    {
+        prune(newest, contents.count as u64, keep, pace)?;
+    }
+    Ok(())
+}
+
+/// Removes the backups beside `new`, which has `count` items, except the newest `keep - 1`. Returns
+/// a warning for each further file that stays.
+pub(super) fn prune(
+    new: &Path,
+    mut count: u64,
+    keep: usize,
+    pace: Pace,
+) -> anyhow::Result<Vec<String>> {
+    let mut warnings = Vec::new();
     for path in others(new)?.iter().rev().skip(keep.saturating_sub(1)) {
         let shown = path.display();
-        match file::check(path) {
+        match file::check(path, pace) {
             // The file may be of a later version, or of another user.
-            Err(error) => print_error(format_args!("warning: {shown} is kept: {error:#}")),
+            Err(error) => warnings.push(format!("{shown} is kept: {error:#}")),
             Ok(old) if is_far_larger(old.live, count) => {
-                print_error(format_args!(
-                    "warning: {shown} is kept: it has {} unexpired items, and a later backup only \
+                warnings.push(format!(
+                    "{shown} is kept: it has {} unexpired items, and a later backup only \
                      {count}",
                     old.live
                 ));
@@ -60,12 +81,12 @@ pub(super) fn prune(new: &Path, mut count: u64, keep: usize) -> anyhow::Result<(
             }
         }
     }
-    Ok(())
+    Ok(warnings)
 }
 
 /// The other backups in the directory of `new`, oldest first.
 fn others(new: &Path) -> anyhow::Result<Vec<PathBuf>> {
-    let directory = file::directory_of(new);
+    let directory = directory_of(new);
     let unread = || format!("cannot list {}", directory.display());
     let mut paths = Vec::new();
     for entry in std::fs::read_dir(directory).with_context(unread)? {
@@ -95,12 +116,14 @@ mod tests {
             directory.path().join(file_name(time))
         };
         let foreign = directory.path().join("raftcached-before-upgrade.items");
-        file::Writer::create(&foreign, false).unwrap().finish().unwrap();
+        let create = |path: &Path| file::Writer::new(std::fs::File::create(path).unwrap()).unwrap();
+        create(&foreign).finish().unwrap();
         let item = Item { key: b"k".to_vec(), flags: 0, ends_at, value: Vec::new(), cas: 0 };
         for (number, count) in counts.iter().enumerate() {
-            let mut writer = file::Writer::create(&path(number), false).unwrap();
+            prune_before(&path(number), 2, Pace::default()).unwrap();
+            let mut writer = create(&path(number));
             (0..*count).for_each(|_| writer.push(&item).unwrap());
-            prune(&path(number), writer.finish().unwrap(), 2).unwrap();
+            prune(&path(number), writer.finish().unwrap(), 2, Pace::default()).unwrap();
         }
         assert!(foreign.exists());
         (0..counts.len()).filter(|number| path(*number).exists()).collect()

@@ -1,29 +1,34 @@
-//! A memcached, a Redis, a node or an agent: lists, reads and writes items by the thousand.
+//! A memcached, a node or an agent: lists, reads and writes items by the thousand.
 //!
 //! Source: `doc/protocol.txt` of memcached, "Meta Commands" and `lru_crawler metadump`.
+
+mod figures;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
-use endpoint::BlockingConnection;
 use protocol::client::{Dialect, Found, Ttl, number};
 
-use super::access::Access;
-use super::listing::{ListedItem, Stats, UnnamedCount};
-use super::{Item, UNNAMED, now, redis};
+use super::access::{Access, Link};
+use super::listing::{Filter, Gaps, ListedItem};
+use super::{Item, now};
+use crate::config::values::HostPort;
 
 /// A server, to which requests are pipelined.
 pub(super) struct Server {
-    connection: BlockingConnection,
-    address: String,
+    link: Link,
+    /// The kind and the address of the server, for the operator.
+    pub(super) name: String,
+    /// The admin address that a node advertises.
+    admin: Option<HostPort>,
     /// Writing items requires meta commands.
     dialect: Dialect,
     /// The written items whose deadline was moved to January 2038, the server's last date.
     pub(super) shortened: u64,
     /// By how many seconds the clock of [`now`] is ahead of the server's.
     ahead_s: i64,
-    /// `None` until the server has been asked.
+    /// The size up to which items are known to be accepted; `None` until the server has been asked.
     item_len_max: Option<u64>,
 }
 
@@ -51,59 +56,44 @@ pub(super) enum Stored {
 
 impl Server {
     /// Connects to a server that items are written to.
-    pub(super) fn open(access: &Access) -> anyhow::Result<Self> {
-        let server = Self::open_source(access)?;
-        let address = &server.address;
-        ensure!(!server.is_redis(), "{address} is a Redis port: name the memcached port instead");
+    pub(super) fn open_target(access: &Access) -> anyhow::Result<Self> {
+        let link = access.connect()?;
+        let (address, is_redis) =
+            (link.address.clone(), link.connection.redis_databases().is_some());
+        ensure!(!is_redis, "{address} is a Redis port: name the memcached port instead");
+        let server = Self::new(link, access)?;
         ensure!(
             server.dialect != Dialect::Classic,
-            "{} must be a node, an agent, or a memcached of version 1.6 or later",
-            server.address
+            "{address} must be a node, an agent, or a memcached of version 1.6 or later"
         );
         Ok(server)
     }
 
-    /// Connects to a server that items are read from.
-    pub(super) fn open_source(access: &Access) -> anyhow::Result<Self> {
-        let (address, route) = access.route()?;
-        let refused = |why: String| anyhow::anyhow!("{why}; {}", access.advice());
-        let connection = BlockingConnection::open(&route).map_err(|error| {
-            let why = format!("cannot connect to {address}: {error}");
-            let is_absent = error.kind() == std::io::ErrorKind::ConnectionRefused;
-            if is_absent { anyhow::anyhow!(why) } else { refused(why) }
-        })?;
-        let dialect = connection.dialect();
+    pub(super) fn new(link: Link, access: &Access) -> anyhow::Result<Self> {
+        let (dialect, name) = (link.connection.dialect(), String::new());
         let mut server =
-            Self { connection, address, dialect, shortened: 0, ahead_s: 0, item_len_max: None };
-        if dialect == Dialect::Classic {
+            Self { link, name, admin: None, dialect, shortened: 0, ahead_s: 0, item_len_max: None };
+        match server.identify() {
             // A server that wants a password has refused the probe, too.
-            server.stats().map_err(|error| refused(format!("{error:#}")))?;
+            Err(error) if dialect == Dialect::Classic => bail!("{error:#}; {}", access.advice()),
+            identified => identified.map(|()| server),
         }
-        Ok(server)
     }
 
-    fn is_redis(&self) -> bool {
-        self.connection.redis_databases().is_some()
+    /// The harm that reads can do to this server.
+    pub(super) fn warning(&self) -> Option<&'static str> {
+        (self.dialect == Dialect::Classic).then_some(
+            "the source lacks meta commands (memcached 1.6), so reads change its eviction order, \
+             and its listing can miss items that are in use",
+        )
     }
 
-    /// Why [`Server::list`] has left items out.
-    pub(super) fn why_unnamed(&self) -> &'static str {
-        if self.is_redis() { redis::SKIPPED } else { UNNAMED }
-    }
-
-    /// By how many seconds two listings may differ about a deadline that has not changed.
-    pub(super) fn jitter_s(&self) -> u64 {
-        if self.is_redis() { redis::JITTER_S } else { 0 }
-    }
-
-    /// Passes each item that the server has to `take`.
+    /// Passes each item within `filter` to `take`.
     pub(super) fn list(
         &mut self,
+        filter: &Filter,
         mut take: impl FnMut(ListedItem) -> anyhow::Result<()>,
-    ) -> anyhow::Result<UnnamedCount> {
-        if self.is_redis() {
-            return redis::list(&mut self.connection, &mut take).with_context(|| self.lost());
-        }
+    ) -> anyhow::Result<Gaps> {
         // Prefer a walk of the hash table, where an item does not move when a client uses it.
         let list = if self.dialect != Dialect::Classic {
             &b"lru_crawler metadump hash\r\n"[..]
@@ -112,13 +102,13 @@ impl Server {
             b"lru_crawler metadump all\r\n"
         };
         self.send(list)?;
-        let (mut unnamed, began) = (0, Instant::now());
+        let (mut gaps, began) = (Gaps::default(), Instant::now());
         loop {
             let line = self.line()?;
-            let (address, shown) = (&self.address, line.escape_ascii());
+            let (address, shown) = (&self.link.address, line.escape_ascii());
             match line.as_slice() {
                 b"OK" => {}
-                b"END" => return Ok(unnamed),
+                b"END" => return Ok(gaps),
                 // memcached makes one list at a time.
                 line if line.starts_with(b"BUSY") && began.elapsed() < BUSY_MAX => {
                     std::thread::sleep(BUSY_PAUSE);
@@ -128,8 +118,9 @@ impl Server {
                     bail!("{address} has failed to list all items: {shown}")
                 }
                 line => match listed_from(line) {
+                    Some(item) if !filter.has_key(&item.key) => {}
                     Some(item) if self.dialect.can_name(&item.key) => take(item)?,
-                    Some(_) => unnamed += 1,
+                    Some(_) => gaps.add(UNNAMED, 1),
                     None => bail!(
                         "{address} does not list its items: {shown}; if it is a node or an agent, \
                          run this with sudo on its machine, with --admin in place of --from; \
@@ -166,12 +157,10 @@ impl Server {
         keys: impl Iterator<Item = &'a [u8]> + Clone,
         wants_value: bool,
     ) -> anyhow::Result<Vec<Option<Item>>> {
-        if self.is_redis() {
-            let keys: Vec<_> = keys.collect();
-            return redis::read(&mut self.connection, &keys).with_context(|| self.lost());
-        }
-        self.send_gets(keys.clone(), wants_value)?;
-        keys.map(|key| self.item(key)).collect()
+        let dialect = self.dialect;
+        let can_name = move |key: &&[u8]| dialect.can_name(key);
+        self.send_gets(keys.clone().filter(can_name), wants_value)?;
+        keys.map(|key| if can_name(&key) { self.item(key) } else { Ok(None) }).collect()
     }
 
     fn send_gets<'a>(
@@ -186,26 +175,28 @@ impl Server {
 
     fn item(&mut self, key: &[u8]) -> anyhow::Result<Option<Item>> {
         let found = self.dialect.parse_get(key, &self.line()?);
-        let found = found.with_context(|| format!("cannot read an item from {}", self.address))?;
+        let found =
+            found.with_context(|| format!("cannot read an item from {}", self.link.address))?;
         let Some(Found { flags, ttl, cas, value_len }) = found else { return Ok(None) };
         let ends_at = match ttl {
             Ttl::Left(left) => Some(now().saturating_add(left.as_secs())),
             Ttl::Endless | Ttl::Unknown => None,
         };
-        let value = value_len.map(|len| self.connection.value(len)).transpose();
-        let value = value.with_context(|| self.lost())?.unwrap_or_default();
+        let value = value_len.map(|len| self.link.connection.value(len)).transpose();
+        let value = value.with_context(|| self.link.lost())?.unwrap_or_default();
         Ok(Some(Item { key: key.to_vec(), flags, ends_at, value, cas }))
     }
 
     /// Writes the items whose keys are free. It looks first, because a refused `add` counts as a use
     /// of the existing item, which would then outlast sessions in a full cache.
     pub(super) fn add(&mut self, items: &[Item]) -> anyhow::Result<Vec<Stored>> {
-        // An item over the limit is sent in any case, so that its refusal is reported.
-        let len_max = self.item_len_max()?;
-        let len =
-            |item: &Item| engine::item_len(item.key.len(), item.flags, item.value.len() as u64);
-        let keys = items.iter().filter(|item| len(item) <= len_max).map(|item| item.key.as_slice());
-        let keys: Vec<_> = keys.filter(|key| self.dialect.can_name(key)).collect();
+        let mut keys = Vec::new();
+        for item in items {
+            // A refusal is reported even if the key is taken.
+            if self.refusal(item)?.is_none() {
+                keys.push(item.key.as_slice());
+            }
+        }
         self.send_gets(keys.iter().copied(), false)?;
         let mut taken = BTreeSet::new();
         for key in keys {
@@ -222,16 +213,32 @@ impl Server {
         Ok(items.iter().map(outcome).collect())
     }
 
-    /// The server's `-I`, or no limit if it does not tell.
-    fn item_len_max(&mut self) -> anyhow::Result<u64> {
-        if self.item_len_max.is_none() {
-            self.send(b"stats settings\r\n")?;
-            while let Some(stat) = self.line()?.strip_prefix(b"STAT ") {
-                let told = stat.strip_prefix(b"item_size_max ").and_then(number);
-                self.item_len_max = self.item_len_max.or(told);
-            }
+    /// The reason why the server cannot store `item`. An oversized item is never sent under its own
+    /// key, because the refusal could delete the existing item.
+    fn refusal(&mut self, item: &Item) -> anyhow::Result<Option<&'static str>> {
+        if !self.dialect.can_name(&item.key) {
+            return Ok(Some(UNNAMED));
         }
-        Ok(*self.item_len_max.get_or_insert(u64::MAX))
+        let len = engine::item_len(item.key.len(), item.flags, item.value.len() as u64);
+        if len <= self.item_len_max()? {
+            return Ok(None);
+        }
+        if !self.link.is_operator {
+            return Ok(Some(TOO_LARGE_FOR_PORT));
+        }
+        // Only the nodes' `-I` limits an agent's operator socket. A write that stores nothing,
+        // because no item has that cas unique, shows whether they accept the size.
+        let value_len =
+            usize::try_from(len.saturating_sub(engine::item_len(PROBE_KEY.len(), 0, 0)))?;
+        let mut probe = Vec::new();
+        self.dialect.put_meta(b's', PROBE_KEY, &format!("{value_len} C{}", u64::MAX), &mut probe);
+        self.send(&[&probe, &vec![0; value_len], &b"\r\n"[..]].concat())?;
+        match self.stored()? {
+            Stored::Done(_) | Stored::Kept => self.item_len_max = Some(len),
+            Stored::Refused(_) => return Ok(Some(TOO_LARGE)),
+            Stored::Failed(why) => bail!("{} replies: {why}", self.link.address),
+        }
+        Ok(None)
     }
 
     /// Writes items, each where its condition holds.
@@ -241,7 +248,9 @@ impl Server {
         let (dialect, mut requests) = (self.dialect, Vec::new());
         let is_long = writes.iter().any(|(item, _)| Some(Dialect::RELATIVE_S_MAX) < left(item));
         let time = if is_long && dialect != Dialect::Full { self.stats()?.time } else { 0 };
-        for (item, condition) in writes.iter().filter(|(item, _)| dialect.can_name(&item.key)) {
+        let refusals = writes.iter().map(|(item, _)| self.refusal(item));
+        let refusals = refusals.collect::<anyhow::Result<Vec<_>>>()?;
+        for ((item, condition), _) in writes.iter().zip(&refusals).filter(|(_, it)| it.is_none()) {
             let condition = match condition {
                 Condition::Absent => "ME".to_owned(),
                 Condition::Unchanged(cas) => format!("C{cas}"),
@@ -255,18 +264,15 @@ impl Server {
             requests.extend_from_slice(b"\r\n");
         }
         self.send(&requests)?;
-        let replies = writes.iter().map(|(item, _)| match dialect.can_name(&item.key) {
-            true => self.stored(),
-            false => Ok(Stored::Refused(UNNAMED.to_owned())),
+        let replies = refusals.into_iter().map(|refusal| match refusal {
+            None => self.stored(),
+            Some(why) => Ok(Stored::Refused(why.to_owned())),
         });
         replies.collect()
     }
 
     /// Reports a scheduled backup for the server's metrics. Returns whether it knows the command.
     pub(super) fn report_backup(&mut self) -> anyhow::Result<bool> {
-        if self.is_redis() {
-            return Ok(false);
-        }
         self.send(b"backup_done\r\n")?;
         Ok(self.line()? == b"OK")
     }
@@ -299,72 +305,17 @@ impl Server {
         replies.into_iter().try_for_each(|reply| match reply {
             Stored::Done(_) | Stored::Kept => Ok(()),
             Stored::Failed(why) | Stored::Refused(why) => {
-                bail!("{} replies to md: {why}", self.address)
+                bail!("{} replies to md: {why}", self.link.address)
             }
         })
     }
 
-    /// Fails if the server's listing lacks the keys of other clusters, as in release 0.1.
-    pub(super) fn check_lists_all(&mut self) -> anyhow::Result<()> {
-        if self.is_redis() {
-            return Ok(());
-        }
-        self.send(b"stats cluster\r\n")?;
-        let (mut share, mut lists_all) = (None, false);
-        // The last line is `END`, or `ERROR` from a memcached.
-        while let Some(stat) = self.line()?.strip_prefix(b"STAT ") {
-            share = share.or(stat.strip_prefix(b"key_share_ppm ").and_then(number));
-            lists_all |= stat.starts_with(b"lists_all_clusters ");
-        }
-        match share {
-            Some(share @ ..engine::ALL_PPM) if !lists_all => bail!(
-                "{} lists only the {} of the keys that its own cluster holds: upgrade the nodes",
-                self.address,
-                replication::status::percent(share)
-            ),
-            _ => Ok(()),
-        }
-    }
-
-    pub(super) fn stats(&mut self) -> anyhow::Result<Stats> {
-        if self.is_redis() {
-            return redis::stats(&mut self.connection).with_context(|| self.lost());
-        }
-        self.send(b"stats\r\n")?;
-        let mut stats = Stats::default();
-        loop {
-            let line = self.line()?;
-            if line == b"END" {
-                return Ok(stats);
-            }
-            let text = str::from_utf8(&line).ok().and_then(|line| line.strip_prefix("STAT "));
-            let text = text.with_context(|| {
-                format!("{} replies to stats: {}", self.address, line.escape_ascii())
-            })?;
-            let (name, value) = text.split_once(' ').unwrap_or((text, ""));
-            let value = number(value.as_bytes()).unwrap_or_default();
-            match name {
-                "time" => stats.time = value,
-                "evictions" => stats.evictions = value,
-                "cmd_flush" => stats.flushes = value,
-                _ => {}
-            }
-            if name.contains("evict") || name == "slab_reassign_busy_deletes" {
-                stats.removals = stats.removals.wrapping_add(value);
-            }
-        }
-    }
-
     fn send(&mut self, requests: &[u8]) -> anyhow::Result<()> {
-        self.connection.send(requests).with_context(|| self.lost())
+        self.link.connection.send(requests).with_context(|| self.link.lost())
     }
 
     fn line(&mut self) -> anyhow::Result<Vec<u8>> {
-        self.connection.line().with_context(|| self.lost())
-    }
-
-    fn lost(&self) -> String {
-        format!("the connection to {} failed", self.address)
+        self.link.connection.line().with_context(|| self.link.lost())
     }
 }
 
@@ -372,12 +323,14 @@ impl Server {
 fn listed_from(line: &[u8]) -> Option<ListedItem> {
     let mut words = line.split(|byte| *byte == b' ');
     let key = decoded(words.next()?.strip_prefix(b"key=")?)?;
-    let mut listed = ListedItem { key, len: 0, ends_at: None, cas: 0 };
+    let mut listed = ListedItem { key, ..ListedItem::default() };
     for word in words {
         if let Some(cas) = word.strip_prefix(b"cas=") {
             listed.cas = number(cas)?;
         } else if let Some(len) = word.strip_prefix(b"size=") {
             listed.len = usize::try_from(number(len)?).ok()?;
+        } else if let Some(class) = word.strip_prefix(b"cls=") {
+            listed.class = number(class)?.try_into().ok()?;
         } else if let Some(ends_at) = word.strip_prefix(b"exp=") {
             // -1 is never.
             listed.ends_at = number(ends_at);
@@ -402,6 +355,12 @@ fn decoded(text: &[u8]) -> Option<Vec<u8>> {
     Some(out)
 }
 
+const UNNAMED: &str =
+    "this version of the server cannot be asked for long keys with spaces or control bytes";
+const TOO_LARGE: &str = "too large for -I";
+const TOO_LARGE_FOR_PORT: &str =
+    "too large for the -I of this endpoint; if the nodes have a larger one, use a node or --admin";
+const PROBE_KEY: &[u8] = b"raftcached:size-probe";
 /// The time for which a memcached may be busy with another client's listing.
 const BUSY_MAX: Duration = Duration::from_secs(30);
 const BUSY_PAUSE: Duration = Duration::from_millis(50);
@@ -430,10 +389,11 @@ mod tests {
         let words = Words::parse_from(["-", "--to", &listener.local_addr().unwrap().to_string()]);
         let server = std::thread::spawn(move || {
             let mut stream = listener.accept().unwrap().0;
-            stream.write_all(b"MN\r\nMN\r\nSERVER_ERROR no quorum\r\nHD\r\nHD\r\nNF\r\n").unwrap();
+            stream.write_all(b"MN\r\nMN\r\nEND\r\nEND\r\n").unwrap();
+            stream.write_all(b"SERVER_ERROR no quorum\r\nHD\r\nHD\r\nNF\r\n").unwrap();
             stream
         });
-        let mut node = Server::open(&words.target.access()).unwrap();
+        let mut node = Server::open_target(&words.target.access()).unwrap();
         let _open = server.join().unwrap();
         let deletes = [(&b"a"[..], 1), (b"b", 2)];
         assert!(node.delete(&deletes).unwrap_err().to_string().ends_with("no quorum"));
@@ -443,8 +403,14 @@ mod tests {
     #[test]
     fn a_line_of_a_listing() {
         let line = b"key=a%20b exp=1797851850 la=1797851750 cas=4 fetch=no cls=1 size=69";
-        let want =
-            ListedItem { key: b"a b".to_vec(), len: 69, ends_at: Some(1_797_851_850), cas: 4 };
+        let want = ListedItem {
+            key: b"a b".to_vec(),
+            len: 69,
+            ends_at: Some(1_797_851_850),
+            cas: 4,
+            class: 1,
+            idle_s: None,
+        };
         assert_eq!(listed_from(line), Some(want));
         assert_eq!(listed_from(b"ERROR"), None);
         assert_eq!(listed_from(b"key=a%2"), None);

@@ -1,0 +1,279 @@
+//! One round of an import, the checks before the first, and the report.
+
+use std::io::Cursor;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, ensure};
+
+use super::ImportOptions;
+use super::cluster::{Cluster, ClusterFailure};
+use super::copies::Copies;
+use super::deletes::Evidence;
+use crate::commands::layout::bytes;
+use crate::commands::progress::is_interrupted;
+use crate::commands::transfer::access::Access;
+use crate::commands::transfer::events::{Events, Subscription};
+use crate::commands::transfer::listing::Stats;
+use crate::commands::transfer::pace::Pace;
+use crate::commands::transfer::reader::{Kind, Reader};
+use crate::commands::transfer::server::Server;
+use crate::commands::transfer::spool::Spool;
+use crate::streams::{print_error, print_line};
+
+/// Both servers, and what has been copied.
+pub(super) struct Import<'a> {
+    options: &'a ImportOptions,
+    access: Access,
+    reader: Reader,
+    subscription: Option<Subscription>,
+    /// The events since the start of the last round.
+    events: Events,
+    /// The source's figures at the start of the last complete round; `None` if it may have been
+    /// another instance at any time since.
+    baseline: Option<Stats>,
+    cluster: Cluster,
+    cluster_at_start: Stats,
+    copies: Copies,
+    is_first_round: bool,
+    /// The time of the last listing; zero before the first.
+    pub(super) listing_time: Duration,
+}
+
+/// Ctrl-C has ended the first round.
+#[derive(Debug, thiserror::Error)]
+#[error("interrupted")]
+pub(super) struct Interrupted;
+
+impl<'a> Import<'a> {
+    /// Connects to both servers, names them, and warns of the limits of this source.
+    pub(super) fn open(options: &'a ImportOptions) -> anyhow::Result<Self> {
+        let access = options.source.at(Some(options.from.clone()), None);
+        let (mut reader, subscription) = connect(&access, options)?;
+        let mut cluster = Cluster::open(options.target.access())?;
+        let stats = reader.introduce()?;
+        print_error(format_args!("writing to {}", cluster.server.name));
+        if options.follow || options.check {
+            let is_redis = matches!(reader.source, Kind::Redis(_));
+            warn_of_limits(&stats, is_redis, subscription.as_ref());
+        }
+        Ok(Self {
+            options,
+            access,
+            reader,
+            subscription,
+            events: Events::default(),
+            baseline: None,
+            cluster_at_start: cluster.server.stats()?,
+            cluster,
+            copies: Copies::default(),
+            is_first_round: true,
+            listing_time: Duration::ZERO,
+        })
+    }
+
+    pub(super) fn reconnect(&mut self) -> anyhow::Result<()> {
+        // Only an open connection proves the identity of a server that does not tell it.
+        self.baseline.take_if(|stats| stats.instance.is_none());
+        (self.reader, self.subscription) = connect(&self.access, self.options)?;
+        Ok(())
+    }
+
+    /// Lists the source, and reads one item on each side. Returns the exit status.
+    pub(super) fn check(&mut self) -> anyhow::Result<u8> {
+        let mut spool = Spool::new(Cursor::new(Vec::new()), self.reader.stats()?.item_count);
+        self.reader.list(&mut spool, &mut |_| Ok(true))?;
+        let len_max = self.cluster.server.item_len_max()?;
+        let (mut sample, mut count, mut large, mut unmeasured) = (None, 0, 0, 0);
+        spool.for_each(|item| {
+            count += 1;
+            large += u64::from(len_max < item.len as u64);
+            unmeasured += u64::from(item.len == 0);
+            sample.get_or_insert(item);
+            Ok(())
+        })?;
+        self.reader.read(sample.into_iter().collect())?;
+        self.cluster.server.look(&[b"raftcached:check"])?;
+        if unmeasured != 0 {
+            print_error(format_args!("warning: the source tells no size for {unmeasured} items"));
+        }
+        let mut problems = self.reader.gaps.lines("readable");
+        problems.extend(self.lack_of_room(spool.len));
+        if large != 0 {
+            problems.push(format!("{large} items may be too large: -I is {}", bytes(len_max)));
+        }
+        let verdict = if problems.is_empty() { "ready" } else { "not ready" };
+        print_line(format_args!("{verdict} to import {count} items, about {}", bytes(spool.len)));
+        problems.iter().for_each(|problem| print_line(format_args!("{problem}")));
+        Ok(u8::from(!problems.is_empty()))
+    }
+
+    fn lack_of_room(&self, len: u64) -> Option<String> {
+        let Stats { used, limit, .. } = self.cluster_at_start;
+        let free = limit.saturating_sub(used);
+        (limit != 0 && free < len).then(|| {
+            let [len, free, limit] = [len, free, limit].map(bytes);
+            format!(
+                "the items need about {len}, and the cluster has {free} of {limit} free: raise -m, \
+                 or select the sessions with --database or --prefix"
+            )
+        })
+    }
+
+    /// Copies what is new or has changed since the last round, and passes deletes on.
+    pub(super) fn round(&mut self) -> anyhow::Result<()> {
+        let (began, is_first) = (Instant::now(), self.is_first_round);
+        let check_interrupt = || {
+            ensure!(!(is_first && is_interrupted()), Interrupted);
+            Ok(())
+        };
+        let stats = self.reader.stats()?;
+        self.baseline.take_if(|before| before.instance != stats.instance);
+        let mut events = self.take_events()?;
+        events.merge(&self.events);
+        // Another instance reuses cas uniques, and tracking does not report `SWAPDB`.
+        let compares_all = self.baseline.as_ref().is_none_or(|it| it.flushes < stats.flushes);
+        if compares_all {
+            self.copies.records.values_mut().for_each(|record| record.is_due = true);
+        }
+        if let Kind::Redis(redis) = &mut self.reader.source {
+            redis.lists_only_recent = events.knows_writes() && !compares_all;
+        }
+        let (copies, mut spool) =
+            (&mut self.copies, Spool::new(Cursor::new(vec![]), stats.item_count));
+        copies.round += 1;
+        self.reader.list(&mut spool, &mut |item| {
+            check_interrupt()?;
+            Ok(copies.note_listed(item, || events.may_have_written(&item.key)))
+        })?;
+        self.listing_time = began.elapsed();
+        if is_first {
+            self.check_first_listing(&spool).context(ClusterFailure)?;
+        }
+        self.reader.read_all(&mut spool, "copied", |batch| {
+            check_interrupt()?;
+            self.copies.store(batch, &mut self.cluster)
+        })?;
+        let deleted = self.pass_deletes(events)?;
+        // The next look comes after a pause and another round.
+        let next_s = LOOK_AHEAD_S + 3 * began.elapsed().as_secs();
+        self.copies.find_deleted(next_s, &mut self.cluster)?;
+        let changes = std::mem::take(&mut self.copies.changes);
+        if is_first {
+            self.reader.report_evictions(&stats)?;
+        } else if changes.stored + changes.refused != 0 || deleted != 0 {
+            print_error(format_args!(
+                "{} items changed since then, {deleted} deleted, {} not stored",
+                changes.stored, changes.refused
+            ));
+        }
+        (self.baseline, self.is_first_round) = (Some(stats), false);
+        Ok(())
+    }
+
+    /// Refuses items that would evict each other. A lack of free memory alone is only a warning,
+    /// because the cluster may already hold these items.
+    fn check_first_listing(&mut self, spool: &Spool) -> anyhow::Result<()> {
+        if let Some(lack) = self.lack_of_room(spool.len) {
+            ensure!(spool.len <= self.cluster_at_start.limit, lack);
+            print_error(format_args!("warning: {lack}"));
+        }
+        if spool.count == 0 && !self.options.filter.admits_all() {
+            print_error(format_args!("warning: no key matches --database and --prefix"));
+        }
+        self.copies.records.reserve(spool.count.saturating_sub(self.copies.records.len()));
+        Ok(())
+    }
+
+    /// `events` are those from the start of the last round to the start of this one.
+    fn pass_deletes(&mut self, mut events: Events) -> anyhow::Result<usize> {
+        let gone = self.copies.find_gone(&mut self.reader)?;
+        let survivors = self.copies.find_survivors(&gone, &mut self.reader)?;
+        let after = &self.reader.stats()?;
+        self.events = self.take_events()?;
+        events.merge(&self.events);
+        let evidence =
+            Evidence { before: self.baseline.as_ref(), after, events: &events, survivors };
+        self.copies.pass_deletes(&gone, &evidence, &mut self.cluster)
+    }
+
+    fn take_events(&self) -> anyhow::Result<Events> {
+        let Some(subscription) = &self.subscription else { return Ok(Events::default()) };
+        subscription
+            .take()
+            .with_context(|| format!("the connection to {} failed", self.options.from))
+    }
+
+    /// Reports the items that may be outdated copies, if the first round has met any item.
+    pub(super) fn warn_of_earlier_import(&self) {
+        if !self.copies.has_met_items {
+            return;
+        }
+        let (differing, mut extra) = (self.copies.tally().kept, 0_u64);
+        let listed = Server::open_target(&self.options.target.access()).and_then(|mut server| {
+            server.list(&self.options.filter, |item| {
+                extra += u64::from(!self.copies.records.contains_key(&item.key[..]));
+                Ok(())
+            })
+        });
+        if listed.is_err() || differing + extra != 0 {
+            let extra = listed.map_or("an unknown number".to_owned(), |_| extra.to_string());
+            print_error(format_args!(
+                "warning: of the cluster's items, {differing} differ from the source and {extra} \
+                 are not in it; those from an earlier import are doubtful: stale, or logged out"
+            ));
+        }
+    }
+
+    /// The result so far, and its exit status.
+    pub(super) fn report(&mut self, took: Duration) -> anyhow::Result<(String, u8)> {
+        let mut tally = self.copies.tally();
+        tally.evicted = self.cluster.retry(Server::stats)?.evictions_since(&self.cluster_at_start);
+        tally.shortened = self.cluster.server.shortened;
+        let mut lines = vec![tally.text("copied", took)];
+        lines.extend(self.reader.gaps.lines("stored"));
+        let doubtful = self.copies.count_doubtful(&mut self.cluster)?;
+        if doubtful != 0 {
+            lines.push(format!(
+                "{doubtful} copies are doubtful: their items have left the source, perhaps by a \
+                 logout, and they stay until they expire"
+            ));
+        }
+        Ok((lines.join("\n"), tally.status().max((!self.reader.gaps.is_empty()).into())))
+    }
+}
+
+fn connect(
+    access: &Access,
+    options: &ImportOptions,
+) -> anyhow::Result<(Reader, Option<Subscription>)> {
+    let mut reader = Reader::open(access, options.filter.clone(), Pace::new(options.rate))?;
+    if let Kind::Memcached(_) = reader.source {
+        return Ok((reader, None));
+    }
+    let instance = reader.stats()?.instance;
+    // A proxy may close the connection instead of refusing a command. Rounds then read all values.
+    let subscription = access.connect().and_then(|it| Subscription::start(it, instance.as_deref()));
+    Ok((reader, subscription.ok().flatten()))
+}
+
+/// Says beforehand what `--follow` cannot do with this source.
+fn warn_of_limits(stats: &Stats, is_redis: bool, subscription: Option<&Subscription>) {
+    if is_redis && !subscription.is_some_and(|it| it.tracks_writes) {
+        print_error(format_args!(
+            "warning: the source refuses CLIENT TRACKING or SUBSCRIBE, so each round reads all values"
+        ));
+    }
+    let may_evict = stats.is_full() || stats.evictions.is_none();
+    let remedy = match is_redis {
+        true if stats.hides_evictions => "name the primary",
+        false if stats.hides_evictions => "name an agent, which reports all shards",
+        _ if !may_evict || subscription.is_some_and(|it| it.hears_deletes) => return,
+        true => "add Eg to its notify-keyspace-events, and let the user subscribe",
+        false => "give it more memory with cache_memlimit, or use agent --move-from",
+    };
+    print_error(format_args!(
+        "warning: the source may evict items, so logouts may not be passed on: {remedy}"
+    ));
+}
+
+const LOOK_AHEAD_S: u64 = 5;
