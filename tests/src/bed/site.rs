@@ -14,6 +14,8 @@ use crate::{Agent, Fleet, Hosts, Link, Manual, SlowSyncs, in_parallel};
 pub struct Site {
     /// The nodes' `-m`, from which the size of their disks follows.
     pub memory_mib: usize,
+    /// The `--keep` of the backups for which the disks are planned.
+    pub kept_backups: Option<usize>,
     /// The number of machines after n3, which are installed but run no node.
     pub spare_machines: usize,
     /// Whether the nodes are an autoscaling group: diskless, and known as [`Self::GROUP_NAME`].
@@ -24,7 +26,8 @@ pub struct Site {
 
 impl Site {
     /// README's deployment with a small cache.
-    pub const SMALL: Self = Self { memory_mib: 8, spare_machines: 0, is_group: false, server: "" };
+    pub const SMALL: Self =
+        Self { memory_mib: 8, kept_backups: None, spare_machines: 0, is_group: false, server: "" };
     /// The number of application hosts.
     pub const APPLICATIONS: usize = 2;
     /// A name with the addresses of n1, n2 and n3.
@@ -33,8 +36,11 @@ impl Site {
     pub const PEERS: &str = "n1.example:21211,n2.example:21211,n3.example:21211";
 
     fn disk_mib(&self) -> Result<usize> {
-        Manual::read("docs/planning.md")?.check_says("four times `-m`, plus 128 MiB")?;
-        Ok((4 * self.memory_mib + 128).max(256))
+        let page = Manual::read("docs/planning.md")?;
+        page.check_says("four times `-m`, plus 128 MiB")?;
+        page.check_says("(`--keep` + 1) × `-m`")?;
+        let backups = self.kept_backups.map_or(0, |keep| (keep + 1) * self.memory_mib);
+        Ok((4 * self.memory_mib + 128).max(256) + backups)
     }
 
     fn node_command(&self, name: &str) -> Result<String> {

@@ -1,5 +1,7 @@
 //! A backup that succeeded can be restored, and a later one does not destroy it.
 
+mod places;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -283,8 +285,19 @@ impl Items {
 const TTLS: [i64; 7] =
     [86_400, 2_592_000, 2_592_100, 20 * 365 * 86_400, (1 << 31) - 1, 1 << 33, 1 << 52];
 
-fn start(args: &str) -> Result<Cluster> {
+pub(crate) fn start(args: &str) -> Result<Cluster> {
     Cluster::start_with(ClusterOptions { nodes: 1, args: args.to_owned(), ..Default::default() })
+}
+
+/// Stores `count` sessions of `len` bytes.
+pub(crate) fn fill(fleet: &Fleet, count: u64, len: usize) -> Result<()> {
+    let (mut client, value) = (fleet.client(0)?, Rng::new(0).bytes(len));
+    let set = |it| [format!("set session:{it} 0 0 {len}\r\n").as_bytes(), &value, b"\r\n"].concat();
+    for numbers in Vec::from_iter(0..count).chunks(100_000_usize.div_ceil(len)) {
+        client.send(&numbers.iter().copied().map(set).collect::<Vec<_>>().concat())?;
+        client.all_stored(numbers.len())?;
+    }
+    Ok(())
 }
 
 fn run(fleet: &Fleet, words: &str) -> Result<Said> {
@@ -299,10 +312,10 @@ fn ask(fleet: &Fleet, request: &str) -> Result<String> {
     Ok(client.line()?)
 }
 
-fn client(fleet: &Fleet) -> String {
+pub(crate) fn client(fleet: &Fleet) -> String {
     format!("127.0.0.1:{}", fleet.client_port(0))
 }
 
-fn admin(fleet: &Fleet) -> String {
+pub(crate) fn admin(fleet: &Fleet) -> String {
     format!("--admin 127.0.0.1:{}", fleet.admin_port(0))
 }

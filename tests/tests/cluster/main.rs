@@ -17,6 +17,7 @@ mod catch_up;
 mod chaos;
 mod client_states;
 mod comes_back;
+mod copy_costs;
 mod damaged_data;
 mod deployment;
 mod dev;

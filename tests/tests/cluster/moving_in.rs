@@ -1,5 +1,7 @@
 //! A running memcached moves into a cluster, and a cluster's items into a file and back.
 
+pub(crate) mod following;
+
 use std::fs;
 use std::process::{Command, Output};
 use std::time::Duration;

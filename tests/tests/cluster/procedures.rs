@@ -86,6 +86,12 @@ impl Procedure {
         Self { site: Site { memory_mib, ..self.site }, cache_mib: memory_mib, ..self }
     }
 
+    fn keeping_backups(self) -> Self {
+        // The minimum size of a disk would leave a smaller node more room than the plan.
+        let site = Site { kept_backups: Some(7), ..self.site };
+        Self { site, daily_mib: 16, ..self }.with_full_cache(40)
+    }
+
     fn leaving(self, old_server: OldServer) -> Self {
         Self { old_server: Some(old_server), daily_mib: 1, ..self.with_room().with_spares(1) }
     }
@@ -145,13 +151,15 @@ table! {
     grow_and_shrink: Procedure::of(nodes::grow_and_shrink, 2000).with_spares(3),
     agent_restart: Procedure::of(nodes::restart_agents, 100),
     nightly_backup: Procedure::of(copies::back_up_one_night, 500),
-    week_of_backups: Procedure {
-        daily_mib: 16,
-        // The minimum size of a disk would leave a smaller node room for all its backups.
-        ..Procedure::of(copies::back_up_a_week, 5000).with_full_cache(40)
-    },
+    week_of_backups: Procedure::of(copies::back_up_a_week, 5000).keeping_backups(),
     restore: Procedure::of(copies::restore, 300),
     import_from_memcached: Procedure::of(copies::import, 3000).leaving(OldServer::RoomyMemcached),
     import_from_redis: Procedure::of(copies::import, 3000).leaving(OldServer::FullRedis),
     move_from: Procedure::of(copies::move_on_demand, 1000).leaving(OldServer::FullMemcached),
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn month_of_backups() -> Result<()> {
+    check("month_of_backups", Procedure::of(copies::back_up_a_month, 5000).keeping_backups(), None)
 }

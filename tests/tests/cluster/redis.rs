@@ -5,6 +5,7 @@ mod commands;
 mod differential;
 mod habits;
 mod moving_in;
+mod sources;
 
 use std::path::Path;
 use std::process::Command;
@@ -25,14 +26,14 @@ fn agent(cluster: &Cluster, options: &str) -> Result<(Agent, u16)> {
 }
 
 /// The `redis-server` on the path, which may also be Valkey's.
-struct RedisServer {
-    port: u16,
+pub(crate) struct RedisServer {
+    pub(crate) port: u16,
     _process: Process,
 }
 
 impl RedisServer {
     /// In `options`, `PORT` stands for the server's port.
-    fn start(dir: &Path, options: &[&str]) -> Result<Self> {
+    pub(crate) fn start(dir: &Path, options: &[&str]) -> Result<Self> {
         let port = free_port()?;
         let (number, log) = (port.to_string(), dir.join(format!("redis-{port}.log")));
         let dir = dir.display().to_string();

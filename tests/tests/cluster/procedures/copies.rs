@@ -11,30 +11,38 @@ use super::store::Store;
 
 pub(super) fn back_up_one_night(operator: &Operator<'_>) -> Result<()> {
     operator.begin()?;
-    run_backup_timers(operator)
+    run_backup_timers(operator, 2)
+}
+
+pub(super) fn back_up_a_week(operator: &Operator<'_>) -> Result<()> {
+    back_up_nightly(operator, 7, 2)
+}
+
+pub(super) fn back_up_a_month(operator: &Operator<'_>) -> Result<()> {
+    back_up_nightly(operator, 30, 3)
 }
 
 /// The timers fire each night, even if the last backup has failed.
-pub(super) fn back_up_a_week(operator: &Operator<'_>) -> Result<()> {
+fn back_up_nightly(operator: &Operator<'_>, nights: usize, node_count: usize) -> Result<()> {
     operator.begin()?;
     let mut completion = Ok(());
-    for _ in 0..7 {
-        completion = completion.and(run_backup_timers(operator));
+    for _ in 0..nights {
+        completion = completion.and(run_backup_timers(operator, node_count));
         operator.pass_day()?;
     }
     completion
 }
 
-/// Runs the command of the package's timer on n1 and n2, onto the disks of their data directories.
-fn run_backup_timers(operator: &Operator<'_>) -> Result<()> {
+/// Runs the command of the package's timer on the first nodes, onto their own disks.
+fn run_backup_timers(operator: &Operator<'_>, node_count: usize) -> Result<()> {
     let command = Manual::read("docs/backups.md")?.command("raftcached backup --dir DIR")?;
-    let results = [0, 1].map(|node| {
+    let results = (0..node_count).map(|node| {
         let _machine = operator.occupy(node)?;
         operator
             .run(node, &format!("mkdir -p DIR && {command}").replace("DIR", "backups"))
             .map(drop)
     });
-    results.into_iter().collect()
+    Vec::from_iter(results).into_iter().collect()
 }
 
 /// A mistake deletes the sessions of the idle users, and is repaired before they come back.
@@ -58,12 +66,19 @@ pub(super) fn restore(operator: &Operator<'_>) -> Result<()> {
 
 /// The old server stays in use for a day while the import follows it.
 pub(super) fn import(operator: &Operator<'_>) -> Result<()> {
-    let command = Manual::read("docs/from-memcached.md")?.command("raftcached import")?;
+    let page = Manual::read("docs/from-memcached.md")?;
+    let command = page.command("raftcached import")?;
+    let checked = operator.bed.shell(0)?.run(&format!("{command} --check"))?;
+    checked.check(0, "ready to import")?;
+    if checked.text.contains("notify-keyspace-events") {
+        let remedy = page.command("CONFIG SET notify-keyspace-events")?;
+        operator.run(0, &format!("redis-cli -h cache.example -p 11211 {remedy}"))?;
+    }
     operator.begin()?;
     say(format_args!("n1$ {command}"));
     let mut import = operator.bed.shell(0)?.start(&command)?;
     import.wait_until("past its first round", |import| {
-        import.output().is_ok_and(|output| output.contains("copied"))
+        import.output().is_ok_and(|output| output.contains("items copied in"))
     })?;
     operator.pass_day()?;
     let switched = (0..Site::APPLICATIONS).try_for_each(|application| {

@@ -1,0 +1,124 @@
+//! `import --follow` while a memcached or a cluster evicts, is flushed, or restarts.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use anyhow::{Context as _, Result, ensure};
+use cluster_tests::{
+    Cluster, Fleet, Process, Said, TextClient, alone, binary, free_port, lacks, wait_for,
+};
+use nix::sys::signal::Signal;
+
+use super::{SOON, ask};
+
+/// A running `import --follow`.
+pub(crate) struct Follower<'a> {
+    process: Process,
+    target: &'a Fleet,
+}
+
+impl<'a> Follower<'a> {
+    /// Returns after the first round.
+    pub(crate) fn start(port: u16, target: &'a Fleet, options: &str) -> Result<Self> {
+        let (program, to) = (binary()?.display().to_string(), target.client_port(0));
+        let words =
+            format!("import --follow --from 127.0.0.1:{port} --to 127.0.0.1:{to} {options}");
+        let process =
+            Process::start(&format!("{program} {words}"), &target.dir().join("import.log"))?;
+        let follower = Self { process, target };
+        follower.wait_says("items copied in").map(|()| follower)
+    }
+
+    pub(crate) fn wait_says(&self, text: &str) -> Result<()> {
+        wait_for(text, SOON, || {
+            let said = self.process.output()?;
+            said.contains(text).then_some(()).context(said)
+        })
+    }
+
+    /// Waits until a round has begun, by a new key that `store` writes to the source.
+    pub(crate) fn wait_round(&self, store: impl FnOnce(&str) -> Result<()>) -> Result<()> {
+        static COUNT: AtomicU32 = AtomicU32::new(0);
+        let key = format!("marker:{}", COUNT.fetch_add(1, Ordering::Relaxed));
+        store(&key)?;
+        wait_for("a round", SOON, || self.target.client(0)?.get(&key)?.map(drop).context("no copy"))
+    }
+
+    pub(crate) fn wait_deleted(&self, key: &str) -> Result<()> {
+        wait_for("a logout", SOON, || {
+            ensure!(self.target.client(0)?.get(key)?.is_none(), "{}", self.process.output()?);
+            Ok(())
+        })
+    }
+
+    /// Presses Ctrl-C.
+    pub(crate) fn end(mut self) -> Result<Said> {
+        self.process.signal(Signal::SIGINT)?;
+        let said = Said { code: self.process.wait(SOON)?.code(), text: self.process.output()? };
+        println!("{}", said.text);
+        Ok(said)
+    }
+}
+
+/// The values under some keys, with `-` for a miss.
+pub(crate) fn values(node: &Fleet, keys: &str) -> Result<String> {
+    let mut client = node.client(0)?;
+    let value = |key| Ok(String::from_utf8(client.get(key)?.map_or(b"-".into(), |it| it.value))?);
+    Ok(keys.split(' ').map(value).collect::<Result<Vec<_>>>()?.join(" "))
+}
+
+/// Method: the restarted memcached gives the first item its former cas unique and another value.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_full_memcached_evicts_and_restarts() -> Result<()> {
+    if lacks("memcached") {
+        return Ok(());
+    }
+    let _alone = alone();
+    let (node, port) = (Cluster::start(1)?, free_port()?);
+    let start = || {
+        let words = format!("memcached -l 127.0.0.1 -p {port} -u root -m 4 -o slab_automove=0");
+        let mut process = Process::start(&words, &node.dir().join("memcached.log"))?;
+        process.wait_until("listening", |_| TextClient::connect(port).is_ok())?;
+        anyhow::Ok((process, TextClient::connect(port)?))
+    };
+    let (mut memcached, mut old) = start()?;
+    ["s:changes", "s:stays", "s:leaves", "s:revoked"]
+        .iter()
+        .try_for_each(|it| old.set(it, 0, 0, b"1"))?;
+    old.set("s:evicted", 0, 0, &[b'x'; 50_000])?;
+    let import = Follower::start(port, &node, "--prefix s:")?;
+    for number in 0..200 {
+        old.set(&format!("page:{number}"), 0, 0, &[b'x'; 50_000])?;
+    }
+    ensure!(old.delete("s:leaves")? && node.client(0)?.delete("s:revoked")?, "they were there");
+    import.wait_deleted("s:leaves")?;
+    import.wait_says("because it has evicted items")?;
+    memcached.kill()?;
+    let (_memcached, mut old) = start()?;
+    old.set("s:changes", 0, 0, b"2")?;
+    import.wait_says("because it may have restarted")?;
+    old.set("s:revoked", 0, 0, b"2")?;
+    import.end()?.check(0, "2 copies are doubtful")?;
+    let found = values(&node, "s:changes s:stays s:revoked page:199")?;
+    ensure!(found == "2 1 - -" && node.client(0)?.get("s:evicted")?.is_some(), "{found}");
+    node.finish()
+}
+
+/// Method: the flush goes through another node than the import, whose `stats` do not count it.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_flushed_cluster_is_no_mass_logout() -> Result<()> {
+    let _alone = alone();
+    let (source, node) = (Cluster::start(3)?, Cluster::start(1)?);
+    let mut old = source.client(1)?;
+    ["stays", "leaves"].iter().try_for_each(|key| old.set(key, 0, 0, b"1"))?;
+    let import = Follower::start(source.client_port(0), &node, "")?;
+    old.delete("leaves")?;
+    import.wait_deleted("leaves")?;
+    ensure!(ask(&mut old, "flush_all\r\n")? == "OK", "not flushed");
+    old.set("later", 0, 0, b"2")?;
+    import.end()?.check(0, "1 copies are doubtful")?;
+    ensure!(values(&node, "stays later")? == "1 2");
+    source.finish()?;
+    node.finish()
+}

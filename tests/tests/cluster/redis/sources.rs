@@ -1,0 +1,187 @@
+//! `import` from a Redis that is full, restricts its users, or has a bad day.
+
+use std::time::Duration;
+
+use anyhow::{Result, bail, ensure};
+use cluster_tests::{
+    Cluster, Fleet, RespClient, RespValue, Said, alone, free_port, lacks, wait_for,
+};
+
+use super::{RedisServer, agent, pipeline};
+use crate::backup::{client, start};
+use crate::moving_in::following::{Follower, values};
+
+impl RedisServer {
+    fn with(node: &Fleet, options: &str) -> Result<Self> {
+        Self::start(node.dir(), &options.split_whitespace().collect::<Vec<_>>())
+    }
+
+    /// Runs commands that are separated by semicolons.
+    fn run(&self, commands: &str) -> Result<Vec<RespValue>> {
+        let commands: Vec<_> = commands.split("; ").map(String::from).collect();
+        pipeline(&mut RespClient::connect(self.port)?, &commands)
+    }
+
+    /// Stores `count` values of `len` bytes under `prefix` and a number.
+    fn fill(&self, database: u8, prefix: &str, count: usize, len: usize) -> Result<()> {
+        let sets = (0..count).map(|it| format!("; SETRANGE {prefix}{it} {} x", len - 1));
+        self.run(&format!("SELECT {database}{}", sets.collect::<String>())).map(drop)
+    }
+
+    fn info(&self, name: &str) -> Result<String> {
+        let [RespValue::Bulk(text)] = &self.run("INFO all")?[..] else { bail!("no INFO") };
+        let mut lines = str::from_utf8(text)?.lines();
+        Ok(lines.find_map(|it| it.strip_prefix(name)?.strip_prefix(':')).unwrap_or("").to_owned())
+    }
+
+    fn import(&self, node: &Fleet, options: &str) -> Result<Said> {
+        node.run(&format!("import --from 127.0.0.1:{} --to {} {options}", self.port, client(node)))
+    }
+
+    /// Creates a user, and returns the option with which `import` logs in.
+    fn user(&self, node: &Fleet, rights: &str) -> Result<String> {
+        self.run(&format!("ACL SETUSER mover reset on >secret {rights}"))?;
+        std::fs::write(node.dir().join("password"), "mover:secret")?;
+        Ok(format!("--from-password {}/password", node.dir().display()))
+    }
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn replies_do_not_make_the_source_evict() -> Result<()> {
+    let _alone = alone();
+    if lacks("redis-server") {
+        return Ok(());
+    }
+    let node = Cluster::start(1)?;
+    let redis = RedisServer::with(&node, "--maxmemory 32mb --maxmemory-policy allkeys-random")?;
+    redis.fill(0, "small:", 500, 100)?;
+    redis.fill(0, "large:", 250, 100_000)?;
+    redis.import(&node, "")?.check(0, "750 items copied")?;
+    let backup = format!("backup {}/items --from 127.0.0.1:{}", node.dir().display(), redis.port);
+    node.run(&backup)?.check(0, "750 items saved")?;
+    ensure!(redis.info("evicted_keys")? == "0", "the source has evicted items");
+    node.finish()
+}
+
+/// Method: sessions are newer than the pages. After the first round, new pages replace a fifth of
+/// the keys, and a user logs out.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_full_source_keeps_its_sessions_and_passes_logouts_on() -> Result<()> {
+    let _alone = alone();
+    if lacks("redis-server") {
+        return Ok(());
+    }
+    let node = Cluster::start(1)?;
+    let options = "--maxmemory-policy allkeys-lru --notify-keyspace-events Eg";
+    let redis = RedisServer::with(&node, options)?;
+    redis.fill(0, "page:", 1800, 4000)?;
+    wait_for("idle pages", SOON, || {
+        ensure!(matches!(redis.run("OBJECT IDLETIME page:1799")?[..], [RespValue::Integer(2..)]));
+        Ok(())
+    })?;
+    redis.fill(0, "s:", 200, 4000)?;
+    redis.run(&format!("CONFIG SET maxmemory {}", redis.info("used_memory")?))?;
+    let import = Follower::start(redis.port, &node, "")?;
+    redis.run("DEL s:0")?;
+    redis.fill(0, "new:", 400, 4000)?;
+    import.end()?.check(0, "copies are doubtful")?;
+    let sessions: String = (0..200).map(|it| format!(" s:{it}")).collect();
+    let left = redis.run(&format!("EXISTS{sessions}"))?;
+    ensure!(left == [RespValue::Integer(199)], "{left:?} of 199 sessions are left");
+    ensure!(values(&node, "s:0")? == "-", "a logout is undone");
+    node.finish()
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn status_0_means_complete() -> Result<()> {
+    let _alone = alone();
+    if lacks("redis-server") {
+        return Ok(());
+    }
+    let node = start("-m 8")?;
+    let redis = RedisServer::with(&node, "")?;
+    redis.run("SET sess:1 a; HSET sess:2 user b; SET other c; SELECT 1; SET sess:3 d")?;
+    redis.import(&node, "--check")?.check(0, "ready to import 4 items")?;
+    redis.fill(2, "page:", 100, 100_000)?;
+    redis.import(&node, "--check")?.check(1, "raise -m")?;
+    redis.import(&node, "")?.check(1, "raise -m")?;
+    ensure!(node.client(0)?.stats()?.get("total_items").is_some_and(|count| count == "0"));
+    redis.import(&node, "--database 0 --database 1")?.check(0, "4 items copied")?;
+    redis.run("SELECT 2; FLUSHDB")?;
+    for (rights, options, status, text) in [
+        ("~* +@read +info", "", 1, "+select"),
+        ("~* +@read", "", 1, "items may be missing"),
+        ("~* +@read +info", "--database 0", 0, "3 items"),
+        ("~* +@all -@dangerous -object", "", 0, "4 items"),
+        ("~sess:* +@all", "", 1, "may not read them"),
+        ("~sess:* +@all", "--prefix sess:", 0, "3 items"),
+        ("~* +@all -get -hgetall", "", 1, "may not read them"),
+        ("~* +@all -scan", "", 1, "does not list its keys"),
+        ("~* +scan +get +hgetall +pttl +select +info", "", 0, "4 items"),
+    ] {
+        let options = format!("{} {options}", redis.user(&node, rights)?);
+        redis.import(&node, &format!("{options} --check"))?.check(status, text)?;
+        redis.import(&node, &options)?.check(status, text)?;
+    }
+    redis.run("SET sess:1 changed; DEL other; SET ~db1~x e")?;
+    let rerun = redis.import(&node, "")?;
+    rerun.check(1, "1 differ from the source and 1 are not in it")?;
+    rerun.check(1, "1 items not stored: their keys")?;
+    let replica = RedisServer::with(&node, &format!("--replicaof 127.0.0.1 {}", free_port()?))?;
+    replica.import(&node, "")?.check(1, "has not synced")?;
+    replica
+        .import(&node, &replica.user(&node, "~* +@all -info")?)?
+        .check(1, "never have synced")?;
+
+    let (other, (_agent, port)) = (start("")?, agent(&node, "")?);
+    let import = format!("import --from 127.0.0.1:{port} --to {}", client(&other));
+    other.run(&import)?.check(0, "4 items copied")?;
+    other.finish()?;
+    node.finish()
+}
+
+/// Method: the source drops its connections, a deploy flushes another database, and at last the
+/// source becomes the replica of a server that has only one of its keys.
+#[test]
+#[ignore = "run by tests/run"]
+fn follow_survives_the_day_of_its_source() -> Result<()> {
+    let _alone = alone();
+    if lacks("redis-server") {
+        return Ok(());
+    }
+    let node = Cluster::start(1)?;
+    let redis = RedisServer::with(&node, "")?;
+    redis.run("MSET a 1 b 1 c 1 d 1 e 1 f 1 revoked 1; SELECT 1; SET page 1")?;
+    let import = Follower::start(redis.port, &node, "")?;
+    import.wait_round(|key| redis.run(&format!("SET {key} 1")).map(drop))?;
+    let reads = redis.info("cmdstat_get")?;
+    ensure!(["calls=9,", "calls=10,"].iter().any(|it| reads.starts_with(it)), "GET: {reads}");
+    node.client(0)?.delete("revoked")?;
+    redis.run("CLIENT KILL TYPE pubsub; CLIENT KILL TYPE normal; MSET a 2 revoked 2; DEL b")?;
+    import.wait_deleted("b")?;
+    redis.run("DEL c; SELECT 1; FLUSHDB")?;
+    import.wait_deleted("c")?;
+    let primary = RedisServer::with(&node, "--repl-diskless-sync-delay 0")?;
+    primary.run("SET d 2")?;
+    redis.run(&format!("REPLICAOF 127.0.0.1 {}", primary.port))?;
+    wait_for("the sync", SOON, || {
+        ensure!(redis.info("master_link_status")? == "up");
+        Ok(())
+    })?;
+    redis.run("REPLICAOF NO ONE; MSET last 1 revoked 3")?;
+    import.end()?.check(0, "5 copies are doubtful")?;
+    let found = values(&node, "a d e ~db1~page last revoked")?;
+    ensure!(found == "2 2 1 1 1 -", "{found}");
+
+    let other = Cluster::start(1)?;
+    let import = Follower::start(redis.port, &other, "")?;
+    drop(redis);
+    import.end()?.check(1, "the last changes of the source may be missing")?;
+    other.finish()?;
+    node.finish()
+}
+
+const SOON: Duration = Duration::from_secs(30);
