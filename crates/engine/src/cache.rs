@@ -5,25 +5,28 @@ mod map;
 mod memory;
 mod meta;
 mod placement;
+mod removal;
 
 use std::sync::Arc;
 
 use canary::Canary;
+use parking_lot::Mutex;
 
 use crate::hash::hash;
 use crate::ids::LogPosition;
 use crate::item::{Data, Deadline, Marks};
 use crate::outcome::mix;
+use crate::removals::Removals;
 use crate::shared::Times;
 use crate::store::{ItemHead, Items, Version};
 use crate::{
-    CasUnique, Command, Direction, Expiry, Initial, Item, LogIndex, Outcome, Part, Settings, Share,
-    Store, StoreMode, UnixMillis, is_hash, item_len, number,
+    CasUnique, Cause, Command, Direction, Expiry, Gap, Initial, Item, LogIndex, Outcome, Part,
+    Removal, Settings, Share, Store, StoreMode, UnixMillis, is_hash, item_len, number,
 };
 
 /// The items with their times, limits and counters.
 ///
-/// All fields except `position`, `hash`, `order`, `taken` and `buffer` are replicated.
+/// The fields before `removals` are replicated.
 #[derive(Debug)]
 pub(crate) struct Cache {
     pub(crate) store: Items,
@@ -39,6 +42,10 @@ pub(crate) struct Cache {
     pub(crate) counters: Counters,
     /// Whether the state version knows hashes.
     pub(crate) has_hashes: bool,
+    /// The history of `store.shared`, which can be locked through this handle while `store` changes.
+    pub(crate) removals: Arc<Mutex<Removals>>,
+    /// The replica or agent that has sent the command.
+    pub(crate) origin: u64,
     /// Log position of the command that is being executed.
     position: LogPosition,
     /// The hash of the command's key.
@@ -85,6 +92,8 @@ struct Metadata {
 impl Cache {
     pub(crate) fn new(store: Items) -> Self {
         Self {
+            removals: Arc::clone(&store.shared.removals),
+            origin: 0,
             store,
             times: Times::default(),
             settings: Settings::default(),
@@ -105,9 +114,14 @@ impl Cache {
     /// Moves cluster time to the entry's stamp, executes a flush that is due, and reclaims a
     /// bounded number of dead items.
     pub(crate) fn advance(&mut self, index: LogIndex, stamped_at: UnixMillis, commands: u32) {
+        let is_first = self.times.now == UnixMillis(0);
         self.times.now = self.times.now.max(stamped_at);
+        if is_first {
+            self.restart_history(Gap::Formed);
+        }
         if self.times.flush_at.passed(self.times.now) {
-            self.invalidate_all(LogPosition::new(index, 0));
+            let flush = self.removals.lock().delayed_flush(self.times.flush_at);
+            self.flush_now(LogPosition::new(index, 0), flush);
         }
         self.store.shared.set_times(&self.times);
         self.reclaim(RECLAIM_MIN + RECLAIM_PER_COMMAND * commands);
@@ -153,6 +167,7 @@ impl Cache {
             }
             Command::Configure(settings) => {
                 (self.settings, self.limit) = (settings, None);
+                self.removals.lock().resize(settings.memory_limit, self.times.now);
                 self.fit();
                 Outcome::Done
             }
@@ -279,7 +294,10 @@ impl Cache {
             _ => self.deadline(expiry),
         };
         let Some(deadline) = deadline else {
-            old.iter().for_each(|old| drop(self.store.remove(old)));
+            match &old {
+                Some(old) => self.remove(old, Cause::PastDeadline),
+                None => self.note_never_stored(key, value.len()),
+            }
             self.counters.total_items += 1;
             return Outcome::Stored(made.cas);
         };
@@ -287,7 +305,7 @@ impl Cache {
             return Outcome::Stored(made.cas);
         }
         if drops_old {
-            old.iter().for_each(|old| drop(self.store.remove(old)));
+            old.iter().for_each(|old| self.remove(old, Cause::WriteRefused));
         }
         Outcome::OutOfMemory
     }
@@ -391,7 +409,7 @@ impl Cache {
     /// Returns the item's new deadline, which is cluster time if the item expires at once.
     fn touch(&mut self, key: &[u8], found: &ItemHead, expiry: Expiry) -> Deadline {
         let Some(deadline) = self.deadline(expiry) else {
-            self.store.remove(found);
+            self.remove(found, Cause::PastDeadline);
             return Deadline(self.times.now.0);
         };
         self.renew(key, found, deadline);
@@ -402,17 +420,24 @@ impl Cache {
         self.counters.flushes += 1;
         let at = self.times.now.0.saturating_add(after_ms);
         if after_ms == 0 {
-            self.invalidate_all(position);
+            self.flush_now(position, self.removal(Cause::Flushed));
         } else {
             // The largest delay leads to `Deadline::NEVER`, and then no flush is pending.
             self.times.flush_at = Deadline(at);
+            self.removals.lock().delayed_by = self.origin;
         }
         self.store.shared.set_times(&self.times);
     }
 
-    fn invalidate_all(&mut self, position: LogPosition) {
-        self.times.watermark = self.store.policy.clock().unwrap_or(position);
+    fn flush_now(&mut self, position: LogPosition, flush: Removal) {
+        self.removals.lock().note_flush(None, flush);
+        self.invalidate_all(position, flush);
         self.times.flush_at = Deadline::NEVER;
+    }
+
+    fn invalidate_all(&mut self, position: LogPosition, flush: Removal) {
+        self.times.watermark = self.store.policy.clock().unwrap_or(position);
+        self.removals.lock().note_watermark(self.times.watermark, flush);
         self.store.policy.clear();
     }
 
@@ -440,7 +465,7 @@ impl Cache {
 
     fn refuse_too_large(&mut self, key: &[u8], drops_old: bool) -> Outcome {
         if drops_old && let Some(old) = self.live(key) {
-            self.store.remove(&old);
+            self.remove(&old, Cause::WriteRefused);
         }
         Outcome::TooLarge
     }

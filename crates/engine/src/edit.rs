@@ -17,7 +17,7 @@ use self::fields::{Fields, Parts};
 pub use self::fields::{HASH_FLAGS, hash_value, is_hash};
 use crate::codec::Cursor;
 use crate::item::Deadline;
-use crate::{Expiry, Item, Outcome, StoreMode, UnixMillis};
+use crate::{Cause, Expiry, Item, Outcome, StoreMode, UnixMillis};
 
 /// The answers of `steps` for `item` at the time `at`, as [`answers_of`] reads them. Changes are
 /// dropped. `None` if the answers are too long for this `-I`.
@@ -46,6 +46,8 @@ pub(crate) struct Draft<'a> {
     pub(crate) is_rewritten: bool,
     /// Whether a step has set the deadline.
     pub(crate) is_touched: bool,
+    /// How the item has gone, if it has.
+    pub(crate) cause: Cause,
     now: UnixMillis,
 }
 
@@ -69,7 +71,16 @@ impl<'a> Draft<'a> {
             fields.map_or(Content::String(item.value().into()), Content::Hash)
         });
         let (flags, deadline) = item.map_or((0, Deadline::NEVER), |it| (it.flags, it.deadline));
-        Self { steps, content, flags, deadline, is_rewritten: false, is_touched: false, now }
+        Self {
+            steps,
+            content,
+            flags,
+            deadline,
+            is_rewritten: false,
+            is_touched: false,
+            cause: Cause::Deleted,
+            now,
+        }
     }
 
     pub(crate) fn exists(&self) -> bool {
@@ -133,7 +144,7 @@ impl<'a> Draft<'a> {
             }),
             Step::Exists => flag(self.exists()),
             Step::Ttl => Answer::Number(self.ttl()),
-            Step::Delete => flag(self.remove()),
+            Step::Delete => flag(self.remove(Cause::Deleted)),
             Step::Expire { expiry, when } => flag(self.expire(expiry, when)),
             Step::Get => self.string()?.map_or(Answer::Null, Answer::Bytes),
             Step::Set { mode, value, expiry } => self.set(mode, value, expiry),
@@ -213,14 +224,17 @@ impl<'a> Draft<'a> {
             fields.remove(name);
             self.is_rewritten = true;
             if fields.len() == 0 {
-                self.remove();
+                self.remove(Cause::Emptied);
             }
         }
         Ok(exists)
     }
 
-    fn remove(&mut self) -> bool {
+    fn remove(&mut self, cause: Cause) -> bool {
         let existed = self.exists();
+        if existed {
+            self.cause = cause;
+        }
         (self.content, self.flags, self.deadline) = (Content::Absent, 0, Deadline::NEVER);
         existed
     }
@@ -244,7 +258,7 @@ impl<'a> Draft<'a> {
             && when.is_later.is_none_or(|is_later| if is_later { old < new } else { new < old });
         match new {
             Some(deadline) if holds => (self.deadline, self.is_touched) = (deadline, true),
-            None if holds => drop(self.remove()),
+            None if holds => drop(self.remove(Cause::PastDeadline)),
             Some(_) | None => {}
         }
         holds

@@ -119,8 +119,26 @@ impl KeyMap {
     /// The cluster that holds `key`.
     pub fn holder_of(&self, key: &[u8]) -> HolderId {
         let hash = map_hash(key);
+        self.holder_at(hash, lane_of(hash))
+    }
+
+    /// Whether the cluster `id` holds any key that it does not hold in `old`.
+    pub(crate) fn adds_keys_to(&self, id: HolderId, old: &Self) -> bool {
+        // The holder changes only at these hashes and lanes.
+        let mut hashes = [self, old].into_iter().flat_map(|map| {
+            let ends = map.transfers.front().map(|it| [it.first, it.last.wrapping_add(1)]);
+            map.ranges.keys().copied().chain(ends.into_iter().flatten())
+        });
+        hashes.any(|hash| {
+            let is_new = |lane| self.holder_at(hash, lane) == id && old.holder_at(hash, lane) != id;
+            [0, self.lanes_moved, old.lanes_moved].into_iter().any(is_new)
+        })
+    }
+
+    #[inline]
+    fn holder_at(&self, hash: u64, lane: u32) -> HolderId {
         match self.transfer_of(hash) {
-            Some(transfer) if lane_of(hash) < self.lanes_moved => transfer.to,
+            Some(transfer) if lane < self.lanes_moved => transfer.to,
             _ => self.holder_of_range(hash),
         }
     }

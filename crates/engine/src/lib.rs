@@ -76,6 +76,7 @@ mod outcome;
 mod part;
 mod reader;
 mod refused_flush;
+mod removals;
 mod reserves;
 mod share;
 mod shared;
@@ -116,6 +117,7 @@ pub use outcome::{Applied, CorruptOutcomes, MetaOutcome, Outcome, Outcomes, Shar
 pub use part::{Part, map_hash};
 pub use reader::Reader;
 pub use refused_flush::{has_flush, without_flushes};
+pub use removals::{Cause, Fate, Gap, Horizon, KeyHistory, Removal};
 pub use reserves::{ReserveStats, Reserves};
 pub use share::{Share, Slice};
 pub use snapshot::{Chunk, CorruptSnapshot, Frozen, Restored, Restorer};

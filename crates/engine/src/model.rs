@@ -13,15 +13,16 @@ use crate::eviction::{Policy, Segment, Writer};
 use crate::ids::LogPosition;
 use crate::item::{Data, Deadline, Marks};
 use crate::{
-    Arithmetic, CasUnique, Command, Direction, Expiry, Initial, Item, Origin, Outcome, Part,
-    Reserves, STATE_VERSION_OF_FLOORS, STATE_VERSION_OF_RESERVES, Settings, Store, StoreMode,
-    number,
+    Arithmetic, CasUnique, Cause, Command, Direction, Expiry, Initial, Item, Origin, Outcome, Part,
+    Removal, Reserves, STATE_VERSION_OF_FLOORS, STATE_VERSION_OF_RESERVES, Settings, Store,
+    StoreMode, number,
 };
 
 mod eviction;
 #[cfg(test)]
 mod history;
 mod meta;
+mod removal;
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Model {
@@ -39,6 +40,11 @@ pub(crate) struct Model {
     items: BTreeMap<Vec<u8>, ModelItem>,
     pub(crate) evicted: u64,
     origins: BTreeMap<Origin, ModelOrigin>,
+    /// The last removal of each key.
+    removals: BTreeMap<Vec<u8>, Removal>,
+    /// The senders of the command, and of the pending flush.
+    sender: u64,
+    flusher: u64,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -83,12 +89,12 @@ impl Model {
         let before = self.now;
         self.now = self.now.max(stamp);
         let now = self.now;
+        self.sender = origin.node;
+        self.remove_dead();
         if self.flush_at.is_some_and(|at| at <= now) {
             self.flush_at = None;
-            self.items.clear();
             self.policy.clear();
         }
-        self.items.retain(|_, item| item.deadline.is_none_or(|deadline| now < deadline));
         self.policy.adopt(self.version, LogPosition(index << 12), self.items.is_empty());
         if let Some(state) = self.origins.get_mut(&origin) {
             state.last_active = now;
@@ -154,12 +160,14 @@ impl Model {
             }
             Command::FlushAll { after_ms: 0 } => {
                 self.flush_at = None;
-                self.items.clear();
+                std::mem::take(&mut self.items)
+                    .keys()
+                    .for_each(|key| self.remove(key, Cause::Flushed));
                 self.policy.clear();
                 Outcome::Done
             }
             Command::FlushAll { after_ms } => {
-                self.flush_at = Some(self.now + after_ms);
+                (self.flush_at, self.flusher) = (Some(self.now + after_ms), self.sender);
                 Outcome::Done
             }
             Command::Configure(settings) => {
@@ -211,8 +219,8 @@ impl Model {
         let Store { mode, key, flags, expiry, value, cas, .. } = *store;
         let joins = mode.extends();
         if self.too_large(key, value.len(), flags) {
-            if drops_old {
-                self.items.remove(key);
+            if drops_old && self.items.contains_key(key) {
+                self.remove(key, Cause::WriteRefused);
             }
             return Outcome::TooLarge;
         }
@@ -263,7 +271,7 @@ impl Model {
             match self.deadline(expiry) {
                 Ok(deadline) => new.deadline = deadline,
                 Err(()) => {
-                    self.items.remove(key);
+                    self.remove(key, Cause::PastDeadline);
                     return Outcome::Stored(CasUnique(cas));
                 }
             }
@@ -271,8 +279,8 @@ impl Model {
         if self.put(key, new) {
             return Outcome::Stored(CasUnique(cas));
         }
-        if drops_old && !joins {
-            self.items.remove(key);
+        if drops_old && !joins && self.items.contains_key(key) {
+            self.remove(key, Cause::WriteRefused);
         }
         Outcome::OutOfMemory
     }
@@ -320,7 +328,7 @@ impl Model {
         item.deadline = deadline.unwrap_or(Some(self.now));
         let shown = Item { marks: Marks::NONE, ..item.item(key) };
         if deadline.is_err() {
-            self.items.remove(key);
+            self.remove(key, Cause::PastDeadline);
         }
         Some(shown)
     }
@@ -438,7 +446,7 @@ impl Model {
             }
             (new, protected) => new.or(protected).unwrap().0,
         };
-        self.items.remove(&oldest);
+        self.remove(&oldest, Cause::Evicted);
         self.evicted += 1;
     }
 

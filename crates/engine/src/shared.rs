@@ -24,6 +24,7 @@ use crate::hash::hash;
 use crate::ids::LogPosition;
 use crate::item::{Data, Deadline};
 use crate::key_map::{LANES, lane_of};
+use crate::removals::Removals;
 use crate::slot::Slot;
 use crate::table::Table;
 use crate::uses::Uses;
@@ -53,6 +54,7 @@ pub(crate) struct Stripes {
     pub(crate) on_share: OnceLock<Wake>,
     pub(crate) on_eviction: OnceLock<OnEviction>,
     pub(crate) uses: Uses,
+    pub(crate) removals: Arc<Mutex<Removals>>,
 }
 
 /// One part of the key space. A frozen view shares a stripe through an `Arc`, and the writer then
@@ -110,6 +112,7 @@ impl Stripes {
             on_share: OnceLock::new(),
             on_eviction: OnceLock::new(),
             uses: Uses::default(),
+            removals: Arc::default(),
         }
     }
 
@@ -146,7 +149,7 @@ impl Stripes {
         }
     }
 
-    fn serves(&self, key: &[u8]) -> bool {
+    pub(crate) fn serves(&self, key: &[u8]) -> bool {
         match self.share.get() {
             Some(share) => share.read().serves(key),
             None => self.part.get().is_none_or(|part| part.holds(key)),

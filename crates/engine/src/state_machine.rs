@@ -16,8 +16,8 @@ use crate::origins::{Admission, Origins};
 use crate::outcome::mix;
 use crate::store::Items;
 use crate::{
-    Applied, BatchHeader, Command, CorruptBatch, EngineStats, Frozen, LogIndex, Outcomes, Reader,
-    Restored, STATE_VERSION_FIRST, STATE_VERSION_OF_EDITS, Settings, Share, UnixMillis,
+    Applied, BatchHeader, Command, CorruptBatch, EngineStats, Frozen, Gap, LogIndex, Outcomes,
+    Reader, Restored, STATE_VERSION_FIRST, STATE_VERSION_OF_EDITS, Settings, Share, UnixMillis,
 };
 
 /// One replica's copy of the cache.
@@ -76,6 +76,7 @@ impl StateMachine {
             Admission::Forgotten => Applied::Forgotten,
             Admission::Gap { next_seq } => Applied::Gap { next_seq },
             Admission::Fresh => {
+                self.cache.origin = batch.header.origin.node;
                 if LOAD_MIN <= batch.header.command_count {
                     // The copies of a move have no key here, and go into a few stripes only.
                     let keyed = commands.iter().take_while(|(_, it)| !it.key().is_empty());
@@ -166,6 +167,8 @@ impl StateMachine {
             // While stripes are swapped, some fit the old map and some the new one.
             self.cache.set_share(Share { is_fenced: true, ..share.clone() });
         }
+        cache.removals = Arc::clone(&self.cache.removals);
+        cache.restart_history(Gap::Snapshot);
         // Install the items before the times; module `shared` explains why.
         cache.store = Items::installed(&self.cache.store, cache.store);
         self.cache = cache;
@@ -186,6 +189,7 @@ impl StateMachine {
     /// Stops serving keys until the clusters of the map have agreed on the map anew. A recovered
     /// cluster begins fenced, because entries that gave keys away may be lost.
     pub fn fence(&mut self) {
+        self.cache.restart_history(Gap::Recovered);
         if let Some(share) = self.cache.share.as_deref() {
             let is_fenced = !Canary::RecoveredMapTrusted.is_planted();
             self.cache.set_share(Share { is_fenced, ..share.clone() });

@@ -244,15 +244,21 @@ impl Items {
 
     /// Removes from the stripes of these lanes the items for whose key `goes` returns true.
     pub(crate) fn remove_in(&mut self, lanes: Range<u32>, goes: impl Fn(&[u8]) -> bool) {
-        let shared = Arc::clone(&self.shared);
-        for stripe in stripes_of(lanes).filter_map(|number| shared.stripe_at(number)) {
-            let find = |slot: &Slot| {
-                goes(slot.data.key()).then(|| ItemHead::new(hash(slot.data.key()), slot))
-            };
-            let mut going = Vec::new();
-            stripe.read().scan(|slot| going.extend(find(slot)));
-            going.iter().for_each(|found| drop(self.remove(found)));
+        for stripe in stripes_of(lanes) {
+            self.select(stripe, &goes).iter().for_each(|found| drop(self.remove(found)));
         }
+    }
+
+    /// The items of a stripe, live or dead, for whose key `is_wanted` returns true.
+    pub(crate) fn select(&self, stripe: usize, is_wanted: impl Fn(&[u8]) -> bool) -> Vec<ItemHead> {
+        let find = |slot: &Slot| {
+            is_wanted(slot.data.key()).then(|| ItemHead::new(hash(slot.data.key()), slot))
+        };
+        let mut found = Vec::new();
+        if let Some(stripe) = self.shared.stripe_at(stripe) {
+            stripe.read().scan(|slot| found.extend(find(slot)));
+        }
+        found
     }
 
     /// The stripes as they are now, for a frozen view.

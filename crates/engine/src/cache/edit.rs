@@ -4,7 +4,8 @@ use super::{Cache, Metadata};
 use crate::edit::Draft;
 use crate::hash::hash;
 use crate::item::{Data, Deadline, Marks};
-use crate::{CasUnique, Database, Item, LANES, Outcome};
+use crate::shared::STRIPE_COUNT;
+use crate::{CasUnique, Cause, Database, Item, Outcome};
 
 impl Cache {
     /// Runs `steps`, and stores their result as a whole or not at all.
@@ -19,7 +20,7 @@ impl Cache {
         };
         let Draft { flags, deadline, .. } = draft;
         match &found {
-            Some(found) if !draft.exists() => drop(self.store.remove(found)),
+            Some(found) if !draft.exists() => self.remove(found, draft.cause),
             _ if draft.exists() && draft.is_rewritten => {
                 if let Err(refusal) = self.put(key, &draft.value(), flags, deadline) {
                     return refusal;
@@ -50,7 +51,7 @@ impl Cache {
         }
         // Making room may have moved or evicted the old item.
         self.hash = hash(key);
-        self.live(key).iter().for_each(|found| drop(self.store.remove(found)));
+        self.live(key).iter().for_each(|found| self.remove(found, Cause::Renamed));
         Outcome::Done
     }
 
@@ -64,15 +65,22 @@ impl Cache {
                 break;
             }
         }
-        if has_others {
-            self.counters.flushes += 1;
-            self.store.remove_in(0..LANES, is_inside);
-        } else {
+        self.counters.flushes += 1;
+        let flush = self.removal(Cause::Flushed);
+        self.removals.lock().note_flush(Some(database), flush);
+        if !has_others {
             // A delayed `flush_all` stays pending.
-            let flush_at = self.times.flush_at;
-            self.flush_all(0, self.position);
-            self.times.flush_at = flush_at;
-            self.store.shared.set_times(&self.times);
+            self.invalidate_all(self.position, flush);
+            return self.store.shared.set_times(&self.times);
+        }
+        for stripe in 0..STRIPE_COUNT {
+            for found in self.store.select(stripe, is_inside) {
+                if self.times.is_live(found.order, found.deadline, self.times.now) {
+                    self.remove(&found, Cause::Flushed);
+                } else {
+                    self.remove_dead(&found);
+                }
+            }
         }
     }
 

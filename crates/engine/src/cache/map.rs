@@ -12,8 +12,8 @@ use crate::hash::hash;
 use crate::item::{Data, Deadline};
 use crate::store::Version;
 use crate::{
-    CasUnique, Flush, Holder, HolderId, ItemCopy, JoinAs, KeyMap, LANES, MapCommand, MapVersion,
-    Outcome, Share, Slice, UnixMillis,
+    CasUnique, Flush, Gap, Holder, HolderId, ItemCopy, JoinAs, KeyMap, LANES, MapCommand,
+    MapVersion, Outcome, Share, Slice, UnixMillis,
 };
 
 impl Cache {
@@ -82,6 +82,7 @@ impl Cache {
             self.reclaim(u32::MAX);
             (self.store.totals().items == 0).then_some(())?;
             self.store.policy.clear();
+            self.restart_history(Gap::Moved);
             // A flush that is pending here was not meant for the items of other clusters.
             self.times.flush_at = Deadline::NEVER;
             self.store.shared.set_times(&self.times);
@@ -218,6 +219,9 @@ impl Cache {
             if old.holder(share.id).is_some() && share.map.holder(share.id).is_none() {
                 lanes = 0..LANES;
             }
+        }
+        if old.version.generation != promised || share.map.adds_keys_to(share.id, &old) {
+            self.restart_history(Gap::Moved);
         }
         self.set_share(share);
         if !is_taken && !Canary::GivenSliceServed.is_planted() {

@@ -110,7 +110,7 @@ impl Cache {
         } else {
             self.counters.flushed += 1;
         }
-        self.store.remove(found);
+        self.remove_dead(found);
     }
 
     /// The item that expired first, or else the oldest flushed item.
@@ -144,7 +144,7 @@ impl Cache {
         let Some(found) = self.take_victim(writer) else { return false };
         debug_assert!(!found.deadline.passed(self.times.now) || found.deadline == Deadline::NEVER);
         self.counters.evicted_unexpired += 1;
-        if let Some(slot) = self.store.remove(&found) {
+        if let Some(slot) = self.remove_evicted(&found) {
             self.store.shared.report_evicted(&slot, self.times.now);
         }
         if Canary::LocalEviction.is_planted()

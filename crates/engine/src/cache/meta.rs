@@ -9,7 +9,7 @@ use crate::ids::LogPosition;
 use crate::item::{Deadline, Marks, wins};
 use crate::outcome::MetaOutcome;
 use crate::store::ItemHead;
-use crate::{Arithmetic, Delete, Expiry, Item, MetaGet, Outcome};
+use crate::{Arithmetic, Cause, Delete, Expiry, Item, MetaGet, Outcome};
 
 impl Cache {
     /// `mg`: of all clients that ask at the same time, the first one in the log wins.
@@ -40,7 +40,7 @@ impl Cache {
             None => Some(found.deadline),
         };
         let Some(deadline) = deadline.filter(|_| mark_stale || drop_value) else {
-            self.store.remove(&found);
+            self.remove(&found, Cause::Deleted);
             return Outcome::Deleted;
         };
         // `TOKEN_SENT` is cleared, so that the next `mg` wins the right to renew a stale value.
@@ -104,7 +104,7 @@ impl Cache {
         let Some(found) = self.store.find(self.hash, get.key) else { return Outcome::NotFound };
         let Some(slot) = self.store.slot(&found) else { return Outcome::NotFound };
         if deadline.is_none() {
-            self.store.remove(&found);
+            self.remove(&found, Cause::PastDeadline);
         }
         self.meta_outcome(Item { marks: base64, ..slot.item() }, true, Deadline::NEVER)
     }

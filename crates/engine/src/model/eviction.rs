@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 
 use super::{Model, ModelItem};
-use crate::UnixMillis;
 use crate::eviction::{Class, ClassView, Segment, Shortage, Writer};
 use crate::ids::LogPosition;
+use crate::{Cause, UnixMillis};
 
 impl Model {
     pub(super) fn class(&self, key: &[u8], item: &ModelItem) -> Class {
@@ -63,7 +63,7 @@ impl Model {
         let used = sizes.filter(|it| it.0.group == class.group).map(|it| it.1).sum();
         assert!(policy.reserves().bytes_of(class.group, limit) < used);
         self.policy = policy;
-        self.items.remove(&key);
+        self.remove(&key, Cause::Evicted);
         self.evicted += 1;
     }
 }

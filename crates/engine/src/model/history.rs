@@ -4,7 +4,7 @@ use super::{Model, ModelApplied};
 use crate::hash::hash;
 use crate::testing::{Rng, body};
 use crate::{
-    Applied, Arithmetic, CasUnique, Command, Delete, Direction, Expiry, Initial, LogIndex,
+    Applied, Arithmetic, CasUnique, Command, Delete, Direction, Expiry, Gap, Initial, LogIndex,
     LogPosition, MetaGet, Origin, Part, Reserves, Restorer, STATE_VERSION, STATE_VERSION_OF_MAPS,
     STATE_VERSION_OF_RESERVES, Settings, StateMachine, Store, StoreMode, UnixMillis,
 };
@@ -14,7 +14,8 @@ use crate::{
 /// Method: derive a whole history from one seed: few keys, small limits, short deadlines, clocks
 /// that go back, batches sent twice or too early. Run it through the model, through a replica that
 /// never stops, and through one that is replaced by its own snapshot at random moments; compare
-/// outcomes, reads, memory and digests after every entry, and the snapshots' bytes at the end.
+/// outcomes, reads, the history of removals, memory and digests after every entry, and the
+/// snapshots' bytes at the end.
 ///
 /// Replay a failure with `SEED=<n> cargo test -p engine engine_and_model_agree`.
 #[test]
@@ -101,6 +102,8 @@ fn run(seed: u64) {
         let at = model.now + rng.below(400);
         for key in KEYS {
             assert_eq!(reader.get(key, UnixMillis(at)), model.get(key, at), "{context} {key:?}");
+            model.check_history(&reader, key, at, None, context);
+            model.check_history(&restarted.reader(), key, at, Some(Gap::Snapshot), context);
         }
         let stats = reader.stats();
         assert_eq!(stats.evictions, model.evicted, "{context}");

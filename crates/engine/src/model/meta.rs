@@ -3,7 +3,7 @@
 use super::{Model, ModelItem};
 use crate::item::Deadline;
 use crate::outcome::MetaOutcome;
-use crate::{Arithmetic, CasUnique, Delete, Expiry, Item, MetaGet, Outcome, UnixMillis};
+use crate::{Arithmetic, CasUnique, Cause, Delete, Expiry, Item, MetaGet, Outcome, UnixMillis};
 
 impl Model {
     pub(super) fn meta_get(&mut self, get: &MetaGet<'_>, at: u64) -> Outcome {
@@ -20,7 +20,7 @@ impl Model {
                 return Outcome::OutOfMemory;
             }
             if deadline.is_err() {
-                self.items.remove(get.key);
+                self.remove(get.key, Cause::PastDeadline);
             }
             item.token = false;
             return self.meta_outcome(item.item(get.key), true, None);
@@ -49,7 +49,7 @@ impl Model {
         match touch.map(|expiry| self.deadline(expiry)) {
             Some(Ok(deadline)) => new.deadline = deadline,
             Some(Err(())) => {
-                self.items.remove(delete.key);
+                self.remove(delete.key, Cause::Deleted);
                 return Outcome::Deleted;
             }
             None => {}
@@ -57,7 +57,7 @@ impl Model {
         if delete.mark_stale || delete.drop_value {
             self.put(delete.key, new);
         } else {
-            self.items.remove(delete.key);
+            self.remove(delete.key, Cause::Deleted);
         }
         Outcome::Deleted
     }

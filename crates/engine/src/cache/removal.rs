@@ -1,0 +1,66 @@
+//! Removes items, and notes why. Only items that belong to another cluster go without a note.
+
+use super::Cache;
+use crate::eviction::Segment;
+use crate::removals::{Rank, Removals};
+use crate::slot::Slot;
+use crate::store::ItemHead;
+use crate::{Cause, Gap, Horizon, Removal};
+
+impl Cache {
+    /// Removes a live item at the request of the command's origin.
+    pub(super) fn remove(&mut self, found: &ItemHead, cause: Cause) {
+        let removal = self.removal(cause);
+        self.remove_noting(found, |_| Some(removal));
+    }
+
+    /// Removes an item that has expired or been flushed.
+    pub(super) fn remove_dead(&mut self, found: &ItemHead) {
+        let flush_at = self.times.flush_at;
+        self.remove_noting(found, |it| it.end_of(found.order, found.deadline, flush_at));
+    }
+
+    pub(super) fn remove_evicted(&mut self, found: &ItemHead) -> Option<Slot> {
+        let removal = Removal { by: 0, ..self.removal(Cause::Evicted) };
+        self.remove_noting(found, |_| Some(removal))
+    }
+
+    /// Notes an item of the command's key that was acknowledged with a deadline in the past.
+    pub(super) fn note_never_stored(&self, key: &[u8], value_len: usize) {
+        let rank = self.rank(key, value_len, Segment::Probation);
+        self.removals.lock().note(self.hash, rank, self.removal(Cause::PastDeadline));
+    }
+
+    /// Forgets all removals so far.
+    pub(crate) fn restart_history(&self, gap: Gap) {
+        let horizon = Horizon { at: self.times.now, gap };
+        *self.removals.lock() =
+            Removals::new(horizon, self.times.watermark, self.settings.memory_limit);
+    }
+
+    /// A removal by the command that is being executed.
+    pub(super) fn removal(&self, cause: Cause) -> Removal {
+        Removal { cause, at: self.times.now, by: self.origin }
+    }
+
+    #[inline]
+    fn remove_noting(
+        &mut self,
+        found: &ItemHead,
+        removal: impl FnOnce(&Removals) -> Option<Removal>,
+    ) -> Option<Slot> {
+        let mut removals = self.removals.lock();
+        let slot = self.store.remove(found)?;
+        let rank = self.rank(slot.data.key(), slot.data.value().len(), found.segment);
+        match removal(&removals) {
+            Some(removal) => removals.note(found.hash, rank, removal),
+            None => removals.forget(found.hash),
+        }
+        Some(slot)
+    }
+
+    #[inline]
+    fn rank(&self, key: &[u8], value_len: usize, segment: Segment) -> Rank {
+        Rank::of(key, value_len, self.store.policy.reserves().group_of(key) != 0, segment)
+    }
+}

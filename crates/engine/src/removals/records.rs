@@ -1,0 +1,188 @@
+//! A set-associative table of bounded size, with at most one record for each hash.
+#![expect(clippy::indexing_slicing, reason = "ways and ranks have four bits, and arrays 16 places")]
+
+use super::{Cause, Rank, Removal};
+use crate::UnixMillis;
+
+#[derive(Debug)]
+pub(super) struct Records {
+    /// Allocated on first use, so that a cache without removals pays nothing.
+    sets: Vec<Option<Box<Set>>>,
+    set_count: usize,
+}
+
+#[derive(Debug)]
+struct Set {
+    /// The low and the high halves of the hashes, so that a search reads one cache line.
+    hashes: [[u32; WAYS]; 2],
+    /// The time above the byte of the cause, and the origin.
+    removals: [(u64, u64); WAYS],
+    /// The ways, oldest first, and their ranks in the same order.
+    queue: Nibbles,
+    ranks: Nibbles,
+    /// The number of ways of each rank.
+    counts: [u8; 16],
+    /// The latest time of a record that has lost its place.
+    displaced_until: u64,
+}
+
+/// Sixteen numbers below 16, from the lowest bits on. A place is the position of a number's bits.
+#[derive(Debug, Clone, Copy)]
+struct Nibbles(u64);
+
+impl Records {
+    pub(super) fn new(memory_limit: u64) -> Self {
+        let count = (memory_limit / LIMIT_PARTS).min(BYTES_MAX) / SET_BYTES;
+        Self { sets: Vec::new(), set_count: usize::try_from(count).unwrap_or(0).max(1) }
+    }
+
+    /// Returns whether records are lost.
+    pub(super) fn resize(&mut self, memory_limit: u64) -> bool {
+        let new = Self::new(memory_limit);
+        new.set_count != self.set_count && !std::mem::replace(self, new).sets.is_empty()
+    }
+
+    #[inline(always)]
+    pub(super) fn put(&mut self, hash: u64, rank: Rank, Removal { cause, at, by }: Removal) {
+        let number = self.number_of(hash);
+        let set = match self.sets.get_mut(number) {
+            Some(Some(set)) => set,
+            Some(None) | None => self.allocate(number),
+        };
+        set.counts[rank as usize] += 1;
+        let place = set.place_of(hash).unwrap_or_else(|| set.displace());
+        let way = set.requeue(place, rank as usize);
+        [set.hashes[0][way], set.hashes[1][way]] = halves(hash);
+        set.removals[way] = (at.0 << 8 | cause as u64, by);
+    }
+
+    pub(super) fn remove(&mut self, hash: u64) {
+        let number = self.number_of(hash);
+        let Some(Some(set)) = self.sets.get_mut(number) else { return };
+        let Some(place) = set.place_of(hash) else { return };
+        set.counts[FREE] += 1;
+        let way = set.requeue(place, FREE);
+        set.removals[way] = NO_REMOVAL;
+    }
+
+    pub(super) fn get(&self, hash: u64) -> Option<Removal> {
+        let set = self.set_of(hash)?;
+        let (word, by) = set.removals[set.queue.at(set.place_of(hash)?)];
+        let cause = CAUSES.into_iter().find(|cause| *cause as u64 == word & 0xff)?;
+        Some(Removal { cause, at: UnixMillis(word >> 8), by })
+    }
+
+    /// The latest time of a lost record that may have been of `hash`.
+    pub(super) fn displaced_until(&self, hash: u64) -> UnixMillis {
+        UnixMillis(self.set_of(hash).map_or(0, |set| set.displaced_until))
+    }
+
+    fn set_of(&self, hash: u64) -> Option<&Set> {
+        self.sets.get(self.number_of(hash))?.as_deref()
+    }
+
+    /// The high bits of a hash are secret, so that no client can aim at the set of another key.
+    #[inline]
+    fn number_of(&self, hash: u64) -> usize {
+        (((hash >> 32) * self.set_count as u64) >> 32) as usize
+    }
+
+    #[cold]
+    fn allocate(&mut self, number: usize) -> &mut Set {
+        self.sets.resize_with(self.set_count, || None);
+        self.sets[number].insert(Box::new(Set {
+            hashes: [[0; WAYS]; 2],
+            removals: [NO_REMOVAL; WAYS],
+            queue: Nibbles(0xfedc_ba98_7654_3210),
+            ranks: Nibbles(0),
+            counts: std::array::from_fn(|rank| if rank == FREE { QUOTAS.iter().sum() } else { 0 }),
+            displaced_until: 0,
+        }))
+    }
+}
+
+impl Set {
+    /// The place in the queue of the record of `hash`.
+    #[inline]
+    fn place_of(&self, hash: u64) -> Option<u32> {
+        // Without an early exit, the compiler compares all ways at once.
+        let may_have =
+            self.hashes[0].iter().fold(false, |any, low| any | (*low == halves(hash)[0]));
+        if may_have { self.search(hash) } else { None }
+    }
+
+    #[inline(never)]
+    fn search(&self, hash: u64) -> Option<u32> {
+        let ([lows, highs], [low, high]) = (&self.hashes, halves(hash));
+        (0..WAYS).find(|way| lows[*way] == low && highs[*way] == high).map(|it| self.queue.find(it))
+    }
+
+    /// Gives up the oldest record of the lowest rank that exceeds its quota, and returns its place.
+    /// There is such a rank, because the counts include the new record.
+    #[inline]
+    fn displace(&mut self) -> u32 {
+        let rank = QUOTAS.iter().zip(&self.counts).position(|(quota, count)| quota < count);
+        let place = self.ranks.find(rank.unwrap_or(FREE));
+        self.displaced_until = self.displaced_until.max(self.removals[self.queue.at(place)].0 >> 8);
+        place
+    }
+
+    /// Returns the way at `place`, and makes it the newest of `rank`, where the caller has counted it.
+    #[inline]
+    fn requeue(&mut self, place: u32, rank: usize) -> usize {
+        let way = self.queue.at(place);
+        self.counts[self.ranks.at(place)] -= 1;
+        self.queue.remove_and_push(place, way);
+        self.ranks.remove_and_push(place, rank);
+        way
+    }
+}
+
+impl Nibbles {
+    #[inline]
+    fn at(self, place: u32) -> usize {
+        (self.0 >> place & 15) as usize
+    }
+
+    /// The first place of `number`, which must occur.
+    #[inline]
+    fn find(self, number: usize) -> u32 {
+        const ONES: u64 = u64::MAX / 15;
+        // The first nibble that borrows in the subtraction is the first that is zero.
+        let differences = self.0 ^ (number as u64 * ONES);
+        (differences.wrapping_sub(ONES) & !differences & ONES << 3).trailing_zeros() & 60
+    }
+
+    #[inline]
+    fn remove_and_push(&mut self, place: u32, number: usize) {
+        let moving = u64::MAX << place;
+        self.0 = self.0 & !moving | self.0 >> 4 & moving | (number as u64) << 60;
+    }
+}
+
+#[inline]
+fn halves(hash: u64) -> [u32; 2] {
+    [(hash & 0xffff_ffff) as u32, (hash >> 32) as u32]
+}
+
+const WAYS: usize = 16;
+/// The rank of a way without a record.
+const FREE: usize = 0;
+const NO_REMOVAL: (u64, u64) = (0xff, 0);
+/// The ways of a set that each rank keeps against all others. Their sum is `WAYS`.
+const QUOTAS: [u8; 5] = [0, 2, 3, 3, 8];
+/// The table takes at most this part of `-m`, and at most `BYTES_MAX`.
+const LIMIT_PARTS: u64 = 50;
+const BYTES_MAX: u64 = 64 << 20;
+/// A set as the allocator rounds it, and its pointer.
+const SET_BYTES: u64 = size_of::<Set>().next_multiple_of(64) as u64 + 8;
+const CAUSES: [Cause; 8] = [
+    Cause::Expired,
+    Cause::Evicted,
+    Cause::Flushed,
+    Cause::Deleted,
+    Cause::PastDeadline,
+    Cause::Renamed,
+    Cause::Emptied,
+    Cause::WriteRefused,
+];
