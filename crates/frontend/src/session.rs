@@ -564,6 +564,9 @@ impl<B: Backend> Session<B> {
                 // barrier from before the write does not cover a later read.
                 self.passed = None;
                 self.pending.push(proposal, answer());
+                if let Some(flush) = command.flush() {
+                    self.log_flush(flush);
+                }
                 Ok(())
             }
             Err(Full) if self.pending.is_empty() => Err(Need::Room),

@@ -1,5 +1,6 @@
 //! The state that all I/O threads and acceptors of a server share, and its statistics.
 
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -208,6 +209,8 @@ pub(crate) struct IoThreadState {
     pub(crate) is_movable: bool,
     /// Whether the client has come through the [`OperatorSocket`].
     pub(crate) is_operator: bool,
+    /// The sender of a datagram, because all of them share one socket.
+    pub(crate) udp_client: Option<SocketAddr>,
 }
 
 impl IoThreadState {
@@ -215,7 +218,16 @@ impl IoThreadState {
         let standstills_past = shared.standstills.count();
         let counters = shared.counters.of(thread);
         let (shared, client, is_movable) = (Arc::clone(shared), ClientState::default(), false);
-        Self { shared, counters, thread, standstills_past, client, is_movable, is_operator: false }
+        Self {
+            shared,
+            counters,
+            thread,
+            standstills_past,
+            client,
+            is_movable,
+            is_operator: false,
+            udp_client: None,
+        }
     }
 
     /// Opens the budget account of a new connection on this thread.

@@ -66,7 +66,7 @@ pub(crate) async fn serve<B: Backend>(
                     shared.admissions.lock().unaccepted += 1;
                 } else if let Some((number, request)) = request_in(request) {
                     let (socket, backend) = (Arc::clone(&socket), backend.clone());
-                    let context = IoThreadState { standstills_past: past, ..context.clone() };
+                    let context = IoThreadState { standstills_past: past, udp_client: Some(client), ..context.clone() };
                     let entry = Arc::clone(registered.entry());
                     let (request, mut reply) = (request.to_vec(), Reply::new(&context));
                     exchanges.spawn(async move {
