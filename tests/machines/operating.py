@@ -242,6 +242,16 @@ class Operator:
         self.type("n1", self.pages.take(page, "sudo iptables"))
         self.find("n1", "session")
 
+    def explain_a_logout(self) -> None:
+        line = self.pages.take("operating/users-are-logged-out.md", "sudo raftcached explain")
+        key = line.split()[-1]
+        self.start("shop", in_readme("agent"))
+        self.store("shop", key)
+        self.until("shop", line, "EXISTS: 5 B")
+        self.ask("shop", f"delete {key}", "DELETED")
+        self.until("shop", line, "agent shop")
+        self.kill("shop")
+
     def drain_and_restart(self) -> None:
         self.until("n1", self.pages.take(CHANGES, "raftcached status"), WHOLE)
         self.type("n1", self.pages.take(CHANGES, "sudo raftcached drain"), COLLEAGUE)
@@ -283,6 +293,7 @@ def main() -> int:
         operator.use_certificates_beside_secrets,
         operator.import_a_memcached,
         operator.move_from_a_managed_memcached,
+        operator.explain_a_logout,
         operator.back_up_and_restore,
         operator.transfer_the_leadership,
         operator.find_a_harmful_client,

@@ -25,6 +25,7 @@ use transport::env::world::Net;
 use transport::peer::tls::{PeerTls, reload_on_change};
 use transport::timing::Timing;
 
+use crate::link::explanation::Explanation;
 use crate::link::{Dialer, Link, NoStatus};
 use crate::read::fetcher::Fetched;
 use crate::route::directory::Directory;
@@ -108,6 +109,15 @@ impl Agent {
     /// [`Unavailable::Timeout`] after the operation budget.
     pub async fn fetch(&self, wanted: Vec<Wanted>) -> Result<Fetched, Unavailable> {
         self.writes.router().fetch(wanted).await
+    }
+
+    /// The state of `key`, for `raftcached explain`.
+    ///
+    /// # Errors
+    ///
+    /// The error that a client would get for a read of the key.
+    pub async fn explain(&self, key: &[u8]) -> Result<Explanation, Unavailable> {
+        self.writes.router().explain(key).await
     }
 
     /// Whether a replica answers reads.

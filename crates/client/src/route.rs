@@ -11,6 +11,7 @@
 //! serve, which means that nothing was done, and the request is sent again within its first budget.
 
 pub mod directory;
+mod explain;
 mod flush;
 mod listing;
 pub mod reads;

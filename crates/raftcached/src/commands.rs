@@ -8,6 +8,7 @@ pub(crate) mod convert;
 pub(crate) mod dev;
 pub(crate) mod drain;
 pub(crate) mod drop_in;
+pub(crate) mod explain;
 pub(crate) mod generate;
 pub(crate) mod health;
 pub(crate) mod http;

@@ -28,8 +28,8 @@ use replication::ResizeAction;
 use crate::commands::cli::{Cli, CliCommand};
 use crate::commands::drop_in::Invocation;
 use crate::commands::{
-    agent, bench, cert, convert, dev, drain, drop_in, generate, health, member, server, status,
-    top, transfer,
+    agent, bench, cert, convert, dev, drain, drop_in, explain, generate, health, member, server,
+    status, top, transfer,
 };
 use crate::config::options::Options;
 use crate::config::secrets;
@@ -93,6 +93,7 @@ fn run_command() -> ExitCode {
         }
         CliCommand::Status(options) => status::run(&options).map_err(Failure::from),
         CliCommand::Top(options) => top::run(&options).map_err(Failure::from),
+        CliCommand::Explain(options) => explain::run(&options).map_err(Failure::from),
         CliCommand::Member(options) => member::run(&options).map_err(Failure::from),
         CliCommand::Grow(options) => {
             member::resize::run(ResizeAction::Grow, &options).map_err(Failure::from)

@@ -51,6 +51,7 @@ pub mod status;
 
 pub use client::agent::{Agent, AgentConfig};
 pub use client::link::NoStatus;
+pub use client::link::explanation::{Explanation, KeyEvent, KeyState};
 pub use client::read::fetcher::Fetched;
 pub use client::route::reads::Prefetched;
 pub use client::route::writes::RoutedProposal;

@@ -32,6 +32,7 @@ pub(crate) mod plan;
 pub(crate) mod proof;
 pub(crate) mod removal;
 pub(crate) mod seats;
+pub(crate) mod senders;
 mod standby;
 pub(crate) mod standbys;
 pub(crate) mod stops;
@@ -40,6 +41,7 @@ pub(crate) mod transfer;
 
 use absent::AbsentMembers;
 use invitation::JoinState;
+use senders::Senders;
 use standby::Standby;
 use standbys::Standbys;
 use stops::Stops;
@@ -64,14 +66,15 @@ pub(crate) struct Members {
     /// This node's own wait for a vote.
     pub(crate) standby: Standby,
     pub(crate) stops: Stops,
+    pub(crate) senders: Senders,
     rules: VoterRules,
     changing: AtomicBool,
 }
 
 impl Members {
     pub(crate) fn new(replica: Arc<Replica>, rules: VoterRules) -> Self {
-        let (waiting, absent, standbys, standby, stops, changing) = Default::default();
-        Self { replica, waiting, absent, standbys, standby, stops, rules, changing }
+        let (waiting, absent, standbys, standby, stops, senders, changing) = Default::default();
+        Self { replica, waiting, absent, standbys, standby, stops, senders, rules, changing }
     }
 
     pub(crate) fn identity(&self) -> &Identity {
@@ -80,7 +83,8 @@ impl Members {
 
     /// Notes a call of `replica`, if it is a member. Other callers could claim any id.
     pub(crate) fn note_caller(&self, replica: ReplicaId) {
-        if self.replica.view().member(replica).is_some() {
+        if let Some(member) = self.replica.view().member(replica) {
+            self.senders.note_node(replica, &member.name);
             self.replica.peers.edit(replica, |record| record.called_at = Some(Instant::now()));
         }
     }

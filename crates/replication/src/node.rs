@@ -10,8 +10,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use ::client::link::explanation::Explanation;
 use consensus::raft::storage::Storage;
-use engine::Backend as _;
+use engine::{Backend as _, Unavailable};
 use futures_util::FutureExt;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -124,6 +125,17 @@ impl Node {
     ) {
         let clients = Clients { figures: Box::new(figures), refused: Box::new(refused) };
         let _ = self.reporter().clients.set(clients);
+    }
+
+    /// The state of `key`, for `raftcached explain`.
+    ///
+    /// # Errors
+    ///
+    /// The error that a client would get for a read of the key.
+    pub async fn explain(&self, key: Vec<u8>) -> Result<Explanation, Unavailable> {
+        let router = Arc::clone(self.client.writes.router());
+        let explained = self.on_raft_thread(async move { router.explain(&key).await }.boxed());
+        explained.await.unwrap_or(Err(Unavailable::Draining))
     }
 
     /// This replica's view of the cluster.

@@ -848,6 +848,9 @@ pub struct StatusRequest {
     /// The reply to `wants_agents` may have `agent_records` instead.
     #[prost(bool, tag = "20")]
     pub reads_agent_records: bool,
+    /// The `origin.node` of the caller's batches; 0: not reported.
+    #[prost(uint64, tag = "21")]
+    pub origin: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StatusReply {
@@ -1261,6 +1264,17 @@ pub mod move_leader_reply {
         Refused(::prost::alloc::string::String),
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExplainRequest {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExplainReply {
+    /// This replica's knowledge, in the JSON of the reply to POST /v1/explain.
+    #[prost(string, tag = "1")]
+    pub explanation: ::prost::alloc::string::String,
+}
 /// Log entries and heartbeats, in order; one reply for each request, in order. Stays open.
 pub const APPEND: Call<AppendRequest, AppendReply> = Call::new(
     "/raftcached.peer.v1.Raft/Append",
@@ -1327,4 +1341,9 @@ pub const STATUS: Call<StatusRequest, StatusReply> = Call::new(
 /// Asks the leader to transfer leadership. Other nodes name the leader.
 pub const MOVE_LEADER: Call<MoveLeaderRequest, MoveLeaderReply> = Call::new(
     "/raftcached.peer.v1.Cluster/MoveLeader",
+);
+/// Asks one replica what has happened to a key. A node older than 0.4 refuses members with the code
+/// UNIMPLEMENTED, and agents with PERMISSION_DENIED.
+pub const EXPLAIN: Call<ExplainRequest, ExplainReply> = Call::new(
+    "/raftcached.peer.v1.Cluster/Explain",
 );

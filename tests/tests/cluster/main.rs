@@ -27,6 +27,7 @@ mod drain;
 mod drop_in;
 mod eviction;
 mod exactly_once;
+mod explain;
 mod failover;
 mod first_hour;
 mod follower_snapshot;

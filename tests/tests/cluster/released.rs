@@ -134,7 +134,7 @@ impl Interface {
             let indent = line.len() - text.len();
             let first = text.split([' ', ':']).next().unwrap_or_default();
             if indent == 0 {
-                is_command = text == "Commands:";
+                is_command = text.ends_with("Commands:");
             } else if is_command && indent == 2 && first != "help" {
                 self.add_help(program, format!("{command} {first}").trim_start())?;
             } else if let Some(variable) = text.strip_prefix("[env: ") {

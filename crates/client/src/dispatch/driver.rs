@@ -138,8 +138,9 @@ impl Driver {
                 };
                 self.streams.push((id, Slot::Opening(open.boxed())));
             }
-            Action::Poll(contact, request, limit) => {
+            Action::Poll(contact, mut request, limit) => {
                 let channels = forward().channels;
+                request.origin = channels.identity.id;
                 let poll = async move {
                     let (address, name) = (&contact.0, contact.1.as_deref());
                     let reply = channels.status_at(address, name, *request, limit).await;

@@ -13,6 +13,7 @@ use transport::env::lanes::Lane;
 use transport::peer::member::peers_of;
 
 use crate::link::Link;
+use crate::link::explanation::NodeAnswer;
 use crate::read::fetcher::Fetched;
 use crate::write::proposal::Proposal;
 use crate::write::queue::{Source, charge};
@@ -37,6 +38,9 @@ pub trait Target: Send + Sync {
 
     /// Lists the cluster's items from one replica. An error may follow pages, if that fails.
     fn list(self: Arc<Self>, scope: Scope) -> Listing;
+
+    /// Asks each member what has happened to `key`.
+    fn explain<'a>(&'a self, key: &'a [u8]) -> BoxFuture<'a, Vec<NodeAnswer>>;
 
     /// As [`engine::Backend::outage`].
     fn outage(&self) -> Option<Unavailable>;
@@ -136,6 +140,10 @@ impl Target for Link {
 
     fn list(self: Arc<Self>, scope: Scope) -> Listing {
         self.listing(scope)
+    }
+
+    fn explain<'a>(&'a self, key: &'a [u8]) -> BoxFuture<'a, Vec<NodeAnswer>> {
+        self.ask_all_about(key).boxed()
     }
 
     fn outage(&self) -> Option<Unavailable> {

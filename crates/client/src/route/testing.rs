@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use transport::env::lanes::Lane;
 
 use super::target::Target;
+use crate::link::explanation::NodeAnswer;
 use crate::read::fetcher::Fetched;
 use crate::write::batcher::Batcher;
 use crate::write::proposal::{Answer, Proposal, Returned};
@@ -63,6 +64,10 @@ impl Target for Scripted {
 
     fn list(self: Arc<Self>, _: Scope) -> Listing {
         stream::iter(self.listings.lock().pop_front().expect("one listing too many")).boxed()
+    }
+
+    fn explain<'a>(&'a self, _key: &'a [u8]) -> BoxFuture<'a, Vec<NodeAnswer>> {
+        Box::pin(async { Vec::new() })
     }
 
     fn outage(&self) -> Option<Unavailable> {

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::{Arg, Parser, Subcommand, ValueEnum};
 
 use crate::commands::bench::BenchOptions;
+use crate::commands::explain::ExplainOptions;
 use crate::commands::member::MemberOptions;
 use crate::commands::member::resize::{ResizeOptions, ShardCommand};
 use crate::commands::status::StatusOptions;
@@ -70,6 +71,12 @@ pub(crate) enum CliCommand {
     /// If its node dies, `top` asks the others. At a terminal, it waits while none responds. Exit
     /// status: 0 done, 1 no node responds, 2 usage.
     Top(TopOptions),
+    /// Show whether an item exists, or why it is gone
+    ///
+    /// Says when the item expired or was evicted, deleted or flushed, and prints no value. Run it
+    /// on the machine of a node or an agent, as root or as its user. Exit status: 0 explained, 1
+    /// unknown or failed, 2 usage, 3 no quorum.
+    Explain(ExplainOptions),
     /// List, add, remove or replace nodes, or move the leader
     ///
     /// Works through any node. Exit status: 0 done, 1 pending or unknown, 2 usage, 3 no quorum, 4
@@ -471,8 +478,7 @@ pub(crate) struct DrainOptions {
 }
 
 const ONE_SCREEN: &str = "\
-{about}
-Commands:
+{about}. Commands:
 {subcommands}
 {usage-heading} {usage} [--help] | --version. The default is `server`.
 ";

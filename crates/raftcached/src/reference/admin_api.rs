@@ -94,6 +94,10 @@ fn json_type(kind: &str) -> String {
             "String" | "HostPort" => "string".to_owned(),
             "Severity" => "`ok`, `degraded`, `read_only`, `failing` or `no_quorum`".to_owned(),
             "RefusedCommands" => "object: a count for each name".to_owned(),
+            "KeyBytes" => "string, or array of bytes".to_owned(),
+            "KeyState" => {
+                "`exists`, `expired`, `evicted`, `deleted`, `flushed` or `unknown`".to_owned()
+            }
             "bool" => "boolean".to_owned(),
             "f64" | "u32" | "u64" | "usize" | "NonZeroU16" => "number".to_owned(),
             _ => format!("{{{kind}}}"),
@@ -113,9 +117,10 @@ fn link(text: &str, source: &str, objects: &mut Vec<String>) -> String {
 }
 
 /// The modules with the serialized structs, below `crates/`. The first one has the routers.
-const SOURCES: [&str; 6] = [
+const SOURCES: [&str; 7] = [
     "raftcached/src/run/admin",
     "client/src/agent/report",
+    "client/src/link/explanation",
     "replication/src/recover/survivor",
     "replication/src/resize/request",
     "replication/src/status",
@@ -124,7 +129,7 @@ const SOURCES: [&str; 6] = [
 
 /// Each request with its body, and its effect and reply.
 #[rustfmt::skip]
-const ROUTES: [(&str, &str, &str); 23] = [
+const ROUTES: [(&str, &str, &str); 24] = [
     ("GET /", "", "The web console."),
     ("GET /livez", "", "Status 200 while the process runs."),
     ("GET /readyz", "", "Status 200 if the process can read and write, else 503 with the reason. With the query `exclude=write`, reads are enough."),
@@ -133,6 +138,7 @@ const ROUTES: [(&str, &str, &str); 23] = [
     ("POST /v1/drain", "", "As `drain`. The query is `force=true`, `strict=true` or empty. Replies with `draining`, and perhaps a `warning`."),
     ("POST /v1/certs/reload", "", "Reloads the secret or the certificates for peers. Replies with `changed`, `ca`, `certificate` and `key`."),
     ("POST /v1/operator-socket", "", "Names the local socket of `backup`, `restore` and `import`."),
+    ("POST /v1/explain", "{Explain}", "As [`explain`](../explain.md). Replies with an {Explanation}."),
     ("POST /v1/leader", "", "As `member move-leader`: transfers leadership to the voter in the query `to=NAME`, or else to the fittest one. Replies with the text `NAME leads`."),
     ("GET /v1/history", "", "{Samples} of the last ten minutes, for the console."),
     ("POST /v1/members/add", "{Add}", "As `member add`. Replies with `steps`, an array of lines."),

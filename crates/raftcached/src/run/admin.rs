@@ -4,6 +4,7 @@
 //! Every program that reaches the port may read; `operator.rs` decides which callers may make
 //! changes. The metrics are defined in `metrics.rs`.
 
+pub(crate) mod explain;
 mod history;
 mod hosts;
 pub(crate) mod members;
@@ -95,6 +96,7 @@ fn all<R: Role>(admin: Admin<R>) -> Router {
         .route("/v1/drain", post(drain_node))
         .route("/v1/certs/reload", post(reload_certificates))
         .route("/v1/operator-socket", post(operator_socket))
+        .route("/v1/explain", post(explain::explain))
         .merge(R::routes())
         .layer(axum::middleware::from_fn_with_state(certificates, operator::check_new_peers))
         .layer(axum::middleware::from_fn_with_state(hosts, hosts::refuse_others))

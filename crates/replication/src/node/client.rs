@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use canary::Canary;
+use client::link::explanation::NodeAnswer;
 use client::read::barrier::Barrier;
 use client::read::fetcher::Fetched;
 use client::route::reads::{Prefetched, is_elsewhere};
@@ -30,6 +31,7 @@ use transport::env::lanes::Lane;
 use transport::peer::member::peers_of;
 
 use crate::members::Members;
+use crate::service::cluster::explain::ask_members;
 use crate::status::Reporter;
 use crate::status::own::Options;
 
@@ -163,6 +165,10 @@ impl Target for Parts {
             Ok(stream::iter([first].into_iter().chain(rest).map(Ok)))
         };
         pages.try_flatten_stream().boxed()
+    }
+
+    fn explain<'a>(&'a self, key: &'a [u8]) -> BoxFuture<'a, Vec<NodeAnswer>> {
+        ask_members(&self.reporter, self, key).boxed()
     }
 
     fn outage(&self) -> Option<Unavailable> {

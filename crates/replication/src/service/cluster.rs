@@ -28,6 +28,7 @@ use crate::members::join::unreachable;
 use crate::status::Reporter;
 
 mod agents;
+pub(crate) mod explain;
 pub(crate) mod forward;
 
 /// The service `Cluster` of `proto/peer.proto`; cheap to clone.

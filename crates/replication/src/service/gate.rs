@@ -100,6 +100,9 @@ impl Gate {
             path if path == pb::MOVE_LEADER.path => {
                 pb::MOVE_LEADER.reply(request, small, |it| cluster.move_leader(it)).await
             }
+            path if path == pb::EXPLAIN.path => {
+                pb::EXPLAIN.reply(request, small, |it| cluster.explain(it)).await
+            }
             _ => unknown_call().into_http(),
         }
     }
@@ -298,7 +301,8 @@ pub(super) fn undated(mut response: Response<Body>) -> Response<Body> {
 const OPEN: [&str; 4] = [pb::FORM.path, pb::HELLO.path, pb::INVITE.path, pb::JOIN.path];
 
 /// The only calls of agents.
-const AGENTS: [&str; 4] = [pb::FORWARD.path, pb::LIST.path, pb::READ.path, pb::STATUS.path];
+const AGENTS: [&str; 5] =
+    [pb::EXPLAIN.path, pb::FORWARD.path, pb::LIST.path, pb::READ.path, pb::STATUS.path];
 
 /// Calls of replicas about the log and its leader.
 const RAFT: &str = "/raftcached.peer.v1.Raft/";

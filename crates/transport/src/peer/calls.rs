@@ -134,6 +134,14 @@ impl Channels {
         self.within(4 * self.timing.call(), pb::STATUS.ask(channel, greeting(request))).await
     }
 
+    /// Asks a replica what has happened to `key`. The replica may wait for a barrier first.
+    pub async fn explain(&self, replica: &Peer, key: &[u8]) -> Result<pb::ExplainReply, Status> {
+        let channel = self.channel_to(&replica.member, Traffic::Forward)?;
+        let request = pb::ExplainRequest { key: key.to_vec().into() };
+        let asked = pb::EXPLAIN.ask(channel, self.identity.envelope(replica.id).wrap(request));
+        self.within(self.timing.budget + self.timing.call(), asked).await
+    }
+
     /// Opens a stream on which an endpoint lists the items of another cluster.
     pub async fn list(
         &self,

@@ -148,7 +148,7 @@ pub(crate) const RATE_MIB: u16 = 40;
 pub(crate) const RECOVERY_SUFFIX: &str = ".recovery.tmp";
 
 /// Why a request is not granted.
-struct Refusal(StatusCode, String);
+pub(super) struct Refusal(pub(super) StatusCode, pub(super) String);
 
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
@@ -156,7 +156,7 @@ impl IntoResponse for Refusal {
     }
 }
 
-type Body = Result<Bytes, BytesRejection>;
+pub(super) type Body = Result<Bytes, BytesRejection>;
 
 async fn add(State(admin): State<Admin>, body: Body) -> Result<Response, Refusal> {
     let Add { name, peer, dry_run } = parse(body)?;
@@ -268,7 +268,7 @@ fn refusal(error: &MemberError) -> Refusal {
     Refusal(status, error.to_string())
 }
 
-fn parse<T: DeserializeOwned>(body: Body) -> Result<T, Refusal> {
+pub(super) fn parse<T: DeserializeOwned>(body: Body) -> Result<T, Refusal> {
     let body = body.map_err(|error| Refusal(error.status(), error.body_text()))?;
     serde_json::from_slice(&body)
         .map_err(|error| Refusal(StatusCode::BAD_REQUEST, format!("invalid request body: {error}")))

@@ -5,8 +5,8 @@ use std::convert::Infallible;
 use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::{get, post};
-use engine::Backend as _;
-use replication::{Agent, MemberError, NoStatus, Node, NotReady};
+use engine::{Backend as _, Unavailable};
+use replication::{Agent, Explanation, MemberError, NoStatus, Node, NotReady};
 use tokio::time::{Duration, sleep, timeout};
 
 use super::{Admin, FORCE, STRICT, history, members, move_leader, referral};
@@ -26,6 +26,12 @@ pub(crate) trait Role: Clone + Send + Sync + 'static {
     fn waits(&self) -> String {
         String::new()
     }
+
+    /// The body of `/v1/explain`.
+    fn explain(
+        &self,
+        key: Vec<u8>,
+    ) -> impl Future<Output = Result<Explanation, Unavailable>> + Send;
 
     /// Resolves once the thread that speaks to the cluster has run a task.
     fn pulse(&self) -> impl Future<Output = ()>;
@@ -60,6 +66,10 @@ impl Role for Node {
 
     fn waits(&self) -> String {
         self.waits()
+    }
+
+    async fn explain(&self, key: Vec<u8>) -> Result<Explanation, Unavailable> {
+        self.explain(key).await
     }
 
     async fn pulse(&self) {
@@ -106,6 +116,10 @@ impl Role for Node {
 impl Role for Agent {
     fn routes() -> Router<Admin<Self>> {
         referral::routes()
+    }
+
+    async fn explain(&self, key: Vec<u8>) -> Result<Explanation, Unavailable> {
+        self.explain(&key).await
     }
 
     async fn pulse(&self) {

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 use transport::pb;
 use transport::peer::call::Messages;
-use transport::peer::channels::versions;
+use transport::peer::channels::{CalledBy, versions};
 use transport::peer::stream::Caller;
 use transport::peer::version::Versions;
 
@@ -23,6 +23,7 @@ impl ClusterService {
         &self,
         request: Request<Messages<pb::ReadRequest>>,
     ) -> Result<Response<impl Stream<Item = Result<pb::ReadReply, Status>> + use<>>, Status> {
+        self.note_guest(&request, CalledBy::of(&request)?.0, "");
         let service = self.clone();
         let replies = request.into_inner().then(move |request| {
             let service = service.clone();
@@ -80,6 +81,7 @@ impl ClusterService {
     ) -> Result<pb::StatusReply, Status> {
         let protocol = versions(request.metadata().as_ref()).map(|theirs| theirs.max);
         let is_agent = is_agent(&request);
+        self.note_guest(&request, request.get_ref().origin, &request.get_ref().agent);
         if is_agent && let Some(referral) = self.members.referral() {
             let pb::StatusRequest { wants_cluster, wants_agents, .. } = request.into_inner();
             let refusal = || Status::unavailable("it is a standby");
@@ -161,7 +163,7 @@ impl ClusterService {
     }
 }
 
-fn json(value: &impl Serialize) -> Result<String, Status> {
+pub(super) fn json(value: &impl Serialize) -> Result<String, Status> {
     serde_json::to_string(value).map_err(|error| Status::internal(error.to_string()))
 }
 

@@ -1,0 +1,114 @@
+//! The call `Explain`: puts this replica's history of a key into words.
+
+use client::link::explanation::{Explanation, KeyEvent, KeyState, NodeAnswer, ask_about};
+use client::route::target::Target;
+use engine::{Cause, Fate, Gap, KeyHistory, Removal};
+use futures_util::future::join_all;
+use tonic::{Request, Status};
+use transport::pb;
+use transport::peer::member::Peer;
+use transport::peer::stream::Caller;
+
+use super::ClusterService;
+use super::agents::json;
+use crate::members::Members;
+use crate::members::senders::Sender;
+use crate::status::Reporter;
+
+impl ClusterService {
+    pub(crate) async fn explain(
+        &self,
+        request: Request<pb::ExplainRequest>,
+    ) -> Result<pb::ExplainReply, Status> {
+        let own = explain_here(&self.reporter, &*self.home, &request.into_inner().key).await;
+        Ok(pb::ExplainReply { explanation: json(&own.map_err(Status::unavailable)?)? })
+    }
+
+    /// Notes the caller as the sender of the batches of `origin`, unless it is a member. The stream
+    /// of the batches cannot tell, because a follower may have relayed it.
+    pub(super) fn note_guest<T>(&self, request: &Request<T>, origin: u64, report: &str) {
+        if let Some(Caller::Agent { address: Some(address), .. }) = request.extensions().get() {
+            self.members.senders.note_guest(origin, *address, report);
+        }
+    }
+}
+
+/// The answers of all members of `home`, which is this node's cluster.
+pub(crate) async fn ask_members(
+    reporter: &Reporter,
+    home: &dyn Target,
+    key: &[u8],
+) -> Vec<NodeAnswer> {
+    let (channels, view) = (&reporter.members.replica.channels, reporter.members.replica.view());
+    let nodes: Vec<_> = view.members().map(|(id, it)| Peer { id, member: it.clone() }).collect();
+    let ask = |node: Peer| async move {
+        if node.id == channels.identity.id {
+            (node.member.name, explain_here(reporter, home, key).await.map_err(str::to_owned))
+        } else {
+            ask_about(key, channels, node).await
+        }
+    };
+    join_all(nodes.into_iter().map(ask)).await
+}
+
+/// Follows the rules of a read, because a replica that is behind would name an earlier removal.
+async fn explain_here(
+    reporter: &Reporter,
+    home: &dyn Target,
+    key: &[u8],
+) -> Result<Explanation, &'static str> {
+    if !reporter.is_serving() || reporter.is_stale() {
+        return Err("it does not serve reads now");
+    }
+    let (members, reader) = (&reporter.members, &reporter.members.replica.reader);
+    let at = home.fetch(Vec::new()).await.map_err(|error| error.text())?.at;
+    let KeyHistory { fate, horizon, last_flush, reserve } =
+        reader.history(key, at).ok_or("the key is moving to another shard: repeat the command")?;
+    let ((state, detail), item, removal) = match &fate {
+        Fate::Exists(item) => ((KeyState::Exists, None), Some(item), None),
+        Fate::Removed(removal) => (words_of(removal.cause), None, Some(*removal)),
+        Fate::Unknown => {
+            ((KeyState::Unknown, Some("the history has no removal of it")), None, None)
+        }
+    };
+    let limit = match horizon.gap {
+        Gap::Formed => "the cluster was formed",
+        Gap::Snapshot => "a node restarted or caught up from a snapshot",
+        Gap::Recovered => "the cluster was recovered from one node",
+        Gap::Moved => "keys were assigned to this shard",
+        Gap::Resized => "the memory limit changed",
+        Gap::Overflow => "earlier removals no longer fit",
+    };
+    Ok(Explanation {
+        state,
+        detail: detail.map(str::to_owned),
+        removal: removal.map(|removal| event(members, removal)),
+        last_flush: last_flush.map(|flush| event(members, flush)),
+        reserve: reserve.map(|prefix| prefix.escape_ascii().to_string()),
+        history_since_ms: Some(horizon.at.0),
+        history_limit: Some(limit.to_owned()),
+        ..Explanation::of_read(item, at.max(reader.now()))
+    })
+}
+
+fn words_of(cause: Cause) -> (KeyState, Option<&'static str>) {
+    let deleted = |how| (KeyState::Deleted, Some(how));
+    match cause {
+        Cause::Expired => (KeyState::Expired, None),
+        Cause::Evicted => (KeyState::Evicted, None),
+        Cause::Flushed => (KeyState::Flushed, None),
+        Cause::Deleted => deleted("a client deleted the item, or sent a value larger than -I"),
+        Cause::PastDeadline => deleted("a client gave the item an expiration time in the past"),
+        Cause::Renamed => deleted("a client renamed the item"),
+        Cause::Emptied => deleted("a client deleted the last field of the hash"),
+        Cause::WriteRefused => deleted("a new value was too large or found no memory"),
+    }
+}
+
+fn event(members: &Members, Removal { at, by, .. }: Removal) -> KeyEvent {
+    let Sender { name, address } = match members.replica.view().member(by) {
+        Some(member) => Sender { name: Some(member.name.clone()), address: None },
+        None => members.senders.get(by),
+    };
+    KeyEvent { at_ms: at.0, endpoint: name, address: address.map(|it| it.to_string()) }
+}
