@@ -144,7 +144,7 @@ fn status_0_means_complete() -> Result<()> {
 }
 
 /// Method: the source drops its connections, a deploy flushes another database, and at last the
-/// source becomes the replica of a server that has only one of its keys.
+/// source becomes the replica of a server that lacks most keys, and has missed a logout.
 #[test]
 #[ignore = "run by tests/run"]
 fn follow_survives_the_day_of_its_source() -> Result<()> {
@@ -164,17 +164,22 @@ fn follow_survives_the_day_of_its_source() -> Result<()> {
     import.wait_deleted("b")?;
     redis.run("DEL c; SELECT 1; FLUSHDB")?;
     import.wait_deleted("c")?;
+    redis.run("SET c again")?;
+    wait_for("a new login", SOON, || {
+        ensure!(values(&node, "c")? == "again");
+        Ok(())
+    })?;
     let primary = RedisServer::with(&node, "--repl-diskless-sync-delay 0")?;
-    primary.run("SET d 2")?;
+    primary.run("MSET d 2 b 1")?;
     redis.run(&format!("REPLICAOF 127.0.0.1 {}", primary.port))?;
     wait_for("the sync", SOON, || {
         ensure!(redis.info("master_link_status")? == "up");
         Ok(())
     })?;
     redis.run("REPLICAOF NO ONE; MSET last 1 revoked 3")?;
-    import.end()?.check(0, "5 copies are doubtful")?;
-    let found = values(&node, "a d e ~db1~page last revoked")?;
-    ensure!(found == "2 2 1 1 1 -", "{found}");
+    import.end()?.check(0, "6 copies are doubtful")?;
+    let found = values(&node, "a d e ~db1~page last revoked b")?;
+    ensure!(found == "2 2 1 1 1 - -", "{found}");
 
     let other = Cluster::start(1)?;
     let import = Follower::start(redis.port, &other, "")?;

@@ -21,6 +21,8 @@ pub(super) struct Copies {
     pub(super) records: HashMap<Box<[u8]>, Record>,
     /// The number of the current round, from 1. A failed attempt has a number, too.
     pub(super) round: u32,
+    /// Whether the source may be another instance than in the last complete round.
+    pub(super) is_new_instance: bool,
     /// The outcomes of this round's writes.
     pub(super) changes: Tally,
     /// The last refusal, with its key.
@@ -64,6 +66,8 @@ pub(super) enum State {
     Foreign,
     /// The copy has vanished before its deadline, so that import never writes the key again.
     Deleted,
+    /// Import has deleted the copy, after a client of the source had deleted the item.
+    LoggedOut,
 }
 
 /// The handling of an item that is new or has changed.
@@ -114,6 +118,10 @@ impl Copies {
         may_be_written: impl Fn() -> bool,
     ) -> bool {
         let Some(record) = self.records.get_mut(&item.key[..]) else { return true };
+        if record.state == State::LoggedOut && self.is_new_instance {
+            // An older dump, or a replica that lagged, has brought the item back.
+            record.state = State::Deleted;
+        }
         record.seen_in = self.round;
         record.is_due |= std::mem::take(&mut record.is_gone)
             || (record.cas, record.listed_end) != (item.cas, item.ends_at.unwrap_or(NEVER))
@@ -171,7 +179,7 @@ impl Copies {
 
     /// Returns an item with its next record, unless the item is as it was.
     fn note_read(&mut self, (listed, item): (ListedItem, Item)) -> Option<(Item, Record)> {
-        let known = self.records.get_mut(&item.key[..]);
+        let known = self.records.get_mut(&item.key[..]).filter(|it| it.state != State::LoggedOut);
         let old = known.as_deref().copied().unwrap_or_default();
         let digest = xxh3_64_with_seed(&item.value, item.flags.into());
         let is_same = old.digest == digest && old.end.abs_diff(end_of(&item)) <= JITTER_S;
@@ -215,7 +223,7 @@ impl Copies {
         let mut tally = Tally::default();
         for record in self.records.values().filter(|record| !record.is_gone) {
             match record.state {
-                State::Copied | State::Deleted => tally.stored += 1,
+                State::Copied | State::Deleted | State::LoggedOut => tally.stored += 1,
                 State::Refused => tally.refused += 1,
                 State::Foreign => tally.kept += 1,
             }

@@ -119,11 +119,12 @@ impl Copies {
                 continue;
             }
             let state = match (there, evidence.doubt(key, record)) {
+                (None, _) if record.state == State::LoggedOut => State::LoggedOut,
                 (None, _) => State::Deleted,
                 (Some(there), _) if !record.is_unused(&there) => State::Foreign,
                 (Some(there), None) if there.cas != 0 => {
                     deletes.push((&key[..], there.cas));
-                    continue;
+                    State::LoggedOut
                 }
                 (Some(_), doubt) => {
                     *doubts.entry(doubt.unwrap_or("the cluster has -C")).or_default() += 1;

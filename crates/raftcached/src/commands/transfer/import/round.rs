@@ -141,6 +141,7 @@ impl<'a> Import<'a> {
         let (copies, mut spool) =
             (&mut self.copies, Spool::new(Cursor::new(vec![]), stats.item_count));
         copies.round += 1;
+        copies.is_new_instance = self.baseline.is_none();
         self.reader.list(&mut spool, &mut |item| {
             check_interrupt()?;
             Ok(copies.note_listed(item, || events.may_have_written(&item.key)))
@@ -149,6 +150,9 @@ impl<'a> Import<'a> {
         if is_first {
             self.check_first_listing(&spool).context(ClusterFailure)?;
         }
+        // A failover can also happen during a listing, on an open connection.
+        let is_same = self.reader.stats()?.instance == stats.instance;
+        ensure!(is_same, "the source has changed its role or its data set");
         self.reader.read_all(&mut spool, "copied", |batch| {
             check_interrupt()?;
             self.copies.store(batch, &mut self.cluster)
