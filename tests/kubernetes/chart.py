@@ -169,7 +169,7 @@ def check_usual_values() -> None:
 
 def check_backup() -> None:
     """quorum.py runs the job."""
-    backup = {"schedule": "@daily", "disk": "9Gi", "secret": "login"}
+    backup = {"schedule": "@daily", "disk": "9Gi", "secret": "login", "reader": True}
     found = render({"backup": backup, "fullnameOverride": "x" * 52})
     check_schema("the chart with backups", found, "1.25")
     kinds = {each["kind"]: each for each in found}
@@ -178,7 +178,11 @@ def check_backup() -> None:
     kept = kinds["PersistentVolumeClaim"]["metadata"]["annotations"]["helm.sh/resource-policy"]
     expect("backups outlive the release", "keep", kept)
     own = render({"backup": backup | {"existingClaim": "own"}})
-    expect("backup.existingClaim creates no claim", len(found) - 1, len(own))
+    expect("backup.existingClaim creates no claim and no Job", len(found) - 2, len(own))
+    other = render({"backup": backup, "fullnameOverride": "x" * 52, "image": "other"})
+    jobs = {each["metadata"]["name"] for each in found + other if each["kind"] == "Job"}
+    holds = len(jobs) == 2 and max(map(len, jobs)) <= 63
+    REPORT.check("chart: a new image gives the immutable Job a new name", holds, jobs)
 
 
 def check_refusals() -> None:

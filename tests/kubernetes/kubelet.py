@@ -177,7 +177,7 @@ class Container:
     def keep_running(self) -> None:
         while True:
             self.process.wait()
-            if self.pod.ends.wait(BACK_OFF_S):
+            if self.pod.spec.get("restartPolicy") == "Never" or self.pod.ends.wait(BACK_OFF_S):
                 return
             self.passed = dict.fromkeys(self.passed, False)
             self.start()
@@ -192,13 +192,12 @@ class Container:
         wait_s = probe.get("initialDelaySeconds", 0)
         while not self.pod.ends.wait(wait_s):
             wait_s = probe.get("periodSeconds", 10)
-            if kind != "startup" and not self.passed["startup"]:
+            # After each start, the startup probe runs until it passes, and only then the others.
+            if (kind == "startup") == self.passed["startup"]:
                 wait_s = min(wait_s, 0.1)
             elif self.probe_succeeds(kind):
                 failures = 0
                 self.passed[kind] = True
-                if kind == "startup":
-                    return
             else:
                 failures += 1
                 if failures >= probe.get("failureThreshold", 3):

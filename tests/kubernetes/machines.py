@@ -36,7 +36,16 @@ class Machines:
             }
             metadata = {"name": name, "labels": labels}
             api("/api/v1/nodes", "POST", {"metadata": metadata, "status": status})
-        disk = {"capacity": {"storage": "4Gi"}, "accessModes": ["ReadWriteOnce"]}
+        disk: Manifest = {"capacity": {"storage": "4Gi"}, "accessModes": ["ReadWriteOnce"]}
+        # As in most clouds, the default class binds a claim only when a pod needs it.
+        is_default = {"storageclass.kubernetes.io/is-default-class": "true"}
+        late = {
+            "metadata": {"name": "late", "annotations": is_default},
+            "provisioner": "kubernetes.io/no-provisioner",
+            "volumeBindingMode": "WaitForFirstConsumer",
+        }
+        api("/apis/storage.k8s.io/v1/storageclasses", "POST", late)
+        disk["storageClassName"] = "late"
         for name in (f"disk-{number}" for number in range(DISKS)):
             spec = disk | {"hostPath": {"path": str(StatefulSet.claim(name))}}
             api("/api/v1/persistentvolumes", "POST", {"metadata": {"name": name}, "spec": spec})
@@ -78,6 +87,11 @@ class Machines:
                 self.pods.pop(name).delete(grace_s=0)
             elif "deletionTimestamp" in self.by_uid[uid]["metadata"]:
                 pod.delete(self.by_uid[uid]["metadata"]["deletionGracePeriodSeconds"])
+            elif spec["restartPolicy"] == "Never" and pod.containers[0].process.poll() is not None:
+                phase = "Failed" if pod.containers[0].process.returncode else "Succeeded"
+                api(f"{CORE}/pods/{name}/status", "PATCH", {"status": {"phase": phase}})
+                self.pods.pop(name).delete(grace_s=0)
+                return
             elif reported != pod.ready:
                 reported = pod.ready
                 now = time.strftime("%FT%TZ", time.gmtime())

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import pty
 import re
+import socket
 import subprocess
 import sys
 import time
@@ -146,6 +147,14 @@ class Reader:
         self.expect()
         assert self.machines.pods["raftcached-1"].volumes["data"] != old
 
+    def force_a_drain(self) -> None:
+        """The command ends with its container, so its exit status means nothing."""
+        pod = self.machines.pods["raftcached-2"]
+        restarts = pod.restarts
+        subprocess.getoutput(self.take("kubectl exec POD").replace("POD", pod.name))
+        wait_until("the node restarts", lambda: pod.restarts > restarts, WAIT_S)
+        self.expect()
+
     def change_the_number_of_nodes(self) -> None:
         claims = listed("persistentvolumeclaims", "uid").keys()
         self.type("kubectl scale")
@@ -162,6 +171,17 @@ class Reader:
         self.type("kubectl rollout undo")
         self.expect(agent_image=NEW)
 
+    def flush(self) -> None:
+        with socket.create_connection(endpoints("raftcached")[0], WAIT_S) as node:
+            node.sendall(b"flush_all\r\nget page:0\r\nquit\r\n")
+            assert node.makefile().read() == "OK\nEND\n"
+
+    def back_up_and_restore(self) -> None:
+        self.type("kubectl exec raftcached-0 -- raftcached backup")
+        self.flush()
+        self.type("kubectl exec -i raftcached-0")
+        self.expect(agent_image=NEW)
+
     def install_and_upgrade_the_chart(self) -> None:
         self.clear()
         self.type("helm install")
@@ -172,6 +192,20 @@ class Reader:
         assert pods("raftcached-agent") == agents, "the agents are replaced with the nodes"
         assert list(pods("raftcached").values()) == [NEW] * 3
         self.type("helm upgrade")
+        self.expect(image=NEW, agent_image=NEW)
+
+    def restore_a_scheduled_backup(self) -> None:
+        self.type("helm upgrade")
+        shell("kubectl create job nightly --from=cronjob/raftcached-backup")
+        shell(f"kubectl wait job --all --for=condition=complete --timeout={WAIT_S}s")
+        self.flush()
+        suspended = "kubectl get cronjob raftcached-backup --output jsonpath={.spec.suspend}"
+        reader = "kubectl exec raftcached-backup-reader"
+        file = self.type("helm upgrade", reader).split()[-1]
+        assert shell(suspended) == "true"
+        shell(self.take(reader).replace("FILE", file))
+        self.type("helm upgrade")
+        assert shell(suspended) == "false"
         self.expect(image=NEW, agent_image=NEW)
 
     def add_and_remove_a_shard(self) -> None:
@@ -186,7 +220,7 @@ class Reader:
         self.type("kubectl exec", "kubectl exec", "kubectl scale")
         shell(lower)
         self.type("kubectl delete persistentvolumeclaim --selector")
-        assert len(listed("persistentvolumeclaims")) == 3
+        assert len(listed("persistentvolumeclaims").keys() - {"raftcached-backup"}) == 3
         self.expect(image=NEW, agent_image=NEW)
 
     def upgrade_an_older_subchart(self) -> None:
@@ -212,6 +246,8 @@ class Reader:
     def account_for_all_commands(self) -> None:
         # The stage docker builds the image.
         self.take("docker build")
+        # This one is only named; quorum.py runs it.
+        self.take("helm template")
         assert not self.left, f"no step types {self.left}"
 
 
@@ -241,9 +277,12 @@ def main() -> int:
         reader.start_with_disks_and_the_secret,
         reader.rotate_the_secrets,
         reader.replace_a_disk,
+        reader.force_a_drain,
         reader.change_the_number_of_nodes,
         reader.upgrade_and_go_back,
+        reader.back_up_and_restore,
         reader.install_and_upgrade_the_chart,
+        reader.restore_a_scheduled_backup,
         reader.add_and_remove_a_shard,
         reader.upgrade_an_older_subchart,
         reader.lose_a_machine,

@@ -19,7 +19,7 @@ from websockets.sync.server import serve
 
 PORT = 10250
 # The first byte of a message names its channel.
-INPUT, OUTPUT, RESULT = b"\0", b"\1", b"\3"
+INPUT, OUTPUT, ERRORS, RESULT, CLOSE = b"\0", b"\1", b"\2", b"\3", b"\xff"
 
 
 def serve_exec(pods: dict[str, Pod]) -> None:
@@ -28,6 +28,8 @@ def serve_exec(pods: dict[str, Pod]) -> None:
             for message in socket:
                 if message.startswith(INPUT):
                     keys.write(message[1:])
+                elif message == CLOSE + INPUT:
+                    return
 
     def execute(socket: Any) -> None:
         path, _, text = socket.request.path.partition("?")
@@ -38,7 +40,8 @@ def serve_exec(pods: dict[str, Pod]) -> None:
         words = container.entered(query["command"])
         ended = subprocess.run(words, env=container.environment, stdin=stdin, capture_output=True)
         os.close(stdin)
-        socket.send(OUTPUT + ended.stdout + ended.stderr)
+        socket.send(OUTPUT + ended.stdout)
+        socket.send((OUTPUT if "tty" in query else ERRORS) + ended.stderr)
         result = {"status": "Failure" if ended.returncode else "Success"}
         socket.send(RESULT + json.dumps(result | {"message": f"exit {ended.returncode}"}).encode())
 

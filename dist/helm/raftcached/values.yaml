@@ -52,6 +52,8 @@ backup:
   disk: ""
   storageClass: ""
   existingClaim: ""
+  # For a restore: suspends the CronJob, and starts the pod NAME-backup-reader with the files at /backups.
+  reader: false
   # Further options of `raftcached backup`, and a Secret with their files, which is mounted at /secret.
   extraArgs: []
   secret: ""
