@@ -178,18 +178,6 @@ impl BlockingConnection {
         Ok(Self { connection, runtime })
     }
 
-    /// Checks that the server at `route` can give items away, unless it does not answer at once.
-    pub(crate) fn check_movable(route: &Route) -> io::Result<()> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        match wait(&runtime, CHECK_WITHIN, Connection::open(route)) {
-            Ok(Connection { redis: Some(Redis { is_replica: true, .. }), .. }) => {
-                Err(wrong_kind("a replica cannot delete the items that move: name the primary"))
-            }
-            Err(error) if error.kind() == io::ErrorKind::Unsupported => Err(error),
-            Ok(_) | Err(_) => Ok(()),
-        }
-    }
-
     /// The number of databases, if the server is a Redis.
     pub fn redis_databases(&self) -> Option<u8> {
         self.connection.redis.map(|redis| redis.database_count)
@@ -259,7 +247,6 @@ fn time_for(len: u64) -> Duration {
 }
 
 const BUFFER_LEN: usize = 64 * 1024;
-const CHECK_WITHIN: Duration = Duration::from_secs(1);
 const OPEN_WITHIN: Duration = Duration::from_secs(15);
 const REPLY_WITHIN: Duration = Duration::from_secs(30);
 const BYTES_PER_SECOND_MIN: u64 = 16 * 1024;

@@ -10,17 +10,20 @@ mod connection;
 mod moving;
 mod old_server;
 mod own_copy;
+mod proof;
 mod redis;
 
+use std::io;
 use std::sync::Arc;
 
 use frontend::{Listener, RunError, Server, Serving, SimulatedConnection};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use replication::{Agent, Client};
 use rustls::ClientConfig;
 
 use crate::backend::AgentBackend;
 use crate::moving::Migration;
+use crate::old_server::OldServer;
 
 pub use connection::{BlockingConnection, Login, Route};
 pub use old_server::OldItem;
@@ -47,11 +50,35 @@ impl OldServers {
     ///
     /// For an operator: why items can never move out of one of them.
     pub fn check(&self) -> Result<(), String> {
-        self.addresses.iter().try_for_each(|address| {
-            let (login, tls) = (self.login.clone(), self.tls.clone());
-            let route = Route::Client { address: address.clone(), login, tls };
-            BlockingConnection::check_movable(&route).map_err(|why| format!("{address}: {why}"))
-        })
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(|error| error.to_string())?;
+        runtime.block_on(self.first_fault(None, |it| it.kind() == io::ErrorKind::Unsupported))
+    }
+
+    /// Proves that items can move out of each server now, and that none is the cluster of `agent`.
+    ///
+    /// # Errors
+    ///
+    /// For an operator: the first server without that proof, and the cause.
+    pub async fn prove(&self, agent: &Agent) -> Result<(), String> {
+        self.first_fault(Some(agent), |_| true).await
+    }
+
+    async fn first_fault(
+        &self,
+        agent: Option<&Agent>,
+        counts: fn(&io::Error) -> bool,
+    ) -> Result<(), String> {
+        let proofs = self.each(agent).into_iter().map(async |server| {
+            let fault = server.prove().await.err().filter(counts);
+            fault.map_or(Ok(()), |why| Err(format!("--move-from {}: {why}", server.address)))
+        });
+        join_all(proofs).await.into_iter().collect()
+    }
+
+    fn each(&self, agent: Option<&Agent>) -> Vec<Arc<OldServer>> {
+        let open = |address: &String| OldServer::new(address.clone(), self.clone(), agent.cloned());
+        self.addresses.iter().map(open).collect()
     }
 }
 
@@ -80,7 +107,7 @@ pub fn open_agent(
     agent: Agent,
     old_servers: Option<OldServers>,
 ) -> Result<Serving, RunError> {
-    let moving = old_servers.map(|old| Arc::new(Migration::new(&old)));
+    let moving = old_servers.map(|old| Arc::new(Migration::new(&old, &agent)));
     server.open(listeners, AgentBackend::new(agent, moving, None))
 }
 

@@ -154,11 +154,9 @@ impl ConnectionMigration {
 }
 
 impl Migration {
-    pub(crate) fn new(old: &OldServers) -> Self {
-        let addresses = old.addresses.iter().cloned();
-        let open = |address| OldServer::new(address, old.clone());
+    pub(crate) fn new(old: &OldServers, agent: &Agent) -> Self {
         Self {
-            servers: addresses.map(open).collect(),
+            servers: old.each(Some(agent)),
             settled: Mutex::default(),
             hasher: RandomState::new(),
             moved: AtomicU64::new(0),
@@ -317,7 +315,7 @@ impl Warning {
 
 /// Returns the lock's cas unique; `None` if another move has the lock. The lock outlasts the budget
 /// within which its owner may send an add, and the budget of that add.
-async fn take_lock(agent: &Agent, key: &[u8]) -> Result<Option<CasUnique>, Unavailable> {
+pub(crate) async fn take_lock(agent: &Agent, key: &[u8]) -> Result<Option<CasUnique>, Unavailable> {
     let ttl_ms = u64::try_from((agent.budget() * 5 / 2).as_millis()).unwrap_or(u64::MAX);
     let add = Store {
         mode: StoreMode::Add,
@@ -351,7 +349,7 @@ async fn look(agent: &Agent, key: &[u8], is_use: bool) -> Lookup {
 }
 
 /// Proposes `command`, retrying while the queue is full, and waits for the outcome.
-async fn propose(agent: &Agent, command: &Command<'_>) -> Result<Outcome, Unavailable> {
+pub(crate) async fn propose(agent: &Agent, command: &Command<'_>) -> Result<Outcome, Unavailable> {
     propose_since(agent, command, Instant::now()).await
 }
 
@@ -372,7 +370,7 @@ async fn propose_since(
 /// The timeout for work on old servers. Together with the cluster's own time, it stays below the
 /// timeouts of memcached clients.
 const WAIT_MAX: Duration = Duration::from_millis(1500);
-const LOCK_PREFIX: &str = "raftcached:moving:";
+pub(crate) const LOCK_PREFIX: &str = "raftcached:moving:";
 const LOCK_RETRY_AFTER: Duration = Duration::from_millis(2);
 const WARN_EVERY: Duration = Duration::from_secs(10);
 /// The set of settled keys is cleared at this size. A key takes 8 bytes plus table overhead.

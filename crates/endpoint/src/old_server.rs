@@ -9,17 +9,21 @@ use std::time::Duration;
 use engine::Expiry;
 use parking_lot::Mutex;
 use protocol::client::{Found, Ttl, parse_delete};
+use replication::Agent;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::OldServers;
-use crate::connection::{Connection, Route};
+use crate::connection::{Connection, Route, wrong_kind};
+use crate::proof::{speaks_tls, tls_error};
 
 /// One old server, with its queue of requests.
 pub(crate) struct OldServer {
     /// `HOST:PORT`.
     pub(crate) address: String,
     route: Route,
+    /// The cluster from which the server must differ; `None` before the agent has started.
+    agent: Option<Agent>,
     value_len_max: u64,
     queue: Mutex<Queue>,
 }
@@ -27,9 +31,15 @@ pub(crate) struct OldServer {
 #[derive(Default)]
 struct Queue {
     waiting: VecDeque<Asked>,
-    idle: Vec<Connection>,
+    idle: Vec<Open>,
     /// The tasks that work on `waiting`, each with one connection.
     worker_count: usize,
+}
+
+struct Open {
+    connection: Connection,
+    /// Whether the connection is proven not to lead to this cluster. Only then may it delete.
+    is_foreign: bool,
 }
 
 struct Asked {
@@ -59,10 +69,10 @@ pub struct OldItem {
 }
 
 impl OldServer {
-    pub(crate) fn new(address: String, options: OldServers) -> Arc<Self> {
+    pub(crate) fn new(address: String, options: OldServers, agent: Option<Agent>) -> Arc<Self> {
         let OldServers { login, tls, value_len_max, .. } = options;
         let route = Route::Client { address: address.clone(), login, tls };
-        Arc::new(Self { address, route, value_len_max, queue: Mutex::default() })
+        Arc::new(Self { address, route, agent, value_len_max, queue: Mutex::default() })
     }
 
     /// Returns the reply, or the reason why there is none.
@@ -82,6 +92,44 @@ impl OldServer {
         }
         let replied = timeout(REPLY_WITHIN, replied).await.ok().and_then(Result::ok);
         replied.unwrap_or_else(|| Err(format!("no reply within {REPLY_WITHIN:?}")))
+    }
+
+    /// Tries all that a move needs, on a new connection. An error that only an operator can mend
+    /// has the kind `Unsupported`.
+    pub(crate) async fn prove(&self) -> io::Result<()> {
+        let proof =
+            async { within(REPLY_WITHIN, self.open().await?.connection.prove_rights()).await };
+        let Err(error) = proof.await else { return Ok(()) };
+        let is_plain = matches!(self.route, Route::Client { tls: None, .. });
+        Err(match tls_error(&error) {
+            Some(why @ rustls::Error::AlertReceived(_)) => {
+                wrong_kind(format!("TLS fails ({why}): check --move-from-cert and --move-from-key"))
+            }
+            Some(why) => wrong_kind(format!("TLS fails ({why}): check --move-from-ca")),
+            None if error.to_string().contains("unauthenticated") => {
+                wrong_kind("the server needs a password: add --move-from-password")
+            }
+            // Only the start tries TLS, because a plaintext server takes it for a bad request.
+            None if is_plain
+                && self.agent.is_none()
+                && timeout(REPLY_WITHIN / 2, speaks_tls(&self.address)).await == Ok(true) =>
+            {
+                wrong_kind("the server needs TLS: add --move-from-ca")
+            }
+            None => error,
+        })
+    }
+
+    /// Each connection has its own proof, because a name or a proxy may lead elsewhere at any time.
+    async fn open(&self) -> io::Result<Open> {
+        let mut connection = within(REPLY_WITHIN, Connection::open(&self.route)).await?;
+        Ok(Open { is_foreign: self.prove_foreign(&mut connection).await?, connection })
+    }
+
+    async fn prove_foreign(&self, connection: &mut Connection) -> io::Result<bool> {
+        let Some(agent) = &self.agent else { return Ok(false) };
+        // A slow cluster may cost the first request its reply, but the next one has a connection.
+        within(REPLY_WITHIN + 2 * agent.budget(), connection.prove_foreign(agent)).await
     }
 
     /// Sends the waiting requests, until there are none.
@@ -113,14 +161,21 @@ impl OldServer {
     /// Answers the requests of `batch` and removes them. After an error, `kept` has no connection.
     async fn exchange(
         &self,
-        kept: &mut Option<Connection>,
+        kept: &mut Option<Open>,
         batch: &mut VecDeque<Asked>,
     ) -> io::Result<()> {
+        let Open { mut connection, mut is_foreign } = match kept.take() {
+            Some(open) => open,
+            None => self.open().await?,
+        };
+        if !is_foreign && batch.iter().any(|asked| asked.request == Request::Delete) {
+            is_foreign = self.prove_foreign(&mut connection).await?;
+            if !is_foreign {
+                return Err(io::Error::other("the cluster is too full to be compared with it"));
+            }
+        }
+        batch.retain(|asked| !asked.reply.is_closed());
         let exchange = async {
-            let mut connection = match kept.take() {
-                Some(connection) => connection,
-                None => Connection::open(&self.route).await?,
-            };
             let mut requests = Vec::new();
             batch.iter().for_each(|it| connection.put(it.request, &it.key, &mut requests));
             connection.send(&requests).await?;
@@ -128,11 +183,17 @@ impl OldServer {
                 let item = connection.reply(*request, key, self.value_len_max).await?;
                 batch.pop_front().map(|asked| asked.reply.send(Ok(item)));
             }
-            *kept = Some(connection);
+            *kept = Some(Open { connection, is_foreign });
             Ok(())
         };
-        timeout(REPLY_WITHIN, exchange).await?
+        within(REPLY_WITHIN, exchange).await
     }
+}
+
+async fn within<T>(limit: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    timeout(limit, work)
+        .await
+        .map_err(|_| io::Error::other(format!("no reply within {limit:?}")))?
 }
 
 impl Connection {
@@ -220,7 +281,7 @@ mod tests {
             }
         });
         let options = OldServers { value_len_max: 5, ..OldServers::default() };
-        let server = OldServer::new(address, options);
+        let server = OldServer::new(address, options, None);
         let get = async |key: &str| server.ask(Request::Get, key.as_bytes()).await;
         for _ in 0..2 {
             let item = get("k").await.unwrap().unwrap();

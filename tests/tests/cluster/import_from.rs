@@ -83,10 +83,10 @@ fn a_server_with_tls_and_a_password() -> Result<()> {
     // An agent reports a miss only if the old server has confirmed it.
     let from = format!("localhost:{}", source.client_port(0));
     let options = format!("--move-from {from} --move-from-ca {}", path("ca", "crt"));
-    let no_password = Agent::start(&cluster.peers(3), cluster.dir(), &options)?;
-    let refused = TextClient::connect(no_password.port())?.get("none");
-    let refused = refused.err().context("without a password")?;
-    ensure!(refused.to_string().contains("--move-from"), "{refused}");
+    let (peers, port) = (cluster.peers(3), cluster_tests::free_port()?);
+    let no_password =
+        cluster.run_as("timeout 30", &format!("agent --cluster {peers} -p {port} {options}"))?;
+    no_password.check(64, "add --move-from-password")?;
     let options = format!("{options} --move-from-password {}", password.display());
     let agent = Agent::start(&cluster.peers(3), cluster.dir(), &options)?;
     ensure!(TextClient::connect(agent.port())?.get("none")?.is_none(), "there is no such item");

@@ -4,6 +4,7 @@
 mod commands;
 mod differential;
 mod habits;
+mod move_proofs;
 mod moving_in;
 mod sources;
 

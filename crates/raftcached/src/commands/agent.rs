@@ -1,5 +1,7 @@
 //! `raftcached agent`: checks the options, and runs an agent with them.
 
+mod client_certificate;
+
 use endpoint::OldServers;
 
 use crate::commands::cli::AgentOptions;
@@ -35,7 +37,7 @@ pub(crate) fn run(options: AgentOptions) -> Result<u8, Failure> {
         return check::files(&config, None);
     }
     let checked = old_servers.iter().try_for_each(OldServers::check);
-    checked.map_err(|why| Failure::bad_option(anyhow::anyhow!("--move-from {why}")))?;
+    checked.map_err(|why| Failure::bad_option(anyhow::anyhow!(why)))?;
     let tls = prepare(&config, None)?;
     let old_servers =
         old_servers.map(|old| OldServers { value_len_max: config.item_len_max, ..old });
@@ -58,10 +60,16 @@ fn with_defaults(options: Options) -> Options {
 fn old_servers(options: &AgentOptions) -> anyhow::Result<Option<OldServers>> {
     let Some(HostPorts(addresses)) = &options.move_from else { return Ok(None) };
     let (password, ca) = (options.move_from_password.as_deref(), options.move_from_ca.as_deref());
+    let mut tls = ca.map(|path| access::tls("--move-from-ca", path)).transpose()?;
+    if let (Some(tls), Some(chain), Some(key)) =
+        (&mut tls, &options.move_from_cert, &options.move_from_key)
+    {
+        client_certificate::add(std::sync::Arc::make_mut(tls), chain, key)?;
+    }
     Ok(Some(OldServers {
         addresses: addresses.iter().map(ToString::to_string).collect(),
         login: password.map(|path| access::login("--move-from-password", path)).transpose()?,
-        tls: ca.map(|path| access::tls("--move-from-ca", path)).transpose()?,
+        tls,
         ..OldServers::default()
     }))
 }

@@ -191,6 +191,14 @@ pub(crate) struct AgentOptions {
     #[arg(long, value_name = "FILE", requires = "move_from")]
     pub(crate) move_from_ca: Option<PathBuf>,
 
+    /// Client certificate chain for the servers at --move-from, in PEM
+    #[arg(long, value_name = "FILE", requires_all = ["move_from_ca", "move_from_key"])]
+    pub(crate) move_from_cert: Option<PathBuf>,
+
+    /// Private key of --move-from-cert, in PEM
+    #[arg(long, value_name = "FILE", requires = "move_from_cert")]
+    pub(crate) move_from_key: Option<PathBuf>,
+
     #[command(flatten)]
     pub(crate) options: Options,
 }

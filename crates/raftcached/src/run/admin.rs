@@ -136,7 +136,10 @@ async fn readyz<R: Role>(State(admin): State<Admin<R>>, uri: Uri) -> Response {
     let writes = !uri.query().is_some_and(|query| query.split('&').any(|it| it == EXCLUDE_WRITE));
     let why_not = match admin.phase.now() {
         Phase::OPEN => match admin.role.outage(writes).await {
-            None => return "ready\n".into_response(),
+            None => match admin.obstacle.borrow().clone() {
+                None => return "ready\n".into_response(),
+                Some(why) => why,
+            },
             Some(why) => why.to_owned(),
         },
         Phase::DRAINING => "shutting down".to_owned(),

@@ -9,6 +9,7 @@ use replication::status::AgentStatus;
 use replication::tls::PeerTls;
 use replication::world::World;
 use replication::{Agent, AgentConfig};
+use tokio::sync::watch;
 
 use crate::config::extended::Tuning;
 use crate::config::values::HostPorts;
@@ -94,12 +95,13 @@ async fn serve(
     admin: AdminPort,
     (inherited, sockets): (Inherited, Vec<std::os::fd::OwnedFd>),
 ) -> anyhow::Result<u8> {
+    let mut unproven = old_servers.clone();
     if inherited.has_predecessor() {
-        tokio::time::timeout(TAKE_OVER_WITHIN, reach_cluster(agent)).await.ok().context(
-            "--take-over: this agent does not reach the cluster, so the running one stays",
-        )?;
+        prepare_take_over(agent, unproven.take()).await?;
     }
     let mut life = Life::begin(config, agent.clone(), &clients, admin)?;
+    let obstacle = life.obstacle();
+    obstacle.send_replace(unproven.as_ref().map(|_| "checking the servers of --move-from".into()));
     let addresses: Vec<_> = clients.listeners.iter().map(|it| it.address().clone()).collect();
     let (server, listeners) = (life.server.clone(), clients.listeners);
     let serving = endpoint::open_agent(server, listeners, agent.clone(), old_servers);
@@ -118,6 +120,7 @@ async fn serve(
     let client = addresses.first().map(ToString::to_string).unwrap_or_default();
     let announcing = async {
         reach_cluster(agent).await;
+        prove(unproven, agent, &obstacle).await;
         tracing::info!("ready for clients");
         std::future::pending().await
     };
@@ -170,12 +173,44 @@ pub(super) fn report<'a>(
     keep_reporting(agent, describe, move || counted.figures().into())
 }
 
+/// Waits until this agent could serve the clients of the running one.
+async fn prepare_take_over(agent: &Agent, old_servers: Option<OldServers>) -> anyhow::Result<()> {
+    let obstacle = watch::Sender::default();
+    let ready = async {
+        reach_cluster(agent).await;
+        prove(old_servers, agent, &obstacle).await;
+    };
+    tokio::time::timeout(TAKE_OVER_WITHIN, ready).await.ok().with_context(|| {
+        let why = obstacle.borrow();
+        let why = why.as_deref().unwrap_or("this agent does not reach the cluster");
+        format!("--take-over: {why}, so the running one stays")
+    })
+}
+
+/// Waits until items can move out of `old_servers`. A later failure leaves the agent ready, because
+/// all agents would fail their probes together, although they still serve the moved sessions.
+async fn prove(
+    old_servers: Option<OldServers>,
+    agent: &Agent,
+    obstacle: &watch::Sender<Option<String>>,
+) {
+    let Some(old_servers) = old_servers else { return };
+    while let Err(why) = old_servers.prove(agent).await {
+        if obstacle.send_replace(Some(why.clone())).as_ref() != Some(&why) {
+            tracing::error!("{why}: this agent is not ready, and keeps trying");
+        }
+        tokio::time::sleep(PROVE_EVERY).await;
+    }
+    obstacle.send_replace(None);
+}
+
 pub(super) async fn reach_cluster(agent: &Agent) {
     while !agent.reaches_cluster().await {
         tokio::time::sleep(LOOK_EVERY).await;
     }
 }
 
+const PROVE_EVERY: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// The time that systemd gets to start the new process, after the old one has drained.
 const START_WITHIN: Duration = Duration::from_secs(1);

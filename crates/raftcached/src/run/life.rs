@@ -18,7 +18,7 @@ use futures_util::future::LocalBoxFuture;
 use replication::tls::PeerTls;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
 use crate::config::Config;
@@ -115,6 +115,7 @@ impl Life {
         let admin = Admin {
             role: (),
             phase: Phase::default(),
+            obstacle: watch::Sender::default(),
             clients: server.clone(),
             name,
             hosts: hosts.into(),
@@ -152,6 +153,11 @@ impl Life {
 
     pub(crate) fn certificates(&self) -> Certificates {
         self.admin.certificates.clone()
+    }
+
+    /// See [`Admin::obstacle`].
+    pub(crate) fn obstacle(&self) -> watch::Sender<Option<String>> {
+        self.admin.obstacle.clone()
     }
 
     /// Announces that clients can connect.

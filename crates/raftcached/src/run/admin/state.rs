@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use replication::Node;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use super::History;
 use crate::config::Config;
@@ -18,6 +18,8 @@ use crate::run::metrics::DiskMeter;
 pub(crate) struct Admin<R = Node> {
     pub(crate) role: R,
     pub(crate) phase: Phase,
+    /// The reason why the process is not ready even if the cluster serves it.
+    pub(crate) obstacle: watch::Sender<Option<String>>,
     pub(crate) clients: frontend::Server,
     /// The name of this node; empty for an agent.
     pub(crate) name: String,
@@ -39,6 +41,7 @@ impl Admin<()> {
         Admin {
             role,
             phase: self.phase,
+            obstacle: self.obstacle,
             clients: self.clients,
             name: self.name,
             hosts: self.hosts,

@@ -1,0 +1,106 @@
+//! The proofs that items can move out of a server, and that the server is not this cluster.
+//!
+//! A move ends with a delete on the old server. If that server led back to this cluster, the delete
+//! would remove the only copy.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::io;
+use std::sync::Arc;
+
+use engine::{Command, Database, Delete, Outcome, Unavailable};
+use replication::Agent;
+use rustls::{ClientConfig, RootCertStore};
+
+use crate::RedisReply;
+use crate::connection::{Connection, Route, wrong_kind};
+use crate::moving::{LOCK_PREFIX, propose, take_lock};
+use crate::old_server::Request;
+
+impl Connection {
+    /// Tries the commands of a move on a key that no server has.
+    pub(crate) async fn prove_rights(&mut self) -> io::Result<()> {
+        let key = unique_key();
+        let Some(redis) = self.redis else {
+            self.finds(Request::Get, &key).await?;
+            return self.finds(Request::Delete, &key).await.map(drop);
+        };
+        if redis.is_replica {
+            return Err(wrong_kind(
+                "a replica cannot delete the items that move: name the primary",
+            ));
+        }
+        let names = ["GET", "HGETALL", "TYPE", "PTTL", "DEL"];
+        let commands = names.map(|name| (Database::FIRST, vec![name.as_bytes(), &key]));
+        let replies = self.redis_ask(&commands).await?;
+        // A user may be limited to its application's keys. Redis checks the command before the key.
+        let is_limited = replies.iter().all(RedisReply::is_forbidden);
+        let mut errors = names.iter().zip(&replies).map(|(name, reply)| {
+            let RedisReply::Error(why) = reply else { return None };
+            let text = format!("the Redis refuses {name}, which a move needs: {why}");
+            let error =
+                if reply.is_forbidden() { wrong_kind(text) } else { io::Error::other(text) };
+            (!is_limited || why.contains("to run the")).then_some(error)
+        });
+        // One of the two reads is enough for an application that has only strings, or only hashes.
+        let (string, hash) = (errors.next().flatten(), errors.next().flatten());
+        hash.and(string).or(errors.flatten().next()).map_or(Ok(()), Err)
+    }
+
+    /// Stores a new key in the cluster, and fails if this server then has it. Unlike a comparison of
+    /// ids or addresses, that sees through proxies, agents and other shards. Returns false if the
+    /// cluster has no room for the key, so that nothing is proven.
+    pub(crate) async fn prove_foreign(&mut self, agent: &Agent) -> io::Result<bool> {
+        let unsure = |why| io::Error::other(format!("cannot compare it with the cluster: {why}"));
+        let key = unique_key();
+        match take_lock(agent, &key).await {
+            Ok(_) => {}
+            Err(Unavailable::NoRoomForOldItem | Unavailable::NoSpace) => return Ok(false),
+            Err(why) => return Err(unsure(why)),
+        }
+        let is_found = if self.redis.is_some() {
+            match self.redis_ask(&[(Database::FIRST, vec![b"TYPE", &key])]).await?.pop() {
+                // raftcached has no rights for single keys.
+                Some(reply) if reply.is_forbidden() => false,
+                Some(RedisReply::Error(why)) => return Err(io::Error::other(why)),
+                reply => reply != Some(RedisReply::Text(b"none".into())),
+            }
+        } else {
+            self.finds(Request::Look, &key).await?
+        };
+        let delete = Command::Delete(Delete { key: &key, ..Delete::default() });
+        let deleted = propose(agent, &delete).await;
+        if is_found {
+            return Err(wrong_kind("the address leads to this cluster itself"));
+        }
+        // A key that was evicted or flushed meanwhile is missing on every server.
+        Ok(deleted.map_err(unsure)? == Outcome::Deleted)
+    }
+
+    async fn finds(&mut self, request: Request, key: &[u8]) -> io::Result<bool> {
+        let mut out = Vec::new();
+        self.put(request, key, &mut out);
+        self.send(&out).await?;
+        Ok(self.reply(request, key, 0).await?.is_some())
+    }
+}
+
+/// The error of TLS behind `error`, if any.
+pub(crate) fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
+    error.get_ref()?.downcast_ref()
+}
+
+/// Whether the server shows a certificate. To a plaintext request, such a server gives no reason.
+pub(crate) async fn speaks_tls(address: &str) -> bool {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config =
+        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    let Ok(config) = config else { return false };
+    let tls = config.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+    let route = Route::Client { address: address.to_owned(), login: None, tls: Some(tls.into()) };
+    let error = Connection::open(&route).await.err();
+    matches!(error.as_ref().and_then(tls_error), Some(rustls::Error::InvalidCertificate(_)))
+}
+
+fn unique_key() -> Vec<u8> {
+    format!("{LOCK_PREFIX}{:016x}", RandomState::new().hash_one(())).into_bytes()
+}
