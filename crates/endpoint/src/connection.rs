@@ -78,7 +78,8 @@ impl Connection {
         if !(reply == b"MN" || reply.split(|it| *it == b' ').any(|it| it.ends_with(b"ERROR"))) {
             return Err(wrong_kind("the server is neither a memcached nor a Redis"));
         }
-        if let Some(Login { user, password }) = login {
+        // A server that needs no login would store the password as an item.
+        if let Some(Login { user, password }) = login.filter(|_| reply != b"MN") {
             let said = format!("{user} {password}");
             let request = format!("set login 0 0 {}\r\n{said}\r\n", said.len());
             connection = Self::connect(route).await?;

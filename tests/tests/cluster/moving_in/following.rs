@@ -122,3 +122,33 @@ fn a_flushed_cluster_is_no_mass_logout() -> Result<()> {
     source.finish()?;
     node.finish()
 }
+
+/// Method: the import would take 20 s. It has a password that the source does not need.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_flush_during_the_first_copy_is_an_error() -> Result<()> {
+    let _alone = alone();
+    let (source, node) = (Cluster::start(1)?, Cluster::start(1)?);
+    let mut old = source.client(0)?;
+    (0..1000).try_for_each(|key| old.set(&key.to_string(), 0, 0, &[b'x'; 20_000]))?;
+    let password = node.dir().join("password");
+    std::fs::write(&password, "shop:secret")?;
+    let words = format!(
+        "{} import --rate 1 --from 127.0.0.1:{} --to 127.0.0.1:{} --from-password {}",
+        binary()?.display(),
+        source.client_port(0),
+        node.client_port(0),
+        password.display()
+    );
+    let mut import = Process::start(&words, &node.dir().join("import.log"))?;
+    let (mut new, mut keys) = (node.client(0)?, (0..1000).cycle());
+    import.wait_until("copying", |_| {
+        keys.by_ref().take(100).any(|key| matches!(new.get(&key.to_string()), Ok(Some(_))))
+    })?;
+    ensure!(old.get("login")?.is_none(), "the source has stored the password");
+    ensure!(ask(&mut old, "flush_all\r\n")? == "OK", "not flushed");
+    let said = Said { code: import.wait(SOON)?.code(), text: import.output()? };
+    said.check(1, "items may be missing: the source was flushed")?;
+    source.finish()?;
+    node.finish()
+}

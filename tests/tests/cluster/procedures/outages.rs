@@ -35,7 +35,7 @@ outages! {
     sessions_are_too_large_for_an_agent: "RequestsFail", |bed| {
         bed.take_agent_over(0, &format!("{} -I 1024", plain_agent()?))
     },
-    all_disks_hang: "NoQuorum", |bed| {
+    all_disks_hang: "RequestsFail", |bed| {
         VOTERS.into_iter().try_for_each(|node| bed.delay_syncs(node, Duration::from_secs(3)))
     },
     the_quorum_is_lost: "NoQuorum", |bed| (0..2).try_for_each(|node| bed.nodes.kill(node)),

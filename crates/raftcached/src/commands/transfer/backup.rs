@@ -13,7 +13,7 @@ use super::file::Writer;
 use super::listing::Filter;
 use super::output::{Output, directory_of};
 use super::pace::Pace;
-use super::reader::{Kind, Reader};
+use super::reader::{EMPTIED, Kind, Reader};
 use super::retention;
 use super::spool::Spool;
 use crate::commands::progress::{catch_interrupt, is_interrupted};
@@ -102,7 +102,9 @@ pub(crate) fn run(options: &BackupOptions) -> anyhow::Result<u8> {
     let spool_dir = options.spool_dir.as_deref().or(output.path().map(directory_of));
     let spool = Spool::new(GuardedFile::temporary(spool_dir, &admins)?, before.item_count);
     let count = save(&mut reader, spool, &mut file, &name)?;
-    reader.report_evictions(&before)?;
+    if reader.was_emptied(&before)? {
+        reader.gaps.add_unknown(EMPTIED);
+    }
     if let Some(path) = output.path().filter(|_| options.replace) {
         retention::check_replace(path, count, pace)?;
     }

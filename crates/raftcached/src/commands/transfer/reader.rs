@@ -22,6 +22,10 @@ pub(super) struct Reader {
     pub(super) pace: Pace,
     /// The items that the last listing, and the reads after it, have left out.
     pub(super) gaps: Gaps,
+    /// Whether a listed item was gone when it was read.
+    has_missed: bool,
+    /// The deadlines of the last such items, if no item was found after them.
+    last_misses: Vec<u64>,
 }
 
 pub(super) enum Kind {
@@ -43,7 +47,14 @@ impl Reader {
             server.check_lists_all()?;
             Kind::Memcached(server)
         };
-        Ok(Self { source, filter, pace, gaps: Gaps::default() })
+        Ok(Self {
+            source,
+            filter,
+            pace,
+            gaps: Gaps::default(),
+            has_missed: false,
+            last_misses: vec![],
+        })
     }
 
     /// Names the source, and warns of the harm that reads can do. Returns the source's figures.
@@ -64,13 +75,23 @@ impl Reader {
         }
     }
 
-    /// Warns if the source has evicted items since it had the figures `before`.
-    pub(super) fn report_evictions(&mut self, before: &Stats) -> anyhow::Result<()> {
-        let count = self.stats()?.evictions_since(before);
+    /// Ends a full copy that began at the figures `before`. Warns of evictions, and returns whether
+    /// a flush or a restart may have removed items before they were read.
+    pub(super) fn was_emptied(&mut self, before: &Stats) -> anyhow::Result<bool> {
+        let after = self.stats()?;
+        let count = after.evictions_since(before);
         if count != 0 {
             print_error(format_args!("warning: the source has evicted {count} items meanwhile"));
         }
-        Ok(())
+        Ok(if after.instance != before.instance {
+            after.item_count < before.item_count
+        } else if before.flushes.is_some() {
+            self.has_missed && after.flushes != before.flushes
+        } else {
+            // A Redis lists no deadlines, so its misses may all have expired.
+            let unexpired = self.last_misses.iter().filter(|end| after.time < **end);
+            matches!(self.source, Kind::Memcached(_)) && MISSES_OF_A_FLUSH <= unexpired.count()
+        })
     }
 
     /// Adds those items within the filter to `spool` for which `is_wanted` holds.
@@ -135,6 +156,14 @@ impl Reader {
             Kind::Memcached(server) => server.read(&listed),
             Kind::Redis(redis) => redis.read(&listed, &mut self.gaps),
         }?;
+        for (listed, item) in listed.iter().zip(&items) {
+            self.has_missed |= item.is_none();
+            if item.is_some() {
+                self.last_misses.clear();
+            } else if self.last_misses.len() < BATCH_COUNT {
+                self.last_misses.push(listed.ends_at.unwrap_or(u64::MAX));
+            }
+        }
         self.pace.pass(items.iter().flatten().map(|it| it.key.len() + it.value.len()).sum());
         Ok(listed.into_iter().zip(items).filter_map(|(listed, it)| Some((listed, it?))).collect())
     }
@@ -173,6 +202,9 @@ fn for_each_batch(
     if batch.is_empty() { Ok(()) } else { take(batch) }
 }
 
+pub(super) const EMPTIED: &str = "the source was flushed or restarted during the copy";
+/// Where flushes are not counted: ordinary deletes do not hit this many listed items in a row.
+const MISSES_OF_A_FLUSH: usize = 32;
 /// The assumed size of an item whose server does not tell it.
 const UNKNOWN_LEN: usize = 16 * 1024;
 

@@ -218,10 +218,10 @@ impl Copies {
         Ok(())
     }
 
-    /// Counts each item that the source has, once.
+    /// Counts each item that the source has, and each doubtful copy, once.
     pub(super) fn tally(&self) -> Tally {
         let mut tally = Tally::default();
-        for record in self.records.values().filter(|record| !record.is_gone) {
+        for record in self.records.values().filter(|it| !it.is_gone || it.state == State::Copied) {
             match record.state {
                 State::Copied | State::Deleted | State::LoggedOut => tally.stored += 1,
                 State::Refused => tally.refused += 1,

@@ -15,7 +15,7 @@ use crate::commands::transfer::access::Access;
 use crate::commands::transfer::events::{Events, Subscription};
 use crate::commands::transfer::listing::Stats;
 use crate::commands::transfer::pace::Pace;
-use crate::commands::transfer::reader::{Kind, Reader};
+use crate::commands::transfer::reader::{EMPTIED, Kind, Reader};
 use crate::commands::transfer::server::Server;
 use crate::commands::transfer::spool::Spool;
 use crate::streams::{print_error, print_line};
@@ -33,6 +33,11 @@ pub(super) struct Import<'a> {
     baseline: Option<Stats>,
     cluster: Cluster,
     cluster_at_start: Stats,
+    source_at_start: Stats,
+    /// Whether items may have left the source in bulk before the first round had read them.
+    was_emptied: bool,
+    /// The items that were written right after a change of the source's instance.
+    maybe_older: u64,
     copies: Copies,
     is_first_round: bool,
     /// The time of the last listing; zero before the first.
@@ -64,6 +69,9 @@ impl<'a> Import<'a> {
             events: Events::default(),
             baseline: None,
             cluster_at_start: cluster.server.stats()?,
+            source_at_start: stats,
+            was_emptied: false,
+            maybe_older: 0,
             cluster,
             copies: Copies::default(),
             is_first_round: true,
@@ -82,6 +90,7 @@ impl<'a> Import<'a> {
     pub(super) fn check(&mut self) -> anyhow::Result<u8> {
         let mut spool = Spool::new(Cursor::new(Vec::new()), self.reader.stats()?.item_count);
         self.reader.list(&mut spool, &mut |_| Ok(true))?;
+        self.warn_of_no_match(&spool);
         let len_max = self.cluster.server.item_len_max()?;
         let (mut sample, mut count, mut large, mut unmeasured) = (None, 0, 0, 0);
         spool.for_each(|item| {
@@ -105,6 +114,12 @@ impl<'a> Import<'a> {
         print_line(format_args!("{verdict} to import {count} items, about {}", bytes(spool.len)));
         problems.iter().for_each(|problem| print_line(format_args!("{problem}")));
         Ok(u8::from(!problems.is_empty()))
+    }
+
+    fn warn_of_no_match(&self, spool: &Spool) {
+        if spool.count == 0 && self.reader.gaps.is_empty() && !self.options.filter.admits_all() {
+            print_error(format_args!("warning: no key matches --database and --prefix"));
+        }
     }
 
     fn lack_of_room(&self, len: u64) -> Option<String> {
@@ -163,8 +178,9 @@ impl<'a> Import<'a> {
         self.copies.find_deleted(next_s, &mut self.cluster)?;
         let changes = std::mem::take(&mut self.copies.changes);
         if is_first {
-            self.reader.report_evictions(&stats)?;
+            self.was_emptied = self.reader.was_emptied(&self.source_at_start)?;
         } else if changes.stored + changes.refused != 0 || deleted != 0 {
+            self.maybe_older += if self.copies.is_new_instance { changes.stored } else { 0 };
             print_error(format_args!(
                 "{} items changed since then, {deleted} deleted, {} not stored",
                 changes.stored, changes.refused
@@ -181,9 +197,7 @@ impl<'a> Import<'a> {
             ensure!(spool.len <= self.cluster_at_start.limit, lack);
             print_error(format_args!("warning: {lack}"));
         }
-        if spool.count == 0 && !self.options.filter.admits_all() {
-            print_error(format_args!("warning: no key matches --database and --prefix"));
-        }
+        self.warn_of_no_match(spool);
         self.copies.records.reserve(spool.count.saturating_sub(self.copies.records.len()));
         Ok(())
     }
@@ -234,7 +248,17 @@ impl<'a> Import<'a> {
         tally.evicted = self.cluster.retry(Server::stats)?.evictions_since(&self.cluster_at_start);
         tally.shortened = self.cluster.server.shortened;
         let mut lines = vec![tally.text("copied", took)];
+        if self.was_emptied {
+            self.reader.gaps.add_unknown(EMPTIED);
+        }
         lines.extend(self.reader.gaps.lines("stored"));
+        if self.maybe_older != 0 {
+            lines.push(format!(
+                "{} values are doubtful: they differed after a restart or a failover of the \
+                 source, which may have gone back to older ones",
+                self.maybe_older
+            ));
+        }
         let doubtful = self.copies.count_doubtful(&mut self.cluster)?;
         if doubtful != 0 {
             lines.push(format!(
