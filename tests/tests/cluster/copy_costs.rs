@@ -109,8 +109,12 @@ fn latency_during_a_backup() -> Result<()> {
     let script = home.dir().join("throttled");
     fs::write(&script, format!("echo $$ > {} && exec \"$@\"", members.display()))?;
     for (number, (build, program)) in builds()?.into_iter().enumerate() {
-        let began = Instant::now();
-        let calm = write_until(&cluster, || Duration::from_secs(5) < began.elapsed())?;
+        let five_seconds = || {
+            let began = Instant::now();
+            write_until(&cluster, || Duration::from_secs(5) < began.elapsed())
+        };
+        // The first ones meet the snapshot that the filling has caused.
+        let calm = five_seconds().and_then(|_| five_seconds())?;
         let [script, program, dir] = [&script, &program, disk.path()].map(Path::display);
         let words = format!("{script} {program} backup {dir}/{number} {}", admin(&cluster));
         thread::scope(|scope| {

@@ -79,9 +79,12 @@ impl GuardedFile {
         let Some(node) = &mut self.node else { return Ok(()) };
         node.usage.available = available(&fstatvfs(&self.file)?);
         if !node.usage.has_room_for(len) || ASK_EVERY < node.asked.elapsed() {
-            // The last figures stay in force while the node does not reply.
-            node.usage = Usage::ask(&node.admin).ok().flatten().unwrap_or(node.usage);
-            node.asked = Instant::now();
+            node.ask_again();
+        }
+        let began = Instant::now();
+        while node.usage.lacks_room_briefly(len) && began.elapsed() < SNAPSHOT_WAIT_MAX {
+            std::thread::sleep(ASK_EVERY);
+            node.ask_again();
         }
         if node.usage.has_room_for(len) {
             return Ok(());
@@ -137,6 +140,12 @@ impl Seek for GuardedFile {
 }
 
 impl Neighbour {
+    /// The last figures stay in force while the node does not reply.
+    fn ask_again(&mut self) {
+        self.usage = Usage::ask(&self.admin).ok().flatten().unwrap_or(self.usage);
+        self.asked = Instant::now();
+    }
+
     fn find(file: &File, admin: &HostPort) -> anyhow::Result<Option<Self>> {
         let (before, usage, after) = (fstatvfs(file)?, Usage::ask(admin)?, fstatvfs(file)?);
         let is_same = |usage: &Usage| {
@@ -173,13 +182,23 @@ impl Usage {
         }))
     }
 
-    /// The growth of the data directory until its next snapshot is complete. It then has two
-    /// snapshots, the log between them, and two more segments.
-    fn reserve(&self) -> u64 {
+    /// The size of the data directory when a snapshot is complete: two snapshots, the log between
+    /// them, and two more segments.
+    fn peak(&self) -> u64 {
         let log = (self.items / 2).max(SEGMENT_LEN) + 2 * SEGMENT_LEN;
-        let peak = self.items.saturating_mul(2).saturating_add(log);
+        self.items.saturating_mul(2).saturating_add(log)
+    }
+
+    /// The growth of the data directory until its next snapshot is complete.
+    fn reserve(&self) -> u64 {
         // A leader that keeps the log for a slow follower reaches that size before its snapshot.
-        peak.saturating_sub(self.data_dir).max(self.items)
+        self.peak().saturating_sub(self.data_dir).max(self.items)
+    }
+
+    /// Whether room is missing only because the node is near its peak, as during a snapshot.
+    fn lacks_room_briefly(&self, len: u64) -> bool {
+        !self.has_room_for(len)
+            && self.peak().saturating_add(len) <= self.available.saturating_add(self.data_dir)
     }
 
     fn has_room_for(&self, len: u64) -> bool {
@@ -198,6 +217,8 @@ const SEGMENT_LEN: u64 = 64 << 20;
 /// Two readings of one busy file system may differ by this much. On ZFS, even the size varies.
 const DRIFT_LEN: u64 = SEGMENT_LEN;
 const ASK_EVERY: Duration = Duration::from_secs(1);
+/// On a planned disk, only small caches wait, whose snapshots are quick.
+const SNAPSHOT_WAIT_MAX: Duration = Duration::from_secs(30);
 const ASK_WITHIN: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
@@ -215,6 +236,15 @@ mod tests {
                 assert!(!usage.has_room_for(available + 1), "{usage:?}");
             }
         }
+    }
+
+    #[test]
+    fn a_snapshot_in_progress_is_waited_for() {
+        let usage = Usage { size: 0, available: 68 << 20, data_dir: 267 << 20, items: 40 << 20 };
+        assert_eq!(
+            [9, 39, 70].map(|mib| usage.lacks_room_briefly(mib << 20)),
+            [false, true, false]
+        );
     }
 
     #[test]
