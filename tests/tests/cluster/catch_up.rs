@@ -45,8 +45,9 @@ fn a_snapshot_ends_under_steady_writes() -> Result<()> {
     bed.finish()
 }
 
-/// Method: n3's link holds the snapshot up while clients write 42 % of `-m`. Each write has its own
-/// connection, because a bulk writer would be slowed until the snapshot is complete.
+/// Method: n3's link holds the snapshot up while clients write 44 % of `-m`, which fits only
+/// without the entries before the snapshot. Each write has its own connection, because a bulk writer
+/// would be slowed until the snapshot is complete.
 #[test]
 #[ignore = "run by tests/run"]
 fn the_log_waits_for_a_snapshot_up_to_its_limit() -> Result<()> {
@@ -68,7 +69,7 @@ fn the_log_waits_for_a_snapshot_up_to_its_limit() -> Result<()> {
         ensure!(status(&bed, 1)?.contains("n3 is receiving a snapshot"));
         Ok(())
     })?;
-    write(530)?;
+    write(555)?;
     bed.hosts.set_link(2, Link::LAN)?;
     wait_for("n3 to be ready", SOON, || nodes.check_ready(2))?;
     ensure!(nodes.log(2).matches("snapshot received").count() == 1, "{}", nodes.log(2));

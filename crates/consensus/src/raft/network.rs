@@ -43,7 +43,7 @@ use crate::raft::reversions::fence;
 use crate::raft::runtime::extend_limit;
 use crate::raft::snapshots;
 use crate::raft::storage::log::ReplicaLog;
-use crate::raft::types::{AppendRequest, Snapshot, SnapshotData, TypeConfig, Vote};
+use crate::raft::types::{AppendRequest, Snapshot, SnapshotData, TypeConfig, Vote, log_index};
 use crate::raft::vitals::Vitals;
 use crate::time::clock::ClusterClock;
 
@@ -351,6 +351,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let header = convert::snapshot_header_to(&vote, &snapshot.meta);
+        let index = snapshot.meta.last_log_id.map_or(0, |id| log_index(&id).0);
+        self.network.peers.edit(self.target, |record| record.snapshot_index = index);
         let SnapshotData::Frozen(frozen) = snapshot.snapshot else {
             return Err(unreachable(NotFrozen).into());
         };

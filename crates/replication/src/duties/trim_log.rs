@@ -108,8 +108,10 @@ impl MemoryTrimmer {
     /// Waits until every follower for which `counts` is true has the entries up to `index`.
     async fn caught_up(&self, index: u64, counts: impl Fn(&RaftView, ReplicaId) -> bool) {
         let mut changes = self.replica.watch();
+        // A follower never asks for the entries that its snapshot covers.
+        let needs_it = |id| self.replica.peers.get(id).snapshot_index < index;
         let has_index = |view: &RaftView| {
-            index <= slowest_matched(view, |id| id != view.id() && counts(view, id))
+            index <= slowest_matched(view, |id| id != view.id() && needs_it(id) && counts(view, id))
         };
         while !has_index(&self.replica.view()) {
             if changes.changed().await.is_err() {

@@ -62,6 +62,8 @@ pub struct Record {
     /// The leader whose stream to it broke before the first answer.
     pub(in crate::raft) broken: Option<LeaderId>,
     pub(in crate::raft) catch_up: Pace,
+    /// The index of the last snapshot that was sent to it, or is on its way.
+    pub snapshot_index: u64,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
