@@ -53,6 +53,7 @@ ELSEWHERE = {
     "operating/items-differ.md": {"": "packages"},
     "operating/many-elections.md": {"": "packages"},
     "operating/not-watched.md": {"raftcached status": "monitoring"},
+    "operating/pages-fail.md": {"raftcached status": "monitoring"},
     "operating/one-node-down.md": {
         "sudo systemctl ": "packages",
         "sudo raftcached member remove ": "cluster:operators_day",

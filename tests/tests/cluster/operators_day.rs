@@ -195,6 +195,7 @@ fn every_page_is_played() -> Result<()> {
         "growth.rs",
         "shards.rs",
         "sick.rs",
+        "../../machines/operating.py",
         "../../monitoring/watch.py",
         "../../packages/boots.sh",
     ]
@@ -203,7 +204,11 @@ fn every_page_is_played() -> Result<()> {
     for page in fs::read_dir(root().join("docs/operating"))? {
         let path = page?.path();
         let name = path.file_stem().context("a name")?.to_string_lossy().into_owned();
-        let calls = [format!("(\"{name}\")"), format!("typed operating/{name} ")];
+        let calls = [
+            format!("(\"{name}\")"),
+            format!("typed operating/{name} "),
+            format!(".take(\"operating/{name}.md\""),
+        ];
         ensure!(calls.iter().any(|call| played.contains(call)), "nobody plays {name}");
     }
     Ok(())
