@@ -54,7 +54,7 @@ impl Model {
                 removal.at <= have.horizon.at
                     && [Some(Gap::Resized), excuse].contains(&Some(have.horizon.gap))
             }
-            // A snapshot does not say who has asked for a delayed flush.
+            // The sender of a delayed flush is not stored in snapshots.
             (
                 Fate::Removed(have @ Removal { cause: Cause::Flushed, by: 0, .. }),
                 Fate::Removed(want),
