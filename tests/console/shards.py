@@ -130,14 +130,17 @@ class Console:
         report.check(f"{width} px: nothing scrolls sideways", excess == [0, 0, 0], excess)
         self.save("outage", width)
 
-    def look_at_history(self) -> None:
-        """Opens the page anew during the outage, so that only the node knows of better times."""
+    def wait_for_history(self) -> None:
+        """Waits until the node has sampled some requests, which an outage would end."""
 
         def has_history() -> bool:
             samples = json.loads(fetch(f"http://{self.own.admin}/v1/history"))["samples"]
             return any(4 <= it["age_s"] and it["gets"] and it["p99_us"] for it in samples)
 
-        wait_for("a past sample with requests", has_history, PATIENCE_S)
+        wait_for("a past sample with requests", has_history, 2 * PATIENCE_S)
+
+    def look_at_history(self) -> None:
+        """Opens the page anew during the outage, so that only the node knows of better times."""
         self.page.run("window.isFirstVisit = true")
         self.page.call("Page.reload")
         wait_for("a new page", lambda: self.page.run("!window.isFirstVisit && 0 < samples.length"))
@@ -170,7 +173,7 @@ def main(pictures: str | None = None) -> None:
         stack.callback(agent.kill)
         agent.start("--name", AGENT)
         bench = [own.binary(), "bench", "--rate", 50, "--connections", 2, "--seconds", 600]
-        load = Process("load", [*bench, f"{HOST}:{own.client_ports[0]}"], directory)
+        load = Process("load", [*bench, "--keys", 10, f"{HOST}:{own.client_ports[0]}"], directory)
         stack.callback(load.kill)
         wait_for("the agent", lambda: own.status(0).get("agents"))
         pages = Process("pages", [*bench, "--keys", 10, f"{HOST}:{port}"], directory)
@@ -193,6 +196,7 @@ def main(pictures: str | None = None) -> None:
         console.look_at_cut_agent()
         load.start()
         console.see("traffic that has moved is a warning", "#verdict", f"^WARNING: .*{AGENT}")
+        console.wait_for_history()
         other.kill(2)
         console.look_at_dead_node()
         other.stop()
