@@ -134,7 +134,11 @@ impl Members {
             };
             if let Some(change) = change {
                 let announced = announced.filter(|_| matches!(change, Change::Voters(_)));
-                self.commit(&before, change).await?;
+                match self.commit(&before, change).await {
+                    // Without a spare voter, one slow disk ends the lease for a moment.
+                    Err(MemberError::NoLeader) => return later(),
+                    committed => committed?,
+                }
                 if let Some(announced) = announced {
                     announced.keep();
                 }
@@ -292,6 +296,7 @@ impl Members {
             NotChanged::Stale => MemberError::Refused(
                 "another change of the members came first: try again".to_owned(),
             ),
+            NotChanged::NoLease => MemberError::NoLeader,
             NotChanged::Undecided(why) => MemberError::Undecided(why),
         })
     }
