@@ -33,17 +33,27 @@ impl Connection {
         let commands = names.map(|name| (Database::FIRST, vec![name.as_bytes(), &key]));
         let replies = self.redis_ask(&commands).await?;
         // A user may be limited to its application's keys. Redis checks the command before the key.
-        let is_limited = replies.iter().all(RedisReply::is_forbidden);
+        let is_limited = replies.iter().any(RedisReply::is_forbidden)
+            && self.has_writable_keys().await? != Some(false);
         let mut errors = names.iter().zip(&replies).map(|(name, reply)| {
             let RedisReply::Error(why) = reply else { return None };
             let text = format!("the Redis refuses {name}, which a move needs: {why}");
             let error =
                 if reply.is_forbidden() { wrong_kind(text) } else { io::Error::other(text) };
-            (!is_limited || why.contains("to run the")).then_some(error)
+            let is_about_key = reply.is_forbidden() && !why.contains("to run the");
+            (!(is_limited && is_about_key)).then_some(error)
         });
         // One of the two reads is enough for an application that has only strings, or only hashes.
         let (string, hash) = (errors.next().flatten(), errors.next().flatten());
         hash.and(string).or(errors.flatten().next()).map_or(Ok(()), Err)
+    }
+
+    /// Whether a key pattern of the Redis user allows writes; `None` if the server does not tell.
+    async fn has_writable_keys(&mut self) -> io::Result<Option<bool>> {
+        let name = self.redis_ask(&[(Database::FIRST, vec![b"ACL", b"WHOAMI"])]).await?;
+        let Some(name) = name.first().and_then(RedisReply::text) else { return Ok(None) };
+        let user = self.redis_ask(&[(Database::FIRST, vec![b"ACL", b"GETUSER", name])]).await?;
+        Ok(user.first().filter(|user| !user.list().is_empty()).map(allows_writes))
     }
 
     /// Stores a new key in the cluster, and fails if this server then has it. Unlike a comparison of
@@ -82,6 +92,19 @@ impl Connection {
         self.send(&out).await?;
         Ok(self.reply(request, key, 0).await?.is_some())
     }
+}
+
+/// Whether a user or a selector, as `ACL GETUSER` describes it, has keys that are not read-only.
+fn allows_writes(rules: &RedisReply) -> bool {
+    rules.list().as_chunks().0.iter().any(|[name, value]| match (name.text(), value.text()) {
+        (Some(b"keys"), Some(patterns)) => patterns
+            .split(|byte| *byte == b' ')
+            .any(|pattern| !pattern.is_empty() && !pattern.starts_with(b"%R~")),
+        // Redis 6 has a list, and no read-only patterns.
+        (Some(b"keys"), None) => !value.list().is_empty(),
+        (Some(b"selectors"), _) => value.list().iter().any(allows_writes),
+        _ => false,
+    })
 }
 
 /// The error of TLS behind `error`, if any.

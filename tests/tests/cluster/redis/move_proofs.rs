@@ -42,7 +42,13 @@ fn only_the_right_certificates_and_rights_make_an_agent_ready() -> Result<()> {
         old.ask(&format!("ACL SETUSER app reset on >secret {rights}"))?;
         check_refused(&cluster, &all, "refuses DEL")?;
     }
-    for (key, rights) in [("s:1", "~s:* +@all"), ("s:2", "~* +@all -@hash")] {
+    for (key, rights) in [
+        ("s:1", "~s:* +@all"),
+        ("s:2", "~* +@all -@hash"),
+        ("s:3", "%R~* ~s:* +@all"),
+        ("s:4", "%R~* ~s:* +@all -@admin"),
+        ("s:5", "~* +@read (~s:* +del)"),
+    ] {
         old.ask(&format!("ACL SETUSER app reset on >secret {rights}"))?;
         old.ask(&format!("SET {key} v"))?;
         let (_agent, port, admin) = watched(&cluster, &all)?;
