@@ -61,7 +61,7 @@ pub(crate) struct Connection {
     pub(crate) redis: Option<Redis>,
 }
 
-trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
 impl Connection {
@@ -97,8 +97,12 @@ impl Connection {
     }
 
     async fn connect(route: &Route) -> io::Result<Self> {
-        let stream = BufReader::with_capacity(BUFFER_LEN, connect(route).await?);
-        Ok(Self { stream, dialect: Dialect::Classic, redis: None })
+        connect(route).await.map(Self::over)
+    }
+
+    pub(crate) fn over(stream: Box<dyn Duplex>) -> Self {
+        let stream = BufReader::with_capacity(BUFFER_LEN, stream);
+        Self { stream, dialect: Dialect::Classic, redis: None }
     }
 
     async fn ask(&mut self, request: &[u8]) -> io::Result<Vec<u8>> {

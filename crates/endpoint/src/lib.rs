@@ -7,6 +7,8 @@
 
 mod backend;
 mod connection;
+#[cfg(fuzzing)]
+pub mod fuzzing;
 mod moving;
 mod old_server;
 mod own_copy;
