@@ -250,7 +250,18 @@ class Operator:
         self.until("shop", line, "EXISTS: 5 B")
         self.ask("shop", f"delete {key}", "DELETED")
         self.until("shop", line, "agent shop")
+        self.delete_by_prefix()
         self.kill("shop")
+
+    def delete_by_prefix(self) -> None:
+        sessions = ["memc.sess.key.a", ":1:django.contrib.sessions.cachea"]
+        for key in [*sessions, "memc.sess.key.lock.a", ":1:page"]:
+            self.store("shop", key)
+        for said in ("1 items would be deleted", "1 items deleted", "1 items deleted"):
+            self.until("shop", self.pages.take("operating/delete-by-prefix.md", "sudo "), said)
+        for key in sessions:
+            self.find("shop", key)
+            self.ask("shop", f"delete {key}", "DELETED")
 
     def drain_and_restart(self) -> None:
         self.until("n1", self.pages.take(CHANGES, "raftcached status"), WHOLE)

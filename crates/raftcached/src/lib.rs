@@ -110,6 +110,7 @@ fn run_command() -> ExitCode {
         CliCommand::Import(options) => transfer::import(&options).map_err(Failure::from),
         CliCommand::Backup(options) => transfer::backup(&options).map_err(Failure::from),
         CliCommand::Restore(options) => transfer::restore(&options).map_err(Failure::from),
+        CliCommand::Delete(options) => transfer::delete(&options).map_err(Failure::from),
         CliCommand::Bench(options) => bench::run(&options).map_err(Failure::from),
         CliCommand::Health(options) => health::run(&options).map_err(Failure::from),
     };

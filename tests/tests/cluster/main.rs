@@ -19,6 +19,7 @@ mod client_states;
 mod comes_back;
 mod copy_costs;
 mod damaged_data;
+mod delete;
 mod deployment;
 mod dev;
 mod differential;

@@ -11,7 +11,7 @@ use crate::commands::member::MemberOptions;
 use crate::commands::member::resize::{ResizeOptions, ShardCommand};
 use crate::commands::status::StatusOptions;
 use crate::commands::top::TopOptions;
-use crate::commands::transfer::{BackupOptions, ImportOptions, RestoreOptions};
+use crate::commands::transfer::{BackupOptions, DeleteOptions, ImportOptions, RestoreOptions};
 use crate::config::environment;
 use crate::config::node_options::NodeOptions;
 use crate::config::options::Options;
@@ -46,7 +46,7 @@ pub(crate) enum CliCommand {
     /// Nodes n1, n2 and n3 serve clients on PORT, PORT+1 and PORT+2. Their peer ports are 10000
     /// higher, and their admin ports 20000. Ctrl-C or SIGTERM stops all three.
     Dev(DevOptions),
-    /// Run one node
+    /// Run one node (the default command)
     ///
     /// Accepts memcached's options; the word `server` is optional. Without cluster options, the
     /// node runs standalone.
@@ -122,6 +122,12 @@ pub(crate) enum CliCommand {
     /// Existing items are kept. A corrupt file is refused before anything is stored. Exit status: 0
     /// done, 1 item refused or failed, 2 usage.
     Restore(RestoreOptions),
+    /// Delete the keys with a prefix
+    ///
+    /// Clears an application's cache or stuck locks in all shards, also under -F. Try --dry-run
+    /// first, because deleting a session logs its user out. Exit status: 0 done, 1 keys may be
+    /// left, 2 usage.
+    Delete(DeleteOptions),
     /// Benchmark a server, and check that it loses no item
     ///
     /// Works with any memcached-compatible server. Writes keys that begin with `load:`, and checks
@@ -486,9 +492,8 @@ pub(crate) struct DrainOptions {
 }
 
 const ONE_SCREEN: &str = "\
-{about}. Commands:
+Memcached on Raft. {usage-heading} {usage} [--help] | --version. Commands:
 {subcommands}
-{usage-heading} {usage} [--help] | --version. The default is `server`.
 ";
 
 #[cfg(test)]

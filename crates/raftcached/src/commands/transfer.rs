@@ -1,4 +1,4 @@
-//! `raftcached import`, `backup` and `restore`: copy items between servers and files.
+//! `raftcached import`, `backup`, `restore` and `delete`: the commands that handle many items.
 //!
 //! ```text
 //!   import   memcached or Redis ──▶ cluster
@@ -6,11 +6,13 @@
 //!   restore  file               ──▶ cluster
 //! ```
 //!
-//! All three commands are ordinary clients, so that they work with clusters and
+//! All these commands are ordinary clients, so that they work with clusters and
 //! memcacheds of other versions, and while other clients use the servers.
 
 pub(crate) mod access;
 mod backup;
+mod cluster;
+mod delete;
 mod disk;
 mod events;
 mod file;
@@ -33,6 +35,7 @@ use std::time::Instant;
 use crate::run::process::unix_s;
 
 pub(crate) use backup::{BackupOptions, run as backup};
+pub(crate) use delete::{DeleteOptions, run as delete};
 pub(crate) use import::{ImportOptions, run as import};
 pub(crate) use restore::{RestoreOptions, run as restore};
 

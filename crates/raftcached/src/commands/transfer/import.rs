@@ -3,7 +3,6 @@
 //! The first round copies all items. Each later round copies the changes, by the rules of
 //! [`copies`], and passes on the deletes that [`deletes`] can prove.
 
-mod cluster;
 mod copies;
 mod deletes;
 mod round;
@@ -11,9 +10,9 @@ mod round;
 use std::num::NonZeroU32;
 use std::time::{Duration, Instant};
 
-use self::cluster::ClusterFailure;
 use self::round::{Import, Interrupted};
 use super::access::{Source, Target};
+use super::cluster::ClusterFailure;
 use super::listing::Filter;
 use crate::commands::progress::{
     EXIT_INTERRUPTED, catch_interrupt, is_interrupted, sleep_unless_interrupted,

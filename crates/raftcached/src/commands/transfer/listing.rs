@@ -26,11 +26,11 @@ pub(super) struct ListedItem {
 pub(super) struct Filter {
     /// Copy only this Redis database; may be repeated [default: all]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u8).range(..16))]
-    database: Vec<u8>,
+    pub(super) database: Vec<u8>,
 
     /// Copy only keys that begin with this text; may be repeated [default: all]
     #[arg(long, value_name = "TEXT")]
-    prefix: Vec<String>,
+    pub(super) prefix: Vec<String>,
 }
 
 impl Filter {

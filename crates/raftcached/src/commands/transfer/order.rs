@@ -11,6 +11,7 @@ use std::time::Duration;
 
 /// A range of eighths of the keys. The idlest eighth is 0.
 pub(super) type Eighths = Range<usize>;
+pub(super) const ALL: Eighths = 0..8;
 
 /// The passes that read values, and the passes after them that only mark keys as used.
 pub(super) const READS: [Eighths; 3] = [2..4, 4..8, 0..2];

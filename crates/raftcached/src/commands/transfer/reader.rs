@@ -127,7 +127,7 @@ impl Reader {
         };
         // Keys that were all used in the same second have no order to keep.
         if spool.idle_counts.len() < 2 {
-            return for_each_batch(spool, &(0..8), len_max, read);
+            return for_each_batch(spool, &order::ALL, len_max, read);
         }
         let outcome = order::READS.iter().try_for_each(|eighths| {
             for_each_batch(spool, eighths, len_max, &mut read)?;
@@ -180,7 +180,7 @@ impl Reader {
 }
 
 /// Splits some eighths of a listing into batches of at most `len_max` bytes, or of one item.
-fn for_each_batch(
+pub(super) fn for_each_batch(
     spool: &mut Spool,
     eighths: &Eighths,
     len_max: usize,

@@ -123,7 +123,7 @@ impl Server {
                     Some(_) => gaps.add(UNNAMED, 1),
                     None => bail!(
                         "{address} does not list its items: {shown}; if it is a node or an agent, \
-                         run this with sudo on its machine, with --admin in place of --from; \
+                         run this with sudo on its machine, with --admin in place of its address; \
                          if it is a memcached, \
                          raftcached agent --move-from moves them without a list"
                     ),
@@ -293,11 +293,12 @@ impl Server {
         })
     }
 
-    /// Deletes each item that still has the given cas unique.
-    pub(super) fn delete(&mut self, deletes: &[(&[u8], u64)]) -> anyhow::Result<()> {
+    /// Deletes items; one with a cas unique only if it still has that.
+    pub(super) fn delete(&mut self, deletes: &[(&[u8], Option<u64>)]) -> anyhow::Result<()> {
         let mut requests = Vec::new();
         for (key, cas) in deletes {
-            self.dialect.put_meta(b'd', key, &format!("C{cas}"), &mut requests);
+            let condition = cas.map(|cas| format!("C{cas}")).unwrap_or_default();
+            self.dialect.put_meta(b'd', key, &condition, &mut requests);
         }
         self.send(&requests)?;
         // All replies are read first, so that the connection can be used for a retry.
@@ -395,7 +396,7 @@ mod tests {
         });
         let mut node = Server::open_target(&words.target.access()).unwrap();
         let _open = server.join().unwrap();
-        let deletes = [(&b"a"[..], 1), (b"b", 2)];
+        let deletes = [(&b"a"[..], Some(1)), (b"b", None)];
         assert!(node.delete(&deletes).unwrap_err().to_string().ends_with("no quorum"));
         node.delete(&deletes).unwrap();
     }

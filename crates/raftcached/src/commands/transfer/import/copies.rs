@@ -9,7 +9,7 @@ use std::collections::HashMap;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::cluster::Cluster;
+use crate::commands::transfer::cluster::Cluster;
 use crate::commands::transfer::listing::ListedItem;
 use crate::commands::transfer::reader::Batch;
 use crate::commands::transfer::server::{Condition, Stored};

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use engine::Database;
 
-use super::cluster::Cluster;
 use super::copies::{Copies, Record, State};
+use crate::commands::transfer::cluster::Cluster;
 use crate::commands::transfer::events::Events;
 use crate::commands::transfer::listing::Stats;
 use crate::commands::transfer::reader::Reader;
@@ -123,7 +123,7 @@ impl Copies {
                 (None, _) => State::Deleted,
                 (Some(there), _) if !record.is_unused(&there) => State::Foreign,
                 (Some(there), None) if there.cas != 0 => {
-                    deletes.push((&key[..], there.cas));
+                    deletes.push((&key[..], Some(there.cas)));
                     State::LoggedOut
                 }
                 (Some(_), doubt) => {

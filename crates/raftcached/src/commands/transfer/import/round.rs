@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 
 use super::ImportOptions;
-use super::cluster::{Cluster, ClusterFailure};
 use super::copies::Copies;
 use super::deletes::Evidence;
 use crate::commands::layout::bytes;
 use crate::commands::progress::is_interrupted;
 use crate::commands::transfer::access::Access;
+use crate::commands::transfer::cluster::{Cluster, ClusterFailure};
 use crate::commands::transfer::events::{Events, Subscription};
 use crate::commands::transfer::listing::Stats;
 use crate::commands::transfer::pace::Pace;

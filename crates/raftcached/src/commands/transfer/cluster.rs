@@ -1,4 +1,4 @@
-//! The cluster that an import writes to, through its restarts and failovers.
+//! The cluster that `import` and `delete` write to, through its restarts and failovers.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ pub(super) struct Cluster {
 
 /// Marks an error that a new connection to the source would not mend.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot import into the cluster")]
+#[error("cannot write to the cluster")]
 pub(super) struct ClusterFailure;
 
 impl Cluster {
@@ -48,8 +48,8 @@ impl Cluster {
         Ok(outcomes)
     }
 
-    /// Runs `work`, and reconnects and retries for up to [`AWAY_MAX`]. A retry repeats no write,
-    /// because every write is conditional.
+    /// Runs `work`, and reconnects and retries for up to [`AWAY_MAX`]. An import repeats no write,
+    /// because its writes are conditional.
     pub(super) fn retry<T>(
         &mut self,
         mut work: impl FnMut(&mut Server) -> anyhow::Result<T>,
