@@ -28,6 +28,7 @@ import cluster  # noqa: E402
 import day  # noqa: E402
 import limiters  # noqa: E402
 import oauth  # noqa: E402
+import pages  # noqa: E402
 import reserves  # noqa: E402
 import scenario  # noqa: E402
 import stores  # noqa: E402
@@ -273,8 +274,7 @@ class Scenario(scenario.Scenario):
 
 def haproxy_settings(port, client_ports):
     """The HAProxy configuration of docs/sessions.md, with these ports."""
-    text = (stores.PAGES.parent / "sessions.md").read_text(encoding="utf-8")
-    settings = re.search(r"^```haproxy\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)[1]
+    settings = pages.block(stores.PAGES.parent / "sessions.md", "haproxy")
     settings = settings.replace("127.0.0.1:11210", f"{cluster.HOST}:{port}")
     for number, node in enumerate(client_ports, start=1):
         settings = re.sub(rf"(server n{number}) \S+", rf"\1 {cluster.HOST}:{node}", settings)
@@ -321,12 +321,12 @@ def judge(report, played):
     report.check(f"{name}: {of_guests}", back == GUESTS, f"{back} of {GUESTS}")
 
 
-def judge_restarts(report, played, pages, faults):
+def judge_restarts(report, played, clicks, faults):
     failed = sum(fault.startswith("error") for fault in faults)
     logouts = faults.count("logged out")
     report.check(f"{played.store.name}: no user notices a planned restart of the agent",
                  not faults and not played.repeated,
-                 f"{played.restarts} restarts, {pages} pages, {failed} failed, "
+                 f"{played.restarts} restarts, {clicks} pages, {failed} failed, "
                  f"{len(played.repeated)} repeated by the balancer, {logouts} logouts, "
                  f"{len(faults) - failed - logouts} wrong counts")
 

@@ -10,6 +10,7 @@ import subprocess
 from collections.abc import Callable
 
 import cluster
+import pages
 import users
 
 APPS = pathlib.Path(__file__).resolve().parent / "apps"
@@ -108,25 +109,19 @@ def adapt(code, name, place):
     return PORTS_ON_PAGES.sub(str(place.store_port), code)
 
 
-def blocks(page):
-    """The code on a page, in order."""
-    text = (PAGES / f"{page}.md").read_text(encoding="utf-8")
-    return re.findall(r"^```\w+\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
-
-
-def block(page, number, place):
+def block(page, name, place):
     """One code block of a page, adapted to this application."""
-    return adapt(blocks(page)[number], page, place)
+    return adapt(pages.block(PAGES / f"{page}.md", name), page, place)
 
 
 def fill(template, page, place, name=None):
-    """Writes the application with the code of the page in the place of each line `PAGE n`, or
-    of each line `REDIS_PAGE n` for a Redis client."""
+    """Writes the application with the code of the page in the place of each line `PAGE name`, or
+    of each line `REDIS_PAGE name` for a Redis client."""
     def code(found):
-        return block(page, int(found[2]), place) if bool(found[1]) == place.is_redis else ""
+        return block(page, found[2], place) if bool(found[1]) == place.is_redis else ""
 
     text = (APPS / template).read_text(encoding="utf-8")
-    text = re.sub(r"^.*\b(REDIS_)?PAGE (\d)\b.*$", code, text, flags=re.MULTILINE)
+    text = re.sub(r"^.*\b(REDIS_)?PAGE ([\w-]+).*$", code, text, flags=re.MULTILINE)
     (place.work / (name or pathlib.Path(template).name)).write_text(text, encoding="utf-8")
 
 
@@ -159,7 +154,7 @@ def go(program):
 def django(place):
     shop = place.work / "shop"
     shop.mkdir()
-    (shop / "sessions.py").write_text(block("django", 0, place), encoding="utf-8")
+    (shop / "sessions.py").write_text(block("django", "guard", place), encoding="utf-8")
     fill("django.py", "django", place, "site_.py")
     return gunicorn(place, "site_:application")
 
@@ -171,7 +166,7 @@ def flask(place):
 
 def openstack(place):
     shutil.copy(APPS / "openstack.py", place.work / "site_.py")
-    (place.work / "service.conf").write_text(block("openstack", 0, place), encoding="utf-8")
+    (place.work / "service.conf").write_text(block("openstack", "settings", place), encoding="utf-8")
     # A page may ask Keystone, which needs another thread: two for each user.
     argv, environment = gunicorn(place, "site_:application", threads=100)
     return argv, {**environment, "PORT": place.port}
@@ -180,18 +175,18 @@ def openstack(place):
 def php(place):
     settings = place.work / "settings"
     settings.mkdir()
-    (settings / "sessions.ini").write_text(block("php", 0, place), encoding="utf-8")
+    (settings / "sessions.ini").write_text(block("php", "settings", place), encoding="utf-8")
     shutil.copy(APPS / "session.php", place.work)
     shutil.copy(APPS / "day.php", place.work / "index.php")
     return ["php", "-S", f"{cluster.HOST}:{place.port}", "-t", place.work], {
         "PHP_CLI_SERVER_WORKERS": "4", "PHP_INI_SCAN_DIR": f":{settings}"}
 
 
-def phpredis(place, numbers):
-    """`numbers` are the blocks of the page that go into php.ini."""
+def phpredis(place, names):
+    """`names` are the blocks of the page that go into php.ini."""
     settings = place.work / "settings"
     settings.mkdir()
-    text = "".join(block("php", number, place) for number in numbers)
+    text = "".join(block("php", name, place) for name in names)
     text += "".join(f"{name} = {value}\n" for name, value in place.settings.items())
     (settings / "sessions.ini").write_text(text, encoding="utf-8")
     fill("phpredis.php", "php", place, "index.php")
@@ -201,7 +196,7 @@ def phpredis(place, numbers):
 
 def symfony(place):
     shutil.copy(APPS / "symfony.php", place.work / "index.php")
-    text = f"<?php\n{block('symfony', 2 if place.is_redis else 0, place)}"
+    text = f"<?php\n{block('symfony', 'redis-guard' if place.is_redis else 'guard', place)}"
     (place.work / "Sessions.php").write_text(text, encoding="utf-8")
     return ["php", "-S", f"{cluster.HOST}:{place.port}", "-t", place.work], {
         "PHP_CLI_SERVER_WORKERS": "4"}
@@ -218,9 +213,9 @@ def mediawiki(place):
 def laravel(place):
     fill("laravel.php", "laravel", place, "index.php")
     if not place.is_redis:
-        text = f"<?php\n{block('laravel', 0, place)}"
+        text = f"<?php\n{block('laravel', 'guard', place)}"
         (place.work / "Sessions.php").write_text(text, encoding="utf-8")
-    settings = block("laravel", 4 if place.is_redis else 2, place)
+    settings = block("laravel", "redis" if place.is_redis else "settings", place)
     (place.work / ".env").write_text(settings, encoding="utf-8")
     (place.work / "bootstrap/cache").mkdir(parents=True)
     # A worker for each user, so that an outage hits all of them in the middle of a page.
@@ -231,7 +226,7 @@ def laravel(place):
 def simplesamlphp(place):
     shutil.copy(APPS / "simplesamlphp.php", place.work / "index.php")
     fill("simplesamlphp-config.php", "simplesamlphp", place, "config.php")
-    text = f"<?php\n{block('simplesamlphp', 0, place)}"
+    text = f"<?php\n{block('simplesamlphp', 'guard', place)}"
     (place.work / "Sessions.php").write_text(text, encoding="utf-8")
     return ["php", "-S", f"{cluster.HOST}:{place.port}", "-t", place.work], {
         "PHP_CLI_SERVER_WORKERS": "10", "SIMPLESAMLPHP_CONFIG_DIR": place.work}
@@ -254,7 +249,7 @@ def spring(place):
     for source in sources:
         fill(f"spring/{source}", "spring", place)
     if place.is_redis:
-        settings = block("spring", 1, place)
+        settings = block("spring", "redis", place)
         (place.work / "application.properties").write_text(settings, encoding="utf-8")
     jars = f"{place.store}/{'spring-redis' if place.is_redis else 'spring'}/lib/*"
     javac(place, jars, place.work, ["-parameters", *sources])
@@ -357,9 +352,10 @@ STORES = (
     Store("express", "express", "connect.sid", express),
     Store("spring", "spring", "SESSION", spring),
     with_redis("tomcat-redis", "tomcat", "JSESSIONID", tomcat9),
-    with_redis("php-redis", "php", "PHPSESSID", lambda place: phpredis(place, [1]), REPORTS_LOSS,
-               has_endless_sessions=False, settings={"session.use_strict_mode": "1"}),
-    with_redis("php-redis-locking", "php", "PHPSESSID", lambda place: phpredis(place, [1, 2]),
+    with_redis("php-redis", "php", "PHPSESSID", lambda place: phpredis(place, ["redis"]),
+               REPORTS_LOSS, has_endless_sessions=False, settings={"session.use_strict_mode": "1"}),
+    with_redis("php-redis-locking", "php", "PHPSESSID",
+               lambda place: phpredis(place, ["redis", "redis-locking"]),
                REPORTS_LOSS | LOCKS, has_endless_sessions=False),
     with_redis("symfony-redis", "symfony", "PHPSESSID", symfony, has_endless_sessions=False),
     with_redis("laravel-redis", "laravel", "laravel_session", laravel, REPORTS_LOSS | LOCKS,

@@ -7,7 +7,7 @@ $wgSQLiteDataDir = __DIR__;
 $wgServer = 'http://127.0.0.1';
 $wgLocalisationCacheConf['storeClass'] = LCStoreNull::class;
 
-// PAGE 0
+// PAGE settings
 
 if (!empty($_COOKIE['lifetime'])) {
     $wgObjectCacheSessionExpiry = (int) $_COOKIE['lifetime'];

@@ -6,8 +6,8 @@ from django.http import HttpResponse
 from django.urls import path
 
 SESSION_CACHE_ALIAS = "default"
-# PAGE 1
-# REDIS_PAGE 2
+# PAGE settings
+# REDIS_PAGE redis
 
 
 def click(request):

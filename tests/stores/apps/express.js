@@ -1,9 +1,9 @@
 // An Express application whose pages count clicks.
 const app = require('express')();
 
-// PAGE 0
-// PAGE 1
-// REDIS_PAGE 2
+// PAGE guard
+// PAGE settings
+// REDIS_PAGE redis
 
 function click(request, response) {
   const lifetime = /lifetime=(\d+)/.exec(request.headers.cookie);

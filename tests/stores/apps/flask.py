@@ -4,8 +4,8 @@ import datetime
 
 from flask import request, session
 
-# PAGE 0
-# REDIS_PAGE 1
+# PAGE settings
+# REDIS_PAGE redis
 
 LIFETIME = app.permanent_session_lifetime
 

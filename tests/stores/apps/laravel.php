@@ -18,8 +18,8 @@ class AppServiceProvider extends Illuminate\Support\ServiceProvider
 {
     public function boot(): void
     {
-        // PAGE 1
-        // REDIS_PAGE 3
+        // PAGE provider
+        // REDIS_PAGE redis-provider
 
         Route::middleware([
             Illuminate\Cookie\Middleware\EncryptCookies::class,

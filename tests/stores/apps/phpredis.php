@@ -1,7 +1,7 @@
 <?php
 // An application with the session handler of phpredis, whose pages count clicks.
 
-// REDIS_PAGE 3
+// REDIS_PAGE redis-guard
 
 ini_set('display_errors', '0');
 if (isset($_COOKIE['lifetime'])) {

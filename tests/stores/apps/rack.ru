@@ -1,7 +1,7 @@
 # A Rack application whose pages count clicks.
 require "rack/session/dalli"
 
-# PAGE 1
+# PAGE rack
 
 run lambda { |env|
   session, options, page = env["rack.session"], env["rack.session.options"], env["PATH_INFO"]

@@ -9,8 +9,8 @@ class Shop < Rails::Application
   config.hosts.clear
 end
 
-# PAGE 0
-# REDIS_PAGE 2
+# PAGE settings
+# REDIS_PAGE redis
 
 class ClicksController < ActionController::Base
   before_action do

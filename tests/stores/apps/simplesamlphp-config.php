@@ -7,7 +7,7 @@ $config = [
     'session.cookie.secure' => false,
 ];
 
-// PAGE 1
+// PAGE settings
 
 if (!empty($_COOKIE['lifetime'])) {
     $config['session.duration'] = (int) $_COOKIE['lifetime'];

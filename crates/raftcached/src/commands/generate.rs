@@ -1,6 +1,7 @@
 //! `raftcached gen`: configuration for applications of this cluster. The documentation has the same
 //! text, and tests run it.
 
+mod blocks;
 mod stores;
 
 use std::io::Write as _;
@@ -11,7 +12,7 @@ use clap_complete::Shell;
 use clap_mangen::Man;
 use replication::status::{ClusterStatus, NodeStatus};
 
-use self::stores::{blocks, store};
+use self::stores::store;
 use crate::commands::cli::{Cli, GenerateOptions, Generated};
 use crate::commands::status;
 use crate::config::values::HostPort;
@@ -73,8 +74,7 @@ fn ask(options: &GenerateOptions) -> anyhow::Result<ClusterStatus> {
 /// HAProxy's configuration for the nodes of `cluster`.
 fn haproxy(cluster: &ClusterStatus) -> anyhow::Result<String> {
     let page = include_str!("../../../../docs/sessions.md");
-    let settings = blocks(page).into_iter().find(|block| block.language == "haproxy");
-    let settings = settings.context("the documentation has no settings")?.code;
+    let settings = blocks::code(page, "haproxy")?.code;
     let general = settings.lines().filter(|line| !line.trim_start().starts_with("server "));
     let servers = cluster.nodes.iter().filter_map(|node| {
         let (address, warning) = backend(node, &cluster.nodes);

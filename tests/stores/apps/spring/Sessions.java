@@ -1,3 +1,3 @@
 package shop;
 
-// PAGE 0
+// PAGE settings

@@ -2,6 +2,7 @@
 
 use anyhow::Context as _;
 
+use super::blocks::{self, Block};
 use crate::commands::cli::Generated;
 use crate::config::values::HostPort;
 use crate::config::{CLIENT_PORT, LOOPBACK};
@@ -12,33 +13,41 @@ const REDIS_PORT: u16 = 6379;
 /// The maximum width of the closing comment.
 const COLUMNS: usize = 100;
 
-/// The words with which a page introduces the option against eviction. The option follows as a code
-/// span that ends the sentence.
-const PROTECTION: &str = "To [protect sessions from eviction]\
-                          (../sessions.md#reserve-memory-for-sessions), start every node with ";
+/// The names of the code blocks for one client, followed by that of its paragraph on eviction.
+type Names = &'static [&'static str];
 
-/// The documentation page of a session store, and the numbers of its code blocks for memcached
-/// clients and for Redis clients.
-fn page(what: Generated) -> (&'static str, &'static [usize], &'static [usize]) {
+/// The documentation page of a session store, and its blocks for memcached and for Redis clients.
+fn page(what: Generated) -> (&'static str, Names, Names) {
+    const PLAIN: Names = &["settings", "eviction"];
+    const GUARDED: Names = &["guard", "settings", "eviction"];
+    const REDIS: Names = &["redis", "redis-eviction"];
     macro_rules! page {
         ($name:literal) => {
             include_str!(concat!("../../../../../docs/sessions/", $name, ".md"))
         };
     }
     match what {
-        Generated::Django => (page!("django"), &[0, 1], &[0, 2]),
-        Generated::Express => (page!("express"), &[0, 1], &[2]),
-        Generated::Flask => (page!("flask"), &[0], &[1]),
-        Generated::Laravel => (page!("laravel"), &[0, 1, 2], &[3, 4]),
-        Generated::Mediawiki => (page!("mediawiki"), &[0], &[]),
-        Generated::Php => (page!("php"), &[0], &[1, 2, 3]),
-        Generated::Rack => (page!("rails"), &[1], &[]),
-        Generated::Rails => (page!("rails"), &[0], &[2]),
-        Generated::Simplesamlphp => (page!("simplesamlphp"), &[0, 1], &[]),
-        Generated::Spring => (page!("spring"), &[0], &[1]),
-        Generated::Symfony => (page!("symfony"), &[0, 1], &[2, 1]),
-        Generated::Tomcat => (page!("tomcat"), &[0], &[2]),
-        Generated::Tomcat7 => (page!("tomcat"), &[1], &[]),
+        Generated::Django => (page!("django"), GUARDED, &["guard", "redis", "eviction"]),
+        Generated::Express => (page!("express"), GUARDED, REDIS),
+        Generated::Flask => (page!("flask"), PLAIN, &["redis", "eviction"]),
+        Generated::Laravel => (
+            page!("laravel"),
+            &["guard", "provider", "settings", "eviction"],
+            &["redis-provider", "redis", "redis-eviction"],
+        ),
+        Generated::Mediawiki => (page!("mediawiki"), PLAIN, &[]),
+        Generated::Php => {
+            (page!("php"), PLAIN, &["redis", "redis-locking", "redis-guard", "redis-eviction"])
+        }
+        Generated::Rack => (page!("rails"), &["rack", "eviction"], &[]),
+        Generated::Rails => (page!("rails"), PLAIN, REDIS),
+        Generated::Simplesamlphp => (page!("simplesamlphp"), GUARDED, &[]),
+        Generated::Spring => (page!("spring"), PLAIN, REDIS),
+        Generated::Symfony => {
+            (page!("symfony"), GUARDED, &["redis-guard", "settings", "redis-eviction"])
+        }
+        Generated::Tomcat => (page!("tomcat"), PLAIN, REDIS),
+        Generated::Tomcat7 => (page!("tomcat"), &["legacy", "legacy-eviction"], &[]),
         Generated::Bash
         | Generated::Compose
         | Generated::Fish
@@ -58,20 +67,18 @@ pub(super) fn store(
 ) -> anyhow::Result<String> {
     let (page, memcached, redis) = page(what);
     let (parts, usual_port) = if is_redis { (redis, REDIS_PORT) } else { (memcached, CLIENT_PORT) };
-    anyhow::ensure!(
-        !parts.is_empty(),
+    let (eviction, parts) = parts.split_last().context(
         "--redis: there are settings for django, express, flask, laravel, php, rails, spring, \
-         symfony, tomcat and compose"
-    );
+         symfony, tomcat and compose",
+    )?;
     let usual = HostPort::new(LOOPBACK, usual_port);
     let address @ HostPort { host, port } = address.unwrap_or(&usual);
-    let blocks = blocks(page);
-    // A Redis section may reuse an earlier block, so its paragraph follows its highest number.
-    let protection = parts.iter().max().and_then(|part| blocks.get(*part)?.protection);
-    let blocks: Vec<_> = parts.iter().filter_map(|part| blocks.get(*part)).collect();
-    let closing = blocks.last().and_then(|last| closing_comment(last.language, protection?));
+    let eviction = blocks::paragraph(page, eviction)?;
+    let blocks = parts.iter().map(|name| blocks::code(page, name));
+    let blocks = blocks.collect::<anyhow::Result<Vec<_>>>()?;
+    let closing = blocks.last().and_then(|last| closing_comment(last.language, eviction));
     let closing = closing.context("the documentation has no option against eviction")?;
-    let parts = blocks.iter().map(|Block { language, sentence, code, .. }| {
+    let parts = blocks.iter().map(|Block { language, sentence, code }| {
         let (begin, end) = comment_marks(language);
         let code = code
             .replace(&usual.to_string(), &address.to_string())
@@ -92,10 +99,10 @@ fn comment_marks(language: &str) -> (&'static str, &'static str) {
     }
 }
 
-/// Renders the rest of a [`PROTECTION`] paragraph as a comment. The option gets a line of its own,
-/// so that it can be copied without punctuation.
+/// Renders a paragraph on eviction as a comment. Its first code span is the option, and ends a
+/// sentence. The option gets a line of its own, so that it can be copied without punctuation.
 fn closing_comment(language: &str, paragraph: &str) -> Option<String> {
-    let (option, remarks) = paragraph.strip_prefix('`')?.split_once("`.")?;
+    let (option, remarks) = paragraph.split_once('`')?.1.split_once("`.")?;
     // An XML comment may not contain the `--` of an option, but a processing instruction may.
     let (open, margin, close) = match language {
         "xml" => ("<?raftcached\n", "  ", "?>\n"),
@@ -124,36 +131,6 @@ fn wrap(text: &str, width: usize) -> Vec<String> {
         }
     }
     lines
-}
-
-/// A block of code on a page of the documentation.
-pub(super) struct Block<'a> {
-    pub(super) language: &'a str,
-    /// The last line of text before the block.
-    sentence: &'a str,
-    /// The lines of the block, each with its newline.
-    pub(super) code: String,
-    /// The first paragraph after the block that begins with [`PROTECTION`], without these words.
-    protection: Option<&'a str>,
-}
-
-pub(super) fn blocks(page: &str) -> Vec<Block<'_>> {
-    let (mut blocks, mut sentence) = (Vec::new(), "");
-    let mut lines = page.lines();
-    while let Some(line) = lines.next() {
-        if let Some(language) = line.strip_prefix("```") {
-            let code = lines.by_ref().take_while(|line| *line != "```");
-            let code = code.map(|line| format!("{line}\n")).collect();
-            blocks.push(Block { language, sentence, code, protection: None });
-        } else if let Some(paragraph) = line.strip_prefix(PROTECTION) {
-            for block in &mut blocks {
-                block.protection.get_or_insert(paragraph);
-            }
-        } else if !line.is_empty() {
-            sentence = line;
-        }
-    }
-    blocks
 }
 
 #[cfg(test)]
