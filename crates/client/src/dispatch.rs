@@ -161,8 +161,11 @@ impl Dispatcher {
         outside.now = now;
         match (event, role) {
             (Event::Leader(leader), _) => outside.nodes.follow(leader),
-            (Event::Stream(stream, StreamEvent::Reply(Reply::Probe(probe))), Role::Guest(..)) => {
-                Lookout::probe_now(stream, probe, outside);
+            (
+                Event::Stream(stream, StreamEvent::Reply(Reply::Probe(probe))),
+                Role::Guest(lookout, _),
+            ) => {
+                lookout.probe_now(stream, probe, outside);
             }
             (Event::Stream(stream, event), role) => {
                 if !outside.note(stream, &event) {

@@ -25,7 +25,7 @@ use transport::peer::accept::AGENT;
 use transport::peer::channels::Channels;
 use transport::peer::identity::Identity;
 use transport::peer::leader::Leader;
-use transport::peer::member::Member;
+use transport::peer::member::{Member, Peer};
 use transport::peer::tls::PeerTls;
 use transport::timing::Timing;
 
@@ -141,8 +141,8 @@ impl Link {
 
     /// Sends an agent's `report` to all members, and waits for a majority or one call's timeout.
     pub(crate) async fn tell_members(&self, report: &str) {
-        let (members, channels) = (self.heard.borrow().members.clone(), &self.channels);
-        let calls = members.values().map(|Member { peer, name, .. }| {
+        let (members, channels) = (self.heard.borrow().peers(), &self.channels);
+        let calls = members.iter().map(|Peer { member: Member { peer, name, .. }, .. }| {
             let request = pb::StatusRequest { agent: report.to_owned(), ..Default::default() };
             channels.status_at(peer, Some(name), request, channels.timing.call())
         });
@@ -158,10 +158,10 @@ impl Link {
             return Ok(reply);
         }
         let view = self.heard.borrow().clone();
-        let mut members: Vec<_> = view.members.iter().collect();
-        members.sort_by_key(|(id, _)| **id != view.leader);
+        let mut members = view.peers();
+        members.sort_by_key(|peer| peer.id != view.leader);
         let mut why = NoStatus::Silent;
-        for (_, member) in members {
+        for Peer { member, .. } in &members {
             match self.channels.cluster_status(member, wants_agents).await {
                 Ok(reply) if reply.cluster.is_empty() => why = NoStatus::Old,
                 Ok(reply) => return Ok(reply),

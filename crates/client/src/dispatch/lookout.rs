@@ -12,7 +12,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use transport::pb;
 use transport::peer::leader::Leader;
-use transport::peer::member::{Member, Peer, ReplicaId, members_from};
+use transport::peer::member::{Member, ReplicaId, members_from};
 
 use super::Action;
 use super::health::{Health, NodeHealth};
@@ -20,6 +20,7 @@ use super::nodes::{Contact, NodeKey, Said};
 use super::outside::Outside;
 use super::view::{ClusterView, Sought, part_from, stats_of};
 
+mod aliases;
 mod polls;
 pub(super) mod probes;
 
@@ -127,21 +128,20 @@ impl Lookout {
                 let before = gone.iter().find(|node| node.contact.0 == contact.0);
                 let mut node = nodes.add(contact);
                 node.said = before.and_then(|node| node.said.clone());
+                node.answerer = before.and_then(|node| node.answerer.clone());
                 nodes.all.push(node);
             }
         }
+        self.update_aliases(nodes);
         let view = self.view.borrow();
         let is_allowed = view.cluster == self.allowed;
         for node in &mut nodes.all {
-            let (address, name) = (&node.contact.0, node.contact.1.as_ref());
-            let at =
-                view.members.iter().filter(|(_, it)| (&it.peer, Some(&it.name)) == (address, name));
+            let at = view.members.iter().filter(|(_, it)| view.contact_of(it) == node.contact);
             // A node that has lost its memory is a member twice for a while.
             let answers = |id: &ReplicaId| node.speaks.is_some_and(|(own, _)| own == *id);
             let member = at.max_by_key(|(id, _)| (answers(id), **id == view.leader));
-            let peer =
-                |(id, member): (&ReplicaId, &Member)| Peer { id: *id, member: member.clone() };
-            node.peer = member.filter(|_| is_allowed).map(peer).map(Arc::new);
+            node.member = member.map(|(_, member)| member.clone());
+            node.peer = member.filter(|_| is_allowed).map(|(id, it)| Arc::new(view.peer(*id, it)));
         }
         let leader = if is_allowed { view.leader() } else { Leader::Nobody };
         if let Leader::Peer(peer) = &leader
@@ -171,7 +171,8 @@ impl Lookout {
             return;
         };
         let speaks = reply.as_ref().ok().map(|reply| (reply.id, reply.protocol));
-        let cluster = reply.as_ref().ok().and_then(|reply| Some(reply.member.as_ref()?.cluster));
+        let member = reply.as_ref().ok().and_then(|reply| reply.member.as_ref());
+        let (cluster, name) = member.map(|it| (it.cluster, it.name.clone())).unzip();
         let (health, why) = match reply {
             Ok(reply) => {
                 let why = "it is starting, or waits for a shard map";
@@ -189,6 +190,7 @@ impl Lookout {
         }
         let Some(node) = outside.nodes.get(key) else { return };
         (node.is_asked, node.speaks) = (false, speaks.or(node.speaks));
+        node.answerer = name.filter(|_| is_member).or(node.answerer.take());
         node.took = outside.now - asked_at;
         // A node whose streams carry messages is only slow to answer polls.
         if health != NodeHealth::Silent || node.heard_at < Some(asked_at) || node.said.is_none() {
@@ -231,9 +233,9 @@ impl Lookout {
         self.outage_since = why.map(|_| self.outage_since.unwrap_or(outside.now));
         let silent = nodes().filter(|(_, said)| said.health == NodeHealth::Silent);
         let silent = silent
-            .filter_map(|(node, said)| Some((node.contact.1.clone()?, said.trouble.as_ref()?.0)));
+            .filter_map(|(node, said)| Some((node.member.clone()?.name, said.trouble.as_ref()?.0)));
         let blocked = outside.nodes.all.iter().filter(|node| node.blocked_since.is_some());
-        let blocked = blocked.map(|node| node.contact.0.clone()).collect();
+        let blocked = blocked.filter_map(|node| Some(node.member.clone()?.peer)).collect();
         let outage = why.zip(self.outage_since);
         let health = Health { outage, silent: silent.collect(), blocked, led_since };
         self.health.send_if_modified(|known| std::mem::replace(known, health) != *known);
@@ -279,8 +281,8 @@ impl Lookout {
             return None;
         }
         let known = self.view.borrow().clone();
-        let contacts = self.contacts();
-        // An address from hearsay may belong to an unrelated cluster by now.
+        let contacts = self.witnesses();
+        // Any other address may belong to an unrelated cluster.
         if cluster != known.cluster && !contacts.contains(&contact) {
             return None;
         }
@@ -325,6 +327,7 @@ impl Lookout {
             term,
             leader,
             members,
+            aliases: known.aliases,
             stats: if leads || is_first { stats_of(&reply) } else { known.stats },
             counted_at: if leads { Some(asked_at) } else { known.counted_at },
             memory_limit_max: if leads { limits.memory_limit } else { known.memory_limit_max },
@@ -370,7 +373,7 @@ impl Lookout {
             || members.values().any(|member| member.succeeds == known.cluster)
             || self.heard_at + GONE_AFTER <= now
             // All nodes of the known cluster have lost their memory.
-            || self.contacts().iter().all(is_replaced)
+            || self.witnesses().iter().all(is_replaced)
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use transport::forward::stream::Route;
 use transport::peer::leader::Leader;
-use transport::peer::member::{Peer, ReplicaId};
+use transport::peer::member::{Member, Peer, ReplicaId};
 use transport::peer::version::Versions;
 
 use super::backoff::{Backoff, PAUSE_MAX_OF_OLD_SHARDS, PAUSE_MAX_OF_SHARDS, Pauses};
@@ -23,7 +23,11 @@ pub(super) struct NodeKey(u64);
 pub(super) struct Node {
     pub(super) key: NodeKey,
     pub(super) contact: Contact,
-    /// The member at this address, while requests may go to its cluster.
+    /// The name of the last member that has answered at this address.
+    pub(super) answerer: Option<String>,
+    /// The member that is called at this address, as it advertises itself.
+    pub(super) member: Option<Member>,
+    /// That member with this address, while requests may go to its cluster.
     pub(super) peer: Option<Arc<Peer>>,
     pub(super) backoff: Backoff,
     /// Since when no new connection has succeeded, and no stream has carried a message.
@@ -112,9 +116,9 @@ impl Nodes {
 
     /// Takes the leader of `term` from a poll.
     pub(super) fn elect(&mut self, leader: Leader, term: u64) {
-        let is_at = |node: &&mut Node| match (&leader, &node.contact) {
-            (Leader::Peer(peer), (address, Some(name))) => {
-                (&peer.member.peer, &peer.member.name) == (address, name)
+        let is_at = |node: &&mut Node| match (&leader, &node.member) {
+            (Leader::Peer(peer), Some(member)) => {
+                (&peer.member.peer, &peer.member.name) == (&node.contact.0, &member.name)
             }
             _ => false,
         };

@@ -19,6 +19,7 @@ use super::*;
 use crate::read::fetcher::Fetched;
 use crate::write::proposal::Proposal;
 
+mod aliases;
 mod discovery;
 mod requests;
 
@@ -47,6 +48,8 @@ struct Script {
     dispatcher: Dispatcher,
     now: Instant,
     nodes: [Node; 3],
+    /// The fate of polls on their way to the addresses `nN`.
+    advertised: Node,
     /// The status of each node, apart from its identity.
     status: pb::StatusReply,
     batcher: Arc<Batcher>,
@@ -79,14 +82,18 @@ fn leader(id: ReplicaId) -> Leader {
 impl Script {
     /// An agent that has found three nodes, of which n1 leads.
     fn agent() -> Self {
-        let mut script = Self::new(|identity, script, senders| {
+        let mut script = Self::idle_agent();
+        script.tell(Event::Allow(CLUSTER));
+        script
+    }
+
+    fn idle_agent() -> Self {
+        Self::new(|identity, script, senders| {
             let sought = Arc::clone(&script.sought);
             let lookout = Lookout::new(sought, senders, Arc::default(), script.now);
             let queues = (Arc::clone(&script.batcher), Arc::clone(&script.fetcher));
             Dispatcher::of_guest(identity, Timing::default(), queues, lookout, script.now)
-        });
-        script.tell(Event::Allow(CLUSTER));
-        script
+        })
     }
 
     /// A follower of n1.
@@ -122,6 +129,7 @@ impl Script {
             dispatcher: Dispatcher::of_writer(Arc::clone(&identity), timing, Arc::default(), now),
             now,
             nodes: [Node::Up; 3],
+            advertised: Node::Up,
             status: pb::StatusReply {
                 term: 1,
                 leader: 1,
@@ -180,7 +188,9 @@ impl Script {
                 let member = Some((&member(id)).into());
                 let reply = Box::new(pb::StatusReply { id, member, ..self.status.clone() });
                 let failure = Event::Polled(contact.clone(), Err("no reply".to_owned()));
-                return self.call(id, Event::Polled(contact, Ok(reply)), failure, limit);
+                let is_lost = contact.0.starts_with('n') && self.advertised != Node::Up;
+                let state = if is_lost { self.advertised } else { self.state(id) };
+                return self.call(state, Event::Polled(contact, Ok(reply)), failure, limit);
             }
             Action::Probe(peers, asked_by) => {
                 let is_up = |id| matches!(self.state(id), Node::Up | Node::Slow(_));
@@ -202,11 +212,11 @@ impl Script {
         let greeting = Greeting { clock: Some(UnixMillis(1_000_000)), takes_uploads: true };
         let [opened, broken] = [StreamEvent::Opened(greeting), StreamEvent::Broken]
             .map(|it| Event::Stream(stream, it));
-        self.call(id, opened, broken, ms(2000))
+        self.call(self.state(id), opened, broken, ms(2000))
     }
 
-    fn call(&mut self, id: ReplicaId, up: Event, down: Event, limit: Duration) -> Option<Event> {
-        let (after, event, has_failed) = match self.state(id) {
+    fn call(&mut self, state: Node, up: Event, down: Event, limit: Duration) -> Option<Event> {
+        let (after, event, has_failed) = match state {
             Node::Up => (Duration::ZERO, up, false),
             Node::Slow(delay) if delay < limit => (delay, up, false),
             Node::Killed => (Duration::ZERO, down, true),

@@ -9,6 +9,8 @@ use transport::pb;
 use transport::peer::leader::Leader;
 use transport::peer::member::{Member, Peer, ReplicaId, peers_of};
 
+use super::nodes::Contact;
+
 /// The cluster, as the nodes described it last.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ClusterView {
@@ -18,6 +20,8 @@ pub(crate) struct ClusterView {
     /// The leader of this term; 0: not known.
     pub(crate) leader: ReplicaId,
     pub(crate) members: BTreeMap<ReplicaId, Member>,
+    /// By name: the given addresses of the members that do not answer at their advertised ones.
+    pub(crate) aliases: BTreeMap<String, String>,
     /// The leader's counters, as far as nodes report them, and when it was asked for them.
     pub(crate) stats: EngineStats,
     pub(crate) counted_at: Option<Instant>,
@@ -41,9 +45,25 @@ pub(crate) struct ClusterView {
 }
 
 impl ClusterView {
+    pub(super) fn contact_of(&self, member: &Member) -> Contact {
+        match self.aliases.get(&member.name) {
+            Some(alias) => (alias.clone(), None),
+            None => (member.peer.clone(), Some(member.name.clone())),
+        }
+    }
+
+    /// A member with the address at which this endpoint calls it.
+    pub(super) fn peer(&self, id: ReplicaId, member: &Member) -> Peer {
+        Peer { id, member: Member { peer: self.contact_of(member).0, ..member.clone() } }
+    }
+
+    /// All members, with the addresses at which this endpoint calls them.
+    pub(crate) fn peers(&self) -> Vec<Peer> {
+        self.members.iter().map(|(id, member)| self.peer(*id, member)).collect()
+    }
+
     pub(crate) fn leader(&self) -> Leader {
-        let leads = |member: &Member| Peer { id: self.leader, member: member.clone() };
-        let peer = self.members.get(&self.leader).map(leads);
+        let peer = self.members.get(&self.leader).map(|member| self.peer(self.leader, member));
         peer.map_or(Leader::Nobody, |peer| Leader::Peer(Arc::new(peer)))
     }
 

@@ -105,9 +105,8 @@ pub async fn ask_about(key: &[u8], channels: &Channels, node: Peer) -> NodeAnswe
 
 impl Link {
     pub(crate) async fn ask_all_about(&self, key: &[u8]) -> Vec<NodeAnswer> {
-        let members = self.heard.borrow().members.clone().into_iter();
-        join_all(members.map(|(id, member)| ask_about(key, &self.channels, Peer { id, member })))
-            .await
+        let members = self.heard.borrow().peers().into_iter();
+        join_all(members.map(|peer| ask_about(key, &self.channels, peer))).await
     }
 }
 

@@ -58,7 +58,7 @@ impl Link {
         let (view, health) = (self.heard.borrow().clone(), self.health.borrow().clone());
         let serves =
             health.outage().is_none() && view.cluster == self.allowed.load(Ordering::Relaxed);
-        let members = view.members.into_iter().map(|(id, member)| Peer { id, member });
+        let members = view.peers().into_iter();
         let answers = |it: &Peer| health.silent.iter().all(|(name, _)| *name != it.member.name);
         let mut replicas: Vec<_> = members.filter(|it| serves && answers(it)).collect();
         replicas.sort_by_key(|replica| replica.id != view.leader);

@@ -101,11 +101,33 @@ impl Directory {
             drop(sought);
             link.use_if(true, &link.heard.borrow());
         }
+        self.pass_on_given(until);
         let unused = self.spare.extract_if(.., |(_, until)| *until <= Instant::now());
         unused.for_each(|(link, _)| link.close());
         for (link, _) in &self.spare {
             let is_mapped = link.share().is_some_and(|share| share.map.whole == self.map.whole);
             link.use_if(is_mapped, &link.heard.borrow());
+        }
+    }
+
+    /// Gives a link that has not found its cluster the addresses at which a spare link has found it.
+    /// They may be the only way there, so a spare link that still looks is kept until `until`.
+    fn pass_on_given(&mut self, until: Instant) {
+        let is_mapped = |it: &String| self.map.holders.iter().any(|of| of.peers.contains(it));
+        for (id, link) in self.links.iter().filter(|(_, it)| it.heard.borrow().cluster == 0) {
+            for (spare, kept_until) in &mut self.spare {
+                let given = spare.sought.lock().given.clone();
+                let found = spare.heard.borrow().holder_id();
+                if given.iter().all(is_mapped) {
+                    continue;
+                }
+                if found == 0 {
+                    *kept_until = until;
+                } else if found == *id && link.sought.lock().given.is_empty() {
+                    link.sought.lock().given = given;
+                    link.doubt();
+                }
+            }
         }
     }
 

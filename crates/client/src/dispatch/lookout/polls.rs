@@ -33,7 +33,7 @@ impl Lookout {
         if std::mem::replace(&mut self.relay, relay) != relay {
             self.update_health(outside);
             if let Some(node) = relay.and_then(|key| outside.nodes.get(key)) {
-                let through = node.contact.1.as_deref().unwrap_or_default();
+                let through = node.member.as_ref().map_or("", |member| &member.name);
                 tracing::warn!("cannot reach the leader: writes go through {through}");
             } else {
                 tracing::info!("writes no longer go through that follower");

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use transport::forward::message::Request;
 use transport::pb;
-use transport::peer::member::{Peer, ReplicaId, members_from};
+use transport::peer::member::{ReplicaId, members_from};
 
 use super::Lookout;
 use crate::dispatch::health::NodeHealth;
@@ -38,6 +38,7 @@ impl Lookout {
 
     /// Begins the probe for which the leader has asked on `stream`.
     pub(in crate::dispatch) fn probe_now(
+        &self,
         stream: StreamId,
         probe: pb::Probe,
         outside: &mut Outside,
@@ -47,7 +48,7 @@ impl Lookout {
         if !voters.keys().all(is_known) {
             outside.nodes.doubt();
         }
-        let voters = voters.into_iter().map(|(id, member)| Peer { id, member }).collect();
+        let voters = voters.iter().map(|(id, it)| self.view.borrow().peer(*id, it)).collect();
         outside.actions.push_back(Action::Probe(voters, Some((stream, probe.number))));
     }
 

@@ -166,7 +166,7 @@ fn answer_as(script: &mut Script, at: ReplicaId, name: &str, cluster: u64) -> u6
     answer_at(script, (format!("n{at}"), Some(format!("n{at}"))), name, cluster)
 }
 
-fn answer_at(script: &mut Script, contact: Contact, name: &str, cluster: u64) -> u64 {
+pub(super) fn answer_at(script: &mut Script, contact: Contact, name: &str, cluster: u64) -> u64 {
     let nodes = &mut script.dispatcher.outside.nodes.all;
     let node = nodes.iter_mut().find(|node| node.contact == contact).unwrap();
     (node.is_asked, node.asked_at) = (true, Some(script.now));
