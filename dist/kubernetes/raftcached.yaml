@@ -32,7 +32,7 @@ spec:
   publishNotReadyAddresses: true
   selector: {app: raftcached}
   ports:
-    - {name: peers, port: 21211, targetPort: peers}
+    - {name: peers, port: 21211, targetPort: peers, appProtocol: tcp}
     - {name: metrics, port: 31212, targetPort: metrics}
 ---
 # Resolves while a node is ready and is not being deleted. Hooks need it with images up to 0.3.
@@ -45,7 +45,7 @@ spec:
   clusterIP: None
   selector: {app: raftcached}
   ports:
-    - {name: peers, port: 21211, targetPort: peers}
+    - {name: peers, port: 21211, targetPort: peers, appProtocol: tcp}
 ---
 # Without TLS, every pod that reaches the port for peers can read and change all items. The
 # policy admits nodes and agents only. If the network plugin of the cluster ignores policies, use

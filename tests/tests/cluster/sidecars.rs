@@ -167,7 +167,7 @@ for way, address, request in [
     with contextlib.suppress(ConnectionError):
         client.sendall(request)
         reply = client.recv(100)
-        if reply and b" 403 " not in reply:
+        if reply not in (b"", b"!") and b" 403 " not in reply:
             print(way, end=" ")
 "#;
 

@@ -36,6 +36,8 @@ pub(crate) fn prepare(
             || config.bootstrap_expect == Some(0)
             || config.peer_security == PeerSecurity::Elsewhere;
         replication::LocalUser::distrust_other_containers(expects_peers);
+    } else if config.peer_security == PeerSecurity::Elsewhere {
+        replication::LocalUser::admit_all_as_peers();
     }
     crate::run::process::prepare(&config.process, config.clients.frontend.connections_max)?;
     load_peer_tls(config, name).map_err(Failure::bad_option)

@@ -17,7 +17,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, Stream, StreamExt};
 use rustix::process::{Resource, getrlimit};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -30,6 +30,7 @@ use crate::env::world::{Listen, Listener, Offload, Wire, prepare};
 use crate::peer::dial::tls_cause;
 use crate::peer::handshakes::Handshakes;
 use crate::peer::local_user::LocalUser;
+use crate::peer::plaintext::refuse_other_user;
 use crate::peer::refusals::{RefusalKind, Refusals};
 use crate::peer::stream::PeerStream;
 use crate::peer::tls::{PeerTls, reason, reload_on_change};
@@ -314,8 +315,8 @@ async fn handshake(
     Opened { mut stream, address, is_agent }: Opened,
     agents: &Handle,
 ) -> io::Result<PeerStream> {
-    if let (None, Wire::Tcp(stream)) = (tls, &stream) {
-        check_user(address, stream.local_addr()?).await?;
+    if let (None, Wire::Tcp(stream)) = (tls, &mut stream) {
+        check_user(address, stream).await?;
     }
     if is_agent {
         stream.move_to(agents)?;
@@ -330,11 +331,14 @@ async fn handshake(
 
 /// Refuses other users of this machine, because a password or a file mode may protect the items
 /// from them. Without certificates, every caller from another machine is trusted.
-async fn check_user(caller: SocketAddr, node: SocketAddr) -> io::Result<()> {
-    match LocalUser::of_peer(caller, node).await {
+async fn check_user(caller: SocketAddr, stream: &mut TcpStream) -> io::Result<()> {
+    match LocalUser::of_peer(caller, stream.local_addr()?).await {
         LocalUser::Own | LocalUser::Elsewhere | LocalUser::Unknown => Ok(()),
         LocalUser::Gone => Err(io::ErrorKind::NotConnected.into()),
-        LocalUser::OtherUser => Err(io::Error::new(io::ErrorKind::PermissionDenied, OtherUser)),
+        LocalUser::OtherUser => {
+            refuse_other_user(stream).await;
+            Err(io::Error::new(io::ErrorKind::PermissionDenied, OtherUser))
+        }
         LocalUser::OtherContainer | LocalUser::Ambiguous => Err(io::Error::new(
             io::ErrorKind::PermissionDenied,
             "the caller may be in another container, and clients are restricted: use --secret-file",

@@ -49,8 +49,17 @@ impl LocalUser {
         EXPECTS_PEERS.store(expects_peers, Ordering::Relaxed);
     }
 
+    /// Admits all users to a peer port without TLS, as callers from other machines are. The proxy of
+    /// a service mesh is such a user, and all peers arrive through it.
+    pub fn admit_all_as_peers() {
+        ADMITS_ALL.store(true, Ordering::Relaxed);
+    }
+
     /// Identifies the user behind a connection to a peer port without TLS.
     pub(super) async fn of_peer(caller: SocketAddr, node: SocketAddr) -> Self {
+        if ADMITS_ALL.load(Ordering::Relaxed) {
+            return Self::Elsewhere;
+        }
         if EXPECTS_PEERS.load(Ordering::Relaxed) {
             return Self::at(caller, node);
         }
@@ -101,6 +110,7 @@ impl LocalUser {
     }
 }
 
+static ADMITS_ALL: AtomicBool = AtomicBool::new(false);
 static DISTRUSTS_CONTAINERS: AtomicBool = AtomicBool::new(false);
 static EXPECTS_PEERS: AtomicBool = AtomicBool::new(false);
 

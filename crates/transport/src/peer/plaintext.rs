@@ -4,8 +4,11 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 use crate::env::world::Wire;
 use crate::peer::refusals::{RefusalKind, Refusals};
@@ -86,6 +89,22 @@ impl AsyncWrite for Plaintext {
     }
 }
 
+/// Tells a caller that its user is refused. Its request is read, because closing a socket with unread
+/// bytes resets the connection, and a proxy would then drop the reason.
+pub(super) async fn refuse_other_user(stream: &mut TcpStream) {
+    let telling = async {
+        stream.write_all(&[OTHER_USER]).await?;
+        stream.shutdown().await?;
+        tokio::io::copy(&mut stream.take(REQUEST_LEN_MAX), &mut tokio::io::sink()).await
+    };
+    // The caller is refused whether or not it listens.
+    let _ = timeout(LINGER, telling).await;
+}
+
+const OTHER_USER: u8 = b'!';
+const REQUEST_LEN_MAX: u64 = 64 * 1024;
+const LINGER: Duration = Duration::from_millis(100);
+
 /// Why a callee whose reply begins with `first` cannot be called. A plaintext peer begins with 0, or
 /// with a byte whose top bit is set.
 fn other_protocol(first: u8) -> Option<&'static str> {
@@ -94,6 +113,10 @@ fn other_protocol(first: u8) -> Option<&'static str> {
         TLS_ALERT => Some(
             "the peer requires mutual TLS: set --secret-file, or --peer-ca, --peer-cert and \
              --peer-key",
+        ),
+        OTHER_USER => Some(
+            "the peer refuses other users of its machine, such as a proxy: give all nodes and \
+             agents --secret-file",
         ),
         b'A'..=b'Z' | b'-' => Some("this is not a peer port: name the port of --peer-listen"),
         _ => None,

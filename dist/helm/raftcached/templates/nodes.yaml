@@ -28,7 +28,7 @@ spec:
   publishNotReadyAddresses: true
   selector: {app: {{ $name }}}
   ports:
-    - {name: peers, port: 21211, targetPort: peers}
+    - {name: peers, port: 21211, targetPort: peers, appProtocol: tcp}
     - {name: metrics, port: 31212, targetPort: metrics}
 ---
 # Resolves while a node is ready and is not being deleted. Hooks need it with images up to 0.3.
@@ -41,7 +41,7 @@ spec:
   clusterIP: None
   selector: {app: {{ $name }}}
   ports:
-    - {name: peers, port: 21211, targetPort: peers}
+    - {name: peers, port: 21211, targetPort: peers, appProtocol: tcp}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
