@@ -3,7 +3,7 @@
 #   docker build -t raftcached .
 #   docker run -p 127.0.0.1:11211:11211 raftcached          one node, a memcached on 11211
 #   docker run -p 127.0.0.1:11211:11211 raftcached memcached -m 64      with memcached's own command
-#   docker compose up -d                                    three nodes that form a cluster
+#   docker compose up -d                                    three nodes and an agent
 #
 # Only instructions that every builder knows are used (no RUN --mount), so that the engine and the
 # docker-compose (version 1) of Debian 12 can build it. tests/docker/run.sh does.
@@ -19,23 +19,39 @@ RUN cargo build --profile $PROFILE --locked --package raftcached --bin raftcache
     && mv /build/*/raftcached /usr/local/bin/
 
 FROM debian:bookworm-slim
-# A fixed number, so that an orchestrator can check "not root" without reading /etc/passwd.
-RUN groupadd --system --gid 11211 raftcached \
-    && useradd --uid 11211 --gid 11211 --no-log-init --home-dir /nonexistent \
-        --shell /usr/sbin/nologin raftcached
+# Health checks that were written for memcached's images, Debian's or Alpine's, use these tools.
+RUN apt-get update \
+    && apt-get install -y --no-install-recommends busybox netcat-openbsd procps \
+    && rm -rf /var/lib/apt/lists/* \
+    && for tool in ash netstat telnet wget; do ln -s /bin/busybox /bin/$tool; done
+# One user with two names. Its number, first name and home are those of memcached's image. A new
+# volume inherits the owner of the directory at which it is mounted.
+RUN for name in memcache raftcached; do \
+        groupadd --non-unique --gid 11211 $name \
+        && useradd --non-unique --uid 11211 --gid 11211 --no-log-init --home-dir /home/memcache \
+            --shell /usr/sbin/nologin $name || exit 1; \
+    done \
+    && install -d -o 11211 -g 11211 /home/memcache /data /var/lib/raftcached
+COPY dist/image/ /usr/local/bin/
+# A checkout on Windows has no modes, and may have CR line ends.
+RUN sed -i 's/\r$//' /usr/local/bin/* \
+    && chmod 755 /usr/local/bin/* \
+    && ln -sf /usr/local/bin/sh /bin/sh \
+    && ln -s raftcached /usr/local/bin/memcached \
+    && ln -s usr/local/bin/docker-entrypoint.sh /entrypoint.sh
 COPY --from=builder /usr/local/bin/raftcached /usr/local/bin/raftcached
+# A number, so that an orchestrator can check "not root" without reading /etc/passwd.
 USER 11211:11211
 
 # Clients, peers, admin HTTP. The last two are not for the outside world.
 EXPOSE 11211 21211 31211
 
-# Exec form: the image has no need of a shell, and the binary asks its own /livez. Not /readyz: without
-# a quorum no node is ready, and whoever replaces "unhealthy" containers would delete all copies.
-HEALTHCHECK --interval=2s --timeout=3s --start-period=1h --retries=3 \
-    CMD ["raftcached", "health", "--live"]
+# No --timeout, which a Compose file's own check would inherit. This check ends within 2 s.
+HEALTHCHECK --interval=2s --start-period=1h --retries=3 \
+    CMD ["docker-healthcheck.sh"]
 
-# The binary is process 1: SIGTERM reaches it and starts its orderly stop (leadership moves first).
-ENTRYPOINT ["raftcached"]
+# The binary becomes process 1, so that SIGTERM starts its orderly stop (leadership moves first).
+ENTRYPOINT ["docker-entrypoint.sh"]
 # raftcached listens on loopback unless told otherwise. A container's loopback reaches nobody, so
 # the image says the wider address for its operator, also where memcached's options are all that it is
 # given; which of it is seen outside, `-p` decides. `*` is all addresses, of IPv6 too.

@@ -27,7 +27,7 @@ check() {
     fi
 }
 
-mapfile -t scripts < <(git ls-files '*.sh' tests/run tests/quick .ci/run "$OLDER")
+mapfile -t scripts < <(git ls-files '*.sh' tests/run tests/quick .ci/run dist/image "$OLDER")
 # SC2016 is off, because many scripts pass code to another shell in single quotes.
 check shellcheck --external-sources --exclude=SC2016 "${scripts[@]}"
 check "$tools/bin/ruff" check --quiet --line-length 110 --select ANN,B,E,F,I,RUF,UP,W --ignore ANN401,RUF005 "${PYTHON[@]}"

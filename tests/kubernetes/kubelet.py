@@ -8,6 +8,7 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import signal
 import subprocess
 import threading
@@ -38,7 +39,8 @@ class Image:
         self.environment = {"PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
         self.environment |= dict(re.findall(r"^ENV +(\w+)=(.*)", last, re.MULTILINE))
         self.layer = WORK / "image"
-        (self.layer / "usr/local/bin").mkdir(parents=True)
+        shutil.copytree(ROOT / "dist/image", self.layer / "usr/local/bin")
+        (self.layer / "usr/local/bin/memcached").symlink_to("raftcached")
         program = self.layer / "usr/local/bin/raftcached"
         program.write_bytes(pathlib.Path(os.environ["RAFTCACHED_BIN"]).read_bytes())
         program.chmod(0o755)
