@@ -1,7 +1,7 @@
-# Opens the nodes of docker-compose.yml for Redis session stores, too:
+# Opens the agent and the nodes of docker-compose.yml for Redis session stores, too:
 #
 #   docker compose -f docker-compose.yml -f docker-compose.redis.yml up -d
-#   redis-cli -p 6379 set k hello
+#   redis-cli -p 6378 set k hello
 #   redis-cli -p 6380 get k
 
 services:
@@ -22,3 +22,9 @@ services:
       RAFTCACHED_REDIS_LISTEN: "*:6379"
     ports:
       - "127.0.0.1:${RAFTCACHED_N3_REDIS_PORT:-6381}:6379"
+
+  agent:
+    environment:
+      RAFTCACHED_REDIS_LISTEN: "*:6379"
+    ports:
+      - "127.0.0.1:${RAFTCACHED_AGENT_REDIS_PORT:-6378}:6379"

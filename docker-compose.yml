@@ -1,12 +1,13 @@
-# Three nodes that form a cluster by service name, and the demonstration that a session survives:
+# Three nodes that form a cluster, and an agent: one address that survives the loss of any node.
 #
 #   docker compose up -d
-#   docker compose ps                              wait for three times "healthy"
-#   printf 'set k 0 0 5\r\nhello\r\nquit\r\n' | nc 127.0.0.1 11211
-#   docker kill $(docker compose ps -q n1)
-#   printf 'get k\r\nquit\r\n' | nc 127.0.0.1 11212
+#   open http://127.0.0.1:31210                    the console; wait for "OK"
+#   printf 'set k 0 0 5\r\nhello\r\nquit\r\n' | nc 127.0.0.1 11210
+#   docker compose kill n1
+#   printf 'get k\r\nquit\r\n' | nc 127.0.0.1 11210
 #   docker compose start n1                        comes back empty, catches up, takes its place
 #
+# The nodes themselves are on 11211 to 11213. docker-compose.volumes.yml gives them disks.
 # The ports are published on loopback: memcached's protocol has no password unless you give it one.
 #
 # Version 1 of Compose, Debian's `docker-compose`, takes the same commands.
@@ -76,3 +77,16 @@ services:
       RAFTCACHED_PEER_LISTEN: n3:21211
     ports:
       - "127.0.0.1:${RAFTCACHED_N3_PORT:-11213}:11211"
+
+  # The address for applications: `agent:11211` in this file's network, 127.0.0.1:11210 on the host.
+  agent:
+    <<: *node
+    depends_on: [n1]
+    hostname: agent
+    command: [agent, --cluster, "n1:21211,n2:21211,n3:21211"]
+    environment:
+      # The console. Callers from outside the container can only read.
+      RAFTCACHED_ADMIN_LISTEN: 0.0.0.0:31211
+    ports:
+      - "127.0.0.1:${RAFTCACHED_AGENT_PORT:-11210}:11211"
+      - "127.0.0.1:${RAFTCACHED_CONSOLE_PORT:-31210}:31211"
