@@ -29,6 +29,7 @@ ELSEWHERE = {
     },
     "../benches/README.md": {"": "developers"},
     "../fuzz/README.md": {"": "developers"},
+    "docker.md": {"docker compose ": "docker", "docker build ": "docker"},
     "growing.md": {"sudo raftcached grow ": "machines", "sudo raftcached shrink ": "machines"},
     "kubernetes.md": {
         "docker build ": "docker",
@@ -69,7 +70,7 @@ ELSEWHERE = {
 
 # These stages notice a new command themselves. For any other stage, a prefix stands for one
 # command, or for as many as COUNTS says.
-SELF_CHECKING = {"cluster:readme", "developers", "kubectl", "packages"}
+SELF_CHECKING = {"cluster:readme", "developers", "docker", "kubectl", "packages"}
 COUNTS = {("growing.md", "sudo raftcached grow "): 3, ("operating/upgrade.md", ""): 9}
 
 
