@@ -1,18 +1,20 @@
 #!/bin/bash
-# Makes sure that the engine has the images that a Dockerfile starts FROM.
+# Makes sure that the engine has the images that the Dockerfiles start FROM.
 #
-# usage: base-images.sh DOCKERFILE MADE
+# usage: base-images.sh MADE DOCKERFILE...
 #
 # An image that is there is used, one that can be pulled is pulled. Where there is no way to a
 # registry, a stand-in of exactly the same name is made: Debian by debootstrap for debian:*, and the
 # same with a C compiler, this machine's Rust toolchain and the crates of Cargo.lock for rust:*. The
-# Dockerfile itself is used unchanged. Names of stand-ins are appended to the file MADE.
+# Dockerfiles are used unchanged, and need no network: the packages that they install are in a
+# repository inside the stand-in. Names of stand-ins are appended to the file MADE.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
-dockerfile=$1
-made=$2
+made=$1
+dockerfiles=("${@:2}")
+mapfile -t packages < <(sed -n 's/.*--no-install-recommends \([^\\]*\).*/\1/p' "${dockerfiles[@]}" | xargs -n 1)
 # Root file systems are kept: making them takes a minute, and they do not depend on our sources.
 store="${CARGO_TARGET_DIR:-$root/target}/docker-test"
 mkdir -p "$store"
@@ -31,27 +33,45 @@ mirror() {
         'Created-By: Packages' | sed -n "s|^Debian/main/$1 ||p" | head -n 1
 }
 
-# Makes $store/SUITE.tar, a minimal Debian, and $store/SUITE-cc.tar, the same with a C compiler.
-make_debian() {
-    local suite=$1 tree="$scratch/tree"
-    [ ! -e "$store/$suite-cc.tar" ] || return 0
-    "$root/tests/run" --install debootstrap
-    say "making a Debian $suite with debootstrap"
-    as_root debootstrap --variant=minbase "$suite" "$tree" $(mirror "$suite") \
-        > "$scratch/log" 2>&1 || { tail -n 20 "$scratch/log"; return 1; }
-    as_root rm -rf "$tree/var/cache/apt/archives" "$tree/var/lib/apt/lists"
-    as_root tar -C "$tree" -c . > "$store/$suite.tar.part"
-    # Add the C toolchain that the official image has, because the allocator is written in C.
-    as_root chroot "$tree" /bin/sh -ec '
-        export DEBIAN_FRONTEND=noninteractive PATH=/usr/sbin:/usr/bin:/sbin:/bin
-        apt-get update
-        apt-get install -y --no-install-recommends gcc libc6-dev make
-        apt-get clean' \
-        > "$scratch/log" 2>&1 < /dev/null || { tail -n 20 "$scratch/log"; return 1; }
-    as_root tar -C "$tree" -c . > "$store/$suite-cc.tar.part"
-    as_root rm -rf "$tree"
-    mv "$store/$suite.tar.part" "$store/$suite.tar"
-    mv "$store/$suite-cc.tar.part" "$store/$suite-cc.tar"
+quietly() {
+    "$@" > "$scratch/log" 2>&1 < /dev/null || { tail -n 20 "$scratch/log"; return 1; }
+}
+
+apt_in() {
+    quietly as_root chroot "$1" env DEBIAN_FRONTEND=noninteractive PATH=/usr/sbin:/usr/bin:/sbin:/bin \
+        apt-get -y --no-install-recommends "${@:2}"
+}
+
+add_compiler() { apt_in "$1" install gcc libc6-dev make; }
+
+# Replaces the mirror of the tree $1 with a folder that has the other arguments' packages.
+add_repository() {
+    apt_in "$1" install --download-only "${@:2}"
+    quietly as_root env --chdir "$1" sh -ec '
+        echo "deb [trusted=yes] file:/srv ./" > etc/apt/sources.list
+        mv var/cache/apt/archives/*.deb srv
+        cd srv
+        dpkg-name ./*.deb
+        dpkg-scanpackages . > Packages'
+}
+
+# Imports the image $1: a minimal Debian $2, changed by the function $3 with the other arguments.
+import_debian() {
+    local image=$1 suite=$2 tree="$scratch/tree" archive
+    archive="$store/$suite-$(cksum <<< "${*:3}" | cut -d ' ' -f 1).tar"
+    if [ ! -e "$archive" ]; then
+        "$root/tests/run" --install debootstrap dpkg-dev
+        say "making a Debian $suite with debootstrap"
+        quietly as_root debootstrap --variant=minbase "$suite" "$tree" $(mirror "$suite")
+        apt_in "$tree" clean
+        apt_in "$tree" update
+        "$3" "$tree" "${@:4}"
+        as_root rm -rf "$tree/var/cache/apt/archives" "$tree/var/lib/apt/lists"
+        as_root tar -C "$tree" -c . > "$archive.part"
+        as_root rm -rf "$tree"
+        mv "$archive.part" "$archive"
+    fi
+    docker import - "$image" < "$archive" > /dev/null
 }
 
 # Copies this machine's rustc and cargo onto the PATH of the image.
@@ -80,8 +100,8 @@ CONF
 
 make_rust() {
     local image=$1 suite=$2 tree="$scratch/rust" base="raftcached-test-cc:$2"
-    make_debian "$suite"
-    docker import - "$base" < "$store/$suite-cc.tar" > /dev/null
+    # The official image has a C toolchain, which the allocator needs.
+    import_debian "$base" "$suite" add_compiler
     echo "$base" >> "$made"
     mkdir -p "$tree"
     add_toolchain "$tree"
@@ -96,8 +116,8 @@ DOCKERFILE
 }
 
 can_pull=unknown
-sed -n 's/^FROM  *\([^ ]*\).*/\1/p' "$dockerfile" | sort -u | while read -r image; do
-    if docker image inspect "$image" > /dev/null 2>&1; then continue; fi
+sed -n 's/^FROM  *\([^ ]*\).*/\1/p' "${dockerfiles[@]}" | sort -u | while read -r image; do
+    if [ "$image" = scratch ] || docker image inspect "$image" > /dev/null 2>&1; then continue; fi
     if [ "$can_pull" != no ]; then
         if timeout 900 docker pull --quiet "$image" > "$scratch/pull.log" 2>&1; then continue; fi
         can_pull=no
@@ -106,10 +126,7 @@ sed -n 's/^FROM  *\([^ ]*\).*/\1/p' "$dockerfile" | sort -u | while read -r imag
     suite=$(sed -n 's/.*[:-]\(bookworm\|trixie\).*/\1/p' <<< "$image")
     case "$image" in
         rust:*) make_rust "$image" "$suite" ;;
-        debian:*)
-            make_debian "$suite"
-            docker import - "$image" < "$store/$suite.tar" > /dev/null
-            ;;
+        debian:*) import_debian "$image" "$suite" add_repository "${packages[@]}" ;;
         *) say "no stand-in is known for $image"; exit 1 ;;
     esac
     echo "$image" >> "$made"

@@ -1,16 +1,18 @@
 #!/bin/bash
-# Proves on a real engine what docker-compose.yml promises: `docker compose up` forms a cluster, and
-# when `docker kill` takes any one node the others serve every session. Then the same for the shop
-# in docker-compose.shop.yml and its visitors. The image also takes the command of memcached's own
-# image. `docker build` and `docker compose up` come from their pages.
+# Tests the image and the Compose demo on a real engine: the image replaces memcached's (image.py),
+# sessions survive while each container is killed (shop.py, sessions.py), and the agent, the console
+# and the volumes work (demo.py). The commands of the pages are run as they stand.
 #
-# usage: tests/docker/run.sh
+# usage: tests/docker/run.sh                                 compiles in the image, as users do
+#        QUICK=1 RAFTCACHED_BIN=FILE tests/docker/run.sh     puts that binary into the image
 #
 # `docker compose` and version 1, `docker-compose`, are both tried where both are there.
 #
 # What it does to the machine: it installs docker.io, docker-compose and debootstrap if they are
 # missing; if no engine answers it starts one of its own, with all its data in a temporary folder,
-# and stops it at the end. Base images that can be pulled are pulled; where they cannot be, images
+# and stops it at the end. That engine has its own network namespace, so that it changes neither the
+# firewall nor the bridges of the machine, and reaches no registry.
+# Base images that can be pulled are pulled; where they cannot be, images
 # of the same names are made of the distribution's packages and this machine's Rust toolchain
 # (base-images.sh). Containers, network and images that it made are removed.
 #
@@ -48,8 +50,8 @@ finish() {
         while read -r image; do docker image rm "$image" > /dev/null; done < "$made_images"
     fi
     stop_engine
-    local result="0 passed, 1 failed"
-    [ ! -e "$scratch/result" ] || result=$(cat "$scratch/result")
+    local result="1 passed, 0 failed"
+    [ "$status" = 0 ] || result="0 passed, 1 failed"
     as_root rm -rf "$scratch"
     echo "$result"
     exit "$status"
@@ -62,46 +64,21 @@ trap 'exit 130' INT TERM
 # Only an engine that this script started has its process id here.
 engine_runs() { [ -n "$engine_pid" ] && [ -e "/proc/$engine_pid" ]; }
 
-rules() { as_root env PATH="$engine_path" iptables "$@"; }
-
-# Removes the rules and the bridge that an engine leaves behind. They would keep packets from the
-# networks of other tests.
-clean_network() {
-    local table rule
-    for table in filter nat; do
-        # Sort, because a chain can be deleted (-X) only after the rules in it or naming it (-D).
-        rules --table "$table" --list-rules 2> /dev/null | grep -i docker | sed 's/^-A/-D/; s/^-N/-X/' | sort |
-            while read -r rule; do
-                # shellcheck disable=SC2086  # a rule has many words
-                rules --table "$table" $rule
-            done
-    done
-    # shellcheck disable=SC2086
-    rules $forwarding
-    ! ip link show docker0 > /dev/null 2>&1 || as_root ip link delete docker0
-}
-
-# Ends the engine and, through it, its containerd. It gets time to unmount; what it leaves mounted
-# must not be followed by the rm -rf.
+# Ends the engine and, through it, its containerd. Its mounts and networks end with its namespaces.
 stop_engine() {
     engine_runs || return 0
     as_root kill "$engine_pid"
     for _ in $(seq 200); do engine_runs || break; sleep 0.1; done
     ! engine_runs || as_root kill -KILL "$engine_pid"
-    grep -o " $scratch/[^ ]*" /proc/mounts | while read -r mount; do
-        as_root umount -l "$mount"
-    done
-    clean_network
     engine_pid=""
 }
 
 # Starts an engine with the given options, if any; fails when it does not answer.
 start_engine() {
-    # Save the forwarding policy, because an engine changes it.
-    forwarding=$(rules --list-rules FORWARD 2> /dev/null | head -n 1)
     # The process id comes from the pid file, because $! may be that of sudo or a subshell.
     rm -f "$scratch/dockerd.pid"
-    as_root env PATH="$engine_path" dockerd --data-root "$scratch/data" \
+    as_root env PATH="$engine_path" unshare --net --mount sh -ec 'ip link set lo up; exec "$@"' sh \
+        dockerd --data-root "$scratch/data" \
         --exec-root "$scratch/exec" --pidfile "$scratch/dockerd.pid" \
         --host "unix://$scratch/docker.sock" "$@" \
         < /dev/null >> "$scratch/dockerd.log" 2>&1 &
@@ -159,18 +136,29 @@ runs_a_container() {
 # ---- compose -----------------------------------------------------------------------------------
 
 compose() {
-    "${composer[@]}" --project-name "$project" --project-directory "$root" \
-        --file "$root/docker-compose.yml" --file "$root/docker-compose.shop.yml" "$@"
+    "${composer[@]}" "${files[@]}" "$@"
 }
 
+# Runs a script of this folder in the network in which the engine publishes its ports.
+on_host() {
+    local enter=()
+    if engine_runs; then
+        enter=(nsenter --net --target "$engine_pid")
+        [ "$(id -u)" = 0 ] || enter=(sudo --preserve-env "${enter[@]}")
+    fi
+    "${enter[@]}" python3 "$here/$1" "${@:2}"
+}
+
+cd "$root"
+files=(--file docker-compose.yml --file docker-compose.shop.yml)
 project="raftcached-test-$$"
+export COMPOSE_PROJECT_NAME=$project
 # The classic builder is the one that is always there: Debian ships no buildx.
 if ! docker buildx version > /dev/null 2>&1; then export DOCKER_BUILDKIT=0; fi
 
-"$root/tests/run" --install python3 tar git
+"$root/tests/run" --install python3 tar git iproute2 util-linux
 shown=$(python3 "$root/tests/machines/shown.py" docker)
-build=$(sed -n 's/^kubernetes.md: //p' <<< "$shown")
-read -ra up < <(sed -n 's/^.*README.md: docker compose //p' <<< "$shown")
+build=$(sed -n 's/^.*: docker build/docker build/p' <<< "$shown" | sort -u)
 command -v dockerd > /dev/null || docker info > /dev/null 2>&1 ||
     "$root/tests/run" --install docker.io iptables
 command -v docker-compose > /dev/null || docker compose version > /dev/null 2>&1 ||
@@ -180,57 +168,60 @@ composer=(docker compose)
 docker compose version > /dev/null 2>&1 || composer=(docker-compose)
 
 docker info > /dev/null 2>&1 || start_some_engine
-"$here/base-images.sh" "$root/Dockerfile" "$made_images"
+context=$root
+if [ -n "${QUICK:-}" ]; then
+    context=$scratch/context
+    mkdir -p "$context/dist"
+    cp -r dist/image "$context/dist"
+    cp "${RAFTCACHED_BIN:?}" "$context/raftcached"
+    printf 'FROM scratch AS builder\nCOPY raftcached /usr/local/bin/\n' > "$context/Dockerfile"
+    sed -n '/^FROM debian/,$p' Dockerfile >> "$context/Dockerfile"
+fi
+"$here/base-images.sh" "$made_images" "$context/Dockerfile" docs/examples/shop/Dockerfile
 
-read -r p1 p2 p3 shop < <(python3 "$here/sessions.py" --free-ports)
-export RAFTCACHED_N1_PORT=$p1 RAFTCACHED_N2_PORT=$p2 RAFTCACHED_N3_PORT=$p3 RAFTCACHED_SHOP_PORT=$shop
+read -ra ports < <(on_host sessions.py --free-ports RAFTCACHED_{{N1,N2,N3,AGENT}{,_REDIS},CONSOLE,SHOP}_PORT)
+export "${ports[@]}"
 
 # The image of a developer who works with the compose file keeps its name when the test is done.
 before=$(docker image inspect --format '{{.Id}}' raftcached 2> /dev/null || true)
 began=$SECONDS
 # The page's command must give the image the name that the manifests use. The label tells this image
 # from an older one, and Compose finds the layers in the cache.
-(cd "$root" && bash -c "$build --build-arg PROFILE=dev --label test=$project")
+(cd "$context" && bash -c "$build --build-arg PROFILE=dev --label test=$project")
 built=$(docker image ls --quiet --filter "label=test=$project" raftcached:latest)
 [ -n "$built" ] || { say "\`$build\` makes no image raftcached"; exit 1; }
 echo "$built" >> "$made_images"
-docker run --rm raftcached --version
-echo "1 passed, 0 failed"
-compose build --build-arg PROFILE=dev n1
+[ -n "${QUICK:-}" ] || compose build --build-arg PROFILE=dev n1
 compose build app1
 say "image built in $((SECONDS - began)) s"
 [ -n "$before" ] || echo raftcached >> "$made_images"
 echo raftcached-shop >> "$made_images"
 
-# Whether the image, started with memcached's command, obeys -m and listens on IPv4 and IPv6.
-memcached_replies() {
-    local settings
-    settings=$(exec 3<> "/dev/tcp/127.0.0.1/$p1" && printf 'stats settings\r\nquit\r\n' >&3 &&
-        timeout 5 tr -d '\r' <&3) 2> /dev/null
-    grep -qx "STAT maxbytes 67108864" <<< "$settings" && grep -qx "STAT inter 0.0.0.0,::" <<< "$settings"
-}
-id=$(docker run --detach --publish "127.0.0.1:$p1:11211" raftcached memcached -m 64)
-for _ in $(seq 100); do ! memcached_replies || break; sleep 0.1; done
-memcached_replies || { docker logs "$id"; docker rm --force "$id"; exit 1; }
-docker rm --force "$id" > /dev/null
-say "the image runs with memcached's command"
-echo "1 passed, 0 failed"
+on_host image.py "${composer[@]}"
 
 touch "$scratch/up"
 if [ "${composer[*]}" = "docker compose" ] && command -v docker-compose > /dev/null; then
     composer=(docker-compose)
-    compose "${up[@]}"
+    compose up -d
     compose down --timeout 5
     composer=(docker compose)
     say "version 1 of Compose starts and stops everything, too"
 else
     echo "SKIPPED: only one of the two versions of Compose is installed"
 fi
-compose "${up[@]}"
+compose up -d
 declare -a containers
 for node in n1 n2 n3; do containers+=("$(compose ps --quiet $node)"); done
 declare -a behind
 for one in agent1 app1 agent2 app2 n1 n2 n3; do behind+=("$one=$(compose ps --quiet $one)"); done
-python3 "$here/shop.py" --port "$shop" "${behind[@]}" | tee "$scratch/shop"
-python3 "$here/sessions.py" --ports "$p1" "$p2" "$p3" --containers "${containers[@]}" \
-    --result "$scratch/result"
+on_host shop.py --port "$RAFTCACHED_SHOP_PORT" "${behind[@]}"
+on_host sessions.py --ports "$RAFTCACHED_N1_PORT" "$RAFTCACHED_N2_PORT" "$RAFTCACHED_N3_PORT" \
+    --containers "${containers[@]}"
+compose down --timeout 5
+
+files+=(--file docker-compose.volumes.yml --file docker-compose.redis.yml)
+while read -ra words; do
+    "${composer[@]}" "${words[@]}" < /dev/null
+done < <(sed -n 's/^.*: docker compose //p' <<< "$shown")
+compose up -d
+on_host demo.py "${composer[@]}" "${files[@]}"

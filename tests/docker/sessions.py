@@ -13,6 +13,7 @@ import socket
 import subprocess
 import sys
 import time
+from collections.abc import Callable
 
 SESSIONS = 300
 HEALTHY_WITHIN_S = 90
@@ -76,6 +77,23 @@ class Tally:
         else:
             self.passed += 1
             print(f"ok   {what}{''.join(f' ({note})' for note in notes)}", flush=True)
+
+    def finish(self) -> None:
+        print(f"{self.passed} passed, {self.failed} failed")
+        sys.exit(1 if self.failed else 0)
+
+
+def wait_for(check: Callable[[], object]) -> None:
+    """Repeats a check until it passes, or raises its last error."""
+    deadline = time.monotonic() + HEALTHY_WITHIN_S
+    while True:
+        try:
+            check()
+            return
+        except (OSError, AssertionError):
+            if deadline < time.monotonic():
+                raise
+        time.sleep(0.2)
 
 
 def docker(*argv):
@@ -173,7 +191,7 @@ def check_image(tally, containers):
         status = docker("exec", containers[0], "cat", "/proc/1/status")
         uid = next(line for line in status.splitlines() if line.startswith("Uid:")).split()[1]
         assert uid != "0", "it runs as root"
-    with tally.check("the image's health check is the binary itself"):
+    with tally.check("the demo's health check is the binary itself"):
         test = json.loads(docker("inspect", "--format", "{{json .Config.Healthcheck.Test}}",
                                  containers[0]))
         assert test[:2] == ["CMD", "raftcached"], f"it is {test}"
@@ -193,13 +211,12 @@ def free_ports(count):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--free-ports", action="store_true", help="print four and exit")
+    parser.add_argument("--free-ports", nargs="+", help="print NAME=PORT for each name, and exit")
     parser.add_argument("--ports", nargs=3, type=int)
     parser.add_argument("--containers", nargs=3)
-    parser.add_argument("--result", help="file for the line that run.sh ends with")
     args = parser.parse_args()
     if args.free_ports:
-        print(*free_ports(4))
+        print(*map("{}={}".format, args.free_ports, free_ports(len(args.free_ports))))
         return
     tally = Tally()
     names = ("n1", "n2", "n3")
@@ -209,9 +226,7 @@ def main():
     except (OSError, subprocess.SubprocessError) as error:
         tally.failed += 1
         print(f"FAIL the run ended early: {error}")
-    with open(args.result, "w", encoding="ascii") as result:
-        print(f"{tally.passed} passed, {tally.failed} failed", file=result)
-    sys.exit(1 if tally.failed else 0)
+    tally.finish()
 
 
 if __name__ == "__main__":

@@ -68,6 +68,7 @@ mod power_loss;
 mod pre_stop;
 mod procedures;
 mod protections;
+mod proxies;
 mod readme;
 mod recache;
 mod recovery;
