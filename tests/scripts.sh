@@ -9,7 +9,7 @@ set -uo pipefail
 
 cd "$(dirname "$0")/.." || exit 1
 OLDER=':!tests/docker/base-images.sh'
-PYTHON=(tests/machines tests/kubernetes tests/console tests/monitoring tests/stores/locks)
+PYTHON=(tests/machines tests/kubernetes tests/console tests/monitoring tests/stores/{locks,slow})
 
 tools="${CARGO_TARGET_DIR:-$PWD/target}/tools/python-checks"
 if [ ! -x "$tools/bin/ruff" ]; then

@@ -65,13 +65,18 @@ ELSEWHERE = {
     },
     "operating/two-nodes-down.md": {"sudo systemctl ": "packages"},
     "operating/upgrade.md": {"": "cluster:operators_day"},
+    "sessions/tomcat.md": {"": "tomcats"},
     "testing.md": {"": "developers"},
 }
 
 # These stages notice a new command themselves. For any other stage, a prefix stands for one
 # command, or for as many as COUNTS says.
 SELF_CHECKING = {"cluster:readme", "developers", "docker", "kubectl", "packages"}
-COUNTS = {("growing.md", "sudo raftcached grow "): 3, ("operating/upgrade.md", ""): 9}
+COUNTS = {
+    ("growing.md", "sudo raftcached grow "): 3,
+    ("operating/upgrade.md", ""): 9,
+    ("sessions/tomcat.md", ""): 7,
+}
 
 
 def commands_in(text: str) -> list[str]:

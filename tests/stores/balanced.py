@@ -4,15 +4,14 @@ import shutil
 import socket
 
 import cluster
-from stores import APPS, Place, Store, java
+from stores import APPS, FAST_PAGES, Place, Store, java
 
 # PHP gives up on a lock after 5 waits of 150 ms. The lock's TTL of 2 s may be rounded up to 3 s.
 LOCK_WAITS_MAX = 4
 
 
 def php(place: Place) -> tuple[list, dict]:
-    settings = {"session.save_handler": "memcached", "memcached.sess_lock_expire": "2",
-                **place.settings}
+    settings = {"session.save_handler": "memcached", **FAST_PAGES, **place.settings}
     ports = place.node_ports if settings.pop("all_nodes", None) else [place.store_port]
     settings["session.save_path"] = ",".join(f"{cluster.HOST}:{port}" for port in ports)
     shutil.copy(APPS / "session.php", place.work / "index.php")
@@ -31,8 +30,8 @@ def tomcat(place: Place) -> tuple[list, dict]:
     elif "ids" in place.settings:
         nodes = f"n1:{nodes}"
     settings = {"name": place.work.name, "port": place.port, "dir": place.work, "guard": guard,
-                "memcachedNodes": nodes, "sessionBackupTimeout": 600, "operationTimeout": 600,
-                "lockExpiration": 1, **place.settings}
+                "memcachedNodes": nodes, "sessionBackupTimeout": 3000, "operationTimeout": 3000,
+                "lockExpiration": 10, **place.settings}
     built = place.store / "embedded"
     return java(["-Dmsm.maxReconnectDelay=1"], f"{built}/classes:{built}/lib/*", [
         "raftcached.tests.SessionTomcat", *(f"{name}={value}" for name, value in settings.items())
@@ -72,5 +71,5 @@ STORES = (
     php_servers("php-text-strict", {**TEXT, "session.use_strict_mode": "1"}),
     tomcats("tomcat-sticky", sticky="true"),
     tomcats("tomcat-non-sticky", sticky="false", lockingMode="none"),
-    tomcats("tomcat-locking", sticky="false", lockingMode="all"),
+    tomcats("tomcat-locking", sticky="false", lockingMode="all", operationTimeout="20000"),
 )

@@ -1,6 +1,7 @@
 #!/bin/bash
 # Every session store of docs/sessions/ with the code of its page, real kill -9.
 # Usage: run.sh [--debian SUITE] [--control] [--variant NAME]..., see driver.py --help.
+#        run.sh tomcats|overlaps [--variant NAME]..., see these programs in slow/.
 # With --debian, the applications in PHP and Ruby run as that release of Debian has them.
 #
 # Installs the languages from Debian when missing, and the libraries, pinned, from the registry of
@@ -23,18 +24,35 @@ install_spring() {
     maven -f "$2" "$copy:copy-dependencies" "-DoutputDirectory=$1/lib"
 }
 
-# An archive of Tomcat, without its own applications and with the jars of a pom.
-install_tomcat() {
+# An archive of Tomcat, without its own applications.
+unpack_tomcat() {
     maven "$copy:copy" "-Dartifact=org.apache.tomcat:tomcat:$2:tar.gz" "-DoutputDirectory=$1"
     tar xzf "$1/tomcat-$2.tar.gz" -C "$1" --strip-components=1
     rm -r "$1/tomcat-$2.tar.gz" "$1"/webapps/*
-    maven -f "$3" "$copy:copy-dependencies" "-DoutputDirectory=$1/lib"
 }
 
-install_tomcat9() { install_tomcat "$1" 9.0.117 "$apps/tomcat9/pom.xml"; }
+# Runs a script in the Tomcat whose version is in a file.
+install_tomcat() {
+    unpack_tomcat "$1" "$(cat "$2")"
+    env -C "$1" sh -ec "$(cat "$3")"
+}
 
-install_tomcat7() {
-    install_tomcat "$1" 7.0.69 "$apps/tomcat7/pom.xml"
+# Installs a major version of Tomcat with the commands of its page.
+cached_tomcat() {
+    local home="$installed/tomcat$1" block
+    local versions=([7]=7.0.109 [8]=8.5.100 [9]=9.0.117 [10]=10.1.54 [11]=11.0.21)
+    local additions=([9]=jedis [10]=convert [11]="convert patch")
+    mkdir -p "$installed"
+    echo "${versions[$1]}" > "$home.version"
+    for block in download ${additions[$1]-}; do
+        python3 "$here/pages.py" "$root/docs/sessions/tomcat.md" "$block"
+    done | sed "s/-tc9/-tc$(($1 < 9 ? $1 : 9))/" > "$home.sh"
+    cached "$home" install_tomcat "$home.version" "$home.sh"
+}
+
+install_legacy_tomcat() {
+    unpack_tomcat "$1" 7.0.69
+    maven -f "$2" "$copy:copy-dependencies" "-DoutputDirectory=$1/lib"
     javac --patch-module "java.base=$apps/tomcat7/shim" -d "$1/java17" \
         "$apps/tomcat7/shim/java/util/SubList.java"
 }
@@ -44,12 +62,30 @@ install_embedded() {
     javac -cp "$1/lib/*" -d "$1/classes" "${@:3}"
 }
 
+cached_legacy_tomcat() {
+    cached "$installed/tomcat-legacy" install_legacy_tomcat "$apps/tomcat7/pom.xml" "$here/run.sh"
+}
+
+run_slow() {
+    PYTHONPATH="$here:$root/tests/shared" exec python3 -B "$here/slow/$1.py" \
+        --installed "$installed" "${@:2}"
+}
+
+if [ "${1-}" = tomcats ]; then
+    for major in 7 8 9 10 11; do cached_tomcat "$major"; done
+    cached_legacy_tomcat
+    run_slow "$@"
+fi
+
 cached "$installed/embedded" install_embedded "$root"/tests/tomcat/{pom.xml,src/main/java/*/*/*.java}
 cached "$installed/python" install_python "$apps/requirements.txt"
 cached "$installed/node" install_node "$apps/package-lock.json"
 cached "$installed/spring" install_spring "$apps/spring/pom.xml"
-cached "$installed/tomcat9" install_tomcat9 "$apps/tomcat9/pom.xml" "$here/run.sh"
-cached "$installed/tomcat7" install_tomcat7 "$apps/tomcat7/pom.xml" "$here/run.sh"
+if [ "${1-}" = overlaps ]; then
+    cached "$installed/spring-redis" install_spring "$apps/spring-redis/pom.xml"
+    run_slow "$@"
+fi
+cached_tomcat 9
 
 # Downloads the packages that match a pattern, and checks them. Arguments: a directory, the file of
 # checksums, and the pattern.
@@ -77,6 +113,7 @@ install_oauth2_proxy() {
 # The variants of a short run need none of these.
 if [ -z "${QUICK-}" ] || [[ $* == *--variant* ]]; then
     "$root/tests/run" --install curl go=golang-go
+    cached_legacy_tomcat
     cached "$installed/spring-redis" install_spring "$apps/spring-redis/pom.xml"
     cached "$installed/rails" install_rails "$apps/debian.sha256"
     cached "$installed/go" install_go "$apps"/go/{go.*,*/*.go}

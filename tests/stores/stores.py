@@ -21,7 +21,7 @@ PORTS_ON_PAGES = re.compile("11211|6379")
 # replacement.
 PREFIX_ADDITIONS = {
     "express": (r"new MemjsStore\(\{", r"\g<0> prefix: 'sess:',"),
-    "spring": (r"memcached\.(set|get|delete)\(", r'\g<0>"sess:" + '),
+    "spring": (r"memcached\.(set|replace|touch|get|delete)\(", r'\g<0>"sess:" + '),
     "tomcat": (r"<Manager", r'\g<0> storageKeyPrefix="static:sess"'),
 }
 
@@ -37,6 +37,8 @@ class Place:
     node_ports: list[int]
     settings: dict[str, str]
     is_redis: bool
+    # Code in place of the pages' blocks, by `PAGE/NAME`. Blocks that it lacks are omitted.
+    blocks: dict[str, str] | None = None
 
 
 @dataclasses.dataclass
@@ -111,6 +113,8 @@ def adapt(code, name, place):
 
 def block(page, name, place):
     """One code block of a page, adapted to this application."""
+    if place.blocks is not None:
+        return adapt(place.blocks.get(f"{page}/{name}", ""), page, place)
     return adapt(pages.block(PAGES / f"{page}.md", name), page, place)
 
 
@@ -175,7 +179,9 @@ def openstack(place):
 def php(place):
     settings = place.work / "settings"
     settings.mkdir()
-    (settings / "sessions.ini").write_text(block("php", "settings", place), encoding="utf-8")
+    text = block("php", "settings", place)
+    text += "".join(f"{name} = {value}\n" for name, value in place.settings.items())
+    (settings / "sessions.ini").write_text(text, encoding="utf-8")
     shutil.copy(APPS / "session.php", place.work)
     shutil.copy(APPS / "day.php", place.work / "index.php")
     return ["php", "-S", f"{cluster.HOST}:{place.port}", "-t", place.work], {
@@ -257,38 +263,46 @@ def spring(place):
         "SERVER_PORT": str(place.port), "SERVER_ADDRESS": cluster.HOST}
 
 
-def tomcat(place, version, software, options):
-    """A Tomcat as its archive has it, with the whole output of `gen` in conf/context.xml."""
-    home, base = place.store / version, place.work
+def tomcat(place, installation, manager, valve="", route="t1"):
+    """A Tomcat as its archive has it, with `manager` in conf/context.xml and `valve` in its Host."""
+    home, base = place.store / installation, place.work
     (base / "conf").mkdir()
     for name in ("catalina.properties", "web.xml"):
         shutil.copy(home / "conf" / name, base / "conf")
-    shutil.copy(APPS / "server.xml", base / "conf")
-    manager = adapt(generate(software, place.is_redis), software, place)
-    (base / "conf" / "context.xml").write_text(f"<Context>{manager}</Context>", encoding="utf-8")
+    server = (APPS / "server.xml").read_text(encoding="utf-8").replace("</Host>", f"{valve}</Host>")
+    server = server.replace(' jvmRoute="t1"', f' jvmRoute="{route}"' if route else "")
+    (base / "conf/server.xml").write_text(server, encoding="utf-8")
+    (base / "conf/context.xml").write_text(f"<Context>{manager}</Context>", encoding="utf-8")
     classes = base / "webapps/ROOT/WEB-INF/classes"
     classes.mkdir(parents=True)
     (base / "temp").mkdir()
-    javac(place, f"{home}/lib/*", classes, ["--release", "8", APPS / "Count.java"])
+    source = (APPS / "Count.java").read_text(encoding="utf-8")
+    if installation in ("tomcat10", "tomcat11"):
+        source = source.replace("javax.", "jakarta.")
+    (base / "Count.java").write_text(source, encoding="utf-8")
+    javac(place, f"{home}/lib/*", classes, ["--release", "8", "Count.java"])
+    options = ["-Dmsm.maxReconnectDelay=1"]
+    if installation == "tomcat-legacy":
+        packages = ("lang", "lang.reflect", "io", "util", "util.concurrent")
+        options = ["--patch-module", f"java.base={home}/java17",
+                   *(f"--add-opens=java.base/java.{package}=ALL-UNNAMED" for package in packages)]
+    # Not bin/catalina.sh: in Tomcat 7.0.69, it passes an option that Java 9 and later refuse.
     return java([*options, f"-Dcatalina.home={home}", f"-Dcatalina.base={base}",
-                 f"-Djava.io.tmpdir={base}/temp", f"-Dport={place.port}"], f"{home}/bin/*",
-                ["org.apache.catalina.startup.Bootstrap", "start"]), {}
+                 f"-Djava.io.tmpdir={base}/temp", f"-Dport={place.port}"],
+                f"{home}/bin/*", ["org.apache.catalina.startup.Bootstrap", "start"]), {}
 
 
 def tomcat9(place):
-    return tomcat(place, "tomcat9", "tomcat", ["-Dmsm.maxReconnectDelay=1"])
+    return tomcat(place, "tomcat9", adapt(generate("tomcat", place.is_redis), "tomcat", place))
 
 
 def tomcat7(place):
-    packages = ("lang", "lang.reflect", "io", "util", "util.concurrent")
-    opened = [f"--add-opens=java.base/java.{package}=ALL-UNNAMED" for package in packages]
-    # Not bin/catalina.sh: it passes an option that Java 9 and later refuse.
-    return tomcat(place, "tomcat7", "tomcat7",
-                  ["--patch-module", f"java.base={place.store}/tomcat7/java17", *opened])
+    return tomcat(place, "tomcat-legacy", adapt(generate("tomcat7", False), "tomcat7", place))
 
 
 def javac(place, class_path, output, arguments):
-    done = subprocess.run(["javac", "-nowarn", "-cp", class_path, "-d", output, *arguments],
+    done = subprocess.run(["javac", "-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC", "-nowarn",
+                           "-cp", class_path, "-d", output, *arguments],
                           cwd=place.work, capture_output=True, text=True, check=False)
     if done.returncode:
         raise RuntimeError(f"javac: {done.stderr}")
@@ -328,12 +342,14 @@ def without_page(name, cookie, argv, promises=None, **fields) -> Store:
     return with_redis(name, None, cookie, argv, promises, has_node_option=False, **fields)
 
 
+# PHP's time limit is also the TTL of a lock that a killed process leaves behind.
+FAST_PAGES = {"max_execution_time": "2"}
 REPORTS_LOSS = {"a session that was not stored is an error": store_too_much}
 LOCKS = {"parallel requests with a lock lose no change": click_in_parallel}
 STORES = (
     Store("tomcat", "tomcat", "JSESSIONID", tomcat9),
     Store("tomcat7", "tomcat", "JSESSIONID", tomcat7, software="tomcat7", in_quick=False),
-    Store("php", "php", "PHPSESSID", php),
+    Store("php", "php", "PHPSESSID", php, settings=FAST_PAGES),
     Store("symfony", "symfony", "PHPSESSID", symfony, in_quick=False),
     # MediaWiki renews a session after more than half of its lifetime, in whole seconds.
     Store("mediawiki", "mediawiki", "wiki_session", mediawiki, short_s=4, in_quick=False),
@@ -343,7 +359,7 @@ STORES = (
     Store("simplesamlphp", "simplesamlphp", "SimpleSAMLSessionID", simplesamlphp, REPORTS_LOSS,
           short_s=3, renews_on_read=False, has_short_outage=True,
           login_cookie="SimpleSAMLAuthToken", in_other_debian=False, in_quick=False),
-    Store("django", "django", "sessionid", django),
+    Store("django", "django", "sessionid", django, renews_on_read=False),
     Store("flask", "flask", "session", flask, REPORTS_LOSS),
     Store("openstack", "openstack", "token", openstack, has_day=False, lacks_gen=True),
     Store("rails", "rails", "_session_id", lambda place: puma(place, "rails.ru")),
@@ -356,11 +372,11 @@ STORES = (
                REPORTS_LOSS, has_endless_sessions=False, settings={"session.use_strict_mode": "1"}),
     with_redis("php-redis-locking", "php", "PHPSESSID",
                lambda place: phpredis(place, ["redis", "redis-locking"]),
-               REPORTS_LOSS | LOCKS, has_endless_sessions=False),
+               REPORTS_LOSS | LOCKS, has_endless_sessions=False, settings=FAST_PAGES),
     with_redis("symfony-redis", "symfony", "PHPSESSID", symfony, has_endless_sessions=False),
     with_redis("laravel-redis", "laravel", "laravel_session", laravel, REPORTS_LOSS | LOCKS,
                short_s=3, in_quick=True),
-    with_redis("django-redis", "django", "sessionid", django),
+    with_redis("django-redis", "django", "sessionid", django, renews_on_read=False),
     with_redis("flask-redis", "flask", "session", flask, REPORTS_LOSS, has_endless_sessions=False),
     with_redis("rails-redis", "rails", "_session_id", lambda place: puma(place, "rails.ru")),
     with_redis("express-redis", "express", "connect.sid", express, in_quick=True,
@@ -382,6 +398,8 @@ def application(store: Store, place: Place, debian: str | None) -> cluster.Proce
     work = place.work
     work.mkdir()
     argv, environment = store.argv(place)
+    if argv[0] == "php":
+        shutil.copy(APPS / "backend.php", work)
     if debian and store.in_other_debian and argv[0] in ("php", "puma"):
         argv = ["bwrap", "--bind", debian, "/", "--dev", "/dev", "--proc", "/proc", "--bind", work,
                 work, "--chdir", work, "--unshare-pid", "--die-with-parent", *argv]

@@ -10,6 +10,7 @@ USER nobody
 WORKDIR /shop
 
 # As docs/sessions/php.md has it. The server that comes with PHP is for demonstrations alone.
+# A session's lock lasts as long as a page may run, and the shop's pages take milliseconds.
 ENV PHP_CLI_SERVER_WORKERS=8
 CMD exec php -d session.save_handler=memcached -d "session.save_path=$AGENT" \
-    -d memcached.sess_lock_expire=2 -S 0.0.0.0:8080 click.php
+    -d max_execution_time=2 -S 0.0.0.0:8080 click.php

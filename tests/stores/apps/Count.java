@@ -1,5 +1,6 @@
 import java.io.IOException;
 import java.lang.reflect.Method;
+import java.net.Socket;
 import javax.servlet.annotation.WebServlet;
 import javax.servlet.http.Cookie;
 import javax.servlet.http.HttpServlet;
@@ -14,8 +15,12 @@ public final class Count extends HttpServlet {
 
     @Override
     protected void doGet(HttpServletRequest request, HttpServletResponse response) throws IOException {
+        String page = request.getPathInfo();
+        if (page.equals("/form") || page.equals("/name")) {
+            response.getWriter().print(page.equals("/form") ? "login form" : request.getRemoteUser());
+            return;
+        }
         HttpSession session = request.getSession();
-        String page = request.getRequestURI();
         if (page.equals("/logout")) {
             session.invalidate();
             return;
@@ -24,17 +29,24 @@ public final class Count extends HttpServlet {
             changeId(request);
             session = request.getSession();
         }
-        Integer clicks = (Integer) session.getAttribute("clicks");
-        if (!page.equals("/read")) {
-            clicks = clicks == null ? 1 : clicks + 1;
-            session.setAttribute("clicks", clicks);
-            for (Cookie cookie : request.getCookies() == null ? new Cookie[0] : request.getCookies()) {
-                if (cookie.getName().equals("lifetime")) {
-                    session.setMaxInactiveInterval(Integer.parseInt(cookie.getValue()));
+        for (Cookie cookie : request.getCookies() == null ? new Cookie[0] : request.getCookies()) {
+            if (cookie.getName().equals("lifetime") && !page.equals("/read")) {
+                session.setMaxInactiveInterval(Integer.parseInt(cookie.getValue()));
+            } else if (cookie.getName().equals("backend")) {
+                try (Socket backend = new Socket("127.0.0.1", Integer.parseInt(cookie.getValue()))) {
+                    backend.getInputStream().read();
                 }
             }
         }
-        response.getWriter().print(clicks);
+        // Requests on one Tomcat share the session's attributes.
+        synchronized (this) {
+            Integer clicks = (Integer) session.getAttribute("clicks");
+            if (!page.equals("/read")) {
+                clicks = clicks == null ? 1 : clicks + 1;
+                session.setAttribute("clicks", clicks);
+            }
+            response.getWriter().print(clicks);
+        }
     }
 
     /** Tomcat 7 has no method for it, and applications begin a new session there. */

@@ -8,7 +8,11 @@ if ($page === '/') {
     require 'session.php';
     return;
 }
-session_start();
+if (!@session_start()) {
+    http_response_code(503);
+    return;
+}
+require __DIR__ . '/backend.php';
 if ($page === '/login') {
     session_regenerate_id(true);
     $_SESSION['counter']++;

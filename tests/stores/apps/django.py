@@ -1,11 +1,12 @@
 """A Django site whose pages count clicks."""
 
+import socket
+
 import django.core.wsgi
 from django.conf import settings
 from django.http import HttpResponse
 from django.urls import path
 
-SESSION_CACHE_ALIAS = "default"
 # PAGE settings
 # REDIS_PAGE redis
 
@@ -18,7 +19,11 @@ def click(request):
 
 
 def read(request):
-    return HttpResponse(str(request.session.get("clicks")))
+    clicks = request.session.get("clicks")
+    if "backend" in request.COOKIES:
+        with socket.create_connection(("127.0.0.1", int(request.COOKIES["backend"]))) as backend:
+            backend.recv(1)
+    return HttpResponse(str(clicks))
 
 
 def login(request):
@@ -36,6 +41,5 @@ urlpatterns = [path("", click), path("read", read), path("login", login), path("
 settings.configure(
     ALLOWED_HOSTS=["127.0.0.1"], SECRET_KEY="for tests", ROOT_URLCONF=__name__,
     MIDDLEWARE=["django.contrib.sessions.middleware.SessionMiddleware"],
-    SESSION_ENGINE=SESSION_ENGINE, CACHES=CACHES, SESSION_CACHE_ALIAS=SESSION_CACHE_ALIAS,
-    SESSION_SAVE_EVERY_REQUEST=SESSION_SAVE_EVERY_REQUEST)
+    CACHES=CACHES, **{name: value for name, value in globals().items() if name.startswith("SESSION_")})
 application = django.core.wsgi.get_wsgi_application()

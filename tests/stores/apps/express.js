@@ -5,6 +5,12 @@ const app = require('express')();
 // PAGE settings
 // REDIS_PAGE redis
 
+app.use((request, response, next) => {
+  const backend = /backend=(\d+)/.exec(request.headers.cookie);
+  if (!backend) return next();
+  require('net').connect(Number(backend[1]), '127.0.0.1').on('close', () => next()).resume();
+});
+
 function click(request, response) {
   const lifetime = /lifetime=(\d+)/.exec(request.headers.cookie);
   if (lifetime) request.session.cookie.maxAge = lifetime[1] * 1000 || null;

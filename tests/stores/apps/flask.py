@@ -1,6 +1,7 @@
 """A Flask site whose pages count clicks."""
 
 import datetime
+import socket
 
 from flask import request, session
 
@@ -24,6 +25,9 @@ def click():
 
 @app.get("/read")
 def read():
+    if "backend" in request.cookies:
+        with socket.create_connection(("127.0.0.1", int(request.cookies["backend"]))) as backend:
+            backend.recv(1)
     return str(session.get("clicks"))
 
 

@@ -50,9 +50,16 @@ function limited_routes(string $client): void
 
 function routes(): void
 {
-    $click = fn () => (string) session()->increment('clicks');
+    $read = function () {
+        require __DIR__ . '/backend.php';
+        return (string) session('clicks');
+    };
+    $click = function () use ($read) {
+        session()->increment('clicks');
+        return $read();
+    };
     Route::get('/', $click);
-    Route::get('/read', fn () => (string) session('clicks'));
+    Route::get('/read', $read);
     Route::get('/login', function () use ($click) {
         session()->regenerate(true);
         return $click();

@@ -3,6 +3,7 @@
 require getenv('MW_INSTALL_PATH') . '/includes/WebStart.php';
 
 $session = RequestContext::getMain()->getRequest()->getSession();
+require __DIR__ . '/backend.php';
 $page = parse_url($_SERVER['REQUEST_URI'], PHP_URL_PATH);
 if ($page === '/login') {
     // What a login does to the session.

@@ -9,6 +9,7 @@ if (isset($_COOKIE['lifetime'])) {
 }
 $page = parse_url($_SERVER['REQUEST_URI'], PHP_URL_PATH);
 guard_session('session_start');
+require __DIR__ . '/backend.php';
 if ($page === '/login') {
     guard_session(fn () => session_regenerate_id(true));
 } elseif ($page === '/large') {

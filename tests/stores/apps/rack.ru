@@ -10,5 +10,7 @@ run lambda { |env|
   options[:renew] = true if page == "/login"
   options[:drop] = true if page == "/logout"
   session["clicks"] = (session["clicks"] || 0) + 1 if %w[/ /login].include?(page)
-  [200, { "Content-Type" => "text/plain" }, [session["clicks"].to_s]]
+  clicks, backend = session["clicks"], Rack::Request.new(env).cookies["backend"]
+  TCPSocket.open("127.0.0.1", backend, &:read) if backend
+  [200, { "Content-Type" => "text/plain" }, [clicks.to_s]]
 }

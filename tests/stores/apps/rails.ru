@@ -27,6 +27,7 @@ class ClicksController < ActionController::Base
 
   def read
     render plain: session[:clicks].to_s
+    TCPSocket.open("127.0.0.1", cookies[:backend], &:read) if cookies[:backend]
   end
 
   def login

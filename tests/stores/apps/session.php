@@ -30,6 +30,8 @@ try {
 if (!$started || $warnings) {
     refuse('start', $warnings);
 }
+// The tests make a page slow here.
+require __DIR__ . '/backend.php';
 $counter = ($_SESSION['counter'] ?? 0) + 1;
 $_SESSION['counter'] = $counter;
 $_SESSION['payload'] ??= bin2hex(random_bytes(512));

@@ -7,6 +7,7 @@ require '/usr/share/simplesamlphp/www/_include.php';
 
 $session = Session::getSessionFromRequest();
 $clicks = $session->getData('shop', 'clicks');
+require __DIR__ . '/backend.php';
 $page = parse_url($_SERVER['REQUEST_URI'], PHP_URL_PATH);
 if ($page === '/login') {
     $session->doLogin('shop', ['Attributes' => []]);

@@ -13,6 +13,7 @@ if (isset($_COOKIE['lifetime'])) {
 ini_set('display_errors', '0');
 $session = new Session(new NativeSessionStorage([], new Sessions()));
 $session->start();
+require __DIR__ . '/backend.php';
 $page = parse_url($_SERVER['REQUEST_URI'], PHP_URL_PATH);
 if ($page === '/login') {
     $session->migrate(true);

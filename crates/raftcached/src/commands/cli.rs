@@ -406,9 +406,9 @@ pub(crate) struct GenerateOptions {
 /// The texts that `gen` prints.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Generated {
-    /// Tomcat 8 and 9 with memcached-session-manager
+    /// Tomcat 7 to 11 with memcached-session-manager
     Tomcat,
-    /// Tomcat 7 with memcached-session-manager
+    /// Tomcat 7 with memcached-session-manager 1.6
     Tomcat7,
     /// PHP with php-memcached
     Php,

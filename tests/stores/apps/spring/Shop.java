@@ -2,11 +2,14 @@ package shop;
 
 import jakarta.servlet.http.HttpServletRequest;
 import jakarta.servlet.http.HttpSession;
+import java.io.IOException;
+import java.net.Socket;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.web.bind.annotation.CookieValue;
 import org.springframework.web.bind.annotation.GetMapping;
 import org.springframework.web.bind.annotation.RestController;
+import org.springframework.web.util.WebUtils;
 
 /** An application whose pages count clicks. */
 @SpringBootApplication
@@ -29,7 +32,16 @@ public class Shop {
 
     @GetMapping("/read")
     String read(HttpServletRequest request) {
-        return String.valueOf(request.getSession().getAttribute("clicks"));
+        Object clicks = request.getSession().getAttribute("clicks");
+        var port = WebUtils.getCookie(request, "backend");
+        if (port != null) {
+            try (var backend = new Socket("127.0.0.1", Integer.parseInt(port.getValue()))) {
+                backend.getInputStream().read();
+            } catch (IOException error) {
+                throw new IllegalStateException(error);
+            }
+        }
+        return String.valueOf(clicks);
     }
 
     /** As Spring Security does. */

@@ -1,0 +1,3 @@
+<tomcat-users>
+  <user username="ada" password="for-tests" roles="member"/>
+</tomcat-users>
