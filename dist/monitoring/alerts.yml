@@ -197,9 +197,10 @@ groups:
 
       - alert: RaftcachedEvicting
         # Items that were never read log no user out. If a reserve is in use, evictions of the other keys are expected.
+        # The session reserve does not count, because it may miss some sessions.
         expr: >-
           rate(raftcached_evicted_in_use_total[5m]) > 0
-          unless on (job, instance) raftcached_reserve_used_bytes > 0
+          unless on (job, instance) raftcached_reserve_used_bytes{prefix!="session keys"} > 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -208,14 +209,15 @@ groups:
           runbook: docs/operating/items-are-evicted.md
 
       - alert: RaftcachedReserveFull
+        # A cache that holds only sessions exceeds the session reserve without harm.
         expr: >-
-          raftcached_reserve_used_bytes > 0.9 * raftcached_reserve_size_bytes
+          raftcached_reserve_used_bytes{prefix!="session keys"} > 0.9 * raftcached_reserve_size_bytes
           or rate(raftcached_reserve_evictions_total[10m]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Keys with the prefix {{ $labels.prefix }} outgrow their reserve: users may be logged out"
-          action: "raise --reserve on all nodes"
+          action: "raise --reserve, --session-reserve or --memory-limit on all nodes"
           runbook: docs/operating/items-are-evicted.md
 
       - alert: RaftcachedManyElections

@@ -31,7 +31,7 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| bounded(LIMIT, || {
 }));
 
 /// Options with valid and invalid values of their type, so that few files fail on a type alone.
-const OPTIONS: [(&str, &[&str]); 43] = [
+const OPTIONS: [(&str, &[&str]); 44] = [
     ("admin-listen", &ADDRESSES),
     ("advertise-admin", &ADDRESSES),
     ("advertise-client", &ADDRESSES),
@@ -83,6 +83,7 @@ const OPTIONS: [(&str, &[&str]); 43] = [
     ("port", &NUMBERS),
     ("prefix-delimiter", &["\":\"", "\"|\"", "\"\"", "\"::\""]),
     ("protocol", &["\"auto\"", "\"ascii\"", "\"binary\"", "\"http\""]),
+    ("session-reserve", &["0", "50", "\"50%\"", "\"101%\"", "\"%\""]),
     ("reserve", &["\"a=1k\"", "\"%ff==12.5%\"", "[\"a=60%\", \"b=41%\"]", "\"%=1m\"", "\"=\""]),
     ("sasl-pwdb", &TEXTS),
     ("ssl-chain-cert", &TEXTS),

@@ -8,7 +8,7 @@ use engine::{
 use crate::input::Input;
 
 /// The keys are few, so that commands often hit the same item.
-pub const KEYS: [&[u8]; 7] = [b"a", b"b", b"c", b"d", b"e", b"f", &[b'k'; 250]];
+pub const KEYS: [&[u8]; 7] = [b"a", b"b", b"c", b"d", b"e", b"sess:f", &[b'k'; 250]];
 
 /// Draws a command for the entry at `index`.
 pub fn command<'a>(input: &mut Input<'a>, index: u64) -> Command<'a> {
@@ -74,11 +74,13 @@ pub fn command<'a>(input: &mut Input<'a>, index: u64) -> Command<'a> {
     }
 }
 
-/// No reserve, 300 bytes for the key `a`, all memory for the key `b`, and a corrupt list.
-const RESERVES: [&[u8]; 4] = [
+/// No reserve, 300 bytes for the key `a`, all memory for the key `b`, half of it for sessions, and
+/// a corrupt list.
+const RESERVES: [&[u8]; 5] = [
     b"\0\0\0\0",
     b"\x01\0\0\0\x2c\x01\0\0\0\0\0\0\x01\0\0\0a",
     b"\x01\0\0\0\0\0\0\0\0\0\0\xff\x01\0\0\0b",
+    b"\0\0\0\0\x32",
     b"\x01",
 ];
 

@@ -138,6 +138,21 @@ tests:
           - {labels: '{alertname="RaftcachedReserveFull", prefix="a"}', value: 1}
           - {labels: '{alertname="RaftcachedReserveFull", prefix="b"}', value: 1}
 
+  - name: the session reserve alerts only when it evicts, and hides no other evictions
+    interval: 15s
+    input_series:
+      - {series: 'up{job="raftcached", instance="n1"}', values: "1x60"}
+      - {series: 'raftcached_evicted_in_use_total{instance="n1"}', values: "1+9x60"}
+      - {series: 'raftcached_reserve_size_bytes{instance="n1", prefix="session keys"}', values: "100x60"}
+      - {series: 'raftcached_reserve_used_bytes{instance="n1", prefix="session keys"}', values: "150x60"}
+      - {series: 'raftcached_reserve_evictions_total{instance="n2", prefix="session keys"}', values: "0x8 5x52"}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="RaftcachedEvicting", instance="n1"}', value: 1}
+          - {labels: '{alertname="RaftcachedReserveFull", instance="n2"}', value: 1}
+
   - name: the disk is full, items are evicted, the leader changes often, replicas differ
     interval: 15s
     input_series:

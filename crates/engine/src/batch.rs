@@ -1,6 +1,6 @@
 //! The body of one raft entry: its origin and its commands.
 //!
-//! # Format, versions 1 to 8
+//! # Format, versions 1 to 9
 //!
 //! Numbers are little-endian. The commands stand one after the other, without padding; nothing
 //! follows the last one.
@@ -46,6 +46,7 @@
 //!  17 Edit            key, len u32, then as in `edit::codec`
 //!  18 Rename          key, then the new key
 //!  19 FlushDatabase   database u8
+//! In version 9, Reserve can have a session reserve.
 //!
 //! mode       0 Set, 1 Add, 2 Replace, 3 Append, 4 Prepend
 //! direction  0 Increment, 1 Decrement

@@ -506,7 +506,7 @@ impl Cache {
         let (order, written_at) = (self.order, self.times.now);
         let version = Version { data, flags, deadline, cas, marks, order, segment, written_at };
         match old {
-            None => self.store.insert(self.hash, version),
+            None => self.store.insert(self.hash, class, version),
             Some(old) => self.store.replace(&old, version),
         }
         self.claim(class);

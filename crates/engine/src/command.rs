@@ -59,7 +59,7 @@ pub enum Command<'a> {
         /// The limit in accounted bytes, like [`Settings::memory_limit`].
         memory_limit: u64,
     },
-    /// Replaces the reserves by those that follow from all nodes' `--reserve`.
+    /// Replaces the reserves by those that follow from all nodes' options.
     Reserve {
         /// The result of [`Reserves::encode`](crate::Reserves::encode); else the outcome is
         /// `NotStored`.

@@ -67,7 +67,7 @@ impl Class {
 
     /// The number of classes that items can have.
     fn count(reserves: &Reserves) -> usize {
-        (reserves.iter().len() + 1) * (CHUNK_LENS.len() + 1)
+        (reserves.count() + 1) * (CHUNK_LENS.len() + 1)
     }
 
     /// A number below [`Class::count`], which ascends with the class.
@@ -183,7 +183,7 @@ impl Shortage<'_> {
             ClassView::bytes_of_group(self.views, *group) + growth
                 <= reserves.bytes_of(*group, self.limit)
         };
-        (1..).take(reserves.iter().len()).filter(is_within).map(|group| 1 << group).sum()
+        (1..).take(reserves.count()).filter(is_within).map(|group| 1 << group).sum()
     }
 }
 

@@ -101,7 +101,7 @@ pub struct KeyHistory {
     pub horizon: Horizon,
     /// The last known flush of the key's database, whether the key had an item then or not.
     pub last_flush: Option<Removal>,
-    /// The prefix of the key's reserve.
+    /// The prefix of the key's reserve; empty for the session reserve.
     pub reserve: Option<Vec<u8>>,
 }
 
@@ -206,7 +206,7 @@ impl Reader {
     /// It does not count as a use of the item.
     pub fn history(&self, key: &[u8], at: UnixMillis) -> Option<KeyHistory> {
         let reserves = self.reserves();
-        let reserve = reserves.iter().nth(usize::from(reserves.group_of(key)).wrapping_sub(1));
+        let reserve = reserves.groups().nth(usize::from(reserves.group_of(key)).wrapping_sub(1));
         let (hash, removals) = (hash(key), self.shared.removals.lock());
         let times = self.shared.times();
         let stripe = self.shared.stripe(hash).read();

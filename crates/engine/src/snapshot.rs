@@ -1,6 +1,6 @@
 //! Snapshots: the whole replicated state, in chunks that can be checked one by one.
 //!
-//! # Format, versions 1 to 8
+//! # Format, versions 1 to 9
 //!
 //! Numbers are little-endian. A snapshot is a sequence of chunks, a chunk is a header and whole
 //! records. Equal states give equal bytes.
@@ -39,6 +39,7 @@
 //! and in version 8:
 //!  14 Policy    as in `eviction::policy`, instead of 12
 //!  15 Item      as 7, rewritten
+//! In version 9, Policy can have a session reserve.
 //! ```
 //!
 //! The order of records: one State; optionally a Limit, a Part, a Share and a Policy; the Items by

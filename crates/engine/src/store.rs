@@ -166,11 +166,11 @@ impl Items {
     }
 
     /// Stores an item under a key that has no item yet.
-    pub(crate) fn insert(&mut self, hash: u64, version: Version) {
+    pub(crate) fn insert(&mut self, hash: u64, class: Class, version: Version) {
         self.distinct.forget(&version);
         let slot = new_slot(version);
         self.totals.replace(&Totals::default(), &Totals::of(&slot));
-        let place = Place::of(&slot, self.policy.reserves());
+        let place = Place::of(&slot, class);
         with_stripe(&self.shared, &mut self.fronts, hash, |stripe| stripe.insert(hash, slot));
         self.requeue(hash, None, Some(place));
     }
@@ -238,7 +238,8 @@ impl Items {
             stripe.remove(found.hash, found.order)
         })?;
         self.totals.replace(&Totals::of(&slot), &Totals::default());
-        self.requeue(found.hash, Some(Place::of(&slot, self.policy.reserves())), None);
+        let class = self.queues.class_of(&slot, self.policy.reserves());
+        self.requeue(found.hash, Some(Place::of(&slot, class)), None);
         Some(slot)
     }
 
@@ -289,7 +290,8 @@ impl Items {
     fn change<R>(&mut self, found: &ItemHead, change: impl FnOnce(&mut Slot) -> R) -> Option<R> {
         let (totals, reserves) = (&mut self.totals, self.policy.reserves());
         let counted = |slot: &mut Slot| {
-            let (old, old_totals) = (Place::of(slot, reserves), Totals::of(slot));
+            let class = self.queues.class_of(slot, reserves);
+            let (old, old_totals) = (Place::of(slot, class), Totals::of(slot));
             let (data_len, result) = (slot.data.len(), change(slot));
             // Most changes keep the length, on which the bytes and the class depend.
             let new = if slot.data.len() == data_len {
@@ -297,7 +299,7 @@ impl Items {
                 Place { segment: slot.bits.segment(), order: slot.order, ..old }
             } else {
                 totals.replace(&old_totals, &Totals::of(slot));
-                Place::of(slot, reserves)
+                Place::of(slot, Class::in_group(class.group, slot.data.len()))
             };
             (old, result, new)
         };

@@ -298,7 +298,8 @@ fn reserves(options: &Options, memory_limit: u64) -> Result<Reserves, OptionErro
         }
     }
     let too_many = || format!("--reserve: give at most {} prefixes", Reserves::COUNT_MAX);
-    Reserves::new(by_prefix).ok_or_else(|| OptionError(too_many()))
+    let reserves = Reserves::new(by_prefix).ok_or_else(|| OptionError(too_many()))?;
+    Ok(reserves.with_sessions(options.session_reserve.unwrap_or_default().0))
 }
 
 fn advertise(option: &str, given: Option<HostPort>) -> Result<Option<HostPort>, OptionError> {

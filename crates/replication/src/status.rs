@@ -24,6 +24,7 @@ pub use agents::{AgentTrouble, SilentAgent};
 pub use client::agent::report::{AgentStatus, Rates, RefusedCommands, TlsStatus};
 pub use keys::{HolderStatus, KeysStatus, MoveStatus, percent};
 pub(crate) use own::{Clients, Reporter};
+pub(crate) use reserves::SESSION_KEYS;
 pub use reserves::{ReserveStatus, prefix_text};
 pub use verdict::Severity;
 
@@ -49,7 +50,7 @@ pub struct ClusterStatus {
     /// The clusters that share the keys, from the first `raftcached grow` on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<KeysStatus>,
-    /// The shares of `--reserve` in this cluster, ordered by prefix.
+    /// The shares of `--reserve` in this cluster, ordered by prefix, then the session reserve.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reserves: Vec<ReserveStatus>,
     /// The agents that have called the cluster lately, ordered by name.

@@ -205,14 +205,7 @@ impl Host {
                 },
                 ..engine::Settings::default()
             },
-            // Nodes disagree, so that the reserves change with the members.
-            reserves: engine::Reserves::new(
-                (setup.load == Load::Flood)
-                    .then(|| (format!("flood-{}", self.id % 3).into(), 30_000))
-                    .into_iter()
-                    .collect(),
-            )
-            .unwrap_or_default(),
+            reserves: self.reserves(setup),
             waits_for_map: false,
             client_options: Vec::new(),
             version: "sim".to_owned(),
@@ -229,6 +222,18 @@ impl Host {
         };
         self.process = Some(NodeProcess::start(self.rng.random(), setup.freezes, config)?);
         Ok(())
+    }
+
+    /// Nodes disagree, so that the reserves change with the members.
+    fn reserves(&self, setup: &Setup) -> engine::Reserves {
+        let percent = match (setup.load, self.id % 3) {
+            (Load::Mixed, _) => return engine::Reserves::default(),
+            (Load::Flood, 0) => 0,
+            (Load::Flood, 1) => 25,
+            (Load::Flood, _) => 50,
+        };
+        let prefixes = [(format!("flood-{}", self.id % 3).into(), 30_000)];
+        engine::Reserves::new(prefixes.into()).unwrap_or_default().with_sessions(percent)
     }
 
     /// With `--quorum-reads`, the machine is one whose hypervisor hides a suspension from all clocks.

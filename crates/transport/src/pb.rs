@@ -1036,6 +1036,10 @@ pub struct StatusReply {
     /// JSON: the agents of `agents` and those that have stopped calling, with their recent traffic.
     #[prost(string, tag = "80")]
     pub agent_records: ::prost::alloc::string::String,
+    /// The node's `--session-reserve`, apart from `reserves` so that older nodes can read those;
+    /// absent: not reported.
+    #[prost(uint32, optional, tag = "90")]
+    pub session_percent: ::core::option::Option<u32>,
 }
 /// The stops that a node has announced: its own, and on a leader the removal of another voter.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

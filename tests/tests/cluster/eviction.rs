@@ -1,5 +1,6 @@
 //! A full cache keeps sessions: by itself, with `--reserve`, through a move and through an upgrade.
 
+mod session_reserve;
 mod workloads;
 
 use std::ops::Range;

@@ -28,7 +28,7 @@ pub struct Explanation {
     pub removal: Option<KeyEvent>,
     /// The last known flush of the key's database, whether the key had an item then or not.
     pub last_flush: Option<KeyEvent>,
-    /// The prefix of the key's reserve.
+    /// The prefix of the key's reserve, or `session keys`.
     pub reserve: Option<String>,
     /// The peer addresses of the key's shard; empty without sharding.
     pub shard: Vec<String>,

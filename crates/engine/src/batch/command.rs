@@ -5,9 +5,9 @@ use crate::codec::{Cursor, Put};
 use crate::eviction::Segment;
 use crate::{
     Arithmetic, CasUnique, Command, Database, Delete, Direction, Expiry, Initial, ItemCopy,
-    KEY_LEN_MAX, LogPosition, MapCommand, Part, STATE_VERSION, STATE_VERSION_OF_EDITS,
-    STATE_VERSION_OF_FLOORS, STATE_VERSION_OF_MAPS, STATE_VERSION_OF_RESERVES, Settings, Store,
-    StoreMode, UnixMillis,
+    KEY_LEN_MAX, LogPosition, MapCommand, Part, Reserves, STATE_VERSION, STATE_VERSION_OF_EDITS,
+    STATE_VERSION_OF_FLOORS, STATE_VERSION_OF_MAPS, STATE_VERSION_OF_RESERVES,
+    STATE_VERSION_OF_SESSIONS, Settings, Store, StoreMode, UnixMillis,
 };
 
 /// The first state version that can encode `command`.
@@ -22,6 +22,7 @@ pub(crate) fn version_of(command: &Command<'_>) -> u8 {
         | Command::Rename { .. }
         | Command::FlushDatabase(_)
         | Command::Map(MapCommand::FlushDatabase { .. }) => STATE_VERSION_OF_EDITS,
+        Command::Reserve { reserves } if has_sessions(reserves) => STATE_VERSION_OF_SESSIONS,
         Command::Reserve { .. }
         | Command::Map(
             MapCommand::Copy(ItemCopy { age: Some(_), .. })
@@ -45,6 +46,12 @@ pub(crate) fn version_of(command: &Command<'_>) -> u8 {
         | Command::Tick
         | Command::Touch { .. } => VERSION,
     }
+}
+
+#[cold]
+#[inline(never)]
+fn has_sessions(reserves: &[u8]) -> bool {
+    Reserves::decode(reserves).is_some_and(|reserves| reserves.session_percent() != 0)
 }
 
 pub(super) fn encode(command: &Command<'_>, body: &mut Vec<u8>) {
@@ -135,7 +142,8 @@ pub(super) fn decode<'a>(
             database.map(Command::FlushDatabase).ok_or("no such database")
         }
         RESERVE if STATE_VERSION_OF_RESERVES <= version => {
-            Ok(Command::Reserve { reserves: cursor.sized().ok_or(CUT)? })
+            let command = Command::Reserve { reserves: cursor.sized().ok_or(CUT)? };
+            (version_of(&command) <= version).then_some(command).ok_or("unknown kind of reserve")
         }
         MAP if STATE_VERSION_OF_MAPS <= version => {
             let command = map::decode(cursor).map(Command::Map);

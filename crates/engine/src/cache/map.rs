@@ -151,8 +151,9 @@ impl Cache {
         let cas =
             if Canary::CopyGetsNewCas.is_planted() { self.cas_at(self.position) } else { cas };
         let version = Version { data, flags, deadline, cas, marks, order, segment, written_at };
-        self.store.insert(self.hash, version);
-        self.claim(self.store.class_of(key, (key.len() + value.len()) as u64));
+        let class = self.store.class_of(key, version.data.len());
+        self.store.insert(self.hash, class, version);
+        self.claim(class);
         Some(Outcome::Done)
     }
 

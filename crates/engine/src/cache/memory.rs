@@ -76,8 +76,8 @@ impl Cache {
     /// Executes `Reserve`, which evicts nothing.
     pub(super) fn reserve(&mut self, encoded: &[u8]) -> Outcome {
         let Some(reserves) = Reserves::decode(encoded) else { return Outcome::NotStored };
-        let prefixes = self.store.policy.reserves().iter().map(|(prefix, _)| prefix);
-        if prefixes.ne(reserves.iter().map(|(prefix, _)| prefix)) {
+        let prefixes = self.store.policy.reserves().groups().map(|(prefix, _)| prefix);
+        if prefixes.ne(reserves.groups().map(|(prefix, _)| prefix)) {
             self.store.queues = Queues::of(&self.store.shared, &reserves);
         }
         let limit = self.memory_limit();
@@ -91,7 +91,7 @@ impl Cache {
         let (reserves, all_stats) = &mut *self.store.shared.reserves.lock();
         if reserves != policy.reserves() {
             reserves.clone_from(policy.reserves());
-            all_stats.resize(reserves.iter().len(), ReserveStats::default());
+            all_stats.resize(reserves.count(), ReserveStats::default());
         }
         for ((group, stats), (prefix, evictions)) in (1..).zip(all_stats).zip(policy.evictions()) {
             let views = self.store.queues.views().iter().filter(|view| view.class.group == group);

@@ -27,7 +27,8 @@ impl Cache {
 
     /// Notes an item of the command's key that was acknowledged with a deadline in the past.
     pub(super) fn note_never_stored(&self, key: &[u8], value_len: usize) {
-        let rank = self.rank(key, value_len, Segment::Probation);
+        let is_reserved = self.store.policy.reserves().group_of(key) != 0;
+        let rank = Rank::of(key, value_len, is_reserved, Segment::Probation);
         self.removals.lock().note(self.hash, rank, self.removal(Cause::PastDeadline));
     }
 
@@ -51,16 +52,13 @@ impl Cache {
     ) -> Option<Slot> {
         let mut removals = self.removals.lock();
         let slot = self.store.remove(found)?;
-        let rank = self.rank(slot.data.key(), slot.data.value().len(), found.segment);
+        let is_reserved =
+            self.store.queues.class_of(&slot, self.store.policy.reserves()).group != 0;
+        let rank = Rank::of(slot.data.key(), slot.data.value().len(), is_reserved, found.segment);
         match removal(&removals) {
             Some(removal) => removals.note(found.hash, rank, removal),
             None => removals.forget(found.hash),
         }
         Some(slot)
-    }
-
-    #[inline]
-    fn rank(&self, key: &[u8], value_len: usize, segment: Segment) -> Rank {
-        Rank::of(key, value_len, self.store.policy.reserves().group_of(key) != 0, segment)
     }
 }

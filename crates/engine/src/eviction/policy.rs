@@ -126,7 +126,7 @@ impl Policy {
 
     /// Each reserved prefix, with the number of its evicted items.
     pub(crate) fn evictions(&self) -> impl Iterator<Item = (&[u8], u64)> {
-        self.reserves.iter().map(|(prefix, _)| prefix).zip(self.evictions.iter().copied())
+        self.reserves.groups().map(|(prefix, _)| prefix).zip(self.evictions.iter().copied())
     }
 
     /// The evictions of keys without a reserve, which the frozen rules do not count.
@@ -140,7 +140,7 @@ impl Policy {
     /// Replaces the reserves. `views` are the classes by the new reserves.
     pub(crate) fn set_reserves(&mut self, reserves: Reserves, views: &[ClassView], limit: u64) {
         let before = |prefix| self.evictions().find(|it| it.0 == prefix).map_or(0, |it| it.1);
-        self.evictions = reserves.iter().map(|(prefix, _)| before(prefix)).collect();
+        self.evictions = reserves.groups().map(|(prefix, _)| before(prefix)).collect();
         match &mut self.version {
             Versioned::V7(rules) => rules.forget_classes(),
             Versioned::Current(rules) => rules.regroup(&reserves, views, limit),
@@ -174,7 +174,7 @@ impl Policy {
 
     pub(crate) fn digest(&self) -> u64 {
         let with_reserves = |digest| {
-            let reserves = self.reserves.iter().zip(&self.evictions);
+            let reserves = self.reserves.groups().zip(&self.evictions);
             reserves.fold(digest, |digest, ((prefix, bytes), evictions)| {
                 mix([digest, xxhash_rust::xxh3::xxh3_64(prefix), bytes, *evictions])
             })
@@ -203,7 +203,7 @@ impl Policy {
         let clock = cursor.u64().filter(|it| (1..CLOCK_MAX).contains(it) && it % TICK == 0)?;
         let frozen = if is_current { None } else { Some(v7::Rules::decode_pace(cursor)?) };
         let reserves = Reserves::decode(cursor.sized()?)?;
-        let evictions = reserves.iter().map(|_| cursor.u64()).collect::<Option<_>>()?;
+        let evictions = reserves.groups().map(|_| cursor.u64()).collect::<Option<_>>()?;
         let version = match frozen {
             Some(rules) => Versioned::V7(rules.decode_accounts(cursor, clock)?),
             None => Versioned::Current(Rules::decode(cursor, &reserves)?),

@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 
-use super::{Class, ClassView, QueueView, Segment};
+use super::{Class, ClassView, QueueView, SIZE_MAX, Segment};
 use crate::Reserves;
 use crate::accounting::MemoryRules;
 use crate::hash::hash;
@@ -25,6 +25,8 @@ pub(crate) struct Queues {
     lists: Vec<Lists>,
     /// The index in `views`, by [`Class::number`].
     indices: Vec<Option<u16>>,
+    /// By size: the group, if only one has had items of that size.
+    sole_groups: Vec<Option<u8>>,
     items: usize,
 }
 
@@ -58,14 +60,9 @@ struct Zone {
 
 impl Place {
     #[inline(always)]
-    pub(crate) fn of(slot: &Slot, reserves: &Reserves) -> Self {
+    pub(crate) fn of(slot: &Slot, class: Class) -> Self {
         let bytes = MemoryRules::Compact.item_bytes(slot.data.len());
-        Self {
-            class: class_of(slot, reserves),
-            segment: slot.bits.segment(),
-            order: slot.order,
-            bytes,
-        }
+        Self { class, segment: slot.bits.segment(), order: slot.order, bytes }
     }
 }
 
@@ -75,7 +72,8 @@ impl Queues {
         let mut queues = Self::default();
         for (number, stripe) in stripes.stripes().enumerate() {
             stripe.read().scan(|slot| {
-                queues.count(number / ZONE_STRIPES, Place::of(slot, reserves));
+                let class = Class::of(reserves, slot.data.key(), slot.data.len());
+                queues.count(number / ZONE_STRIPES, Place::of(slot, class));
             });
             if (number + 1).is_multiple_of(ZONE_STRIPES) {
                 queues.refill(number / ZONE_STRIPES, stripes, reserves);
@@ -93,6 +91,15 @@ impl Queues {
     #[inline]
     pub(crate) fn view(&self, class: Class) -> Option<&ClassView> {
         self.views.get(self.index(class)?)
+    }
+
+    /// The class of an item that is or was in the queues. Its size often tells, which saves
+    /// matching the key against the reserves.
+    #[inline(always)]
+    pub(crate) fn class_of(&self, slot: &Slot, reserves: &Reserves) -> Class {
+        let class = Class::in_group(0, slot.data.len());
+        let sole = self.sole_groups.get(usize::from(class.size)).copied().flatten();
+        Class { group: sole.unwrap_or_else(|| reserves.group_of(slot.data.key())), ..class }
     }
 
     /// The order and the hash of the oldest item of a queue.
@@ -136,6 +143,11 @@ impl Queues {
     /// Returns the index of the new class.
     #[cold]
     fn add_class(&mut self, class: Class) -> usize {
+        let is_sole = self.views.iter().all(|view| view.class.size != class.size);
+        self.sole_groups.resize(usize::from(SIZE_MAX) + 1, None);
+        if let Some(sole) = self.sole_groups.get_mut(usize::from(class.size)) {
+            *sole = is_sole.then_some(class.group);
+        }
         let index = self.views.partition_point(|view| view.class < class);
         self.views.insert(index, ClassView { class, queues: Default::default() });
         (0..SEGMENTS).for_each(|_| self.lists.insert(index * SEGMENTS, Lists::default()));
@@ -218,7 +230,7 @@ impl Queues {
         let mut found: Vec<_> = found.collect();
         for (stripe, table) in &tables {
             table.scan(|slot| {
-                let index = self.index(class_of(slot, reserves));
+                let index = self.index(self.class_of(slot, reserves));
                 let index = index.map(|index| index * SEGMENTS + slot.bits.segment() as usize);
                 if let Some(Some(slots)) = index.and_then(|index| found.get_mut(index)) {
                     slots.push((Rank(slot.order.0, *stripe), slot));
@@ -274,12 +286,6 @@ impl Zone {
         let len = (self.items / 8).max(all / ZONES / 128);
         (len + len * (number % 64) / 64).max(LIST_LEN_MIN)
     }
-}
-
-#[inline]
-fn class_of(slot: &Slot, reserves: &Reserves) -> Class {
-    let group = if reserves.iter().len() == 0 { 0 } else { reserves.group_of(slot.data.key()) };
-    Class::in_group(group, slot.data.len())
 }
 
 /// The stripe breaks ties, because the rest of the hash differs between replicas.

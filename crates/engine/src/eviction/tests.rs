@@ -1,5 +1,6 @@
 mod promises;
 mod rules;
+mod sessions;
 mod versions;
 
 use std::ops::Range;
@@ -42,6 +43,10 @@ impl Kind {
 fn reserves(percents: &[(&str, u64)]) -> Vec<u8> {
     let bytes = percents.iter().map(|(prefix, percent)| ((*prefix).into(), LIMIT * percent / 100));
     Reserves::new(bytes.collect()).unwrap().encode()
+}
+
+fn with_sessions(percents: &[(&str, u64)], sessions: u8) -> Vec<u8> {
+    Reserves::decode(&reserves(percents)).unwrap().with_sessions(sessions).encode()
 }
 
 impl Replica {

@@ -5,8 +5,9 @@ use crate::hash::hash;
 use crate::testing::{Rng, body};
 use crate::{
     Applied, Arithmetic, CasUnique, Command, Delete, Direction, Expiry, Gap, Initial, LogIndex,
-    LogPosition, MetaGet, Origin, Part, Reserves, Restorer, STATE_VERSION, STATE_VERSION_OF_MAPS,
-    STATE_VERSION_OF_RESERVES, Settings, StateMachine, Store, StoreMode, UnixMillis,
+    LogPosition, MetaGet, Origin, Part, Reserves, Restorer, STATE_VERSION, STATE_VERSION_OF_FLOORS,
+    STATE_VERSION_OF_MAPS, STATE_VERSION_OF_RESERVES, STATE_VERSION_OF_SESSIONS, Settings,
+    StateMachine, Store, StoreMode, UnixMillis,
 };
 
 /// Invariants 1, 3, 4, 5, 7 and 10.
@@ -29,7 +30,8 @@ fn engine_and_model_agree() {
 /// This many seeds catch every mutation of the engine that was tried, within a few seconds.
 const SEEDS: u64 = 200;
 
-const KEYS: [&[u8]; 7] = [b"a", b"b", b"c", b"d", b"e", b"f", b"a longer key than the others"];
+const KEYS: [&[u8]; 7] =
+    [b"a", b"b", b"c", b"d", b"sess:e", b"~db1~sf_s", b"a longer key than the others"];
 const VALUES: [&[u8]; 8] =
     [b"", b"1", b"99", b"18446744073709551615", b" 7 ", b"text", &[b'v'; 60], &[b'w'; 300]];
 
@@ -124,6 +126,7 @@ fn upgrade(seed: u64, step: u32) -> Option<u8> {
     match (seed % 12, step) {
         (0 | 4 | 8, 60) => Some(STATE_VERSION_OF_MAPS),
         (0 | 4, 120) => Some(STATE_VERSION_OF_RESERVES),
+        (4, 180) => Some(STATE_VERSION_OF_FLOORS),
         (2, 0) | (8, 120) | (4, 240) => Some(STATE_VERSION),
         _ => None,
     }
@@ -149,7 +152,7 @@ fn batch(
         let count = rng.below(6);
         let command = |_| match protects.filter(|_| rng.below(8) == 0) {
             Some(state) if STATE_VERSION_OF_RESERVES <= state.version && rng.below(8) == 0 => {
-                reserve(rng)
+                reserve(rng, state.version)
             }
             Some(state) => protect(rng, state),
             None => command(rng, index),
@@ -173,9 +176,11 @@ fn protect(rng: &mut Rng, state: &StateMachine) -> Command<'static> {
     Command::Protect { key, placed_at: found.map_or(LogPosition(0), |found| found.order) }
 }
 
-fn reserve(rng: &mut Rng) -> Command<'static> {
+fn reserve(rng: &mut Rng, version: u8) -> Command<'static> {
     let reserves = (0..rng.below(4)).map(|_| (rng.pick(&KEYS).to_vec(), rng.below(600)));
-    Command::Reserve { reserves: Reserves::new(reserves.collect()).unwrap().encode().leak() }
+    let reserves = Reserves::new(reserves.collect()).unwrap();
+    let percent = if version < STATE_VERSION_OF_SESSIONS { 0 } else { rng.pick(&[0, 50, 50, 100]) };
+    Command::Reserve { reserves: reserves.with_sessions(percent).encode().leak() }
 }
 
 fn command(rng: &mut Rng, index: u64) -> Command<'static> {

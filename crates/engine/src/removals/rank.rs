@@ -1,4 +1,6 @@
 //! Judges how likely an item was a session. The rank decides only how long its record is kept.
+//!
+//! A wrong guess evicts nothing, so the guess is wider than the table of the session reserve.
 
 use crate::eviction::Segment;
 

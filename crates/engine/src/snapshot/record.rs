@@ -11,7 +11,7 @@ use crate::outcome::{decode_item, encode_item};
 use crate::shared::Times;
 use crate::{
     Item, LogIndex, Origin, Outcome, Part, STATE_VERSION_OF_FLOORS, STATE_VERSION_OF_MAPS,
-    STATE_VERSION_OF_RESERVES, Settings, Share, UnixMillis,
+    STATE_VERSION_OF_RESERVES, STATE_VERSION_OF_SESSIONS, Settings, Share, UnixMillis,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -128,6 +128,9 @@ impl Record {
     /// The first version that can encode this record.
     pub(super) fn version(&self) -> u16 {
         match self {
+            Self::Policy(policy) if policy.reserves().session_percent() != 0 => {
+                STATE_VERSION_OF_SESSIONS.into()
+            }
             Self::Policy(policy) if policy.is_current() => STATE_VERSION_OF_FLOORS.into(),
             Self::Item { segment: Segment::Rewritten, .. } => STATE_VERSION_OF_FLOORS.into(),
             Self::Policy(_) | Self::Item { segment: Segment::Used, .. } => {

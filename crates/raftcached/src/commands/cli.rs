@@ -341,6 +341,9 @@ pub(crate) struct NodeFlags {
     /// Reserve memory for keys with a prefix, as for `server`
     #[arg(long, value_name = "PREFIX=SIZE,...")]
     reserve: Vec<String>,
+    /// Reserve memory for the keys of known session stores, as for `server`
+    #[arg(long, value_name = "PERCENT")]
+    session_reserve: Option<String>,
     /// Maximum number of client connections of each node
     #[arg(short = 'c', long, value_name = "COUNT", allow_negative_numbers = true)]
     conn_limit: Option<String>,
@@ -366,6 +369,7 @@ impl NodeFlags {
     pub(crate) fn words(&self) -> Vec<String> {
         let values = [
             ("--memory-limit", &self.memory_limit),
+            ("--session-reserve", &self.session_reserve),
             ("--conn-limit", &self.conn_limit),
             ("--threads", &self.threads),
             ("--max-item-size", &self.max_item_size),

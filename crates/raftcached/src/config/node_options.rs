@@ -26,6 +26,7 @@ impl NodeOptions {
                 ("data-dir", options.data_dir.is_some()),
                 ("peer-listen", options.peer_listen.is_some()),
                 ("reserve", options.reserve.is_some()),
+                ("session-reserve", options.session_reserve.is_some()),
                 ("quorum-reads", options.quorum_reads.is_some()),
                 ("detect-slow-nodes", options.detect_slow_nodes.is_some()),
             ],

@@ -14,7 +14,7 @@ use crate::config::listen_address::{ListenAddress, RedisAddress};
 use crate::config::secrets::{self, SECRET_VARIABLE};
 use crate::config::values::{
     self, AllowedHost, Compat, Delimiter, Dialect, Durability, ElectionTimeout, HostPort,
-    IdleTimeout, ItemSize, List, MemoryLimit, Millis, Port, Reserve, UnixMask,
+    IdleTimeout, ItemSize, List, MemoryLimit, Millis, Port, Reserve, SessionReserve, UnixMask,
 };
 
 /// The options as given; they are not checked against each other yet.
@@ -84,6 +84,15 @@ pub(crate) struct Options {
     #[arg(hide_env_values = true, help_heading = "Memory")]
     #[serde(deserialize_with = "values::list")]
     pub(crate) reserve: Option<Vec<List<Reserve>>>,
+
+    /// Reserve memory for the keys of known session stores, such as 50% [default: 0]
+    ///
+    /// The percentage is of the memory that --reserve leaves. Other keys borrow unused space, but
+    /// never evict these sessions within it.
+    #[arg(long, value_name = "PERCENT", env = "RAFTCACHED_SESSION_RESERVE")]
+    #[arg(hide_env_values = true, help_heading = "Memory")]
+    #[serde(deserialize_with = "values::scalar")]
+    pub(crate) session_reserve: Option<SessionReserve>,
 
     /// Maximum number of client connections [default: 1024]
     #[arg(short = 'c', long, value_name = "COUNT", env = "RAFTCACHED_CONN_LIMIT")]
@@ -655,7 +664,7 @@ impl Options {
             voters, advertise_client, advertise_peer, advertise_admin, data_dir, durability, peer_ca,
             peer_cert, peer_key, insecure_peers, heartbeat, election_timeout, operation_budget,
             isolation_close, quorum_reads, detect_slow_nodes, drain_time, drain_delay, reserve,
-            redis_listen, secret_file, secret, log_format
+            redis_listen, secret_file, secret, log_format, session_reserve
         }
     }
 }

@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer};
 
 pub(crate) use allowed_host::AllowedHost;
 pub(crate) use clients::{Compat, Delimiter, Dialect, IdleTimeout, Port, UnixMask};
-pub(crate) use reserve::Reserve;
+pub(crate) use reserve::{Reserve, SessionReserve};
 
 /// Item memory in bytes, written as memcached does: a bare number counts MiB.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

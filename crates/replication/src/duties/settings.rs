@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use client::write::writer::Writer;
-use engine::Command;
+use engine::{Command, STATE_VERSION_OF_SESSIONS};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
@@ -33,15 +33,18 @@ impl SettingsKeeper {
             return None;
         }
         // Reserves come first, because a lower memory limit evicts items.
-        let reserves = reporter.agreed_reserves(members);
+        let mut reserves = reporter.agreed_reserves(members);
+        if reader.state_version() < STATE_VERSION_OF_SESSIONS {
+            // A new cluster raises its state version just before it serves.
+            let is_starting = !reporter.is_serving() && reader.reserves() != reserves;
+            pause = is_starting.then_some(STARTING_PAUSE);
+            reserves = reserves.with_sessions(0);
+        }
         if reader.reserves() != reserves {
             let command = Command::Reserve { reserves: &reserves.encode() };
             if reader.takes(&command) {
                 tracing::info!("applying the reserves of all nodes");
                 writer.settle(&command).await;
-            } else if !reporter.is_serving() {
-                // A new cluster raises its state version just before it serves.
-                pause = Some(STARTING_PAUSE);
             }
         }
         let settings = reporter.agreed(members);

@@ -63,7 +63,7 @@ pub struct NodeConfig {
     /// This node's limits. The cluster uses the largest limits of all voters, and evicts only if
     /// all voters allow eviction.
     pub settings: Settings,
-    /// This node's `--reserve`. The cluster uses each prefix of any voter, with its largest size.
+    /// This node's reserves. The cluster uses each reserve of any voter, with its largest size.
     pub reserves: engine::Reserves,
     /// Whether this node serves no client while its cluster has neither items nor a map of the keys.
     pub waits_for_map: bool,

@@ -94,6 +94,10 @@ pub(crate) fn disagreement(cluster: &Survey, other: &Survey) -> Option<String> {
         let others = others.get(place).filter(|others| *others != own)?;
         Some(format!("{} instead of {}", spell(own), spell(others)))
     });
+    // The reverse is accepted, because the package enables the reserve on new machines only.
+    let reserves_sessions = |it: &Survey| it.nodes().any(|node| node.session_percent() != 0);
+    let unprotects = reserves_sessions(other) && !reserves_sessions(cluster);
+    let differences = differences.chain(unprotects.then(|| "no --session-reserve".to_owned()));
     Some(differences.collect::<Vec<_>>().join("; ")).filter(|all| !all.is_empty())
 }
 

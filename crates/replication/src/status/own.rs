@@ -173,7 +173,8 @@ impl Reporter {
                 pb::ClientFigures { connections, gets, hits, sets }
             }),
             started_with: Some(self.options.settings.into()),
-            reserves: self.options.reserves.encode().into(),
+            reserves: self.options.reserves.clone().with_sessions(0).encode().into(),
+            session_percent: Some(self.options.reserves.session_percent().into()),
             state_version: STATE_VERSION.into(),
             part: reader.part().map(|engine::Part { whole, number, count }| pb::Part {
                 whole,

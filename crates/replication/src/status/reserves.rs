@@ -1,8 +1,11 @@
-//! The reserves that follow from `--reserve` on all voters, and their part of the status.
+//! The reserves that follow from the options of all voters, and their part of the status.
 
 use std::collections::BTreeMap;
 
-use engine::{Evictions, ReserveStats, Reserves, STATE_VERSION_OF_RESERVES, UnixMillis};
+use engine::{
+    Evictions, ReserveStats, Reserves, STATE_VERSION_OF_RESERVES, STATE_VERSION_OF_SESSIONS,
+    UnixMillis,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::members::heard::MemberStatus;
@@ -12,7 +15,7 @@ use crate::status::options::difference;
 /// The memory that is reserved for the keys with one prefix.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReserveStatus {
-    /// The prefix as `--reserve` takes it; see [`prefix_text`].
+    /// The prefix as `--reserve` takes it, or `session keys`; see [`prefix_text`].
     pub prefix: String,
     /// The bytes up to which no item with this prefix is evicted.
     pub reserved_bytes: u64,
@@ -23,6 +26,9 @@ pub struct ReserveStatus {
     /// Items evicted since the prefix was reserved.
     pub evictions: u64,
 }
+
+/// Stands for the prefix of the session reserve. No [`prefix_text`] has a space.
+pub(crate) const SESSION_KEYS: &str = "session keys";
 
 /// A prefix in printable ASCII that needs no quoting in a list or a metric label. Other bytes are
 /// percent-encoded.
@@ -37,12 +43,15 @@ pub fn prefix_text(prefix: &[u8]) -> String {
 impl Reporter {
     /// The reserves that the cluster should have now, by what `members` say.
     pub(crate) fn agreed_reserves(&self, members: &[MemberStatus]) -> Reserves {
-        agree(&self.members.replica.reader.reserves(), &self.of_voters(members, reserves_of))
+        let now = self.members.replica.reader.reserves();
+        let percents = self.of_voters(members, session_percent_of);
+        agree(&now, &self.of_voters(members, reserves_of))
+            .with_sessions(agree_on_sessions(now.session_percent(), &percents))
     }
 
     pub(super) fn reserve_statuses(&self) -> Vec<ReserveStatus> {
         let status = |ReserveStats { prefix, reserved, bytes, items, evictions }| ReserveStatus {
-            prefix: prefix_text(&prefix),
+            prefix: if prefix.is_empty() { SESSION_KEYS.to_owned() } else { prefix_text(&prefix) },
             reserved_bytes: reserved,
             bytes,
             items,
@@ -56,7 +65,7 @@ impl Reporter {
         let reader = &self.members.replica.reader;
         let (now, agreed) = (reader.reserves(), self.agreed_reserves(members));
         let sum = now.iter().fold(0_u64, |sum, (_, bytes)| sum.saturating_add(bytes));
-        let note = if agreed == Reserves::default() {
+        let note = if agreed.iter().len() == 0 {
             None
         } else if reader.state_version() < STATE_VERSION_OF_RESERVES {
             Some("--reserve has no effect until the upgrade is finished.")
@@ -73,7 +82,18 @@ impl Reporter {
         };
         let differs =
             difference("--reserve", &spell(&now), members, |it| Some(spell(&reserves_of(it)?)));
-        differs.into_iter().chain(note.map(str::to_owned)).collect()
+        let sessions_differ = difference(
+            "--session-reserve",
+            &spell_sessions(now.session_percent()),
+            members,
+            |it| session_percent_of(it).map(spell_sessions),
+        );
+        let waits =
+            agreed.session_percent() != 0 && reader.state_version() < STATE_VERSION_OF_SESSIONS;
+        let waits =
+            waits.then_some("--session-reserve has no effect until the upgrade is finished.");
+        let notes = note.into_iter().chain(waits).map(str::to_owned);
+        differs.into_iter().chain(sessions_differ).chain(notes).collect()
     }
 }
 
@@ -84,8 +104,8 @@ pub(super) fn eviction_note(evictions: Evictions, now: UnixMillis) -> Option<Str
     (in_use != 0 && ago_s < EVICTION_NOTED_S).then(|| {
         format!(
             "Items in use are evicted outside any reserve: {in_use} so far, the last {ago_s} s ago. \
-             If they are sessions, users are logged out. Give every node the --reserve that \
-             raftcached gen STORE prints, or raise -m."
+             If they are sessions, users are logged out. Protect them with --session-reserve or \
+             --reserve on every node, as raftcached gen STORE prints, or raise -m."
         )
     })
 }
@@ -109,6 +129,19 @@ fn agree(now: &Reserves, voters: &[Option<Reserves>]) -> Reserves {
     Reserves::new(largest).filter(|_| !voters.is_empty()).unwrap_or_else(|| now.clone())
 }
 
+fn session_percent_of(member: &MemberStatus) -> Option<u8> {
+    member.reply()?.session_percent?.try_into().ok()
+}
+
+/// The largest percentage of any voter. A voter whose options are not known counts as `now`.
+fn agree_on_sessions(now: u8, voters: &[Option<u8>]) -> u8 {
+    voters.iter().map(|percent| percent.unwrap_or(now)).max().unwrap_or(now)
+}
+
+fn spell_sessions(percent: u8) -> String {
+    format!("--session-reserve {percent}%")
+}
+
 fn spell(reserves: &Reserves) -> String {
     let each = reserves.iter().map(|(prefix, bytes)| format!("{}={bytes}", prefix_text(prefix)));
     let list = each.collect::<Vec<_>>().join(",");
@@ -127,6 +160,12 @@ mod tests {
         };
         assert!(note(3, 899).unwrap().contains("3 so far, the last 899 s ago"));
         assert_eq!([note(0, 1), note(3, 900)], [None, None]);
+    }
+
+    #[test]
+    fn the_session_reserve_shrinks_only_when_all_voters_say_so() {
+        let voters = [[Some(0), Some(70)], [Some(0), None], [Some(0), Some(0)]];
+        assert_eq!(voters.map(|voters| agree_on_sessions(50, &voters)), [70, 50, 0]);
     }
 
     #[test]

@@ -128,9 +128,15 @@ impl Workload {
         if self.draw.once_in(2) {
             // Reads protect items from eviction, on all replicas alike.
             let written = self.count - self.draw.between(0, self.count.min(30));
-            return (format!("flood-{}-{written}", self.id), Input::Get);
+            return (self.flood_key(written), Input::Get);
         }
-        (format!("flood-{}-{}", self.id, self.count), set(format!("{value}*4000")))
+        (self.flood_key(self.count), set(format!("{value}*4000")))
+    }
+
+    /// Every third key belongs to the session reserve.
+    fn flood_key(&self, number: u64) -> String {
+        let kind = if number.is_multiple_of(3) { "sess:" } else { "flood" };
+        format!("{kind}-{}-{number}", self.id)
     }
 
     /// Stores a large value, and then reads it, overwrites it or does both, depending on the seed.

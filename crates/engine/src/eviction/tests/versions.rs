@@ -73,6 +73,31 @@ fn version_8_is_what_the_fixtures_say() {
     assert!(BatchHeader::check(&batch).is_err());
 }
 
+/// Invariant 9. The snapshot also pins the decisions: another policy is another state version.
+#[test]
+fn version_9_is_what_the_fixtures_say() {
+    let command = Command::Reserve { reserves: &with_sessions(&[("sess:1", 10)], 50) };
+    let (mut cache, mut rng) = (Replica::of_version(8, &[]), Rng(9));
+    cache.run(command);
+    for _ in 0..10_000 {
+        let kind = rng.pick(&[PAGES, Kind("sess:", 4000), Kind("~db2~session:", 9000)]);
+        cache.now.0 += 2;
+        cache.set(kind, rng.below(3000));
+    }
+    cache.run(Command::LimitMemory { memory_limit: 500 });
+    for prefix in ["k", "sess:", "sess:1"] {
+        cache.set(Kind(prefix, 30), 0);
+    }
+    let snapshot: Vec<_> = cache.state.freeze().encode().flatten().collect();
+    let mut batch = body(Origin::default(), 1, 0, &[command]);
+    assert_eq!(snapshot, include_bytes!("../../../fixtures/snapshot-v9.bin"));
+    cache.restart();
+    assert_eq!(batch, include_bytes!("../../../fixtures/batch-v9.bin"));
+    assert_eq!(command_at(&batch, 0), Some(command));
+    batch[0] = 8;
+    assert!(BatchHeader::check(&batch).is_err());
+}
+
 #[test]
 fn the_upgrade_of_a_full_cache_evicts_nothing_and_keeps_what_is_in_use() {
     for version in [6, 7] {
@@ -115,7 +140,7 @@ fn a_restored_replica_agrees_on_every_eviction() {
                 _ => Command::Store(Store { key, value, expiry, ..Store::default() }),
             });
         }
-        let reserves = &reserves(&[("sess:", rng.below(30))]);
+        let reserves = &with_sessions(&[("sess:1", rng.below(30))], rng.pick(&[0, 20, 50]));
         batch.push(&match rng.below(300) {
             0 => Command::FlushAll { after_ms: 0 },
             1..=3 => Command::Reserve { reserves },

@@ -1,4 +1,4 @@
-//! The values of `--reserve`.
+//! The values of `--reserve` and `--session-reserve`.
 
 use std::str::FromStr;
 
@@ -58,6 +58,20 @@ impl FromStr for Reserve {
     }
 }
 
+/// A whole percentage, with or without `%`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct SessionReserve(pub(crate) u8);
+
+impl FromStr for SessionReserve {
+    type Err = BadValue;
+
+    fn from_str(text: &str) -> Result<Self, BadValue> {
+        let number = text.trim().strip_suffix('%').unwrap_or(text).trim();
+        let percent = whole(number).and_then(|it| u8::try_from(it).ok()).filter(|it| *it <= 100);
+        percent.map(Self).ok_or(BadValue("expected a whole percentage from 0 to 100, such as 50%"))
+    }
+}
+
 fn basis_points(percent: &str) -> Option<u64> {
     let (units, decimals) = percent.split_once('.').unwrap_or((percent, ""));
     let points = whole(&format!("{units}{decimals:0<2}"))?;
@@ -95,6 +109,13 @@ mod tests {
         for matches_nothing in ["a=1m b=1m", "sess*=1m"] {
             assert!(matches_nothing.parse::<Reserve>().is_err(), "case: {matches_nothing}");
         }
+    }
+
+    #[test]
+    fn the_session_reserve_is_a_percentage() {
+        let parse = |text: &str| text.parse().ok().map(|SessionReserve(percent)| percent);
+        assert_eq!(["0", "50%", " 100 % "].map(parse), [0, 50, 100].map(Some));
+        assert_eq!(["", "%", "101", "306%", "-1", "0.5", "64m", "true"].map(parse), [None; 8]);
     }
 
     #[test]

@@ -44,7 +44,10 @@ fn sections() -> [(&'static str, Metrics); 8] {
         ("Every node", leader()),
         ("With `--data-dir`", with(|it| it.machine = Machine::with_disk())),
         ("With TLS", with(|it| it.machine = Machine::with_certificate())),
-        ("With `--reserve`", with(|it| it.cluster.reserves = vec![ReserveStatus::default()])),
+        (
+            "With `--reserve` or `--session-reserve`",
+            with(|it| it.cluster.reserves = vec![ReserveStatus::default()]),
+        ),
         ("After the first `grow`", with(|it| it.cluster.keys = Some(KeysStatus::default()))),
         ("After a `backup --dir`", with(|it| it.clients.last_backup_s = 1)),
         (

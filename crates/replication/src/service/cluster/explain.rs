@@ -14,6 +14,7 @@ use super::agents::json;
 use crate::members::Members;
 use crate::members::senders::Sender;
 use crate::status::Reporter;
+use crate::status::SESSION_KEYS;
 
 impl ClusterService {
     pub(crate) async fn explain(
@@ -84,7 +85,13 @@ async fn explain_here(
         detail: detail.map(str::to_owned),
         removal: removal.map(|removal| event(members, removal)),
         last_flush: last_flush.map(|flush| event(members, flush)),
-        reserve: reserve.map(|prefix| prefix.escape_ascii().to_string()),
+        reserve: reserve.map(|prefix| {
+            if prefix.is_empty() {
+                SESSION_KEYS.to_owned()
+            } else {
+                prefix.escape_ascii().to_string()
+            }
+        }),
         history_since_ms: Some(horizon.at.0),
         history_limit: Some(limit.to_owned()),
         ..Explanation::of_read(item, at.max(reader.now()))
