@@ -6,7 +6,9 @@
 
 mod in_process;
 mod replay;
+pub(crate) mod session_reserve;
 mod trace;
+pub(crate) mod workload;
 
 use std::fmt;
 
@@ -37,8 +39,20 @@ struct TraceHits {
     cluster: Option<Score>,
 }
 
-/// The hit ratio and the share of users logged out, in percent.
-type Score = (f64, f64);
+/// The result of one replay, in percent.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+struct Score {
+    hits: f64,
+    /// The share of users who lost their session.
+    logouts: f64,
+    /// The hit ratio of the keys that belong to no user.
+    other_hits: f64,
+}
+
+fn seeds(options: &Options) -> impl Iterator<Item = u64> {
+    (0..if options.quick { 2 } else { options.traces })
+        .map(|it| options.first_seed.wrapping_add(it))
+}
 
 /// Runs all traces.
 ///
@@ -47,8 +61,8 @@ type Score = (f64, f64);
 /// If a process does not start or ends, or a reply is wrong.
 pub(crate) fn run(options: &Options) -> anyhow::Result<Hits> {
     let reserves = Reserves::new([(SESSION_PREFIX.into(), (MEMORY_MIB << 20) / 2)].into());
-    let hits = (0..if options.quick { 2 } else { options.traces }).map(|number| {
-        let trace = Trace::new(options.first_seed.wrapping_add(number));
+    let hits = seeds(options).enumerate().map(|(number, seed)| {
+        let trace = Trace::new(seed);
         let steps = &trace.steps();
         let mut hits = TraceHits {
             trace: format!("{trace:?}"),
@@ -71,7 +85,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<Hits> {
 }
 
 fn is_far_worse(own: Score, other: Score) -> bool {
-    own.0 < other.0 - FAR_POINTS || other.1 + FAR_POINTS < own.1
+    own.hits < other.hits - FAR_POINTS || other.logouts + FAR_POINTS < own.logouts
 }
 
 fn on_memcached(options: &Options, steps: &[Step], memory_mib: u64) -> anyhow::Result<Score> {
@@ -103,8 +117,8 @@ impl Hits {
         let percent = |count: usize| 100.0 * count as f64 / scored.len() as f64;
         // The loss is positive where the score is worse than the other.
         let losses: [(&str, Loss); 2] = [
-            ("hits lost", |own, other| other.0 - own.0),
-            ("logouts added", |own, other| own.1 - other.1),
+            ("hits lost", |own, other| other.hits - own.hits),
+            ("logouts added", |own, other| own.logouts - other.logouts),
         ];
         for (what, loss) in losses {
             let all = || scored.iter().map(|(own, hits)| loss(*own, hits.memcached));
@@ -137,7 +151,7 @@ impl fmt::Display for Hits {
         self.compare(f, "the engine", |hits| Some(hits.engine))?;
         self.compare(f, "the policy of 0.2.0", |hits| Some(hits.released))?;
         self.compare(f, "three nodes and an agent", |hits| hits.cluster)?;
-        let worst = self.0.iter().map(|hits| hits.reserved.1).fold(0.0, f64::max);
+        let worst = self.0.iter().map(|hits| hits.reserved.logouts).fold(0.0, f64::max);
         writeln!(f, "with --reserve {SESSION_PREFIX}=50%: at most {worst} % of users logged out")
     }
 }

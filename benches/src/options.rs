@@ -9,6 +9,7 @@ use clap::{Parser, ValueEnum};
 use tempfile::TempDir;
 
 use crate::contest::{Turns, VALUE_LEN};
+use crate::hits::workload::Workload;
 
 /// What is measured; each part starts and stops its own processes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -76,6 +77,10 @@ pub(crate) struct Options {
     /// Traces in the part `hits`; --quick takes two
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) traces: u64,
+
+    /// Make the part `hits` compare the engine with and without the session reserve
+    #[arg(long = "workload", value_enum, value_name = "NAME,...", value_delimiter = ',')]
+    pub(crate) workloads: Vec<Workload>,
 
     /// Interleaved repetitions; the median is reported
     #[arg(long, value_name = "N", default_value_t = 3,

@@ -15,12 +15,18 @@ pub(crate) struct InProcess {
     now: UnixMillis,
     /// The bytes stored since reads were last reported.
     stored: usize,
+    pub(crate) peak_bytes: u64,
 }
 
 impl InProcess {
     pub(crate) fn new(version: u8, reserves: Option<&Reserves>) -> anyhow::Result<Self> {
-        let mut target =
-            Self { state: StateMachine::new(), version, now: UnixMillis(1), stored: 0 };
+        let mut target = Self {
+            state: StateMachine::new(),
+            version,
+            now: UnixMillis(1),
+            stored: 0,
+            peak_bytes: 0,
+        };
         let settings = Settings { memory_limit: MEMORY_MIB << 20, ..Settings::default() };
         target.apply([Command::Configure(settings)])?;
         let reserves = reserves.map(Reserves::encode);
@@ -38,6 +44,7 @@ impl InProcess {
             self.now.0 += 1;
             let body = batch.finish(Origin::default(), last + 1, last);
             self.state.apply(LogIndex(last + 1), self.now, &body)?;
+            self.peak_bytes = self.peak_bytes.max(self.state.reader().stats().bytes);
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use cluster_tests::TextClient;
 
+use super::Score;
 use super::trace::{Action, Step};
 
 /// A cache under test.
@@ -17,11 +18,10 @@ pub(crate) trait Target {
     fn write(&mut self, steps: &[Step]) -> anyhow::Result<()>;
 }
 
-/// Returns the hit ratio and the share of users who lost their session, both in percent.
-pub(crate) fn replay(steps: &[Step], target: &mut dyn Target) -> anyhow::Result<(f64, f64)> {
+pub(super) fn replay(steps: &[Step], target: &mut dyn Target) -> anyhow::Result<Score> {
     let is_read =
         |step: &&Step| !matches!(step.action, Action::Set | Action::Delete | Action::Wait);
-    let (mut hits, mut logged_out) = (0_u32, BTreeSet::new());
+    let (mut hits, mut other_hits, mut logged_out) = (0, 0, BTreeSet::new());
     for chunk in steps.chunks(STEPS_AT_ONCE) {
         let (reads, others): (Vec<Step>, Vec<Step>) = chunk.iter().partition(is_read);
         let (mut after, before): (Vec<Step>, Vec<Step>) =
@@ -29,7 +29,8 @@ pub(crate) fn replay(steps: &[Step], target: &mut dyn Target) -> anyhow::Result<
         target.write(&before)?;
         let found = target.read(&reads.iter().map(Step::key).collect::<Vec<_>>())?;
         for (step, is_hit) in reads.into_iter().zip(found) {
-            hits += u32::from(is_hit);
+            hits += usize::from(is_hit);
+            other_hits += usize::from(is_hit && !step.is_session);
             if step.is_session && !is_hit {
                 logged_out.insert(step.id);
             }
@@ -40,9 +41,14 @@ pub(crate) fn replay(steps: &[Step], target: &mut dyn Target) -> anyhow::Result<
         after.sort_by_key(|step| step.action == Action::Delete);
         target.write(&after)?;
     }
-    let reads = steps.iter().filter(is_read).count();
-    let users = steps.iter().filter(|step| step.is_session && step.action == Action::Set).count();
-    Ok((100.0 * f64::from(hits) / reads as f64, 100.0 * logged_out.len() as f64 / users as f64))
+    let reads = || steps.iter().filter(is_read);
+    let users: BTreeSet<_> = steps.iter().filter(|it| it.is_session).map(|it| it.id).collect();
+    let percent = |part: usize, all: usize| 100.0 * part as f64 / all.max(1) as f64;
+    Ok(Score {
+        hits: percent(hits, reads().count()),
+        logouts: percent(logged_out.len(), users.len()),
+        other_hits: percent(other_hits, reads().filter(|step| !step.is_session).count()),
+    })
 }
 
 /// Connections to the endpoints of one cache, which take turns.

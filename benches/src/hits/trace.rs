@@ -6,6 +6,8 @@
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 
+use super::workload::Shape;
+
 /// The parameters of a trace, which all follow from its seed.
 #[derive(Debug, Clone)]
 pub(crate) struct Trace {
@@ -84,7 +86,8 @@ pub(crate) enum Action {
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Step {
-    at: f64,
+    pub(super) at: f64,
+    pub(crate) shape: Shape,
     pub(crate) action: Action,
     pub(crate) is_session: bool,
     pub(crate) id: usize,
@@ -123,6 +126,23 @@ impl Trace {
         }
     }
 
+    pub(crate) fn with_volume(self, volume: f64) -> Self {
+        Self { volume, ..self }
+    }
+
+    /// Replaces the job by one that writes `-m` of small items, evenly over the whole trace.
+    pub(crate) fn with_crawler(self) -> Self {
+        let pages = Sizes(400, 800);
+        let job = Job { pages, volume: 1.0, begins: 0.0, lasts: TURNOVERS, writes: 1 };
+        Self { job: Some(job), ..self }
+    }
+
+    /// Replaces the job by one that writes and rewrites items like the users', before all else.
+    pub(crate) fn with_abandoned_sessions(self) -> Self {
+        let job = Job { pages: self.sessions, volume: 0.6, begins: -4.0, lasts: 1.0, writes: 2 };
+        Self { job: Some(job), ..self }
+    }
+
     pub(crate) fn steps(&self) -> Vec<Step> {
         let (rng, mut steps) = (&mut StdRng::seed_from_u64(!self.seed), Vec::new());
         self.fill(&mut steps);
@@ -155,7 +175,7 @@ impl Trace {
     fn users(&self, rng: &mut StdRng, steps: &mut Vec<Step>) {
         for id in 0..self.sessions.count(self.volume).max(200) {
             let login = self.sessions.page(rng.random::<f64>() * self.logins, Action::Set, id);
-            let mut step = Step { is_session: true, ttl_s: 1800, ..login };
+            let mut step = Step { is_session: true, shape: Shape::Prefixed, ttl_s: 1800, ..login };
             steps.push(step);
             for click in 0..self.clicks {
                 let gap = if click == 0 { self.gaps.0 } else { self.gaps.1 };
@@ -204,7 +224,7 @@ impl Job {
         let count = self.pages.count(self.volume);
         (0..count).flat_map(move |number| {
             let at = self.begins + self.lasts * number as f64 / count as f64;
-            (0..self.writes).map(move |_| self.pages.page(at, Action::Set, 5 * IDS + number))
+            (0..self.writes).map(move |_| self.pages.page(at, Action::Set, JOB_IDS + number))
         })
     }
 }
@@ -223,13 +243,17 @@ impl Sizes {
 
     fn page(self, at: f64, action: Action, id: usize) -> Step {
         let len = self.0 + id.wrapping_mul(2_654_435_761) / 256 % (self.1 - self.0 + 1);
-        Step { at, action, is_session: false, id, len, ttl_s: 0 }
+        Step { at, action, is_session: false, shape: Shape::Page, id, len, ttl_s: 0 }
     }
 }
 
 impl Step {
     pub(crate) fn key(&self) -> String {
-        format!("{}{}", if self.is_session { SESSION_PREFIX } else { "page:" }, self.id)
+        self.shape.key(self.id, self.is_session)
+    }
+
+    pub(crate) fn is_of_job(&self) -> bool {
+        (JOB_IDS..JOB_IDS + IDS).contains(&self.id)
     }
 }
 
@@ -248,3 +272,4 @@ pub(crate) const SESSION_PREFIX: &str = "sess:";
 const TURNOVERS: f64 = 4.0;
 /// The distance between ranges of ids that must not overlap.
 const IDS: usize = 10_000_000;
+const JOB_IDS: usize = 5 * IDS;

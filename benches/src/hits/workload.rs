@@ -1,0 +1,88 @@
+//! Variants of a trace with the keys of real applications, for and against the session reserve.
+
+use clap::ValueEnum;
+use serde::Serialize;
+
+use super::trace::{Action, SESSION_PREFIX, Step, Trace};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
+pub(crate) enum Workload {
+    /// PHP's sessions
+    Php,
+    /// Tomcat's non-sticky sessions, each with a validity record
+    Tomcat,
+    /// No recognised key: sessions without a prefix, beside lower-case hashes
+    Unrecognised,
+    /// PHP's sessions, and a batch job that is a crawler with a new session for each page
+    Bots,
+    /// The same crawler, beside sessions without a prefix
+    UnrecognisedAndBots,
+    /// PHP's sessions, beside cache keys that are upper-case MD5 hashes
+    Hashed,
+    /// PHP's sessions, after abandoned ones without a TTL have filled 60 % of the memory
+    NoTtl,
+    /// The same abandoned sessions, beside sessions without a prefix
+    UnrecognisedAndNoTtl,
+    /// PHP's sessions, which take 70 % of the memory
+    Oversized,
+}
+
+/// The form of a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Shape {
+    Page,
+    Prefixed,
+    Php,
+    Tomcat,
+    Validity,
+    LowerHash,
+    UpperHash,
+}
+
+impl Shape {
+    pub(crate) fn key(self, id: usize, is_session: bool) -> String {
+        // An odd factor keeps the numbers distinct.
+        let hash = (2 * id as u128 + 1 + u128::from(is_session))
+            .wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
+        match self {
+            Self::Page => format!("page:{id}"),
+            Self::Prefixed => format!("{SESSION_PREFIX}{id}"),
+            Self::Php => format!("memc.sess.key.{hash:032x}"),
+            Self::Tomcat => format!("{hash:032X}-n1"),
+            Self::Validity => format!("validity:{hash:032X}-n1"),
+            Self::LowerHash => format!("{hash:032x}"),
+            Self::UpperHash => format!("{hash:032X}"),
+        }
+    }
+}
+
+impl Workload {
+    pub(crate) fn steps(self, trace: Trace) -> Vec<Step> {
+        use Shape::{LowerHash, Page, Php, Tomcat, UpperHash};
+        let (trace, [users, pages, job]) = match self {
+            Self::Php => (trace, [Php, Page, Page]),
+            Self::Tomcat => (trace, [Tomcat, Page, Page]),
+            Self::Unrecognised => (trace, [LowerHash; 3]),
+            Self::Bots => (trace.with_crawler(), [Php, Page, Php]),
+            Self::UnrecognisedAndBots => (trace.with_crawler(), [LowerHash, Page, Php]),
+            Self::Hashed => (trace, [Php, UpperHash, UpperHash]),
+            Self::NoTtl => (trace.with_abandoned_sessions(), [Php, Page, Php]),
+            Self::UnrecognisedAndNoTtl => (trace.with_abandoned_sessions(), [LowerHash, Page, Php]),
+            Self::Oversized => (trace.with_volume(0.7), [Php, Page, Page]),
+        };
+        let mut steps = Vec::new();
+        for step in trace.steps() {
+            let other = if step.is_of_job() { job } else { pages };
+            let shape = if step.is_session { users } else { other };
+            steps.push(Step { shape, ..step });
+            if shape == Tomcat {
+                let is_click = !matches!(step.action, Action::Set | Action::Delete);
+                let action = if is_click { Action::GetSet } else { step.action };
+                steps.push(Step { shape: Shape::Validity, len: VALIDITY_LEN, action, ..step });
+            }
+        }
+        steps
+    }
+}
+
+const VALIDITY_LEN: usize = 20;
