@@ -19,3 +19,5 @@ mod reconcile;
 mod repair;
 pub(crate) mod request;
 mod situation;
+#[cfg(test)]
+mod tests;

@@ -50,7 +50,17 @@ impl Survey {
         let named = named.filter_map(|of| Some(of.member.as_ref()?.peer.clone()));
         let others: Vec<_> = named.filter(|address| !replies.contains_key(address)).collect();
         replies.extend(join_all(others.into_iter().map(ask)).await);
+        Self::from_replies(replies)
+    }
 
+    /// Finds the leader among the replies, or the reasons for their absence, by address.
+    ///
+    /// # Errors
+    ///
+    /// As [`Survey::of`].
+    pub fn from_replies(
+        replies: BTreeMap<String, Result<pb::StatusReply, String>>,
+    ) -> Result<Self, String> {
         let leaders = replies.values().flatten().filter(|it| it.id == it.leader && is_up(it));
         let Some(leader) = leaders.max_by_key(|reply| reply.term).cloned() else {
             let reasons = replies.iter().map(|(address, reply)| {

@@ -54,11 +54,8 @@ impl Router {
             let (routes, map) = self.learn(until, are_all_up).await?;
             let author = routes.holder(map.author())?;
             let outcome = author.enqueue(&pause, Some(since)).await.await.ok()?;
-            if let Outcome::Number { value: step, cas: CasUnique(generation) } = outcome {
-                return self
-                    .learn(until, |_, map| map.version == MapVersion { generation, step })
-                    .await
-                    .map(Ok);
+            if let Some(version) = paused_version(&outcome) {
+                return self.learn(until, |_, map| map.version == version).await.map(Ok);
             }
             if outcome.refuses_flush() {
                 return Some(Err(outcome));
@@ -67,6 +64,12 @@ impl Router {
             self.await_retry(&[], since).await;
         }
     }
+}
+
+/// The version of the map that a pause has stopped, which travels as the outcome of a counter.
+fn paused_version(outcome: &Outcome) -> Option<MapVersion> {
+    let Outcome::Number { value: step, cas: CasUnique(generation) } = *outcome else { return None };
+    Some(MapVersion { generation, step })
 }
 
 async fn flush_one(target: &Arc<dyn Target>, map: &KeyMap, what: Flush, since: Instant) -> bool {
