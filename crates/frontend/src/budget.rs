@@ -13,6 +13,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use crossbeam::utils::CachePadded;
 use engine::Item;
 use parking_lot::Mutex;
 
@@ -21,7 +22,7 @@ use parking_lot::Mutex;
 pub(crate) struct Budget {
     limit: usize,
     /// The bytes held, by thread.
-    held: Vec<Arc<Held>>,
+    held: Vec<Arc<CachePadded<Held>>>,
     /// The number of references to each unsent value, by the value's address.
     kept: Mutex<HashMap<usize, usize>>,
     /// Bytes of all values in `kept`, and of all reservations.
@@ -66,7 +67,6 @@ impl Drop for Reservation {
 
 /// Bytes that the connections of one thread hold; written by that thread alone.
 #[derive(Debug, Default)]
-#[repr(align(128))]
 struct Held {
     /// Bytes of requests.
     input: AtomicUsize,
@@ -116,7 +116,7 @@ impl Budget {
 #[derive(Debug)]
 pub(crate) struct Account {
     budget: Arc<Budget>,
-    held: Arc<Held>,
+    held: Arc<CachePadded<Held>>,
     charged: Buffers,
     /// Bytes that a command holds between its steps.
     between_steps: usize,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crossbeam::utils::CachePadded;
 use parking_lot::Mutex;
 
 use crate::counter::Counter;
@@ -9,9 +10,8 @@ use crate::waits::{RequestKind, WaitCounters, Waits};
 
 macro_rules! counters {
     ($($(#[$doc:meta])* $name:ident,)*) => {
-        /// The counters of one I/O thread, on cache lines of their own.
+        /// The counters of one I/O thread.
         #[derive(Debug, Default)]
-        #[repr(align(128))]
         pub(crate) struct Counters {
             $($(#[$doc])* pub(crate) $name: Counter,)*
             /// Wait times by kind of request, in the order of [`RequestKind::ALL`].
@@ -112,7 +112,7 @@ counters! {
 /// The counters of all threads, and their values at the last `stats reset`.
 #[derive(Debug)]
 pub(crate) struct AllCounters {
-    threads: Vec<Arc<Counters>>,
+    threads: Vec<Arc<CachePadded<Counters>>>,
     zero: Mutex<Totals>,
 }
 
@@ -123,7 +123,7 @@ impl AllCounters {
     }
 
     /// The counters of `thread`. An unknown thread gets counters that are left out of the sums.
-    pub(crate) fn of(&self, thread: usize) -> Arc<Counters> {
+    pub(crate) fn of(&self, thread: usize) -> Arc<CachePadded<Counters>> {
         self.threads.get(thread).cloned().unwrap_or_default()
     }
 

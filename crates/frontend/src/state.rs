@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use crossbeam::utils::CachePadded;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 
@@ -199,7 +200,7 @@ impl ServerState {
 pub(crate) struct IoThreadState {
     pub(crate) shared: Arc<ServerState>,
     /// The counters that this thread alone may add to.
-    pub(crate) counters: Arc<Counters>,
+    pub(crate) counters: Arc<CachePadded<Counters>>,
     pub(crate) thread: usize,
     /// The number of standstills that had ended when the client's socket was last found empty.
     pub(crate) standstills_past: u64,

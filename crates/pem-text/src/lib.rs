@@ -3,8 +3,7 @@
 //! The PEM parser silently skips a section that does not begin in the first column, so a CA would
 //! be dropped from a file that is otherwise accepted.
 
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
+use base64::engine::{DecodePaddingMode, Engine as _, GeneralPurpose, GeneralPurposeConfig};
 
 /// The defect of a PEM text. No message quotes the text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -117,15 +116,20 @@ fn is_base64(letter: char) -> bool {
 
 fn from_base64(text: &str) -> Option<Vec<u8>> {
     let text: String = text.split_whitespace().collect();
-    text.chars().all(is_base64).then_some(())?;
-    let section = format!("{BEGIN}CERTIFICATE{DASHES}\n{text}\n{DASHES}END CERTIFICATE{DASHES}\n");
-    Some(CertificateDer::from_pem_slice(section.as_bytes()).ok()?.to_vec())
+    BASE64.decode(text).ok()
 }
 
 fn is_in_label(letter: char) -> bool {
     letter.is_ascii_alphanumeric() || " .".contains(letter)
 }
 
+/// As lenient as the PEM parser.
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &base64::alphabet::STANDARD,
+    GeneralPurposeConfig::new()
+        .with_decode_allow_trailing_bits(true)
+        .with_decode_padding_mode(DecodePaddingMode::Indifferent),
+);
 const BEGIN: &str = "-----BEGIN ";
 const DASHES: &str = "-----";
 

@@ -1,8 +1,8 @@
 //! Restores a state from packed chunks. The chunks of a large snapshot are decoded on all CPUs.
 
-use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 
+use crossbeam::channel::{Receiver, Sender, unbounded};
 use engine::{Chunk, CorruptSnapshot, Restored, Restorer};
 
 use crate::raft::packed::{PackError, Packed};
@@ -79,7 +79,8 @@ impl Restore {
 
 impl Decoder {
     fn start() -> Option<Self> {
-        let ((packed, chunks), (results, decoded)) = (mpsc::channel(), mpsc::channel());
+        let (packed, chunks) = unbounded();
+        let (results, decoded) = unbounded();
         let work = move || {
             chunks.into_iter().try_for_each(|(number, it)| results.send(decode(number, it)).ok())
         };
