@@ -118,6 +118,7 @@ fn receive(stream: &mut TcpStream, want: &[Want]) -> anyhow::Result<(Vec<u8>, bo
             Want::Any => {}
             Want::Byte(want) if *want == byte => {}
             Want::Byte(_) => return Ok((have, false)),
+            Want::Digits if !byte.is_ascii_digit() => return Ok((have, false)),
             Want::Digits => {
                 while byte.is_ascii_digit() {
                     byte = next(&mut have)?;

@@ -108,7 +108,7 @@ fn a_file_that_cannot_be_used_is_named() {
         (Ca, file("long", &vec![b'x'; 1024 * 1024 + 1]), "longer than"),
         (Ca, ca.path(""), "cannot be read"),
         (Certificate, good.key.clone(), "expected PEM"),
-        (Key, good.certificate.clone(), ""),
+        (Key, file("no-key", &fs::read(&good.certificate).unwrap()), "expected PEM"),
         (Key, exposed, "can read the key (mode 0644)"),
         (Key, other_key, "the key does not belong to the certificate"),
     ];
