@@ -34,7 +34,7 @@ impl UpgradeStep {
     fn note(&self) -> String {
         format!(
             "The upgrade is not finished: {self}. Until then, commands that only the new version \
-             has are refused. Afterwards, no node can go back to the old version."
+             has are refused. Once it is finished, no node can go back to the old version."
         )
     }
 
