@@ -172,6 +172,11 @@ impl Default for Timing {
     }
 }
 
+/// A duration in microseconds, saturating.
+pub fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

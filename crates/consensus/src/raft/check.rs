@@ -10,6 +10,7 @@ use transport::env::cpu;
 use transport::pb;
 use transport::pb::check_request::What;
 use transport::peer::member::{Peer, ReplicaId};
+use transport::timing::micros;
 
 use crate::raft::replica::Replica;
 
@@ -100,11 +101,6 @@ impl Replica {
         let sent = self.channels.check(peer, Some(padding), limit).await;
         sent.map_or(0, |_| u64::from(len) * 1_000_000 / micros(begun.elapsed()).max(1))
     }
-}
-
-/// A duration in microseconds, saturating.
-pub fn micros(time: Duration) -> u64 {
-    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
 /// The most bytes that a trial of a link sends.

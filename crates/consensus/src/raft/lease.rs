@@ -7,8 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use transport::env::world::Uptime;
-
-use crate::raft::check::micros;
+use transport::timing::micros;
 
 /// The read lease: renewed by `duties::lease` on the raft thread, read by every I/O thread.
 pub struct Lease {

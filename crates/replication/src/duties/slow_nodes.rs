@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use canary::Canary;
-use consensus::raft::check::{PADDING_LEN_MAX, micros};
+use consensus::raft::check::PADDING_LEN_MAX;
 use consensus::raft::replica::Replica;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
@@ -24,6 +24,7 @@ use transport::pb;
 use transport::pb::check_request::What;
 use transport::pb::slowness::Cause;
 use transport::peer::member::{Peer, ReplicaId};
+use transport::timing::micros;
 
 use self::decide::{Decision, Strikes, decide};
 use crate::duties::looks::Looks;

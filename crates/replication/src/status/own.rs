@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use client::route::router::Reach;
-use consensus::raft::check::micros;
 use consensus::raft::replica::Replica;
 use consensus::raft::view::RaftView;
 use engine::{EngineStats, Reserves, STATE_VERSION, Settings};
@@ -13,6 +12,7 @@ use tokio::time::Instant;
 use transport::pb;
 use transport::peer::member::ReplicaId;
 use transport::peer::version::Versions;
+use transport::timing::micros;
 
 use crate::members::Members;
 use crate::status::agents::Agents;

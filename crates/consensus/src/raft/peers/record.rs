@@ -6,9 +6,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 use transport::pb;
 use transport::peer::member::{Member, ReplicaId};
+use transport::timing::micros;
 
 use crate::raft::catch_up::Pace;
-use crate::raft::check::micros;
 use crate::raft::types::LeaderId;
 
 /// What is known of one member.
