@@ -38,6 +38,7 @@ x-node: &node
 x-environment: &environment
   RAFTCACHED_JOIN: n1:21211,n2:21211,n3:21211
   RAFTCACHED_BOOTSTRAP_EXPECT: "3"
+  RAFTCACHED_SESSION_RESERVE: 50%
   RAFTCACHED_ADMIN_LISTEN: 127.0.0.1:31211
   # Peers are on this file's own network, where nobody else is. Across machines, give the nodes
   # node.secret from `raftcached secret` instead, with RAFTCACHED_SECRET_FILE.

@@ -64,7 +64,7 @@ class Scenario(scenario.Scenario):
     def __init__(self, store, directory, arguments):
         options = reserves.node_options(store) if arguments.kind == "raftcached" else []
         super().__init__(arguments.kind, directory, options)
-        self.has_reserve, self.reserve = "--reserve" in options, None
+        self.has_reserve, self.reserve = bool(options), None
         self.store, self.front_name = store, arguments.front or store.front
         self.is_balanced = store.servers > 1 and not store.is_limiter
         settings = store.settings | dict(arguments.set)

@@ -22,7 +22,6 @@ PORTS_ON_PAGES = re.compile("11211|6379")
 PREFIX_ADDITIONS = {
     "express": (r"new MemjsStore\(\{", r"\g<0> prefix: 'sess:',"),
     "spring": (r"memcached\.(set|replace|touch|get|delete)\(", r'\g<0>"sess:" + '),
-    "tomcat": (r"<Manager", r'\g<0> storageKeyPrefix="static:sess"'),
 }
 
 

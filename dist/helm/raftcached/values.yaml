@@ -16,6 +16,8 @@ memory: 512
 
 # Shares of `memory` for keys with a prefix, as for --reserve, such as ["memc.sess.key.=25%"].
 reserve: []
+# The share for the keys of known session stores, as for --session-reserve, such as "50%".
+sessionReserve: ""
 
 # Size of each node's disk, such as 4Gi: four times `memory` plus 128Mi. Without disks, all items are
 # lost when all pods end. Choose before the first start: Kubernetes cannot change this value later.

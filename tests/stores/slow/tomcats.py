@@ -84,9 +84,7 @@ class Site:
 
     def configure(self, place: stores.Place) -> list[str]:
         def block(name: str) -> str:
-            code = "" if name in self.arguments.without else stores.block("tomcat", name, place)
-            # The prefix is only for a reserve.
-            return re.sub(' storageKeyPrefix=".*?"', "", code)
+            return "" if name in self.arguments.without else stores.block("tomcat", name, place)
 
         manager = block(MODES.get(self.mode, self.mode))
         for setting in self.arguments.set + ["lockingMode=none"] * (self.mode == "lockless"):

@@ -139,6 +139,9 @@ spec:
             {{- if $number }}
             - {name: RAFTCACHED_WAIT_FOR_MAP, value: "true"}
             {{- end }}
+            {{- with $.Values.sessionReserve }}
+            - {name: RAFTCACHED_SESSION_RESERVE, value: {{ quote . }}}
+            {{- end }}
             {{- with $.Values.reserve }}
             - {name: RAFTCACHED_RESERVE, value: {{ join "," . | quote }}}
             {{- end }}

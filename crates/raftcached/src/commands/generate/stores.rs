@@ -165,8 +165,8 @@ mod tests {
     fn every_store_prints_a_reserve_that_a_node_accepts() {
         for (what, _, text) in outputs() {
             let (_, option) = closing(&text);
-            if what == Generated::Tomcat7 {
-                assert_eq!(option, "-M", "its keys cannot have a prefix");
+            if matches!(what, Generated::Tomcat | Generated::Tomcat7) {
+                assert_eq!(option, "--session-reserve 50%", "a new prefix would end all sessions");
                 continue;
             }
             let value = option.strip_prefix("--reserve ").unwrap();
