@@ -495,13 +495,14 @@ impl Cache {
     ) -> bool {
         let value_len = value.clone().into_iter().map(<[u8]>::len).sum::<usize>();
         let mut old = old.copied();
-        if !self.make_room(key, old.as_mut(), (key.len() + value_len) as u64, self.settings.evict) {
+        let data_len = (key.len() + value_len) as u64;
+        let class = self.store.class_of(key, data_len);
+        if !self.make_room(class, old.as_mut(), data_len, self.settings.evict) {
             self.counters.out_of_memory += 1;
             return false;
         }
         let data = Data::of_pieces(&mut self.buffer, key, value, value_len);
         let Metadata { flags, deadline, marks, cas } = *made;
-        let class = self.store.class_of(key, data.len());
         let segment = self.admit(class, old.as_ref(), &data);
         let (order, written_at) = (self.order, self.times.now);
         let version = Version { data, flags, deadline, cas, marks, order, segment, written_at };

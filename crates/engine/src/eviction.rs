@@ -149,6 +149,12 @@ impl ClassView {
     fn bytes_of_group(views: &[Self], group: u8) -> u64 {
         views.iter().filter(|view| view.class.group == group).map(Self::bytes).sum()
     }
+
+    /// The reserves up to the last one that has had items. `views` are in ascending order.
+    #[inline]
+    fn reserved_groups(views: &[Self]) -> std::ops::Range<u8> {
+        1..views.last().map_or(0, |view| view.class.group) + 1
+    }
 }
 
 /// A state in which an item must be evicted.
@@ -183,7 +189,7 @@ impl Shortage<'_> {
             ClassView::bytes_of_group(self.views, *group) + growth
                 <= reserves.bytes_of(*group, self.limit)
         };
-        (1..).take(reserves.count()).filter(is_within).map(|group| 1 << group).sum()
+        ClassView::reserved_groups(self.views).filter(is_within).map(|group| 1 << group).sum()
     }
 }
 

@@ -356,7 +356,12 @@ pub(crate) fn decode_item(cursor: &mut Cursor<'_>) -> Option<Item> {
 /// Hashes words into one.
 #[inline]
 pub(crate) fn mix<const N: usize>(words: [u64; N]) -> u64 {
-    xxh3_64(words.map(u64::to_le_bytes).as_flattened())
+    // `array::map` is not inlined here, and costs more than the hash.
+    let mut bytes = [[0; 8]; N];
+    for (bytes, word) in bytes.iter_mut().zip(&words) {
+        *bytes = word.to_le_bytes();
+    }
+    xxh3_64(bytes.as_flattened())
 }
 
 /// Bytes that [`Outcomes::encode`] did not write.

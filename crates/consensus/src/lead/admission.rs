@@ -14,7 +14,8 @@ impl Lead {
         if let Some(refusal) = self.refusal(&body, is_restricted).await {
             return Err(refusal);
         }
-        if !engine::has_flush(&body) || !self.forbids_flush() {
+        let has_option = self.client_options.iter().any(|it| it == FORBIDS_FLUSH);
+        if !(has_option && engine::has_flush(&body) && self.voters_forbid_flush()) {
             return Ok(body);
         }
         let admitted = engine::without_flushes(&body, &self.replica.reader);
@@ -24,12 +25,11 @@ impl Lead {
     /// Whether all voters have `-F`: an operator may keep one without it, to flush through that one.
     /// A voter that is down counts with the options that it has reported last, and one whose options
     /// are unknown as if it had `-F`.
-    fn forbids_flush(&self) -> bool {
+    fn voters_forbid_flush(&self) -> bool {
         let is_unset = |option: &String| option.strip_prefix("no ") == Some(FORBIDS_FLUSH);
         let said = |id| self.replica.peers.get(id).said;
         let voters = self.replica.view().voters();
-        self.client_options.iter().any(|it| it == FORBIDS_FLUSH)
-            && !voters.into_iter().filter_map(said).any(|it| it.client_options.iter().any(is_unset))
+        !voters.into_iter().filter_map(said).any(|it| it.client_options.iter().any(is_unset))
     }
 
     async fn refusal(&self, body: &[u8], is_restricted: bool) -> Option<Verdict> {

@@ -143,7 +143,9 @@ impl Cache {
         }
         let Some(deadline) = self.deadline(expiry) else { return Some(Outcome::Done) };
         let may_evict = share.map.limits.may_evict && self.settings.evict;
-        if !self.make_room(key, None, (key.len() + value.len()) as u64, may_evict) {
+        let data_len = (key.len() + value.len()) as u64;
+        let class = self.store.class_of(key, data_len);
+        if !self.make_room(class, None, data_len, may_evict) {
             return Some(Outcome::OutOfMemory);
         }
         let data = Data::new(&mut self.buffer, key, [value, &[]]);
@@ -151,7 +153,6 @@ impl Cache {
         let cas =
             if Canary::CopyGetsNewCas.is_planted() { self.cas_at(self.position) } else { cas };
         let version = Version { data, flags, deadline, cas, marks, order, segment, written_at };
-        let class = self.store.class_of(key, version.data.len());
         self.store.insert(self.hash, class, version);
         self.claim(class);
         Some(Outcome::Done)

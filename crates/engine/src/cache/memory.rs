@@ -26,7 +26,7 @@ impl Cache {
     /// Returns whether the item fits (invariant 5).
     pub(super) fn make_room(
         &mut self,
-        key: &[u8],
+        class: Class,
         old: Option<&mut ItemHead>,
         data_len: u64,
         may_evict: bool,
@@ -50,7 +50,7 @@ impl Cache {
             return true;
         }
         while !fits(self) && self.reclaim_one() {}
-        let (class, policy) = (self.store.class_of(key, data_len), &self.store.policy);
+        let policy = &self.store.policy;
         if may_evict && policy.withheld(self.store.queues.views(), class, limit) <= limit - wanted {
             let stays = |old: &&mut ItemHead| Class::in_group(class.group, old.data_len) == class;
             let growth = wanted - replaced;

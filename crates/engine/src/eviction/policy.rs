@@ -150,7 +150,7 @@ impl Policy {
 
     /// The bytes that an item of this class cannot get, because other reserves use them.
     pub(crate) fn withheld(&self, views: &[ClassView], class: Class, limit: u64) -> u64 {
-        let others = (1..).take(self.evictions.len()).filter(|group| *group != class.group);
+        let others = ClassView::reserved_groups(views).filter(|group| *group != class.group);
         let used = |group| ClassView::bytes_of_group(views, group);
         others.map(|it| used(it).min(self.reserves.bytes_of(it, limit))).sum()
     }

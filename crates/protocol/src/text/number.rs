@@ -36,16 +36,14 @@ fn parse(word: &[u8]) -> Option<(bool, u64)> {
         [b'+', digits @ ..] => (false, digits),
         digits => (false, digits),
     };
-    let count = digits.iter().take_while(|byte| byte.is_ascii_digit()).count();
-    let (digits, rest) = digits.split_at(count);
-    let ends = rest.first().is_none_or(|byte| is_blank(*byte));
-    if digits.is_empty() || !ends {
-        return None;
+    let mut rest = digits;
+    let mut magnitude = 0u64;
+    while let [digit @ b'0'..=b'9', after @ ..] = rest {
+        magnitude = magnitude.checked_mul(10)?.checked_add(u64::from(digit - b'0'))?;
+        rest = after;
     }
-    let magnitude = digits.iter().try_fold(0u64, |number, digit| {
-        number.checked_mul(10)?.checked_add(u64::from(digit - b'0'))
-    });
-    Some((negative, magnitude?))
+    let ends = rest.first().is_none_or(|byte| is_blank(*byte));
+    (ends && rest.len() < digits.len()).then_some((negative, magnitude))
 }
 
 /// C's `isspace`. (Rust's `is_ascii_whitespace` lacks the vertical tab.)
