@@ -181,7 +181,9 @@ impl OldServer {
             connection.send(&requests).await?;
             while let Some(Asked { request, key, .. }) = batch.front() {
                 let item = connection.reply(*request, key, self.value_len_max).await?;
-                batch.pop_front().map(|asked| asked.reply.send(Ok(item)));
+                let is_hidden = connection.redis.is_some_and(|redis| redis.hides(key));
+                let reply = if is_hidden { Err(HIDDEN.to_owned()) } else { Ok(item) };
+                batch.pop_front().map(|asked| asked.reply.send(reply));
             }
             *kept = Some(Open { connection, is_foreign });
             Ok(())
@@ -243,6 +245,7 @@ impl Connection {
     }
 }
 
+const HIDDEN: &str = "the Redis refuses SELECT: allow it for all databases, and restart the agent";
 /// The connections of one agent to one old server.
 const CONNECTIONS_MAX: usize = 4;
 /// A pipeline of this length fits into a socket buffer, so sending never waits for the replies.

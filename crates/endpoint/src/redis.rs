@@ -16,6 +16,8 @@ use crate::old_server::{OldItem, Request};
 pub(crate) struct Redis {
     /// The databases that the server has, of those that raftcached has.
     pub(crate) database_count: u8,
+    /// Whether further databases may have keys, which this user cannot select.
+    hides_databases: bool,
     pub(crate) is_replica: bool,
     /// The database after the requests that were sent, and after those whose replies were read.
     sent_to: Database,
@@ -78,6 +80,11 @@ impl Redis {
         Database::split(key).0.number() < self.database_count
     }
 
+    /// Whether the server may have an item under `key`, but cannot be asked for it.
+    pub(crate) fn hides(&self, key: &[u8]) -> bool {
+        self.hides_databases && !self.can_have(key)
+    }
+
     /// Appends the commands of `request`, for a key that the server [can have](Redis::can_have).
     pub(crate) fn put(&mut self, request: Request, key: &[u8], out: &mut Vec<u8>) {
         let (database, key) = Database::split(key);
@@ -116,18 +123,36 @@ impl Connection {
         if has("_mode:sentinel") || has("_mode:cluster") || has("cluster_enabled:1") {
             return Err(wrong_kind("a Sentinel or a Redis Cluster is no source: name one primary"));
         }
-        let mut redis = Redis { is_replica: has("role:slave"), ..Redis::default() };
+        let redis = Redis { is_replica: has("role:slave"), ..self.find_databases(&info).await? };
+        self.redis = Some(redis);
+        Ok(())
+    }
+
+    /// Tries to select each database, and ends in the first.
+    async fn find_databases(&mut self, info: &str) -> io::Result<Redis> {
+        let mut redis = Redis::default();
         let mut selects = Vec::new();
         let databases: Vec<_> = (1..=u8::MAX).map_while(Database::new).collect();
         let all = databases.iter().chain([&Database::FIRST]);
         all.clone().for_each(|database| redis.put_select(*database, &mut selects));
         self.send(&selects).await?;
+        let mut replies = Vec::new();
         for _ in all {
-            redis.database_count += u8::from(matches!(self.element(0).await?, Element::Status(_)));
+            replies.push(self.redis_receive(0).await?);
+        }
+        let is_done = |reply: &RedisReply| reply.text().is_some();
+        if !replies.pop().as_ref().is_some_and(is_done) && replies.iter().any(is_done) {
+            return Err(wrong_kind("the Redis refuses SELECT 0: allow SELECT for all databases"));
         }
         // A proxy may know no `SELECT`.
-        self.redis = Some(Redis { database_count: redis.database_count.max(1), ..redis });
-        Ok(())
+        redis.database_count = replies.iter().take_while(|it| is_done(it)).fold(1, |n, _| n + 1);
+        redis.hides_databases = if info.contains("# Keyspace") {
+            let mut others = (redis.database_count..=u8::MAX).map_while(Database::new);
+            others.any(|it| info.contains(&format!("\ndb{}:", it.number())))
+        } else {
+            replies.iter().any(RedisReply::is_forbidden)
+        };
+        Ok(redis)
     }
 
     /// The reply to `INFO`. If that is forbidden or renamed, the mode and the role in the same form.

@@ -61,6 +61,37 @@ fn only_the_right_certificates_and_rights_make_an_agent_ready() -> Result<()> {
     cluster.finish()
 }
 
+#[test]
+#[ignore = "run by tests/run"]
+fn a_database_that_cannot_be_selected_gives_errors_and_no_miss() -> Result<()> {
+    if lacks("redis-server") {
+        return Ok(());
+    }
+    let cluster = Cluster::start(1)?;
+    let redis = RedisServer::start(cluster.dir(), &[])?;
+    let mut old = RespClient::connect(redis.port)?;
+    old.ask("SELECT 3").and(old.ask("SET session v"))?;
+    let login = cluster.dir().join("login");
+    std::fs::write(&login, "app:secret")?;
+    let from =
+        format!("--move-from 127.0.0.1:{} --move-from-password {}", redis.port, login.display());
+    for rights in ["-info", "+info", "+select|0 +select|3"] {
+        old.ask(&format!("ACL SETUSER app reset on >secret ~* +@all -select {rights}"))?;
+        let (_agent, port, admin) = watched(&cluster, &from)?;
+        wait_readiness(admin, "ready")?;
+        let mut client = RespClient::connect(port)?;
+        ensure!(client.ask("EXISTS session")? == RespValue::Integer(0));
+        client.ask("SELECT 3")?;
+        for command in ["GET session", "DEL session", "SET session empty"] {
+            let reply = format!("{:?}", client.ask(command));
+            ensure!(reply.contains("CLUSTERDOWN"), "{rights}: {command}: {reply}");
+        }
+    }
+    old.ask("ACL SETUSER app -select +select|3")?;
+    check_refused(&cluster, &from, "refuses SELECT 0")?;
+    cluster.finish()
+}
+
 /// Method: the old server starts late, and an agent of this cluster later takes its port.
 #[test]
 #[ignore = "run by tests/run"]
