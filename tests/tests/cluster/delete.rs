@@ -39,8 +39,10 @@ fn a_cache_is_cleared_and_its_sessions_stay() -> Result<()> {
     delete("--prefix ~")?.check(0, "0 items deleted")?;
     let through_port = format!("delete --to 127.0.0.1:{} --prefix :1:", agent.port());
     fleet.run(&through_port)?.check(1, "nothing was deleted")?;
-    let said = delete("--prefix :1: --except :1:dango --dry-run")?;
-    for text in ["1241 items would be deleted", "keeps no key", ":1:page7\n", r":1:\x1b[2J"] {
+    delete("--prefix :1: --except :1:dango")?.check(1, "keeps no key")?;
+    delete("--prefix :1:page --suffix 99 --dry-run")?.check(0, "\n12 items would be deleted")?;
+    let said = delete("--prefix :1: --dry-run")?;
+    for text in ["1241 items would be deleted", ":1:page7\n", r":1:\x1b[2J"] {
         said.check(0, text)?;
     }
     delete(&format!("--prefix :1: --except {SESSIONS}"))?.check(0, "1201 items deleted")?;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Instant;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 
 use super::access::Target;
 use super::cluster::Cluster;
@@ -21,7 +21,11 @@ pub(crate) struct DeleteOptions {
     #[arg(long, value_name = "TEXT", required = true, value_parser = prefix)]
     prefix: Vec<String>,
 
-    /// Keep the keys that begin with this text; may be repeated
+    /// Delete only keys that also end with this text
+    #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    suffix: Option<String>,
+
+    /// Keep the keys that begin with this text, which must exist; may be repeated
     #[arg(long, value_name = "TEXT", value_parser = prefix)]
     except: Vec<String>,
 
@@ -88,10 +92,12 @@ fn list(server: &mut Server, options: &DeleteOptions) -> anyhow::Result<(Spool, 
     let gaps = server.list(&filter, |item| {
         let keeps = |except: &String| name_of(&item.key).starts_with(except.as_bytes());
         unused.retain(|except| !keeps(except));
-        if options.except.iter().any(keeps) { Ok(()) } else { keys.push(&item) }
+        let has_suffix = options.suffix.iter().all(|it| item.key.ends_with(it.as_bytes()));
+        if !has_suffix || options.except.iter().any(keeps) { Ok(()) } else { keys.push(&item) }
     })?;
-    for except in unused {
-        print_error(format_args!("warning: --except {except:?} keeps no key"));
+    // A typo would delete the sessions that the option is meant to keep.
+    if let Some(except) = unused.first().filter(|_| keys.count != 0) {
+        bail!("--except {except:?} keeps no key: give the keys' whole beginning, or leave it out");
     }
     Ok((keys, gaps))
 }
