@@ -121,7 +121,7 @@ fn keys_move_only_into_room_and_among_shards_that_reply() {
 
 #[test]
 fn a_move_can_only_be_repeated_or_cancelled() {
-    let cases: &[((ResizeAction, HolderId), ResizeAction, &[HolderId], &str)] = &[
+    let cases: &[(_, ResizeAction, &[HolderId], &str)] = &[
         ((Grow, 3), Grow, &[3], "[33, 33, 33]"),
         ((Grow, 3), Grow, &[4], "another move"),
         ((Grow, 3), Shrink, &[3], "another move"),
