@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use canary::Canary;
 use openraft::ChangeMembers;
-use openraft::errors::{ClientWriteError, ForwardReason, PreconditionFailed};
+use openraft::errors::{ClientWriteError, PreconditionFailed};
 use openraft::raft::Precondition;
 use transport::peer::member::{Member, ReplicaId};
 
@@ -42,9 +42,6 @@ pub enum NotChanged {
     /// Another change came first: nothing was done, and the change is to be decided anew.
     #[error("another change of the members came first")]
     Stale,
-    /// The leader's lease had lapsed: nothing was done.
-    #[error("the leader has not heard from a quorum")]
-    NoLease,
     /// The change may still happen. The text says what is known.
     #[error("{0}")]
     Undecided(String),
@@ -99,12 +96,6 @@ impl Replica {
             Some(ClientWriteError::PreconditionFailed(
                 PreconditionFailed::LastMembershipLogIdMismatch { expected, .. },
             )) if *expected == seen => NotChanged::Stale,
-            Some(ClientWriteError::ForwardToLeader(refusal))
-                if refusal.reason == ForwardReason::LeaseExpired
-                    && self.view().membership_id() == decided_on =>
-            {
-                NotChanged::NoLease
-            }
             Some(ClientWriteError::ForwardToLeader(_)) => NotChanged::Undecided(
                 "this node stopped being the leader during the change: see raftcached member list"
                     .to_owned(),

@@ -134,11 +134,7 @@ impl Members {
             };
             if let Some(change) = change {
                 let announced = announced.filter(|_| matches!(change, Change::Voters(_)));
-                match self.commit(&before, change).await {
-                    // Without a spare voter, one slow disk ends the lease for a moment.
-                    Err(MemberError::NoLeader) => return later(),
-                    committed => committed?,
-                }
+                self.commit(&before, change).await?;
                 if let Some(announced) = announced {
                     announced.keep();
                 }
@@ -296,7 +292,6 @@ impl Members {
             NotChanged::Stale => MemberError::Refused(
                 "another change of the members came first: try again".to_owned(),
             ),
-            NotChanged::NoLease => MemberError::NoLeader,
             NotChanged::Undecided(why) => MemberError::Undecided(why),
         })
     }
