@@ -12,9 +12,15 @@ here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../.." && pwd)
 store="${CARGO_TARGET_DIR:-$root/target}/conformance"
 
-"$root/tests/run" --install perl libio-socket-ssl-perl dpkg-dev python3
+"$root/tests/run" --install perl libio-socket-ssl-perl dpkg-dev python3 iproute2
 
 if [ -z "${MEMCACHED_SOURCE:-}" ]; then
     MEMCACHED_SOURCE=$("$here/fetch-source.sh" "$store")
 fi
-exec python3 "$here/suite.py" --source "$MEMCACHED_SOURCE" "$@"
+# The files choose ports from 30000 to 49999, which an outgoing connection can take before the
+# server binds them. In a network of its own, connections get other ports.
+apart=(unshare --net sh -ec 'ip link set lo up
+    echo 50000 65000 > /proc/sys/net/ipv4/ip_local_port_range
+    exec "$@"' sh)
+"${apart[@]}" true 2> /dev/null || apart=()
+exec "${apart[@]}" python3 "$here/suite.py" --source "$MEMCACHED_SOURCE" "$@"
