@@ -355,11 +355,12 @@ pub(crate) fn decode_item(cursor: &mut Cursor<'_>) -> Option<Item> {
 
 /// Hashes words into one.
 #[inline]
+#[expect(clippy::indexing_slicing, reason = "both arrays have N elements")]
 pub(crate) fn mix<const N: usize>(words: [u64; N]) -> u64 {
-    // `array::map` is not inlined here, and costs more than the hash.
+    // Without LTO, `array::map` and `zip` stay calls, which cost more than the hash.
     let mut bytes = [[0; 8]; N];
-    for (bytes, word) in bytes.iter_mut().zip(&words) {
-        *bytes = word.to_le_bytes();
+    for index in 0..N {
+        bytes[index] = words[index].to_le_bytes();
     }
     xxh3_64(bytes.as_flattened())
 }

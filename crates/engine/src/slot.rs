@@ -45,8 +45,8 @@ impl Slot {
     pub(crate) fn digest(&self) -> u64 {
         // An unmarked item on probation has the same digest as in state versions without marks and
         // segments.
-        let [marks, segment] =
-            [self.bits.marks().to_byte(), self.bits.segment() as u8].map(u64::from);
+        let marks = u64::from(self.bits.marks().to_byte());
+        let segment = self.bits.segment() as u64;
         let flags = segment << 40 | marks << 32 | u64::from(self.flags);
         mix([self.data.content_hash(), self.cas.0, self.deadline.0, self.order.0, flags])
     }

@@ -32,7 +32,13 @@ impl<'a> Iterator for Words<'a> {
         while let [b' ', rest @ ..] = self.rest {
             self.rest = rest;
         }
-        let end = memchr(b' ', self.rest).unwrap_or(self.rest.len());
+        // Below the length of a vector, `memchr` runs the same loop behind three calls.
+        let end = if self.rest.len() < 16 {
+            self.rest.iter().position(|byte| *byte == b' ')
+        } else {
+            memchr(b' ', self.rest)
+        };
+        let end = end.unwrap_or(self.rest.len());
         let (word, rest) = self.rest.split_at(end);
         self.rest = rest;
         (!word.is_empty()).then_some(word)
