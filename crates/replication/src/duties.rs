@@ -164,6 +164,7 @@ impl Duties {
         let is_dead = |id| records.is_silent_for(id, timing.voter_gone());
         let takes_writes = |set| is_writable(set, disk_space.is_closed(), is_full, is_dead);
         disk_space.close(!view.voter_sets().iter().all(takes_writes));
+        let preferred = self.members.due_preferred(view, &records);
         let trouble = match self.members.replica.disk_stuck() {
             Some(stuck) => Some((Need::FasterDisk { durable: log.durable(), stuck }, "disk stuck")),
             None => is_short.then_some((Need::Room, "disk full")),
@@ -173,9 +174,11 @@ impl Duties {
         {
             return Some(Duty::Transfer { need, why });
         }
-        due(view, &records, lately).or_else(|| {
-            due_removal(view, &self.members.seats_by(view, &records), self.members.voters_max())
-        })
+        due(view, &records, lately)
+            .or_else(|| {
+                due_removal(view, &self.members.seats_by(view, &records), self.members.voters_max())
+            })
+            .or(preferred.map(Duty::Prefer))
     }
 }
 
@@ -209,6 +212,10 @@ async fn perform(members: Arc<Members>, view: RaftView, due: Duty) -> Duration {
             tracing::warn!("{name} has fallen silent while it joined: it is removed");
             has_changed(&members, &view, Change::TurnAway(id)).await;
             CHANGE_PAUSE
+        }
+        Duty::Prefer(voters) => {
+            members.return_leadership(view.term(), voters).await;
+            Duration::ZERO
         }
         Duty::Transfer { need, why } => {
             let Ok(successor) = members.choose_successor(&need).await else {

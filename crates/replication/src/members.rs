@@ -17,6 +17,7 @@ use transport::peer::member::ReplicaId;
 
 pub(crate) mod absent;
 pub(crate) mod admit;
+pub(crate) mod backoff;
 pub(crate) mod call_back;
 pub(crate) mod change;
 pub(crate) mod disks;
@@ -29,6 +30,7 @@ pub(crate) mod join;
 mod links;
 pub(crate) mod new_addresses;
 pub(crate) mod plan;
+mod priority;
 pub(crate) mod proof;
 pub(crate) mod removal;
 pub(crate) mod seats;
@@ -41,6 +43,7 @@ pub(crate) mod transfer;
 
 use absent::AbsentMembers;
 use invitation::JoinState;
+use priority::Priority;
 use senders::Senders;
 use standby::Standby;
 use standbys::Standbys;
@@ -67,14 +70,27 @@ pub(crate) struct Members {
     pub(crate) standby: Standby,
     pub(crate) stops: Stops,
     pub(crate) senders: Senders,
+    pub(crate) priority: Priority,
     rules: VoterRules,
     changing: AtomicBool,
 }
 
 impl Members {
-    pub(crate) fn new(replica: Arc<Replica>, rules: VoterRules) -> Self {
+    pub(crate) fn new(replica: Arc<Replica>, rules: VoterRules, priority: u32) -> Self {
+        let priority = Priority::new(priority);
         let (waiting, absent, standbys, standby, stops, senders, changing) = Default::default();
-        Self { replica, waiting, absent, standbys, standby, stops, senders, rules, changing }
+        Self {
+            replica,
+            waiting,
+            absent,
+            standbys,
+            standby,
+            stops,
+            senders,
+            priority,
+            rules,
+            changing,
+        }
     }
 
     pub(crate) fn identity(&self) -> &Identity {

@@ -145,11 +145,21 @@ impl Node {
 
     /// Moves leadership to the node called `to`, or to the best other voter. Works on any node.
     /// Returns the name of the node that leads then, which is another one if `to` does not respond.
+    /// The chosen leader ignores higher priorities for its term.
     ///
     /// # Errors
     ///
     /// [`MemberError`] when there is no leader, or the target cannot take over.
     pub async fn move_leader(&self, to: Option<String>) -> Result<String, MemberError> {
+        let leader = self.transfer(to.clone()).await?;
+        if to.is_none_or(|to| to == leader) {
+            let (members, name) = (Arc::clone(&self.members), leader.clone());
+            self.on_raft_thread(async move { members.confirm_leader(&name).await }).await;
+        }
+        Ok(leader)
+    }
+
+    async fn transfer(&self, to: Option<String>) -> Result<String, MemberError> {
         let node = self.clone();
         let to = to.unwrap_or_default();
         let moved = self.on_raft_thread(async move {
@@ -275,7 +285,7 @@ impl Node {
     pub async fn give_up_leadership(&self) -> Result<(), MemberError> {
         self.members.replica.retire();
         if self.members.replica.leader.current() == Leader::Me {
-            self.move_leader(None).await?;
+            self.transfer(None).await?;
         }
         Ok(())
     }
@@ -301,7 +311,7 @@ impl Node {
     pub async fn shutdown(&self) {
         if self.members.replica.leader.current() == Leader::Me
             && 1 < self.view().voters.len()
-            && let Err(error) = self.move_leader(None).await
+            && let Err(error) = self.transfer(None).await
         {
             tracing::info!(%error, "leadership not transferred");
         }

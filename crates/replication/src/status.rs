@@ -9,6 +9,7 @@ mod last_seen;
 pub(crate) mod options;
 pub(crate) mod overall;
 pub(crate) mod own;
+mod priorities;
 mod reserves;
 pub(crate) mod risks;
 mod roll;
@@ -76,6 +77,9 @@ pub struct NodeStatus {
     /// Whether the node votes; a learner does not.
     #[serde(default)]
     pub voter: bool,
+    /// The node's `--leader-priority`; `None` if the node is down or older than 0.4.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader_priority: Option<u32>,
     /// The version of the program; empty when the node is down.
     pub version: String,
     /// The address for clients.
@@ -169,6 +173,12 @@ pub struct ShardStatus {
     /// Milliseconds without a leader before the current leader; 0 for the first leader.
     #[serde(default)]
     pub gap_ms: u64,
+    /// Why a node with a higher `--leader-priority` than the leader does not lead.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub priority_note: Option<String>,
+    /// Whether an operator has chosen the leader, which then ignores priorities for its term.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub priorities_suspended: bool,
     /// Every replica that answered, ordered by node name.
     pub replicas: Vec<ReplicaStatus>,
 }

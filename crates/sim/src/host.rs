@@ -196,6 +196,7 @@ impl Host {
             timing: self.timing(setup),
             quorum_reads: setup.quorum_reads,
             detects_slow_nodes: true,
+            leader_priority: setup.priority(self.id),
             loading: replication::Loading::default(),
             settings: engine::Settings {
                 memory_limit: match setup.drill {

@@ -152,6 +152,9 @@ pub struct Setup {
     /// node may vote.
     #[serde(default, skip_serializing_if = "is_default")]
     pub voters: usize,
+    /// Each host's `--leader-priority`; 0 for further hosts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub priorities: Vec<u32>,
     /// Whether an operator acts on the verdict after the last fault.
     #[serde(default, skip_serializing_if = "is_default")]
     pub audits: bool,
@@ -413,6 +416,8 @@ impl Setup {
                 Vec::new()
             },
             hurry: true,
+            // Drills choose their leaders.
+            priorities: Vec::new(),
             // No read may wait for a disk, but a read in a pipeline waits for the writes before it.
             pipelines: self.pipelines && drill != Drill::SlowDisks,
             flushes: false,
@@ -496,6 +501,11 @@ impl Setup {
         self.uneven && self.load == Load::Flood && host < self.nodes && host.is_multiple_of(2)
     }
 
+    /// The option `--leader-priority` on `host`.
+    pub fn priority(&self, host: HostId) -> u32 {
+        self.priorities.get(host).copied().unwrap_or(0)
+    }
+
     /// Whether machines are replaced as in an autoscaling group.
     pub fn renews(&self) -> bool {
         self.voters != 0
@@ -529,7 +539,9 @@ impl Setup {
 
     /// How long nodes wait for each other.
     pub fn timing(&self) -> Timing {
-        let mut timing = Timing::default();
+        // Short enough for leadership to return between the faults of a run.
+        let probation = Duration::from_millis(Draw::new(self.seed, 0x7062).between(0, 1000));
+        let mut timing = Timing { probation, ..Timing::default() };
         if self.quiet_ms != 0 {
             timing.quiet_after = Duration::from_millis(self.quiet_ms);
         }
@@ -605,6 +617,7 @@ impl Setup {
             freezes: false,
             imports: false,
             voters: 0,
+            priorities: draw_priorities(seed, nodes),
             audits: false,
             dns: None,
             drill: None,
@@ -621,6 +634,13 @@ impl Setup {
             fetches: nanos_per_byte == 0 && Draw::new(seed, 0x6665).once_in(4),
         }
     }
+}
+
+/// Draws leader priorities, often with ties, for a third of the seeds.
+fn draw_priorities(seed: u64, nodes: usize) -> Vec<u32> {
+    let mut draw = Draw::new(seed, 0x7072_696f);
+    let count = if draw.once_in(3) { nodes } else { 0 };
+    (0..count).filter_map(|_| draw.pick(&[0, 1, 2])).collect()
 }
 
 /// Draws a short time until the cluster goes quiet, because clients seldom pause for a second.

@@ -1040,6 +1040,21 @@ pub struct StatusReply {
     /// absent: not reported.
     #[prost(uint32, optional, tag = "90")]
     pub session_percent: ::core::option::Option<u32>,
+    /// For members; absent if the node is older than 0.4.
+    #[prost(message, optional, tag = "91")]
+    pub priority: ::core::option::Option<Priority>,
+}
+/// A node's --leader-priority, and what a leader does about higher ones.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Priority {
+    #[prost(uint32, tag = "1")]
+    pub value: u32,
+    /// Why the member with the highest priority does not lead, beginning with its name; or empty.
+    #[prost(string, tag = "2")]
+    pub delay: ::prost::alloc::string::String,
+    /// An operator has chosen this leader for its term.
+    #[prost(bool, tag = "3")]
+    pub is_suspended: bool,
 }
 /// The stops that a node has announced: its own, and on a leader the removal of another voter.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -23,6 +23,8 @@ pub struct Timing {
     pub isolation_close: Duration,
     /// How long without a request before heartbeats come less often.
     pub quiet_after: Duration,
+    /// How long a voter with a higher priority must be fit before leadership returns to it.
+    pub probation: Duration,
 }
 
 impl Timing {
@@ -168,6 +170,7 @@ impl Default for Timing {
             budget: Duration::from_millis(2000),
             isolation_close: Duration::from_millis(3000),
             quiet_after: Duration::from_millis(1000),
+            probation: Duration::from_secs(10),
         }
     }
 }

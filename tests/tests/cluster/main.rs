@@ -43,6 +43,7 @@ mod import_from;
 mod kill_all;
 mod last_copies;
 mod last_release;
+mod leader_priority;
 mod log_reader;
 mod membership;
 mod membership_chaos;

@@ -77,7 +77,8 @@ pub(crate) enum MemberCommand {
     },
     /// Transfer leadership to another voter
     ///
-    /// Clients keep their connections, and see a pause of some milliseconds.
+    /// Clients keep their connections, and see a pause of some milliseconds. The new leader
+    /// ignores a higher --leader-priority until the next election or transfer.
     MoveLeader {
         /// Name of the next leader [default: the fittest voter]
         #[arg(value_parser = name_in_query)]
@@ -264,7 +265,14 @@ impl Tool<'_> {
             }
             ((Exit::Done, _), Some(leader)) => {
                 self.print_step(text.trim_end());
-                (Exit::Done, json!({ "leader": leader }))
+                let shards = status::ask_one(address).await.unwrap_or_default().shards;
+                match shards.first().filter(|shard| shard.priorities_suspended) {
+                    Some(shard) => {
+                        shard.priority_note.iter().for_each(|note| self.print_step(note));
+                        (Exit::Done, json!({ "leader": leader, "priorities_suspended": true }))
+                    }
+                    None => (Exit::Done, json!({ "leader": leader })),
+                }
             }
             (failure, _) => failure,
         };

@@ -29,6 +29,7 @@ impl NodeOptions {
                 ("session-reserve", options.session_reserve.is_some()),
                 ("quorum-reads", options.quorum_reads.is_some()),
                 ("detect-slow-nodes", options.detect_slow_nodes.is_some()),
+                ("leader-priority", options.leader_priority.is_some()),
             ],
             accepted: &[
                 "advertise-admin",

@@ -362,6 +362,13 @@ pub(crate) struct Options {
     #[arg(allow_negative_numbers = true, help_heading = "Cluster")]
     pub(crate) voters: Option<usize>,
 
+    /// Preference for this node as the leader; the highest wins [default: 0]
+    ///
+    /// Leadership returns to a voter with a higher priority once it has been fit for 10 s.
+    #[arg(long, value_name = "N", env = "RAFTCACHED_LEADER_PRIORITY", hide_env_values = true)]
+    #[arg(allow_negative_numbers = true, help_heading = "Cluster")]
+    pub(crate) leader_priority: Option<u32>,
+
     /// Client address shown to operators [default: from --listen]
     #[arg(long, value_name = "HOST:PORT", env = "RAFTCACHED_ADVERTISE_CLIENT")]
     #[arg(hide_env_values = true, help_heading = "Cluster")]
@@ -664,7 +671,7 @@ impl Options {
             voters, advertise_client, advertise_peer, advertise_admin, data_dir, durability, peer_ca,
             peer_cert, peer_key, insecure_peers, heartbeat, election_timeout, operation_budget,
             isolation_close, quorum_reads, detect_slow_nodes, drain_time, drain_delay, reserve,
-            redis_listen, secret_file, secret, log_format, session_reserve
+            redis_listen, secret_file, secret, log_format, session_reserve, leader_priority
         }
     }
 }

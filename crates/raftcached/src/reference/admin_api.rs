@@ -139,7 +139,7 @@ const ROUTES: [(&str, &str, &str); 24] = [
     ("POST /v1/certs/reload", "", "Reloads the secret or the certificates for peers. Replies with `changed`, `ca`, `certificate` and `key`."),
     ("POST /v1/operator-socket", "", "Names the local socket of `backup`, `restore` and `import`."),
     ("POST /v1/explain", "{Explain}", "As [`explain`](../explain.md). Replies with an {Explanation}."),
-    ("POST /v1/leader", "", "As `member move-leader`: transfers leadership to the voter in the query `to=NAME`, or else to the fittest one. Replies with the text `NAME leads`."),
+    ("POST /v1/leader", "", "As `member move-leader`: transfers leadership to the voter in the query `to=NAME`, or else to the fittest one. Replies with the text `NAME leads`. The new leader ignores higher priorities for its term, which the status shows as `priorities_suspended`."),
     ("GET /v1/history", "", "{Samples} of the last ten minutes, for the console."),
     ("POST /v1/members/add", "{Add}", "As `member add`. Replies with `steps`, an array of lines."),
     ("POST /v1/members/remove", "{Remove}", "As `member remove`. Replies with `steps`."),

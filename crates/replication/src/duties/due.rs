@@ -22,6 +22,8 @@ pub(super) enum Duty {
     WithoutLearner(ReplicaId),
     /// Transfer leadership to the best voter that meets `need`.
     Transfer { need: Need, why: &'static str },
+    /// Transfer leadership to one of these voters, which have a higher priority.
+    Prefer(BTreeSet<ReplicaId>),
 }
 
 /// The leader's next duty, if any. A learner that has not answered within `lately` is not promoted.
@@ -110,7 +112,10 @@ mod tests {
     fn voters(view: &RaftView) -> Option<Vec<ReplicaId>> {
         match due(view, &heard_from(&[1, 2, 3, 4]).of(view), LATELY)? {
             Duty::Voters(voters) => Some(voters.into_iter().collect()),
-            other @ (Duty::WithoutDead(_) | Duty::WithoutLearner(_) | Duty::Transfer { .. }) => {
+            other @ (Duty::WithoutDead(_)
+            | Duty::WithoutLearner(_)
+            | Duty::Transfer { .. }
+            | Duty::Prefer(_)) => {
                 panic!("{other:?}")
             }
         }

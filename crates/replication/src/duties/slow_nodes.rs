@@ -29,6 +29,7 @@ use transport::timing::micros;
 use self::decide::{Decision, Strikes, decide};
 use crate::duties::looks::Looks;
 use crate::members::Members;
+use crate::members::backoff::{Backoff, REST_MIN};
 use crate::members::successor::Need;
 
 /// The task of a leader that checks the voters.
@@ -37,8 +38,7 @@ pub(crate) struct SlowNodes {
     looks: Looks,
     /// No trial or transfer begins before this time.
     rests_until: Instant,
-    /// The last transfer, and the rest after it.
-    last_transfer: Option<(Instant, Duration)>,
+    backoff: Backoff,
 }
 
 /// What the leader has got done during a check.
@@ -50,7 +50,7 @@ struct Load {
 
 impl SlowNodes {
     pub(crate) fn new(members: Arc<Members>, looks: Looks) -> Self {
-        Self { members, looks, rests_until: Instant::now(), last_transfer: None }
+        Self { members, looks, rests_until: Instant::now(), backoff: Backoff::new(REST_MIN) }
     }
 
     /// Runs until raft stops.
@@ -125,20 +125,12 @@ impl SlowNodes {
         if let Err(error) = &moved {
             tracing::warn!(%error, "cannot transfer leadership");
         }
-        let rest = rest_after_transfer(self.last_transfer.map(|(at, rest)| (at.elapsed(), rest)));
-        self.last_transfer = Some((Instant::now(), rest));
+        let rest = self.backoff.note_transfer(Instant::now());
         // A lossy link can spoil the transfer, too. The next check may repeat it, but only once.
         if moved.is_ok() || rest != REST_MIN {
             self.rests_until = Instant::now() + rest;
         }
     }
-}
-
-/// The rest doubles while transfers follow each other, so that leadership settles even if every
-/// leader is found slow. `last` has the time since the last transfer, and the rest after it.
-fn rest_after_transfer(last: Option<(Duration, Duration)>) -> Duration {
-    let repeated = last.filter(|(since, rest)| *since < 2 * (*rest + REST_MIN));
-    repeated.map_or(REST_MIN, |(_, rest)| (2 * rest).min(REST_MAX))
 }
 
 /// Watches replies, timers and the own disk for a while.
@@ -207,23 +199,3 @@ fn millis(time: Duration) -> u32 {
 const SYMPTOMS_MIN: u32 = 3;
 const PAUSE_BETWEEN_CHECKS: Duration = Duration::from_secs(2);
 const REST_AFTER_TRIAL: Duration = Duration::from_secs(20);
-const REST_MIN: Duration = Duration::from_secs(10);
-const REST_MAX: Duration = Duration::from_secs(3600);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_node_that_leaves_again_and_again_does_so_ever_more_seldom() {
-        let (mut rest, mut transfers, mut time) = (rest_after_transfer(None), 1, Duration::ZERO);
-        while time < Duration::from_secs(3600) {
-            // The two other nodes lead for some seconds each.
-            let since = rest + Duration::from_secs(12);
-            (rest, transfers, time) =
-                (rest_after_transfer(Some((since, rest))), transfers + 1, time + since);
-        }
-        assert_eq!((transfers, rest), (10, REST_MAX));
-        assert_eq!(rest_after_transfer(Some((3 * REST_MAX, rest))), REST_MIN);
-    }
-}

@@ -21,7 +21,11 @@ impl Members {
             return self.transfer(self.choose_successor(&need).await?).await;
         }
         if to == self.identity().me().name {
-            return self.replica.view().leads().then(|| to.to_owned()).ok_or(MemberError::NoLeader);
+            let view = self.replica.view();
+            view.leads().then_some(()).ok_or(MemberError::NoLeader)?;
+            // Only an operator names the leader itself.
+            self.suspend_priorities(&view);
+            return Ok(to.to_owned());
         }
         let named = self.candidates()?.into_iter().filter(|voter| voter.member.name == to);
         let unknown = || MemberError::Refused(format!("`{to}` is not a voter of this cluster"));

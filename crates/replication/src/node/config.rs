@@ -58,6 +58,8 @@ pub struct NodeConfig {
     pub quorum_reads: bool,
     /// Whether this node, while it leads, looks for slow voters, and steps down if it is one.
     pub detects_slow_nodes: bool,
+    /// Leadership returns to the fit voter for which this is highest.
+    pub leader_priority: u32,
     /// Shows the progress of the start to the caller.
     pub loading: Loading,
     /// This node's limits. The cluster uses the largest limits of all voters, and evicts only if

@@ -127,7 +127,8 @@ async fn build(mut config: NodeConfig) -> Result<(Node, JoinSet<()>), StartError
     let gate = spawn_peers(&mut tasks, &mut config, openings_asked, Arc::clone(&refusals))?;
     let begin_from = config.begin_from.take();
     let (replica, storage, leader) = open(&config, begin_from, refusals).await?;
-    let members = Arc::new(Members::new(Arc::clone(&replica), config.voter_rules()));
+    let members =
+        Arc::new(Members::new(Arc::clone(&replica), config.voter_rules(), config.leader_priority));
     if let Some(ago) = storage.alone_for() {
         members.waiting.begin_alone(ago);
     }

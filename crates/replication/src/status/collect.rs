@@ -12,12 +12,12 @@ use crate::members::heard::{Heard, MemberStatus, on_disk, sort_by_name};
 use crate::status::options::differences;
 use crate::status::overall::some_of;
 use crate::status::reserves::eviction_note;
-use crate::status::risks;
 use crate::status::verdict::{Facts, Severity, names, verdict};
 use crate::status::{
     ClientFigures, ClusterStatus, Downtime, NodeStatus, ReplicaStatus, Reporter, ShardStatus,
     Slowness,
 };
+use crate::status::{priorities, risks};
 
 impl Reporter {
     /// The cluster as this node sees it, with a summary of the other clusters of the map.
@@ -47,6 +47,8 @@ impl Reporter {
         let status = self.summarize(&answers);
         notes.extend(status.notes);
         notes.extend(answers.iter().filter_map(MemberStatus::note));
+        notes.extend(priorities::note(&answers));
+        notes.extend(status.shards.iter().filter_map(|shard| shard.priority_note.clone()));
         notes.extend(storage_note(&answers));
         notes.extend(differences(self.members.replica.reader.settings(), &answers));
         notes.extend(self.reserve_notes(&answers));
@@ -152,6 +154,8 @@ fn summarize(answers: &[MemberStatus], here: &Members) -> ClusterStatus {
         leader: leader.map(|leader| leader.member.name.clone()),
         commit: commit.unwrap_or_default(),
         gap_ms: leader.and_then(MemberStatus::reply).map_or(0, |said| said.gap_ms),
+        priority_note: leader.and_then(|leader| priorities::delay(leader, answers)),
+        priorities_suspended: leader.is_some_and(priorities::are_suspended),
         replicas: replicas(answers),
     };
     let mut shown = BTreeSet::new();
@@ -202,6 +206,7 @@ fn node_status(
         id: answer.id.to_string(),
         state,
         voter: answer.voter,
+        leader_priority: said.priority.map(|it| it.value),
         version: said.version,
         client: answer.member.client.clone(),
         peer: answer.member.peer.clone(),

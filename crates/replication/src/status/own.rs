@@ -131,6 +131,7 @@ impl Reporter {
             digests,
             refused_commands,
             stops: Some(self.members.stops.report(view.id())),
+            priority: Some(self.members.priority.report(&view)),
             is_named: Some(self.members.is_named()),
             yields: self.members.yields(),
             surplus: self.members.surplus(&view).unwrap_or_default(),

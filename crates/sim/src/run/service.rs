@@ -1,6 +1,6 @@
 //! Waits for endpoints to serve, and says how long they may take.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use engine::Backend as _;
@@ -36,6 +36,8 @@ impl Run {
         let able = endpoints.iter().filter(|at| !self.setup.is_overloaded(**at));
         let mut watched: Vec<_> = able.map(watch).collect();
         let mut term = (0, 0);
+        // Each priority below the highest excuses one new term, in which leadership returns.
+        let (mut outranked, mut excused) = (None, BTreeSet::new());
         loop {
             self.step(true)?;
             let (now_us, cluster) = (self.now_us, &self.site().cluster);
@@ -46,7 +48,11 @@ impl Run {
             let nodes = endpoints.iter().filter_map(|at| cluster.hosts.get(*at)?.node());
             let newest = nodes.map(|node| node.view().term).max().unwrap_or(0);
             if newest != term.0 {
-                term = (newest, now_us);
+                let returns = due_us < now_us && outranked.is_some_and(|it| excused.insert(it));
+                term = (newest, if returns { term.1 } else { now_us });
+            }
+            if let Some(own) = cluster.leader().map(|host| cluster.setup.priority(host)) {
+                outranked = cluster.setup.priorities.iter().any(|it| own < *it).then_some(own);
             }
             if due_us < now_us && watched.iter().any(|it| it.served_us.is_some()) {
                 watched

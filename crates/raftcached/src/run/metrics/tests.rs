@@ -104,6 +104,7 @@ fn cluster() -> ClusterStatus {
             commit: 100,
             gap_ms: 83,
             replicas: vec![replica("n1", 100), replica("n2", 95)],
+            ..ShardStatus::default()
         }],
     }
 }

@@ -55,6 +55,7 @@ impl Starter<'_> {
             timing: config.timing,
             quorum_reads: config.quorum_reads,
             detects_slow_nodes: config.detects_slow_nodes,
+            leader_priority: config.leader_priority,
             loading,
             reserves: config.reserves.clone(),
             settings: engine::Settings {

@@ -40,7 +40,11 @@ pub(crate) fn cut(id: ReplicaId) -> pb::PeerLink {
     pb::PeerLink { id, failure: Some("refused".to_owned()), ..Default::default() }
 }
 
-fn away(id: ReplicaId, ms: u64) -> pb::PeerLink {
+pub(crate) fn priority(value: u32) -> Option<pb::Priority> {
+    Some(pb::Priority { value, ..Default::default() })
+}
+
+pub(crate) fn away(id: ReplicaId, ms: u64) -> pb::PeerLink {
     pb::PeerLink { id, round_trip_us: ms * 1000, ..Default::default() }
 }
 

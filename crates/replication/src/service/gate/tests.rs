@@ -75,6 +75,7 @@ impl Under {
             timing: crate::Timing::default(),
             quorum_reads: false,
             detects_slow_nodes: true,
+            leader_priority: 0,
             loading: crate::Loading::default(),
             settings: engine::Settings::default(),
             reserves: engine::Reserves::default(),

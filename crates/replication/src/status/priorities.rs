@@ -1,0 +1,60 @@
+//! The members' leader priorities, for the operator.
+
+use transport::pb;
+
+use crate::members::heard::MemberStatus;
+
+fn priority(member: &MemberStatus) -> Option<&pb::Priority> {
+    member.reply()?.priority.as_ref()
+}
+
+pub(super) fn are_suspended(leader: &MemberStatus) -> bool {
+    priority(leader).is_some_and(|it| it.is_suspended)
+}
+
+/// Lists the priorities, if any is set.
+pub(super) fn note(members: &[MemberStatus]) -> Option<String> {
+    let known = members.iter().filter_map(|it| Some((&it.member.name, priority(it)?.value)));
+    known.clone().any(|(_, value)| value != 0).then(|| {
+        let all: Vec<_> = known.map(|(name, value)| format!("{name} has {value}")).collect();
+        format!("Leader priorities: {}.", all.join(", "))
+    })
+}
+
+/// Why a member with a higher priority than `leader` does not lead.
+pub(super) fn delay(leader: &MemberStatus, members: &[MemberStatus]) -> Option<String> {
+    let name = &leader.member.name;
+    match &leader.reply()?.priority {
+        None => note(members).map(|_| format!("{name} ignores leader priorities: upgrade it.")),
+        Some(said) if said.is_suspended => Some(format!(
+            "Leader priorities are suspended until the next election or transfer, because an \
+             operator has chosen {name}. To end this: raftcached member move-leader"
+        )),
+        Some(said) => {
+            (!said.delay.is_empty()).then(|| format!("The preferred node {}.", said.delay))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::members::fitness::tests::{Change, answers, priority};
+
+    #[test]
+    fn priorities_are_shown_only_if_set_and_an_old_leader_is_named() {
+        let cases: &[(Change, &str)] = &[
+            (|it| it[1].priority = priority(0), ""),
+            (|it| it[0].priority = priority(2), "Leader priorities: n1 has 2."),
+            (
+                |it| it[1].priority = priority(2),
+                "Leader priorities: n2 has 2. n1 ignores leader priorities: upgrade it.",
+            ),
+        ];
+        for (change, want) in cases {
+            let all = answers(3, *change);
+            let notes: Vec<_> = note(&all).into_iter().chain(delay(&all[0], &all)).collect();
+            assert_eq!(notes.join(" "), *want);
+        }
+    }
+}
