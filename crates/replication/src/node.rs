@@ -83,7 +83,7 @@ impl Node {
 
     /// Whether this node answers clients and is not cut off from a quorum.
     pub fn is_serving(&self) -> bool {
-        self.reporter().is_serving() && self.client.accepting()
+        self.reporter().readiness.is_serving() && self.client.accepting()
     }
 
     /// Resolves with the reason when the node must stop.

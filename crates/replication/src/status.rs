@@ -10,6 +10,7 @@ pub(crate) mod options;
 pub(crate) mod overall;
 pub(crate) mod own;
 mod priorities;
+mod readiness;
 mod reserves;
 pub(crate) mod risks;
 mod roll;

@@ -181,7 +181,7 @@ fn hurry(begun: &mut BTreeMap<Errand, Instant>) {
 
 /// Ends this node if its items are not those of its cluster.
 fn compare_copies(reporter: &Reporter, answers: &[MemberStatus]) {
-    if let Some(index) = reporter.differs(answers).filter(|_| reporter.is_serving()) {
+    if let Some(index) = reporter.differs(answers).filter(|_| reporter.readiness.is_serving()) {
         let why = format!("its items differ from those of the others after log entry {index}");
         reporter.members.replica.fatal.raise(Fatal::Strayed(why));
     }

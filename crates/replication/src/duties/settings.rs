@@ -36,7 +36,7 @@ impl SettingsKeeper {
         let mut reserves = reporter.agreed_reserves(members);
         if reader.state_version() < STATE_VERSION_OF_SESSIONS {
             // A new cluster raises its state version just before it serves.
-            let is_starting = !reporter.is_serving() && reader.reserves() != reserves;
+            let is_starting = !reporter.readiness.is_serving() && reader.reserves() != reserves;
             pause = is_starting.then_some(STARTING_PAUSE);
             reserves = reserves.with_sessions(0);
         }
@@ -60,7 +60,7 @@ impl SettingsKeeper {
             // options, could overrule each other in a loop.
             sleep(OVERRULE_PAUSE).await;
         }
-        let notes = reporter.is_serving().then(|| reporter.reserve_notes(members));
+        let notes = reporter.readiness.is_serving().then(|| reporter.reserve_notes(members));
         let differ = [differences(reader.settings(), members), notes.unwrap_or_default()].concat();
         if std::mem::replace(&mut *self.told.lock(), differ.clone()) != differ {
             differ.iter().for_each(|line| tracing::warn!("{line}"));

@@ -71,7 +71,7 @@ pub(super) async fn watch_life(node: Node, formation: Formation, state: watch::S
     };
     match begun {
         Ok(()) => {
-            reporter.set_serving(true);
+            reporter.readiness.set_serving(true);
             let _ = state.send(NodeState::Serving);
             node.storage.forget_predecessors();
         }
@@ -82,7 +82,7 @@ pub(super) async fn watch_life(node: Node, formation: Formation, state: watch::S
     }
     let fatal = broken.await;
     if fatal == Fatal::Removed {
-        reporter.set_serving(false);
+        reporter.readiness.set_serving(false);
         members.replica.retire();
     }
     let _ = state.send(NodeState::Dead(fatal));
@@ -101,10 +101,10 @@ async fn catch_up(node: &Node) {
     }
 }
 
-/// Waits while [`Reporter::awaits_map`] holds.
+/// Waits while `Readiness::awaits_map` holds.
 async fn wait_for_map(reporter: &Reporter) {
     let members = &reporter.members;
-    while reporter.awaits_map() {
+    while reporter.readiness.awaits_map() {
         if members.waiting.replaces_holder(members.identity().cluster()) {
             members.waiting.explain(
                 "for the shard map: other shards or agents miss a shard at this peer \

@@ -8,7 +8,6 @@ use consensus::raft::replica::Replica;
 use consensus::raft::view::RaftView;
 use engine::{EngineStats, Reserves, STATE_VERSION, Settings};
 use parking_lot::Mutex;
-use tokio::time::Instant;
 use transport::pb;
 use transport::peer::member::ReplicaId;
 use transport::peer::version::Versions;
@@ -17,6 +16,7 @@ use transport::timing::micros;
 use crate::members::Members;
 use crate::status::agents::Agents;
 use crate::status::keys::MoveFacts;
+use crate::status::readiness::Readiness;
 use crate::status::upgrade::UpgradeStep;
 use crate::status::{ClientFigures, RefusedCommands};
 
@@ -40,13 +40,11 @@ pub(crate) struct Reporter {
     pub(super) upgrade: Mutex<Option<UpgradeStep>>,
     pub(super) moves: MoveFacts,
     pub(crate) agents: Agents,
-    /// Whether this replica has caught up and answers clients.
-    pub(super) serving: AtomicBool,
+    pub(crate) readiness: Readiness,
     /// Set while a replica with a past has not made sure that its cluster is still on the map.
     pub(crate) may_be_written_off: AtomicBool,
     /// As of the last roll call, because the check takes system calls.
     pub(crate) lacks_descriptors: AtomicBool,
-    started_at: Instant,
     pub(crate) clients: OnceLock<Clients>,
 }
 
@@ -58,44 +56,21 @@ pub(crate) struct Clients {
 
 impl Reporter {
     pub(crate) fn new(members: Arc<Members>, options: Options) -> Self {
-        let (upgrade, moves, agents, serving, clients) = Default::default();
-        let (started_at, may_be_written_off) =
-            (Instant::now(), members.replica.log.has_past().into());
+        let (upgrade, moves, agents, clients) = Default::default();
+        let may_be_written_off = members.replica.log.has_past().into();
+        let readiness =
+            Readiness::new(Arc::clone(&members), options.named != 0, options.waits_for_map);
         Self {
             members,
             options,
             upgrade,
             moves,
             agents,
-            serving,
+            readiness,
             may_be_written_off,
             lacks_descriptors: AtomicBool::new(false),
-            started_at,
             clients,
         }
-    }
-
-    /// Whether this replica has caught up and answers clients, for which it needs the leader.
-    pub(crate) fn is_serving(&self) -> bool {
-        let link = &self.members.replica.channels.leader_link;
-        self.serving.load(Ordering::Acquire) && link.trouble().is_none()
-    }
-
-    /// Notes whether this replica answers clients from now on.
-    pub(crate) fn set_serving(&self, serving: bool) {
-        self.serving.store(serving, Ordering::Release);
-    }
-
-    /// Whether this node must not begin to serve, because its empty cluster may replace a lost one
-    /// that shared the keys with others. Without the map, their keys would be false misses here.
-    pub(crate) fn awaits_map(&self) -> bool {
-        let Replica { reader, timing, .. } = &*self.members.replica;
-        let Options { named, waits_for_map, .. } = self.options;
-        let listens = waits_for_map || named != 0 && self.started_at.elapsed() < timing.listening();
-        !self.serving.load(Ordering::Acquire)
-            && (listens || self.members.waiting.replaces_holder(self.members.identity().cluster()))
-            && reader.share().is_none()
-            && reader.stats().items == 0
     }
 
     /// The replicas that answer this leader.
@@ -163,7 +138,7 @@ impl Reporter {
             applied: applied.index(),
             items: stats.items,
             bytes: stats.bytes,
-            serving: self.is_serving(),
+            serving: self.readiness.is_serving(),
             waiting: self.members.waiting.reason(),
             short_of_space: disk_space.is_short(),
             snapshot_blocked: snapshots.as_ref().is_some_and(|it| it.lacks_space()),
@@ -187,7 +162,7 @@ impl Reporter {
             share: reader.share().map(|share| share.encode()).unwrap_or_default().into(),
             state_in_use: reader.state_version().into(),
             on_disk: identity.on_disk,
-            awaits_map: self.awaits_map(),
+            awaits_map: self.readiness.awaits_map(),
             old_agents: self.agents.without_maps(),
             counters: Some(counters(&stats)),
             lacks_quorum: contact.lacks_quorum(timing),

@@ -1,7 +1,6 @@
 //! Upgrades: which state version all members can read, and what is left to do until it may be used.
 
 use std::fmt;
-use std::sync::atomic::Ordering;
 
 use engine::{Command, STATE_VERSION_FIRST, Unavailable};
 
@@ -81,7 +80,7 @@ impl Reporter {
     /// The next step, for `status`. A replica that has not caught up shows none, because its state
     /// version may be older than that of its cluster.
     pub(super) fn upgrade_note(&self) -> Option<String> {
-        let step = self.upgrade_step().filter(|_| self.serving.load(Ordering::Acquire));
+        let step = self.upgrade_step().filter(|_| self.readiness.has_begun());
         step.map(|step| step.note())
     }
 

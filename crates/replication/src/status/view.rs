@@ -60,7 +60,7 @@ impl Reporter {
             voter_sets: view.voter_sets().to_vec(),
             learners: view.learners().collect(),
             settled: !view.is_changing(),
-            serving: self.is_serving(),
+            serving: self.readiness.is_serving(),
             was_slow: replica.vitals.has_finding(),
             is_short_of_space: replica.log.is_short(),
         }

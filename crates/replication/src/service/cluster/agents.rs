@@ -34,7 +34,7 @@ impl ClusterService {
 
     /// Reads the first keys of `request`, by the rules that hold for this node's own clients.
     async fn find(&self, request: &pb::ReadRequest) -> pb::ReadReply {
-        if !self.reporter.is_serving() || self.reporter.is_stale() {
+        if !self.reporter.readiness.is_serving() || self.reporter.is_stale() {
             return pb::ReadReply::default();
         }
         let at = match self.lead.read_now() {
@@ -57,7 +57,7 @@ impl ClusterService {
         let state = (self.clone(), request.into_inner(), None::<Listing>);
         let replies = stream::unfold(state, async |(service, mut requests, listing)| {
             let request = match requests.next().await? {
-                Ok(request) => service.reporter.is_serving().then_some(request)?,
+                Ok(request) => service.reporter.readiness.is_serving().then_some(request)?,
                 Err(refusal) => return Some((Err(refusal), (service, requests, listing))),
             };
             let (start, end) = (request.skips_first, LANES.saturating_sub(request.skips_last));

@@ -58,7 +58,7 @@ async fn explain_here(
     home: &dyn Target,
     key: &[u8],
 ) -> Result<Explanation, &'static str> {
-    if !reporter.is_serving() || reporter.is_stale() {
+    if !reporter.readiness.is_serving() || reporter.is_stale() {
         return Err("it does not serve reads now");
     }
     let (members, reader) = (&reporter.members, &reporter.members.replica.reader);
