@@ -89,6 +89,9 @@ test "$(stat -c "%U %a" /etc/raftcached)" = "root 750"
 test -s /usr/share/man/man1/raftcached.1.gz
 test -s /usr/share/raftcached/monitoring/alerts.yml
 test -s /usr/share/raftcached/monitoring/grafana.json
+runbooks=$(sed -n "s/^ *runbook: //p" /usr/share/raftcached/monitoring/alerts.yml)
+# Slim systems do not unpack /usr/share/doc.
+for page in ${runbooks:?}; do dpkg --listfiles raftcached | grep -x "/usr/share/doc/raftcached/${page%#*}"; done
 bash -n /usr/share/bash-completion/completions/raftcached
 systemd-analyze verify /lib/systemd/system/raftcached*.service
 

@@ -1,0 +1,65 @@
+# Only calls the scripts that also run on a developer's machine. It publishes no release.
+name: CI
+
+on:
+  push:
+    branches: [main]
+    tags: ["v*"]
+  pull_request:
+  schedule:
+    - cron: "17 2 * * 0"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+env:
+  RUSTUP_TOOLCHAIN: "1.95.0"
+
+jobs:
+  ci:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with: { fetch-depth: 0, persist-credentials: false }
+      - uses: ./.github/run
+        with: { command: .ci/run }
+
+  release:
+    if: github.ref_type == 'tag'
+    needs: ci
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v4
+        with: { persist-credentials: false }
+      - uses: ./.github/run
+        with: { command: dist/build --release }
+      - uses: actions/upload-artifact@v4
+        with: { name: release, path: target/packages/release, if-no-files-found: error }
+
+  list:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    outputs:
+      stages: ${{ steps.list.outputs.stages }}
+    steps:
+      - uses: actions/checkout@v4
+        with: { persist-credentials: false }
+      - id: list
+        run: echo "stages=$(tests/run --list | awk '$2 == "all" { print $1 }' | jq -Rnc '[inputs]')" >> "$GITHUB_OUTPUT"
+
+  # The stages that CI omits, each on its own machine.
+  omitted:
+    needs: list
+    runs-on: ubuntu-24.04
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: ${{ fromJSON(needs.list.outputs.stages) }}
+    steps:
+      - uses: actions/checkout@v4
+        with: { fetch-depth: 0, persist-credentials: false }
+      - uses: ./.github/run
+        with:
+          command: tests/run ${{ matrix.stage }}

@@ -1,0 +1,32 @@
+#!/bin/bash
+# Checks the files that `dist/build --release` has written. The first fault ends the check.
+set -euxo pipefail
+
+cd "$(dirname "$0")/../.."
+release=$(realpath -e "${CARGO_TARGET_DIR:-target}/packages/release")
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+
+[ "$(cd "$release" && sha256sum raftcached*)" = "$(< "$release/SHA256SUMS")" ]
+tar -xf "$release"/raftcached-*.tgz -C "$scratch"
+diff -r dist/helm/raftcached "$scratch/raftcached"
+
+# check_platform CPU DEBIAN_ARCHITECTURE ELF_MACHINE
+check_platform() {
+    local deb=("$release"/*_"$2".deb) tree
+    mkdir "$scratch/$1"
+    tar -xf "$release"/*-"$1"-linux.tar.gz -C "$scratch/$1" --strip-components 1
+    dpkg-deb --extract "${deb[@]}" "$scratch/$2"
+    for tree in "$scratch/$1" "$scratch/$2/usr"; do
+        test -x "$tree/bin/raftcached"
+        readelf --file-header "$tree/bin/raftcached" | grep "Machine:.*$3"
+        diff -r --exclude prometheus.yml dist/monitoring "$tree/share/raftcached/monitoring"
+        diff -r docs "$tree/share/doc/raftcached/docs"
+        zgrep -c '^==== ring' "$tree/share/doc/raftcached/notices.gz"
+    done
+    dpkg --compare-versions 2.31 ge "$(dpkg-deb --field "${deb[@]}" Depends | grep -oP 'libc6 \(>= \K[0-9.]+')"
+    lintian --fail-on error,warning "${deb[@]}"
+}
+
+check_platform x86_64 amd64 X86-64
+check_platform aarch64 arm64 AArch64
