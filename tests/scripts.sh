@@ -1,21 +1,35 @@
 #!/bin/bash
-# Checks the scripts of the tests: shellcheck for those in bash, ruff and mypy for those in Python.
+# Checks everything that is not Rust: shellcheck for bash, ruff and mypy for Python, gofmt and go vet
+# for Go, ESLint for JavaScript, and actionlint for the workflows.
 #
 # usage: tests/scripts.sh
 #
-# The scripts in OLDER are exempt. The check needs python3, pip and shellcheck, and ends with "N
-# passed, N failed".
+# Each tracked file is checked, unless it is in OLDER. The check needs python3, pip, shellcheck, go
+# and npm, and ends with "N passed, N failed".
 set -uo pipefail
 
 cd "$(dirname "$0")/.." || exit 1
-OLDER=':!tests/docker/base-images.sh'
-PYTHON=(tests/machines tests/kubernetes tests/console tests/monitoring tests/stores/{locks,slow})
+# These files are older than the checks. Add none.
+OLDER=(
+    fuzz/pick.py
+    tests/clients/bridges/{bmemcached_,bridge,dalli5,pylibmc_,pymemcache_}.py
+    tests/clients/{checks,driver,memcached_tool,outage,speaker,text,variants}.py
+    tests/conformance/{conformance,suite}.py
+    tests/docker/{base-images.sh,sessions.py,shop.py}
+    tests/{msm/judge,shared/cluster,shared/forwarder,tomcat/compare}.py
+    tests/stores/{apps/django,apps/flask,driver,scenario,stores,users}.py
+)
 
-tools="${CARGO_TARGET_DIR:-$PWD/target}/tools/python-checks"
-if [ ! -x "$tools/bin/ruff" ]; then
-    python3 -m pip install -qq --target "$tools" ruff==0.15.0 mypy==1.19.1 types-PyYAML || exit 1
-fi
-export PYTHONPATH="$tools" MYPYPATH=tests/shared:tests/kubernetes
+tools=$(realpath -m "${CARGO_TARGET_DIR:-target}/tools")
+python="$tools/python-checks" node="$tools/javascript-checks"
+[ -x "$python/bin/ruff" ] ||
+    python3 -m pip install -qq --target "$python" ruff==0.15.0 mypy==1.19.1 types-PyYAML || exit 1
+[ -x "$node/node_modules/.bin/eslint" ] ||
+    npm install --loglevel error --no-audit --no-fund --ignore-scripts --prefix "$node" \
+        eslint@9.39.1 @eslint/js@9.39.1 globals@14.0.0 || exit 1
+[ -x "$tools/actionlint" ] ||
+    GOBIN="$tools" go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.7 || exit 1
+export PYTHONPATH="$python" MYPYPATH=tests/shared:tests/kubernetes NODE_PATH="$node/node_modules"
 
 passed=0
 failed=0
@@ -27,16 +41,43 @@ check() {
     fi
 }
 
-mapfile -t scripts < <(git ls-files '*.sh' tests/run tests/quick .ci/run dist/image "$OLDER")
+tracked() { git ls-files "$@" | grep -vxFf <(printf '%s\n' "${OLDER[@]}"); }
+
+# over PATTERN COMMAND... runs a command with the files that match.
+over() { tracked "$1" | xargs "${@:2}"; }
+
+is_go_formatted() {
+    local changes
+    changes=$(over '*.go' gofmt -d) && [ -z "$changes" ] && return 0
+    echo "$changes"
+    return 1
+}
+
+mapfile -t scripts < <(tracked '*.sh' tests/run tests/quick .ci/run dist/build dist/image)
 # SC2016 is off, because many scripts pass code to another shell in single quotes.
 check shellcheck --external-sources --exclude=SC2016 "${scripts[@]}"
-check "$tools/bin/ruff" check --quiet --line-length 110 --select ANN,B,E,F,I,RUF,UP,W --ignore ANN401,RUF005 "${PYTHON[@]}"
-check "$tools/bin/ruff" format --quiet --line-length 100 --check "${PYTHON[@]}"
-for folder in "${PYTHON[@]}"; do
+
+check over '*.py' "$python/bin/ruff" check --quiet --line-length 110 \
+    --select ANN,B,E,F,I,RUF,UP,W --ignore ANN401,RUF005
+check over '*.py' "$python/bin/ruff" format --quiet --line-length 100 --check
+for folder in $(over '*.py' dirname | sort -u); do
     # mypy checks one folder at a time, because folders have modules of the same names.
-    check python3 -m mypy --strict --follow-imports=silent --ignore-missing-imports --cache-dir="$tools/cache" \
-        --disable-error-code=misc --disable-error-code=no-any-return \
-        --disable-error-code=no-untyped-call "$folder"/*.py
+    options=()
+    # Applications are named after their frameworks, which are not installed here.
+    [ "$folder" != tests/stores/apps ] || options=(--follow-imports=skip --allow-untyped-decorators)
+    check over ":(glob)$folder/*.py" python3 -m mypy --strict --follow-imports=silent \
+        --ignore-missing-imports --cache-dir="$python/cache" --disable-error-code=misc \
+        --disable-error-code=no-any-return --disable-error-code=no-untyped-call "${options[@]}"
 done
+
+check is_go_formatted
+for folder in $(over '*/go.mod' dirname); do
+    # One module only pins a tool. The other has many libraries, and is vetted when it is installed.
+    [[ $folder == tests/exporter || $folder == tests/stores/apps/go ]] || check env --chdir "$folder" go vet ./...
+done
+
+mapfile -t scripts < <(tracked '*.js' '*.html')
+check "$node/node_modules/.bin/eslint" --config tests/eslint.config.js --max-warnings 0 "${scripts[@]}"
+check "$tools/actionlint"
 echo "$passed passed, $failed failed"
 [ "$failed" = 0 ]

@@ -10,32 +10,53 @@ from stores import APPS, FAST_PAGES, Place, Store, java
 LOCK_WAITS_MAX = 4
 
 
-def php(place: Place) -> tuple[list, dict]:
+def php(place: Place) -> tuple[list[object], dict[str, object]]:
     settings = {"session.save_handler": "memcached", **FAST_PAGES, **place.settings}
     ports = place.node_ports if settings.pop("all_nodes", None) else [place.store_port]
     settings["session.save_path"] = ",".join(f"{cluster.HOST}:{port}" for port in ports)
     shutil.copy(APPS / "session.php", place.work / "index.php")
-    return ["php", *(f"-d{name}={value}" for name, value in settings.items()),
-            "-S", f"{cluster.HOST}:{place.port}", "-t", place.work], {"PHP_CLI_SERVER_WORKERS": "4"}
+    return [
+        "php",
+        *(f"-d{name}={value}" for name, value in settings.items()),
+        "-S",
+        f"{cluster.HOST}:{place.port}",
+        "-t",
+        place.work,
+    ], {"PHP_CLI_SERVER_WORKERS": "4"}
 
 
-def tomcat(place: Place) -> tuple[list, dict]:
+def tomcat(place: Place) -> tuple[list[object], dict[str, object]]:
     """The embedded Tomcat of tests/tomcat, whose README explains the guard."""
     nodes = f"{cluster.HOST}:{place.store_port}"
     guard = place.store_port in place.node_ports and place.settings["sticky"] == "false"
     if "all_nodes" in place.settings:
         guard = False
-        nodes = ",".join(f"{name}:{cluster.HOST}:{port}"
-                         for name, port in zip(cluster.NODES, place.node_ports))
+        nodes = ",".join(
+            f"{name}:{cluster.HOST}:{port}"
+            for name, port in zip(cluster.NODES, place.node_ports, strict=False)
+        )
     elif "ids" in place.settings:
         nodes = f"n1:{nodes}"
-    settings = {"name": place.work.name, "port": place.port, "dir": place.work, "guard": guard,
-                "memcachedNodes": nodes, "sessionBackupTimeout": 3000, "operationTimeout": 3000,
-                "lockExpiration": 10, **place.settings}
+    settings = {
+        "name": place.work.name,
+        "port": place.port,
+        "dir": place.work,
+        "guard": guard,
+        "memcachedNodes": nodes,
+        "sessionBackupTimeout": 3000,
+        "operationTimeout": 3000,
+        "lockExpiration": 10,
+        **place.settings,
+    }
     built = place.store / "embedded"
-    return java(["-Dmsm.maxReconnectDelay=1"], f"{built}/classes:{built}/lib/*", [
-        "raftcached.tests.SessionTomcat", *(f"{name}={value}" for name, value in settings.items())
-    ]), {}
+    return java(
+        ["-Dmsm.maxReconnectDelay=1"],
+        f"{built}/classes:{built}/lib/*",
+        [
+            "raftcached.tests.SessionTomcat",
+            *(f"{name}={value}" for name, value in settings.items()),
+        ],
+    ), {}
 
 
 def is_locked(port: int, sessions: list[str]) -> bool:
@@ -54,13 +75,34 @@ def is_locked(port: int, sessions: list[str]) -> bool:
 
 
 def php_servers(name: str, settings: dict[str, str], in_quick: bool = False) -> Store:
-    return Store(name, "php", "PHPSESSID", php, has_day=False, servers=3, front="node", users=300,
-                 has_locks=True, settings=settings, in_quick=in_quick)
+    return Store(
+        name,
+        "php",
+        "PHPSESSID",
+        php,
+        has_day=False,
+        servers=3,
+        front="node",
+        users=300,
+        has_locks=True,
+        settings=settings,
+        in_quick=in_quick,
+    )
 
 
 def tomcats(name: str, **settings: str) -> Store:
-    return Store(name, "tomcat", "JSESSIONID", tomcat, has_day=False, servers=2, settings=settings,
-                 health="/health", has_node_option=False, in_quick=False)
+    return Store(
+        name,
+        "tomcat",
+        "JSESSIONID",
+        tomcat,
+        has_day=False,
+        servers=2,
+        settings=settings,
+        health="/health",
+        has_node_option=False,
+        in_quick=False,
+    )
 
 
 TEXT = {"memcached.sess_binary_protocol": "Off"}

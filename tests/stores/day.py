@@ -6,9 +6,13 @@ import os
 import signal
 import threading
 import time
+from collections.abc import Callable, Iterator
 
 import cluster
+import stores
 import users
+
+Findings = dict[str, tuple[object, object]]
 
 LONG_S = 31 * 86_400
 NO_MAJORITY_S = 4.0 if os.environ.get("QUICK") else 10.0
@@ -17,19 +21,22 @@ SHORT_OUTAGE_S = 3.0
 SHORT_OUTAGE_USERS = 10
 
 
-def clicks(user, path="/"):
+def clicks(user: users.User, path: str = "/") -> int | str:
     """The number on a page, or what is wrong with it."""
     status, body = user.request(path)
     number = body.rpartition(",")[2]
     return int(number) if status == 200 and number.isdigit() else f"status {status}: {body[:80]}"
 
 
-def play(make_user, nodes, store):
+def play(
+    make_user: Callable[[], users.User], nodes: list[cluster.Process], store: stores.Store
+) -> Findings:
     """Returns the expected and the observed result for each claim.
 
     A majority of `nodes` is paused for a while.
     """
-    found, short_s = {}, store.short_s
+    found: Findings = {}
+    short_s = store.short_s
 
     user = make_user()
     clicks(user)
@@ -63,7 +70,9 @@ def play(make_user, nodes, store):
     if store.has_short_outage:
         crowd = [make_user() for _ in range(SHORT_OUTAGE_USERS)]
         found["a short outage logs nobody out and loses no change"] = (
-            [], short_outage(crowd, nodes, store.confirming_path))
+            [],
+            short_outage(crowd, nodes, store.confirming_path),
+        )
 
     user = make_user()
     clicks(user)
@@ -81,8 +90,9 @@ def play(make_user, nodes, store):
 
 
 @contextlib.contextmanager
-def majority_paused(nodes):
-    stopped = [node.child.pid for node in nodes[:2]]
+def majority_paused(nodes: list[cluster.Process]) -> Iterator[None]:
+    stopped = [node.child.pid for node in nodes[:2] if node.child]
+    assert len(stopped) == 2, "a node is down"
     try:
         for pid in stopped:
             os.killpg(pid, signal.SIGSTOP)
@@ -92,25 +102,30 @@ def majority_paused(nodes):
             os.killpg(pid, signal.SIGCONT)
 
 
-def short_outage(crowd, nodes, path):
+def short_outage(
+    crowd: list[users.User], nodes: list[cluster.Process], path: str
+) -> list[list[int]]:
     """Lets users click through an outage; returns the counts of those whose count did not rise.
 
     A count may rise by more than one, because the write of a failed page may have happened.
     """
-    counts = [[] for _ in crowd]
+    counts: list[list[int]] = [[] for _ in crowd]
     stop = threading.Event()
 
-    def browse(user, seen):
+    def browse(user: users.User, seen: list[int]) -> None:
         while not stop.wait(users.PAUSE_S):
             status, body = user.request(path)
             if status != 500:
                 # An error page with another status counts as a logout.
                 seen.append(int(body) if body.isdigit() else 0)
 
-    def wait_for_pages():
+    def wait_for_pages() -> None:
         goals = [len(seen) + 2 for seen in counts]
-        cluster.wait_until("two pages for each user", lambda: all(
-            len(seen) >= goal for seen, goal in zip(counts, goals)), cluster.HEALTHY_TIMEOUT_S)
+        cluster.wait_until(
+            "two pages for each user",
+            lambda: all(len(seen) >= goal for seen, goal in zip(counts, goals, strict=True)),
+            cluster.HEALTHY_TIMEOUT_S,
+        )
 
     with concurrent.futures.ThreadPoolExecutor(len(crowd)) as pool:
         ends = pool.map(browse, crowd, counts)
@@ -126,7 +141,7 @@ def short_outage(crowd, nodes, path):
     return [seen for seen in counts if seen != sorted(set(seen))]
 
 
-def without_majority(user, nodes):
+def without_majority(user: users.User, nodes: list[cluster.Process]) -> float:
     """Requests pages while two of three nodes are paused; returns the slowest page's time.
 
     A page that hangs raises TimeoutError, which fails the test.
@@ -142,14 +157,14 @@ def without_majority(user, nodes):
         return longest
 
 
-def wait_for_click(user):
+def wait_for_click(user: users.User) -> bool | str:
     """Whether the session goes on once there is an answer again."""
-    seen = None
+    seen: int | str = 0
 
-    def answers():
+    def answers() -> bool:
         nonlocal seen
         seen = clicks(user)
         return isinstance(seen, int)
 
     cluster.wait_until("the majority is back", answers, cluster.HEALTHY_TIMEOUT_S)
-    return seen > 1 or "logged out"
+    return int(seen) > 1 or "logged out"

@@ -7,6 +7,7 @@ import concurrent.futures
 import http.client
 import secrets
 import shutil
+from collections.abc import Callable, Mapping
 
 import cluster
 import stores
@@ -39,7 +40,7 @@ class Client(users.User):
             if not self.name or self.clicks == len(EXPECTED):
                 self.name, self.clicks = secrets.token_hex(8), 0
             try:
-                status = self.ask("hourly", self.name)
+                status: int | str = self.ask("hourly", self.name)
             except (OSError, http.client.HTTPException) as error:
                 status = type(error).__name__
             if status != EXPECTED[self.clicks]:
@@ -50,7 +51,7 @@ class Client(users.User):
         return ""
 
 
-def ask_in_parallel(client: Client):
+def ask_in_parallel(client: Client) -> object:
     """Sends requests under one name to both servers at once; returns what is wrong."""
     name, tabs = secrets.token_hex(8), [Client(client.balancer, "") for _ in range(PARALLEL)]
     for number, tab in enumerate(tabs):
@@ -64,32 +65,52 @@ def outlast_window(client: Client) -> None:
     """Raises unless the client is refused, and later allowed again."""
     name = secrets.token_hex(8)
     for status in (REFUSED, ALLOWED):
-        cluster.wait_until(f"status {status} from /brief",
-                           lambda status=status: client.ask("brief", name) == status,
-                           cluster.HEALTHY_TIMEOUT_S)
+        cluster.wait_until(
+            f"status {status} from /brief",
+            lambda status=status: client.ask("brief", name) == status,
+            cluster.HEALTHY_TIMEOUT_S,
+        )
 
 
-def express(place: Place) -> tuple[list, dict]:
+def express(place: Place) -> tuple[list[object], dict[str, object]]:
     return ["node", APPS / "express-limiter.js"], {
-        "NODE_PATH": place.store / "node/node_modules", **stores.addresses(place, DATABASE)}
+        "NODE_PATH": place.store / "node/node_modules",
+        **stores.addresses(place, DATABASE),
+    }
 
 
-def flask(place: Place) -> tuple[list, dict]:
+def flask(place: Place) -> tuple[list[object], dict[str, object]]:
     return stores.python_site(place, "flask-limiter.py", stores.addresses(place, DATABASE))
 
 
-def rails(place: Place) -> tuple[list, dict]:
+def rails(place: Place) -> tuple[list[object], dict[str, object]]:
     """Rails 7.2 takes precedence over the installed version, which may have no `rate_limit`."""
     shutil.copy(APPS / "rails-limiter.ru", place.work / "config.ru")
     libraries = place.store.glob("rails/usr/share/rubygems-integration/all/gems/*/lib")
-    return ["puma", "--quiet", "--threads", "8:8", "--bind", f"tcp://{cluster.HOST}:{place.port}"], {
-        "RUBYLIB": ":".join(map(str, libraries)), **stores.addresses(place, DATABASE)}
+    return [
+        "puma",
+        "--quiet",
+        "--threads",
+        "8:8",
+        "--bind",
+        f"tcp://{cluster.HOST}:{place.port}",
+    ], {"RUBYLIB": ":".join(map(str, libraries)), **stores.addresses(place, DATABASE)}
 
 
-def limiter(name: str, argv, promises: dict) -> Store:
+def limiter(
+    name: str, argv: Callable[[Place], object], promises: Mapping[str, Callable[[Client], object]]
+) -> Store:
     promises = {"the limit ends with its window": outlast_window, **promises}
-    return stores.without_page(f"{name}-limiter", "", argv, promises,
-                               user_class=Client, is_limiter=True, has_day=False, servers=2)
+    return stores.without_page(
+        f"{name}-limiter",
+        "",
+        argv,
+        promises,
+        user_class=Client,
+        is_limiter=True,
+        has_day=False,
+        servers=2,
+    )
 
 
 ATOMIC = {f"{LIMIT} of {PARALLEL} parallel requests are allowed": ask_in_parallel}

@@ -5,6 +5,7 @@ import copy
 import http.client
 import http.cookiejar
 import urllib.request
+from typing import Any
 
 import cluster
 import stores
@@ -18,13 +19,15 @@ REFRESHES = 2
 class Browser(users.User):
     """Follows the redirects of a login. A page names the login and counts its tokens."""
 
-    def __init__(self, *arguments, **options) -> None:
+    def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
-        self.jar, self.login = http.cookiejar.CookieJar(), None
+        self.jar = http.cookiejar.CookieJar()
+        self.login: str | None = None
 
     def open(self, path: str = "/") -> str:
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}),
-                                             urllib.request.HTTPCookieProcessor(self.jar))
+        opener = urllib.request.build_opener(
+            urllib.request.ProxyHandler({}), urllib.request.HTTPCookieProcessor(self.jar)
+        )
         url = f"http://{cluster.HOST}:{self.balancer.servers[0].port}{path}"
         with opener.open(url, timeout=users.TIMEOUT_S) as reply:
             return reply.read().decode()
@@ -45,11 +48,12 @@ class Browser(users.User):
         return "" if self.clicks >= before else f"token {self.clicks} after token {before}"
 
 
-def refresh_in_parallel(browser: Browser):
+def refresh_in_parallel(browser: Browser) -> set[str] | None:
     """Clicks in several tabs until the token was refreshed; returns what is wrong."""
     faults = {browser.click()}
     tabs = [copy.copy(browser) for _ in range(TABS)]
     with concurrent.futures.ThreadPoolExecutor(TABS) as pool:
+
         def has_ended() -> bool:
             faults.update(pool.map(Browser.click, tabs))
             return any(faults) or all(tab.clicks > REFRESHES for tab in tabs)
@@ -58,7 +62,7 @@ def refresh_in_parallel(browser: Browser):
     return faults - {""} or None
 
 
-def log_out(browser: Browser):
+def log_out(browser: Browser) -> str | None:
     """Returns to the site with a copy of the cookie from before the logout; returns what is wrong."""
     browser.click()
     cookies = list(browser.jar)
@@ -69,15 +73,25 @@ def log_out(browser: Browser):
     return None if seen == "logged out" else seen or "still logged in"
 
 
-def proxy(place: Place) -> tuple[list, dict]:
+def proxy(place: Place) -> tuple[list[object], dict[str, object]]:
     return ["node", APPS / "oauth2-proxy.js"], {
-        "NODE_PATH": place.store / "node/node_modules", "PROVIDER_PORT": cluster.free_ports(1)[0],
-        "OAUTH2_PROXY": place.store / "oauth2-proxy/bin/oauth2-proxy", **stores.addresses(place)}
+        "NODE_PATH": place.store / "node/node_modules",
+        "PROVIDER_PORT": cluster.free_ports(1)[0],
+        "OAUTH2_PROXY": place.store / "oauth2-proxy/bin/oauth2-proxy",
+        **stores.addresses(place),
+    }
 
 
 STORES = (
-    stores.without_page("oauth2-proxy", "", proxy, {
-        "parallel requests use each refresh token once": refresh_in_parallel,
-        "a logout ends the session": log_out,
-    }, user_class=Browser, has_day=False),
+    stores.without_page(
+        "oauth2-proxy",
+        "",
+        proxy,
+        {
+            "parallel requests use each refresh token once": refresh_in_parallel,
+            "a logout ends the session": log_out,
+        },
+        user_class=Browser,
+        has_day=False,
+    ),
 )

@@ -12,7 +12,7 @@ import stores
 STATUS_TIMEOUT_S = 5
 
 
-def node_options(store):
+def node_options(store: stores.Store) -> list[str]:
     """The option that the user of this store is told to give every node."""
     if not store.has_node_option:
         return []
@@ -20,17 +20,17 @@ def node_options(store):
         text = (stores.PAGES / f"{store.page}.md").read_text(encoding="utf-8")
         return shlex.split(re.findall(r"every node with `(.*?)`", text)[-1])
     text = stores.generate(store.software or store.page, store.is_redis)
-    return shlex.split(re.search(r"every node with:\n[ #;/]+(.*)", text)[1])
+    return shlex.split(re.findall(r"every node with:\n[ #;/]+(.*)", text)[0])
 
 
-def check(backend, logins):
+def check(backend: cluster.RaftCluster, logins: int) -> tuple[bool, str | None]:
     """Returns whether the reserve holds every item and at least one per login, and the figures.
 
     There are more items than logins, because earlier checks and probes have left their sessions.
     """
     found = None
 
-    def holds():
+    def holds() -> bool:
         nonlocal found
         admin = f"{cluster.HOST}:{backend.admin_ports[0]}"
         status = json.loads(stores.raftcached("status", "-o", "json", "--cluster", admin).stdout)

@@ -103,7 +103,7 @@ install_rails() {
     find "$1" -name '*.deb' -exec dpkg --extract {} "$1" ';'
 }
 
-install_go() { (cd "$apps/go" && go build -buildvcs=false -o "$1" ./...); }
+install_go() { (cd "$apps/go" && go vet ./... && go build -buildvcs=false -o "$1" ./...); }
 
 install_oauth2_proxy() {
     rmdir "$1"

@@ -25,6 +25,7 @@ install_redsync() {
         go mod init locks
         go get "github.com/go-redsync/redsync/v4/redis/redigo@v$version"
         go build -mod=mod -buildvcs=false
+        go vet
     done
 }
 
