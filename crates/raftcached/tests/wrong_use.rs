@@ -187,6 +187,17 @@ fn links_of_kubernetes_and_docker_are_no_options() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn help_fits_100_columns_in_a_pipe() -> Result<()> {
+    for command in [&[] as &[&str], &["server"], &["agent"], &["import"], &["member", "recover"]] {
+        for option in ["-h", "--help"] {
+            let (_, help) = raftcached(&[command, &[option]].concat(), &[])?;
+            ensure!(help.lines().all(|line| line.chars().count() <= 100), "{help}");
+        }
+    }
+    Ok(())
+}
+
 /// memcached's own test suite detects features by the help, which must not list a missing flag.
 #[test]
 fn help_lists_only_what_there_is() -> Result<()> {

@@ -19,7 +19,7 @@ use crate::config::values::{HostPort, HostPorts, Respawn, host_without_port};
 
 /// A replicated, highly available memcached, built on Raft.
 #[derive(Debug, Parser)]
-#[command(version, propagate_version = true, help_template = ONE_SCREEN)]
+#[command(version, propagate_version = true, help_template = ONE_SCREEN, max_term_width = 100)]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: CliCommand,
@@ -531,7 +531,7 @@ mod tests {
     /// The first page of help fits on one screen.
     #[test]
     fn all_commands_are_shown_on_one_screen() {
-        let mut cli = Cli::command();
+        let mut cli = Cli::command().term_width(80);
         let help = cli.render_help().to_string();
         assert!(help.lines().count() < 24, "{help}");
         assert!(help.lines().all(|line| line.len() <= 80), "{help}");
