@@ -1,4 +1,5 @@
-//! Runs the saved regressions and a few seeds. `cargo sim` searches many more.
+//! Runs one seed of each kind, because an unoptimized simulation is slow. The stage `sim:seeds`
+//! runs many more, and replays the saved regressions.
 
 use std::fs;
 
@@ -15,16 +16,20 @@ fn assert_no_violation(scenario: &Scenario) {
 }
 
 #[test]
-fn saved_regressions_stay_fixed() {
+fn saved_regressions_can_be_read() {
     let files = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/regressions")).unwrap();
     let files: Vec<_> = files.map(|file| file.unwrap().path()).collect();
     assert!(!files.is_empty());
-    files.iter().for_each(|file| assert_no_violation(&Scenario::of_file(file).unwrap()));
+    for file in &files {
+        Scenario::of_file(file).unwrap();
+    }
 }
 
 #[test]
 fn a_few_seeds_break_no_guarantee() {
-    for seed in 0..3 {
+    // `tests/run` tests an optimized build, and asks for more.
+    let count = std::env::var("SIM_TEST_SEEDS").map_or(1, |count| count.parse().unwrap());
+    for seed in 0..count {
         assert_no_violation(&Scenario::of_seed(seed));
         assert_no_violation(&Scenario::of_seed(seed + 3).through_agent());
         assert_no_violation(&Scenario::of_seed_with_moves(seed));
