@@ -29,7 +29,7 @@ unit_tests() {
     for file in {crates/*,benches}/tests/{*.rs,*/main.rs}; do
         [ ! -e "$file" ] || targets+=(--test "$(basename "${file%/main.rs}" .rs)")
     done
-    checked test --release --locked --no-fail-fast "${targets[@]}" "$@"
+    SIM_TEST_SEEDS=3 checked test --release --locked --no-fail-fast "${targets[@]}" "$@"
 }
 
 # Builds the cluster tests once per run: $scratch/cluster runs them, $scratch/names lists them.
@@ -45,7 +45,6 @@ build_cluster_tests() {
 
 # cluster [PATTERN...] runs the tests of the stage's file, one process at a time. Regular
 # expressions select tests by name, and ONLY overrides them.
-# shellcheck disable=SC2120 # tests/stages.txt passes the patterns.
 cluster() {
     local module=${stage:?} output="$scratch/output-$stage" name status pattern
     module=${module#cluster:}
@@ -65,6 +64,26 @@ beside_valkey() {
         micromamba create --quiet --yes --prefix "$home" --channel conda-forge valkey-server || return 1
     mkdir -p "$home/as-redis" && ln -sf ../bin/valkey-server "$home/as-redis/redis-server"
     PATH="$home/as-redis:$PATH" stage=cluster:redis cluster
+}
+
+# Tests the ARM64 program of the release, or ARM64_BIN, beside the build under test and alone.
+on_arm64() {
+    local program=${ARM64_BIN:-$scratch/bin/raftcached} emulated="$scratch/raftcached"
+    if [ -z "${ARM64_BIN:-}" ]; then
+        dist/build --release || return 1
+        tar -xf "$target"/packages/release/*-aarch64-linux.tar.gz -C "$scratch" --strip-components 1 || return 1
+    fi
+    program=$(realpath -e "$program") || return 1
+    # An emulated node is too slow for the default timing. The default CPU of qemu has pointer
+    # authentication, which is slower still.
+    cat > "$emulated" << END
+#!/bin/bash
+export RAFTCACHED_HEARTBEAT=100 RAFTCACHED_ELECTION_TIMEOUT=500..750 RAFTCACHED_DETECT_SLOW_NODES=false
+exec qemu-aarch64 -cpu neoverse-n1 -L /usr/aarch64-linux-gnu ${program@Q} "\$@"
+END
+    chmod +x "$emulated"
+    FOREIGN_BIN=$emulated cluster &&
+        RAFTCACHED_BIN=$emulated ROUNDS=${ROUNDS:-10} stage=cluster:failover cluster a_killed_leader
 }
 
 check_expected_failures() {

@@ -9,6 +9,7 @@ mod nodes;
 mod operator;
 mod outages;
 mod prometheus;
+pub(crate) mod rounds;
 mod store;
 mod troubles;
 pub(crate) mod users;

@@ -131,6 +131,6 @@ impl Outcome {
 }
 
 /// The pages of both applications take a quarter of a narrow link.
-const PACE: Duration = Duration::from_millis(40);
+pub(super) const PACE: Duration = Duration::from_millis(40);
 /// The pages for which a trouble outlasts the last step.
-const PAGES_AFTERWARDS: usize = 10;
+pub(super) const PAGES_AFTERWARDS: usize = 10;

@@ -12,7 +12,7 @@ use super::say;
 use super::users::lock;
 
 pub(super) fn kill_leader(operator: &Operator<'_>) -> Result<()> {
-    crash_and_repair(operator, 0, || operator.bed.start_node(0))
+    crash_and_repair(operator, 0, 0, || operator.bed.start_node(0))
 }
 
 /// The new machine has the names of the old one, another address, and an empty disk.
@@ -20,21 +20,22 @@ pub(super) fn replace_machine(operator: &Operator<'_>) -> Result<()> {
     let page = Manual::read("docs/operating/replace-a-machine.md")?;
     page.check_says("the same host name, node name and secret")?;
     let new = SPARES.start;
-    crash_and_repair(operator, new, || {
+    crash_and_repair(operator, 0, new, || {
         operator.bed.point_name("n1.example", &[new]);
         operator.bed.start_node_with(new, "--name n4", "--name n1")
     })
 }
 
-fn crash_and_repair(
+pub(super) fn crash_and_repair(
     operator: &Operator<'_>,
+    node: usize,
     successor: usize,
     repair: impl FnOnce() -> Result<()>,
 ) -> Result<()> {
     operator.begin()?;
     let crashed = Instant::now();
-    say("n1 is killed");
-    operator.bed.nodes.kill(0)?;
+    say(format_args!("{} is killed", operator.bed.nodes.name(node)));
+    operator.bed.nodes.kill(node)?;
     // The others must serve pages without the repair.
     operator.users.wait_pages(6)?;
     repair()?;
@@ -101,6 +102,11 @@ pub(super) fn renew_group(operator: &Operator<'_>) -> Result<()> {
 
 /// The agents restart at the end, because only new connections use the new secrets.
 pub(super) fn rotate_secrets(operator: &Operator<'_>) -> Result<()> {
+    replace_secrets(operator)?;
+    take_agents_over(operator, &plain_agent()?)
+}
+
+pub(super) fn replace_secrets(operator: &Operator<'_>) -> Result<()> {
     let (bed, page) = (operator.bed, Manual::read("docs/security.md")?);
     bed.create_secrets(&page.command("raftcached secret --dir")?, "new")?;
     let status = bed.shell(0)?.run("raftcached status")?.text;
@@ -125,7 +131,7 @@ pub(super) fn rotate_secrets(operator: &Operator<'_>) -> Result<()> {
             }
         })?;
     }
-    take_agents_over(operator, &plain_agent()?)
+    Ok(())
 }
 
 pub(super) fn grow_and_shrink(operator: &Operator<'_>) -> Result<()> {
@@ -165,4 +171,4 @@ pub(super) fn plain_agent() -> Result<String> {
     Manual::read("README.md")?.command("raftcached agent")
 }
 
-const SPARES: Range<usize> = 3..6;
+pub(super) const SPARES: Range<usize> = 3..6;

@@ -36,7 +36,7 @@ pub(super) struct Plan {
     pub(super) trouble: Option<Trouble>,
     pub(super) leader: usize,
     /// The node that a trouble strikes. It is never n1, where the operator works.
-    victim: usize,
+    pub(super) victim: usize,
     timing: Timing,
     is_group: bool,
     phase: Mutex<Phase>,

@@ -179,6 +179,18 @@ impl<'a> Users<'a> {
         self.applications.iter().flat_map(|application| lock(application).ended.clone()).collect()
     }
 
+    /// Keeps the days of a long run short, each of which tries all ended sessions.
+    pub(super) fn forget_old_logouts(&self) {
+        for application in &self.applications {
+            let ended = &mut lock(application).ended;
+            ended.drain(..ended.len().saturating_sub(LOGOUTS_KEPT));
+        }
+    }
+
+    pub(super) fn take_harm(&self) -> Harm {
+        std::mem::take(&mut lock(&self.harm))
+    }
+
     pub(crate) fn harm(&self) -> Harm {
         lock(&self.harm).clone()
     }
@@ -312,6 +324,7 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// The users of one application, and those of them who click all the time.
 const USERS: usize = 50;
 const ACTIVE_USERS: usize = 10;
+const LOGOUTS_KEPT: usize = 100;
 const LOOK_EVERY: Duration = Duration::from_millis(40);
 const PIPELINE_DEPTH: usize = 64;
 /// Five times the promised time of a recovery.
