@@ -257,7 +257,7 @@ impl Node {
             .unwrap_or(Err(MemberError::NoLeader))
     }
 
-    /// Saves the state for a new cluster ([`RecoveryImage::read`]), if a majority is gone.
+    /// Saves the state for a new cluster ([`crate::RecoveryImage::read`]), if a majority is gone.
     ///
     /// # Errors
     ///

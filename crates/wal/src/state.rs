@@ -26,7 +26,7 @@ use crate::frame::{Frame, Kind};
 use crate::run::Run;
 use crate::segment::Segment;
 
-/// The contents of a log on disk. Bodies of entries are read with [`Wal::read`].
+/// The contents of a log on disk. Bodies of entries are read with [`crate::Wal::read`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Recovered {
     /// The latest value of each register.
