@@ -83,7 +83,8 @@ exec qemu-aarch64 -cpu neoverse-n1 -L /usr/aarch64-linux-gnu ${program@Q} "\$@"
 END
     chmod +x "$emulated"
     FOREIGN_BIN=$emulated cluster &&
-        RAFTCACHED_BIN=$emulated ROUNDS=${ROUNDS:-10} stage=cluster:failover cluster a_killed_leader
+        RAFTCACHED_BIN=$emulated ROUNDS=${ROUNDS:-10} REQUEST_PERIOD_MS=${REQUEST_PERIOD_MS:-200} \
+            stage=cluster:failover cluster a_killed_leader
 }
 
 check_expected_failures() {

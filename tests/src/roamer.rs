@@ -3,12 +3,13 @@
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::{Undisturbed, Writers, pause};
+use crate::{Undisturbed, Writers, count, pause};
 
 /// Sends one request each [`PERIOD`] on one connection, without waiting for replies. Two of three
 /// are sets, half of them to fresh keys, so that no loss can hide under a later write; the others
@@ -189,7 +190,7 @@ impl<'a> Roamer<'a> {
                 // The request is pending even if the send fails, because it may have arrived.
                 let sent = asked.send(connection);
                 self.pending.push_back(asked);
-                self.due += PERIOD;
+                self.due += *PERIOD;
                 sent?;
             }
             if let Some(oldest) = self.pending.front() {
@@ -203,7 +204,7 @@ impl<'a> Roamer<'a> {
             while let Some(line) = connection.take_line() {
                 self.answered(&line)?;
                 if self.writers.roam {
-                    self.due = Instant::now() + PERIOD;
+                    self.due = Instant::now() + *PERIOD;
                 }
                 let Connection { node, epoch, .. } = *connection;
                 connection.epoch = self.writers.liveness.settle(node, epoch);
@@ -340,7 +341,9 @@ fn is_closed(error: &std::io::Error) -> bool {
 }
 
 /// The interval between a client's requests. Six clients make 400 writes and 200 gets per second.
-const PERIOD: Duration = Duration::from_millis(10);
+/// `REQUEST_PERIOD_MS` lowers the rate for emulated nodes.
+static PERIOD: LazyLock<Duration> =
+    LazyLock::new(|| Duration::from_millis(count("REQUEST_PERIOD_MS", 10, 10)));
 /// The timeout for a reply, longer than every operation budget in use.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// A request that was sent this long before the connection was last seen open has not crossed the
