@@ -1,13 +1,11 @@
 //! An application whose users view pages: each view reads a session, and then writes it.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use cluster_tests::{Bed, Hosts};
 use load::{Dialect, Items, Load, Operation, Shape, Work};
-use rustls::ClientConfig;
 use serde::Serialize;
 
 use crate::interrupt;
@@ -19,7 +17,6 @@ pub(crate) struct Endpoint {
     /// The host of the application.
     pub(crate) host: usize,
     pub(crate) address: SocketAddr,
-    pub(crate) tls: Option<Arc<ClientConfig>>,
 }
 
 /// What the users of one run have seen. Latencies count from the arrival of a page view.
@@ -36,19 +33,14 @@ pub(crate) struct Views {
 impl Endpoint {
     /// The agent of the first application.
     pub(crate) fn of(bed: &Bed) -> Self {
-        Self { hosts: bed.hosts.clone(), host: bed.host_of(0), address: bed.endpoint(0), tls: None }
+        Self { hosts: bed.hosts.clone(), host: bed.host_of(0), address: bed.endpoint(0) }
     }
 
     /// Stores `count` sessions of `len` random bytes in the text protocol.
     pub(crate) fn log_in(&self, count: usize, len: usize) -> Result<Items> {
-        self.store(sessions(Dialect::Text, count, len), load::VISIT_DEPTH)
-    }
-
-    /// Stores `items`, with at most `depth` in flight. The endpoint must not need TLS.
-    pub(crate) fn store(&self, mut items: Items, depth: usize) -> Result<Items> {
+        let mut items = Items::new(Shape { count, value_len: len..=len, ttl: TTL }, Dialect::Text);
         let mut look = |_| interrupt::check();
-        let fill =
-            || load::visit_by(depth, self.address, &mut items, Operation::Set, true, &mut look);
+        let fill = || load::visit(self.address, &mut items, Operation::Set, true, &mut look);
         self.hosts.at(self.host, fill)?;
         Ok(items)
     }
@@ -65,15 +57,8 @@ impl Endpoint {
         work: Work,
         use_them: impl FnOnce(&mut Load) -> Result<T>,
     ) -> Result<T> {
-        self.hosts.at(self.host, || {
-            use_them(&mut Load::connect_with(&[self.address], self.tls.as_ref(), work)?)
-        })
+        self.hosts.at(self.host, || use_them(&mut Load::connect(&[self.address], work)?))
     }
-}
-
-/// `count` sessions of `len` random bytes, which are not stored yet.
-pub(crate) fn sessions(dialect: Dialect, count: usize, len: usize) -> Items {
-    Items::new(Shape { count, value_len: len..=len, ttl: TTL }, dialect)
 }
 
 /// Runs a load of page views.

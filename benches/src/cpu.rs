@@ -82,18 +82,6 @@ fn busy_time(stat: &str) -> Option<Duration> {
     Some(Duration::from_millis(busy * TICK_MS))
 }
 
-/// Returns the steal time since boot: CPU time that the hypervisor gave to other guests.
-///
-/// # Errors
-///
-/// If `/proc/stat` is not what proc(5) says.
-pub(crate) fn stolen_time() -> anyhow::Result<Duration> {
-    let stat = std::fs::read_to_string("/proc/stat").context("reading /proc/stat")?;
-    let field = stat.lines().next().and_then(|line| line.split_ascii_whitespace().nth(8));
-    let ticks = field.and_then(|ticks| ticks.parse::<u64>().ok());
-    Ok(Duration::from_millis(ticks.context("no stolen time in /proc/stat")? * TICK_MS))
-}
-
 /// The share of one processor that the idle processes `pids` use together.
 ///
 /// # Errors

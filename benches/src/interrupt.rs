@@ -1,6 +1,7 @@
 //! Ctrl-C and SIGTERM, so that an interrupted run leaves no process behind.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use tokio::signal::unix::{SignalKind, signal};
@@ -38,6 +39,20 @@ pub(crate) fn watch() -> anyhow::Result<()> {
 /// After SIGINT or SIGTERM.
 pub(crate) fn check() -> anyhow::Result<()> {
     anyhow::ensure!(!INTERRUPTED.load(Ordering::Relaxed), "interrupted");
+    Ok(())
+}
+
+/// Lets a measurement last for `length`.
+///
+/// # Errors
+///
+/// After SIGINT or SIGTERM.
+pub(crate) fn sleep(length: Duration) -> anyhow::Result<()> {
+    let end = Instant::now() + length;
+    while let Some(left) = end.checked_duration_since(Instant::now()) {
+        check()?;
+        std::thread::sleep(left.min(Duration::from_millis(100)));
+    }
     Ok(())
 }
 

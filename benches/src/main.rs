@@ -33,19 +33,22 @@ mod interrupt;
 mod java;
 mod memory;
 mod network;
+mod network_disk;
 mod options;
 mod overload;
 mod pages;
-mod pause;
 mod redis;
 mod redis_port;
 mod rejoin;
 mod restart;
 mod sentinel;
 mod sick;
+mod snapshot;
 mod summary;
+mod sweep;
 mod table;
 mod versions;
+mod zones;
 
 use std::fmt::Display;
 use std::process::ExitCode;
@@ -71,9 +74,6 @@ fn main() -> ExitCode {
 
 /// Measures the parts that the options name. False: `--assert` was given, and a limit was exceeded.
 fn run(options: &Options) -> anyhow::Result<bool> {
-    if let Some(peers) = &options.floor {
-        return pages::floor::run(peers).map(|()| true);
-    }
     interrupt::watch()?;
     let (mut figures, mut met) = (serde_json::Map::new(), true);
     let mut show = |name: &str, report: &dyn Report, meets_goals: bool| {
@@ -116,7 +116,9 @@ fn measure(
             failover::run(options).and_then(|it| show("failover", &it, it.are_within_limits()))
         }
         Part::Durable => show("durable", &durable::run(options)?, true),
-        Part::Snapshot => show("snapshot", &pause::run(options)?, true),
+        Part::Snapshot => show("snapshot", &snapshot::run(options)?, true),
+        Part::Sweep => show("sweep", &sweep::run(options)?, true),
+        Part::Zones => show("zones", &zones::run(options)?, true),
         Part::Agents => show("agents", &agents::run(options)?, true),
         Part::Redis => show("redis", &redis::run(options)?, true),
         Part::RedisPort => show("redis-port", &redis_port::run(options)?, true),

@@ -49,6 +49,9 @@ fn measure(options: &Options, round_trip_ms: f64) -> anyhow::Result<Table> {
         let busy = CONNECTION_COUNTS.map(|count| (count, None));
         for (connections, rate) in busy.into_iter().chain([(50, Some(CALM_RATE))]) {
             let work = Work { gets_percent, rate, ..Work::only(Operation::Set, connections, 1) };
+            if !options.selects(&format!("gets{gets_percent}-{connections}c")) {
+                continue;
+            }
             let redis = redis.iter().map(|(way, _)| way).filter(|_| gets_percent == 0);
             let contenders: Vec<_> = redis.chain(&ours).collect();
             table.rows.extend(contest(&contenders, work, options.rounds())?);

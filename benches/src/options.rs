@@ -1,6 +1,6 @@
 //! The command line.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -10,25 +10,30 @@ use tempfile::TempDir;
 
 use crate::contest::{Turns, VALUE_LEN};
 use crate::hits::workload::Workload;
+use crate::pages::stores::{OURS, RELEASED};
 
 /// What is measured; each part starts and stops its own processes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Part {
-    /// Page views through an agent, beside memcached and Redis with `WAIT 1`
+    /// Real pages between zones, beside Valkey and memcached
     Pages,
+    /// Real pages at round trips and syncs from 0.1 to 20 ms
+    Sweep,
+    /// A PHP page with the leader in the application's zone, and elsewhere
+    Zones,
     /// Get and set beside a stock memcached, without a disk
     Cache,
     /// The pause when the leader is killed, stopped or transferred
     Failover,
     /// Sets that are on disk before they are answered, beside etcd
     Durable,
-    /// What clients notice of a snapshot that is written beside their requests
+    /// Real pages while snapshots are written and sent; needs 16 GiB
     Snapshot,
     /// Get and set through thirty agents, beside the same through a follower
     Agents,
     /// Sets beside those of a Redis with two replicas and `WAIT 1`
     Redis,
-    /// A page view of Spring Session, `SCAN` and `FLUSHDB`, beside Redis with `WAIT 1`
+    /// `SCAN` and `FLUSHDB`, beside Redis with `WAIT 1`
     RedisPort,
     /// The pause after a kill and the writes lost in a partition, beside Redis with Sentinel
     Sentinel,
@@ -100,7 +105,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "FILE")]
     pub(crate) json: Option<PathBuf>,
 
-    /// Write the table and the picture of the parts `pages` and `compare` into DIR
+    /// Write the results of the parts `pages` and `compare` into DIR
     #[arg(long, value_name = "DIR")]
     pub(crate) results: Option<PathBuf>,
 
@@ -112,10 +117,6 @@ pub(crate) struct Options {
     /// it is from 1 is the error of the method on this machine
     #[arg(long, conflicts_with = "assert")]
     pub(crate) control: bool,
-
-    /// Runs as one process of the floor of the part `pages`, which calls these hosts
-    #[arg(long, hide = true, num_args = 0..)]
-    pub(crate) floor: Option<Vec<std::net::Ipv4Addr>>,
 
     /// The raftcached binary [default: raftcached beside this program]
     #[arg(long, value_name = "FILE", env = "RAFTCACHED_BIN")]
@@ -138,17 +139,16 @@ pub(crate) struct Options {
     #[arg(long = "case", value_name = "TEXT")]
     pub(crate) cases: Vec<String>,
 
-    /// Page views per second in the part `pages`, in rising order
-    #[arg(long = "rate", value_name = "N", value_delimiter = ',',
-          default_value = "500,2000,4000,8000,16000,32000",
-          value_parser = clap::value_parser!(u32).range(1..))]
-    pub(crate) rates: Vec<u32>,
+    /// Pages per second in the parts `pages`, `sweep`, `zones` and `snapshot`
+    #[arg(long, value_name = "N", default_value_t = 300, value_parser = clap::value_parser!(u32).range(10..))]
+    pub(crate) rate: u32,
 
     /// Items in the parts `restart` and `instructions`; --quick takes fewer
     #[arg(long, value_name = "N", default_value_t = 10_000_000)]
     pub(crate) items: usize,
 
-    /// A released build of raftcached, which the parts `pages`, `restart` and `instructions` measure too
+    /// A released build of raftcached, which the parts `pages`, `sweep`, `snapshot`, `restart` and
+    /// `instructions` measure too
     #[arg(long, value_name = "FILE")]
     pub(crate) released: Option<PathBuf>,
 
@@ -160,17 +160,21 @@ pub(crate) struct Options {
     #[arg(long, value_name = "FILE", env = "REDIS_BIN", default_value = "redis-server")]
     pub(crate) redis: PathBuf,
 
+    /// The valkey-server binary, with TLS; where there is none, the part `pages` leaves it out
+    #[arg(long, value_name = "FILE", env = "VALKEY_BIN", default_value = "valkey-server")]
+    pub(crate) valkey: PathBuf,
+
     /// The etcd binary; where there is none, raftcached's durable sets are measured alone
     #[arg(long, value_name = "FILE", env = "ETCD_BIN", default_value = "etcd")]
     pub(crate) etcd: PathBuf,
 
-    /// Where the disk is that durable sets and snapshots are measured on [default: the directory
+    /// Where the disk is that durable sets are measured on [default: the directory
     /// for temporary files]
     #[arg(long, value_name = "DIR")]
     pub(crate) disk: Option<PathBuf>,
 
-    /// Values in the snapshot's node, keys included [default: 1024, and 128 with --quick]
-    #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u64).range(16..=65536))]
+    /// The size of snapshots in the part `snapshot` [default: 600, and 128 with --quick]
+    #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u64).range(128..=700))]
     pub(crate) snapshot_mib: Option<u64>,
 }
 
@@ -193,10 +197,18 @@ impl Options {
 
     /// Whether Redis is installed. Says so if it is not.
     pub(crate) fn has_redis(&self) -> bool {
-        let found = Command::new(&self.redis).arg("--version").output();
-        found
-            .inspect_err(|_| eprintln!("Redis left out: there is no {}", self.redis.display()))
-            .is_ok()
+        is_installed("Redis", &self.redis)
+    }
+
+    /// Whether Valkey is installed. Says so if it is not.
+    pub(crate) fn has_valkey(&self) -> bool {
+        is_installed("Valkey", &self.valkey)
+    }
+
+    /// This build and that of `--released`, with their names in tables.
+    pub(crate) fn builds(&self) -> anyhow::Result<Vec<(&'static str, PathBuf)>> {
+        let released = self.released.clone().map(|path| (RELEASED, path));
+        Ok([(OURS, self.raftcached_path()?)].into_iter().chain(released).collect())
     }
 
     /// A directory on the disk to measure, removed when it is dropped.
@@ -212,7 +224,7 @@ impl Options {
         made.context("creating a directory on the disk to measure")
     }
 
-    /// Bytes of keys and values that the node holds in the part `snapshot`.
+    /// Bytes of keys and values that each node holds in the part `snapshot`.
     pub(crate) fn snapshot_bytes(&self) -> u64 {
         let usual = if self.quick { QUICK_SNAPSHOT_MIB } else { SNAPSHOT_MIB };
         self.snapshot_mib.unwrap_or(usual) * 1024 * 1024
@@ -257,6 +269,11 @@ impl Options {
     }
 }
 
+fn is_installed(name: &str, program: &Path) -> bool {
+    let found = Command::new(program).arg("--version").output();
+    found.inspect_err(|_| eprintln!("{name} left out: there is no {}", program.display())).is_ok()
+}
+
 /// Parses `--seconds`, within bounds that fit a `Duration` and are practical to wait for.
 fn seconds(text: &str) -> Result<f64, String> {
     let seconds: f64 = text.parse().map_err(|_| "not a number".to_owned())?;
@@ -271,7 +288,7 @@ const BURST: Duration = Duration::from_millis(50);
 const QUICK_SECONDS: f64 = 1.0;
 const SECONDS_MIN: f64 = 0.01;
 const SECONDS_MAX: f64 = 3600.0;
-const SNAPSHOT_MIB: u64 = 1024;
+const SNAPSHOT_MIB: u64 = 600;
 const QUICK_SNAPSHOT_MIB: u64 = 128;
 
 #[cfg(test)]

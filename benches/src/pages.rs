@@ -1,21 +1,25 @@
-//! Part `pages`: the latency and the CPU time of a page view in the reference deployment, beside
-//! memcached and Redis, at rising rates.
+//! Part `pages`: the latency and the CPU time of real pages in README's deployment, beside Valkey
+//! and memcached.
 
-pub(crate) mod floor;
+pub(crate) mod crowd;
+pub(crate) mod page;
 mod report;
 pub(crate) mod stores;
 
+use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::Bed;
-use load::{Items, Operation, Work};
 use serde::Serialize;
 
-use self::stores::{Store, Way};
-use crate::application::{self, CONNECTIONS, Views};
-use crate::cpu;
+use self::crowd::{Crowd, Latency};
+use self::page::Page;
+use self::stores::{Deployment, Durability, Rival, Way};
 use crate::options::Options;
+use crate::summary::median;
+use crate::{cpu, interrupt};
 
 /// The figures of all cases.
 #[derive(Debug, Default, Serialize)]
@@ -24,31 +28,30 @@ pub(crate) struct Pages {
     date: String,
     /// The versions of the other systems.
     versions: String,
+    rate: u32,
+    cases: Vec<Case>,
+}
+
+#[derive(Debug, Serialize)]
+struct Case {
+    durability: Durability,
+    page: Page,
+    /// raftcached comes first.
     rows: Vec<Row>,
 }
 
-/// One way to a store, under one load.
 #[derive(Debug, Serialize)]
 struct Row {
-    case: Case,
-    rate: u32,
     way: &'static str,
     rounds: Vec<Round>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-struct Case {
-    has_tls: bool,
-    kilobytes: usize,
-    write: Operation,
-}
-
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Serialize)]
 struct Round {
-    views: Views,
-    /// CPU time of all processes but the application, per page view.
+    latency: Latency,
+    /// CPU time of all processes but the application, per page.
     cpu_us: f64,
-    /// How often the threads of each process have been woken, per page view.
+    /// How often the threads of each process have been woken, per page.
     wake_ups: Vec<f64>,
 }
 
@@ -56,116 +59,94 @@ struct Round {
 ///
 /// # Errors
 ///
-/// If no case matches, a process does not start or ends, or a session is lost.
+/// If no case matches, a process does not start or ends, or a reply is wrong.
 pub(crate) fn run(options: &Options) -> Result<Pages> {
     if !Bed::is_possible() {
         ensure!(!options.assert, "the part pages needs root");
         return Ok(Pages::default());
     }
-    let mut rows = Vec::new();
-    for has_tls in [false, true] {
-        for kilobytes in [4, 1, 20] {
-            let cases =
-                [Operation::Set, Operation::Touch].map(|write| Case { has_tls, kilobytes, write });
-            let cases: Vec<_> =
-                cases.into_iter().filter(|it| options.selects(&it.name())).collect();
-            if cases.is_empty() {
-                continue;
-            }
-            let directory = tempfile::tempdir().context("creating a directory for logs")?;
-            let mut stores = stores::start(options, directory.path(), has_tls, kilobytes * 1000)?;
-            for case in cases {
-                eprintln!("{}", case.name());
-                rows.extend(sweep(options, &mut stores, case).with_context(|| case.name())?);
-            }
-            stores.into_iter().try_for_each(Store::finish)?;
+    let mut cases = Vec::new();
+    for durability in [Durability::Fsync, Durability::Os, Durability::Memory] {
+        let name = |page: &Page| format!("{}-{}", durability.name(), page.name.to_lowercase());
+        let pages: Vec<_> = Page::ALL.into_iter().filter(|it| options.selects(&name(it))).collect();
+        if pages.is_empty() {
+            continue;
         }
+        let directory = tempfile::tempdir().context("creating a directory for logs")?;
+        let start = |build| Deployment::start(&build, durability, 1, "");
+        let ours = options.builds()?.into_iter().map(start).collect::<Result<Vec<_>>>()?;
+        let mut rivals = Vec::new();
+        if options.has_valkey() {
+            rivals.push(Rival::valkey(options, &options.valkey, directory.path(), durability)?);
+        }
+        if durability == Durability::Memory {
+            rivals.push(Rival::memcached(options, directory.path()).context("starting memcached")?);
+        }
+        for page in pages {
+            eprintln!("{}", name(&page));
+            let ways = ours.iter().map(|it| &it.way).chain(rivals.iter().flat_map(|it| &it.ways));
+            let ways: Vec<_> = ways.filter(|way| way.suits(page)).collect();
+            let rows = alternate(options, &ways, page).with_context(|| name(&page))?;
+            cases.push(Case { durability, page, rows });
+        }
+        ours.into_iter().try_for_each(Deployment::finish)?;
     }
-    ensure!(
-        !rows.is_empty(),
-        "no case matches {:?}: try plain-4k-set, tls or touch",
-        options.cases
-    );
-    let (machine, date, versions) = (cpu::machine()?, cpu::date()?, stores::versions(options));
-    let pages = Pages { machine, date, versions, rows };
+    ensure!(!cases.is_empty(), "no case matches {:?}: try fsync-php or memory", options.cases);
+    let pages = Pages {
+        machine: cpu::machine()?,
+        date: cpu::date()?,
+        versions: versions(options),
+        rate: options.rate,
+        cases,
+    };
     options.results.as_ref().map_or(Ok(()), |directory| pages.write(directory))?;
     Ok(pages)
 }
 
-/// Measures all ways in turn at each rate. A way that is saturated gets no higher rate.
-fn sweep(options: &Options, stores: &mut [Store], case: Case) -> Result<Vec<Row>> {
-    let (mut rows, turns) = (Vec::<Row>::new(), options.rounds());
-    for &rate in &options.rates {
-        let first = rows.len();
-        for _ in 0..turns.count {
-            for Store { ways, items, .. } in &mut *stores {
-                for way in &*ways {
-                    if rows.iter().take(first).any(|row| row.way == way.name && row.is_saturated())
-                    {
-                        continue;
-                    }
-                    let round =
-                        measure(way, items, case.write, rate, turns.length).context(way.name)?;
-                    match rows.iter_mut().skip(first).find(|row| row.way == way.name) {
-                        Some(row) => row.rounds.push(round),
-                        None => rows.push(Row { case, rate, way: way.name, rounds: vec![round] }),
-                    }
-                }
-            }
+fn alternate(options: &Options, ways: &[&Way], page: Page) -> Result<Vec<Row>> {
+    let mut rows: Vec<_> = ways.iter().map(|it| Row { way: it.name, rounds: Vec::new() }).collect();
+    for round in 0..options.rounds {
+        for (way, row) in ways.iter().zip(&mut rows) {
+            let crowd = Crowd::new(page, options.rate, round);
+            row.rounds.push(measure(way, crowd, options.rounds().length).context(way.name)?);
         }
     }
     Ok(rows)
 }
 
-fn measure(
-    way: &Way,
-    items: &mut Items,
-    write: Operation,
-    rate: u32,
-    length: Duration,
-) -> Result<Round> {
-    way.endpoint.open(Work::page_views(write, CONNECTIONS, rate.into()), |load| {
-        // Each connection is used before the clock starts.
-        let warm_up = Duration::from_secs(CONNECTIONS as u64 + 20) / rate;
-        application::run(load, items, warm_up)?;
-        let woken = || way.pids.iter().map(|pid| cpu::wake_ups(*pid)).collect::<Result<Vec<_>>>();
-        let (woken_before, before) = (woken()?, cpu::cpu_time(&way.pids)?);
-        let views = application::run(load, items, length)?;
+fn measure(way: &Way, crowd: Crowd, length: Duration) -> Result<Round> {
+    let woken = || way.pids.iter().map(|pid| cpu::wake_ups(*pid)).collect::<Result<Vec<_>>>();
+    let (views, (used, woken)) = crowd.during(way, || {
+        let woken_before = woken()?;
+        let before = cpu::cpu_time(&way.pids)?;
+        interrupt::sleep(length)?;
         let used = cpu::cpu_time(&way.pids)?.saturating_sub(before);
-        let count = views.count.max(1) as f64;
-        let per_view = |(after, before): (u64, u64)| after.saturating_sub(before) as f64 / count;
-        let wake_ups = woken()?.into_iter().zip(woken_before).map(per_view).collect();
-        Ok(Round { views, cpu_us: used.as_secs_f64() * 1e6 / count, wake_ups })
-    })
+        Ok((used, woken()?.into_iter().zip(woken_before)))
+    })?;
+    let count = views.len().max(1) as f64;
+    let wake_ups = woken.map(|(after, before)| after.saturating_sub(before) as f64 / count);
+    let cpu_us = used.as_secs_f64() * 1e6 / count;
+    Ok(Round { latency: Latency::of(&views), cpu_us, wake_ups: wake_ups.collect() })
 }
 
-impl Case {
-    fn name(self) -> String {
-        let security = if self.has_tls { "tls" } else { "plain" };
-        format!("{security}-{}k-{}", self.kilobytes, self.write.name())
-    }
+/// The first words that the other systems say about their versions.
+fn versions(options: &Options) -> String {
+    let programs = [
+        (&*options.valkey, "--version", 3),
+        (Path::new("haproxy"), "-v", 3),
+        (&options.memcached, "--version", 2),
+    ];
+    let versions = programs.into_iter().filter_map(|(program, option, words)| {
+        let said =
+            String::from_utf8(Command::new(program).arg(option).output().ok()?.stdout).ok()?;
+        Some(said.split_whitespace().take(words).collect::<Vec<_>>().join(" "))
+    });
+    versions.collect::<Vec<_>>().join(", ")
 }
 
 impl Row {
     /// The median of a figure over all rounds.
     fn median(&self, figure: impl Fn(&Round) -> f64) -> f64 {
-        let mut figures: Vec<_> = self.rounds.iter().map(figure).collect();
-        figures.sort_by(f64::total_cmp);
-        figures.get(figures.len() / 2).copied().unwrap_or(f64::NAN)
-    }
-
-    /// p50 and p99 in milliseconds, and CPU time in microseconds.
-    fn figures(&self) -> [f64; 3] {
-        let figures: [fn(&Round) -> f64; 3] =
-            [|it| it.views.p50_ms, |it| it.views.p99_ms, |it| it.cpu_us];
-        figures.map(|figure| self.median(figure))
-    }
-
-    fn is_saturated(&self) -> bool {
-        SATURATED_MS < self.median(|round| round.views.p50_ms)
-            || self.rounds.iter().any(|round| round.views.errors != 0)
+        median(self.rounds.iter().map(figure).collect())
     }
 }
-
-/// A median above this shows a queue that grows for as long as the run lasts.
-const SATURATED_MS: f64 = 50.0;

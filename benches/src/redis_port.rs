@@ -1,17 +1,18 @@
-//! Part `redis-port`: a page view of Spring Session and a scan of all keys, through an agent and
-//! beside Redis behind HAProxy.
+//! Part `redis-port`: a scan and a flush of all keys, through an agent and beside
+//! Redis behind HAProxy.
 
 use std::fmt;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 use cluster_tests::{Bed, RespClient, RespValue};
 use serde::Serialize;
 
+use crate::interrupt;
 use crate::options::Options;
-use crate::pages::stores::{self, PROXIED_REDIS, Store, Way};
+use crate::pages::page::{Page, Protocol};
+use crate::pages::stores::{Deployment, Durability, OURS, Rival, Way};
 use crate::summary::median;
-use crate::{cpu, interrupt};
 
 /// One row for each figure, with the medians of Redis and raftcached.
 #[derive(Debug, Default, Serialize)]
@@ -28,88 +29,51 @@ pub(crate) fn run(options: &Options) -> Result<RedisPort> {
         return Ok(table);
     }
     let directory = tempfile::tempdir().context("creating a directory for logs")?;
-    let stores = stores::with_redis_ports(options, directory.path())?;
-    let mut users = [User::log_in(&stores[0])?, User::log_in(&stores[1])?];
-    let turns = options.rounds();
-    let names = ["Spring view, p50 us", "Spring view, CPU us"].map(String::from);
-    table.add(names, &mut users, options.rounds, |user| user.view_pages(turns.length))?;
+    let redis = Rival::valkey(options, &options.redis, directory.path(), Durability::Memory)?;
+    let ours = Deployment::start(&(OURS, options.raftcached_path()?), Durability::Memory, 1, "")?;
+    let proxied = redis.ways.first().context("no way to Redis")?;
+    let mut users = [User::connect(proxied)?, User::connect(&ours.way)?];
     for keys in [100_000].into_iter().chain((!options.quick).then_some(1_000_000)) {
         users.iter_mut().try_for_each(|user| user.fill(keys))?;
-        let name = |command| [format!("{command} of {keys} keys, ms")];
+        let name = |command| format!("{command} of {keys} keys, ms");
         table.add(name("SCAN"), &mut users, options.rounds, |user| user.scan(keys))?;
         table.add(name("FLUSHDB"), &mut users, 1, User::flush)?;
     }
-    stores.into_iter().try_for_each(Store::finish)?;
+    ours.finish()?;
     Ok(table)
 }
 
 impl RedisPort {
-    fn add<const N: usize>(
+    fn add(
         &mut self,
-        names: [String; N],
+        name: String,
         [redis, ours]: &mut [User; 2],
         rounds: u32,
-        measure: impl Fn(&mut User) -> Result<[f64; N]>,
+        measure: impl Fn(&mut User) -> Result<f64>,
     ) -> Result<()> {
         let pairs = (0..rounds).map(|_| Ok((measure(redis)?, measure(ours)?)));
         let (redis, ours): (Vec<_>, Vec<_>) = pairs.collect::<Result<_>>()?;
-        for (at, name) in names.into_iter().enumerate() {
-            let of = |all: &[[f64; N]]| {
-                median(all.iter().filter_map(|it| it.get(at).copied()).collect())
-            };
-            self.0.push((name, [of(&redis), of(&ours)]));
-        }
+        self.0.push((name, [median(redis), median(ours)]));
         Ok(())
     }
 }
 
-/// One connection to a store, with one session.
+/// One connection to a store.
 struct User {
-    way: Way,
+    protocol: Protocol,
     client: RespClient,
 }
 
 impl User {
-    fn log_in(store: &Store) -> Result<Self> {
-        let way = store.ways.last().context("a store has a way")?.clone();
-        let (at, port) = (&way.endpoint, way.endpoint.address.port());
-        let mut client = at.hosts.at(at.host, || Ok(RespClient::connect(port)?))?;
-        let (number, context) = ("0".repeat(NUMBER_LEN), "x".repeat(CONTEXT_LEN));
-        client.ask(&format!(
-            "HMSET session creationTime {number} maxInactiveInterval {number} \
-             lastAccessedTime {number} sessionAttr:SPRING_SECURITY_CONTEXT {context}"
-        ))?;
-        Ok(Self { way, client })
-    }
-
-    /// The median latency and the CPU time of a page view, in microseconds.
-    fn view_pages(&mut self, length: Duration) -> Result<[f64; 2]> {
-        let (end, before) = (Instant::now() + length, cpu::cpu_time(&self.way.pids)?);
-        let mut latencies = Vec::new();
-        while Instant::now() < end {
-            interrupt::check()?;
-            let begun = Instant::now();
-            self.view_page()?;
-            latencies.push(begun.elapsed().as_secs_f64() * 1e6);
-        }
-        let used = cpu::cpu_time(&self.way.pids)?.saturating_sub(before);
-        let cpu_us = used.as_secs_f64() * 1e6 / latencies.len() as f64;
-        Ok([median(latencies), cpu_us])
-    }
-
-    /// Spring's default repository waits for each reply before it sends the next command.
-    fn view_page(&mut self) -> Result<()> {
-        let session = self.client.ask("HGETALL session")?;
-        ensure!(matches!(&session, RespValue::Array(all) if all.len() == 8), "{session:?}");
-        ensure!(self.client.ask("EXISTS session")? == RespValue::Integer(1));
-        let now_ms = SystemTime::UNIX_EPOCH.elapsed()?.as_millis();
-        self.write(&[format!("HMSET session lastAccessedTime {now_ms:0NUMBER_LEN$}")])?;
-        self.write(&[format!("PEXPIREAT session {}", now_ms + 1_800_000)])
+    fn connect(way: &Way) -> Result<Self> {
+        let port = way.ports_for(Page::SPRING).next().context("no Redis port")?;
+        let client = way.hosts.at(port.host, || Ok(RespClient::connect(port.address.port())?))?;
+        Ok(Self { protocol: port.protocol, client })
     }
 
     /// Sends one pipeline, and waits until two servers have it.
     fn write(&mut self, commands: &[String]) -> Result<()> {
-        let wait = (self.way.name == PROXIED_REDIS).then_some("WAIT 1 0");
+        let wait = (self.protocol == Protocol::Wait).then_some("WAIT 1 0");
         let encode = |line: &str| RespClient::encode(&line.split(' ').collect::<Vec<_>>());
         let all: Vec<_> = commands.iter().map(String::as_str).chain(wait).map(encode).collect();
         self.client.send(&all.concat())?;
@@ -127,7 +91,7 @@ impl User {
         sets.chunks(1000).try_for_each(|sets| interrupt::check().and_then(|()| self.write(sets)))
     }
 
-    fn scan(&mut self, keys: usize) -> Result<[f64; 1]> {
+    fn scan(&mut self, keys: usize) -> Result<f64> {
         let (begun, mut cursor, mut found) = (Instant::now(), "0".to_owned(), 0);
         loop {
             let reply = self.client.ask(&format!("SCAN {cursor} COUNT 1000"))?;
@@ -138,15 +102,15 @@ impl User {
             (cursor, found) = (String::from_utf8(next.clone())?, found + some.len());
             if cursor == "0" {
                 ensure!(keys <= found, "SCAN has found {found} of {keys} keys");
-                return Ok([begun.elapsed().as_secs_f64() * 1e3]);
+                return Ok(begun.elapsed().as_secs_f64() * 1e3);
             }
         }
     }
 
-    fn flush(&mut self) -> Result<[f64; 1]> {
+    fn flush(&mut self) -> Result<f64> {
         let begun = Instant::now();
         self.write(&["FLUSHDB".to_owned()])?;
-        Ok([begun.elapsed().as_secs_f64() * 1e3])
+        Ok(begun.elapsed().as_secs_f64() * 1e3)
     }
 }
 
@@ -158,7 +122,3 @@ impl fmt::Display for RedisPort {
         })
     }
 }
-
-/// The bytes of a `Long` in Java's serialization.
-const NUMBER_LEN: usize = 82;
-const CONTEXT_LEN: usize = 4000;

@@ -54,6 +54,8 @@ pub struct BedOptions {
     pub link: Link,
     /// Further options of each node, or of memcached.
     pub server: String,
+    /// Further options of single nodes, beginning with n1.
+    pub by_node: Vec<String>,
     /// Further options of each agent.
     pub agent: String,
 }
@@ -100,6 +102,7 @@ impl Default for BedOptions {
             has_tls: true,
             link: Link::LAN,
             server,
+            by_node: Vec::new(),
             agent,
         }
     }
@@ -154,6 +157,9 @@ impl Bed {
             let (name, peers) = (self.nodes.name(node), self.peers(node / CLUSTER_SIZE));
             certificates.issue_for(name, &self.hosts.address(node).to_string())?;
             let mut words = format!("--join {peers} {} {}", security(name), options.server);
+            if let Some(own) = options.by_node.get(node) {
+                words += &format!(" {own}");
+            }
             if options.has_disks {
                 words += &format!(" --data-dir {}", dir.join(name).display());
             }

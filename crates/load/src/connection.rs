@@ -3,11 +3,9 @@
 use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
-use rustls::ClientConfig;
 
 use crate::dialect::Answer;
 use crate::items::Items;
@@ -19,7 +17,6 @@ use crate::{Operation, Random, Work};
 pub(crate) struct Connection {
     pub(crate) address: SocketAddr,
     pub(crate) stream: Transport,
-    tls: Option<Arc<ClientConfig>>,
     /// The connection stores the items whose index modulo the number of connections is `number`, so
     /// that no two connections store the same item.
     number: usize,
@@ -46,15 +43,10 @@ struct Pending {
 }
 
 impl Connection {
-    pub(crate) fn open(
-        address: SocketAddr,
-        tls: Option<&Arc<ClientConfig>>,
-        number: usize,
-    ) -> anyhow::Result<Self> {
+    pub(crate) fn open(address: SocketAddr, number: usize) -> anyhow::Result<Self> {
         Ok(Self {
             address,
-            stream: Transport::connect(address, tls, PATIENCE)?,
-            tls: tls.cloned(),
+            stream: Transport::connect(address, PATIENCE)?,
             number,
             // A fixed seed gives every server the same keys in the same order.
             random: Random(number as u64),
@@ -71,7 +63,7 @@ impl Connection {
         self.pending.clear();
         self.input.clear();
         self.read_len = 0;
-        self.stream = Transport::connect(address, self.tls.as_ref(), PATIENCE_AGAIN)?;
+        self.stream = Transport::connect(address, PATIENCE_AGAIN)?;
         self.address = address;
         Ok(())
     }

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
@@ -10,7 +9,6 @@ use nix::errno::Errno;
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 use nix::sys::time::TimeSpec;
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
-use rustls::ClientConfig;
 
 use crate::connection::Connection;
 use crate::items::Items;
@@ -68,19 +66,6 @@ impl Load {
     ///
     /// If a connection cannot be opened.
     pub fn connect(addresses: &[SocketAddr], work: Work) -> anyhow::Result<Self> {
-        Self::connect_with(addresses, None, work)
-    }
-
-    /// As [`Load::connect`], optionally with TLS.
-    ///
-    /// # Errors
-    ///
-    /// If a connection cannot be opened.
-    pub fn connect_with(
-        addresses: &[SocketAddr],
-        tls: Option<&Arc<ClientConfig>>,
-        work: Work,
-    ) -> anyhow::Result<Self> {
         let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC).context("creating an epoll set")?;
         let flags = TimerFlags::TFD_CLOEXEC | TimerFlags::TFD_NONBLOCK;
         let timer = TimerFd::new(ClockId::CLOCK_MONOTONIC, flags).context("creating a timer")?;
@@ -89,7 +74,7 @@ impl Load {
             .context("watching a timer")?;
         let mut connections = Vec::new();
         for (number, address) in (0..work.connections).zip(addresses.iter().cycle()) {
-            let connection = Connection::open(*address, tls, number)?;
+            let connection = Connection::open(*address, number)?;
             watch(&epoll, &connection, number)?;
             connections.push(connection);
         }
@@ -253,24 +238,9 @@ pub fn visit(
 ) -> anyhow::Result<Tally> {
     // Valkey 9 stops answering a long pipeline that has a `WAIT` in it.
     let waits = (items.dialect, operation) == (Dialect::Redis, Operation::Set);
-    visit_by(if waits { 1 } else { VISIT_DEPTH }, address, items, operation, is_strict, look)
-}
-
-/// Like [`visit`], with at most `most` requests in flight.
-///
-/// # Errors
-///
-/// As [`visit`].
-pub fn visit_by(
-    most: usize,
-    address: SocketAddr,
-    items: &mut Items,
-    operation: Operation,
-    is_strict: bool,
-    look: &mut dyn FnMut(usize) -> anyhow::Result<()>,
-) -> anyhow::Result<Tally> {
+    let most = if waits { 1 } else { VISIT_DEPTH };
     let (start, mut seen) = (Instant::now(), Tally::new()?);
-    let mut connection = Connection::open(address, None, 0)?;
+    let mut connection = Connection::open(address, 0)?;
     let depth = (VISIT_BYTES / items.shape.value_len.end()).clamp(1, most);
     for first in (0..items.count()).step_by(depth) {
         for index in first..items.count().min(first + depth) {
@@ -302,7 +272,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 const WAIT_MS: u16 = 100;
 const EVENT_COUNT_MAX: usize = 64;
 /// Requests per write when every item is visited.
-pub const VISIT_DEPTH: usize = 100;
+const VISIT_DEPTH: usize = 100;
 const VISIT_BYTES: usize = 1024 * 1024;
 
 #[cfg(test)]

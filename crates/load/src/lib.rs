@@ -20,7 +20,7 @@ mod tally;
 mod transport;
 
 pub use dialect::Dialect;
-pub use generator::{Load, VISIT_DEPTH, visit, visit_by};
+pub use generator::{Load, visit};
 pub use hdrhistogram::Histogram;
 pub use items::{Items, Shape};
 pub use random::Random;
