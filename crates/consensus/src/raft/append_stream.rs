@@ -17,7 +17,6 @@ use std::future::poll_fn;
 
 use futures_util::{Stream, StreamExt};
 use tokio::time::Instant;
-use transport::env::alarm::{Alarm, ring};
 use transport::pb;
 use transport::peer::exchange::{Exchange, Heard};
 use transport::peer::member::ReplicaId;
@@ -43,7 +42,6 @@ pub(super) struct AppendStream<S> {
     window: Window,
     lag: Lag,
     stall: Stall,
-    alarm: Alarm,
     /// openraft's requests; `None` after the last one.
     input: Option<S>,
     exchange: Appends,
@@ -57,7 +55,7 @@ enum Event {
     Request(Option<AppendRequest>),
     Outrun,
     Stalled,
-    /// A pause is over: a held message may leave, or raft may be asked again.
+    /// A reader waits for the commit notice that is held.
     Released,
 }
 
@@ -80,9 +78,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
         // Whether more entries follow is not known yet, so the first append leaves at once.
         window.release();
         let mut messages = Vec::new();
-        send(&mut window, &registration, &network, |message| messages.push(message))?;
-        // A probe has no second request, and raft sends the next probe only when its stream ends.
-        window.end_rest();
+        send(&mut window, &network, |message| messages.push(message))?;
         let mut exchange = tokio::select! {
             exchange = connect => exchange.map_err(refused)?,
             () = registration.outrun() => return Err(unreachable(Outrun).into()),
@@ -90,10 +86,9 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
         // After a partition, TCP's backoff can hold this stream up until it breaks.
         exchange.watch_closely();
         messages.into_iter().for_each(|message| exchange.send(message));
-        let (input, alarm) = (Some(input), Alarm::coarse());
+        let input = Some(input);
         let stall = Stall::new(network.channels.timing.stalled(), exchange.reports_progress());
-        let stream =
-            Self { network, target, registration, window, lag, stall, alarm, input, exchange };
+        let stream = Self { network, target, registration, window, lag, stall, input, exchange };
         Ok(Box::new(stream))
     }
 
@@ -104,8 +99,8 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
     ) -> Option<(AppendResult, Option<Box<Self>>)> {
         let mut stream = stream?;
         loop {
-            let Self { window, registration, network, exchange, .. } = &mut *stream;
-            if let Err(error) = send(window, registration, network, |it| exchange.send(it)) {
+            let Self { window, network, exchange, .. } = &mut *stream;
+            if let Err(error) = send(window, network, |it| exchange.send(it)) {
                 return Some((stream.fail(error), None));
             }
             if stream.input.is_none() && stream.window.is_drained() {
@@ -144,8 +139,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
                 .or_else(|error| stream.fail(error));
             if let Ok(Ok(matched)) = &result {
                 stream.lag.answered(*matched);
-                let oldest = stream.window.oldest();
-                stream.registration.answered(matched.map(|log_id| log_id.index), oldest);
+                stream.registration.answered(matched.map(|log_id| log_id.index));
             }
             return Some((result, Some(stream)));
         }
@@ -159,13 +153,12 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
     }
 
     async fn event(&mut self) -> Event {
-        let Self { window, stall, alarm, input, exchange, registration, .. } = self;
-        let (now, urgent) = (Instant::now(), registration.streams.urgent());
-        let (waits, rests_until) = (window.waits(now, urgent), window.rests_until(now, urgent));
+        let Self { window, stall, input, exchange, registration, .. } = self;
+        let waits = window.waits(registration.streams.urgent());
         let streams = std::sync::Arc::clone(&registration.streams);
         let request = async {
             match input {
-                Some(input) if window.wants_more(now, urgent) => input.next().await,
+                Some(input) if window.wants_more() => input.next().await,
                 Some(_) | None => std::future::pending().await,
             }
         };
@@ -175,12 +168,8 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
             }
             let mut hurried = std::pin::pin!(streams.hurried());
             hurried.as_mut().enable();
-            if window.is_urgent(streams.urgent()) {
-                return;
-            }
-            tokio::select! {
-                () = hurried => {}
-                () = ring(alarm, rests_until) => {}
+            if !window.is_urgent(streams.urgent()) {
+                hurried.await;
             }
         };
         tokio::select! {
@@ -198,11 +187,9 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
 /// because openraft would ask for them again and again.
 fn send(
     window: &mut Window,
-    registration: &Registration,
     network: &Network,
     mut send: impl FnMut(pb::AppendRequest),
 ) -> Result<(), RpcError> {
-    let now = Instant::now();
     while let Some(request) = window.take(network.leading.streams.urgent()) {
         let prev = request.prev_log_id.map(|prev| prev.index);
         if prev < network.log.purged().map(|purged| purged.index) {
@@ -211,9 +198,6 @@ fn send(
         let message = network.message(request);
         network.announce(&message);
         send(message);
-        if registration.is_spare(window.oldest()) {
-            window.rest(now);
-        }
     }
     Ok(())
 }

@@ -35,11 +35,6 @@ pub async fn publish_leader(replica: Arc<Replica>, leader: watch::Sender<Leader>
             *known = current;
             is_new
         });
-        let followers = match view.voter_sets() {
-            [voters] => Some(voters.iter().copied().filter(|id| *id != view.id()).collect()),
-            _ => None,
-        };
-        replica.leading.streams.set_followers(followers);
         let term = view.leader_id().term;
         if let Some((id, member)) = view.leader().and_then(|id| Some((id, view.member(id)?)))
             && told

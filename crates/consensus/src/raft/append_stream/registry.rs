@@ -1,11 +1,9 @@
 //! The register of the streams to all followers: which of them answer, and how to end or hurry
 //! them.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::Mutex;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Duration, Instant};
@@ -24,8 +22,6 @@ pub struct AppendStreams {
     /// The index, counted from 0, up to which the log is about to be purged.
     cut: watch::Sender<u64>,
     peers: Arc<Peers>,
-    /// The two followers, if one answer makes a quorum and both can give it.
-    pair: Mutex<Pair>,
     /// The index that a reader on some follower waits for.
     urgent: AtomicU64,
     hurried: Notify,
@@ -34,20 +30,10 @@ pub struct AppendStreams {
     load: Progress,
 }
 
-/// Two followers, of which one is enough for a quorum and gets each entry at once. The spare
-/// follower gets entries in bulk, which saves a third of the work of a lone write.
-#[derive(Debug, Default)]
-struct Pair {
-    followers: BTreeSet<ReplicaId>,
-    /// The follower that gets each entry at once, and the send time of its oldest unanswered
-    /// message.
-    first: Option<(ReplicaId, Option<Instant>)>,
-}
-
 impl AppendStreams {
     pub(crate) fn new(peers: Arc<Peers>) -> Self {
-        let (pair, urgent, hurried, progress, load) = Default::default();
-        Self { cut: watch::Sender::new(0), peers, pair, urgent, hurried, progress, load }
+        let (urgent, hurried, progress, load) = Default::default();
+        Self { cut: watch::Sender::new(0), peers, urgent, hurried, progress, load }
     }
 
     /// Notes that this node receives or sends a message of `len` bytes for an endpoint.
@@ -61,15 +47,6 @@ impl AppendStreams {
     pub fn is_loaded(&self) -> bool {
         let now = Instant::now();
         self.load.is_within(LOAD_LASTS, now) || self.progress.is_within(LOAD_LASTS, now)
-    }
-
-    /// Sets the voting followers; `None` while the voters change.
-    pub(crate) fn set_followers(&self, followers: Option<BTreeSet<ReplicaId>>) {
-        let followers = followers.filter(|followers| followers.len() == 2).unwrap_or_default();
-        let mut pair = self.pair.lock();
-        if pair.followers != followers {
-            *pair = Pair { followers, first: None };
-        }
     }
 
     /// Ends the streams whose followers lack entries up to `index`, which are about to be purged.
@@ -113,36 +90,8 @@ impl Registration {
         Self { target, leader, streams, cut, has_answer: false, matched: None }
     }
 
-    /// Whether the other follower is enough for a quorum. `oldest` is the send time of this
-    /// follower's oldest unanswered message.
-    ///
-    /// This follower becomes the first of the pair if the other follower is gone or slow.
-    pub(super) fn is_spare(&self, oldest: Option<Instant>) -> bool {
-        let mut pair = self.streams.pair.lock();
-        if !pair.followers.contains(&self.target) {
-            return false;
-        }
-        match pair.first {
-            Some((first, since)) if first != self.target => {
-                let is_prompt = since.is_none_or(|since| since.elapsed() < PROMPT);
-                if !is_prompt {
-                    pair.first = Some((self.target, oldest));
-                }
-                is_prompt
-            }
-            Some(_) | None => {
-                pair.first = Some((self.target, oldest));
-                false
-            }
-        }
-    }
-
-    /// Notes an answer of the follower, with its `matched` index if reported. `oldest` is the send
-    /// time of the oldest message still unanswered.
-    pub(super) fn answered(&mut self, matched: Option<u64>, oldest: Option<Instant>) {
-        // Updates the pair, from which the other stream learns how long this follower has been
-        // silent.
-        self.is_spare(oldest);
+    /// Notes an answer of the follower, with its `matched` index if reported.
+    pub(super) fn answered(&mut self, matched: Option<u64>) {
         if !self.has_answer {
             self.has_answer = true;
             // A stream without an answer does not count, because its follower may have died long ago.
@@ -166,11 +115,6 @@ impl Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        let mut pair = self.streams.pair.lock();
-        if pair.first.is_some_and(|(first, _)| first == self.target) {
-            pair.first = None;
-        }
-        drop(pair);
         self.streams.peers.edit(self.target, |record| {
             if self.has_answer {
                 debug_assert_ne!(record.streams, 0, "a stream ends that was not counted");
@@ -182,8 +126,6 @@ impl Drop for Registration {
     }
 }
 
-/// A follower that takes longer to answer is not enough for a quorum.
-const PROMPT: Duration = Duration::from_millis(1);
 /// Smaller messages queue for a few milliseconds even at 100 Mbit/s.
 const LOAD_LEN_MIN: usize = 64 * 1024;
 const LOAD_LASTS: Duration = Duration::from_secs(2);
@@ -206,7 +148,7 @@ mod tests {
         streams.cut(9);
         let mut stream = Registration::new(&streams, 2, LEADER);
         assert!(stream.outrun().now_or_never().is_none(), "an earlier one");
-        stream.answered(Some(5), None);
+        stream.answered(Some(5));
         streams.cut(5);
         assert!(stream.outrun().now_or_never().is_none(), "it has that");
         streams.cut(6);
@@ -222,36 +164,12 @@ mod tests {
         let streams = Arc::new(AppendStreams::new(Arc::default()));
         let [mut one, mut again] = [(); 2].map(|()| Registration::new(&streams, 2, LEADER));
         assert!(!takes_entries(&streams, 2, None), "nothing has been answered");
-        one.answered(None, None);
-        again.answered(Some(7), None);
+        one.answered(None);
+        again.answered(Some(7));
         drop(one);
         assert!(takes_entries(&streams, 2, None) && !takes_entries(&streams, 3, None));
         drop(again);
         assert!(!takes_entries(&streams, 2, None));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn the_follower_that_is_not_needed_is_spared() {
-        let streams = Arc::new(AppendStreams::new(Arc::default()));
-        let [one, other, learner] = [2, 3, 4].map(|id| Registration::new(&streams, id, LEADER));
-        let sent_now = || Some(Instant::now());
-        assert!(!one.is_spare(None) && !other.is_spare(None), "nobody knows who votes");
-        streams.set_followers(Some([2, 3].into()));
-        assert!(!one.is_spare(sent_now()) && other.is_spare(None) && !learner.is_spare(None));
-        assert!(!one.is_spare(None), "it has answered");
-        tokio::time::advance(PROMPT).await;
-        assert!(other.is_spare(None));
-
-        // A follower that answers slowly becomes the spare.
-        assert!(!one.is_spare(sent_now()));
-        tokio::time::advance(PROMPT).await;
-        assert!(!other.is_spare(None) && one.is_spare(None));
-        drop(other);
-        assert!(!one.is_spare(None), "it is alone");
-
-        streams.set_followers(Some([2, 3, 5, 6].into()));
-        let other = Registration::new(&streams, 3, LEADER);
-        assert!(!one.is_spare(None) && !other.is_spare(None), "two of four are needed");
     }
 
     /// A new leader does not know yet that a follower is dead, and a dead one is not waited for
@@ -266,7 +184,7 @@ mod tests {
             !takes_entries(&streams, 2, Some(LEADER)) && takes_entries(&streams, 2, Some(next))
         );
         let mut stream = Registration::new(&streams, 2, LEADER);
-        stream.answered(None, None);
+        stream.answered(None);
         assert!(takes_entries(&streams, 2, Some(LEADER)));
     }
 }

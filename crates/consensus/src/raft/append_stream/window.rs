@@ -7,13 +7,8 @@
 //! openraft sends a message as soon as an entry is committed, but a follower needs the commit only
 //! when a client reads from it. So a message that only says "committed up to here" waits for a read
 //! barrier, or is replaced by the next entries. Otherwise the next heartbeat says the same.
-//!
-//! A follower that is not needed for a quorum gets all entries of some milliseconds in one message.
 
 use std::collections::VecDeque;
-use std::time::Duration;
-
-use tokio::time::Instant;
 
 use crate::raft::confirmations::Message;
 use crate::raft::types::{AppendRequest, entry_len, log_index};
@@ -24,8 +19,6 @@ pub(super) struct Window {
     next: Option<AppendRequest>,
     /// Whether `next` only advances the commit index, and is held.
     is_held: bool,
-    /// Raft is not polled before this time, so that new entries accumulate into one message.
-    rests_until: Option<Instant>,
     /// The unanswered messages, oldest first, each with the bytes that it takes of the window.
     unanswered: VecDeque<(Message, usize)>,
     /// Bytes of all unanswered messages.
@@ -36,21 +29,11 @@ pub(super) struct Window {
 
 impl Window {
     /// Whether raft may be asked for another request.
-    pub(super) fn wants_more(&self, now: Instant, urgent: u64) -> bool {
+    pub(super) fn wants_more(&self) -> bool {
         match self.next {
-            _ if self.rests_until(now, urgent).is_some() => false,
             Some(_) => self.is_held,
             None => self.bytes + MESSAGE_BYTES_MIN <= BYTES_MAX,
         }
-    }
-
-    /// Stops polling raft for `REST`.
-    pub(super) fn rest(&mut self, now: Instant) {
-        self.rests_until = Some(now + REST);
-    }
-
-    pub(super) fn end_rest(&mut self) {
-        self.rests_until = None;
     }
 
     /// Takes raft's next request, which replaces a held commit notice.
@@ -66,19 +49,9 @@ impl Window {
         self.told < urgent
     }
 
-    /// Whether a message or a request for one waits, which a reader would make urgent.
-    pub(super) fn waits(&self, now: Instant, urgent: u64) -> bool {
-        self.is_held && !self.is_urgent(urgent) || self.rests_until(now, urgent).is_some()
-    }
-
-    /// The end of the current rest, if any.
-    pub(super) fn rests_until(&self, now: Instant, urgent: u64) -> Option<Instant> {
-        self.rests_until.filter(|until| now < *until && !self.is_urgent(urgent))
-    }
-
-    /// When the oldest message was sent that has no answer.
-    pub(super) fn oldest(&self) -> Option<Instant> {
-        self.unanswered.front().map(|(message, _)| message.sent_at)
+    /// Whether a message is held, which a reader would make urgent.
+    pub(super) fn waits(&self, urgent: u64) -> bool {
+        self.is_held && !self.is_urgent(urgent)
     }
 
     /// The bytes that the oldest message without an answer takes of the window.
@@ -146,9 +119,6 @@ fn len(request: &AppendRequest) -> usize {
 const BYTES_MAX: usize = 2 * 1024 * 1024;
 const MESSAGE_BYTES_MIN: usize = BYTES_MAX / 32;
 
-/// If the first follower stalls, writes wait for the spare one for this long at most.
-const REST: Duration = Duration::from_millis(5);
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -157,6 +127,7 @@ mod tests {
     use engine::UnixMillis;
     use openraft::entry::RaftEntry;
     use openraft::{EntryPayload, Vote};
+    use tokio::time::{Duration, Instant};
 
     use crate::raft::types::{BatchEntry, Entry, LeaderId, LogId};
 
@@ -189,13 +160,13 @@ mod tests {
     fn unanswered_messages_hold_the_rest_back() {
         let mut window = Window::default();
         for sent in 0..32 {
-            assert!(window.wants_more(Instant::now(), 0), "{sent}");
+            assert!(window.wants_more(), "{sent}");
             window.offer(request(sent, &[1], 0));
             assert!(take(&mut window, 0).is_some());
         }
-        assert!(!window.wants_more(Instant::now(), 0));
+        assert!(!window.wants_more());
         assert!(window.answered().is_some());
-        assert!(window.wants_more(Instant::now(), 0));
+        assert!(window.wants_more());
     }
 
     /// Another leader may have been elected before the later message was sent.
@@ -220,26 +191,13 @@ mod tests {
             window.offer(request(0, &lens, 0));
             assert_eq!(take(&mut window, 0).is_some(), leaves, "{lens:?}");
         }
-        assert!(!window.wants_more(Instant::now(), 0));
+        assert!(!window.wants_more());
         window.answered();
         assert!(take(&mut window, 0).is_some());
-        assert!(!window.wants_more(Instant::now(), 0));
+        assert!(!window.wants_more());
         window.answered();
-        assert!(window.wants_more(Instant::now(), 0));
+        assert!(window.wants_more());
         assert_eq!(window.bytes, 0);
-    }
-
-    #[test]
-    fn raft_is_not_asked_during_a_rest_unless_somebody_waits() {
-        let (mut window, now) = (Window::default(), Instant::now());
-        window.rest(now);
-        assert!(!window.wants_more(now, 0) && window.wants_more(now, 7));
-        assert_eq!(
-            (window.rests_until(now, 0), window.rests_until(now, 7)),
-            (Some(now + REST), None)
-        );
-        assert!(window.wants_more(now + REST, 0));
-        assert_eq!(window.rests_until(now + REST, 0), None);
     }
 
     #[test]
@@ -247,7 +205,7 @@ mod tests {
         let mut window = Window::default();
         window.offer(request(3, &[], 3));
         assert_eq!(take(&mut window, 0), None);
-        assert!(window.wants_more(Instant::now(), 0));
+        assert!(window.wants_more());
         window.offer(request(3, &[1], 3));
         assert_eq!(take(&mut window, 0), Some((1, 4)));
         window.offer(request(4, &[], 4));
