@@ -31,6 +31,8 @@ struct State {
     notes: BTreeMap<u8, Vec<u8>>,
     /// The time at which the oldest pending note was queued.
     noted_at: Option<Instant>,
+    /// Whether the writer may wait for longer than a new note may.
+    sleeps_long: bool,
     /// The extent of the log after the batch is written.
     extent: Extent,
     closing: bool,
@@ -94,9 +96,10 @@ impl Queue {
         kept.extend_from_slice(value);
         if state.noted_at.is_none() {
             state.noted_at = Some(self.clock.now());
-            drop(state);
-            // The writer may be waiting without a deadline.
-            self.filled.notify_one();
+            if state.sleeps_long {
+                drop(state);
+                self.filled.notify_one();
+            }
         }
     }
 
@@ -109,13 +112,17 @@ impl Queue {
     /// Waits for work, at most until `deadline`, and moves the queued records into `batch`.
     pub(crate) fn take(&self, batch: &mut Batch, deadline: Option<Instant>) -> Result<(), Error> {
         let mut state = self.state.lock();
+        // Most appends are followed by a note, which then need not wake this thread.
+        let first_look = self.clock.now() + NOTE_DELAY;
         loop {
             let now = self.clock.now();
             if state.take(batch, now)? || deadline.is_some_and(|at| at <= now) {
                 return Ok(());
             }
             let noted = state.noted_at.map(|at| at + NOTE_DELAY);
-            match deadline.into_iter().chain(noted).min() {
+            let look = (now < first_look).then_some(first_look);
+            state.sleeps_long = look.is_none();
+            match deadline.into_iter().chain(noted).chain(look).min() {
                 Some(at) => drop(self.filled.wait_until(&mut state, at)),
                 None => self.filled.wait(&mut state),
             }

@@ -38,6 +38,22 @@ pub(crate) struct Segment {
     pub(crate) file: Box<dyn File>,
 }
 
+/// The lengths of one replica's segments. All replicas append the same bytes, so with equal lengths
+/// they would prepare their next segments at the same moment, and no quorum would have quiet disks.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Lengths {
+    pub(crate) owner: u64,
+    pub(crate) max: u64,
+}
+
+impl Lengths {
+    /// Whole pages less than the maximum, and at most a quarter.
+    pub(crate) fn of(self, number: u64) -> u64 {
+        let hash = crc32fast::hash([self.owner, number].map(u64::to_le_bytes).as_flattened());
+        self.max - u64::from(hash) % (self.max / 4 / PAGE_LEN + 1) * PAGE_LEN
+    }
+}
+
 impl Segment {
     /// Creates segment `number`, durable under its name and filled with zeros after the header.
     pub(crate) fn create(
@@ -111,6 +127,18 @@ impl Segment {
             return Err(corrupt(file_len, "the end of the file is missing"));
         }
         Ok(Self { number, len, seed, file })
+    }
+
+    /// Writes `bytes` at `at`, from where on the segment has only zeros.
+    pub(crate) fn append(&self, bytes: &[u8], at: u64) -> io::Result<()> {
+        // Before it changes a part of a page that has left the page cache, the kernel reads the page,
+        // which takes as long as a sync. So a new page is first written as a whole.
+        let end = at + bytes.len() as u64;
+        let page = end - end % PAGE_LEN;
+        if (at..end).contains(&page) && page + PAGE_LEN <= self.len {
+            self.file.write_all_at(&[0; PAGE_SIZE], page)?;
+        }
+        self.file.write_all_at(bytes, at)
     }
 
     pub(crate) fn name(&self) -> String {
@@ -195,5 +223,27 @@ pub(crate) const HEADER_SIZE: usize = 64;
 const PREFIX: &str = "wal-";
 const SUFFIX: &str = ".seg";
 const TEMPORARY: &str = ".tmp";
+const PAGE_SIZE: usize = 4096;
+const PAGE_LEN: u64 = PAGE_SIZE as u64;
 const ZERO_CHUNK_LEN: usize = 64 * 1024;
 const ZERO_SYNC_LEN: u64 = 1024 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replicas_seldom_end_their_segments_within_a_mebibyte() {
+        const MAX: u64 = 64 << 20;
+        let (mut ends, mut close) = ([0, 0], 0);
+        for number in 1..=100 {
+            for (owner, end) in (1..).zip(&mut ends) {
+                let len = Lengths { owner, max: MAX }.of(number);
+                assert!((MAX / 4 * 3..=MAX).contains(&len), "{len}");
+                *end += len;
+            }
+            close += u32::from(u64::abs_diff(ends[0], ends[1]) < 1 << 20);
+        }
+        assert!(close < 15, "{close}");
+    }
+}
