@@ -1,5 +1,7 @@
 //! Keeps the log short: in memory by its length, on disk by snapshots.
 
+mod turns;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +11,8 @@ use consensus::raft::storage::snapshot_file::SnapshotStore;
 use consensus::raft::view::RaftView;
 use tokio::time::{sleep, timeout};
 use transport::peer::member::ReplicaId;
+
+use self::turns::Turns;
 
 /// Keeps the log in memory short: nothing that every member has is kept for long.
 ///
@@ -139,8 +143,8 @@ impl MemoryTrimmer {
 }
 
 /// Keeps the log on disk short: writes a snapshot whenever the log has grown by `snapshot_every`
-/// bytes and by at least half of the last snapshot, and then removes the entries before it that
-/// no live follower needs.
+/// bytes and by at least half of the last snapshot, or at the last of its [`Turns`] before. Then
+/// removes the entries before it that no live follower needs.
 pub(crate) async fn trim_disk_log(
     replica: Arc<Replica>,
     snapshots: Arc<SnapshotStore>,
@@ -150,14 +154,16 @@ pub(crate) async fn trim_disk_log(
     // The log of earlier runs counts, or a restart would put off a snapshot until the disk is full.
     let inherited = log.disk_bytes_after(snapshots.latest().index);
     let mut covered = 0;
+    let mut turns = Turns::new();
     loop {
-        let appended = inherited + log.appended();
-        let grown = appended - covered;
-        let before = snapshots.latest();
-        if let missing @ 1.. = snapshot_every.max(before.bytes / 2).saturating_sub(grown) {
-            log.grown(missing).await;
+        let period = snapshot_every.max(snapshots.latest().bytes / 2);
+        if let missing @ 1.. = period.saturating_sub(inherited + log.appended() - covered)
+            && !turns.wait(&replica, missing, period).await
+        {
             continue;
         }
+        let appended = inherited + log.appended();
+        let before = snapshots.latest();
         let saved = loop {
             if replica.make_snapshot().await.is_err() {
                 return;
