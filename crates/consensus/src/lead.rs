@@ -15,12 +15,10 @@ pub(crate) mod given_up;
 pub(crate) mod propose;
 pub(crate) mod prove;
 pub mod upload;
-pub(crate) mod window;
 
 use backpressure::Backpressure;
 use given_up::GivenUp;
 use upload::LogRoom;
-use window::ProposalWindow;
 
 /// The leader's role on this node; cheap to clone. Requests are refused while another node leads.
 #[derive(Clone)]
@@ -32,7 +30,6 @@ pub struct Lead {
     /// This node's options, as in `StatusReply::client_options`.
     client_options: Arc<[String]>,
     given_up: Arc<GivenUp>,
-    window: Arc<ProposalWindow>,
     stamps: Arc<Stamps>,
     log_room: LogRoom,
     /// Keeps the order of the batches that wait for delayed heartbeats.
@@ -46,17 +43,7 @@ impl Lead {
     pub fn new(replica: Arc<Replica>, client_options: Arc<[String]>) -> Self {
         let replication = Arc::clone(&replica.leading.streams.progress);
         let stamps = Arc::new(Stamps::new(Arc::clone(&replica.clock), replication));
-        let (backpressure, given_up, window, log_room, held, progress) = Default::default();
-        Self {
-            replica,
-            backpressure,
-            client_options,
-            given_up,
-            window,
-            stamps,
-            log_room,
-            held,
-            progress,
-        }
+        let (backpressure, given_up, log_room, held, progress) = Default::default();
+        Self { replica, backpressure, client_options, given_up, stamps, log_room, held, progress }
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use canary::Canary;
 use engine::Unavailable;
 use tokio::time::Instant;
+use transport::env::flow::DISPATCHES_MAX;
 use transport::forward::copy::OwnCopy;
 use transport::forward::message::{Proof, Reply, Request};
 
@@ -76,7 +77,7 @@ impl Barriers {
     pub(super) fn advance(&mut self, outside: &mut Outside) {
         self.expire(outside);
         let now = outside.now;
-        while self.asked.len() < UNDER_WAY_MAX {
+        while self.asked.len() < DISPATCHES_MAX {
             match self.barrier.take(self.asked.iter().map(|it| it.readers.count).sum(), now) {
                 Ok(readers) => {
                     self.number += 1;
@@ -121,6 +122,4 @@ impl Barriers {
     }
 }
 
-/// The limit for unanswered barriers.
-const UNDER_WAY_MAX: usize = 16;
 const EXPIRE_EVERY: Duration = Duration::from_millis(100);

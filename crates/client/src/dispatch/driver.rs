@@ -134,7 +134,9 @@ impl Driver {
                 let channels = forward().channels;
                 let open = async move {
                     let exchange = channels.read(&replica).await.ok()?;
-                    Some((Slot::Read(Box::new(exchange)), Greeting::default()))
+                    let takes_pipelines = exchange.metadata().contains_key(Greeting::PIPELINES);
+                    let greeting = Greeting { takes_pipelines, ..Greeting::default() };
+                    Some((Slot::Read(Box::new(exchange)), greeting))
                 };
                 self.streams.push((id, Slot::Opening(open.boxed())));
             }

@@ -50,6 +50,7 @@ struct Script {
     nodes: [Node; 3],
     /// The fate of polls on their way to the addresses `nN`.
     advertised: Node,
+    takes_pipelines: bool,
     /// The status of each node, apart from its identity.
     status: pb::StatusReply,
     batcher: Arc<Batcher>,
@@ -130,6 +131,7 @@ impl Script {
             now,
             nodes: [Node::Up; 3],
             advertised: Node::Up,
+            takes_pipelines: true,
             status: pb::StatusReply {
                 term: 1,
                 leader: 1,
@@ -209,7 +211,11 @@ impl Script {
             self.connections.push(self.now);
             self.streams.push((stream, id));
         }
-        let greeting = Greeting { clock: Some(UnixMillis(1_000_000)), takes_uploads: true };
+        let greeting = Greeting {
+            clock: Some(UnixMillis(1_000_000)),
+            takes_uploads: true,
+            takes_pipelines: self.takes_pipelines,
+        };
         let [opened, broken] = [StreamEvent::Opened(greeting), StreamEvent::Broken]
             .map(|it| Event::Stream(stream, it));
         self.call(self.state(id), opened, broken, ms(2000))

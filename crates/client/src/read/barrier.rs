@@ -95,7 +95,7 @@ impl Barrier {
             readers.pace.check(unanswered, now).map_err(Some)?;
         }
         let mut gathering = readers.open.take().ok_or(None)?;
-        readers.pace.leave(std::mem::take(&mut gathering.threads), now);
+        readers.pace.leave(gathering.count, std::mem::take(&mut gathering.threads), now);
         Ok(gathering)
     }
 }

@@ -91,15 +91,15 @@ impl Fetcher {
             return Err(None);
         }
         queue.pace.check(unanswered, now).map_err(Some)?;
-        queue.pace.leave(ThreadCells::default(), now);
-        let (waiting, mut len) = (&mut queue.waiting, 0);
-        let fits = waiting.iter().take_while(|waiting| {
+        let mut len = 0;
+        let fits = queue.waiting.iter().take_while(|waiting| {
             let is_first = len == 0;
             len += waiting.wanted.iter().map(wire_len).sum::<usize>();
             is_first || len <= REQUEST_LEN_MAX
         });
         let count = fits.count();
-        Ok(waiting.drain(..count).collect())
+        queue.pace.leave(count, ThreadCells::default(), now);
+        Ok(queue.waiting.drain(..count).collect())
     }
 
     pub(super) fn put_back(&self, rest: VecDeque<PendingRead>) {

@@ -86,6 +86,7 @@ impl Traffic {
     pub(crate) fn begin(
         &mut self,
         fetcher: &Fetcher,
+        is_pipelined: bool,
         now: Instant,
     ) -> Result<Round, Option<Instant>> {
         // The second transfer fills the pause between two others.
@@ -97,7 +98,8 @@ impl Traffic {
             let departure = self.window.depart(now);
             return Ok(Round { reads: [read].into(), large_len: Some(len), departure });
         }
-        if ROUNDS_MAX <= self.shared_count {
+        let needed = if is_pipelined { self.window.dispatches() } else { 0 };
+        if ROUNDS_MAX.max(needed) <= self.shared_count {
             return Err(None);
         }
         let reads = fetcher.take(self.read_count, now)?;
@@ -180,6 +182,6 @@ impl Traffic {
     }
 }
 
-/// Shared requests in flight at the same time, each on a stream of its own.
+/// Shared requests in flight at the same time, if the path is short or each needs its own stream.
 const ROUNDS_MAX: usize = 8;
 const LARGE_ROUNDS_MAX: usize = 4;

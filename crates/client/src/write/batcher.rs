@@ -164,7 +164,7 @@ impl Batcher {
         let mut queue = self.queue.lock();
         queue.check(under_way, now)?;
         let mut batch = queue.pop().ok_or(None)?;
-        queue.pace.leave(std::mem::take(&mut batch.shares), now);
+        queue.pace.leave(batch.builder.command_count(), std::mem::take(&mut batch.shares), now);
         drop(queue);
         self.room.notify_waiters();
         Ok(batch)

@@ -213,7 +213,9 @@ impl Queue {
         let is_costly = BATCH_COST_MAX < oldest.cost.saturating_add(under_way.cost)
             || ESTIMATES_MAX < oldest.estimate_count + under_way.estimate_count;
         let is_congested = WINDOWS_MAX * self.window.limit() <= self.sent_len;
-        if 0 < under_way.batches && (is_costly || is_congested) {
+        let is_deep = IN_FLIGHT_MAX.max(self.window.dispatches()) <= under_way.batches
+            || IN_FLIGHT_MAX <= under_way.batches && BATCH_BYTES_MAX <= self.sent_len;
+        if 0 < under_way.batches && (is_costly || is_congested || is_deep) {
             return Err(None);
         }
         if oldest.is_full { Ok(()) } else { self.pace.check(under_way.commands, now).map_err(Some) }
@@ -255,6 +257,9 @@ impl Queue {
     }
 }
 
+/// The limit for unanswered batches, and for unanswered uploads. A long path takes more batches,
+/// while all of them together are smaller than a full one.
+pub(crate) const IN_FLIGHT_MAX: usize = 16;
 pub(crate) const BATCH_COMMANDS_MAX: usize = 256;
 pub(crate) const BATCH_BYTES_MAX: usize = 256 * 1024;
 /// This many bytes are copied in a few milliseconds.

@@ -3,8 +3,8 @@
 //!
 //! A follower that stands still for some hundred milliseconds is healthy. Its processor was busy
 //! with other programs. It must not lose the log over that, because a snapshot of everything would
-//! cost both sides far more memory than the log. An endpoint sends nothing while 16 of its batches
-//! have no answer.
+//! cost both sides far more memory than the log. An endpoint sends nothing while its window of batches
+//! is full.
 
 use std::time::Duration;
 

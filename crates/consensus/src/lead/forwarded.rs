@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Duration, Instant, MissedTickBehavior, interval, interval_at};
-use transport::env::flow::PROGRESS_EVERY;
+use transport::env::flow::{DISPATCHES_MAX, PROGRESS_EVERY};
 use transport::forward::message::{Reply, Request, Verdict, check_batch};
 use transport::forward::stream::{LeadersEnd, Sender};
 use transport::peer::version::Versions;
@@ -174,4 +174,4 @@ const ITEMS_SENT_MAX: u64 = 64 * 1024;
 const CLOCK_EVERY: Duration = Duration::from_secs(5);
 
 /// Batches and barriers of one node under way on the leader.
-const PENDING_MAX: usize = 64;
+const PENDING_MAX: usize = DISPATCHES_MAX;

@@ -24,7 +24,6 @@ impl Lead {
             Ok(body) => body,
             Err(refusal) => return refusal,
         };
-        let turn = self.window.join().await;
         self.await_heartbeats().await;
         // The log may have a batch of the same origin with a newer epoch, from an earlier leader.
         if !self.has_applied_past().await || self.replica.clock.is_doubted(&self.replica.timing) {
@@ -45,7 +44,6 @@ impl Lead {
         drop(entering);
         let Ok(proposed) = proposed else { return Verdict::Retry };
         let applied = proposed.applied().await;
-        drop(turn);
         self.backpressure.passed().await;
         match applied {
             Some(Applied::Outcomes(outcomes)) => Verdict::Done(outcomes),

@@ -186,7 +186,9 @@ impl Replica {
     pub(crate) async fn propose(&self, stamp: Stamp, body: Bytes) -> Result<Proposed, Stopped> {
         let proposal = BatchEntry { stamped_at: stamp.at(), body };
         let (responder, proposed) = StampedResponder::new(stamp);
-        self.raft.client_write_ff(proposal, Some(responder)).await.map_err(stopped)?;
+        // If tokio made this task yield here, a later batch of the same stream could overtake.
+        let write = self.raft.client_write_ff(proposal, Some(responder));
+        tokio::task::unconstrained(write).await.map_err(stopped)?;
         Ok(Proposed(proposed))
     }
 

@@ -5,6 +5,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::env::pace::REQUEST_EVERY;
+
 /// The bytes that a path delivers in its idle round trip plus a short queue. More bytes in flight
 /// would add no throughput, and small requests would wait behind them.
 #[derive(Debug)]
@@ -35,6 +37,12 @@ impl ByteWindow {
     #[inline]
     pub fn limit(&self) -> usize {
         self.limit
+    }
+
+    /// The requests that are in flight on this path at the highest rate of dispatches.
+    pub fn dispatches(&self) -> usize {
+        let count = self.idle.unwrap_or_default().as_micros() / REQUEST_EVERY.as_micros();
+        usize::try_from(count).unwrap_or(usize::MAX).min(DISPATCHES_MAX)
     }
 
     /// The state to pass to [`Self::deliver`] for a message that leaves now.
@@ -129,6 +137,9 @@ pub const SMALL_LEN_MAX: usize = 32 * 1024;
 pub const PROGRESS_EVERY: Duration = Duration::from_millis(100);
 /// The longest time by which progress extends the budget of a request.
 const RENEWAL_MAX: Duration = Duration::from_secs(60);
+
+/// The most dispatches of one kind that an endpoint has in flight.
+pub const DISPATCHES_MAX: usize = 64;
 
 const WINDOW_MIN: usize = 2 * SMALL_LEN_MAX;
 const WINDOW_MAX: usize = 8 * 1024 * 1024;

@@ -44,6 +44,13 @@ pub struct Greeting {
     pub clock: Option<UnixMillis>,
     /// Whether it knows [`Request::Part`].
     pub takes_uploads: bool,
+    /// Whether it works on several requests of the stream at once.
+    pub takes_pipelines: bool,
+}
+
+impl Greeting {
+    /// The header with which a stream of reads says that it takes pipelines.
+    pub const PIPELINES: &str = "raftcached-pipelines";
 }
 
 /// The sender's end of a stream. The sender limits its requests in flight.
@@ -86,13 +93,20 @@ impl Forward {
         let link = &self.channels.leader_link;
         let (ends, greeting) = match &route.to {
             Leader::Nobody => return None,
-            Leader::Me => (self.open_here(), Greeting { clock: None, takes_uploads: true }),
+            Leader::Me => (
+                self.open_here(),
+                Greeting { clock: None, takes_uploads: true, takes_pipelines: true },
+            ),
             Leader::Peer(leader) => {
                 let at = &route.via.as_ref().unwrap_or(leader).member;
                 let opened = self.channels.forward(leader.id, at).await;
                 let exchange = opened.inspect_err(|why| link.fail(&leader.member, why)).ok()?;
                 let takes_uploads = exchange.reports_progress();
-                let greeting = Greeting { clock: read_clock(exchange.metadata()), takes_uploads };
+                let greeting = Greeting {
+                    clock: read_clock(exchange.metadata()),
+                    takes_uploads,
+                    takes_pipelines: true,
+                };
                 (Ends::Elsewhere(Box::new(exchange)), greeting)
             }
         };

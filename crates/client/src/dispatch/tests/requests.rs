@@ -170,6 +170,7 @@ async fn another_replica_is_asked_unless_a_reply_is_arriving() {
 #[tokio::test(start_paused = true)]
 async fn reads_reuse_a_stream_and_spare_ones_are_closed() {
     let mut script = Script::agent();
+    script.takes_pipelines = false;
     let _gets = [script.get(), script.get()];
     std::mem::take(&mut script.asked).into_iter().for_each(|it| script.find(it.0, true));
     let (connections, _get) = (script.connections.len(), script.get());
@@ -177,4 +178,52 @@ async fn reads_reuse_a_stream_and_spare_ones_are_closed() {
     assert_eq!((script.connections.len(), script.streams.len()), (connections, 3));
     script.pass(ms(2000)).await;
     assert_eq!(script.streams.len(), 2, "one for writes, and one for reads");
+}
+
+#[tokio::test(start_paused = true)]
+async fn reads_share_a_stream_and_a_late_reply_answers_no_other_read() {
+    let mut script = Script::agent();
+    let first = script.get();
+    script.pass(ms(60)).await;
+    let mut second = script.get();
+    script.pass(ms(40)).await;
+    let [(shared, 1), (same, 1), (other, 2)] = script.asked[..] else {
+        panic!("{:?}", script.asked)
+    };
+    assert_eq!(shared, same);
+    script.find(other, true);
+    assert!(first.now_or_never().unwrap().is_ok());
+    let _third = script.get();
+    assert_ne!(script.asked[3].0, shared, "a stream that is late takes no more");
+    script.find(shared, true);
+    assert_eq!((&mut second).now_or_never(), None, "that was the reply to the first");
+    script.find(shared, true);
+    assert!(second.now_or_never().unwrap().is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_reads_of_a_broken_stream_are_sent_again() {
+    let mut script = Script::agent();
+    let gets = [script.get(), script.get(), script.get()];
+    script.asked.clear();
+    script.set_state(1, Node::Killed);
+    std::mem::take(&mut script.asked).into_iter().for_each(|it| script.find(it.0, true));
+    assert_eq!(gets.map(|get| get.now_or_never().map(|it| it.is_ok())), [Some(true); 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_longer_path_has_more_requests_in_flight() {
+    for (round_trip, want) in [(1, (16, 8)), (20, (40, 40)), (90, (64, 64))] {
+        let mut script = Script::agent();
+        let mut requests = vec![(script.set(), script.get())];
+        script.pass(ms(round_trip)).await;
+        let (batch, (stream, _)) = (script.batch(), script.asked.remove(0));
+        script.apply(&batch);
+        script.find(stream, true);
+        for _ in 0..80 {
+            requests.push((script.set(), script.get()));
+            script.pass(ms(1)).await;
+        }
+        assert_eq!((script.batches().len(), script.asked.len()), want, "{round_trip} ms");
+    }
 }

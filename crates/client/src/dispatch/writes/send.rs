@@ -10,7 +10,7 @@ use transport::forward::message::Request;
 use super::{Batches, InFlight};
 use crate::dispatch::outside::Outside;
 use crate::write::proposal::Answer;
-use crate::write::queue::{BATCH_BYTES_MAX, OpenBatch, UnderWay};
+use crate::write::queue::{BATCH_BYTES_MAX, IN_FLIGHT_MAX, OpenBatch, UnderWay};
 
 impl Batches {
     /// Sends all that may leave.
@@ -44,10 +44,8 @@ impl Batches {
     }
 
     fn send_batches(&mut self, outside: &mut Outside) {
-        while self.may_number()
-            && let under_way = self.under_way()
-            && under_way.batches < IN_FLIGHT_MAX
-        {
+        while self.may_number() {
+            let under_way = self.under_way();
             // An empty batch settles earlier writes at once, so that a reader does not wait behind
             // new ones.
             let settles = self.next_seq == 1 && self.batcher.wants_settling();
@@ -116,6 +114,3 @@ impl Batches {
         self.line.send(Request::Batch { seq, body, until: None }, outside);
     }
 }
-
-/// The limit for unanswered batches, and for unanswered uploads.
-const IN_FLIGHT_MAX: usize = 16;

@@ -108,8 +108,8 @@ fn commit(request: &AppendRequest) -> u64 {
     request.leader_commit.as_ref().map_or(0, |log_id| log_index(log_id).0)
 }
 
-/// The bytes that a request takes of the window. The minimum limits the window to 32 messages, more
-/// than a healthy follower ever has in flight.
+/// The bytes that a request takes of the window. The minimum limits the window to 64 messages, as
+/// many as openraft lets wait for a follower's disk.
 fn len(request: &AppendRequest) -> usize {
     request.entries.iter().map(entry_len).sum::<usize>().max(MESSAGE_BYTES_MIN)
 }
@@ -117,7 +117,7 @@ fn len(request: &AppendRequest) -> usize {
 /// Memory that a follower costs while it is behind, beside the log. A message that is larger goes
 /// alone.
 const BYTES_MAX: usize = 2 * 1024 * 1024;
-const MESSAGE_BYTES_MIN: usize = BYTES_MAX / 32;
+const MESSAGE_BYTES_MIN: usize = BYTES_MAX / 64;
 
 #[cfg(test)]
 mod tests {
@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn unanswered_messages_hold_the_rest_back() {
         let mut window = Window::default();
-        for sent in 0..32 {
+        for sent in 0..64 {
             assert!(window.wants_more(), "{sent}");
             window.offer(request(sent, &[1], 0));
             assert!(take(&mut window, 0).is_some());

@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use canary::Canary;
 use consensus::read::findings::find;
-use engine::{LANES, Lanes, Listing, Scope, Share};
-use futures_util::{Stream, StreamExt, stream};
+use engine::{LANES, Lanes, Listing, Scope, Share, UnixMillis};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
+use transport::env::flow::DISPATCHES_MAX;
+use transport::forward::stream::Greeting;
 use transport::pb;
 use transport::peer::call::Messages;
 use transport::peer::channels::{CalledBy, versions};
@@ -24,27 +26,41 @@ impl ClusterService {
         request: Request<Messages<pb::ReadRequest>>,
     ) -> Result<Response<impl Stream<Item = Result<pb::ReadReply, Status>> + use<>>, Status> {
         self.note_guest(&request, CalledBy::of(&request)?.0, "");
-        let service = self.clone();
-        let replies = request.into_inner().then(move |request| {
-            let service = service.clone();
-            async move { Ok(service.find(&request?).await) }
+        let service = Arc::new(self.clone());
+        let prover = Arc::clone(&service);
+        let proofs = request.into_inner().map(move |request| {
+            let prover = Arc::clone(&prover);
+            async move { Ok::<_, Status>((request?, prover.read_time().await)) }
         });
-        Ok(Response::new(replies))
+        // Requests wait for their proofs side by side. Items are looked up only when the reply can
+        // leave, so that a pipeline costs no memory for them.
+        let proven = proofs.buffered(DISPATCHES_MAX);
+        let mut response = Response::new(proven.map_ok(move |(it, at)| service.find(&it, at)));
+        response.metadata_mut().insert(Greeting::PIPELINES, 1.into());
+        Ok(response)
     }
 
-    /// Reads the first keys of `request`, by the rules that hold for this node's own clients.
-    async fn find(&self, request: &pb::ReadRequest) -> pb::ReadReply {
-        if !self.reporter.readiness.is_serving() || self.reporter.is_stale() {
-            return pb::ReadReply::default();
+    /// Waits until this copy may answer a read, by the rules that hold for the node's own clients.
+    async fn read_time(&self) -> Option<UnixMillis> {
+        if !self.serves_reads() {
+            return None;
         }
-        let at = match self.lead.read_now() {
-            Some(at) => at,
-            None if Canary::LocalReadForAgent.is_planted() => self.members.replica.reader.now(),
-            None => match self.barrier.pass().await {
-                Ok(at) => at,
-                Err(_) => return pb::ReadReply::default(),
-            },
-        };
+        match self.lead.read_now() {
+            Some(at) => Some(at),
+            None if Canary::LocalReadForAgent.is_planted() => {
+                Some(self.members.replica.reader.now())
+            }
+            None => self.barrier.pass().await.ok(),
+        }
+    }
+
+    fn serves_reads(&self) -> bool {
+        self.reporter.readiness.is_serving() && !self.reporter.is_stale()
+    }
+
+    /// Reads the first keys of `request`, if it has a [time](Self::read_time).
+    fn find(&self, request: &pb::ReadRequest, at: Option<UnixMillis>) -> pb::ReadReply {
+        let Some(at) = at.filter(|_| self.serves_reads()) else { return pb::ReadReply::default() };
         let reply = find(&self.members.replica.reader, request, at);
         self.members.replica.leading.streams.note_load(reply.findings.len());
         reply
