@@ -38,20 +38,14 @@ pub(crate) struct Segment {
     pub(crate) file: Box<dyn File>,
 }
 
-/// The lengths of one replica's segments. All replicas append the same bytes, so with equal lengths
-/// they would prepare their next segments at the same moment, and no quorum would have quiet disks.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Lengths {
-    pub(crate) owner: u64,
-    pub(crate) max: u64,
-}
-
-impl Lengths {
-    /// Whole pages less than the maximum, and at most a quarter.
-    pub(crate) fn of(self, number: u64) -> u64 {
-        let hash = crc32fast::hash([self.owner, number].map(u64::to_le_bytes).as_flattened());
-        self.max - u64::from(hash) % (self.max / 4 / PAGE_LEN + 1) * PAGE_LEN
-    }
+/// The length of a replica's first segment: up to a quarter less than `usual`, in whole pages.
+///
+/// All replicas append the same bytes, so they would otherwise prepare each later segment at the same
+/// moment, and no quorum would have quiet disks. Later segments are not shortened, because the log
+/// between two snapshots would then span one more.
+pub(crate) fn first_len(owner: u64, usual: u64) -> u64 {
+    let hash = crc32fast::hash(&owner.to_le_bytes());
+    usual - u64::from(hash) % (usual / 4 / PAGE_LEN + 1) * PAGE_LEN
 }
 
 impl Segment {
@@ -234,16 +228,9 @@ mod tests {
 
     #[test]
     fn replicas_seldom_end_their_segments_within_a_mebibyte() {
-        const MAX: u64 = 64 << 20;
-        let (mut ends, mut close) = ([0, 0], 0);
-        for number in 1..=100 {
-            for (owner, end) in (1..).zip(&mut ends) {
-                let len = Lengths { owner, max: MAX }.of(number);
-                assert!((MAX / 4 * 3..=MAX).contains(&len), "{len}");
-                *end += len;
-            }
-            close += u32::from(u64::abs_diff(ends[0], ends[1]) < 1 << 20);
-        }
-        assert!(close < 15, "{close}");
+        let lens: Vec<_> = (0..=1000).map(|owner| first_len(owner * 7919, 64 << 20)).collect();
+        assert!(lens.iter().all(|len| (48 << 20..=64 << 20).contains(len)));
+        let close = lens.windows(2).filter(|pair| pair[0].abs_diff(pair[1]) < 1 << 20).count();
+        assert!(close < 200, "{close}");
     }
 }

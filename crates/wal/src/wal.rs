@@ -16,7 +16,7 @@ use crate::preparer::Preparer;
 use crate::queue::Queue;
 use crate::reader::read;
 use crate::recovery::{Crash, Recovery, list_segments, recover};
-use crate::segment::{Lengths, Segment, segment_name};
+use crate::segment::{Segment, first_len, segment_name};
 use crate::shared::WalState;
 use crate::state::{LogState, Recovered};
 use crate::steps::Steps;
@@ -28,8 +28,8 @@ pub struct Config {
     /// The id of the replica that owns the log. The id is written into each segment and never
     /// changes.
     pub owner: u64,
-    /// The greatest length of new segments in bytes, raised to at least [`SEGMENT_LEN_MIN`]. A
-    /// longer record gets a segment that is long enough.
+    /// The length of new segments in bytes, raised to at least [`SEGMENT_LEN_MIN`]. A longer record
+    /// gets a segment that is long enough.
     pub segment_len: u64,
     /// The point at which an append is reported as done.
     pub durability: Durability,
@@ -73,7 +73,8 @@ impl Wal {
         if let Some(number) = list_segments(&*disk)?.first() {
             return Err(Error::Exists { file: segment_name(*number) });
         }
-        let segment = Segment::create(&*disk, 1, config.owner, config.lengths().of(1))?;
+        let len = first_len(config.owner, config.segment_len());
+        let segment = Segment::create(&*disk, 1, config.owner, len)?;
         let recovery = Recovery {
             log: LogState::default(),
             active: Active::new(Arc::new(segment)),
@@ -130,8 +131,8 @@ impl Wal {
             log: Mutex::new(log),
             preparer: Preparer::new(disk, config.owner, prepared, disk_bytes, by_hand),
         });
-        let (durability, lengths) = (config.durability, config.lengths());
-        let writer = Writer::new(shared.clone(), durability, lengths, active, sealed, clock);
+        let (durability, segment_len) = (config.durability, config.segment_len());
+        let writer = Writer::new(shared.clone(), durability, segment_len, active, sealed, clock);
         if let Work::Steps(steps) = config.work {
             steps.take_over(Arc::clone(&shared), writer);
             let work = Driver::Steps(steps);
@@ -270,8 +271,8 @@ impl Drop for Handle {
 }
 
 impl Config {
-    fn lengths(&self) -> Lengths {
-        Lengths { owner: self.owner, max: self.segment_len.max(SEGMENT_LEN_MIN) }
+    fn segment_len(&self) -> u64 {
+        self.segment_len.max(SEGMENT_LEN_MIN).next_multiple_of(8)
     }
 }
 

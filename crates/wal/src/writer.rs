@@ -21,7 +21,7 @@ use crate::clock::Clock;
 use crate::error::Error;
 use crate::frame::{FRAME_LEN, Frame, Kind};
 use crate::queue::Batch;
-use crate::segment::{HEADER_LEN, Lengths, Segment};
+use crate::segment::{HEADER_LEN, Segment};
 use crate::shared::WalState;
 
 /// The point at which an append is reported as done.
@@ -42,7 +42,8 @@ pub enum Durability {
 pub(crate) struct Writer {
     shared: Arc<WalState>,
     durability: Durability,
-    lengths: Lengths,
+    /// The length of new segments in bytes.
+    segment_len: u64,
     active: Active,
     /// Sealed segments still kept, oldest first: numbers and lengths.
     sealed: VecDeque<(u64, u64)>,
@@ -82,13 +83,13 @@ impl Writer {
     pub(crate) fn new(
         shared: Arc<WalState>,
         durability: Durability,
-        lengths: Lengths,
+        segment_len: u64,
         active: Active,
         sealed: VecDeque<(u64, u64)>,
         clock: Clock,
     ) -> Self {
         let (batch, unsynced_since) = (Batch::default(), None);
-        Self { shared, durability, lengths, active, sealed, batch, clock, unsynced_since }
+        Self { shared, durability, segment_len, active, sealed, batch, clock, unsynced_since }
     }
 
     /// Runs the writer's thread until the log is closed or an operation fails.
@@ -123,7 +124,7 @@ impl Writer {
     /// Requests the next segment and completes an interrupted rotation. Call this method before any
     /// other step.
     pub(crate) fn begin(&mut self) -> Result<(), Error> {
-        self.want_next();
+        self.shared.preparer.want(self.active.segment.number + 1, self.segment_len);
         if self.active.offset == HEADER_LEN && !self.sealed.is_empty() {
             // The previous process died after sealing a segment and before writing the next head.
             self.write_head()?;
@@ -255,7 +256,7 @@ impl Writer {
         let head_span = (FRAME_LEN as u64 + head_len).next_multiple_of(8);
         let len = HEADER_LEN + head_span + span + RESERVE;
         let number = self.active.segment.number + 1;
-        let next = self.shared.preparer.take(number, self.lengths.of(number).max(len))?;
+        let next = self.shared.preparer.take(number, self.segment_len.max(len))?;
 
         let seal = self.encode_alone(Kind::Seal, &[]);
         self.write(&seal)?;
@@ -267,13 +268,8 @@ impl Writer {
         }
         self.sealed.push_back((self.active.segment.number, self.active.segment.len));
         self.active = Active::new(Arc::new(next));
-        self.want_next();
+        self.shared.preparer.want(number + 1, self.segment_len);
         Ok(())
-    }
-
-    fn want_next(&self) {
-        let number = self.active.segment.number + 1;
-        self.shared.preparer.want(number, self.lengths.of(number));
     }
 
     /// Writes a mark with the durable offset, so that recovery can distinguish damage from a torn
