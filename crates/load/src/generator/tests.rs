@@ -140,7 +140,7 @@ fn connections_share_no_key_of_a_set() {
     for is_skewed in [false, true] {
         let work = Work { is_skewed, ..Work::only(Operation::Set, 3, 500) };
         for number in 0..work.connections {
-            let mut connection = Connection::open(address, None, number).unwrap();
+            let mut connection = Connection::open(address, number).unwrap();
             connection.ask(&mut items(), &work, Instant::now()).unwrap();
             assert_eq!(connection.waiting(), 500);
             assert!(connection.asked().all(|index| index % 3 == number && index < COUNT));
