@@ -436,9 +436,11 @@ mod tests {
         assert_eq!(taken.await.builder.command_count(), 2);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn an_expensive_batch_waits_for_others_under_way() {
         let batcher = Arc::new(Batcher::default());
+        let _earlier: Vec<_> = (0..100).map(|_| touch(&batcher).unwrap()).collect();
+        batcher.take(UnderWay::default(), Instant::now()).unwrap();
         let _proposal = batcher.propose(&Command::Tick, EXPENSIVE).unwrap();
         let under_way = |cost| UnderWay { batches: 1, commands: 100, cost, estimate_count: 1 };
         let many_estimates = UnderWay { estimate_count: 512, ..under_way(0) };
@@ -448,7 +450,7 @@ mod tests {
             matches!(batcher.take(under_way(0), Instant::now()), Err(Some(_))),
             "many commands are unanswered"
         );
-        assert!(batcher.take(UnderWay::default(), Instant::now()).is_ok());
+        assert!(batcher.take(UnderWay { commands: 1, ..under_way(0) }, Instant::now()).is_ok());
     }
 
     #[tokio::test]

@@ -187,7 +187,8 @@ fn appends_share_syncs() {
     let disk = SimDisk::new(1);
     let config = Config { segment_len: 1 << 20, ..CONFIG };
     let wal = Wal::create(Arc::new(disk.clone()), config).unwrap();
-    wait_until("the next segment is made", || wal.disk_bytes() == 2 << 20);
+    let both = crate::segment::first_len(CONFIG.owner, 1 << 20) + (1 << 20);
+    wait_until("the next segment is made", || wal.disk_bytes() == both);
     let before = disk.sync_count();
     let queued = Arc::new(Barrier::new(2));
     let hold = queued.clone();
