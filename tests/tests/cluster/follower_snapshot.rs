@@ -100,5 +100,5 @@ fn snapshots_received(cluster: &Cluster, node: usize) -> usize {
 
 const HEALTHY_WITHIN: Duration = Duration::from_secs(30);
 const VALUE_LEN: usize = 100_000;
-/// More bytes than a log in memory keeps (12 MiB), plus all that may be in flight to a paused node.
+/// More bytes than a log in memory keeps (9 MiB), plus all that may be in flight to a paused node.
 const OUTGROWN_LEN: usize = 64 * 1024 * 1024;

@@ -97,7 +97,7 @@ pub struct LogLimits {
 
 impl Default for LogLimits {
     fn default() -> Self {
-        Self { memory_len_max: 12 * 1024 * 1024, snapshot_every: 64 * 1024 * 1024 }
+        Self { memory_len_max: 9 * 1024 * 1024, snapshot_every: 64 * 1024 * 1024 }
     }
 }
 
