@@ -45,7 +45,7 @@ pub(super) struct Exchange {
     pub(super) replies: Vec<Vec<u8>>,
 }
 
-/// What the store must hold for one user.
+/// One user's session, as the store must return it.
 pub(super) struct Session {
     key: String,
     data: Vec<u8>,

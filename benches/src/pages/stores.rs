@@ -23,7 +23,7 @@ use crate::cpu::pid;
 use crate::network_disk::NetworkDisk;
 use crate::options::Options;
 
-/// Where a write is before it is acknowledged.
+/// The storage that a write reaches before it is acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub(crate) enum Durability {
     Fsync,

@@ -104,14 +104,6 @@ impl Precise {
 /// than setting the timer, but an early event is cheap for a busy thread.
 const EARLY_MAX: Duration = Duration::from_millis(5);
 
-/// Waits for ever if `until` is `None`.
-pub async fn ring(alarm: &mut Alarm, until: Option<Instant>) {
-    match until {
-        Some(until) => alarm.wait(until).await,
-        None => std::future::pending().await,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;

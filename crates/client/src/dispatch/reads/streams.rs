@@ -14,7 +14,7 @@ use crate::dispatch::nodes::{LATE_AFTER, NodeKey};
 use crate::dispatch::outside::Outside;
 use crate::dispatch::{Action, StreamId};
 
-/// In the order of their last use. The last is used first, so that the others are closed.
+/// The streams, by their last use. The last is used first, so that the others are closed.
 #[derive(Default)]
 pub(super) struct Streams(Vec<Stream>);
 
