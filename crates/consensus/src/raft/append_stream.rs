@@ -25,6 +25,7 @@ use crate::raft::network::{AppendResult, Network, Outrun, RpcError, refused, unr
 use crate::raft::types::AppendRequest;
 
 mod lag;
+mod race;
 pub mod registry;
 mod stall;
 mod window;
@@ -55,7 +56,7 @@ enum Event {
     Request(Option<AppendRequest>),
     Outrun,
     Stalled,
-    /// A reader waits for the commit notice that is held.
+    /// A reader waits for what the window holds back.
     Released,
 }
 
@@ -139,7 +140,11 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
                 .or_else(|error| stream.fail(error));
             if let Ok(Ok(matched)) = &result {
                 stream.lag.answered(*matched);
-                stream.registration.answered(matched.map(|log_id| log_id.index));
+                let index = matched.map(|log_id| log_id.index);
+                if let Some(trails) = stream.registration.trails(index, &stream.network.log) {
+                    stream.window.trails = trails;
+                }
+                stream.registration.answered(index);
             }
             return Some((result, Some(stream)));
         }
@@ -154,7 +159,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
 
     async fn event(&mut self) -> Event {
         let Self { window, stall, input, exchange, registration, .. } = self;
-        let waits = window.waits(registration.streams.urgent());
+        let waits = window.waits();
         let streams = std::sync::Arc::clone(&registration.streams);
         let request = async {
             match input {

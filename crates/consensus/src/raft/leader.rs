@@ -29,6 +29,7 @@ pub async fn publish_leader(replica: Arc<Replica>, leader: watch::Sender<Leader>
     loop {
         let view = replica.view();
         replica.peers.read_members(&view);
+        replica.leading.streams.set_voters(view.voter_sets());
         let current = view.current_leader();
         leader.send_if_modified(|known| {
             let is_new = *known != current;

@@ -1,16 +1,20 @@
 //! The register of the streams to all followers: which of them answer, and how to end or hurry
 //! them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Duration, Instant};
 use transport::env::flow::Progress;
 use transport::peer::member::ReplicaId;
 
+use super::race::Race;
 use crate::raft::peers::Peers;
+use crate::raft::storage::log::ReplicaLog;
 use crate::raft::types::LeaderId;
 
 /// The streams to all followers.
@@ -25,6 +29,7 @@ pub struct AppendStreams {
     /// The index that a reader on some follower waits for.
     urgent: AtomicU64,
     hurried: Notify,
+    race: Mutex<Race>,
     /// Noted while a follower receives a long message.
     pub(crate) progress: Arc<Progress>,
     load: Progress,
@@ -32,8 +37,8 @@ pub struct AppendStreams {
 
 impl AppendStreams {
     pub(crate) fn new(peers: Arc<Peers>) -> Self {
-        let (urgent, hurried, progress, load) = Default::default();
-        Self { cut: watch::Sender::new(0), peers, urgent, hurried, progress, load }
+        let (urgent, hurried, race, progress, load) = Default::default();
+        Self { cut: watch::Sender::new(0), peers, urgent, hurried, race, progress, load }
     }
 
     /// Notes that this node receives or sends a message of `len` bytes for an endpoint.
@@ -47,6 +52,10 @@ impl AppendStreams {
     pub fn is_loaded(&self) -> bool {
         let now = Instant::now();
         self.load.is_within(LOAD_LASTS, now) || self.progress.is_within(LOAD_LASTS, now)
+    }
+
+    pub(crate) fn set_voters(&self, sets: &[BTreeSet<ReplicaId>]) {
+        self.race.lock().voter_sets = sets.to_vec();
     }
 
     /// Ends the streams whose followers lack entries up to `index`, which are about to be purged.
@@ -90,6 +99,14 @@ impl Registration {
         Self { target, leader, streams, cut, has_answer: false, matched: None }
     }
 
+    /// Whether the follower trails with an answer that has not been noted yet; `None` if the answer
+    /// acknowledges no new entry.
+    pub(super) fn trails(&self, matched: Option<u64>, log: &ReplicaLog) -> Option<bool> {
+        let index = matched.filter(|_| self.matched < matched)?;
+        let leader = log.has_written(index).then_some(self.leader.node_id);
+        Some(self.streams.race.lock().finish(self.target, index, leader))
+    }
+
     /// Notes an answer of the follower, with its `matched` index if reported.
     pub(super) fn answered(&mut self, matched: Option<u64>) {
         if !self.has_answer {
@@ -115,6 +132,7 @@ impl Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
+        self.streams.race.lock().leave(self.target);
         self.streams.peers.edit(self.target, |record| {
             if self.has_answer {
                 debug_assert_ne!(record.streams, 0, "a stream ends that was not counted");

@@ -7,6 +7,8 @@
 //! openraft sends a message as soon as an entry is committed, but a follower needs the commit only
 //! when a client reads from it. So a message that only says "committed up to here" waits for a read
 //! barrier, or is replaced by the next entries. Otherwise the next heartbeat says the same.
+//!
+//! A follower that trails (`race`) gets one small message at a time, which saves messages and syncs.
 
 use std::collections::VecDeque;
 
@@ -25,15 +27,24 @@ pub(super) struct Window {
     bytes: usize,
     /// The commit index that the follower has been told.
     told: u64,
+    /// Whether a quorum was faster than this follower, and no reader has waited for it since.
+    pub(super) trails: bool,
 }
 
 impl Window {
     /// Whether raft may be asked for another request.
     pub(super) fn wants_more(&self) -> bool {
         match self.next {
+            _ if self.gathers() => false,
             Some(_) => self.is_held,
             None => self.bytes + MESSAGE_BYTES_MIN <= BYTES_MAX,
         }
+    }
+
+    /// Whether new entries wait for an answer. After a large message they do not, so that a distant
+    /// follower keeps up with any rate.
+    fn gathers(&self) -> bool {
+        self.trails && self.unanswered.back().is_some_and(|(_, len)| *len == MESSAGE_BYTES_MIN)
     }
 
     /// Takes raft's next request, which replaces a held commit notice.
@@ -49,9 +60,9 @@ impl Window {
         self.told < urgent
     }
 
-    /// Whether a message is held, which a reader would make urgent.
-    pub(super) fn waits(&self, urgent: u64) -> bool {
-        self.is_held && !self.is_urgent(urgent)
+    /// Whether something is held back that would leave if a reader waited for it.
+    pub(super) fn waits(&self) -> bool {
+        self.gathers() || self.is_held && self.bytes + MESSAGE_BYTES_MIN <= BYTES_MAX
     }
 
     /// The bytes that the oldest message without an answer takes of the window.
@@ -67,6 +78,7 @@ impl Window {
     /// The request that leaves now, if there is one. `urgent` is the index that a reader on some
     /// follower waits for.
     pub(super) fn take(&mut self, urgent: u64) -> Option<AppendRequest> {
+        self.trails &= !self.is_urgent(urgent);
         let is_held = self.is_held && !self.is_urgent(urgent);
         let len = self.next.as_ref().map(len)?;
         let has_room = self.unanswered.is_empty() || self.bytes + len <= BYTES_MAX;
@@ -167,6 +179,22 @@ mod tests {
         assert!(!window.wants_more());
         assert!(window.answered().is_some());
         assert!(window.wants_more());
+    }
+
+    #[test]
+    fn a_trailing_follower_gets_one_small_message_at_a_time() {
+        let after = |len| {
+            let mut window = Window { trails: true, ..Window::default() };
+            window.offer(request(0, &[len], 0));
+            assert!(take(&mut window, 0).is_some());
+            window
+        };
+        assert!(after(MESSAGE_BYTES_MIN).wants_more(), "it must keep up with a flood");
+        let [mut answered, mut read] = [1, 1].map(after);
+        assert!(!answered.wants_more() && read.waits());
+        answered.answered();
+        assert_eq!(take(&mut read, 2), None);
+        assert!(answered.wants_more() && read.wants_more());
     }
 
     /// Another leader may have been elected before the later message was sent.

@@ -246,6 +246,11 @@ impl ReplicaLog {
         }
     }
 
+    /// Whether the append of the entry `index`, as openraft counts, is complete.
+    pub(crate) fn has_written(&self, index: u64) -> bool {
+        self.wal().is_none() || Some(index) <= self.shared.log.lock().readable
+    }
+
     fn report_growth(&self) {
         let log = self.shared.log.lock();
         if log.awaited <= log.appended {
