@@ -31,12 +31,13 @@ pub(crate) struct ClientAcceptor<B> {
 #[derive(Debug, Clone)]
 pub(crate) struct Placer {
     pub(crate) shared: Arc<ServerState>,
-    pub(crate) inboxes: Vec<mpsc::Sender<Job>>,
+    /// `-c` bounds them. An acceptor that waited for room would drop its connection in a handover.
+    pub(crate) inboxes: Vec<mpsc::UnboundedSender<Job>>,
 }
 
 impl Placer {
     /// `standstills_past` and `client` are as in [`IoThreadState`].
-    pub(crate) async fn place(
+    pub(crate) fn place(
         &self,
         stream: Accepted,
         listener: &Arc<SocketRecord>,
@@ -58,7 +59,7 @@ impl Placer {
         let slot = ConnectionPermit::take(context, registered, is_tls);
         if let Some(inbox) = self.inboxes.get(thread) {
             // Fails only if the thread has ended, at shutdown; the connection is closed then.
-            let _ = inbox.send(Job::Connection(stream, slot)).await;
+            let _ = inbox.send(Job::Connection(stream, slot));
         }
     }
 }
@@ -92,7 +93,13 @@ impl<B: Backend> ClientAcceptor<B> {
         poll.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let standstills = &self.shared.standstills;
         let mut past = standstills.count();
-        let mut more = pin!(standstills.more_than(past));
+        let more_than = |past| async move {
+            let count = standstills.more_than(past).await;
+            // A runtime that stood still among other tasks has yet to learn of the waiting clients.
+            tokio::task::yield_now().await;
+            count
+        };
+        let mut more = pin!(more_than(past));
         loop {
             if !self.shared.options.maxconns_fast && self.shared.is_full() {
                 self.wait_for_room().await;
@@ -101,12 +108,12 @@ impl<B: Backend> ClientAcceptor<B> {
                 // Waiting clients are accepted first: they may have come before a standstill ended.
                 biased;
                 accepted = incoming.accept() => match accepted {
-                    Ok(stream) => self.place(stream, past).await,
+                    Ok(stream) => self.place(stream, past),
                     Err(error) => pause_after(&error).await,
                 },
                 count = &mut more => {
                     past = count;
-                    more.set(standstills.more_than(past));
+                    more.set(more_than(past));
                 }
                 _ = poll.tick(), if !self.backend.is_agent() => {}
             }
@@ -147,7 +154,7 @@ impl<B: Backend> ClientAcceptor<B> {
 
     /// Gives a connection to a thread. The first `past` standstills ended before the connection was
     /// opened.
-    async fn place(&self, stream: Accepted, past: u64) {
+    fn place(&self, stream: Accepted, past: u64) {
         if !self.takes_clients() {
             self.shared.admissions.lock().unaccepted += 1;
             return;
@@ -161,7 +168,7 @@ impl<B: Backend> ClientAcceptor<B> {
         let (listener, is_tls) = (self.registered.entry(), self.listener.is_tls());
         let resp = self.listener.is_redis().then_some(RespVersion::Two);
         let client = ClientState { resp, ..ClientState::default() };
-        self.placer.place(stream, listener, (past, client), is_tls).await;
+        self.placer.place(stream, listener, (past, client), is_tls);
     }
 }
 

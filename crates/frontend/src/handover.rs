@@ -39,7 +39,7 @@ pub(crate) async fn adopt(
         };
         if let Some((listener, _)) = listeners.iter().find(fits) {
             let standstills_past = placer.shared.standstills.count();
-            placer.place(stream, listener, (standstills_past, client), false).await;
+            placer.place(stream, listener, (standstills_past, client), false);
         } else {
             refused += 1;
         }

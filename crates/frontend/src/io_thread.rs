@@ -32,7 +32,7 @@ pub(crate) enum Job {
 
 /// Serves the connections given to it, on a runtime and thread of its own.
 pub(crate) struct IoThread<B> {
-    pub(crate) jobs: mpsc::Receiver<Job>,
+    pub(crate) jobs: mpsc::UnboundedReceiver<Job>,
     pub(crate) backend: B,
     pub(crate) context: IoThreadState,
     /// Dropped when the thread ends; [`crate::Serving::end_after`] waits for the drop.

@@ -36,9 +36,7 @@ pub(crate) fn open(
     Ok(async move {
         loop {
             match socket.accept().await {
-                Ok((stream, _)) if is_operator(&stream, &placer) => {
-                    place(stream, &record, &placer).await
-                }
+                Ok((stream, _)) if is_operator(&stream, &placer) => place(stream, &record, &placer),
                 Ok(_) => {}
                 Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
             }
@@ -52,7 +50,7 @@ fn is_operator(stream: &UnixStream, placer: &Placer) -> bool {
     stream.peer_cred().is_ok_and(|peer| is_operator(peer.uid(), peer.pid().unwrap_or(0)))
 }
 
-async fn place(stream: UnixStream, listener: &Arc<SocketRecord>, placer: &Placer) {
+fn place(stream: UnixStream, listener: &Arc<SocketRecord>, placer: &Placer) {
     let (Ok(stream), Some(inbox)) = (stream.into_std(), placer.inboxes.first()) else { return };
     let stream = Accepted::Unix(stream);
     let (fd, address) = stream.endpoint();
@@ -60,7 +58,7 @@ async fn place(stream: UnixStream, listener: &Arc<SocketRecord>, placer: &Placer
     let context = IoThreadState { is_operator: true, ..IoThreadState::new(&placer.shared, 0) };
     let permit = ConnectionPermit::take(context, registered, false);
     // Fails only if the thread has ended, at shutdown; the connection is closed then.
-    let _ = inbox.send(Job::Connection(stream, permit)).await;
+    let _ = inbox.send(Job::Connection(stream, permit));
 }
 
 /// The pause after a failure to accept, such as a lack of descriptors.

@@ -5,6 +5,7 @@ use std::os::fd::AsRawFd as _;
 use std::sync::Arc;
 
 use engine::Backend;
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -53,7 +54,8 @@ impl Server {
     /// Opens `listeners` and serves clients. To be called once, when the node can answer.
     ///
     /// Accepting happens in the caller's runtime; connections are served on
-    /// [`FrontendConfig::threads`] threads of their own.
+    /// [`FrontendConfig::threads`] threads of their own. A [`FrontendConfig::runtime`] does both,
+    /// which saves each connection a wake-up.
     ///
     /// # Errors
     ///
@@ -73,7 +75,7 @@ impl Server {
         let (done, all_done) = mpsc::channel::<()>(1);
         let mut inboxes = Vec::new();
         for thread in 0..shared.open.len() {
-            let (inbox, jobs) = mpsc::channel(INBOX_LEN + listeners.len());
+            let (inbox, jobs) = mpsc::unbounded_channel();
             inboxes.push(inbox);
             let context = IoThreadState::new(&shared, thread);
             let (backend, _done) = (backend.clone(), done.clone());
@@ -90,13 +92,14 @@ impl Server {
             Ok(accepting) => drop(acceptors.spawn(accepting)),
             Err(error) => tracing::warn!(%error, "no socket for backups: they need a client port"),
         }
+        let runtime = shared.options.runtime.clone().unwrap_or_else(Handle::current);
         for (number, listener) in listeners.into_iter().enumerate() {
             if let Some(socket) = listener.datagrams()? {
                 let address = listener.address().clone();
                 let registered = shared.registry.add(socket.as_raw_fd(), address, None);
                 if let Some(inbox) = placer.inboxes.get(number % placer.inboxes.len()) {
-                    // This cannot fail, because the inbox has room and the thread has not ended.
-                    let _ = inbox.try_send(Job::Datagrams(socket, registered));
+                    // This cannot fail, because the thread has not ended.
+                    let _ = inbox.send(Job::Datagrams(socket, registered));
                 }
                 continue;
             }
@@ -106,7 +109,7 @@ impl Server {
             }
             let (backend, shared, placer) = (backend.clone(), shared.clone(), placer.clone());
             let acceptor = ClientAcceptor { listener, registered, backend, shared, placer };
-            acceptors.spawn(acceptor.run());
+            acceptors.spawn_on(acceptor.run(), &runtime);
         }
         Ok(Serving { placer, plaintext, acceptors, _ticks: ticks, all_done })
     }
@@ -164,6 +167,3 @@ pub enum RunError {
     #[error("cannot start an I/O thread")]
     Thread(#[from] io::Error),
 }
-
-/// Accepted connections that wait for their thread; more wait in the kernel.
-const INBOX_LEN: usize = 64;
