@@ -111,7 +111,8 @@ impl Reads {
         while let Some(late) = self.under_way.iter().position(|it| it.since + budget <= now) {
             self.end(late, None, now);
         }
-        let is_pipelined = self.streams.has_shared(now);
+        let first = outside.nodes.replicas().next().map(|(node, _)| node.key);
+        let is_pipelined = first.is_some_and(|node| self.streams.has_shared(node, now));
         let held_until = loop {
             match self.traffic.begin(&self.fetcher, is_pipelined, now) {
                 Ok(round) => {

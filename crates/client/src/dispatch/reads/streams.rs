@@ -43,9 +43,9 @@ impl Stream {
 }
 
 impl Streams {
-    /// Whether some stream takes further small requests.
-    pub(super) fn has_shared(&self, now: Instant) -> bool {
-        self.0.iter().any(|stream| stream.is_shared(now))
+    /// Whether a stream to `node` takes further small requests.
+    pub(super) fn has_shared(&self, node: NodeKey, now: Instant) -> bool {
+        self.0.iter().any(|stream| stream.to.0 == node && stream.is_shared(now))
     }
 
     /// Sends a request, or opens a stream for it. A large reply gets a stream to itself.
