@@ -173,5 +173,5 @@ const ITEMS_SENT_MAX: u64 = 64 * 1024;
 /// Senders state deadlines in cluster time, which slews.
 const CLOCK_EVERY: Duration = Duration::from_secs(5);
 
-/// Batches and barriers of one node under way on the leader.
-const PENDING_MAX: usize = DISPATCHES_MAX;
+/// Batches and barriers of one node under way on the leader: a full window of each.
+const PENDING_MAX: usize = 2 * DISPATCHES_MAX;
