@@ -20,13 +20,16 @@ impl Turns {
     /// Waits until the log has grown by `missing` bytes, or for this node's next turn. Returns
     /// whether that is the last turn before a snapshot is due, as one is after every `period` bytes.
     pub(super) async fn wait(&mut self, replica: &Replica, missing: u64, period: u64) -> bool {
+        let due = replica.log.appended() + missing;
+        // An idle node needs no turn.
+        replica.log.grown(1).await;
+        let missing @ 1.. = due.saturating_sub(replica.log.appended()) else { return false };
         let view = replica.view();
         let rota = Rota {
             rank: view.members().filter(|(id, _)| *id < view.id()).count() as u64,
             members: view.members().count().max(1) as u64,
             item_bytes: replica.reader.stats().bytes,
         };
-        let due = replica.log.appended() + missing;
         let turn = rota.until_turn(replica.clock.now().0);
         let is_turn = timeout(turn, replica.log.grown(missing)).await.is_err();
         let elapsed_ms = u64::try_from(self.last_at.elapsed().as_millis()).unwrap_or(u64::MAX);
