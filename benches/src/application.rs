@@ -47,7 +47,7 @@ impl Endpoint {
 
     /// Views `rate` pages a second for `length`.
     pub(crate) fn view(&self, items: &mut Items, rate: f64, length: Duration) -> Result<Views> {
-        let work = Work::page_views(Operation::Set, CONNECTIONS, rate);
+        let work = Work::page_views(CONNECTIONS, rate);
         self.open(work, |load| run(load, items, length))
     }
 

@@ -16,7 +16,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
+use cluster_tests::run_tool;
 use nix::errno::Errno;
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
@@ -45,7 +46,7 @@ impl NetworkDisk {
             ["image", "exported", "mount"].map(|name| directory.path().join(name));
         let disk = Self { directory, shared: Arc::default() };
         File::create(&image)?.set_len(LEN)?;
-        run(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&image))?;
+        run_tool(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&image))?;
         let file = ExportedFile::mount(&image, &exported)?;
         let shared = Arc::clone(&disk.shared);
         std::thread::Builder::new().name("disk".to_owned()).spawn(move || {
@@ -54,10 +55,12 @@ impl NetworkDisk {
             }
         })?;
         fs::create_dir(&mount)?;
-        run(Command::new("mount").args(["-o", "loop,noinit_itable"]).arg(&exported).arg(&mount))?;
-        let device = run(Command::new("findmnt").args(["-n", "-o", "SOURCE"]).arg(&mount))?;
+        run_tool(
+            Command::new("mount").args(["-o", "loop,noinit_itable"]).arg(&exported).arg(&mount),
+        )?;
+        let device = run_tool(Command::new("findmnt").args(["-n", "-o", "SOURCE"]).arg(&mount))?;
         // Only with direct I/O does a loop device have several requests in flight.
-        run(Command::new("losetup").args(["--direct-io=on", device.trim()]))?;
+        run_tool(Command::new("losetup").args(["--direct-io=on", device.trim()]))?;
         Ok(disk)
     }
 
@@ -83,7 +86,7 @@ impl Drop for NetworkDisk {
         self.set_latency(Duration::ZERO);
         for name in ["mount", "exported"] {
             let path = self.directory.path().join(name);
-            if let Err(error) = run(Command::new("umount").arg("--lazy").arg(path)) {
+            if let Err(error) = run_tool(Command::new("umount").arg("--lazy").arg(path)) {
                 eprintln!("warning: {error:#}");
             }
         }
@@ -93,7 +96,7 @@ impl Drop for NetworkDisk {
 /// Answers requests until the file is unmounted.
 fn serve(mut file: ExportedFile, shared: &Shared) -> Result<()> {
     let thread = nix::unistd::gettid().to_string();
-    if let Err(error) = run(Command::new("chrt").args(["--fifo", "--pid", "40", &thread])) {
+    if let Err(error) = run_tool(Command::new("chrt").args(["--fifo", "--pid", "40", &thread])) {
         eprintln!("warning: disk latency includes waits for a core: {error:#}");
     }
     let epoll = Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)?;
@@ -147,14 +150,6 @@ impl Quota {
         self.used_until = self.used_until.max(now) + cost;
         now + (self.used_until - now).saturating_sub(BURST)
     }
-}
-
-/// Runs a tool to its end, and returns its output.
-pub(crate) fn run(command: &mut Command) -> Result<String> {
-    let output = command.output().with_context(|| format!("{command:?}"))?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{command:?}: {}", said.trim());
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 const LEN: u64 = 3 << 30;

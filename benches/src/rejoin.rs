@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use cluster_tests::{Bed, BedOptions, Link, Server, wait_for};
-use load::{Operation, Work};
+use load::Work;
 use serde::Serialize;
 
 use crate::application::{CONNECTIONS, Endpoint, SESSION_LEN, Views};
@@ -84,7 +84,7 @@ fn measure(options: &Options, case: Case) -> Result<Row> {
                 ensure!(seen.is_none(), "the event is over");
                 interrupt::check()
             };
-            let work = Work::page_views(Operation::Set, CONNECTIONS, rate);
+            let work = Work::page_views(CONNECTIONS, rate);
             let ran = endpoint.open(work, |load| load.run(&mut items, 2 * PATIENCE, &mut look));
             event.join().map_err(|_| anyhow!("the event has panicked"))??;
             Views::of(&seen.map_or(ran, Ok)?)

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{Bed, BedOptions, Server, Sickness};
-use load::{Items, Operation, Work};
+use load::{Items, Work};
 use serde::Serialize;
 
 use crate::application::{self, CONNECTIONS, Endpoint, SESSION_LEN, Views};
@@ -101,7 +101,7 @@ fn measure(
 
 /// Views pages without a pause, while two threads for each CPU spin.
 fn saturate(endpoint: &Endpoint, items: &mut Items, length: Duration) -> Result<Views> {
-    let work = Work { rate: None, ..Work::page_views(Operation::Set, CONNECTIONS, 0.0) };
+    let work = Work { rate: None, ..Work::page_views(CONNECTIONS, 0.0) };
     let spins = AtomicBool::new(true);
     thread::scope(|scope| {
         for _ in 0..2 * thread::available_parallelism()?.get() {

@@ -6,15 +6,15 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::{Duration, Instant};
-use std::{fmt, fs};
+use std::{cmp, fmt, fs};
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Bed, Link, wait_for};
+use cluster_tests::{Bed, Link, run_tool, wait_for};
 use serde::Serialize;
 
 use crate::application::Endpoint;
 use crate::interrupt;
-use crate::network_disk::{self, NetworkDisk};
+use crate::network_disk::NetworkDisk;
 use crate::options::Options;
 use crate::pages::crowd::{Crowd, Latency, View};
 use crate::pages::page::Page;
@@ -105,15 +105,19 @@ fn send(deployment: &Deployment, crowd: Crowd) -> Result<Row> {
     let Deployment { way, bed, disks } = deployment;
     wait_idle(deployment)?;
     deployment.set_links(Link { mbit: Some(200), ..Link::with_round_trip(ROUND_TRIP) })?;
-    let (calm, written) = crowd.during(way, || {
-        let before = written(disks);
-        interrupt::sleep(WINDOW)?;
-        Ok(written(disks) - before)
-    })?;
+    let measure = || {
+        crowd.during(way, || {
+            let before = written(disks);
+            interrupt::sleep(WINDOW)?;
+            Ok(written(disks) - before)
+        })
+    };
+    // A node may prepare a segment meanwhile, which would flatter the ratio.
+    let (calm, written) = cmp::min_by(measure()?, measure()?, |a, b| a.1.total_cmp(&b.1));
     let node = usize::from(bed.nodes.leader(0)? == 0);
     bed.nodes.kill(node)?;
     let lost = disks.get(node).map(NetworkDisk::data_dir);
-    network_disk::run(Command::new("rm").arg("-r").args(lost))?;
+    run_tool(Command::new("rm").arg("-r").args(lost))?;
     let (views, ()) = crowd.during(way, || {
         let begun = Instant::now();
         bed.start_node(node)?;

@@ -147,10 +147,19 @@ fn create(host: usize) -> Result<(Namespace, File)> {
 
 /// Runs a command to its end, and fails with its error output.
 pub(crate) fn run(command: &mut Command) -> Result<()> {
+    run_tool(command).map(drop)
+}
+
+/// Runs a tool to its end, and returns its output.
+///
+/// # Errors
+///
+/// If the tool cannot be started, or fails.
+pub fn run_tool(command: &mut Command) -> Result<String> {
     let output = command.output().with_context(|| format!("{command:?}"))?;
     let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{command:?}: {}", said.trim());
-    Ok(())
+    ensure!(output.status.success(), "{command:?}: {}: {}", output.status, said.trim());
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Makes a TUN device of standard input, in Python because Rust has no safe wrapper for the `ioctl`.

@@ -42,7 +42,7 @@ pub use control::StockMemcached;
 pub use faults::{Gates, Liveness, Violations};
 pub use figures::{Figures, millis};
 pub use fleet::{Fleet, Said};
-pub use hosts::{Hosts, Network};
+pub use hosts::{Hosts, Network, run_tool};
 pub use http::HttpReply;
 pub use journal::Journal;
 pub use load::{Mixed, in_parallel};

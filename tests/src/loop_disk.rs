@@ -126,11 +126,7 @@ fn run(program: &str, args: &[&dyn AsRef<std::ffi::OsStr>]) -> Result<()> {
 }
 
 fn output(program: &str, args: &[&dyn AsRef<std::ffi::OsStr>]) -> Result<String> {
-    let ended = Command::new(program).args(args.iter().map(AsRef::as_ref)).output();
-    let ended = ended.with_context(|| format!("{program} cannot be run"))?;
-    let said = String::from_utf8_lossy(&ended.stderr);
-    ensure!(ended.status.success(), "{program}: {}: {}", ended.status, said.trim());
-    Ok(String::from_utf8_lossy(&ended.stdout).into_owned())
+    crate::run_tool(Command::new(program).args(args.iter().map(AsRef::as_ref)))
 }
 
 const RELEASED_WITHIN: Duration = Duration::from_secs(10);

@@ -180,6 +180,7 @@ fn forward(devices: &[File], switch: &Weak<Mutex<Switch>>) -> Result<()> {
     let each_expiry = EpollFlags::EPOLLIN | EpollFlags::EPOLLET;
     epoll.add(&timer, EpollEvent::new(each_expiry, devices.len() as u64))?;
     let (mut events, mut buffer) = ([EpollEvent::empty(); 16], vec![0; PACKET_LEN_MAX]);
+    let mut armed = None;
     loop {
         let ready = match epoll.wait(&mut events, ENDS_WITHIN_MS) {
             Err(Errno::EINTR) => 0,
@@ -205,7 +206,10 @@ fn forward(devices: &[File], switch: &Weak<Mutex<Switch>>) -> Result<()> {
             // A host that cannot take the packet loses it, as on any network.
             let _ = devices.get(to).map(|mut device| device.write(&bytes));
         }
-        if let Some(((due, _), _)) = switch.in_flight.first_key_value() {
+        // In a virtual machine, arming a timer costs more than forwarding a packet.
+        if let Some(((due, _), _)) = switch.in_flight.first_key_value()
+            && armed.replace(*due) != Some(*due)
+        {
             // Zero would disarm the timer.
             let wait = due.saturating_duration_since(Instant::now()).max(Duration::from_nanos(1));
             timer.set(Expiration::OneShot(wait.into()), TimerSetTimeFlags::empty())?;

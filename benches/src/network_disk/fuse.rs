@@ -44,7 +44,9 @@ impl ExportedFile {
         File::create(target)?;
         let words = "-i -c -t fuse -o fd=0,rootmode=100000,user_id=0,group_id=0,allow_other disk";
         let mut mount = Command::new("mount");
-        super::run(mount.args(words.split(' ')).arg(target).stdin(device.try_clone()?))?;
+        cluster_tests::run_tool(
+            mount.args(words.split(' ')).arg(target).stdin(device.try_clone()?),
+        )?;
         Ok(Self { device, image: options.open(image)?, buffer: vec![0; 2 * WRITE_MAX as usize] })
     }
 

@@ -78,9 +78,9 @@ impl Work {
         Self { connections, depth, gets_percent, is_skewed, rate, is_strict, then: None }
     }
 
-    /// A load of `rate` page views per second, each a get and then `write`. Errors are counted.
-    pub fn page_views(write: Operation, connections: usize, rate: f64) -> Self {
+    /// A load of `rate` page views per second, each a get and then a set. Errors are counted.
+    pub fn page_views(connections: usize, rate: f64) -> Self {
         let gets = Self::only(Operation::Get, connections, 1);
-        Self { rate: Some(rate), is_strict: false, then: Some(write), ..gets }
+        Self { rate: Some(rate), is_strict: false, then: Some(Operation::Set), ..gets }
     }
 }
