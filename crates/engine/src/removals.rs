@@ -2,6 +2,12 @@
 //!
 //! The history is not replicated, and no command reads it. `docs/design/state.md` gives the reasons.
 //!
+//! A `set` that removes nothing does not touch the table. An eviction adds 237 instructions with a
+//! 32-byte key, and 209 with a PHP session's key: 1.8 % and 1.6 % of an evicting `set`. Longer keys
+//! cost more, because they are searched for `sess`. These are callgrind's counts for
+//! `StateMachine::apply` with and without the history, on x86-64 with thin LTO, over 10,000 values
+//! of 100 bytes in batches of 500.
+//!
 //! # Invariants
 //!
 //! 1. A key's record is of its last removal. Whatever could hide a removal (a snapshot, or the

@@ -213,7 +213,7 @@ pub enum Drill {
     /// fail.
     NarrowLink,
     /// Clients keep pipelining to a partitioned endpoint. Each request is answered within the
-    /// operation budget, and a failed write does not run later.
+    /// operation budget plus 0.5 s, and no write runs more than 0.5 s after its error.
     Backlog,
     /// The monotonic clock of a node jumps a minute ahead. No item expires, and the node can lead.
     ClockAhead,

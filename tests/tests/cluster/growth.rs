@@ -1,4 +1,7 @@
 //! `grow` and `shrink` move keys between clusters while clients go on.
+//!
+//! Three nodes become six, nine and three under 50 clients, also while all leaders are killed in
+//! each move. The history must be linearizable and free of errors.
 
 mod clients;
 

@@ -1,6 +1,13 @@
 //! Each documented procedure runs while users click, alone and beside each ordinary trouble.
 //!
 //! A pair is the test `procedures::PROCEDURE::TROUBLE`. [`check`] states when it passes.
+//!
+//! The site is installed with README's commands. It has host names from two name servers, secrets,
+//! the planned disks as tmpfs, two agents, and a small, full cache. After the procedure, new cache
+//! entries arrive, and all users come back.
+//!
+//! The seed chooses the troubled node, and a start before or during the procedure. Network troubles
+//! always precede a procedure that stops nodes.
 
 mod check;
 mod copies;

@@ -7,6 +7,9 @@
 //! The throttle spares clients only while their writes commit without that follower. Otherwise a
 //! voter has none, so that it can delay a recovery by [`Timing::alive_within`] at most.
 //!
+//! Disks or links that take longer than that for each commit therefore leave voters unthrottled.
+//! Heartbeats that a catch-up delays do not widen election timeouts.
+//!
 //! Source: the idea of LEDBAT, RFC 6817, and the jitter of RFC 3550.
 
 mod arrears;

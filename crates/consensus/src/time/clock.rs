@@ -12,6 +12,9 @@
 //! A monotonic clock can jump ahead too, which looks like a pause. So a leader that is new, or has
 //! had no reply for a while, doubts its clock. It stamps nothing, and followers do not adopt its
 //! time, until it has compared that time with a follower's.
+//!
+//! Replies to appends carry that time, because a check of vote replies would miss a sitting leader.
+//! The leader never goes back to a time that a read may have used.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicI64, Ordering};

@@ -1,9 +1,24 @@
 //! The three rules of eviction, from state version 8 on. `docs/design/state.md` gives the reasons.
 //!
-//! 1. *Order.* A class's [`Victim`] is the oldest item of one of its queues, by weighted age.
-//! 2. *Floor.* A class owns a share of the memory, and gets it back at once.
-//! 3. *Moves.* Otherwise a class evicts its own items, except that it takes items that another
-//!    class would discard unread, and under lasting pressure, slowly, older items.
+//! 1. *Order.* A class has four queues. A fresh key is *unread*; its first read makes it *read*,
+//!    and keeps its age. An overwrite makes an item *rewritten*, and a touch or any other read
+//!    *protected*; both reset its age. Among the oldest items of its queues, the class's [`Victim`]
+//!    has the greatest age × weight. The weight is 1 for unread and read items, the protected
+//!    fraction of the class's bytes for protected ones, and the rewritten or protected fraction for
+//!    rewritten ones.
+//! 2. *Floor.* A class claims unowned memory, up to its size, as its *share*. It loses an eighth of
+//!    the unused share each second, and the share of items that are evicted for another class. Its
+//!    floor is its share, but at least 1 MiB. A writer that is empty, within its floor or within
+//!    its reserve takes the victim of the class furthest above its floor; failing that, of the
+//!    class above 1 MiB with the most unread bytes, or of the largest. A lowered limit evicts in
+//!    the same order.
+//! 3. *Moves.* Any other writer evicts its own victim, with two exceptions:
+//!    - *At once.* If that victim is rewritten or protected, the writer takes an unread item from a
+//!      class that has been evicting its own unread items, exceeds 1 MiB, and has more unread bytes
+//!      than the writer has bytes.
+//!    - *Slowly.* After 8 seconds with evictions, up to 1 MiB per second comes from the class above
+//!      2 MiB with the oldest victim, if that is older than the writer's. Rewritten and protected
+//!      victims count half. A pause of over 8 s restarts the count.
 //!
 //! The rules keep two promises, which `tests/promises.rs` checks:
 //!

@@ -1,4 +1,8 @@
 //! A set-associative table of bounded size, with at most one record for each hash.
+//!
+//! With a ring for each kind of item, an old record could outlive a newer one and give a wrong
+//! answer. Instead, the kinds have quotas within each set. Sets overflow one by one, some well
+//! before the table is full, so each has its own horizon.
 #![expect(clippy::indexing_slicing, reason = "ways and ranks have four bits, and arrays 16 places")]
 
 use super::{Cause, Rank, Removal};

@@ -5,6 +5,9 @@
 //! makes the quorum larger, until the live voters are no quorum. Its removal is an ordinary
 //! membership change, so that a majority agrees and no write is lost. A node that joins takes such
 //! a vote much sooner, because the cluster loses nothing by that.
+//!
+//! A silent learner holds no place after 2 s. It is removed then, or after a minute if it has a
+//! disk. A copy that advances is a sign of life, and may stall for 6 s.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,10 @@
 //! A stopping voter without a data directory serves until another node has a copy and its vote.
+//!
+//! The voter extends systemd's timeout only when a copy gets further than any before it, so that a
+//! copy which keeps starting over cannot hold a shutdown up.
+//!
+//! If all voters that stay are new, the voter also waits until every agent has asked for the
+//! members again. That takes up to 5 s, or 12 s if an agent has just vanished.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

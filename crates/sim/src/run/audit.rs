@@ -1,4 +1,7 @@
 //! The verdict as a promise: an operator reads readiness and `status`, and acts on them.
+//!
+//! The audit follows the faults in two thirds of the seeds without a drill or moves. Instead of
+//! stopping voters, it may transfer leadership, which must succeed or be refused.
 
 use std::time::Duration;
 

@@ -1,6 +1,13 @@
 //! Service comes back: as soon as a quorum can talk, whatever the other nodes do, and with all
 //! voters once every fault has ended.
 //!
+//! A machine that is too slow for the load is not probed, and no quorum is healed if none is
+//! certain during a membership change. With `--moves`, the first shard is probed, and the others
+//! are healed.
+//!
+//! A flood of slow machines ends with the faults. The voters then have 20 s to return, plus the
+//! time that slow machines need for pending evictions.
+//!
 //! Source: the liveness mode of TigerBeetle's simulator.
 
 use super::service::{allow, names};

@@ -1,4 +1,8 @@
 //! The audit of a round: at a calm moment, the operator takes the cluster at its word.
+//!
+//! That moment is random, and at least 3 s after the last fault began. Half of the faults last
+//! until then. The audit waits for the end of some faults, and the round's timeline names the
+//! reason. Only runs of 300 s or more wait until the report of a slow node ends, which takes 7 s.
 
 use std::fmt;
 use std::time::{Duration, Instant};

@@ -4,6 +4,9 @@
 //! wait or no leader answers. A node then holds its reply until it knows the next leader, so that
 //! hundreds of agents do not take its CPU time. A node that replies late is asked later, and gets
 //! more time.
+//!
+//! A poll times out after 300 ms while a request waits, and otherwise after a second. The timeout
+//! grows to half of an outage, or three times the node's last poll, up to the operation budget.
 
 use std::time::Duration;
 

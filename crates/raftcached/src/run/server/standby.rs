@@ -6,6 +6,10 @@
 //!     ▲                          │ turned away                              │
 //!     └────── a new replica ─────┴──────────────────────────────────────────┘
 //! ```
+//!
+//! The agent reads from the local copy while there is one. Its writes cost a loopback round trip
+//! while this node leads. Only a standby with a data directory restarts its process if it is turned
+//! away during the copy.
 
 use anyhow::Context as _;
 use endpoint::OwnCopy;

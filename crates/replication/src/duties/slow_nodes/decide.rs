@@ -1,4 +1,9 @@
 //! Decides which voters are slow. No clock, no I/O.
+//!
+//! In a check, each voter measures its timer delay, sync latency and quorum round trip for one
+//! second. A voter gets a strike if one figure is four times that of the best other voter, and
+//! higher by a quarter of a heartbeat interval (a whole one for disks). Voters that are silent or
+//! catching up are exempt.
 
 use std::collections::{BTreeMap, BTreeSet};
 

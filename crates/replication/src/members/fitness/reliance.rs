@@ -1,4 +1,8 @@
 //! The members on which an agent depends, because it cannot connect to the others.
+//!
+//! An agent that reaches a majority keeps a voter as long as a quorum is left. Any other agent
+//! reports every second, and limits the tolerated failures. A report counts for 3 s, which bounds a
+//! false alarm.
 
 use std::collections::BTreeSet;
 

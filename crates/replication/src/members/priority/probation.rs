@@ -1,4 +1,8 @@
 //! Decides when a preferred voter has been fit for long enough. No clock, no I/O.
+//!
+//! Fitness must be unbroken, and within one term. A leader forgets its attempts after half an hour
+//! plus twice the rest of their backoff. It counts them apart from its step-downs for slowness, so
+//! that they never hold a slow leader in place.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

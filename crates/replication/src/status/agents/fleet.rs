@@ -1,4 +1,10 @@
 //! Judges the agents by their records: which call, which have left, and what that means for users.
+//!
+//! The newest record of an agent wins, except that a goodbye ends its process for good.
+//!
+//! The alarm compares the total traffic at a silent agent's last call with the present total, so
+//! that traffic which a load balancer has moved elsewhere does not count as vanished. The total
+//! covers all agents, and the direct clients of this shard.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
