@@ -58,12 +58,15 @@ cluster() {
     done || { echo "FAILED: $module has no tests${pattern:+ like $pattern}: is it a module of main.rs?" && return 1; }
 }
 
+install_valkey() {
+    [ -e "$target/valkey/bin/valkey-server" ] ||
+        micromamba create --quiet --yes --prefix "$target/valkey" --channel conda-forge valkey-server
+}
+
 beside_valkey() {
-    local home="$target/valkey"
-    [ -e "$home/bin/valkey-server" ] ||
-        micromamba create --quiet --yes --prefix "$home" --channel conda-forge valkey-server || return 1
-    mkdir -p "$home/as-redis" && ln -sf ../bin/valkey-server "$home/as-redis/redis-server"
-    PATH="$home/as-redis:$PATH" stage=cluster:redis cluster
+    local alias="$target/valkey/as-redis"
+    install_valkey && mkdir -p "$alias" && ln -sf ../bin/valkey-server "$alias/redis-server" &&
+        PATH="$alias:$PATH" stage=cluster:redis cluster
 }
 
 # Tests the ARM64 program of the release, or ARM64_BIN, beside the build under test and alone.
@@ -162,6 +165,8 @@ check_version() {
 }
 
 bench() {
-    cargo build --profile dist --locked --package raftcached --package cluster-benches --bins &&
-        "$target/dist/cluster-benches" --quick --raftcached "$target/dist/raftcached"
+    install_valkey &&
+        cargo build --profile dist --locked --package raftcached --package cluster-benches --bins &&
+        "$target/dist/cluster-benches" --quick --raftcached "$target/dist/raftcached" \
+            --valkey "$target/valkey/bin/valkey-server"
 }
