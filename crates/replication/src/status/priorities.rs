@@ -26,10 +26,16 @@ pub(super) fn delay(leader: &MemberStatus, members: &[MemberStatus]) -> Option<S
     let name = &leader.member.name;
     match &leader.reply()?.priority {
         None => note(members).map(|_| format!("{name} ignores leader priorities: upgrade it.")),
-        Some(said) if said.is_suspended => Some(format!(
-            "Leader priorities are suspended until the next election or transfer, because an \
-             operator has chosen {name}. To end this: raftcached member move-leader"
-        )),
+        Some(said) if said.is_suspended => {
+            // Without a name, a repeated command would move leadership away again.
+            let preferred = members.iter().max_by_key(|it| priority(it).map(|said| said.value))?;
+            let preferred = Some(&preferred.member.name).filter(|it| *it != name);
+            Some(format!(
+                "Leader priorities are suspended until the next election or transfer, because an \
+                 operator has chosen {name}. To end this: raftcached member move-leader {}",
+                preferred.map_or("NAME", String::as_str)
+            ))
+        }
         Some(said) => {
             (!said.delay.is_empty()).then(|| format!("The preferred node {}.", said.delay))
         }
@@ -45,6 +51,16 @@ mod tests {
     fn priorities_are_shown_only_if_set_and_an_old_leader_is_named() {
         let cases: &[(Change, &str)] = &[
             (|it| it[1].priority = priority(0), ""),
+            (
+                |it| {
+                    it[0].priority =
+                        Some(pb::Priority { is_suspended: true, ..Default::default() });
+                    it[1].priority = priority(2);
+                },
+                "Leader priorities: n1 has 0, n2 has 2. Leader priorities are suspended until the \
+                 next election or transfer, because an operator has chosen n1. To end this: \
+                 raftcached member move-leader n2",
+            ),
             (|it| it[0].priority = priority(2), "Leader priorities: n1 has 2."),
             (
                 |it| it[1].priority = priority(2),
