@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use consensus::lead::backpressure::Backpressure;
 use consensus::raft::replica::{Replica, Stopped};
-use consensus::raft::storage::snapshot_file::SnapshotStore;
+use consensus::raft::storage::snapshot_file::{Latest, SnapshotStore};
 use consensus::raft::view::RaftView;
 use tokio::time::{sleep, timeout};
 use transport::peer::member::ReplicaId;
@@ -144,7 +144,7 @@ impl MemoryTrimmer {
 
 /// Keeps the log on disk short: writes a snapshot whenever the log has grown by `snapshot_every`
 /// bytes and by at least half of the last snapshot, or at the last of its [`Turns`] before. Then
-/// removes the entries before it that no live follower needs.
+/// removes the entries before it that no live follower needs, and the others at a later turn.
 pub(crate) async fn trim_disk_log(
     replica: Arc<Replica>,
     snapshots: Arc<SnapshotStore>,
@@ -155,7 +155,12 @@ pub(crate) async fn trim_disk_log(
     let inherited = log.disk_bytes_after(snapshots.latest().index);
     let mut covered = 0;
     let mut turns = Turns::new();
+    let mut unpurged = None;
     loop {
+        if let Some(saved) = unpurged {
+            let Ok(point) = purge_behind(&replica, saved).await else { return };
+            unpurged.take_if(|saved| saved.index <= point);
+        }
         let period = snapshot_every.max(snapshots.latest().bytes / 2);
         if let missing @ 1.. = period.saturating_sub(inherited + log.appended() - covered)
             && !turns.wait(&replica, missing, period).await
@@ -182,20 +187,24 @@ pub(crate) async fn trim_disk_log(
                 return;
             }
         }
-        let mut point = saved.index;
-        let cut = DISK_LOG_BYTES_MAX.max(2 * saved.bytes) < log.disk_bytes();
-        if !cut {
-            let (view, lately) = (replica.view(), replica.timing.leader_gone());
-            let counts = |id| id == view.id() || replica.peers.get(id).answered_within(lately);
-            point = point.min(slowest_matched(&view, counts));
-        }
-        if replica.purge(point).await.is_err() {
-            return;
-        }
-        if cut {
-            replica.outrun_followers(point);
-        }
+        unpurged = Some(saved);
     }
+}
+
+/// Purges the log on disk as far as `saved` and the followers allow, and returns that index.
+async fn purge_behind(replica: &Replica, saved: Latest) -> Result<u64, Stopped> {
+    let mut point = saved.index;
+    let cut = DISK_LOG_BYTES_MAX.max(2 * saved.bytes) < replica.log.disk_bytes();
+    if !cut {
+        let (view, lately) = (replica.view(), replica.timing.leader_gone());
+        let counts = |id| id == view.id() || replica.peers.get(id).answered_within(lately);
+        point = point.min(slowest_matched(&view, counts));
+    }
+    replica.purge(point).await?;
+    if cut {
+        replica.outrun_followers(point);
+    }
+    Ok(point)
 }
 
 /// The lowest matched index of the replicas for which `counts` is true; `u64::MAX` on a node that

@@ -97,7 +97,8 @@ pub struct LogLimits {
 
 impl Default for LogLimits {
     fn default() -> Self {
-        Self { memory_len_max: 9 * 1024 * 1024, snapshot_every: 64 * 1024 * 1024 }
+        // A log as long as a segment can span three, and the spare one would then fill a small disk.
+        Self { memory_len_max: 9 * 1024 * 1024, snapshot_every: wal::SEGMENT_LEN_DEFAULT / 2 }
     }
 }
 

@@ -185,7 +185,9 @@ impl Usage {
     /// The size of the data directory when a snapshot is complete: two snapshots, the log between
     /// them, and two more segments.
     fn peak(&self) -> u64 {
-        let log = (self.items / 2).max(SEGMENT_LEN) + 2 * SEGMENT_LEN;
+        // The log begins anywhere in a segment, and grows while a snapshot is written.
+        let log =
+            (self.items / 2 + SEGMENT_LEN / 2).next_multiple_of(SEGMENT_LEN) + 2 * SEGMENT_LEN;
         self.items.saturating_mul(2).saturating_add(log)
     }
 
@@ -227,7 +229,7 @@ mod tests {
 
     #[test]
     fn the_planned_disk_has_room_for_its_last_backup() {
-        for mib in [8_u64, 32, 40, 128, 12 << 10] {
+        for mib in [8_u64, 32, 40, 64, 65, 128, 193, 12 << 10] {
             let (items, planned) = (mib << 20, (4 * mib + 128).max(256) << 20);
             for data_dir in [0, items + SEGMENT_LEN, items + 3 * SEGMENT_LEN] {
                 let available = planned + items - data_dir;
