@@ -112,7 +112,8 @@ impl Reads {
             self.end(late, None, now);
         }
         let first = outside.nodes.replicas().next().map(|(node, _)| node.key);
-        let is_pipelined = first.is_some_and(|node| self.streams.has_shared(node, now));
+        let is_full = self.traffic.was_full_within(LATE_AFTER, now);
+        let is_pipelined = !is_full && first.is_some_and(|node| self.streams.has_shared(node, now));
         let held_until = loop {
             match self.traffic.begin(&self.fetcher, is_pipelined, now) {
                 Ok(round) => {
@@ -130,7 +131,7 @@ impl Reads {
         held_until.into_iter().for_each(|until| outside.timers.hold_until(until));
         for request in &mut self.under_way {
             outside.timers.wake_at(request.since + budget);
-            request.ask(&mut self.streams, outside);
+            request.ask(&mut self.streams, is_full, outside);
         }
         self.streams.close_unused(outside);
     }
@@ -165,8 +166,9 @@ impl Request {
         }
     }
 
-    /// Asks the next replica, if that is due.
-    fn ask(&mut self, streams: &mut Streams, outside: &mut Outside) {
+    /// Asks the next replica, if that is due. While the path `is_full`, a short reply can pass the
+    /// others only on a stream of its own.
+    fn ask(&mut self, streams: &mut Streams, is_full: bool, outside: &mut Outside) {
         let Outside { now, timing, nodes, timers, .. } = outside;
         let (now, budget, is_new_term) = (*now, timing.budget, self.term != nodes.term);
         // A lost packet holds a transfer up for hundreds of milliseconds.
@@ -198,7 +200,7 @@ impl Request {
         drop(replicas);
         let Some((node, peer)) = next else { return };
         let request = (self.number, &self.message);
-        let stream = streams.send(request, self.round.is_large(), (node, peer), outside);
+        let stream = streams.send(request, is_full || self.round.is_large(), (node, peer), outside);
         outside.attempt(node);
         self.attempts.push(Attempt { stream, node, progress: Progress::renewing(budget) });
         // A link that drops packets times out much later. A large reply is costly to ask for twice.

@@ -19,6 +19,8 @@ use super::fetcher::{Fetched, Fetcher, PendingRead};
 pub(crate) struct Traffic {
     budget: Duration,
     window: ByteWindow,
+    /// When a reply last found the path full.
+    full_at: Option<Instant>,
     /// Renews the budgets of the reads in the queues.
     progress: Progress,
     /// Reads whose first item has the size beside them.
@@ -82,6 +84,11 @@ impl Traffic {
         self.progress.renew(births.fold(round.departure.at, Instant::min))
     }
 
+    /// Whether a reply has waited behind others within the last `period`.
+    pub(crate) fn was_full_within(&self, period: Duration, now: Instant) -> bool {
+        self.full_at.is_some_and(|at| now < at + period)
+    }
+
     /// The next round that may leave; the error is that of [`Fetcher::take`].
     pub(crate) fn begin(
         &mut self,
@@ -142,7 +149,9 @@ impl Traffic {
         let count = reads.len();
         if let Some(findings) = findings {
             self.progress.note_delivery(findings.len, now);
-            self.window.deliver(departure, findings.len, now);
+            if self.window.deliver(departure, findings.len, now) {
+                self.full_at = Some(now);
+            }
             self.answer(&mut reads, findings);
         } else {
             let is_late = |read: &PendingRead| self.progress.renew(read.born) + self.budget <= now;

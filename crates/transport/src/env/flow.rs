@@ -51,8 +51,9 @@ impl ByteWindow {
         Departure { at: now, delivered: self.delivered }
     }
 
-    /// Notes the end of an exchange that carried `len` bytes.
-    pub fn deliver(&mut self, departure: Departure, len: usize, now: Instant) {
+    /// Notes the end of an exchange that carried `len` bytes. Returns whether the path is full:
+    /// the exchange has waited behind more bytes than the window allows.
+    pub fn deliver(&mut self, departure: Departure, len: usize, now: Instant) -> bool {
         self.delivered += len as u64;
         let (took, bytes) = (now - departure.at, self.delivered - departure.delivered);
         // Only a light load may raise the idle time, or the window would follow its own queue.
@@ -75,6 +76,7 @@ impl ByteWindow {
         };
         let fitting = usize::try_from(fitting).unwrap_or(WINDOW_MAX);
         self.limit = fitting.max(floor).clamp(WINDOW_MIN, WINDOW_MAX);
+        (self.limit as u64) < bytes
     }
 }
 
@@ -199,6 +201,17 @@ mod tests {
             advance(Duration::from_millis(took_ms)).await;
             window.deliver(departure, 1_000_000, Instant::now());
             assert_eq!(window.limit(), want);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_delay_behind_many_bytes_shows_a_full_path() {
+        for (took_ms, len, want) in [(5, 600_000, false), (50, 700, false), (50, 600_000, true)] {
+            let mut window =
+                ByteWindow { idle: Some(Duration::from_millis(1)), ..Default::default() };
+            let departure = window.depart(Instant::now());
+            advance(Duration::from_millis(took_ms)).await;
+            assert_eq!(window.deliver(departure, len, Instant::now()), want, "{took_ms} ms, {len}");
         }
     }
 

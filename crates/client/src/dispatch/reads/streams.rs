@@ -48,17 +48,17 @@ impl Streams {
         self.0.iter().any(|stream| stream.to.0 == node && stream.is_shared(now))
     }
 
-    /// Sends a request, or opens a stream for it. A large reply gets a stream to itself.
+    /// Sends a request, or opens a stream for it.
     pub(super) fn send(
         &mut self,
         (number, message): (u64, &pb::ReadRequest),
-        is_large: bool,
+        goes_alone: bool,
         (node, peer): (NodeKey, Arc<Peer>),
         outside: &mut Outside,
     ) -> StreamId {
         let now = outside.now;
         let to = (node, peer.id);
-        let fits = |it: &Stream| it.asked.is_empty() || !is_large && it.is_shared(now);
+        let fits = |it: &Stream| it.asked.is_empty() || !goes_alone && it.is_shared(now);
         let mut stream = match self.0.iter().rposition(|it| it.to == to && fits(it)) {
             Some(position) => {
                 let stream = self.0.remove(position);
@@ -70,7 +70,7 @@ impl Streams {
                 Stream { id, to, takes_pipelines: false, asked: VecDeque::new(), used_at: now }
             }
         };
-        let shares_until = if is_large { now } else { now + LATE_AFTER };
+        let shares_until = if goes_alone { now } else { now + LATE_AFTER };
         stream.asked.push_back(Asked { number: Some(number), shares_until });
         let id = stream.id;
         self.0.push(stream);
