@@ -40,8 +40,12 @@ impl Members {
             let result = said.result().map(|said| {
                 (record.on_disk, record.said) = (on_disk(said), Some(Arc::clone(said)));
             });
+            // This node itself closes its connection to a paused member, so only a later call is proof.
+            let is_closed = matches!(said, Heard::Unreachable { is_gone: true, .. });
+            let closed_before = record.closed_since.filter(|_| is_closed);
+            record.closed_since = closed_before.or_else(|| is_closed.then(Instant::now));
             record.has_ended =
-                matches!(said, Heard::Replaced | Heard::Unreachable { is_gone: true, .. });
+                matches!(said, Heard::Replaced) || closed_before.is_some_and(|at| at < begun);
             if is_plain || result.is_err() {
                 record.note_call(begun, result);
             } else {

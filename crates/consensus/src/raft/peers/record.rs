@@ -31,8 +31,10 @@ pub struct Record {
     pub on_disk: Option<bool>,
     /// Since when all calls have failed, and the cause of the last failure.
     pub failure: Option<(Instant, String)>,
-    /// The last question for its status has proven that its process has ended, not only paused.
+    /// The last questions for its status have proven that its process has ended, not only paused.
     pub has_ended: bool,
+    /// Since when each such question has met a closed or refused connection.
+    pub closed_since: Option<Instant>,
     /// When the last call on a new connection began.
     pub probed_at: Option<Instant>,
     /// The cause, if the last call on a new connection has failed. It never costs a vote.
