@@ -63,6 +63,14 @@ struct FoundPeer {
     gave_me_up: bool,
 }
 
+impl FoundPeer {
+    fn check_welcome(&self) -> Result<(), Fatal> {
+        let why = "the other nodes have removed this node, because it was silent for too long while \
+                   it joined";
+        if self.gave_me_up { Err(Fatal::Strayed(why.to_owned())) } else { Ok(()) }
+    }
+}
+
 /// The answers to one round of calls to all addresses.
 #[derive(Debug, Clone, Default)]
 struct Round {
@@ -128,11 +136,7 @@ impl Members {
             let round = self.greet_all(addresses).await;
             self.waiting.is_named.store(round.names_me, Ordering::Relaxed);
             note_risk(round.lists_me && (formation.expect.is_some() || round.shared.is_none()));
-            if round.others.iter().any(|found| found.gave_me_up) {
-                let why = "the other nodes have removed this node, because it was silent for too long \
-                           while it joined";
-                return Err(Fatal::Strayed(why.to_owned()));
-            }
+            round.others.iter().try_for_each(FoundPeer::check_welcome)?;
             if let Some(host) = joinable_member(self.identity().cluster(), &round.others)? {
                 let has_leader = self.join(host).await?;
                 leaderless = (!has_leader).then(|| leaderless.unwrap_or_else(Instant::now));
@@ -308,7 +312,15 @@ impl Members {
                     return Ok(true);
                 }
                 Some(R::Leader(leader)) if !leader.is_empty() => address = leader,
-                Some(R::Leader(_)) | None => return Ok(false),
+                Some(R::Leader(_)) | None => {
+                    // A host that has caught up by a snapshot does not know whom the leader removed.
+                    if address != host.peer
+                        && let Ok(leader) = self.greet(&address).await
+                    {
+                        leader.check_welcome()?;
+                    }
+                    return Ok(false);
+                }
             }
         }
         Ok(true)
