@@ -47,9 +47,11 @@ jobs:
       - uses: actions/checkout@v4
         with: { persist-credentials: false }
       - id: list
-        run: echo "stages=$(tests/run --list | awk '$2 == "all" { print $1 }' | jq -Rnc '[inputs]')" >> "$GITHUB_OUTPUT"
+        run: |
+          tests/run --list | awk '$2 == "all" { print $1; next } { rest = rest " " $1 } END { print rest }' |
+            jq -Rnr '"stages=\([inputs])"' >> "$GITHUB_OUTPUT"
 
-  # The stages that CI omits, each on its own machine.
+  # Each stage that CI omits gets a machine. One more runs the others in full.
   omitted:
     needs: list
     runs-on: ubuntu-24.04
