@@ -35,9 +35,9 @@ install_packages() {
             -o DPkg::Lock::Timeout=600 -o Acquire::Retries=3)
         as_root "${apt[@]}" update &&
             as_root "${apt[@]}" install -y --no-install-recommends "${missing[@]}"
-    ) < /dev/null > "${logs:?}/packages.log" 2>&1
+    ) < /dev/null > "${logs:?}/install.log" 2>&1
     local status=$?
     [ -z "$made" ] || as_root rm -f "$policy"
-    [ "$status" = 0 ] || tail -n 15 "$logs/packages.log"
+    [ "$status" = 0 ] || tail -n 15 "$logs/install.log"
     return "$status"
 }
