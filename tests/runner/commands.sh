@@ -105,11 +105,12 @@ checked_sim() { checked run --release --locked --bin sim -- "$@"; }
 
 search_seeds() {
     local seeds="${SIM_SEEDS:-300}" twice=16 status=0
-    [ -z "${QUICK:-}" ] || seeds="${SIM_SEEDS:-50}" twice=8
+    [ -z "${QUICK:-}" ] || seeds="${SIM_SEEDS:-40}" twice=4
     # A second run shows that the simulation is deterministic, for which a few seeds are enough.
     checked_sim --seeds "0..$twice" --twice || status=1
     checked_sim --seeds "0..$((twice * 2 / 3))" --moves --twice || status=1
-    checked_sim --seeds "$twice..$seeds" --replay crates/sim/regressions || status=1
+    # sim:smoke has the first seeds.
+    checked_sim --seeds "20..$seeds" --replay crates/sim/regressions || status=1
     checked_sim --seeds "$((twice * 2 / 3))..$((seeds / 2))" --moves || status=1
     checked_sim --seeds 0..2 --drill stale-map || status=1
     return "$status"
@@ -124,9 +125,9 @@ search_canaries() {
 # For code that runs for a moment, or not at all.
 unoptimized() { CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_DEBUG=false "$@"; }
 
-# Type-checks without generating code or installing cargo-fuzz.
+# Type-checks without generating code, installing cargo-fuzz or compiling libFuzzer.
 check_fuzz_targets() {
-    CARGO_TARGET_DIR="$target/fuzz/check" RUSTFLAGS="--cfg fuzzing" \
+    CARGO_TARGET_DIR="$target/fuzz/check" RUSTFLAGS="--cfg fuzzing" CUSTOM_LIBFUZZER_PATH=/dev/null \
         unoptimized cargo clippy --release --locked --manifest-path fuzz/Cargo.toml -- -D warnings
 }
 

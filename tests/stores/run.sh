@@ -66,6 +66,11 @@ cached_legacy_tomcat() {
     cached "$installed/tomcat-legacy" install_legacy_tomcat "$apps/tomcat7/pom.xml" "$here/run.sh"
 }
 
+cached_spring() {
+    cached "$installed/spring" install_spring "$apps/spring/pom.xml"
+    cached "$installed/spring-redis" install_spring "$apps/spring-redis/pom.xml"
+}
+
 run_slow() {
     PYTHONPATH="$here:$root/tests/shared" exec python3 -B "$here/slow/$1.py" \
         --installed "$installed" "${@:2}"
@@ -80,9 +85,8 @@ fi
 cached "$installed/embedded" install_embedded "$root"/tests/tomcat/{pom.xml,src/main/java/*/*/*.java}
 cached "$installed/python" install_python "$apps/requirements.txt"
 cached "$installed/node" install_node "$apps/package-lock.json"
-cached "$installed/spring" install_spring "$apps/spring/pom.xml"
 if [ "${1-}" = overlaps ]; then
-    cached "$installed/spring-redis" install_spring "$apps/spring-redis/pom.xml"
+    cached_spring
     run_slow "$@"
 fi
 cached_tomcat 9
@@ -114,7 +118,7 @@ install_oauth2_proxy() {
 if [ -z "${QUICK-}" ] || [[ $* == *--variant* ]]; then
     "$root/tests/run" --install curl go=golang-go
     cached_legacy_tomcat
-    cached "$installed/spring-redis" install_spring "$apps/spring-redis/pom.xml"
+    cached_spring
     cached "$installed/rails" install_rails "$apps/debian.sha256"
     cached "$installed/go" install_go "$apps"/go/{go.*,*/*.go}
     cached "$installed/oauth2-proxy" install_oauth2_proxy "$here/run.sh"
