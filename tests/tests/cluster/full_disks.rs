@@ -90,8 +90,8 @@ fn wait_probes(cluster: &Cluster, port: u16, reads: bool) -> Result<()> {
     })
 }
 
-/// Method: the disk has room for one more segment of the log, but not for the snapshot. Later
-/// another file takes the last byte, and the node is killed, stopped and started.
+/// Method: the writes fit into the first segment of the log, but their snapshot has no room.
+/// Later another file takes the last byte, and the node is killed, stopped and started.
 #[test]
 #[ignore = "run by tests/run"]
 fn a_snapshot_that_does_not_fit_is_reported_and_the_node_starts_again() -> Result<()> {
@@ -102,9 +102,9 @@ fn a_snapshot_that_does_not_fit_is_reported_and_the_node_starts_again() -> Resul
     let dir = tempfile::tempdir()?;
     let (disks, cluster) = start(dir.path(), 1)?;
     let (disk, data) = (disks.first().context("a disk")?, cluster.data_dir(0));
-    disk.fill(Some(80 << 20))?;
+    disk.fill(Some(4 << 20))?;
     let mut client = TextClient::connect_within(cluster.client_port(0), SOON)?;
-    for key in 0..140 {
+    for key in 0..90 {
         client.set(&format!("large-{key}"), 0, 0, &Rng::new(key).bytes(VALUE_LEN))?;
     }
     let unfinished = data_files::replica(&data)?.join("snapshot.tmp");
@@ -132,7 +132,7 @@ fn a_snapshot_that_does_not_fit_is_reported_and_the_node_starts_again() -> Resul
     cluster.finish()
 }
 
-/// Method: a node restarts after every 40 MB of writes, which is less than makes a snapshot due.
+/// Method: a node restarts after every 20 MB of writes, which is less than makes a snapshot due.
 #[test]
 #[ignore = "run by tests/run"]
 fn restarts_do_not_let_the_log_outgrow_the_planned_disk() -> Result<()> {
@@ -141,12 +141,12 @@ fn restarts_do_not_let_the_log_outgrow_the_planned_disk() -> Result<()> {
     let cluster =
         Cluster::start_with(ClusterOptions { nodes: 1, data, args, ..ClusterOptions::default() })?;
     let value = Rng::new(1).bytes(VALUE_LEN);
-    for _ in 0..4 {
+    for _ in 0..8 {
         cluster.kill(0)?;
         cluster.restart(0)?;
         cluster.wait_ready(0, SOON)?;
         let mut client = TextClient::connect_within(cluster.client_port(0), SOON)?;
-        (0..80).try_for_each(|_| client.set("large", 0, 0, &value))?;
+        (0..40).try_for_each(|_| client.set("large", 0, 0, &value))?;
     }
     wait_for("the log to be trimmed", SOON, || {
         let segments = data_files::segments(&cluster.data_dir(0))?;
