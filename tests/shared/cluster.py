@@ -79,6 +79,17 @@ def listens(port):
     return False
 
 
+def has_members(group: int) -> bool:
+    """Whether a process group has other members than zombies, which PID 1 may never reap."""
+    for process in filter(str.isdigit, os.listdir("/proc")):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            stat = pathlib.Path("/proc", process, "stat").read_bytes()
+            state, _, its_group = stat.rpartition(b")")[2].split()[:3]
+            if int(its_group) == group and state != b"Z":
+                return True
+    return False
+
+
 class Process:
     """One child with its output in a file, killed without warning."""
 
@@ -132,6 +143,9 @@ class Process:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(self.child.pid, signal.SIGKILL)
         self.child.wait()
+        # A worker that is still dying holds the listening socket.
+        group = self.child.pid
+        wait_until(f"the workers of {self.name} end", lambda: not has_members(group), HEALTHY_TIMEOUT_S)
         self.child = None
 
 
