@@ -73,6 +73,8 @@ struct Rate {
     sharers: u64,
     /// The heartbeats in a row that have found the rate at its floor.
     beats_at_floor: u32,
+    /// The heartbeats in a row that were late by more than a long queue.
+    late_beats: u32,
     /// The shortest round trip since the rate last stayed at its floor.
     fastest: Duration,
     /// The last round trip.
@@ -120,6 +122,7 @@ impl Rate {
             floor,
             sharers: 1,
             beats_at_floor: 0,
+            late_beats: 0,
             fastest: Duration::MAX,
             last: None,
             jitter: Duration::ZERO,
@@ -141,7 +144,8 @@ impl Rate {
     }
 
     /// Takes the round trip of a heartbeat. A queue makes two in a row longer than the fastest, by
-    /// more than `queue_max` and the jitter explain.
+    /// more than `queue_max` and the jitter explain. The jitter of a busy machine or of lost packets
+    /// would explain even a full queue, but it lets some heartbeats pass in time.
     fn hear(&mut self, round_trip: Duration, queue_max: Duration, is_used_up: bool) {
         let last = self.last.replace(round_trip).unwrap_or(round_trip);
         self.jitter = (self.jitter * 7 + round_trip.abs_diff(last)) / 8;
@@ -151,13 +155,15 @@ impl Rate {
         let floor = if self.arrears.are_high(self.floor) { 2 * floor } else { floor };
         let is_at_floor = self.bytes_per_second <= floor;
         self.beats_at_floor = if is_at_floor { self.beats_at_floor.saturating_add(1) } else { 0 };
-        let others_slow_down = if self.sharers == 1 { 0 } else { DRAIN_BEATS };
-        if others_slow_down < self.beats_at_floor {
+        if DRAIN_BEATS < self.beats_at_floor {
             // A delay that remains at the floor is not this transfer's, so the search begins anew.
             (self.fastest, self.careful_below) = (round_trip, 0);
         }
         self.fastest = self.fastest.min(round_trip);
-        let is_queued = self.fastest + queue_max + 3 * self.jitter < round_trip.min(last);
+        let is_late = self.fastest + LONG_QUEUE * queue_max < round_trip;
+        self.late_beats = if is_late { self.late_beats.saturating_add(1) } else { 0 };
+        let is_queued = LATE_BEATS <= self.late_beats
+            || self.fastest + queue_max + 3 * self.jitter < round_trip.min(last);
         if is_queued {
             self.careful_below = (self.bytes_per_second * 3 / 2).max(self.careful_below * 9 / 10);
         }
@@ -321,9 +327,13 @@ impl Drop for CatchUp {
 
 /// Bytes per second.
 const RATE_MIN: u64 = 1_000_000;
-/// The heartbeats in which all copies on a link slow down, and their queue drains. A full queue
+/// The heartbeats in which all copies on a link slow down, and their sockets drain. A full queue
 /// that became the baseline would stay full, and drop the clients' packets.
-const DRAIN_BEATS: u32 = 16;
+const DRAIN_BEATS: u32 = 32;
+/// In multiples of the queue that is aimed at: 15 ms by default.
+const LONG_QUEUE: u32 = 12;
+/// A long queue that this many heartbeats meet is no jitter. At worst, a copy runs at its floor.
+const LATE_BEATS: u32 = 8;
 /// A snapshot yields to clients for this long at most, because the cluster lacks a copy meanwhile.
 const SNAPSHOT_SECONDS_MAX: u64 = 300;
 /// The rate of a full cache's snapshot, in percent of the rate of new writes.
@@ -454,6 +464,34 @@ mod tests {
             }
         }
         assert!(overflows < 90, "the queue overflows at {overflows} of 3000 heartbeats");
+    }
+
+    /// Method: a busy machine delays a third of the heartbeats by up to 40 ms. What the link's queue
+    /// of 20 ms cannot hold waits in the socket, and keeps that queue full.
+    #[test]
+    fn jitter_does_not_hide_a_full_queue() {
+        for sharers in [1, 3] {
+            let rate = Rate { sharers, bytes_per_second: MB / sharers, ..Rate::new(Floor::OF_LOG) };
+            let mut copies: Vec<_> = (0..sharers).map(|_| rate.clone()).collect();
+            let (mut rng, free) = (StdRng::seed_from_u64(1), MB * 18 / 10);
+            let (mut backlog_us, mut full_beats, socket_us) = (0, 0, 160_000);
+            for _ in 0..3000 {
+                let sent: u64 = copies.iter().map(|it| it.bytes_per_second).sum();
+                backlog_us =
+                    (backlog_us + 20_000 * sent / free).saturating_sub(20_000).min(socket_us);
+                full_beats = if 20_000 < backlog_us { full_beats + 1 } else { 0 };
+                assert!(full_beats < 50, "{sharers} copies keep the queue full for a second");
+                for copy in &mut copies {
+                    let noise_us = if rng.random_ratio(1, 3) { 40_000 } else { 2000 };
+                    let delay_us = backlog_us.min(20_000) + rng.random_range(0..noise_us);
+                    copy.hear(
+                        BASE + Duration::from_micros(delay_us),
+                        LIMIT,
+                        backlog_us < socket_us,
+                    );
+                }
+            }
+        }
     }
 
     #[test]
