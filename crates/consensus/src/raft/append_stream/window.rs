@@ -37,8 +37,12 @@ impl Window {
         match self.next {
             _ if self.gathers() => false,
             Some(_) => self.is_held,
-            None => self.bytes + MESSAGE_BYTES_MIN <= BYTES_MAX,
+            None => self.has_room_for(MESSAGE_BYTES_MIN),
         }
+    }
+
+    fn has_room_for(&self, len: usize) -> bool {
+        self.unanswered.is_empty() || self.bytes + len <= BYTES_MAX
     }
 
     /// Whether new entries wait for an answer. After a large message they do not, so that a distant
@@ -62,7 +66,7 @@ impl Window {
 
     /// Whether something is held back that would leave if a reader waited for it.
     pub(super) fn waits(&self) -> bool {
-        self.gathers() || self.is_held && self.bytes + MESSAGE_BYTES_MIN <= BYTES_MAX
+        self.gathers() || self.is_held && self.has_room_for(MESSAGE_BYTES_MIN)
     }
 
     /// The bytes that the oldest message without an answer takes of the window.
@@ -81,8 +85,7 @@ impl Window {
         self.trails &= !self.is_urgent(urgent);
         let is_held = self.is_held && !self.is_urgent(urgent);
         let len = self.next.as_ref().map(len)?;
-        let has_room = self.unanswered.is_empty() || self.bytes + len <= BYTES_MAX;
-        if is_held || !has_room {
+        if is_held || !self.has_room_for(len) {
             return None;
         }
         self.is_held = false;
