@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use replication::SEGMENT_LEN_DEFAULT as SEGMENT_LEN;
 use rustix::fs::{StatVfs, fstatvfs};
 
 use crate::commands::http;
@@ -215,7 +216,6 @@ fn available(system: &StatVfs) -> u64 {
 /// A sync of the node's log waits behind this many bytes at most: 2 ms at 125 MB/s.
 pub(super) const SYNC_LEN: usize = 256 * 1024;
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-const SEGMENT_LEN: u64 = 64 << 20;
 /// Two readings of one busy file system may differ by this much. On ZFS, even the size varies.
 const DRIFT_LEN: u64 = SEGMENT_LEN;
 const ASK_EVERY: Duration = Duration::from_secs(1);
