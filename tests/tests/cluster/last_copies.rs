@@ -66,14 +66,15 @@ fn the_voters_outlast_a_pause_of_the_one_that_stays() -> Result<()> {
     fleet.finish()
 }
 
-/// Method: the successor restarts after 12 MB, and its second copy is watched from 3 to 6 MB. The
-/// margin is wide, because the full link drops roll calls, by which the voters see a copy advance.
+/// Method: the successor restarts after 12 MB, and its second copy is watched from 3 to 6 MB. Its
+/// link is faster than a copy's lowest rate, or it would drop the roll calls that show the progress.
 #[test]
 #[ignore = "run by tests/run"]
 fn a_copy_that_starts_over_extends_no_timeout() -> Result<()> {
     renew(1, |group| {
+        group.hosts.set_link(NEW, Link::with_mbit(14))?;
         group.wait_copied(12_000_000)?;
-        ensure!(group.take_extensions() != [0; 3], "the first copy has extended no timeout");
+        ensure!(!group.take_extensions().contains(&0), "a voter has extended no timeout");
         group.fleet.kill(NEW)?;
         group.start_node(NEW)?;
         group.wait_copied(3_000_000)?;
