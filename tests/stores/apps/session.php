@@ -41,4 +41,7 @@ if (!session_write_close() || $warnings) {
     refuse('write', $warnings);
 }
 header('Content-Type: text/plain');
-echo session_id(), ',', $counter;
+$page = session_id() . ',' . $counter;
+// Without a length, a server that is killed after the headers seems to have sent an empty page.
+header('Content-Length: ' . strlen($page));
+echo $page;
