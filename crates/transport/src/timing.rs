@@ -49,6 +49,13 @@ impl Timing {
         self.at_least(300)
     }
 
+    /// The longest that an agent waits for a node that accepts connections, but replies late. If a
+    /// fleet gave up sooner, its new connections would keep the node overloaded. At worst, an agent
+    /// misses a node for this long if that connection is lost, as in a stuck proxy.
+    pub fn overloaded_call(&self) -> Duration {
+        3 * self.budget.max(self.call())
+    }
+
     /// The timeout of a call on a new connection, with all its attempts.
     pub fn probe(&self) -> Duration {
         2 * self.call()

@@ -70,6 +70,7 @@ struct Script {
     /// The times at which a new connection was tried, and all polls.
     connections: Vec<Instant>,
     polls: Vec<(Instant, ReplicaId)>,
+    probes: usize,
 }
 
 fn member(id: ReplicaId) -> Member {
@@ -151,6 +152,7 @@ impl Script {
             wake_ups: 0,
             connections: Vec::new(),
             polls: Vec::new(),
+            probes: 0,
         };
         script.dispatcher = dispatcher(identity, &script, (hear, judge));
         script
@@ -195,6 +197,7 @@ impl Script {
                 return self.call(state, Event::Polled(contact, Ok(reply)), failure, limit);
             }
             Action::Probe(peers, asked_by) => {
+                self.probes += peers.len();
                 let is_up = |id| matches!(self.state(id), Node::Up | Node::Slow(_));
                 let result = |id| if is_up(id) { Ok(()) } else { Err("no reply".to_owned()) };
                 let results = peers.iter().map(|peer| (peer.id, result(peer.id)));

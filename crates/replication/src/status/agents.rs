@@ -155,7 +155,8 @@ impl Agents {
     /// The addresses of some agents that cannot follow a map of the keys.
     pub(super) fn without_maps(&self) -> Vec<String> {
         let agents = self.0.lock();
-        let old = agents.live().filter(|it| it.protocol < Versions::MAPS);
+        // Every poll comes here, and `is_live` reads the clock.
+        let old = agents.reports.values().filter(|it| it.protocol < Versions::MAPS && it.is_live());
         old.take(OLD_AGENTS_MAX).map(|report| report.record.status.address.clone()).collect()
     }
 }

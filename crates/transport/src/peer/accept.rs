@@ -279,6 +279,9 @@ struct Sockets(Vec<TcpListener>);
 impl Sockets {
     fn new(sockets: Vec<std::net::TcpListener>) -> io::Result<Self> {
         let registered = sockets.into_iter().map(|socket| {
+            // All agents connect at once after an election. With the default backlog of 128, the
+            // kernel would drop their first packets, and those of nodes.
+            rustix::net::listen(&socket, AGENT_CONNECTIONS_MAX.try_into().unwrap_or(i32::MAX))?;
             socket.set_nonblocking(true)?;
             TcpListener::from_std(socket)
         });
@@ -377,3 +380,19 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Connections that the server has not looked at yet.
 const READY_MAX: usize = 64;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_fleet_can_connect_before_the_node_accepts() {
+        let sockets = Sockets::bind(&[([127, 0, 0, 1], 0).into()]).unwrap();
+        let address = sockets.addresses().unwrap()[0];
+        let limit = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap();
+        for agent in 0..limit.trim().parse::<u32>().unwrap().min(500) {
+            let connected = std::net::TcpStream::connect_timeout(&address, HANDSHAKE_TIMEOUT);
+            assert!(connected.is_ok(), "agent {agent}: {connected:?}");
+        }
+    }
+}

@@ -38,7 +38,8 @@ pub struct Channels {
     pub refusals: Arc<Refusals>,
     /// The map is ordered, so that a simulation closes the channels in the same order in each run.
     channels: Mutex<BTreeMap<Target, Channel>>,
-    /// The timeout for connecting, and for the answer to a keepalive ping.
+    /// The timeout for connecting, and for the answer to a keepalive ping. Agents apply it only to
+    /// the TCP handshake.
     pub patience: Duration,
     pub(super) is_of_agent: bool,
 }
@@ -139,7 +140,15 @@ impl Channels {
 
     fn dial(&self, address: String, name: Option<String>) -> Dial {
         let (tls, refusals) = (self.tls(), Arc::clone(&self.refusals));
-        Dial { address, name, tls, refusals, net: Arc::clone(&self.net), throttle: None }
+        Dial {
+            address,
+            name,
+            tls,
+            refusals,
+            net: Arc::clone(&self.net),
+            throttle: None,
+            tcp_limit: None,
+        }
     }
 
     /// The channel to whichever node is at `address`.
@@ -182,10 +191,13 @@ impl Channels {
             Traffic::Forward | Traffic::Checks => (KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT),
             Traffic::Bulk => (KEEP_ALIVE_INTERVAL, BULK_PING_TIMEOUT),
         };
+        // A machine that is up completes the TCP handshake at once, however busy its node is.
+        let dial = Dial { tcp_limit: self.is_of_agent.then_some(self.patience), ..dial };
+        let patience = if self.is_of_agent { self.timing.overloaded_call() } else { self.patience };
         Ok(endpoint
-            .connect_timeout(self.patience)
+            .connect_timeout(patience)
             .http2_keep_alive_interval(silence)
-            .keep_alive_timeout(self.patience.max(ping))
+            .keep_alive_timeout(patience.max(ping))
             .keep_alive_while_idle(!self.is_of_agent && traffic != Traffic::Checks)
             .http2_reset_stream_duration(LATE_REPLIES)
             .initial_stream_window_size(WINDOW_LEN)

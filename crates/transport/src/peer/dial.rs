@@ -4,6 +4,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use http::Uri;
 use hyper_util::rt::TokioIo;
@@ -33,6 +34,8 @@ pub struct Dial {
     pub net: Arc<dyn Net>,
     /// Limits the connection's rate.
     pub throttle: Option<Arc<Throttle>>,
+    /// A shorter timeout for the part before the TLS handshake.
+    pub tcp_limit: Option<Duration>,
 }
 
 impl Dial {
@@ -47,7 +50,11 @@ impl Dial {
     }
 
     async fn connect_freely(&self) -> io::Result<PeerStream> {
-        let stream = self.net.connect(&self.address).await?;
+        let connecting = self.net.connect(&self.address);
+        let stream = match self.tcp_limit {
+            Some(limit) => tokio::time::timeout(limit, connecting).await??,
+            None => connecting.await?,
+        };
         let Some(tls) = &self.tls else {
             let (address, refusals) = (self.address.clone(), Arc::clone(&self.refusals));
             return Ok(PeerStream::plain(Wire::Other(Box::new(Plaintext::new(

@@ -6,7 +6,8 @@
 //! more time.
 //!
 //! A poll times out after 300 ms while a request waits, and otherwise after a second. The timeout
-//! grows to half of an outage, or three times the node's last poll, up to the operation budget.
+//! grows to half of an outage, up to the operation budget. It also grows to three times the node's
+//! last poll, up to [`Timing::overloaded_call`](transport::timing::Timing::overloaded_call).
 
 use std::time::Duration;
 
@@ -95,7 +96,8 @@ impl Lookout {
         let Some(node) = nodes.get(key) else { return };
         let outage = self.outage_since.map_or(Duration::ZERO, |since| *now - since);
         let least = if is_busy { Duration::ZERO } else { timing.budget / 2 };
-        let limit = least.max(outage / 2).max(3 * node.took).min(timing.budget).max(timing.call());
+        let needed = (3 * node.took).min(timing.overloaded_call());
+        let limit = least.max(outage / 2).min(timing.budget).max(needed).max(timing.call());
         (node.asked_at, node.is_asked, node.is_doubted) = (Some(*now), true, false);
         actions.push_back(Action::Poll(node.contact.clone(), Box::new(request), limit));
     }

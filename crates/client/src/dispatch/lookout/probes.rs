@@ -1,7 +1,8 @@
 //! Decides when a new connection to a node is tried: now and then, and when the leader asks.
 //!
-//! A probe follows a poll that the node has answered. So it needs no timer, and its failure means
-//! that only new connections fail.
+//! A probe follows a poll that the node has answered in time. So it needs no timer, and its failure
+//! means that only new connections fail. An overloaded node gets no probes, which would fail and be
+//! repeated by every agent. Its last result stands until it recovers, or until the leader asks.
 
 use std::time::Duration;
 
@@ -21,10 +22,13 @@ pub(crate) type AskedBy = Option<(StreamId, u64)>;
 impl Lookout {
     /// Probes the node `key`, whose poll has just ended, if that is due.
     pub(super) fn probe_if_due(key: NodeKey, outside: &mut Outside) {
-        let Outside { now, identity, nodes, actions, .. } = outside;
+        let Outside { now, identity, timing, nodes, actions, .. } = outside;
         let Some(node) = nodes.get(key) else { return };
         if node.health() == Some(NodeHealth::Silent) {
             node.blocked_since = None;
+            return;
+        }
+        if timing.call() <= node.took {
             return;
         }
         // Agents that start together must not probe together.

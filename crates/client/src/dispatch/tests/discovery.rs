@@ -79,6 +79,26 @@ async fn an_overloaded_cluster_is_asked_less_and_keeps_its_connections() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn polls_that_outlast_the_budget_keep_their_connections() {
+    let mut script = Script::agent();
+    [1, 2, 3].into_iter().for_each(|id| script.set_state(id, Node::Slow(ms(4000))));
+    script.pass(ms(20_000)).await;
+    script.connections.clear();
+    script.pass(ms(20_000)).await;
+    assert_eq!((script.connections.len(), script.outage()), (0, None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn probes_wait_until_an_overloaded_cluster_has_recovered() {
+    let mut script = Script::agent();
+    for (state, seconds, probes) in [(Node::Slow(ms(700)), 90, 0), (Node::Up, 10, 3)] {
+        [1, 2, 3].into_iter().for_each(|id| script.set_state(id, state));
+        script.pass(Duration::from_secs(seconds)).await;
+        assert_eq!(script.probes, probes, "{state:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_write_that_waits_through_an_outage_needs_one_timer() {
     let mut script = Script::agent();
     [1, 2, 3].into_iter().for_each(|id| script.set_state(id, Node::Killed));

@@ -115,6 +115,7 @@ impl Under {
     fn dial(&self, tls: Option<PeerTls>, name: Option<&str>) -> Ways {
         let dial = Dial {
             throttle: None,
+            tcp_limit: None,
             address: self.address.to_string(),
             name: name.map(str::to_owned),
             tls: tls.map(Arc::new),
