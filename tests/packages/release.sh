@@ -11,6 +11,15 @@ trap 'rm -rf "$scratch"' EXIT
 tar -xf "$release"/raftcached-*.tgz -C "$scratch"
 diff -r dist/helm/raftcached "$scratch/raftcached"
 
+# The manual differs from its source only in lines with links, and each link leads to a file.
+check_manual() {
+    local page link
+    diff -r -I '](' -I '(source: ' docs "$1/docs"
+    grep -roP --include '*.md' '\]\(\K[^:#)]+(?=[#)])' "$1" | while IFS=: read -r page link; do
+        test -e "${page%/*}/$link" || { echo "$page: dead link to $link" && exit 1; }
+    done
+}
+
 # check_platform CPU DEBIAN_ARCHITECTURE ELF_MACHINE
 check_platform() {
     local deb=("$release"/*_"$2".deb) tree
@@ -21,7 +30,7 @@ check_platform() {
         test -x "$tree/bin/raftcached"
         readelf --file-header "$tree/bin/raftcached" | grep "Machine:.*$3"
         diff -r --exclude prometheus.yml dist/monitoring "$tree/share/raftcached/monitoring"
-        diff -r docs "$tree/share/doc/raftcached/docs"
+        check_manual "$tree/share/doc/raftcached"
         zgrep -c '^==== ring' "$tree/share/doc/raftcached/notices.gz"
     done
     dpkg --compare-versions 2.31 ge "$(dpkg-deb --field "${deb[@]}" Depends | grep -oP 'libc6 \(>= \K[0-9.]+')"
