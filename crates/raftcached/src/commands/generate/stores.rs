@@ -112,6 +112,10 @@ fn closing_comment(language: &str, paragraph: &str) -> Option<String> {
         "To protect sessions from eviction, start every node with:".to_owned(),
         format!("    {option}"),
     ];
+    if option.starts_with("--reserve") {
+        // A prefix would take the keys out of the session reserve, which is usually larger.
+        lines.push("Omit this if `raftcached status` counts them under `session keys`.".to_owned());
+    }
     lines.extend(wrap(remarks.trim(), COLUMNS - margin.len()));
     Some(format!("{open}{margin}{}\n{close}", lines.join(&format!("\n{margin}"))))
 }
@@ -169,6 +173,7 @@ mod tests {
                 assert_eq!(option, "--session-reserve 50%", "a new prefix would end all sessions");
                 continue;
             }
+            assert!(text.contains("Omit this if"), "{text}");
             let value = option.strip_prefix("--reserve ").unwrap();
             assert_eq!(value.parse::<List<Reserve>>().unwrap().0.len(), 1, "{option}");
             let needs_no_quotes = |c: char| c.is_ascii_alphanumeric() || "._:=%".contains(c);
