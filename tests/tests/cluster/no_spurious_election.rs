@@ -67,7 +67,8 @@ fn expensive_commands_elect_nobody() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions { args, ..ClusterOptions::default() })?;
     let leader = cluster.leader()?;
     let (terms, begun) = (cluster.status(leader)?.terms(), Undisturbed::now());
-    let mut client = TextClient::connect(cluster.client_port(0))?;
+    // A lower limit may outlast the operation budget. The other client keeps the usual timeout.
+    let mut client = TextClient::connect_within(cluster.client_port(0), Duration::from_secs(60))?;
     client.set("large", 0, 0, &vec![b'x'; 1_000_000])?;
     for first in (0..count("ITEMS", 800_000, 200_000)).step_by(1000) {
         let sets = (first..first + 1000).map(|number| format!("set small{number} 0 0 1\r\nx\r\n"));

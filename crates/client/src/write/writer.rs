@@ -71,5 +71,5 @@ impl Writer {
     }
 }
 
-/// One step evicts some ten thousand small items, in a few milliseconds.
+/// One step evicts tens of thousands of small items at most. Other writes wait for one step.
 pub(crate) const LIMIT_STEP: u64 = 4 * 1024 * 1024;
