@@ -11,10 +11,16 @@ trap 'rm -rf "$scratch"' EXIT
 tar -xf "$release"/raftcached-*.tgz -C "$scratch"
 diff -r dist/helm/raftcached "$scratch/raftcached"
 
-# The manual differs from its source only in lines with links, and each link leads to a file.
+# Prints the lines of all files in a folder, without the markup and targets of links.
+text_in() {
+    (cd "$1" && grep -ran '' .) | LC_ALL=C sed -E 's/\[([^][]*)\]\([^)]*\)/\1/g; s/ \(source: [^)]*\)//g' |
+        LC_ALL=C sort
+}
+
+# The manual differs from its source only in the targets of links, and each link leads to a file.
 check_manual() {
     local page link
-    diff -r -I '](' -I '(source: ' docs "$1/docs"
+    diff -a <(text_in docs) <(text_in "$1/docs")
     grep -roP --include '*.md' '\]\(\K[^:#)]+(?=[#)])' "$1" | while IFS=: read -r page link; do
         test -e "${page%/*}/$link" || { echo "$page: dead link to $link" && exit 1; }
     done

@@ -67,8 +67,7 @@ fn expensive_commands_elect_nobody() -> Result<()> {
     let cluster = Cluster::start_with(ClusterOptions { args, ..ClusterOptions::default() })?;
     let leader = cluster.leader()?;
     let (terms, begun) = (cluster.status(leader)?.terms(), Undisturbed::now());
-    // A lower limit may outlast the operation budget. The other client keeps the usual timeout.
-    let mut client = TextClient::connect_within(cluster.client_port(0), Duration::from_secs(60))?;
+    let mut client = TextClient::connect(cluster.client_port(0))?;
     client.set("large", 0, 0, &vec![b'x'; 1_000_000])?;
     for first in (0..count("ITEMS", 800_000, 200_000)).step_by(1000) {
         let sets = (first..first + 1000).map(|number| format!("set small{number} 0 0 1\r\nx\r\n"));
@@ -76,9 +75,12 @@ fn expensive_commands_elect_nobody() -> Result<()> {
         client.all_stored(1000)?;
     }
     let appends = "append large 0 0 1\r\nx\r\n".repeat(1000);
-    for (what, request, replies) in
-        [("appends", appends.as_str(), 1000), ("a lower limit", "cache_memlimit 8\r\n", 1)]
-    {
+    // Only a lower limit may outlast the operation budget.
+    let patient = TextClient::connect_within(cluster.client_port(0), Duration::from_secs(60))?;
+    for (what, mut client, request, replies) in [
+        ("appends", client, appends.as_str(), 1000),
+        ("a lower limit", patient, "cache_memlimit 8\r\n", 1),
+    ] {
         let is_done = AtomicBool::new(false);
         let started = Instant::now();
         let waited = thread::scope(|scope| {
