@@ -45,9 +45,10 @@ fn measure(options: &Options, round_trip_ms: f64) -> anyhow::Result<Table> {
         side.through("agent", beside, vec![loopback(agent.port())], &[cpu::pid(agent.pid())])?,
     ];
     let mut table = Table::new(format!("between machines, {round_trip_ms} ms there and back"));
+    let counts: &[usize] = if options.quick { &[1, 50] } else { &[1, 2, 4, 10, 25, 50, 200] };
     for gets_percent in [0, 100, 50] {
-        let busy = CONNECTION_COUNTS.map(|count| (count, None));
-        for (connections, rate) in busy.into_iter().chain([(50, Some(CALM_RATE))]) {
+        let busy = counts.iter().map(|count| (*count, None));
+        for (connections, rate) in busy.chain([(50, Some(CALM_RATE))]) {
             let work = Work { gets_percent, rate, ..Work::only(Operation::Set, connections, 1) };
             if !options.selects(&format!("gets{gets_percent}-{connections}c")) {
                 continue;
@@ -84,6 +85,5 @@ fn apart(round_trip: Duration) -> anyhow::Result<Hosts> {
     Hosts::apart(NODE_COUNT, Link::with_round_trip(round_trip))
 }
 
-const CONNECTION_COUNTS: [usize; 7] = [1, 2, 4, 10, 25, 50, 200];
 /// Requests per second of the load whose clients pause between requests.
 const CALM_RATE: f64 = 2000.0;

@@ -126,12 +126,13 @@ pub(crate) struct Options {
     #[arg(long, value_name = "FILE", conflicts_with_all = ["parts", "control", "assert", "pin"])]
     pub(crate) beside: Option<PathBuf>,
 
-    /// Milliseconds between a machine and another one and back, in the part `network`
+    /// Round-trip times in the part `network`; --quick takes 1 ms
     #[arg(
         long = "round-trip",
         value_name = "MS",
         value_delimiter = ',',
-        default_value = "0.3,1,5"
+        default_value = "0.3,1,5",
+        default_value_if("quick", "true", "1")
     )]
     pub(crate) round_trips: Vec<f64>,
 

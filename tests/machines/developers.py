@@ -32,7 +32,9 @@ CHANGES = {
     r"0\.\.10000": "0..2",
     r"\bSECONDS=\d+": "SECONDS=20",
     r"FUZZ_SECONDS=\d+": "FUZZ_SECONDS=1",
-    r"(/cluster-benches|--control|OLDER_BUILD)$": r"\1 --quick",
+    # The stage bench runs every part.
+    r"/cluster-benches( --quick)?$": "/cluster-benches --quick --part failover",
+    r"(--control|OLDER_BUILD)$": r"\1 --quick",
     r"--seconds \d+ --rounds \d+": "--seconds 1 --rounds 1",
     r"OLDER_BUILD": "target/dist/raftcached",
     r"found\.txt|benches/results": rf"{OUT}/\g<0>",
