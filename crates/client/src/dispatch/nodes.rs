@@ -141,6 +141,16 @@ impl Nodes {
             || 1 < silent && members.count() <= 2 * silent
     }
 
+    /// The node whose polls keep to the budget while all are silent. Agents pick different ones, and
+    /// spare the leader: if it seemed silent for longer than its followers, writes would take a detour.
+    pub(super) fn hurried(&self, agent: u64) -> Option<NodeKey> {
+        if self.all.iter().any(|node| node.health() != Some(NodeHealth::Silent)) {
+            return None;
+        }
+        let followers = self.all.iter().map(|it| it.key).filter(|it| Some(*it) != self.leader_key);
+        followers.cycle().nth(agent.to_le_bytes()[0].into()).or(self.leader_key)
+    }
+
     /// Has all nodes polled again.
     pub(super) fn doubt(&mut self) {
         self.all.iter_mut().for_each(|node| node.is_doubted = true);

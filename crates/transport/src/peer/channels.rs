@@ -307,8 +307,10 @@ pub const WINDOW_LEN: u32 = 8 * 1024 * 1024;
 
 #[cfg(test)]
 mod tests {
+    use futures_util::future::BoxFuture;
+
     use super::*;
-    use crate::env::world::World;
+    use crate::env::world::{Wire, World};
 
     #[test]
     fn an_envelope_survives_the_wire() {
@@ -318,6 +320,29 @@ mod tests {
         assert_eq!(versions(&headers), Some(Versions::OURS));
         assert_eq!(Envelope::read(&HeaderMap::new()), None);
         assert_eq!(versions(&HeaderMap::new()), None);
+    }
+
+    /// A network that drops every packet.
+    struct BlackHole;
+
+    impl Net for BlackHole {
+        fn connect(&self, _: &str) -> BoxFuture<'static, std::io::Result<Wire>> {
+            Box::pin(std::future::pending())
+        }
+
+        fn sent(&self) -> u64 {
+            0
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_agent_does_not_take_an_unreachable_machine_for_an_overloaded_one() {
+        let (identity, timing) = (Arc::new(Identity::for_tests()), Timing::default());
+        let channels =
+            Channels::new(identity, timing, Arc::new(BlackHole), None, Arc::default()).of_agent();
+        let (began, request) = (tokio::time::Instant::now(), crate::pb::StatusRequest::default());
+        channels.status_at("n1:1", None, request, timing.overloaded_call()).await.unwrap_err();
+        assert_eq!(began.elapsed(), timing.connection());
     }
 
     #[tokio::test]

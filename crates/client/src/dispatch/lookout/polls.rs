@@ -7,7 +7,9 @@
 //!
 //! A poll times out after 300 ms while a request waits, and otherwise after a second. The timeout
 //! grows to half of an outage, up to the operation budget. It also grows to three times the node's
-//! last poll, up to [`Timing::overloaded_call`](transport::timing::Timing::overloaded_call).
+//! last poll, up to [`Timing::overloaded_call`](transport::timing::Timing::overloaded_call). While
+//! all nodes are silent, one keeps to the budget: the agent may be cut off behind a proxy that accepts
+//! connections, and needs only one node to serve again.
 
 use std::time::Duration;
 
@@ -81,7 +83,7 @@ impl Lookout {
     }
 
     fn poll(&self, key: NodeKey, is_busy: bool, outside: &mut Outside) {
-        let Outside { now, timing, nodes, actions, .. } = outside;
+        let Outside { now, identity, timing, nodes, actions, .. } = outside;
         let awaits_term =
             self.outage_since.filter(|_| nodes.term != 0).map_or(0, |_| nodes.term + 1);
         let request = pb::StatusRequest {
@@ -93,10 +95,12 @@ impl Lookout {
         // The calls of hundreds of agents may be the cause of an outage, and each timeout costs a new
         // connection. So it is short only for requests that wait, and grows with the outage and with
         // the time that the node needs.
+        let is_hurried = nodes.hurried(identity.id) == Some(key);
+        let longest = if is_hurried { timing.budget } else { timing.overloaded_call() };
         let Some(node) = nodes.get(key) else { return };
         let outage = self.outage_since.map_or(Duration::ZERO, |since| *now - since);
         let least = if is_busy { Duration::ZERO } else { timing.budget / 2 };
-        let needed = (3 * node.took).min(timing.overloaded_call());
+        let needed = (3 * node.took).min(longest);
         let limit = least.max(outage / 2).min(timing.budget).max(needed).max(timing.call());
         (node.asked_at, node.is_asked, node.is_doubted) = (Some(*now), true, false);
         actions.push_back(Action::Poll(node.contact.clone(), Box::new(request), limit));

@@ -89,6 +89,21 @@ async fn polls_that_outlast_the_budget_keep_their_connections() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_agent_whose_polls_all_hung_is_soon_served_again() {
+    for (leader, outage_ms) in (1..=3).cycle().zip((20_000..27_000).step_by(100)) {
+        let mut script = Script::agent();
+        [1, 2, 3].into_iter().for_each(|id| script.set_state(id, Node::Killed));
+        [1, 2, 3].into_iter().for_each(|id| script.set_state(id, Node::Dropped));
+        script.load(1, ms(outage_ms)).await;
+        (script.status.term, script.status.leader) = (2, leader);
+        [1, 2, 3].into_iter().for_each(|id| script.set_state(id, Node::Up));
+        script.load(1, Timing::default().budget + PAUSE_MAX).await;
+        let is_served = !script.sent.is_empty() && !script.asked.is_empty();
+        assert!(is_served, "leader {leader}, after {outage_ms} ms");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn probes_wait_until_an_overloaded_cluster_has_recovered() {
     let mut script = Script::agent();
     for (state, seconds, probes) in [(Node::Slow(ms(700)), 90, 0), (Node::Up, 10, 3)] {
