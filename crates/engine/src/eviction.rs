@@ -11,6 +11,11 @@
 //!
 //! Module `rules` chooses the queue that loses its oldest item, and `queues` finds that item.
 //! `policy` holds the replicated state, and chooses between `rules` and the `frozen` ones.
+//!
+//! Rejected: one order for all sizes (LRU, SIEVE, S3-FIFO), because large pages evict small
+//! sessions before their first read; protection at the first read, because items read once displace
+//! those awaiting their read; and much memory at once for a new size, because a batch job takes it
+//! from the sessions.
 
 pub(crate) mod frozen;
 mod policy;

@@ -17,6 +17,12 @@
 //!
 //! Each version of the map names one cluster, its [author](KeyMap::author), whose log alone decides
 //! the next version. So of two maps, the one with the higher version is right.
+//!
+//! Clients can compute a lane, but a secret hash decides the position within it, so keys crafted to
+//! collide share a lock but are still found in constant time.
+//!
+//! `flush_all` freezes the map and flushes each shard once, because a retry after a map change
+//! would delete newer items. `grow` passes a delayed flush on to the new shard.
 
 mod codec;
 mod plan;

@@ -4,6 +4,8 @@
 //! So each flush is replaced by a conditional delete that finds nothing. Every release can apply
 //! that command, and its outcome is recorded like any other, so a batch that is sent again reports
 //! what has really happened, whichever leader answers.
+//!
+//! The leader does not enforce `-X` likewise, because backups need the listing of keys.
 
 use operation::Delete;
 

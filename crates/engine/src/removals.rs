@@ -1,6 +1,6 @@
 //! Why items are gone: one replica's history for `raftcached explain`.
 //!
-//! The history is not replicated, and no command reads it. `docs/design/state.md` gives the reasons.
+//! No command reads the history, so it is in no snapshot or digest, and needs no state version.
 //!
 //! A `set` that removes nothing does not touch the table. An eviction adds 237 instructions with a
 //! 32-byte key, and 209 with a PHP session's key: 1.8 % and 1.6 % of an evicting `set`. Longer keys

@@ -1,5 +1,8 @@
 //! Snapshots: the whole replicated state, in chunks that can be checked one by one.
 //!
+//! Snapshots are copy-on-write, so writes continue meanwhile. They list items in eviction order, so
+//! that a restored replica evicts like the others.
+//!
 //! # Format, versions 1 to 9
 //!
 //! Numbers are little-endian. A snapshot is a sequence of chunks, a chunk is a header and whole

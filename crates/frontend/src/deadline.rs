@@ -5,7 +5,7 @@
 //! cluster. Time behind a request that fails is charged to every request that had arrived by then,
 //! so that an outage fails a whole pipeline within one budget.
 //!
-//! A connection reads ahead while it waits for the cluster, to learn when requests arrive. Input
+//! A waiting connection reads up to 16 KiB ahead, to learn when requests arrive. Input
 //! that had to stay in the socket counts as old as the last input that was read.
 
 use std::collections::VecDeque;

@@ -17,6 +17,14 @@
 //! The faults are those of [`Fault`](crate::plan::Fault). Requests, latencies and sync times
 //! still follow from the seed in `setup`. Most bugs depend on faults and timing, so a file may stop
 //! reproducing its bug when nodes send other messages, and does not replace a unit test.
+//!
+//! Every third seed is a drill, and `--drill NAME` selects one. Of the others, half have host
+//! names. Round trips take up to 60 ms. On some seeds, a few hundred bytes block a machine for a
+//! millisecond, which exposes work that delays heartbeats. Usually only every second machine is
+//! slow, so that followers apply before their leader.
+//!
+//! With `--moves`, an operator grows, shrinks, rebalances and cancels. A shard with disks may
+//! change addresses, or be written off and return; its keys may then miss, but never be stale.
 
 use std::fmt;
 use std::fs;

@@ -1,5 +1,8 @@
 //! Chaos: real processes, faults drawn from a seed, and every reply must be explained by an order
 //! of all requests in which each took effect once, while it was under way.
+//!
+//! Faults may combine, and clients must still be served when single links fail. Memcached and Redis
+//! clients share keys, and use agents in every second round.
 
 mod audit;
 mod ballast;

@@ -8,6 +8,9 @@
 //!
 //! The seed chooses the troubled node, and a start before or during the procedure. Network troubles
 //! always precede a procedure that stops nodes.
+//!
+//! The test stands in for apt and systemd. The full stage also runs Prometheus: no alert may fire
+//! without a trouble, and `outages` must raise the right one.
 
 mod check;
 mod copies;

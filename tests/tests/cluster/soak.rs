@@ -1,4 +1,9 @@
 //! Hours of procedures and troubles on one cluster harm no user, and leak nothing.
+//!
+//! Pages may fail only while a trouble costs the quorum. One node and one agent never restart, so
+//! that their leaks add up. The median of the last quarter may exceed the 90th percentile of the
+//! second by 4 MiB of memory, 4 descriptors, 8 MiB of disk and 10 metric series. Below 320 rounds
+//! (about 40 minutes), this verdict is skipped.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -2,6 +2,9 @@
 //!
 //! So a pause prolongs an outage by half at most, and never by more than [`PAUSE_MAX`]. News of a
 //! node, such as its election, ends the pause at once.
+//!
+//! All requests to a node share its pause. A node retries its writes together with its read
+//! barriers, because reads may be waiting for a write.
 
 use std::time::Duration;
 

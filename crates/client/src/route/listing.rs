@@ -3,6 +3,8 @@
 //! A key is missed only if it moves into a cluster whose listing has begun. So the clusters that
 //! give keys come first, and each listing must begin with a map that is as new as all maps before
 //! it. If another move begins meanwhile, everything is listed again.
+//!
+//! Pages of up to 512 items come at the client's pace.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

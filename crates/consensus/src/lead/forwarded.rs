@@ -1,4 +1,8 @@
 //! The leader's end of a node's stream: batches and barriers in, their replies out.
+//!
+//! The raft thread does this in one task, because a second thread would be woken twice for each
+//! write. It therefore also encrypts the replies. It pauses after each 256 KiB, and large replies
+//! are encoded elsewhere.
 
 use std::sync::Arc;
 

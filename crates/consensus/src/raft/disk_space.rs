@@ -4,6 +4,10 @@
 //! therefore stop early: a node is short of space as soon as its disk has no room for the next
 //! segment. If no majority has room, the leader announces that and every node refuses writes; reads
 //! go on. If a majority has room but the leader does not, it transfers leadership.
+//!
+//! The remaining segment is for votes, and for the few entries that reads wait for, such as the end
+//! of a key move. A write that is resent after a failover still gets its true outcome. To restart,
+//! a node deletes temporary files and, if necessary, overwrites its identity file in place.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};

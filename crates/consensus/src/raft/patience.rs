@@ -6,6 +6,12 @@
 //! before raft's timer may begin an election.
 //!
 //! A leader whose process has ended is replaced earlier: see `duties/failure_detector`.
+//!
+//! A long-delayed message is no sign of life, because its sender may have been replaced.
+//!
+//! Candidates wait a second for votes, which must be durable. So that slow candidates do not keep
+//! disrupting each other, a node does not campaign for three times as long as its vote took (at
+//! most that second), or for four measured round trips (each at most four heartbeat intervals).
 
 use std::time::Duration;
 

@@ -4,6 +4,11 @@
 //! at once. Without reads the lease is of no use, and its heartbeats would take most of the
 //! processor time of an idle cluster. The first read after a pause waits for one round trip to the
 //! followers (`lead::prove`).
+//!
+//! After a second without requests, the interval grows from 20 ms to 67 ms, unless a member is
+//! missing or its version lacks this rule. Each message announces when the next is due. Election
+//! timeouts stay the same, so failover is no slower. Under steady writes, entries replace
+//! heartbeats.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;

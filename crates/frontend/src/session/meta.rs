@@ -1,4 +1,7 @@
 //! `mg` and `me`, which read; the other meta commands are ordinary writes.
+//!
+//! An `mg` that may touch, create or win an item goes through the log. The marks "stale", "won" and
+//! "key in base64" are replicated.
 
 use engine::{Backend, CasUnique, Command, MetaGet, Usage};
 use protocol::{MetaReply, MetaStatus, ProtocolError, ReplyTo};

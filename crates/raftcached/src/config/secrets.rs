@@ -7,6 +7,11 @@
 //!
 //! Connection strings have passwords in many places, so a message shows only the scheme, the host
 //! and the port of anything that is written like an address.
+//!
+//! A key in place of a file is refused with only the name of its option. Errors print
+//! `tcp://cache:6379?auth=PASSWORD` as `tcp://cache:6379?...`, and `user:password` as `user:...`
+//! unless the password could be a port or a path. A password on its own looks like any other word,
+//! and is shown.
 
 use std::ffi::OsString;
 use std::net::Ipv6Addr;

@@ -7,6 +7,8 @@
 //!
 //! A node hands nothing over, because it cannot serve until it has caught up again: its clients are
 //! better off with another node.
+//!
+//! A socket changes hands between two requests. TLS state cannot be passed.
 
 mod channel;
 mod inherited;

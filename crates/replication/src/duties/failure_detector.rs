@@ -4,6 +4,8 @@
 //! tries to connect: refused means that no process listens there any more. It then stands for
 //! election the moment the lease that it granted has run out; not earlier, for a firewall can
 //! refuse connections to a leader that lives and still answers reads.
+//!
+//! The second follower stands 8 ms after the first.
 
 use std::io::ErrorKind;
 use std::sync::Arc;

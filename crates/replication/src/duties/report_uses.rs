@@ -1,4 +1,7 @@
 //! Replicates which items clients have read on this node, where that protects them from eviction.
+//!
+//! A node counts up to two reads per item, and reports them in batches once memory is half full. A
+//! lost report costs protection, but cannot make replicas diverge.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -5,6 +5,10 @@
 //! and every five seconds another on a new connection.
 //!
 //! Errands run beside each other, so that a peer or a name server that hangs delays only one.
+//!
+//! A status carries the sender's records, so a new leader knows the storage of voters that died
+//! before it joined. A bad link is tried again before it counts, because a node may just have come
+//! back.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;

@@ -7,6 +7,13 @@
 //!
 //! A healthy cluster has no symptoms, and sends no message for this. The transfer is the one that
 //! operators use, so a wrong judgement costs a pause of some milliseconds, and never safety.
+//!
+//! Symptoms are replies, timers or syncs that are often 5 ms late. The successor must get twice the
+//! CPU time that the leader uses, or send 1.5 times its traffic, so a leader that uses over half a
+//! core is never replaced for lack of CPU time. Repeated step-downs back off, from 10 s to an hour.
+//!
+//! For ten minutes, a slow node is the last choice in a transfer and campaigns later than others.
+//! It still wins if it alone has the whole log.
 
 mod decide;
 

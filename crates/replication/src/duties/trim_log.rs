@@ -1,4 +1,10 @@
 //! Keeps the log short: in memory by its length, on disk by snapshots.
+//!
+//! The log in memory keeps up to 7 MiB that every member has, and grows to a tenth of `-m` for a
+//! lagging one. Writers then wait up to 500 ms for live followers.
+//!
+//! On disk, a longer log would save writes but slow restarts. A snapshot that does not fit is
+//! deleted and retried every second, while the log grows and `status` warns.
 
 mod turns;
 

@@ -1,5 +1,8 @@
 //! An operator's changes of the members. Any node takes the request, and the leader makes the
 //! change.
+//!
+//! The membership records the change that an operator requested, so that the next leader can
+//! complete it. A second change is refused meanwhile.
 
 use std::time::Duration;
 

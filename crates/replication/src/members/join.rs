@@ -10,6 +10,9 @@
 //! A lost cluster is not recovered here. A cluster whose majority has lost its memory still has an
 //! id, and no second cluster is formed beside it. Only an operator can know that the other nodes
 //! are lost for good.
+//!
+//! The founder first listens for half a second, because a cluster that misses it calls ten times a
+//! second.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

@@ -5,6 +5,9 @@
 //! ```
 //!
 //! Priorities travel with the roll call, and all other state is in the leader's memory.
+//!
+//! No voter is fit while the voters change or a member loads a snapshot. An unknown priority ranks
+//! as 0. Repeated attempts back off, because a node may crash or be slow only while it leads.
 
 mod probation;
 

@@ -8,6 +8,9 @@
 //!
 //! A silent learner holds no place after 2 s. It is removed then, or after a minute if it has a
 //! disk. A copy that advances is a sign of life, and may stall for 6 s.
+//!
+//! A node of the first release keeps its vote, because it does not report whether it has a disk.
+//! The leader calls up only as many standbys as votes are free, so that none copies in vain.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -2,6 +2,8 @@
 //!
 //! It passes on only what members have told it lately, and never the word of another standby. So
 //! standbys cannot keep the memory of a dead cluster alive.
+//!
+//! Because it only refers, no version counts it as a member or a founder.
 
 use std::collections::BTreeSet;
 use std::sync::OnceLock;

@@ -8,6 +8,8 @@
 //!
 //! Each check sets its mark before it reads those of the others. So of two checks at least one sees
 //! the other, and it counts that voter as gone for as long as the mark is there.
+//!
+//! Without a result after 1.8 s, or 24 heartbeats if that is longer, the check refuses.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,7 @@
 //! Hands leadership over to another voter, as planned.
+//!
+//! Followers ignore late transfer requests. If no successor leads after a second, the old leader
+//! steps down and may be re-elected.
 
 use canary::Canary;
 use futures_util::future::join_all;

@@ -1,4 +1,6 @@
 //! Readiness: whether reads and writes through this node succeed now.
+//!
+//! A node is ready only once it votes, because only then may the next node stop.
 
 use consensus::raft::replica::Replica;
 

@@ -8,6 +8,10 @@
 //! some of them and died before announcing the commit. Unacknowledged writes may take effect late,
 //! as their clients were told.
 //!
+//! The process restarts from the file; if interrupted before the new replica is durable, it starts
+//! as the old one. The new membership names the lost cluster, whose other nodes then set their
+//! files aside and join. Log indices continue, so that cas uniques stay valid.
+//!
 //! # Format of the file, version 3
 //!
 //! Numbers are little-endian. Only the version that wrote a file reads it: it lives for seconds.

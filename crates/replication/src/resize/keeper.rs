@@ -1,4 +1,8 @@
 //! A node's standing work on the map of the keys.
+//!
+//! Each leader has the author record its shard's addresses in the map, and tells the other shards
+//! meanwhile, so the map follows any shard that can reach the others. Any node may become the sole
+//! survivor, so no key moves until every node knows all shards.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,8 @@
 //! The giver's leader moves one slice after the other.
+//!
+//! A slice that is not copied within half the operation budget is reopened, and the next one is
+//! smaller. Cas uniques move with their items; the receiver offsets its log positions, so that no
+//! key gets the same number twice.
 
 use std::ops::Range;
 use std::sync::Arc;

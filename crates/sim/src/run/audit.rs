@@ -2,6 +2,9 @@
 //!
 //! The audit follows the faults in two thirds of the seeds without a drill or moves. Instead of
 //! stopping voters, it may transfer leadership, which must succeed or be refused.
+//!
+//! Each ready endpoint must serve. After as many kills as `status` tolerates, or after overlapping
+//! drains, service must resume within 1.5 s.
 
 use std::time::Duration;
 

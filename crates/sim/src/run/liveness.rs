@@ -8,6 +8,9 @@
 //! A flood of slow machines ends with the faults. The voters then have 20 s to return, plus the
 //! time that slow machines need for pending evictions.
 //!
+//! Each healed endpoint must serve within the operation budget and the allowances of `service`. In
+//! the end, `status` must say `OK` without an operator.
+//!
 //! Source: the liveness mode of TigerBeetle's simulator.
 
 use super::service::{allow, names};

@@ -1,4 +1,12 @@
 //! Flow control: how many bytes may be in flight, and whether a slow transfer still moves.
+//!
+//! The window is the bytes of two idle round trips plus 10 ms. An endpoint has at most 16 batches
+//! and 8 requests for reads in flight; a long path gets two of each per millisecond of its round
+//! trip, up to [`DISPATCHES_MAX`].
+//!
+//! The receiver of a long message reports progress, and a leader with a quorum relays this to
+//! waiting endpoints. Progress renews no budget that has run out, because a process that resumes
+//! after a pause finds old signs of progress in its sockets.
 
 use std::time::Duration;
 

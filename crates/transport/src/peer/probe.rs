@@ -1,5 +1,8 @@
 //! A call on a new connection, which a failover needs. An open connection proves nothing about the
 //! next one: it outlasts a new firewall rule, a certificate and a secret.
+//!
+//! A node probes every 5 s, and an agent every 40 to 45 s. A failed probe can refuse a stop, but
+//! never costs a vote.
 
 use futures_util::FutureExt as _;
 use futures_util::future::select_ok;

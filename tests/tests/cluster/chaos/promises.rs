@@ -1,4 +1,5 @@
-//! Reads what an operator reads, acts on it, and checks that clients get what it has promised.
+//! Reads what an operator reads, acts on it, and checks that clients get what it has promised,
+//! within 10 s.
 
 use std::fs;
 use std::thread;

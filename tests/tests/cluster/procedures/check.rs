@@ -1,4 +1,12 @@
 //! The run of one pair, its control run, and the verdict.
+//!
+//! A pair passes if it has no more logouts, undone logouts, lost clicks and failed pages than the
+//! same seed and trouble without the procedure. A command may refuse with status 4 and a cause, or
+//! ask to be repeated, but must succeed once the trouble is over.
+//!
+//! Pages may fail while the trouble costs the quorum, because another node has crashed, or was
+//! drained before the trouble could show, or by the weaker check of a node before 0.4.0.
+//! Afterwards, all users must be back without an operator.
 
 use std::path::PathBuf;
 use std::thread;

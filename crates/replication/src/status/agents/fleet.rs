@@ -5,6 +5,9 @@
 //! The alarm compares the total traffic at a silent agent's last call with the present total, so
 //! that traffic which a load balancer has moved elsewhere does not count as vanished. The total
 //! covers all agents, and the direct clients of this shard.
+//!
+//! Records stay outside the log. Nodes adopt each other's records of departed agents, so a rolling
+//! restart loses no alarm, and a missed goodbye raises none.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A connection to one address of a host name.
+//! A connection to one address of a host name, which ends if a late lookup contradicts it.
 
 use std::io;
 use std::pin::Pin;
