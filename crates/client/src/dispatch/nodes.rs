@@ -141,14 +141,15 @@ impl Nodes {
             || 1 < silent && members.count() <= 2 * silent
     }
 
-    /// The node whose polls keep to the budget while all are silent. Agents pick different ones, and
-    /// spare the leader: if it seemed silent for longer than its followers, writes would take a detour.
+    /// The follower whose polls keep to the budget while all nodes are silent. Agents pick different
+    /// ones. If the leader seemed silent for longer than its followers, writes would take a detour.
     pub(super) fn hurried(&self, agent: u64) -> Option<NodeKey> {
         if self.all.iter().any(|node| node.health() != Some(NodeHealth::Silent)) {
             return None;
         }
-        let followers = self.all.iter().map(|it| it.key).filter(|it| Some(*it) != self.leader_key);
-        followers.cycle().nth(agent.to_le_bytes()[0].into()).or(self.leader_key)
+        let members = self.all.iter().filter(|it| it.member.is_some()).map(|it| it.key);
+        let followers = members.filter(|it| Some(*it) != self.leader_key);
+        followers.cycle().nth(agent.to_le_bytes()[0].into())
     }
 
     /// Has all nodes polled again.

@@ -8,8 +8,8 @@
 //! A poll times out after 300 ms while a request waits, and otherwise after a second. The timeout
 //! grows to half of an outage, up to the operation budget. It also grows to three times the node's
 //! last poll, up to [`Timing::overloaded_call`](transport::timing::Timing::overloaded_call). While
-//! all nodes are silent, one keeps to the budget: the agent may be cut off behind a proxy that accepts
-//! connections, and needs only one node to serve again.
+//! all nodes are silent, one follower keeps to the budget: the agent may be cut off behind a proxy
+//! that accepts connections, and needs only one node to serve again.
 
 use std::time::Duration;
 

@@ -89,6 +89,16 @@ async fn polls_that_outlast_the_budget_keep_their_connections() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_overloaded_single_node_is_waited_for() {
+    let mut script = Script::idle_agent();
+    script.status.members.retain(|member| member.id == 2);
+    script.status.leader = 2;
+    script.set_state(2, Node::Slow(ms(4000)));
+    script.pass(ms(20_000)).await;
+    assert_eq!(script.view.borrow().leader, 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_agent_whose_polls_all_hung_is_soon_served_again() {
     for (leader, outage_ms) in (1..=3).cycle().zip((20_000..27_000).step_by(100)) {
         let mut script = Script::agent();
