@@ -2,9 +2,6 @@
 //!
 //! The unit is one byte copied, which takes about a nanosecond. No match here has a wildcard, so a
 //! new command or step does not compile without a cost.
-//!
-//! An edit that returns values reserves buffer memory for its reply before it is proposed. When
-//! memory is short, it first reads the item, so that only long replies wait.
 
 use smallvec::SmallVec;
 

@@ -20,9 +20,6 @@
 //!
 //! Clients can compute a lane, but a secret hash decides the position within it, so keys crafted to
 //! collide share a lock but are still found in constant time.
-//!
-//! `flush_all` freezes the map and flushes each shard once, because a retry after a map change
-//! would delete newer items. `grow` passes a delayed flush on to the new shard.
 
 mod codec;
 mod plan;

@@ -6,8 +6,9 @@
 //!
 //! Each key's history needs an order that explains every reply and preserves pipeline order;
 //! `--porcupine` adds Porcupine as a second checker. Runs that evict items or recover from a
-//! lagging node check only Raft's invariants and the digests. A request to an endpoint that then
-//! stays frozen for the operation budget plus 1.1 s must not take effect afterwards.
+//! lagging node skip this, but still check Raft's invariants and the digests. A request to an
+//! endpoint that then stays frozen for the operation budget plus 1.1 s must not take effect
+//! afterwards.
 //!
 //! A run omits a check whose premise fails; the summary counts the runs that made each check.
 

@@ -1,9 +1,8 @@
 //! The preparer: a thread that creates segments ahead of time, removes old segments, and syncs for
 //! [`Durability::Os`](crate::Durability::Os), to keep this work off the writer's thread.
 //!
-//! The next segment is zeroed as soon as one begins. So that replicas do not all do this at once,
-//! their first segments are up to a quarter shorter, by their ids. A log from before 0.4 has no
-//! such shift.
+//! The next segment is zeroed as soon as one begins. The first segments of replicas differ in
+//! length, so they do this at different times, except in a log from before 0.4.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

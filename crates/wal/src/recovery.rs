@@ -4,9 +4,6 @@
 //! as durable is missing, the log is refused with file and offset. Only the tail of the newest
 //! segment may be missing or torn, and only the bytes that no later frame's `synced` covers. If
 //! only the process has ended, the tail must also be the first part of one record: see [`Crash`].
-//!
-//! The tail is then written again, because it may not have reached the disk: after a failed sync,
-//! Linux marks the pages clean.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

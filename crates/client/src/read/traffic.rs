@@ -2,9 +2,6 @@
 //!
 //! Each client gets a share of the bytes that the link carries (`env::flow`). An item that exceeds
 //! the share is fetched on a stream of its own, so that small reads pass it.
-//!
-//! For `HGET` and similar reads of an item over 16 KiB, a node sends the answer instead of the
-//! item.
 
 use std::collections::VecDeque;
 

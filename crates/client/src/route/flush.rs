@@ -3,6 +3,9 @@
 //! The map stands still meanwhile. Otherwise a slice could move from a cluster that is not flushed
 //! yet to one that is, and keep its items; or the other way, and lose items that were stored in
 //! between.
+//!
+//! Each cluster is flushed once, because a retry would delete newer items. `grow` passes a delayed
+//! flush on to the new shard.
 
 use std::sync::Arc;
 

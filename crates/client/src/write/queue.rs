@@ -11,8 +11,6 @@
 //! their order.
 //!
 //! An agent estimates item sizes from the leader's reports of rewritten items of 16 KiB or more.
-//! Estimates can be wrong, so a connection has at most 64 commands in flight that depend on one,
-//! and a pipeline of counters takes one commit per 64.
 //!
 //! An agent's `gat` replies share the stream of its writes, so a small write waits for two of them,
 //! or up to 16 while their size is unknown.

@@ -8,8 +8,7 @@
 //! So a leader takes no batch of an epoch if it knows a newer one of the same sender: from the
 //! state, which remembers its senders, or because it has handed such a batch to raft itself.
 //!
-//! Only the leader checks epochs and deadlines, so both hold as soon as it is upgraded. It repeats
-//! cluster time every 5 s, so that the senders' deadlines do not drift.
+//! Only the leader checks epochs and deadlines, so both hold as soon as it is upgraded.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -6,8 +6,7 @@
 //! go on. If a majority has room but the leader does not, it transfers leadership.
 //!
 //! The remaining segment is for votes, and for the few entries that reads wait for, such as the end
-//! of a key move. A write that is resent after a failover still gets its true outcome. To restart,
-//! a node deletes temporary files and, if necessary, overwrites its identity file in place.
+//! of a key move. A write that is resent after a failover still gets its true outcome.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -3,9 +3,6 @@
 //! openraft abandons a heartbeat after one interval, and refuses writes when no quorum has replied
 //! within a lease. On a full or long link every reply takes longer, so the reply to an earlier
 //! heartbeat stands in for the newest. Reads do not rely on openraft's view: see `confirmations`.
-//!
-//! While a leader moves messages of 64 KiB or more, it accepts replies up to 500 ms late as proof
-//! of a quorum, and delays writes instead of refusing them.
 
 use std::collections::VecDeque;
 

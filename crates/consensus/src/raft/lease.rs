@@ -1,8 +1,4 @@
 //! The leader's permission to answer reads without asking other nodes: one atomic load.
-//!
-//! The leader uses only a part of the time that followers promise, to allow for clock drift. A
-//! restarted node has forgotten its promise, so it stays out of elections for that long. The data
-//! directory records the duration, because the timeouts may have changed.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,6 @@
 //! openraft's calls to a peer, over persistent streams.
+//!
+//! A snapshot starts over as soon as a heartbeat shows that the receiver has restarted.
 
 use std::future::Future;
 use std::sync::Arc;

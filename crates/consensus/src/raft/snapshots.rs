@@ -1,7 +1,5 @@
 //! A snapshot on its way from the leader to a follower. Both ends work on threads of their own: the
 //! raft thread only passes chunks on.
-//!
-//! A snapshot starts over as soon as a heartbeat shows that the receiver has restarted.
 
 use std::sync::Arc;
 

@@ -1,4 +1,7 @@
 //! A replica's reply to the reads of an agent, in which each client has a share of the bytes.
+//!
+//! For `HGET` and similar reads of an item over 16 KiB, a node sends the answer instead of the
+//! item.
 
 use engine::{Inspection, Lookup, Reader, UnixMillis, Wanted, encode_lookup, inspect};
 use transport::pb;

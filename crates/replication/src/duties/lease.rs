@@ -1,11 +1,8 @@
 //! Publishes the read lease, and whether a quorum is known; decides whether this node may stand for
 //! election.
 //!
-//! A leader stops its heartbeats when no quorum has accepted one for 500 ms, and tells its
-//! followers not to wait for the next. It later sends three more, because it may have the longest
-//! log and be the only electable node. It also resumes them for 3 s when a quorum answers its calls
-//! again, because those three may be lost on a broken connection. Accepted heartbeats go on before
-//! the first commit too, because a follower may need a snapshot first.
+//! While a leader moves messages of 64 KiB or more, it accepts replies up to 500 ms late as proof
+//! of a quorum, and delays writes instead of refusing them.
 
 use std::time::Duration;
 

@@ -6,9 +6,8 @@
 //! If all voters that stay are new, the voter also waits until every agent has asked for the
 //! members again. That takes up to 5 s, or 12 s if an agent has just vanished.
 //!
-//! Its vote counts as free meanwhile, so the cluster briefly has one voter more instead of one
-//! fewer. Voters then give up their votes one at a time. Each tries for 3 s, or up to 2 minutes if
-//! the others could lose their quorum.
+//! A stopping voter's vote counts as free, so the cluster briefly has one voter more instead of one
+//! fewer.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

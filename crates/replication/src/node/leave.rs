@@ -1,4 +1,7 @@
 //! A node that stops: whether it may, and how one without a data directory gives its vote up.
+//!
+//! Diskless voters give up their votes one at a time. Each tries for 3 s, or up to 2 minutes if the
+//! others could lose their quorum.
 
 use std::sync::Arc;
 use std::time::Duration;

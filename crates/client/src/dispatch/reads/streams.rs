@@ -3,8 +3,8 @@
 //! A new stream costs three round trips and a TLS handshake, so requests share a stream for as long
 //! as it answers promptly. A replica answers each request of a stream once, in order.
 //!
-//! They do not share on a full link, where they must pass each other, or towards nodes before 0.4,
-//! which prove one read of a stream at a time.
+//! Requests share no stream on a full link, where they must pass each other, or towards nodes
+//! before 0.4, which prove one read of a stream at a time.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -25,6 +25,9 @@
 //! the machine's boot id has changed, and the node had not shut down cleanly. Such a directory gets
 //! a new replica id; the old replica's files stay until the new one serves, because they may be the
 //! last copy of the items.
+//!
+//! To restart on a full disk, a node deletes temporary files and, if necessary, overwrites its
+//! identity file in place.
 
 #[cfg(fuzzing)]
 pub(crate) mod fuzzing;

@@ -1,4 +1,7 @@
 //! Commands on hashes and counters, scripts and transactions: each is one edit of one item.
+//!
+//! An edit that returns values reserves buffer memory for its reply before it is proposed. When
+//! memory is short, it first reads the item, so that only long replies wait.
 
 use engine::{Backend, Command, Lookup, Step, Wanted, encode_step, inspect};
 use protocol::{Edit, Request, RespError, RespName, RespReply, RespRequest, Shape};

@@ -3,7 +3,8 @@
 //! The turns follow from cluster time, the members and the size of the items, so they need no
 //! message. A turn can only bring a snapshot forward, once in a cycle.
 //!
-//! So snapshots still overlap under a flood of writes, or on disks below 40 MB/s.
+//! A snapshot that is due never waits, so snapshots overlap under a flood of writes, or on disks
+//! below 40 MB/s.
 
 use consensus::raft::replica::Replica;
 use tokio::time::{Duration, Instant, timeout};

@@ -2,8 +2,7 @@
 //! the leader.
 //!
 //! An agent takes this detour if the follower still follows the leader 300 ms after the agent has
-//! lost it. Followers relay up to 1,024 agents together. A node takes no detour, because its copy
-//! would fall behind anyway.
+//! lost it. A node takes no detour, because its copy would fall behind anyway.
 
 use std::sync::Arc;
 
