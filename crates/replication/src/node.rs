@@ -42,6 +42,8 @@ mod outlook;
 mod readiness;
 mod standby;
 mod start;
+#[cfg(test)]
+mod tests;
 mod upgrade;
 
 pub use client::Client;

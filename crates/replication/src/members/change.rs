@@ -281,11 +281,30 @@ impl Members {
         }
     }
 
-    async fn commit(&self, before: &RaftView, change: Change) -> Result<(), MemberError> {
-        let decided_on = before.membership_id();
-        let changed =
-            timeout(COMMIT_TIMEOUT, self.replica.change_members(decided_on, change)).await;
-        let changed = changed.map_err(|_| {
+    /// Makes `change`, which was decided on the view `before`.
+    pub(crate) async fn commit(
+        &self,
+        before: &RaftView,
+        change: Change,
+    ) -> Result<(), MemberError> {
+        let is_aim = |view: &RaftView| match &change {
+            Change::Voters(voters) => view.leads() && view.voter_sets().last() == Some(voters),
+            _ => false,
+        };
+        let is_made = |view: &RaftView| view.is_settled() && view.voter_sets().len() == 1;
+        let changed = async {
+            let changed = self.replica.change_members(before.membership_id(), change.clone()).await;
+            if let Err(NotChanged::Undecided(_)) = changed {
+                // The leader's duties complete any joint step, and may have been faster.
+                self.replica.wait_until(|view| !is_aim(view) || is_made(view)).await;
+                let view = self.replica.view();
+                if is_aim(&view) && is_made(&view) {
+                    return Ok(());
+                }
+            }
+            changed
+        };
+        let changed = timeout(COMMIT_TIMEOUT, changed).await.map_err(|_| {
             MemberError::Undecided(
             "the change was not confirmed in time but may still happen: see raftcached member list"
                 .to_owned(),

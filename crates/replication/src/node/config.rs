@@ -135,3 +135,40 @@ impl NodeConfig {
         Member { name: self.name.clone(), client, peer, admin, ..Member::default() }
     }
 }
+
+#[cfg(test)]
+impl NodeConfig {
+    /// A single node without a disk or TLS.
+    pub(crate) fn for_tests(name: &str, peer_listener: std::net::TcpListener) -> Self {
+        let address = peer_listener.local_addr().unwrap();
+        Self {
+            name: name.to_owned(),
+            peer_listener: Listener::Tcp(vec![peer_listener]),
+            peer_tls: None,
+            advertise: Addresses {
+                client: "127.0.0.1:1".to_owned(),
+                peer: address.to_string(),
+                admin: "127.0.0.1:2".to_owned(),
+            },
+            join: Vec::new(),
+            bootstrap_expect: None,
+            standby_of: Vec::new(),
+            voters_max: 5,
+            silent_max: Duration::from_secs(60),
+            timing: Timing::default(),
+            quorum_reads: false,
+            detects_slow_nodes: true,
+            leader_priority: 0,
+            loading: Loading::default(),
+            settings: Settings::default(),
+            reserves: engine::Reserves::default(),
+            waits_for_map: false,
+            client_options: Vec::new(),
+            version: "test".to_owned(),
+            begin_from: None,
+            data_dir: None,
+            log_limits: LogLimits::default(),
+            world: World::real(),
+        }
+    }
+}

@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
 use transport::env::fatal::Fatal;
-use transport::env::world::{Listener, Wire, World};
+use transport::env::world::{Wire, World};
 use transport::pb;
 use transport::peer::dial::Dial;
 use transport::peer::exchange::Connection;
@@ -25,7 +25,7 @@ use transport::peer::tls::testing::{TestCa, client_with};
 use transport::peer::tls::{PeerTls, agent_uri};
 
 use super::*;
-use crate::node::{Addresses, Node, NodeConfig, start};
+use crate::node::{Node, NodeConfig, start};
 
 /// Every method of the contract, and whether its caller streams.
 fn methods() -> Vec<(String, bool)> {
@@ -59,33 +59,8 @@ impl Under {
         let peer_listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let address = peer_listener.local_addr().unwrap();
         let node = start(NodeConfig {
-            name: "n1".to_owned(),
-            peer_listener: Listener::Tcp(vec![peer_listener]),
             peer_tls: peer_tls.map(Arc::new),
-            advertise: Addresses {
-                client: "127.0.0.1:1".to_owned(),
-                peer: address.to_string(),
-                admin: "127.0.0.1:2".to_owned(),
-            },
-            join: Vec::new(),
-            bootstrap_expect: None,
-            standby_of: Vec::new(),
-            voters_max: 5,
-            silent_max: Duration::from_secs(60),
-            timing: crate::Timing::default(),
-            quorum_reads: false,
-            detects_slow_nodes: true,
-            leader_priority: 0,
-            loading: crate::Loading::default(),
-            settings: engine::Settings::default(),
-            reserves: engine::Reserves::default(),
-            waits_for_map: false,
-            client_options: Vec::new(),
-            version: "test".to_owned(),
-            begin_from: None,
-            data_dir: None,
-            log_limits: crate::LogLimits::default(),
-            world: World::real(),
+            ..NodeConfig::for_tests("n1", peer_listener)
         })
         .unwrap();
         node.serving().await.unwrap();
