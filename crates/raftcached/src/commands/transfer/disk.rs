@@ -5,6 +5,7 @@
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::iter;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -82,12 +83,15 @@ impl GuardedFile {
         if !node.usage.has_room_for(len) || ASK_EVERY < node.asked.elapsed() {
             node.ask_again();
         }
-        let began = Instant::now();
-        while node.usage.lacks_room_briefly(len) && began.elapsed() < SNAPSHOT_WAIT_MAX {
-            std::thread::sleep(ASK_EVERY);
-            node.ask_again();
-        }
-        if node.usage.has_room_for(len) {
+        let (began, first) = (Instant::now(), node.usage);
+        let later = iter::from_fn(|| {
+            (began.elapsed() < SNAPSHOT_WAIT_MAX).then(|| {
+                std::thread::sleep(ASK_EVERY);
+                node.ask_again();
+                node.usage
+            })
+        });
+        if finds_room(iter::once(first).chain(later), len) {
             return Ok(());
         }
         Err(io::Error::other(format!(
@@ -209,6 +213,23 @@ impl Usage {
     }
 }
 
+/// Takes readings until one has room for `len` bytes, or two in a row show a lasting shortage. One
+/// proves nothing: a file that the node is deleting counts neither as used by it nor as free.
+fn finds_room(readings: impl Iterator<Item = Usage>, len: u64) -> bool {
+    let mut was_lasting = false;
+    for usage in readings {
+        if usage.has_room_for(len) {
+            return true;
+        }
+        let is_lasting = !usage.lacks_room_briefly(len);
+        if is_lasting && was_lasting {
+            break;
+        }
+        was_lasting = is_lasting;
+    }
+    false
+}
+
 fn available(system: &StatVfs) -> u64 {
     system.f_bavail.saturating_mul(system.f_frsize)
 }
@@ -247,6 +268,15 @@ mod tests {
             [9, 39, 70].map(|mib| usage.lacks_room_briefly(mib << 20)),
             [false, true, false]
         );
+    }
+
+    #[test]
+    fn a_snapshot_that_is_being_deleted_is_waited_for() {
+        let [writing, deleting, done] = [(39, 270), (39, 231), (78, 231)].map(|(free, used)| {
+            Usage { size: 0, available: free << 20, data_dir: used << 20, items: 40 << 20 }
+        });
+        assert!(finds_room([writing, writing, deleting, done].into_iter(), 1));
+        assert!(!finds_room([deleting, deleting, done].into_iter(), 1));
     }
 
     #[test]
