@@ -291,8 +291,8 @@ impl Tool<'_> {
         let mut came = false;
         let mut answered = Instant::now();
         while Instant::now() < deadline {
-            let status = status::ask(witnesses).await;
-            if status.is_err()
+            let status = ask_witnesses(witnesses).await;
+            if status.is_none()
                 && let Some(name) = change.leaves
                 && change.joins.is_none()
                 && LOOK_LIMIT < answered.elapsed()
@@ -301,7 +301,7 @@ impl Tool<'_> {
                 // Only local nodes are known, so silence means that the removed node has stopped.
                 return (Exit::Done, format!("the node on this machine, {name}, has ended"));
             }
-            if let Ok(status) = status {
+            if let Some(status) = status {
                 answered = Instant::now();
                 let seen = progress(&status, change);
                 came |= seen.is_member;
@@ -365,6 +365,19 @@ impl Tool<'_> {
         }
         exit
     }
+}
+
+/// The status from the first witness that has a quorum, or else from the first that answers. A node
+/// that is cut off never hears that a change has ended.
+async fn ask_witnesses(witnesses: &[HostPort]) -> Option<ClusterStatus> {
+    let mut first = None;
+    for address in witnesses {
+        match status::ask_one(address).await {
+            Ok(status) if status.quorum => return Some(status),
+            other => first = first.or(other.ok()),
+        }
+    }
+    first
 }
 
 /// Whether the user types `word` at a terminal, when asked for `what`.
@@ -474,6 +487,20 @@ mod tests {
         let remove = Change { path: "", joins: None, leaves: Some("n1") };
         assert!(!progress(&nodes(vec![n1()]), &remove).ended);
         assert!(progress(&nodes(vec![n4(true)]), &remove).ended);
+    }
+
+    #[tokio::test]
+    async fn a_witness_that_is_cut_off_counts_last() {
+        let mut witnesses = Vec::new();
+        for quorum in [false, true] {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            witnesses.push(listener.local_addr().unwrap().to_string().parse().unwrap());
+            let body = json!(ClusterStatus { quorum, ..ClusterStatus::default() }).to_string();
+            let routes = axum::Router::new().route("/v1/status", axum::routing::get(body));
+            tokio::spawn(axum::serve(listener, routes).into_future());
+        }
+        assert!(ask_witnesses(&witnesses).await.unwrap().quorum);
+        assert!(!ask_witnesses(&witnesses[..1]).await.unwrap().quorum);
     }
 
     #[test]

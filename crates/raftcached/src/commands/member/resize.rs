@@ -8,10 +8,10 @@ use replication::status::ClusterStatus;
 use replication::status::Severity;
 use serde_json::{Value, json};
 
-use super::{Exit, Tool, confirmed, read, steps_of};
+use super::{Exit, Tool, ask_witnesses, confirmed, read, steps_of};
+use crate::commands::http;
 use crate::commands::output::Output;
 use crate::commands::progress::{EXIT_INTERRUPTED, catch_interrupt, is_interrupted};
-use crate::commands::{http, status};
 use crate::config::values::{HostPort, HostPorts};
 use crate::run::admin::members::{RATE_MIB, route_of};
 
@@ -238,7 +238,7 @@ impl<'a> Order<'a> {
     async fn await_agents(&self, tool: &Tool<'_>, witnesses: &[HostPort]) {
         let began = Instant::now();
         while !is_interrupted() {
-            let status = status::ask(witnesses).await.ok();
+            let status = ask_witnesses(witnesses).await;
             let late = status.as_ref().map_or(Some("an agent".to_owned()), agent_with_old_map);
             let Some(late) = late else { return };
             if AGENTS_WITHIN <= began.elapsed() {
@@ -250,7 +250,7 @@ impl<'a> Order<'a> {
 
     /// `Some` if the move has ended, and the cluster that was to join or leave has not.
     async fn missed_goal(&self, witnesses: &[HostPort]) -> Option<()> {
-        let (party, keys) = (self.addresses().pop()?, status::ask(witnesses).await.ok()?.keys?);
+        let (party, keys) = (self.addresses().pop()?, ask_witnesses(witnesses).await?.keys?);
         let is_party = |peers: &Vec<String>| peers.iter().any(|peer| party.contains(peer));
         let has_missed = if self.action == ResizeAction::Grow {
             keys.former.iter().any(is_party)
@@ -274,7 +274,7 @@ async fn follow(tool: &Tool<'_>, witnesses: &[HostPort], has_map: bool) -> bool 
     let (mut answered, mut shown) = (Instant::now(), Instant::now());
     while !is_interrupted() && answered.elapsed() < SILENCE_MAX {
         // A node that has just restarted may not know yet which cluster holds which keys.
-        let status = status::ask(witnesses).await.ok().filter(|status| status.quorum);
+        let status = ask_witnesses(witnesses).await.filter(|status| status.quorum);
         if !has_map
             && status.as_ref().is_some_and(|it| it.keys.is_none() && it.severity() == Severity::Ok)
         {
