@@ -4,6 +4,7 @@
 //! give it the map. One that comes back after a write-off has stale items, so each node with a past
 //! asks the other clusters before it serves.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -45,10 +46,15 @@ impl MapKeeper {
         tokio::join!(calling, giving);
     }
 
-    /// Returns the reply of the leader. The call itself makes an empty node wait for the map.
+    /// Returns the reply of the leader. The call itself makes an empty node wait for the map, and
+    /// tells one with a past where to ask for it.
     async fn call_former(&self, holder: &Holder) -> Option<pb::StatusReply> {
         let channels = self.reporter.outside();
-        let request = pb::StatusRequest { expected_holder: holder.id, ..Default::default() };
+        let request = pb::StatusRequest {
+            expected_holder: holder.id,
+            moved_to: self.home.peers(),
+            ..Default::default()
+        };
         let limit = channels.timing.call_back();
         let calls =
             holder.peers.iter().map(|it| channels.status_at(it, None, request.clone(), limit));
@@ -128,13 +134,15 @@ impl MapKeeper {
         Ok(ResizePlan { steps, ..ResizePlan::default() })
     }
 
-    /// Waits while the other clusters say that this one's keys are elsewhere. A cluster that does
-    /// not reply is not waited for, so that its outage does not become this one's.
+    /// Waits while the other clusters say that this one's keys are elsewhere. If none replies,
+    /// they may be slow, or have new addresses from which they call this one. That wait is limited
+    /// to half a budget, so that their outage does not become this one's.
     pub(crate) async fn confirm_place(&self) {
         let waiting = &self.reporter.members.waiting;
+        let listens_until = Instant::now() + self.reporter.outside().timing.budget / 2;
         while self.reporter.may_be_written_off.load(Ordering::Acquire)
             && let Some(share) = self.home.share()
-            && let Err(why) = self.check_place(&share).await
+            && let Err(why) = self.check_place(&share, listens_until).await
         {
             waiting.explain(why);
             sleep(CALL_EVERY).await;
@@ -144,18 +152,25 @@ impl MapKeeper {
     }
 
     /// The error continues the word "waiting".
-    async fn check_place(&self, share: &Share) -> Result<(), String> {
+    async fn check_place(&self, share: &Share, listens_until: Instant) -> Result<(), String> {
         if share.map.holder(share.id).is_none() {
             return Ok(());
         }
         let channels = self.reporter.outside();
         let others =
             share.map.holders.iter().filter(|it| it.id != share.id).flat_map(|it| &it.peers);
+        let told = self.reporter.calling_shard.lock().clone();
+        let others: BTreeSet<_> = others.chain(&told).collect();
         let ask = |peer| channels.status_at(peer, None, Default::default(), channels.timing.call());
-        let replies = join_all(others.map(|peer| ask(peer))).await.into_iter().flatten();
+        let replies =
+            join_all(others.into_iter().map(|peer| ask(peer))).await.into_iter().flatten();
         let maps = replies.filter_map(|reply| Some(Share::decode(&reply.share)?.map));
-        let maps =
-            maps.chain([self.reporter.newest_map(share)]).filter(|it| it.whole == share.map.whole);
+        let maps: Vec<_> = maps.filter(|it| it.whole == share.map.whole).collect();
+        if maps.is_empty() && 1 < share.map.holders.len() && Instant::now() < listens_until {
+            return Err("for another shard to confirm the shard map".to_owned());
+        }
+        let known = Some(self.reporter.newest_map(share)).filter(|it| it.whole == share.map.whole);
+        let maps = maps.into_iter().chain(known);
         let Some(newest) = maps.max_by_key(|map| map.version) else { return Ok(()) };
         let Some(holder) = newest.holder(share.id) else {
             self.home.confirms(MapCommand::Adopt { map: &newest.encode() }).await;

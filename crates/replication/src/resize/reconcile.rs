@@ -8,9 +8,7 @@
 //! none of these can have stale items for them, which an earlier round makes sure of.
 //!
 //! Stale items are copies from the lost source, and items that a recovered cluster gave away. Cas
-//! uniques jump ahead, because the lost cluster's are unknown. A node that restarts from disk asks
-//! the other clusters whether it is still on the map, but does not wait for silent ones, so that
-//! one outage cannot block all starts.
+//! uniques jump ahead, because the lost cluster's are unknown.
 
 use std::sync::Arc;
 

@@ -43,6 +43,8 @@ pub(crate) struct Reporter {
     pub(crate) readiness: Readiness,
     /// Set while a replica with a past has not made sure that its cluster is still on the map.
     pub(crate) may_be_written_off: AtomicBool,
+    /// The peer addresses of the last shard that has named its own in a call.
+    pub(crate) calling_shard: Mutex<Vec<String>>,
     /// As of the last roll call, because the check takes system calls.
     pub(crate) lacks_descriptors: AtomicBool,
     pub(crate) clients: OnceLock<Clients>,
@@ -68,6 +70,7 @@ impl Reporter {
             agents,
             readiness,
             may_be_written_off,
+            calling_shard: Mutex::default(),
             lacks_descriptors: AtomicBool::new(false),
             clients,
         }

@@ -44,11 +44,7 @@ const STEPS: [(&str, Step); 11] = [
 #[ignore = "run by tests/run"]
 fn random_steps_lose_only_the_items_of_lost_clusters() -> Result<()> {
     let _alone = alone();
-    let first = Shard::on_disks("")?;
-    let agent = Agent::start(&first.peers(), first.fleet.dir(), "")?;
-    let sessions = Sessions::store(agent.port(), SESSIONS)?;
-    let mut system =
-        System { rng: Rng::new(seed()), shards: vec![first], former: None, agent, sessions };
+    let mut system = System::start()?;
     let (mut counts, mut done) = (BTreeMap::<_, u64>::new(), 0);
     while done < count("STEPS", 300, 5) {
         let drawn = if done == 0 { 0 } else { system.rng.below(STEPS.len() as u64) };
@@ -62,10 +58,40 @@ fn random_steps_lose_only_the_items_of_lost_clusters() -> Result<()> {
         done += 1;
     }
     println!("{counts:?}");
-    system.shards.into_iter().chain(system.former).try_for_each(|shard| shard.fleet.finish())
+    system.finish()
+}
+
+/// The cluster knows no address at which it could ask, so it must wait for a call.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_written_off_cluster_serves_nothing_stale_after_its_successor_has_moved() -> Result<()> {
+    let _alone = alone();
+    let mut system = System::start()?;
+    system.shards.push(Shard::on_disks("--wait-for-map")?);
+    system.resize("grow", false)?;
+    system.check(0, 0)?;
+    let lost = system.write_off()?.context("no write-off")?;
+    system.check(lost, 1)?;
+    let successor = system.draw(1).context("no cluster")?;
+    successor.relocate()?;
+    successor.launch()?;
+    successor.wait_status(0, "OK: ")?;
+    system.start_former()?;
+    system.finish()
 }
 
 impl System {
+    fn start() -> Result<Self> {
+        let first = Shard::on_disks("")?;
+        let agent = Agent::start(&first.peers(), first.fleet.dir(), "")?;
+        let sessions = Sessions::store(agent.port(), SESSIONS)?;
+        Ok(Self { rng: Rng::new(seed()), shards: vec![first], former: None, agent, sessions })
+    }
+
+    fn finish(self) -> Result<()> {
+        self.shards.into_iter().chain(self.former).try_for_each(|shard| shard.fleet.finish())
+    }
+
     /// Draws a cluster and makes it the last one, if there are at least `least`.
     fn draw(&mut self, least: usize) -> Option<&mut Shard> {
         let count = self.shards.len();

@@ -119,6 +119,9 @@ impl ClusterService {
         {
             router.look_for(request.moved_holder, &request.moved_to);
         }
+        if !request.moved_to.is_empty() && !is_restricted {
+            self.reporter.calling_shard.lock().clone_from(&request.moved_to);
+        }
         if request.expected_holder != 0 {
             self.members.waiting.expect_as(request.expected_holder);
         }
