@@ -824,6 +824,7 @@ pub struct StatusRequest {
     /// A cluster of the map of the keys that is at other peer addresses than the map says; 0: none.
     #[prost(uint64, tag = "7")]
     pub moved_holder: u64,
+    /// Without `moved_holder`: the addresses of the caller's cluster, for one that has left the map.
     #[prost(string, repeated, tag = "8")]
     pub moved_to: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The name of the calling node, which was turned away and waits for a vote; otherwise empty.
