@@ -66,7 +66,7 @@ AFTERWARDS = {
 PLAIN_STAGES = re.compile(r"tests/quick|tests/run( \w[\w:]*)*")
 SKIPPED = re.compile(r"SKIPPED: (.*)")
 # A reader has not set these variables.
-UNSET = ("CARGO_TARGET_DIR", "RAFTCACHED_BIN", "QUICK", "PYTHONPATH")
+UNSET = ("CARGO_TARGET_DIR", "RAFTCACHED_BIN", "QUICK", "ONLY", "PYTHONPATH")
 DEADLINE_S = 3600
 STOP_S = 30
 LINES_SHOWN = 25
