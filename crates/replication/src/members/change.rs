@@ -287,9 +287,9 @@ impl Members {
         before: &RaftView,
         change: Change,
     ) -> Result<(), MemberError> {
-        let is_aim = |view: &RaftView| match &change {
-            Change::Voters(voters) => view.leads() && view.voter_sets().last() == Some(voters),
-            _ => false,
+        let is_aim = |view: &RaftView| {
+            let Change::Voters(voters) = &change else { return false };
+            view.leads() && view.voter_sets().last() == Some(voters)
         };
         let is_made = |view: &RaftView| view.is_settled() && view.voter_sets().len() == 1;
         let changed = async {
