@@ -1,9 +1,11 @@
 //! Nodes in one process, for races that need control over a task.
 
 use std::net::TcpListener;
+use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::raft::membership::Change;
+use consensus::raft::replica::Replica;
 use futures_util::FutureExt;
 use tokio::time::timeout;
 
@@ -18,23 +20,21 @@ async fn a_removal_succeeds_if_the_leader_completes_it_first() {
     leader.serving().await.unwrap();
     let second = start(NodeConfig { join, bootstrap_expect: Some(0), ..config("n2") }).unwrap();
     second.serving().await.unwrap();
-    let replica = &leader.members.replica;
-    let wait_for_voters = async |count| {
-        let mut changes = replica.watch();
-        let settled = async {
-            while replica.view().is_changing() || replica.view().voters().len() != count {
-                changes.changed().await.unwrap();
-            }
-        };
-        assert!(timeout(Duration::from_secs(30), settled).await.is_ok(), "{count} voters");
-    };
-    wait_for_voters(2).await;
+    let members = Arc::clone(&leader.members);
+    // On its own thread, raft cannot advance during a poll of the request.
+    let removed = leader.on_raft_thread(async move {
+        wait_for_voters(&members.replica, 2).await;
+        let before = members.replica.view();
+        let mut removal = Box::pin(members.commit(&before, Change::Voters([before.id()].into())));
+        // The request makes the joint step, and then falls behind the leader's duties.
+        assert!((&mut removal).now_or_never().is_none());
+        wait_for_voters(&members.replica, 1).await;
+        removal.await
+    });
+    removed.await.unwrap().unwrap();
+}
 
-    let before = replica.view();
-    let mut removal =
-        Box::pin(leader.members.commit(&before, Change::Voters([before.id()].into())));
-    // The request makes the joint step, and then falls behind the leader's duties.
-    assert!((&mut removal).now_or_never().is_none());
-    wait_for_voters(1).await;
-    removal.await.unwrap();
+async fn wait_for_voters(replica: &Replica, count: usize) {
+    let settled = replica.wait_until(|view| !view.is_changing() && view.voters().len() == count);
+    assert_eq!(timeout(Duration::from_secs(30), settled).await, Ok(true), "{count} voters");
 }
