@@ -197,6 +197,32 @@ fn status_does_not_count_on_a_voter_without_descriptors() -> Result<()> {
     fleet.finish()
 }
 
+/// Method: a follower has descriptors for the calls of `status`, but no reserve for a failover.
+#[test]
+#[ignore = "run by tests/run"]
+fn status_does_not_count_on_a_voter_with_few_descriptors() -> Result<()> {
+    let _alone = alone();
+    if lacks("prlimit") {
+        return Ok(());
+    }
+    let fleet = Fleet::new(3)?;
+    form(&fleet, |_| String::new())?;
+    let pid = fleet.pid(SICK)?;
+    let in_use = std::fs::read_dir(format!("/proc/{pid}/fd"))?.count();
+    for (spare, can_lose, text) in [(10, 0, "n3 has no file descriptors left"), (60, 1, "OK")] {
+        let arguments = [format!("--pid={pid}"), format!("--nofile={}:", in_use + spare)];
+        ensure!(Command::new("prlimit").args(arguments).status()?.success(), "prlimit");
+        wait_for(text, SOON, || {
+            let status = fleet.status(OTHER)?;
+            let verdict = status.verdict;
+            ensure!(status.can_lose == can_lose && verdict.contains(text), "{verdict}");
+            Ok(())
+        })?;
+    }
+    operator(&fleet, &[]).stop_tolerated(&fleet.status(OTHER)?, &[LEADER], Stop::Kill)?;
+    fleet.finish()
+}
+
 /// Method: with TLS, a firewall drops the packets between an agent and a follower. That one then
 /// leads, and the agent counts, also while each of the other followers is out of its reach in turn.
 #[test]

@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,6 +17,7 @@ use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::future::BoxFuture;
+use rustix::io::{Errno, fcntl_dupfd_cloexec};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -52,7 +55,7 @@ pub trait Net: Send + Sync {
     /// The bytes that this process has sent to peers and agents so far.
     fn sent(&self) -> u64;
 
-    /// Whether this process has a file descriptor left for another connection.
+    /// Whether this process has enough file descriptors left for the connections of a failover.
     fn has_descriptors(&self) -> bool {
         true
     }
@@ -237,9 +240,14 @@ fn count_sent(len: usize) -> usize {
 
 impl Net for RealNet {
     fn has_descriptors(&self) -> bool {
-        const ENFILE_AND_EMFILE: [Option<i32>; 2] = [Some(23), Some(24)];
-        let opened = std::os::unix::net::UnixDatagram::pair();
-        !opened.is_err_and(|error| ENFILE_AND_EMFILE.contains(&error.raw_os_error()))
+        // Each copy takes the next free number and replaces the last one. Holding all of them would
+        // take the node's last descriptors away from it.
+        let last = UnixDatagram::unbound().map(OwnedFd::from).and_then(|first| {
+            (1..SPARE_DESCRIPTORS)
+                .try_fold(first, |last, _| Ok(fcntl_dupfd_cloexec(&last, last.as_raw_fd())?))
+        });
+        let errno = last.err().as_ref().and_then(Errno::from_io_error);
+        !matches!(errno, Some(Errno::NFILE | Errno::MFILE))
     }
 
     fn sent(&self) -> u64 {
@@ -375,5 +383,9 @@ impl AsyncWrite for Wire {
 /// `TCP_USER_TIMEOUT`: milliseconds for which sent bytes may stay unacknowledged. The system's
 /// default is a quarter of an hour.
 const UNANSWERED_MS: u32 = 10_000;
+
+/// A failover among five voters takes about seven. The rest is for larger clusters, name lookups
+/// and files.
+const SPARE_DESCRIPTORS: usize = 32;
 
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
