@@ -51,7 +51,7 @@ mod versions;
 mod zones;
 
 use std::fmt::Display;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 
 use anyhow::Context;
 use clap::{Parser, ValueEnum};
@@ -75,6 +75,10 @@ fn main() -> ExitCode {
 /// Measures the parts that the options name. False: `--assert` was given, and a limit was exceeded.
 fn run(options: &Options) -> anyhow::Result<bool> {
     interrupt::watch()?;
+    // A run of all parts would otherwise fail only after minutes.
+    if options.has(Part::Cache) {
+        Command::new(&options.memcached).arg("--version").output().context("starting memcached")?;
+    }
     let (mut figures, mut met) = (serde_json::Map::new(), true);
     let mut show = |name: &str, report: &dyn Report, meets_goals: bool| {
         println!("{report}");

@@ -65,6 +65,7 @@ fn a_missing_binary_is_named() -> anyhow::Result<()> {
         let output = bench(arguments)?;
         let errors = text(&output.stderr);
         ensure!(output.status.code() == Some(1) && errors.contains(want), "{errors}");
+        ensure!(!errors.contains("fsync-"), "a measurement came first: {errors}");
     }
     Ok(())
 }
