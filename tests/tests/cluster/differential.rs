@@ -247,6 +247,6 @@ fn addition(rng: &mut Rng) -> Vec<u8> {
 
 /// The number of earlier batches that a failure prints.
 const BATCHES_SHOWN: usize = 8;
-const QUICK_PIPELINES: usize = 200;
+const QUICK_PIPELINES: usize = 100;
 const PROTOCOLS: [(&str, &dyn Protocol); 3] =
     [("text", &Text), ("binary", &Binary), ("meta", &Meta)];

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use cluster_tests::{
     Agent, Cluster, ClusterOptions, Durability, Said, TextClient, alone, binary, http,
-    previous_binary, releases, wait_for,
+    previous_binary, quick, releases, wait_for,
 };
 use nix::sys::signal::Signal;
 
@@ -44,14 +44,15 @@ fn status_and_metrics_tell_items_in_use_from_unused_ones() -> Result<()> {
 }
 
 /// Method: with data directories, a node that was down replays its log or installs a snapshot.
-/// `wait_equal` compares the digests of all states.
+/// `wait_equal` compares the digests of all states. The short form restarts each node once.
 #[test]
 #[ignore = "run by tests/run"]
 fn replicas_agree_after_restarts_and_a_million_evictions() -> Result<()> {
     let (_alone, data) = (alone(), Some(Durability::Os));
     let args = "-m 16 --reserve sess:=20%".to_owned();
     let cluster = Cluster::start_with(ClusterOptions { data, args, ..Default::default() })?;
-    for round in 0..6 {
+    let (rounds, evictions_min) = if quick() { (3, 400_000) } else { (6, 1_000_000) };
+    for round in 0..rounds {
         let (down, client) = (round % 3, &mut cluster.client((round + 1) % 3)?);
         cluster.kill(down)?;
         for first in (0..160_000).step_by(8000) {
@@ -63,7 +64,7 @@ fn replicas_agree_after_restarts_and_a_million_evictions() -> Result<()> {
         cluster.wait_equal(SOON)?;
     }
     let evictions = stat(&mut cluster.client(0)?, "evictions")?;
-    ensure!(1_000_000 <= evictions, "{evictions} evictions");
+    ensure!(evictions_min <= evictions, "{evictions} evictions");
     cluster.finish()
 }
 
