@@ -51,6 +51,8 @@ pub(super) struct Pace {
     /// The number of [`CatchUp`]s.
     under_way: usize,
     ended: Option<Instant>,
+    /// The follower has its snapshot, and the catch-up of the log has not begun yet.
+    awaits_log: bool,
     /// No commit waits for a learner, so a faster copy could only delay them further.
     is_learner: bool,
 }
@@ -195,6 +197,14 @@ impl Pace {
         self.throttle.set(self.rate.as_ref().filter(|_| applies).map(|it| it.bytes_per_second));
     }
 
+    /// The bytes per second of each writer, if this follower needs a limit.
+    fn write_rate(&mut self, written: u64, lags: bool) -> Option<u32> {
+        self.awaits_log = self.awaits_log && lags && self.is_behind();
+        let rate = self.rate.as_mut().filter(|_| self.under_way != 0 || self.awaits_log)?;
+        let totals = Totals { written, copied: self.throttle.sent() };
+        rate.arrears.note(totals, rate.floor, Instant::now())
+    }
+
     /// When the catch-up that is under way last advanced.
     pub(super) fn advanced_at(&self) -> Option<Instant> {
         self.rate.as_ref().filter(|_| self.under_way != 0)?.arrears.advanced_at()
@@ -242,19 +252,11 @@ impl CatchUps {
 
     /// Sets [`CatchUps::write_rate`]. `written` are the bytes appended to the log so far.
     pub fn pace_writers(&self, view: &RaftView, written: u64) {
-        let limit = |record: &mut Record| {
-            let Pace { throttle, rate: Some(rate), under_way: 1.., .. } = &mut record.catch_up
-            else {
-                return None;
-            };
-            rate.arrears.note(
-                Totals { written, copied: throttle.sent() },
-                rate.floor,
-                Instant::now(),
-            )
+        let limit = |(id, matched)| {
+            let lags = matched < view.commit_index();
+            self.peers.edit(id, |record| record.catch_up.write_rate(written, lags))
         };
-        let members = view.members().filter(|_| self.is_under_way());
-        let lowest = members.filter_map(|(id, _)| self.peers.edit(id, limit)).min();
+        let lowest = view.replicas().filter_map(limit).min();
         let lowest = lowest.filter(|_| !Canary::BulkWritersUnpaced.is_planted());
         self.write_rate.store(lowest.unwrap_or(0), Ordering::Relaxed);
     }
@@ -281,6 +283,7 @@ impl CatchUps {
             let rate = Rate { floor, ..kept.unwrap_or_else(|| Rate::new(floor)) };
             pace.rate.insert(rate).share_among(sharers);
             pace.under_way += 1;
+            pace.awaits_log = false;
             pace.set_throttle(commits);
         });
         CatchUp { all: Arc::clone(self), target }
@@ -310,6 +313,14 @@ impl CatchUps {
     /// Whether a snapshot or a long stretch of the log is on its way now.
     pub(super) fn is_under_way(&self) -> bool {
         self.under_way.load(Ordering::Relaxed) != 0
+    }
+}
+
+impl CatchUp {
+    /// Ends the catch-up of a snapshot that has arrived. Writers stay slowed until that of the log
+    /// begins, for [`KEPT`] at most, because they could fill the rest of the log in this gap.
+    pub(super) fn await_log(self) {
+        self.all.peers.edit(self.target, |record| record.catch_up.awaits_log = true);
     }
 }
 
@@ -435,6 +446,35 @@ mod tests {
             all.hear(2, BASE, || 0);
             let written = stream.write_all(&[0; 10_000]).now_or_never();
             assert_eq!(written.is_none(), is_throttled, "{step}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn writers_stay_slowed_between_a_snapshot_and_the_log() {
+        // Whether the snapshot arrives, the matched index, the time since, and whether the log is sent.
+        let cases = [
+            ("the log is due", true, 1, Duration::ZERO, false, true),
+            ("the snapshot has failed", false, 1, Duration::ZERO, false, false),
+            ("the follower has all", true, LAST, Duration::ZERO, false, false),
+            ("the log does not follow", true, 1, KEPT, false, false),
+            ("the log has been sent", true, LAST - 1, Duration::ZERO, true, false),
+        ];
+        for (case, arrives, matched, gap, sends_log, is_slowed) in cases {
+            let all = Arc::new(CatchUps::new(Arc::default(), Timing::default()));
+            let members = [(1, Member::default(), LAST), (2, Member::default(), matched)];
+            let view = leading(&[&[1]], &members).committed(Some(LAST));
+            let snapshot = all.begin(2, Floor::of_snapshot(64 * MB, 64 * MB));
+            all.pace_writers(&view, 0);
+            if arrives {
+                snapshot.await_log();
+            } else {
+                drop(snapshot);
+            }
+            drop(sends_log.then(|| all.begin(2, Floor::OF_LOG)));
+            tokio::time::advance(gap).await;
+            Throttled::new(sink(), all.throttle(2)).write_all(&vec![0; 100_000]).await.unwrap();
+            all.pace_writers(&view, 10 * MB);
+            assert_eq!(all.write_rate() != 0, is_slowed, "{case}");
         }
     }
 

@@ -362,7 +362,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         let channel =
             self.network.channels.bulk_channel_to(&self.peer(), catch_ups.throttle(self.target));
         let channel = channel.map_err(unreachable)?;
-        let _catch_up = catch_ups.begin(self.target, Floor::of_snapshot(bytes, limit));
+        let catch_up = catch_ups.begin(self.target, Floor::of_snapshot(bytes, limit));
         let offload = self.network.offload.clone();
         let request = self.envelope().wrap(snapshots::parts(header, *frozen, offload));
         let fence = fence(&self.network.peers, self.target);
@@ -375,6 +375,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         };
         fence().map_err(unreachable)?;
         let vote = convert::vote_from(reply.vote).map_err(unreachable)?;
+        catch_up.await_log();
         Ok(SnapshotResponse::new(vote))
     }
 
