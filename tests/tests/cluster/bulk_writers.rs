@@ -41,7 +41,7 @@ fn restart_under_flood(narrow: usize, mbit: u32, connections: usize) -> Result<O
     let runs = AtomicBool::new(true);
     let is_shown = thread::scope(|scope| {
         let writer = scope.spawn(|| in_parallel(connections, |_| flood(&bed, &runs)));
-        let is_shown = while_clicking([client], || rejoin(&bed));
+        let is_shown = while_clicking([client], || rejoin(&bed, narrow));
         runs.store(false, Ordering::Relaxed);
         writer.join().ok().context("the writer has panicked")?.context("a bulk write").and(is_shown)
     })?;
@@ -55,11 +55,18 @@ fn restart_under_flood(narrow: usize, mbit: u32, connections: usize) -> Result<O
 }
 
 /// Starts the follower, and returns whether writers were slowed before it was ready.
-fn rejoin(bed: &Bed) -> Result<bool> {
+fn rejoin(bed: &Bed, narrow: usize) -> Result<bool> {
+    let times_ready = || bed.nodes.log(FOLLOWER).matches("ready for clients").count();
+    let before = times_ready();
     let (began, mut is_shown) = (Instant::now(), false);
     bed.start_node(FOLLOWER)?;
     let ready = wait_every(LOOK_EVERY, "the follower to be ready", SOON, || {
         is_shown = is_shown || says_slowed(bed)?;
+        // The writer outruns a narrow follower again after the catch-up, as guarantees.md states,
+        // so a poll can miss the time in which it is ready.
+        if narrow == FOLLOWER && before < times_ready() {
+            return Ok(());
+        }
         bed.nodes.check_ready(FOLLOWER)
     });
     let snapshots = bed.nodes.log(FOLLOWER).matches("snapshot received").count();
