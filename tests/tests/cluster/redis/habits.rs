@@ -145,7 +145,8 @@ fn refusals_figures_and_an_outage_are_visible() -> Result<()> {
         socket.display()
     );
     let (agent, port): (Agent, _) = agent(&cluster, &options)?;
-    let mut local = UnixStream::connect(&socket)?;
+    // The start of an agent waits only for its TCP ports.
+    let mut local = wait_for("the Unix socket", SOON, || Ok(UnixStream::connect(&socket)?))?;
     local.write_all(b"SET k v\nSADD s 1\nSADD s 2\nQUIT\n")?;
     let mut replies = String::new();
     local.read_to_string(&mut replies)?;
