@@ -6,11 +6,10 @@
 //! (about 40 minutes), this verdict is skipped.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Bed, Resources, alone, binary, count, http, seed, skip};
+use cluster_tests::{Bed, Resources, alone, binary, count, http, open_descriptors, seed, skip};
 
 use crate::procedures::{rounds, say};
 
@@ -130,7 +129,7 @@ impl Trend {
 fn usage_of(pid: u32) -> Result<Vec<(Resource, u64)>> {
     Ok(vec![
         (Resource::MemoryKib, Resources::of(pid)?.resident >> 10),
-        (Resource::Descriptors, fs::read_dir(format!("/proc/{pid}/fd"))?.count() as u64),
+        (Resource::Descriptors, open_descriptors(pid)?),
     ])
 }
 

@@ -2,14 +2,14 @@
 //!
 //! The chaos test makes the same checks at random.
 
-use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use cluster_tests::{
     Agent, Bed, BedOptions, Certificates, FileSystem, Fleet, Hosts, Link, LoopDisk, Partitions,
-    Rng, Rule, Strace, TextClient, alone, count, free_port, http, lacks, lacks_root, wait_for,
+    Rng, Rule, Strace, TextClient, alone, count, free_port, http, lacks, lacks_root,
+    limit_descriptors, open_descriptors, wait_for,
 };
 
 use crate::chaos::promises::{Endpoint, NOTICED_WITHIN, Operator, Stop};
@@ -190,8 +190,7 @@ fn status_does_not_count_on_a_voter_without_descriptors() -> Result<()> {
     fleet.form(3)?;
     let leader = fleet.leader(0)?;
     let (sick, other) = ((leader + 1) % 3, (leader + 2) % 3);
-    let pid = format!("--pid={}", fleet.pid(sick)?);
-    ensure!(Command::new("prlimit").args([&pid, "--nofile=3:"]).status()?.success(), "prlimit");
+    limit_descriptors(fleet.pid(sick)?, 3)?;
     thread::sleep(NOTICED_WITHIN);
     operator(&fleet, &[]).stop_tolerated(&fleet.status(other)?, &[leader], Stop::Kill)?;
     fleet.finish()
@@ -208,10 +207,9 @@ fn status_does_not_count_on_a_voter_with_few_descriptors() -> Result<()> {
     let fleet = Fleet::new(3)?;
     form(&fleet, |_| String::new())?;
     let pid = fleet.pid(SICK)?;
-    let in_use = std::fs::read_dir(format!("/proc/{pid}/fd"))?.count();
+    let in_use = open_descriptors(pid)?;
     for (spare, can_lose, text) in [(10, 0, "n3 has no file descriptors left"), (60, 1, "OK")] {
-        let arguments = [format!("--pid={pid}"), format!("--nofile={}:", in_use + spare)];
-        ensure!(Command::new("prlimit").args(arguments).status()?.success(), "prlimit");
+        limit_descriptors(pid, in_use + spare)?;
         wait_for(text, SOON, || {
             let status = fleet.status(OTHER)?;
             let verdict = status.verdict;

@@ -1,11 +1,10 @@
 //! Faults of processes: killed, stopped, paused, or short of resources.
 
-use std::os::unix::fs::MetadataExt;
-use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
+use cluster_tests::{limit_descriptors, open_descriptors};
 use nix::sys::signal::Signal;
 
 use super::Site;
@@ -163,33 +162,12 @@ pub(super) fn starve(site: &mut Site<'_>) -> Result<()> {
 pub(super) fn no_descriptors(site: &mut Site<'_>) -> Result<()> {
     let Some(claim) = site.ground.claim(Whom::Anyone, &mut site.rng) else { return site.nobody() };
     let pid = site.ground.fleet.pid(claim.node)?;
-    let before = limit_of(pid)?;
-    let in_use = std::fs::read_dir(format!("/proc/{pid}/fd"))?.count();
-    prlimit(pid, &format!("{in_use}:"))?;
+    let in_use = open_descriptors(pid)?;
+    let before = limit_descriptors(pid, in_use)?;
     site.note(Some(claim.node), &format!("has {in_use} descriptors and no more"));
     site.last();
-    prlimit(pid, &format!("{before}:"))?;
+    limit_descriptors(pid, before)?;
     site.note(Some(claim.node), "has as many as before");
-    Ok(())
-}
-
-/// The soft limit on open files.
-fn limit_of(pid: u32) -> Result<String> {
-    let text = std::fs::read_to_string(format!("/proc/{pid}/limits"))?;
-    let line = text.lines().find_map(|line| line.strip_prefix("Max open files"));
-    Ok(line.and_then(|line| line.split_whitespace().next()).context("no limit")?.to_owned())
-}
-
-/// Runs `prlimit` in the node's group, because changing limits across groups needs a capability.
-fn prlimit(pid: u32, nofile: &str) -> Result<()> {
-    let group = std::fs::metadata(format!("/proc/{pid}"))?.gid();
-    let words =
-        format!("setpriv --regid {group} --clear-groups prlimit --pid={pid} --nofile={nofile}");
-    let mut words = words.split_whitespace();
-    let output = Command::new(words.next().unwrap_or_default()).args(words).output();
-    let output = output.context("setpriv")?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "prlimit: {said}");
     Ok(())
 }
 
