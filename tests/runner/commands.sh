@@ -122,13 +122,13 @@ search_canaries() {
         RAFTCACHED_CANARIES=1 checked_sim --canaries --seeds 0..2000 --moves
 }
 
-# For code that runs for a moment, or not at all.
+# For code that runs for a moment.
 unoptimized() { CARGO_PROFILE_RELEASE_OPT_LEVEL=0 CARGO_PROFILE_RELEASE_DEBUG=false "$@"; }
 
 # Type-checks without generating code, installing cargo-fuzz or compiling libFuzzer.
 check_fuzz_targets() {
-    CARGO_TARGET_DIR="$target/fuzz/check" RUSTFLAGS="--cfg fuzzing" CUSTOM_LIBFUZZER_PATH=/dev/null \
-        unoptimized cargo clippy --release --locked --manifest-path fuzz/Cargo.toml -- -D warnings
+    CARGO_TARGET_DIR="$target" cargo clippy --config tests/fuzz-lint.toml --release --locked \
+        --manifest-path fuzz/Cargo.toml -- -D warnings
 }
 
 check_purity() {
