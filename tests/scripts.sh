@@ -23,7 +23,8 @@ OLDER=(
 tools=$(realpath -m "${CARGO_TARGET_DIR:-target}/tools")
 python="$tools/python-checks" node="$tools/javascript-checks"
 [ -x "$python/bin/ruff" ] ||
-    python3 -m pip install -qq --target "$python" ruff==0.15.0 mypy==1.19.1 types-PyYAML || exit 1
+    python3 -m pip install -qq --no-compile --target "$python" \
+        ruff==0.15.0 mypy==1.19.1 types-PyYAML || exit 1
 [ -x "$node/node_modules/.bin/eslint" ] ||
     npm install --loglevel error --no-audit --no-fund --ignore-scripts --prefix "$node" \
         eslint@9.39.1 @eslint/js@9.39.1 globals@14.0.0 || exit 1

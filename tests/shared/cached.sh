@@ -11,6 +11,8 @@ cached() (
     flock 9
     stamp=$(cat "${@:3}" | sha256sum)
     [ "$(cat "$directory.stamp" 2> /dev/null)" != "$stamp" ] || return 0
+    # Maven exits before the optimizing compiler pays off. Without it, a call takes half the CPU time.
+    export MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS:-}"
     echo "installing clients: $(basename "$directory")"
     rm -rf "$directory" "$directory.stamp"
     mkdir -p "$directory"
