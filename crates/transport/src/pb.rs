@@ -980,7 +980,7 @@ pub struct StatusReply {
     /// For how long the disk has had work and finished none, once that counts as stuck; otherwise 0.
     #[prost(uint64, tag = "43")]
     pub disk_stuck_ms: u64,
-    /// The process cannot open another connection.
+    /// The process has too few free file descriptors for a failover.
     #[prost(bool, tag = "44")]
     pub lacks_descriptors: bool,
     /// The node has no data directory and is stopping, so that another node may have its vote.
