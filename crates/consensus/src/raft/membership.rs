@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use canary::Canary;
 use openraft::ChangeMembers;
-use openraft::errors::{ClientWriteError, PreconditionFailed};
+use openraft::errors::{ClientWriteError, ForwardReason, PreconditionFailed};
 use openraft::raft::Precondition;
 use transport::peer::member::{Member, ReplicaId};
 
@@ -42,6 +42,9 @@ pub enum NotChanged {
     /// Another change came first: nothing was done, and the change is to be decided anew.
     #[error("another change of the members came first")]
     Stale,
+    /// The lease has lapsed, or leadership is being transferred: nothing was done.
+    #[error("the leader accepts no change at the moment")]
+    Later,
     /// The change may still happen. The text says what is known.
     #[error("{0}")]
     Undecided(String),
@@ -96,6 +99,13 @@ impl Replica {
             Some(ClientWriteError::PreconditionFailed(
                 PreconditionFailed::LastMembershipLogIdMismatch { expected, .. },
             )) if *expected == seen => NotChanged::Stale,
+            // With another membership, the joint step is made and only the second was refused.
+            Some(ClientWriteError::ForwardToLeader(refusal))
+                if refusal.reason != ForwardReason::NotLeader
+                    && self.view().membership_id() == MembershipId(seen) =>
+            {
+                NotChanged::Later
+            }
             Some(ClientWriteError::ForwardToLeader(_)) => NotChanged::Undecided(
                 "this node stopped being the leader during the change: see raftcached member list"
                     .to_owned(),

@@ -26,7 +26,7 @@ use crate::members::plan::{Action, MemberChange, MemberRow, MemberTable, Plan, p
 pub(crate) enum ChangeProgress {
     /// The change has begun, or with `dry_run` is possible. Holds the steps for the operator.
     Begun(Vec<String>),
-    /// This node does not lead. The text says what it has done before it found out; empty: nothing.
+    /// This node does not lead, or has no lease. The text says what it has done; empty: nothing.
     Elsewhere(String),
 }
 
@@ -137,7 +137,10 @@ impl Members {
             };
             if let Some(change) = change {
                 let announced = announced.filter(|_| matches!(change, Change::Voters(_)));
-                self.commit(&before, change).await?;
+                match self.commit(&before, change).await {
+                    Err(MemberError::NoLeader) => return later(),
+                    committed => committed?,
+                }
                 if let Some(announced) = announced {
                     announced.keep();
                 }
@@ -314,6 +317,7 @@ impl Members {
             NotChanged::Stale => MemberError::Refused(
                 "another change of the members came first: try again".to_owned(),
             ),
+            NotChanged::Later => MemberError::NoLeader,
             NotChanged::Undecided(why) => MemberError::Undecided(why),
         })
     }

@@ -1,7 +1,9 @@
 //! Nodes in one process, for races that need control over a task.
 
+use std::future::poll_fn;
 use std::net::TcpListener;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use consensus::raft::membership::Change;
@@ -9,17 +11,12 @@ use consensus::raft::replica::Replica;
 use futures_util::FutureExt;
 use tokio::time::timeout;
 
-use super::{NodeConfig, start};
+use super::{Node, NodeConfig, start};
+use crate::members::plan::MemberChange;
 
 #[tokio::test]
 async fn a_removal_succeeds_if_the_leader_completes_it_first() {
-    let config = |name| NodeConfig::for_tests(name, TcpListener::bind("127.0.0.1:0").unwrap());
-    let first = config("n1");
-    let join = vec![first.advertise.peer.clone()];
-    let leader = start(first).unwrap();
-    leader.serving().await.unwrap();
-    let second = start(NodeConfig { join, bootstrap_expect: Some(0), ..config("n2") }).unwrap();
-    second.serving().await.unwrap();
+    let (leader, _second) = start_two().await;
     let members = Arc::clone(&leader.members);
     // On its own thread, raft cannot advance during a poll of the request.
     let removed = leader.on_raft_thread(async move {
@@ -32,6 +29,39 @@ async fn a_removal_succeeds_if_the_leader_completes_it_first() {
         removal.await
     });
     removed.await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn a_removal_outlasts_a_lapse_of_the_lease() {
+    let (leader, second) = start_two().await;
+    let (members, id) = (Arc::clone(&leader.members), second.members.identity().id);
+    let removed = leader.on_raft_thread(async move {
+        let (replica, change) = (&members.replica, MemberChange::Leave { id });
+        wait_for_voters(replica, 2).await;
+        let mut removal = Box::pin(members.change(&change, false));
+        // The poll that notes the reason also hands the change to raft.
+        poll_fn(|context| {
+            assert_eq!(removal.poll_unpin(context), Poll::Pending);
+            replica.peers.get(id).removal.map_or(Poll::Pending, Poll::Ready)
+        })
+        .await;
+        // The fault: raft's thread stalls.
+        std::thread::sleep(replica.timing.lease);
+        removal.await.map(|_| replica.view().voters().len())
+    });
+    assert_eq!(removed.await.unwrap(), Ok(1));
+}
+
+/// Starts a leader and a node that joins it.
+async fn start_two() -> (Node, Node) {
+    let config = |name| NodeConfig::for_tests(name, TcpListener::bind("127.0.0.1:0").unwrap());
+    let first = config("n1");
+    let join = vec![first.advertise.peer.clone()];
+    let leader = start(first).unwrap();
+    leader.serving().await.unwrap();
+    let second = start(NodeConfig { join, bootstrap_expect: Some(0), ..config("n2") }).unwrap();
+    second.serving().await.unwrap();
+    (leader, second)
 }
 
 async fn wait_for_voters(replica: &Replica, count: usize) {
