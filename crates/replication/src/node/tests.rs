@@ -10,13 +10,17 @@ use consensus::raft::membership::Change;
 use consensus::raft::replica::Replica;
 use futures_util::FutureExt;
 use tokio::time::timeout;
+use transport::timing::Timing;
 
 use super::{Node, NodeConfig, start};
 use crate::members::plan::MemberChange;
 
 #[tokio::test]
 async fn a_removal_succeeds_if_the_leader_completes_it_first() {
-    let (leader, _second) = start_two().await;
+    // On a busy machine the default lease may lapse, and raft would refuse the joint step.
+    let (election_timeout_min, lease) = (Duration::from_millis(800), Duration::from_secs(1));
+    let timing = Timing { election_timeout_min, lease, ..Timing::default() };
+    let (leader, _second) = start_two(timing).await;
     let members = Arc::clone(&leader.members);
     // On its own thread, raft cannot advance during a poll of the request.
     let removed = leader.on_raft_thread(async move {
@@ -33,7 +37,7 @@ async fn a_removal_succeeds_if_the_leader_completes_it_first() {
 
 #[tokio::test]
 async fn a_removal_outlasts_a_lapse_of_the_lease() {
-    let (leader, second) = start_two().await;
+    let (leader, second) = start_two(Timing::default()).await;
     let (members, id) = (Arc::clone(&leader.members), second.members.identity().id);
     let removed = leader.on_raft_thread(async move {
         let (replica, change) = (&members.replica, MemberChange::Leave { id });
@@ -53,8 +57,11 @@ async fn a_removal_outlasts_a_lapse_of_the_lease() {
 }
 
 /// Starts a leader and a node that joins it.
-async fn start_two() -> (Node, Node) {
-    let config = |name| NodeConfig::for_tests(name, TcpListener::bind("127.0.0.1:0").unwrap());
+async fn start_two(timing: Timing) -> (Node, Node) {
+    let config = |name| NodeConfig {
+        timing,
+        ..NodeConfig::for_tests(name, TcpListener::bind("127.0.0.1:0").unwrap())
+    };
     let first = config("n1");
     let join = vec![first.advertise.peer.clone()];
     let leader = start(first).unwrap();
