@@ -51,8 +51,8 @@ struct Operator<'a> {
     partitions: &'a Partitions,
     /// The disk of each node; empty if the nodes have no data directories.
     disks: Vec<LoopDisk>,
-    /// Images of disks, by node.
-    images: BTreeMap<usize, PathBuf>,
+    /// Images of disks by node, each with the number of recoveries since it was taken.
+    images: BTreeMap<usize, (PathBuf, u32)>,
     /// An earlier version of the program.
     earlier: Option<PathBuf>,
     members: BTreeSet<usize>,
@@ -247,16 +247,27 @@ impl Operator<'_> {
     fn set_back(&mut self, node: usize) -> Result<()> {
         let dir = self.data_dir(node).context("no disk")?;
         self.fleet.kill(node)?;
-        let Some(image) = self.images.remove(&node) else {
+        let Some((image, recoveries)) = self.images.remove(&node) else {
             let image = self.fleet.dir().join(format!("image{node}"));
             data_files::copy(&dir, &image)?;
-            self.images.insert(node, image);
+            self.images.insert(node, (image, 0));
             return self.start(node);
         };
         fs::remove_dir_all(&dir)?;
         data_files::copy(&image, &dir)?;
         fs::remove_dir_all(&image)?;
         self.start(node)?;
+        if 1 < recoveries {
+            // A known issue in docs/guarantees.md: a cluster knows only its direct predecessor.
+            wait_for("a node that refuses service", SOON, || {
+                let verdict = self.fleet.status(node)?.verdict;
+                ensure!(verdict.starts_with("NO QUORUM"), "{verdict}");
+                Ok(())
+            })?;
+            self.fleet.kill(node)?;
+            self.lose_files(node)?;
+            self.start(node)?;
+        }
         self.fleet.wait_ready(node, SOON)?;
         remove_old(&dir)
     }
@@ -308,6 +319,7 @@ impl Operator<'_> {
     fn recover(&mut self, node: usize, members: &[usize]) -> Result<()> {
         // The new cluster has the newest state version.
         self.earlier = None;
+        self.images.values_mut().for_each(|(_, recoveries)| *recoveries += 1);
         let lost: Vec<_> = members.iter().copied().filter(|other| *other != node).collect();
         // A write that this node has not received is lost, as the command says.
         let newest = self.written.load(Ordering::SeqCst).to_string();
@@ -378,7 +390,7 @@ impl Operator<'_> {
 
     /// Deletes the files of a node that is down, and the image of its disk.
     fn lose_files(&mut self, node: usize) -> Result<()> {
-        if let Some(image) = self.images.remove(&node) {
+        if let Some((image, _)) = self.images.remove(&node) {
             fs::remove_dir_all(image)?;
         }
         match self.data_dir(node) {
