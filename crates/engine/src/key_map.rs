@@ -157,6 +157,11 @@ impl KeyMap {
         self.parties().map_or_else(|| self.holder_of_range(0), |(giver, _)| giver)
     }
 
+    /// Whether keys move, or a cluster that has given all its keys is still on the map.
+    pub fn is_moving(&self) -> bool {
+        self.receiver().is_some() || self.holders.iter().any(|holder| holder.leaves)
+    }
+
     /// The cluster that gets the next slice; `None` if no move is under way.
     pub fn receiver(&self) -> Option<HolderId> {
         self.parties().map(|(_, receiver)| receiver)

@@ -27,11 +27,19 @@ impl MapKeeper {
         if request.dry_run || planned == *map {
             return Ok(shown);
         }
-        if request.action == ResizeAction::Cancel {
-            self.at_author(map, MapCommand::Cancel(request.limits)).await?;
-            tracing::info!("the move of keys between shards is cancelled");
-        } else if map.receiver().is_some() {
-            self.at_author(map, MapCommand::Limit(request.limits)).await?;
+        if map.is_moving() {
+            let cancels = request.action == ResizeAction::Cancel;
+            let command = if cancels { MapCommand::Cancel } else { MapCommand::Limit };
+            if let Err(error) = self.at_author(map, command(request.limits)).await {
+                // The map may get another author whenever a range has moved. The request is
+                // therefore planned again at most once per range.
+                let newer = self.survey_clusters(&request.clusters).await;
+                let is_outdated = newer.is_ok_and(|newer| newer.map.author() != map.author());
+                return if is_outdated { Box::pin(self.resize(request)).await } else { Err(error) };
+            }
+            if cancels {
+                tracing::info!("the move of keys between shards is cancelled");
+            }
         } else {
             let listed = Box::pin(self.list_clusters(&situation, request, party)).await?;
             planned.version = listed.successor().version;

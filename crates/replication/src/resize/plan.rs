@@ -36,7 +36,7 @@ impl Situation {
         let mut map = self.map.clone();
         let keyless = party.filter(|id| map.after_move().share_ppm(*id) + map.share_ppm(*id) == 0);
         self.check_replies(keyless.as_slice())?;
-        if map.receiver().is_some() || map.holders.iter().any(|holder| holder.leaves) {
+        if map.is_moving() {
             return self.plan_during_move(request, party);
         }
         if self.is_done(request, party)? {

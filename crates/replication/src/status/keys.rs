@@ -210,7 +210,7 @@ impl Reporter {
         }
         self.moves.last_seen.keep_only(&map);
         let bytes_left = part_of(map.planned_bytes, map.left_ppm());
-        let is_moving = map.receiver().is_some() || map.holders.iter().any(|holder| holder.leaves);
+        let is_moving = map.is_moving();
         let moving = is_moving.then(|| MoveStatus {
             done_ppm: ALL_PPM - map.left_ppm(),
             bytes_left,

@@ -2,9 +2,10 @@
 //! and always gets back to a healthy system.
 
 use std::collections::BTreeMap;
+use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
-use cluster_tests::{Agent, Rng, alone, count, seed, wait_for};
+use cluster_tests::{Agent, Rng, alone, count, in_parallel, seed, wait_for};
 
 use super::shard::{SOON, Sessions, Shard};
 
@@ -77,6 +78,33 @@ fn a_written_off_cluster_serves_nothing_stale_after_its_successor_has_moved() ->
     successor.launch()?;
     successor.wait_status(0, "OK: ")?;
     system.start_former()?;
+    system.finish()
+}
+
+/// Method: operators keep changing the rate of a `shrink`, so that a request is in flight when the
+/// leaving cluster hands the map over.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_move_takes_commands_until_its_end() -> Result<()> {
+    let _alone = alone();
+    let mut system = System::start()?;
+    system.shards.push(Shard::in_memory("--wait-for-map")?);
+    for _ in 0..count("ROUNDS", 10, 1) {
+        let (asked, party) = system.ends()?;
+        asked.run("grow", &[party])?.check(0, "done: ")?;
+        let shrink = |rate| asked.run(&format!("shrink --no-wait --rate {rate}"), &[party]);
+        shrink(1)?.check(0, "goes on")?;
+        let deadline = Instant::now() + SOON;
+        in_parallel(4, |operator| {
+            while party.items()? != 0 {
+                ensure!(Instant::now() < deadline, "the move has not ended");
+                shrink(operator + 1)?.check(0, "")?;
+            }
+            Ok(())
+        })?;
+        asked.run("shrink", &[party])?.check(0, "done: ")?;
+        system.sessions.check(system.agent.port(), 0)?;
+    }
     system.finish()
 }
 
