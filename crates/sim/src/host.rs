@@ -289,10 +289,10 @@ impl Host {
 
     /// Kills the process. With `power`, the machine loses power too.
     pub fn crash(&mut self, power: bool) {
-        self.standby = None;
+        // Sockets close first, because a runtime drops its tasks in an order that no seed fixes.
         self.network.crash(self.id, power);
         self.steps.abandon();
-        self.process = None;
+        (self.process, self.standby) = (None, None);
         (self.paused_us, self.suspended_us) = (None, None);
         if power {
             self.files.lose_power();
