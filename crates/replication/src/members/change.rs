@@ -313,11 +313,16 @@ impl Members {
                 .to_owned(),
         )
         })?;
+        let has_quorum = self.replica.contact.without_quorum() < self.replica.timing.quorum_lost();
         changed.map_err(|error| match error {
             NotChanged::Stale => MemberError::Refused(
                 "another change of the members came first: try again".to_owned(),
             ),
-            NotChanged::Later => MemberError::NoLeader,
+            NotChanged::Later if has_quorum => MemberError::NoLeader,
+            // Every release exits with status 1 here.
+            NotChanged::Later => MemberError::Undecided(
+                "the leader has lost its quorum: see raftcached status".to_owned(),
+            ),
             NotChanged::Undecided(why) => MemberError::Undecided(why),
         })
     }
