@@ -122,10 +122,9 @@ impl Resizer {
         let shares = || self.shares.values().map(|(_, share)| share);
         let newest = shares().map(|share| share.map.version).max();
         let rests = |share: &Arc<Share>| {
-            let has_left = !share.map.holders.iter().any(|holder| holder.leaves);
             let is_current =
                 Some(share.map.version) == newest || share.map.holder(share.id).is_none();
-            share.is_settled() && (share.map.receiver().is_none() && has_left && is_current)
+            share.is_settled() && !share.map.is_moving() && is_current
         };
         self.requests.is_empty() && self.loss.site().is_none() && shares().all(rests)
     }
