@@ -12,6 +12,7 @@ import enum
 import pathlib
 import signal
 import sys
+import time
 
 import cluster
 import pages
@@ -67,6 +68,10 @@ def overlap(case: Case, port: int) -> tuple[Outcome, Outcome]:
     if (first := [count(user.request(port, "/")) for _ in range(2)]) != [1, 2]:
         raise RuntimeError(f"the application keeps no session: {first}")
     cookies = dict(user.cookies)
+    # Symfony stores the second of the last use, so a read writes unless it is in the same second.
+    # The margin is for time() in C, which lags by a clock tick.
+    later = int(time.time()) + 1.05
+    cluster.wait_until("the next second", lambda: time.time() > later, OVERLAP_S)
     slow = SlowPage(user, port, case.slow_path)
     slow.wait_loaded()
     concurrent.futures.wait([slow.tab], case.delay_s)
