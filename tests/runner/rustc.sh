@@ -3,9 +3,6 @@
 # cargo profile cannot tell the two apart, and optimizing a test takes longer than running it.
 #
 # The script needs bash, because dash would drop the variable CARGO_BIN_EXE_cluster-benches.
-
-# Huge pages save the compiler two thirds of its page faults.
-export MALLOC_CONF=thp:always,metadata_thp:always
 [[ " $* " == *" --test "* ]] || exec "$@"
 case ${CARGO_CRATE_NAME:-} in
     # These tests compute for a long time, or generate load.
