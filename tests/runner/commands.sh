@@ -43,14 +43,16 @@ build_cluster_tests() {
     "$program" --list --format terse | sed -n 's/: test$//p' > "$scratch/names"
 }
 
-# cluster [PATTERN...] runs the tests of the stage's file, one process at a time. Regular
-# expressions select tests by name, and ONLY overrides them.
+# cluster [[--except] PATTERN...] runs the tests of the stage's file, one process at a time. Regular
+# expressions select or omit tests by name, and ONLY overrides them.
 cluster() {
-    local module=${stage:?} output="$scratch/output-$stage" name status pattern
+    local module=${stage:?} output="$scratch/output-$stage" name status pattern invert=()
     module=${module#cluster:}
-    pattern=${ONLY:-$(IFS='|' && echo "$*")}
+    [ -z "${ONLY:-}" ] || set -- "$ONLY"
+    [ "${1:-}" != --except ] || { invert=(--invert-match) && shift; }
+    pattern=$(IFS='|' && echo "$*")
     with_binary build_cluster_tests || return 1
-    grep "^$module::" "$scratch/names" | grep -E -e "$pattern" | while read -r name; do
+    grep "^$module::" "$scratch/names" | grep -E "${invert[@]}" -e "$pattern" | while read -r name; do
         with_binary env --chdir tests "$scratch/cluster" --include-ignored --nocapture --exact "$name" \
             < /dev/null 2>&1 | tee "$output" | sed -u -E "/^(running 1 test|test result: |\$)|$SKIP/d"
         status=${PIPESTATUS[0]}

@@ -15,7 +15,7 @@ echo "{\"executable\":\"$PWD/bin/cluster-0\"}"
 END
 cat > bin/cluster-0 << 'END'
 #!/bin/bash
-if [ "$1" = --list ]; then printf '%s: test\n' new::test renew::test; else eval "$BODY"; fi
+if [ "$1" = --list ]; then printf '%s: test\n' new::test renew::test two::{good,bad}; else eval "$BODY"; fi
 END
 chmod +x bin/*
 PATH="$copy/bin:$PATH"
@@ -76,6 +76,12 @@ cluster() {
     BODY=$1 tests/run "${3:-cluster}"
 }
 
+# selected ARGUMENTS runs the stage `two`, of whose tests `good` passes and `bad` fails.
+selected() {
+    echo "cluster:two | ci | alone | cluster $1 | | test" > tests/stages.txt
+    BODY='[[ $* == *good ]]' tests/run cluster:two
+}
+
 expect "a stage without a summary is one check" "1 0 0" stage true
 expect "a failure is not retried" "0 1 0" stage '! mkdir once'
 expect "summaries add up" "5 1 0" stage 'echo 2 passed, 1 failed; echo 3 passed, 0 failed'
@@ -118,6 +124,9 @@ expect "a listed test may not fail differently" "0 1 0" cluster 'echo 0 logged o
 expect "a listed test can be skipped" "0 0 1" cluster 'echo SKIPPED: no root' "$row"
 expect "a listed test exists" "1 0 0" cluster true "$row" list
 expect "a listed test must exist" "0 1 0" cluster true "old$row" list
+expect "a pattern selects tests" "0 1 0" selected bad
+expect "--except omits tests" "1 0 0" selected '--except other bad'
+ONLY=bad expect "ONLY overrides --except" "0 1 0" selected '--except bad'
 touch tests/tests/cluster/forgotten.rs
 expect "a file without tests fails" "1 1 0" cluster true ''
 
