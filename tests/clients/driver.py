@@ -149,6 +149,8 @@ def parse_arguments():
                         help="a server that runs already, all checks but those of a dead node")
     parser.add_argument("--only", action="append", metavar="NAME",
                         help=f"clients whose name begins so: {', '.join(names)}")
+    parser.add_argument("--programs", action="store_true",
+                        help="only print the programs that run these clients, for run.sh")
     parser.set_defaults(kind="raftcached")
     options = parser.parse_args()
     options.names = [name for name in names
@@ -160,6 +162,10 @@ def parse_arguments():
 
 def main():
     options = parse_arguments()
+    if options.programs:
+        print(*sorted({variant.argv[0] for variant in variants.VARIANTS
+                       if variant.name in options.names}), sep="\n")
+        return 0
     options.directory = tempfile.mkdtemp(prefix="raftcached-clients-")
     report = cluster.Report()
     backend = None

@@ -25,10 +25,15 @@ install_go() {
     (cd "$bridges/go" && go build -o "$1/gomemcache" .)
 }
 
-cached "$store/python" install_python "$bridges/requirements.txt"
-cached "$store/node" install_node "$bridges/package-lock.json"
-cached "$store/java" install_java "$bridges/java/pom.xml" "$bridges"/java/src/main/java/*/*/*.java
-cached "$store/go" install_go "$bridges"/go/*
+programs=$(python3 "$here/driver.py" --store "$store" --programs "$@")
+while read -r program; do
+    case $program in
+        '{store}/python/'*) cached "$store/python" install_python "$bridges/requirements.txt" ;;
+        '{store}/go/'*) cached "$store/go" install_go "$bridges"/go/* ;;
+        node) cached "$store/node" install_node "$bridges/package-lock.json" ;;
+        java) cached "$store/java" install_java "$bridges"/java/{pom.xml,src/main/java/*/*/*.java} ;;
+    esac
+done <<< "$programs"
 
 # pylibmc bundles a libsasl that looks for the mechanisms in the wrong directory.
 SASL_PATH=$(dirname "$(find /usr/lib/*/sasl2 -name 'libplain.so*' -print -quit)")
