@@ -58,7 +58,8 @@ CASES = {
     "a login during a slow read": Case("/read", "/login"),
     "a logout during a slow read": Case("/read", "/logout"),
     "a logout during a slow change": Case("/", "/logout"),
-    "a copied cookie after that logout": Case("/", "/logout", has_old_cookie=True),
+    "a copied cookie, logout during a slow read": Case("/read", "/logout", has_old_cookie=True),
+    "a copied cookie, logout during a slow change": Case("/", "/logout", has_old_cookie=True),
 }
 
 
