@@ -39,6 +39,7 @@ check_platform() {
         check_manual "$tree/share/doc/raftcached"
         zgrep -c '^==== ring' "$tree/share/doc/raftcached/notices.gz"
     done
+    test -s "$scratch/$1/share/zsh/site-functions/_raftcached"
     dpkg --compare-versions 2.31 ge "$(dpkg-deb --field "${deb[@]}" Depends | grep -oP 'libc6 \(>= \K[0-9.]+')"
     lintian --fail-on error,warning "${deb[@]}"
 }
