@@ -54,7 +54,9 @@ pub fn is_promising(canary: Canary, setup: &Setup) -> bool {
             setup.flushes && setup.load == Load::Mixed && asks_nodes && !setup.far
         }
         Canary::FollowerAheadIgnored => setup.uneven && asks_nodes && setup.load == Load::Mixed,
-        Canary::SliceSlipsPastFlush => setup.flushes,
+        Canary::SliceSlipsPastFlush => {
+            Aim::draw(setup) == Some(Aim::Flush) && !setup.loses_writes()
+        }
         Canary::RecoveredMapTrusted => setup.loses_writes(),
         Canary::EarlierCopiesKept => aims(Aim::Replies),
         Canary::GivenBeforeCopied => aims(Aim::Copies),

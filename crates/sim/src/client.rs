@@ -52,6 +52,8 @@ pub enum Asking {
     InAHurry,
     /// The first client sends one `flush_all`; all other requests are reads.
     AfterFlush,
+    /// Clients only delete, so that nothing hides an item that comes back.
+    Deleting,
 }
 
 impl Client {

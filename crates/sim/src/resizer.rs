@@ -8,7 +8,7 @@ use engine::{MoveLimits, Share};
 use replication::{MemberError, Resize, ResizeAction, ResizePlan};
 use tokio::task::JoinHandle;
 
-use crate::client;
+use crate::client::{self, Asking};
 use crate::loss::Loss;
 use crate::network::Network;
 use crate::plan::{Fault, Name};
@@ -33,6 +33,8 @@ pub(crate) struct Resizer {
     ask_at_ms: u64,
     heal_at_ms: u64,
     aim: Option<Aim>,
+    /// The aim waits for the slice of one of these keys. The same key always moves first.
+    aimed_keys: Vec<String>,
     loss: Loss,
 }
 
@@ -46,17 +48,23 @@ pub(crate) enum Aim {
     Replies,
     /// The giver's leader is replaced, and its copies arrive after those of its successor.
     Leader,
+    /// A `flush_all` has reached the receiver, and its endpoint waits for the reply. The giver's
+    /// leader could move more slices meanwhile.
+    Flush,
 }
 
 impl Aim {
     pub(crate) fn draw(setup: &Setup) -> Option<Self> {
         let mut draw = Draw::new(setup.seed, 0x6169);
-        draw.pick(&[Self::Copies, Self::Replies, Self::Leader]).filter(|_| draw.once_in(3))
+        let aim =
+            draw.pick(&[Self::Copies, Self::Replies, Self::Leader]).filter(|_| draw.once_in(3));
+        aim.or((setup.flushes && draw.once_in(2)).then_some(Self::Flush))
     }
 }
 
 impl Resizer {
     pub(crate) fn new(setup: &Setup, network: Network) -> Self {
+        let mut key_draw = Draw::new(setup.seed, 0x616b);
         Self {
             draw: Draw::new(setup.seed, 0x7273),
             network,
@@ -68,6 +76,7 @@ impl Resizer {
             ask_at_ms: FIRST_MS,
             heal_at_ms: 0,
             aim: Aim::draw(setup),
+            aimed_keys: client::keys().filter(|_| key_draw.once_in(3)).collect(),
             loss: Loss::draw(setup),
         }
     }
@@ -197,17 +206,31 @@ impl Resizer {
         let leader = own.global(leader?);
         for host in 0..self.network.hosts() {
             match aim {
-                Aim::Copies | Aim::Replies if own.hosts.contains(&host) => {}
+                Aim::Copies | Aim::Replies | Aim::Flush if own.hosts.contains(&host) => {}
                 Aim::Copies | Aim::Leader => self.network.cut(leader, host),
                 Aim::Replies => self.network.cut(host, leader),
+                Aim::Flush => {
+                    let endpoints = own.hosts.clone().filter(|endpoint| *endpoint != leader);
+                    endpoints.for_each(|endpoint| self.network.cut(host, endpoint));
+                }
             }
         }
         self.heal_at_ms = now_ms
             + match aim {
                 Aim::Copies => 2300,
                 Aim::Replies => 1200,
-                Aim::Leader => 500,
+                Aim::Leader | Aim::Flush => 500,
             };
+        let retried_ms = self.heal_at_ms + NEXT_ATTEMPT_MS;
+        giver.aimed = match aim {
+            Aim::Flush => Some((Asking::AfterFlush, self.heal_at_ms)),
+            Aim::Replies if self.draw.once_in(2) => Some((Asking::Deleting, retried_ms)),
+            Aim::Replies | Aim::Copies | Aim::Leader => None,
+        };
+        // Otherwise the operator nearly always cancels the move before its next attempt.
+        if !self.draw.once_in(4) {
+            self.ask_at_ms = retried_ms;
+        }
         giver
             .faults
             .note(&giver.cluster, format!("held back until {} ms: {aim:?}", self.heal_at_ms));
@@ -222,7 +245,8 @@ impl Resizer {
             |share: &Share| self.keys.keys().any(|key| share.is_in_slice(key.as_bytes()));
         let (giver, share) = shares.clone().find(|(_, it)| it.is_author() && is_closed(it))?;
         let (receiver, _) = shares.find(|(_, it)| Some(it.id) == share.map.receiver())?;
-        if let Some(aim) = self.aim.take_if(|_| AIM_FROM_MS <= now_ms) {
+        let is_aimed = self.aimed_keys.iter().any(|key| share.is_in_slice(key.as_bytes()));
+        if let Some(aim) = self.aim.take_if(|_| is_aimed && AIM_FROM_MS <= now_ms) {
             return self.hold_back(aim, sites.get_mut(giver)?, now_ms);
         }
         if now_ms < self.heal_at_ms || !self.draw.once_in(STRIKE_EVERY_MS) {
@@ -267,5 +291,7 @@ impl Resizer {
 const FIRST_MS: u64 = 200;
 /// Most keys have an item by then.
 const AIM_FROM_MS: u64 = 600;
+/// Packets that were held back have arrived by then, and the slice is copied again.
+const NEXT_ATTEMPT_MS: u64 = 600;
 /// About one slice in four is hit.
 const STRIKE_EVERY_MS: u64 = 40;

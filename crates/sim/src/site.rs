@@ -13,6 +13,7 @@ use crate::invariants::Invariants;
 use crate::network::Network;
 use crate::plan::{Fault, Name, Planned};
 use crate::process::DISPLACED;
+use crate::resizer::Aim;
 use crate::scenario::{Drill, Load, Scenario, Setup};
 use crate::settling::Settling;
 
@@ -42,6 +43,10 @@ pub(crate) struct Site {
     fill_at_us: u64,
     /// When hundreds of clients fetch one value together, in microseconds.
     fetch_at_us: u64,
+    /// What clients send because of an [`Aim`], and until which millisecond.
+    pub(crate) aimed: Option<(Asking, u64)>,
+    /// Not with [`Aim::Flush`], which needs items in the slices.
+    flushes_each_second: bool,
     /// How many operations of the history have been looked at.
     checked: usize,
     /// A digest of the terms, roles and applied indices so far.
@@ -69,6 +74,7 @@ impl Site {
             host.jump_wall(i64::from(number) * CLOCKS_APART_MS);
         }
         let fills = setup.flushes && setup.load == Load::Mixed && setup.moves.is_none();
+        let aims_flush = setup.moves.is_some() && Aim::draw(&scenario.setup) == Some(Aim::Flush);
         let client = |id| Client::new(number * setup.clients + id, &setup);
         Ok(Self {
             is_in_use: number == 0,
@@ -83,6 +89,8 @@ impl Site {
             starts: vec![1; cluster.hosts.len()],
             fill_at_us: if fills { 0 } else { u64::MAX },
             fetch_at_us: if setup.fetches { 0 } else { u64::MAX },
+            aimed: None,
+            flushes_each_second: setup.flushes && !aims_flush,
             cluster,
             clients: (0..setup.clients).map(client).collect(),
             invariants: Invariants::default(),
@@ -113,13 +121,13 @@ impl Site {
             client::fetch_together(&self.cluster, host.id);
             self.fetch_at_us = self.cluster.now_us + slowness * FETCH_EVERY_US;
         }
-        let asking = match asking && self.is_in_use {
-            false => Asking::Nothing,
-            true if self.setup.flushes && self.cluster.now_ms() % 1000 < REST_MS => {
-                Asking::AfterFlush
-            }
-            true if self.setup.hurry && self.faults.are_fresh(&self.cluster) => Asking::InAHurry,
-            true => Asking::Calmly,
+        let now_ms = self.cluster.now_ms();
+        let asking = match self.aimed {
+            _ if !asking || !self.is_in_use => Asking::Nothing,
+            Some((aimed, until_ms)) if now_ms < until_ms => aimed,
+            _ if self.flushes_each_second && now_ms % 1000 < REST_MS => Asking::AfterFlush,
+            _ if self.setup.hurry && self.faults.are_fresh(&self.cluster) => Asking::InAHurry,
+            _ => Asking::Calmly,
         };
         for client in &mut self.clients {
             client.run(&self.cluster, asking, &mut self.history)?;

@@ -87,6 +87,7 @@ impl Workload {
         }
         let (value, hurries) = (format!("v{}-{}", self.id, self.count), asking == Asking::InAHurry);
         let (key, input) = match setup.drill {
+            _ if asking == Asking::Deleting => (self.mixed(key, value, 0).0, Input::Delete),
             _ if setup.load == Load::Flood => self.flood(&value),
             _ if setup.flushes && self.draw.once_in(if hurries { 20 } else { 80 }) => {
                 return Request::flush();
