@@ -47,6 +47,7 @@ enum Errand {
     CallBack,
     AskForRemoval,
     AnnounceAddresses,
+    SeekMoved,
     Probe,
 }
 
@@ -67,11 +68,12 @@ struct Situation {
 }
 
 impl Errand {
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 6] = [
         Self::AskStatus,
         Self::CallBack,
         Self::AskForRemoval,
         Self::AnnounceAddresses,
+        Self::SeekMoved,
         Self::Probe,
     ];
 
@@ -87,6 +89,7 @@ impl Errand {
             Self::AnnounceAddresses if now.has_moved => Some(OFTEN),
             // A node that lags behind may not know its addresses in the log.
             Self::AnnounceAddresses => (now.is_out_of_touch && !now.leads).then_some(SELDOM),
+            Self::SeekMoved => (now.leads && now.has_silent).then_some(SELDOM),
             Self::Probe => Some(PROBE_EVERY),
         }
     }
@@ -153,6 +156,7 @@ impl RollCall {
             Errand::CallBack => members.call_back(&view).await,
             Errand::AskForRemoval => members.check_removal(&self.join, &self.removed_since).await,
             Errand::AnnounceAddresses => members.announce_addresses(&view, &self.join).await,
+            Errand::SeekMoved => members.seek_moved(&view, &self.join).await,
             Errand::Probe => members.probe_voters(|record| record.failure.is_none()).await,
         }
         errand
@@ -223,14 +227,15 @@ mod tests {
         let lost = Situation { has_silent: true, is_out_of_touch: true, ..calm };
         // The period of each of `Errand::ALL`, in milliseconds; 0: not needed.
         let cases = [
-            (calm, [1000, 0, 0, 0, 5000]),
-            (Situation { misses_former: true, ..calm }, [1000, 100, 0, 0, 5000]),
-            (Situation { has_moved: true, ..calm }, [1000, 0, 0, 100, 5000]),
-            (Situation { needs_heir: true, ..calm }, [1000, 0, 0, 0, 5000]),
-            (Situation { needs_heir: true, has_silent: true, ..calm }, [100, 100, 0, 0, 5000]),
-            (lost, [1000, 100, 100, 1000, 5000]),
-            (Situation { is_isolated: true, ..lost }, [1000, 100, 1000, 1000, 5000]),
-            (Situation { leads: true, ..lost }, [1000, 100, 100, 0, 5000]),
+            (calm, [1000, 0, 0, 0, 0, 5000]),
+            (Situation { misses_former: true, ..calm }, [1000, 100, 0, 0, 0, 5000]),
+            (Situation { has_moved: true, ..calm }, [1000, 0, 0, 100, 0, 5000]),
+            (Situation { needs_heir: true, ..calm }, [1000, 0, 0, 0, 0, 5000]),
+            (Situation { needs_heir: true, has_silent: true, ..calm }, [100, 100, 0, 0, 0, 5000]),
+            (lost, [1000, 100, 100, 1000, 0, 5000]),
+            (Situation { is_isolated: true, ..lost }, [1000, 100, 1000, 1000, 0, 5000]),
+            (Situation { leads: true, ..lost }, [1000, 100, 100, 0, 1000, 5000]),
+            (Situation { leads: true, ..calm }, [1000, 0, 0, 0, 0, 5000]),
         ];
         for (situation, want) in cases {
             let periods =

@@ -44,6 +44,20 @@ impl Members {
         }
     }
 
+    /// Reports the leader's addresses to the nodes in `join` that it does not know as members. A
+    /// silent member may have moved there, and missed that the leader has moved too.
+    pub(crate) async fn seek_moved(&self, view: &RaftView, join: &[String]) {
+        let me = self.identity().member();
+        if me.cluster == 0 {
+            return;
+        }
+        let known = self.addresses_of_others(view, &[]).await;
+        let all = self.addresses_of_others(view, join).await;
+        // The replies do not matter: the member reports its own addresses once it knows where.
+        let report = |address| self.replica.channels.join(address, &me, false);
+        join_all(all.difference(&known).map(String::as_str).map(report)).await;
+    }
+
     /// The members whose newest addresses the log does not have, at these addresses.
     pub(crate) fn moved(&self, view: &RaftView) -> BTreeMap<ReplicaId, Member> {
         let moved = view.members().filter_map(|(id, known)| {
