@@ -33,7 +33,7 @@ pub(crate) struct Resizer {
     ask_at_ms: u64,
     heal_at_ms: u64,
     aim: Option<Aim>,
-    /// The aim waits for the slice of one of these keys. The same key always moves first.
+    /// The keys whose slices trigger `aim`. They are random, because keys move in a fixed order.
     aimed_keys: Vec<String>,
     loss: Loss,
 }
@@ -227,7 +227,7 @@ impl Resizer {
             Aim::Replies if self.draw.once_in(2) => Some((Asking::Deleting, retried_ms)),
             Aim::Replies | Aim::Copies | Aim::Leader => None,
         };
-        // Otherwise the operator nearly always cancels the move before its next attempt.
+        // The operator usually waits, because a cancelled move has no next attempt.
         if !self.draw.once_in(4) {
             self.ask_at_ms = retried_ms;
         }
@@ -291,7 +291,7 @@ impl Resizer {
 const FIRST_MS: u64 = 200;
 /// Most keys have an item by then.
 const AIM_FROM_MS: u64 = 600;
-/// Packets that were held back have arrived by then, and the slice is copied again.
+/// The time after a cut in which its packets arrive, and the slice is copied again.
 const NEXT_ATTEMPT_MS: u64 = 600;
 /// About one slice in four is hit.
 const STRIKE_EVERY_MS: u64 = 40;

@@ -43,9 +43,10 @@ pub(crate) struct Site {
     fill_at_us: u64,
     /// When hundreds of clients fetch one value together, in microseconds.
     fetch_at_us: u64,
-    /// What clients send because of an [`Aim`], and until which millisecond.
+    /// The workload that an [`Aim`] gives the clients, and its end in milliseconds.
     pub(crate) aimed: Option<(Asking, u64)>,
-    /// Not with [`Aim::Flush`], which needs items in the slices.
+    /// Whether a client flushes every second. [`Aim::Flush`] turns this off, so that slices have
+    /// items.
     flushes_each_second: bool,
     /// How many operations of the history have been looked at.
     checked: usize,
