@@ -127,6 +127,8 @@ expect "a listed test must exist" "0 1 0" cluster true "old$row" list
 expect "a pattern selects tests" "0 1 0" selected bad
 expect "--except omits tests" "1 0 0" selected '--except other bad'
 ONLY=bad expect "ONLY overrides --except" "0 1 0" selected '--except bad'
+expect "a selected test runs" "1 0 0" selected good
+ONLY=good expect "ONLY runs an omitted test" "1 0 0" selected '--except good'
 touch tests/tests/cluster/forgotten.rs
 expect "a file without tests fails" "1 1 0" cluster true ''
 
