@@ -104,10 +104,12 @@ impl Floor {
         Self { bytes_per_second: RATE_MIN, percent_of_writes: 150, grace_len: GRACE_LEN_MIN };
 
     /// For a snapshot of `bytes`: it ends before the writes since its start take a third of
-    /// `memory_limit`, which the log then keeps.
+    /// `memory_limit`, which the log then keeps. Its share is at least that of the log, because
+    /// these writes are sent next.
     pub(super) fn of_snapshot(bytes: u64, memory_limit: u64) -> Self {
         let bytes_per_second = (bytes / SNAPSHOT_SECONDS_MAX).max(RATE_MIN);
-        let percent_of_writes = (bytes * PERCENT_MAX / memory_limit.max(1)).min(PERCENT_MAX);
+        let percent_of_writes = (bytes * PERCENT_MAX / memory_limit.max(1))
+            .clamp(Self::OF_LOG.percent_of_writes, PERCENT_MAX);
         Self {
             bytes_per_second,
             percent_of_writes,

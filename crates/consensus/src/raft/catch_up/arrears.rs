@@ -34,7 +34,7 @@ impl Arrears {
         let (at, before) = *self.advanced.get_or_insert((now, totals));
         let copied = totals.copied - before.copied;
         let owed = self.bytes + (totals.written - before.written);
-        let percent = if self.has_limited { PERCENT_MAX } else { floor.percent_of_writes.max(1) };
+        let percent = if self.has_limited { PERCENT_MAX } else { floor.percent_of_writes };
         let owed = owed.saturating_sub(copied * 100 / percent);
         if ADVANCE_LEN_MIN <= copied {
             self.bytes = owed.min(3 * floor.grace_len);
@@ -72,10 +72,10 @@ mod tests {
 
     const MB: u64 = 1_000_000;
 
-    /// Copies a full cache of 64 MB over a link of `link` bytes per second, of which writers with
-    /// these demands get up to half. Returns the bytes written meanwhile, and the lowest limit.
-    fn copy(link: u64, demands: &[u64]) -> (u64, u64) {
-        let floor = Floor::of_snapshot(64 * MB, 64 * MB);
+    /// Copies 64 MB of a cache over a link of `link` bytes per second, of which writers with these
+    /// demands get up to half. Returns the bytes written meanwhile, and the lowest limit.
+    fn copy(memory_limit: u64, link: u64, demands: &[u64]) -> (u64, u64) {
+        let floor = Floor::of_snapshot(64 * MB, memory_limit);
         let mut arrears = Arrears::default();
         let mut totals = Totals::default();
         let mut now = Instant::now();
@@ -94,15 +94,22 @@ mod tests {
     #[test]
     fn a_copy_ends_before_bulk_writers_fill_the_log() {
         for (link, count) in [(2 * MB, 1), (12 * MB, 1), (12 * MB, 40), (120 * MB, 8)] {
-            let (written, _) = copy(link, &vec![1000 * MB; count]);
+            let (written, _) = copy(64 * MB, link, &vec![1000 * MB; count]);
             assert!((16 * MB..28 * MB).contains(&written), "{written} of {count} at {link}");
         }
     }
 
     #[test]
+    fn a_copy_of_a_mostly_empty_cache_gains_on_bulk_writers() {
+        let (written, _) = copy(256 * MB, 12 * MB, &[1000 * MB]);
+        assert!(written < 48 * MB, "{written}");
+    }
+
+    #[test]
     fn lighter_writers_keep_their_rate() {
-        assert_eq!(copy(12 * MB, &[MB, MB]).1, u64::MAX);
-        assert!(MB / 2 < copy(12 * MB, &[MB / 2, MB / 2, 1000 * MB]).1);
+        assert_eq!(copy(64 * MB, 12 * MB, &[MB, MB]).1, u64::MAX);
+        assert_eq!(copy(256 * MB, 12 * MB, &[2 * MB, 2 * MB]).1, u64::MAX);
+        assert!(MB / 2 < copy(64 * MB, 12 * MB, &[MB / 2, MB / 2, 1000 * MB]).1);
     }
 
     #[test]
