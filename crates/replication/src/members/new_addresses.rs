@@ -33,7 +33,12 @@ impl Members {
     pub(crate) async fn announce_addresses(&self, view: &RaftView, join: &[String]) {
         let moved = self.moved(view);
         if !view.leads() {
-            self.announce_own_addresses(view, join).await;
+            let others = self.addresses_of_others(view, join).await;
+            for reply in self.report_addresses(&others).await {
+                if let JoinResult::Refused(why) = reply {
+                    self.replica.fatal.raise(Fatal::Refused(why));
+                }
+            }
         } else if !moved.is_empty() && view.is_settled() && view.voter_sets().len() == 1 {
             for member in moved.values() {
                 tracing::info!("{} has moved to {}", member.name, member.peer);
@@ -47,15 +52,10 @@ impl Members {
     /// Reports the leader's addresses to the nodes in `join` that it does not know as members. A
     /// silent member may have moved there, and missed that the leader has moved too.
     pub(crate) async fn seek_moved(&self, view: &RaftView, join: &[String]) {
-        let me = self.identity().member();
-        if me.cluster == 0 {
-            return;
-        }
         let known = self.addresses_of_others(view, &[]).await;
         let all = self.addresses_of_others(view, join).await;
         // The replies do not matter: the member reports its own addresses once it knows where.
-        let report = |address| self.replica.channels.join(address, &me, false);
-        join_all(all.difference(&known).map(String::as_str).map(report)).await;
+        self.report_addresses(&(&all - &known)).await;
     }
 
     /// The members whose newest addresses the log does not have, at these addresses.
@@ -106,21 +106,15 @@ impl Members {
         }
     }
 
-    /// Reports the addresses of this node as those of a member, so that others do not take it for a
-    /// new node.
-    async fn announce_own_addresses(&self, view: &RaftView, join: &[String]) {
+    /// Reports the addresses of this node as those of a member, so that `others` do not take it for
+    /// a new node. Returns the replies that arrive.
+    async fn report_addresses(&self, others: &BTreeSet<String>) -> Vec<JoinResult> {
         let me = self.identity().member();
         if me.cluster == 0 {
-            return;
+            return Vec::new();
         }
-        let addresses = self.addresses_of_others(view, join).await;
-        let replies =
-            addresses.iter().map(|address| self.replica.channels.join(address, &me, false));
-        for reply in join_all(replies).await.into_iter().flatten() {
-            if let Some(JoinResult::Refused(why)) = reply.result {
-                self.replica.fatal.raise(Fatal::Refused(why));
-            }
-        }
+        let calls = others.iter().map(|address| self.replica.channels.join(address, &me, false));
+        join_all(calls).await.into_iter().filter_map(|reply| reply.ok()?.result).collect()
     }
 
     /// The addresses at which there may be others: the newest ones of the members, and those in
