@@ -316,7 +316,7 @@ impl Network {
         due.sort_by_key(|(served, _)| *served);
         let mut wakers = Vec::new();
         while !due.is_empty() {
-            due.retain(|(_, to)| state.deliver_next(*to, &mut wakers));
+            due.retain(|(_, to)| state.take_turn(*to, &mut wakers));
         }
         drop(state);
         wakers.into_iter().for_each(Waker::wake);
@@ -388,9 +388,22 @@ impl State {
         }
     }
 
-    /// Delivers the next packet for `to`, or a part of it, if it is due and the link works and has
-    /// room; `false` otherwise.
-    fn deliver_next(&mut self, to: EndId, wakers: &mut Vec<Waker>) -> bool {
+    /// Delivers the bytes of one turn to `to`, and returns whether more may be due. A turn spans
+    /// packets, because a full socket accepts only small writes, which TCP would coalesce.
+    fn take_turn(&mut self, to: EndId, wakers: &mut Vec<Waker>) -> bool {
+        let [from, at] = [to.other(), to].map(|end| self.end(end).map_or(0, |end| end.host));
+        let mut room = self.host(from).upstream.turn_len().min(self.host(at).downstream.turn_len());
+        while self.deliver_next(to, &mut room, wakers) {
+            if room == 0 {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Delivers the next packet for `to`, or the part that fits `room`, if it is due and the link
+    /// works; `false` otherwise.
+    fn deliver_next(&mut self, to: EndId, room: &mut usize, wakers: &mut Vec<Waker>) -> bool {
         let (now, is_lossy) = (self.now_us, self.loss_per_mille(to) != 0);
         let next = self.way(to).and_then(|way| way.packets.front_mut());
         let is_first = matches!(next, Some((_, Packet::Syn)));
@@ -412,20 +425,20 @@ impl State {
             }
             return false;
         }
-        let room = self.host(from).upstream.turn_len().min(self.host(at).downstream.turn_len());
         self.deliveries += 1;
         let served = self.deliveries;
-        let Some(way) = self.way(to).filter(|_| room != 0) else { return false };
+        let Some(way) = self.way(to).filter(|_| *room != 0) else { return false };
         (way.tries, way.served) = (0, served);
         let packet = match way.packets.front_mut() {
-            Some((_, Packet::Data(bytes))) if room < bytes.len() => {
-                Some(Packet::Data(bytes.split_to(room)))
+            Some((_, Packet::Data(bytes))) if *room < bytes.len() => {
+                Some(Packet::Data(bytes.split_to(*room)))
             }
             _ => way.packets.pop_front().map(|(_, packet)| packet),
         };
         let Some(packet) = packet else { return false };
         if let Packet::Data(bytes) = &packet {
             way.len -= bytes.len();
+            *room -= bytes.len();
             self.host(from).upstream.spend(bytes.len());
             self.host(from).sent += bytes.len() as u64;
             self.host(at).downstream.spend(bytes.len());

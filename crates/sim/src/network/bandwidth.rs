@@ -48,8 +48,11 @@ mod tests {
         });
         let received_after = |ms: std::ops::RangeInclusive<u64>| {
             for ms in ms {
-                for end in ends {
-                    let _ = network.state.lock().poll_write(end, &cx, &[0; 4000]);
+                // The share of a connection does not depend on the size of its writes.
+                for (end, write_len) in ends.into_iter().zip([4000, 100]) {
+                    for bytes in [0; 4000].chunks(write_len) {
+                        let _ = network.state.lock().poll_write(end, &cx, bytes);
+                    }
                 }
                 network.advance(ms * 1000);
             }
