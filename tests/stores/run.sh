@@ -71,6 +71,8 @@ cached_spring() {
     cached "$installed/spring-redis" install_spring "$apps/spring-redis/pom.xml"
 }
 
+install_php_applications() { "$root/tests/run" --install mediawiki simplesamlphp; }
+
 run_slow() {
     PYTHONPATH="$here:$root/tests/shared" exec python3 -B "$here/slow/$1.py" \
         --installed "$installed" "${@:2}"
@@ -87,6 +89,7 @@ cached "$installed/python" install_python "$apps/requirements.txt"
 cached "$installed/node" install_node "$apps/package-lock.json"
 if [ "${1-}" = overlaps ]; then
     cached_spring
+    install_php_applications
     run_slow "$@"
 fi
 cached_tomcat 9
@@ -117,6 +120,7 @@ install_oauth2_proxy() {
 # The variants of a short run need none of these.
 if [ -z "${QUICK-}" ] || [[ $* == *--variant* ]]; then
     "$root/tests/run" --install curl go=golang-go
+    install_php_applications
     cached_legacy_tomcat
     cached_spring
     cached "$installed/rails" install_rails "$apps/debian.sha256"
