@@ -26,25 +26,47 @@ fn a_writer_that_outruns_a_copy_is_slowed_and_status_says_so() -> Result<()> {
     Ok(())
 }
 
-/// Restarts a diskless follower with 56 MB to copy, while the link of `narrow` has `mbit`. One
+/// Method: users log in while the follower receives a snapshot, which lacks their sessions.
+#[test]
+#[ignore = "run by tests/run"]
+fn sessions_survive_the_leader_while_a_writer_has_outrun_a_follower() -> Result<()> {
+    let _alone = alone();
+    let Some(bed) = start_filled()? else { return Ok(()) };
+    let (nodes, mut client) = (&bed.nodes, bed.client(0)?);
+    // On a link of 50 Mbit/s, backpressure alone keeps the follower within the log.
+    bed.hosts.set_link(FOLLOWER, Link::with_mbit(25))?;
+    let sessions: Vec<_> = (0..200).map(|user| format!("session:{user}")).collect();
+    while_flooding(&bed, 1, || {
+        wait_every(LOOK_EVERY, "status to warn of the follower", SOON, || {
+            let said = status(&bed, 1)?;
+            ensure!(said.contains(SLOWED) && said.starts_with("DEGRADED"), "{said}");
+            Ok(())
+        })?;
+        Ok(sessions.iter().try_for_each(|key| client.set(key, 0, 0, key.as_bytes()))?)
+    })?;
+    ensure!(!nodes.log(FOLLOWER).contains("snapshot received"), "the copy has ended too soon");
+    nodes.kill(LEADER)?;
+    let killed = Instant::now();
+    bed.wait_served(0)?;
+    println!("service after {:.1?}", killed.elapsed());
+    for key in sessions {
+        let item = client.get(&key)?.with_context(|| format!("{key} is lost"))?;
+        ensure!(item.value == key.as_bytes(), "{key} has changed");
+    }
+    bed.finish()
+}
+
+/// Restarts a diskless follower of a filled cluster, while the link of `narrow` has `mbit`. One
 /// agent serves a session and a bulk writer with `connections`. Returns whether `status`
 /// has said that the writer is slowed, or `None` if the test is skipped.
 fn restart_under_flood(narrow: usize, mbit: u32, connections: usize) -> Result<Option<bool>> {
     let _alone = alone();
-    let options = BedOptions { server: format!("-m 64 {CALM}"), ..BedOptions::default() };
-    let Some(bed) = Bed::start_if_possible(&options)? else { return Ok(None) };
-    let (nodes, mut client, mut rng) = (&bed.nodes, bed.client(0)?, Rng::new(1));
-    nodes.move_leader(1, LEADER)?;
-    (0..560).try_for_each(|key| client.set(&format!("page:{key}"), 0, 0, &rng.bytes(VALUE_LEN)))?;
+    let Some(bed) = start_filled()? else { return Ok(None) };
+    let (nodes, client) = (&bed.nodes, bed.client(0)?);
     nodes.kill(FOLLOWER)?;
     bed.hosts.set_link(narrow, Link::with_mbit(mbit))?;
-    let runs = AtomicBool::new(true);
-    let is_shown = thread::scope(|scope| {
-        let writer = scope.spawn(|| in_parallel(connections, |_| flood(&bed, &runs)));
-        let is_shown = while_clicking([client], || rejoin(&bed, narrow));
-        runs.store(false, Ordering::Relaxed);
-        writer.join().ok().context("the writer has panicked")?.context("a bulk write").and(is_shown)
-    })?;
+    let is_shown =
+        while_flooding(&bed, connections, || while_clicking([client], || rejoin(&bed, narrow)))?;
     bed.hosts.set_link(narrow, Link::LAN)?;
     nodes.wait_equal(&nodes.all(), SOON)?;
     wait_every(LOOK_EVERY, "the note to go", SOON, || {
@@ -52,6 +74,27 @@ fn restart_under_flood(narrow: usize, mbit: u32, connections: usize) -> Result<O
         Ok(())
     })?;
     bed.finish().map(|()| Some(is_shown))
+}
+
+/// Starts a diskless cluster that holds 56 MB; `None` if the test is skipped.
+fn start_filled() -> Result<Option<Bed>> {
+    let options = BedOptions { server: format!("-m 64 {CALM}"), ..BedOptions::default() };
+    let Some(bed) = Bed::start_if_possible(&options)? else { return Ok(None) };
+    let (mut client, mut rng) = (bed.client(0)?, Rng::new(1));
+    bed.nodes.move_leader(1, LEADER)?;
+    (0..560).try_for_each(|key| client.set(&format!("page:{key}"), 0, 0, &rng.bytes(VALUE_LEN)))?;
+    Ok(Some(bed))
+}
+
+/// Runs `work` beside a bulk writer with `connections`.
+fn while_flooding<T>(bed: &Bed, connections: usize, work: impl FnOnce() -> Result<T>) -> Result<T> {
+    let runs = AtomicBool::new(true);
+    thread::scope(|scope| {
+        let writer = scope.spawn(|| in_parallel(connections, |_| flood(bed, &runs)));
+        let worked = work();
+        runs.store(false, Ordering::Relaxed);
+        writer.join().ok().context("the writer has panicked")?.context("a bulk write").and(worked)
+    })
 }
 
 /// Starts the follower, and returns whether writers were slowed before it was ready.
