@@ -5,7 +5,7 @@
 # features of dependencies, and other features mean another build.
 : "${target:?}" "${scratch:?}"
 
-# cargo with overflow checks and debug assertions. All stages test this one build.
+# cargo with overflow checks and debug assertions. Stages share this one build.
 checked() {
     CARGO_TARGET_DIR="$target/checked" CARGO_BUILD_BUILD_DIR="$target" \
         cargo --config tests/checked.toml "$@"
@@ -21,6 +21,20 @@ with_binary() {
         touch "$scratch/built"
     fi
     RAFTCACHED_BIN="${RAFTCACHED_BIN:-$target/checked/release/raftcached}" "$@"
+}
+
+build_dist() {
+    cargo build --profile dist --locked --package raftcached --package cluster-benches --bins
+}
+
+# The full form of a stage that tests capacity runs the program that users get, unless
+# RAFTCACHED_BIN is set. The checked build needs almost twice the CPU time.
+dist_in_full() {
+    if [ -n "${QUICK:-}${RAFTCACHED_BIN:-}" ]; then
+        "$@"
+    else
+        build_dist && RAFTCACHED_BIN="$target/dist/raftcached" "$@"
+    fi
 }
 
 # unit_tests [OPTION...] runs every test target except the cluster tests.
@@ -168,8 +182,7 @@ check_version() {
 }
 
 bench() {
-    install_valkey &&
-        cargo build --profile dist --locked --package raftcached --package cluster-benches --bins &&
+    install_valkey && build_dist &&
         "$target/dist/cluster-benches" --quick --raftcached "$target/dist/raftcached" \
             --valkey "$target/valkey/bin/valkey-server"
 }
