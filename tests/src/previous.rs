@@ -10,6 +10,11 @@ use anyhow::{Context, Result, ensure};
 use crate::quick;
 use crate::under_test::{binary, cargo, skip, target_dir, workspace};
 
+/// Under `QUICK=1`, these crates of other versions are not optimized, because that takes four fifths
+/// of their build time. The storage engine and the parsers stay optimized.
+const SLOW_TO_OPTIMIZE: [&str; 6] =
+    ["client", "consensus", "endpoint", "frontend", "replication", "transport"];
+
 /// The commit of the newest release.
 pub fn last_release() -> &'static str {
     versions().next().map_or("", |(commit, _)| commit)
@@ -47,7 +52,7 @@ fn versions() -> impl Iterator<Item = (&'static str, &'static str)> {
 ///
 /// The target directory and the profile are those of the binary under test, so that only the
 /// workspace's crates are compiled: their dependencies are there already. A second call finds
-/// everything built.
+/// everything built. Under `QUICK=1` the binary is only partly optimized, so its speed means nothing.
 ///
 /// # Errors
 ///
@@ -78,6 +83,7 @@ pub fn newer_binary() -> Result<Option<PathBuf>> {
 }
 
 fn build_commit(commit: &str, name: &str, envs: &[(&str, &str)]) -> Result<PathBuf> {
+    let name = &if quick() { format!("{name}-quick") } else { name.to_owned() };
     let target = target_dir().canonicalize()?;
     let source = target.join("previous").join(name);
     // Stages that run side by side may ask for the same version.
@@ -177,6 +183,11 @@ fn build(
     // Not `--locked`, because the lock file has the workspace's own version in it.
     build.args(["build", "--bin", name, "--profile", profile, "--manifest-path"]);
     build.arg(source.join("Cargo.toml")).env("CARGO_TARGET_DIR", target);
+    if quick() {
+        for package in SLOW_TO_OPTIMIZE {
+            build.arg(format!("--config=profile.{profile}.package.{package}.opt-level=0"));
+        }
+    }
     build.envs(envs.iter().copied());
     let built = build.status()?;
     ensure!(built.success(), "{name} cannot be built");

@@ -1,7 +1,8 @@
 //! The same workloads on this build, a released build and memcached, compared by their outcomes.
 //!
 //! A test fails if this build is worse than the release. `RELEASED` names the release as a commit
-//! or a binary (default: the newest), and `SEED` draws other sizes and mixes.
+//! or a binary (default: the newest), and `SEED` draws other sizes and mixes. The short form takes
+//! memcached as its baseline, because its build of the release is slow and would loosen the limits.
 
 mod replay;
 mod workloads;
@@ -60,27 +61,27 @@ fn compare(draw: fn(&mut Rng) -> Workload) -> Result<()> {
     if lacks("memcached") || !Bed::is_possible() {
         return Ok(());
     }
-    let Some(released) = released_binary()? else { return Ok(()) };
-    let servers = [
-        Server::Raftcached(binary()?),
-        Server::Raftcached(released),
-        Server::Memcached("memcached".into()),
-    ];
+    let mut servers = vec![("this build", Server::Raftcached(binary()?))];
+    if !quick() {
+        let Some(released) = released_binary()? else { return Ok(()) };
+        servers.push(("release", Server::Raftcached(released)));
+    }
+    servers.push(("memcached", Server::Memcached("memcached".into())));
     let first_seed = if quick() { count("SEED", QUICK_SEED, QUICK_SEED) } else { seed() };
     let mut regressions = Vec::new();
     for seed in (0..count("ROUNDS", 5, 1)).map(|round| first_seed.wrapping_add(round)) {
         let workload = draw(&mut Rng::new(seed));
         let steady = Undisturbed::now();
         let outcomes = in_parallel(servers.len(), |server| {
-            let server = servers.get(server).context("a server")?;
+            let (_, server) = servers.get(server).context("a server")?;
             replay(server, &workload).with_context(|| format!("{server:?} with SEED={seed}"))
         })?;
         println!("\nSEED={seed}: {}", workload.description.join("; "));
-        for (name, outcome) in ["this build", "release", "memcached"].iter().zip(&outcomes) {
+        for ((name, _), outcome) in servers.iter().zip(&outcomes) {
             println!("  {name:10} {outcome}");
         }
-        let (this, released) = outcomes.first().zip(outcomes.get(1)).context("two outcomes")?;
-        for (name, have, limit) in limits(this, released, workload.fills_cache) {
+        let (this, baseline) = outcomes.first().zip(outcomes.get(1)).context("two outcomes")?;
+        for (name, have, limit) in limits(this, baseline, workload.fills_cache) {
             if have <= limit {
                 continue;
             }
@@ -92,7 +93,7 @@ fn compare(draw: fn(&mut Rng) -> Workload) -> Result<()> {
             }
         }
     }
-    ensure!(regressions.is_empty(), "worse than the release: {}", regressions.join("; "));
+    ensure!(regressions.is_empty(), "worse than the baseline: {}", regressions.join("; "));
     Ok(())
 }
 
@@ -100,20 +101,20 @@ fn compare(draw: fn(&mut Rng) -> Workload) -> Result<()> {
 /// build: how many requests a failure takes along, and when reads begin to count for eviction.
 fn limits(
     this: &Outcome,
-    released: &Outcome,
+    baseline: &Outcome,
     fills_cache: bool,
 ) -> [(&'static str, usize, usize); 4] {
-    let errors = if released.errors == 0 { 0 } else { 2 * released.errors + 10 };
+    let errors = if baseline.errors == 0 { 0 } else { 2 * baseline.errors + 10 };
     let evicted =
         |count: usize, margin| if fills_cache { count + 3 * count.isqrt() + margin } else { 0 };
     [
         ("wrong values", this.wrong_values, 0),
         (ERRORS, this.errors, errors),
-        ("misses", this.misses, evicted(released.misses, this.reads / 50)),
+        ("misses", this.misses, evicted(baseline.misses, this.reads / 50)),
         (
             "users logged out",
             this.logged_out.len(),
-            evicted(released.logged_out.len(), this.users.len() / 100),
+            evicted(baseline.logged_out.len(), this.users.len() / 100),
         ),
     ]
 }
