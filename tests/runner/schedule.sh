@@ -3,7 +3,7 @@
 : "${scratch:?}" "${results:?}"
 
 # Shared stages mostly wait, so there can be more of them than cores.
-workers=${TEST_JOBS:-3}
+workers=${TEST_JOBS:-4}
 # The workers divide these ports. memcached's tests take those above.
 PORT_FIRST=12000 PORT_COUNT=18000
 

@@ -74,7 +74,7 @@ def is_locked(port: int, sessions: list[str]) -> bool:
     return False
 
 
-def php_servers(name: str, settings: dict[str, str], in_quick: bool = False) -> Store:
+def php_servers(name: str, settings: dict[str, str]) -> Store:
     return Store(
         name,
         "php",
@@ -86,7 +86,7 @@ def php_servers(name: str, settings: dict[str, str], in_quick: bool = False) -> 
         users=300,
         has_locks=True,
         settings=settings,
-        in_quick=in_quick,
+        in_quick=False,
     )
 
 
@@ -107,7 +107,7 @@ def tomcats(name: str, **settings: str) -> Store:
 
 TEXT = {"memcached.sess_binary_protocol": "Off"}
 STORES = (
-    php_servers("php-binary", {}, in_quick=True),
+    php_servers("php-binary", {}),
     php_servers("php-text", TEXT),
     # Strict mode probes for the session with an `add` that expires at once.
     php_servers("php-text-strict", {**TEXT, "session.use_strict_mode": "1"}),

@@ -84,7 +84,6 @@ if [ "${1-}" = tomcats ]; then
     run_slow "$@"
 fi
 
-cached "$installed/embedded" install_embedded "$root"/tests/tomcat/{pom.xml,src/main/java/*/*/*.java}
 cached "$installed/python" install_python "$apps/requirements.txt"
 cached "$installed/node" install_node "$apps/package-lock.json"
 if [ "${1-}" = overlaps ]; then
@@ -123,6 +122,7 @@ if [ -z "${QUICK-}" ] || [[ $* == *--variant* ]]; then
     install_php_applications
     cached_legacy_tomcat
     cached_spring
+    cached "$installed/embedded" install_embedded "$root"/tests/tomcat/{pom.xml,src/main/java/*/*/*.java}
     cached "$installed/rails" install_rails "$apps/debian.sha256"
     cached "$installed/go" install_go "$apps"/go/{go.*,*/*.go}
     cached "$installed/oauth2-proxy" install_oauth2_proxy "$here/run.sh"

@@ -87,7 +87,7 @@ class Store:
     has_locks: bool = False
     # The path that says whether a server is connected to its store.
     health: str | None = None
-    # The short run of CI leaves out stores whose client library another store covers.
+    # The short run of CI omits stores whose library another store, or stage clients, covers.
     in_quick: bool = True
 
 
@@ -362,7 +362,7 @@ STORES = (
     Store("flask", "flask", "session", flask, REPORTS_LOSS, in_quick=False),
     Store("openstack", "openstack", "token", openstack, has_day=False, lacks_gen=True,
           in_quick=False),
-    Store("rails", "rails", "_session_id", lambda place: puma(place, "rails.ru")),
+    Store("rails", "rails", "_session_id", lambda place: puma(place, "rails.ru"), in_quick=False),
     Store("rack", "rails", "rack.session", lambda place: puma(place, "rack.ru"), software="rack",
           in_quick=False),
     Store("express", "express", "connect.sid", express, in_quick=False),
