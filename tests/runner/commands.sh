@@ -121,7 +121,7 @@ checked_sim() { checked run --release --locked --bin sim -- "$@"; }
 
 search_seeds() {
     local seeds="${SIM_SEEDS:-300}" twice=16 status=0
-    [ -z "${QUICK:-}" ] || seeds="${SIM_SEEDS:-40}" twice=4
+    [ -z "${QUICK:-}" ] || seeds="${SIM_SEEDS:-24}" twice=4
     # A second run shows that the simulation is deterministic, for which a few seeds are enough.
     checked_sim --seeds "0..$twice" --twice || status=1
     checked_sim --seeds "0..$((twice * 2 / 3))" --moves --twice || status=1

@@ -84,9 +84,13 @@ if [ "${1-}" = tomcats ]; then
     run_slow "$@"
 fi
 
-cached "$installed/python" install_python "$apps/requirements.txt"
-cached "$installed/node" install_node "$apps/package-lock.json"
+cached_python_and_node() {
+    cached "$installed/python" install_python "$apps/requirements.txt"
+    cached "$installed/node" install_node "$apps/package-lock.json"
+}
+
 if [ "${1-}" = overlaps ]; then
+    cached_python_and_node
     cached_spring
     install_php_applications
     run_slow "$@"
@@ -122,6 +126,7 @@ if [ -z "${QUICK-}" ] || [[ $* == *--variant* ]]; then
     install_php_applications
     cached_legacy_tomcat
     cached_spring
+    cached_python_and_node
     cached "$installed/embedded" install_embedded "$root"/tests/tomcat/{pom.xml,src/main/java/*/*/*.java}
     cached "$installed/rails" install_rails "$apps/debian.sha256"
     cached "$installed/go" install_go "$apps"/go/{go.*,*/*.go}

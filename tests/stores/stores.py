@@ -87,7 +87,7 @@ class Store:
     has_locks: bool = False
     # The path that says whether a server is connected to its store.
     health: str | None = None
-    # The short run of CI omits stores whose library another store, or stage clients, covers.
+    # Whether the short run of CI has it. run.sh installs only Tomcat 9 for that run.
     in_quick: bool = True
 
 
@@ -358,7 +358,7 @@ STORES = (
     Store("simplesamlphp", "simplesamlphp", "SimpleSAMLSessionID", simplesamlphp, REPORTS_LOSS,
           short_s=3, renews_on_read=False, has_short_outage=True,
           login_cookie="SimpleSAMLAuthToken", in_other_debian=False, in_quick=False),
-    Store("django", "django", "sessionid", django, renews_on_read=False),
+    Store("django", "django", "sessionid", django, renews_on_read=False, in_quick=False),
     Store("flask", "flask", "session", flask, REPORTS_LOSS, in_quick=False),
     Store("openstack", "openstack", "token", openstack, has_day=False, lacks_gen=True,
           in_quick=False),
@@ -379,8 +379,7 @@ STORES = (
     with_redis("django-redis", "django", "sessionid", django, renews_on_read=False),
     with_redis("flask-redis", "flask", "session", flask, REPORTS_LOSS, has_endless_sessions=False),
     with_redis("rails-redis", "rails", "_session_id", lambda place: puma(place, "rails.ru")),
-    with_redis("express-redis", "express", "connect.sid", express, in_quick=True,
-               confirming_path="/saved"),
+    with_redis("express-redis", "express", "connect.sid", express, confirming_path="/saved"),
     # For a negative timeout, Spring sends an expiration time in the past.
     with_redis("spring-redis", "spring", "SESSION", spring,
                has_endless_sessions=False, user_class=users.RestlessUser),
