@@ -4,6 +4,7 @@
 
 # Shared stages mostly wait, so there can be more of them than cores.
 workers=${TEST_JOBS:-4}
+declare -A workers_of=([shared]=$workers [timed]=$((workers < 3 ? workers : 3)))
 # The workers divide these ports. memcached's tests take those above.
 PORT_FIRST=12000 PORT_COUNT=18000
 
@@ -72,11 +73,11 @@ run_worker() {
     done
 }
 
-# Runs stages side by side, and returns when all have ended.
+# Runs stages of one kind side by side, and returns when all have ended.
 run_shared_stages() {
     local worker
     [ "$#" != 0 ] || return 0
-    for ((worker = 0; worker < workers; worker++)); do
+    for ((worker = 0; worker < ${workers_of[${how_of[$1]}]}; worker++)); do
         start_job run_worker "$worker" "$@"
         worker_jobs+=("$!")
     done
@@ -86,21 +87,21 @@ run_shared_stages() {
 
 # run_as_listed output|progress STAGE... runs each stage as its column `how` says.
 run_as_listed() {
-    local stage shared=()
+    local stage kind="" shared=()
     for stage in "${@:2}"; do
         # Build first, because idle stages hold the lock of cargo for minutes.
         if [ "${how_of[$stage]}" != alone ] && [ -z "$idle_job" ]; then
             with_binary build_cluster_tests
         fi
-        case ${how_of[$stage]} in
-            shared) shared+=("$stage") ;;
-            idle) [ -n "$idle_job" ] || { start_job run_idle_stages "${@:2}" && idle_job=$!; } ;;
-            alone)
-                run_shared_stages "${shared[@]}"
-                shared=()
-                run_stage "$stage" "$1"
-                ;;
-        esac
+        if [ "${how_of[$stage]}" = idle ]; then
+            [ -n "$idle_job" ] || { start_job run_idle_stages "${@:2}" && idle_job=$!; }
+            continue
+        fi
+        if [ "${how_of[$stage]}" != "$kind" ]; then
+            run_shared_stages "${shared[@]}"
+            shared=() kind=${how_of[$stage]}
+        fi
+        if [ "$kind" = alone ]; then run_stage "$stage" "$1"; else shared+=("$stage"); fi
     done
     run_shared_stages "${shared[@]}"
     [ -z "$idle_job" ] || wait "$idle_job"

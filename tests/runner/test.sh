@@ -111,6 +111,10 @@ expect "each shared stage runs once" "5 0 0" listed 'shared | mkdir marks/'{1..5
 expect "a shared stage can fail" "1 1 0" listed 'shared | false' 'shared | true'
 expect "a stage that runs alone waits, and is waited for" "3 0 0" listed \
     'shared | sleep 0.2; touch marks/a' 'alone | rm marks/a && sleep 0.2 && touch marks/b' 'shared | rm marks/b'
+expect "timed stages run side by side" "2 0 0" listed 'timed | meet a b' 'timed | meet b a'
+TEST_JOBS=4 expect "at most three timed stages run at once" "5 0 0" listed \
+    'timed | touch "marks/$TEST_PORTS" && sleep 0.2 && : '{1..4} 'alone | set -- marks/* && [ $# -le 3 ]'
+expect "a shared stage waits for a timed one" "2 0 0" listed 'timed | sleep 0.2; touch marks/a' 'shared | rm marks/a'
 expect "a shared stage can be interrupted" "1 0 0" listed "shared | ! sh -c 'kill -INT \$\$'"
 expect "an idle stage runs beside the others" "2 0 0" listed 'idle | meet a b' 'alone | meet b a'
 
