@@ -86,7 +86,6 @@ def php_servers(name: str, settings: dict[str, str]) -> Store:
         users=300,
         has_locks=True,
         settings=settings,
-        in_quick=False,
     )
 
 
@@ -101,7 +100,6 @@ def tomcats(name: str, **settings: str) -> Store:
         settings=settings,
         health="/health",
         has_node_option=False,
-        in_quick=False,
     )
 
 

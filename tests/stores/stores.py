@@ -88,7 +88,7 @@ class Store:
     # The path that says whether a server is connected to its store.
     health: str | None = None
     # Whether the short run of CI has it. run.sh installs only Tomcat 9 for that run.
-    in_quick: bool = True
+    in_quick: bool = False
 
 
 def raftcached(*arguments):
@@ -329,11 +329,11 @@ def click_in_parallel(user):
     return None if pages == ["2", "3", "4", "5"] else pages
 
 
-def with_redis(name, page, cookie, argv, promises=None, in_quick=False, **fields) -> Store:
+def with_redis(name, page, cookie, argv, promises=None, **fields) -> Store:
     """A store with the Redis client of its page."""
     fields = {"has_short_outage": True, **fields}
     return Store(name, page, cookie, argv, promises or {}, is_redis=True, in_other_debian=False,
-                 in_quick=in_quick, **fields)
+                 **fields)
 
 
 def without_page(name, cookie, argv, promises=None, **fields) -> Store:
@@ -346,27 +346,25 @@ FAST_PAGES = {"max_execution_time": "2"}
 REPORTS_LOSS = {"a session that was not stored is an error": store_too_much}
 LOCKS = {"parallel requests with a lock lose no change": click_in_parallel}
 STORES = (
-    Store("tomcat", "tomcat", "JSESSIONID", tomcat9),
-    Store("tomcat7", "tomcat", "JSESSIONID", tomcat7, software="tomcat7", in_quick=False),
-    Store("php", "php", "PHPSESSID", php, settings=FAST_PAGES),
-    Store("symfony", "symfony", "PHPSESSID", symfony, in_quick=False),
+    Store("tomcat", "tomcat", "JSESSIONID", tomcat9, in_quick=True),
+    Store("tomcat7", "tomcat", "JSESSIONID", tomcat7, software="tomcat7"),
+    Store("php", "php", "PHPSESSID", php, settings=FAST_PAGES, in_quick=True),
+    Store("symfony", "symfony", "PHPSESSID", symfony),
     # MediaWiki renews a session after more than half of its lifetime, in whole seconds.
-    Store("mediawiki", "mediawiki", "wiki_session", mediawiki, short_s=4, in_quick=False),
+    Store("mediawiki", "mediawiki", "wiki_session", mediawiki, short_s=4),
     # Laravel and SimpleSAMLphp send absolute times in whole seconds, which cost up to a second.
     Store("laravel", "laravel", "laravel_session", laravel, REPORTS_LOSS | LOCKS,
-          short_s=3, has_short_outage=True, in_other_debian=False, in_quick=False),
+          short_s=3, has_short_outage=True, in_other_debian=False),
     Store("simplesamlphp", "simplesamlphp", "SimpleSAMLSessionID", simplesamlphp, REPORTS_LOSS,
           short_s=3, renews_on_read=False, has_short_outage=True,
-          login_cookie="SimpleSAMLAuthToken", in_other_debian=False, in_quick=False),
-    Store("django", "django", "sessionid", django, renews_on_read=False, in_quick=False),
-    Store("flask", "flask", "session", flask, REPORTS_LOSS, in_quick=False),
-    Store("openstack", "openstack", "token", openstack, has_day=False, lacks_gen=True,
-          in_quick=False),
-    Store("rails", "rails", "_session_id", lambda place: puma(place, "rails.ru"), in_quick=False),
-    Store("rack", "rails", "rack.session", lambda place: puma(place, "rack.ru"), software="rack",
-          in_quick=False),
-    Store("express", "express", "connect.sid", express, in_quick=False),
-    Store("spring", "spring", "SESSION", spring, in_quick=False),
+          login_cookie="SimpleSAMLAuthToken", in_other_debian=False),
+    Store("django", "django", "sessionid", django, renews_on_read=False),
+    Store("flask", "flask", "session", flask, REPORTS_LOSS),
+    Store("openstack", "openstack", "token", openstack, has_day=False, lacks_gen=True),
+    Store("rails", "rails", "_session_id", lambda place: puma(place, "rails.ru")),
+    Store("rack", "rails", "rack.session", lambda place: puma(place, "rack.ru"), software="rack"),
+    Store("express", "express", "connect.sid", express),
+    Store("spring", "spring", "SESSION", spring),
     with_redis("tomcat-redis", "tomcat", "JSESSIONID", tomcat9),
     with_redis("php-redis", "php", "PHPSESSID", lambda place: phpredis(place, ["redis"]),
                REPORTS_LOSS, has_endless_sessions=False, settings={"session.use_strict_mode": "1"}),
