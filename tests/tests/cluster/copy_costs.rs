@@ -9,15 +9,17 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow, ensure};
 use cluster_tests::{
     Cluster, ClusterOptions, Durability, Figures, FileSystem, Fleet, LoopDisk, Process, RespClient,
-    alone, binary, count, lacks, lacks_root, last_release, millis, previous_binary, skip,
+    alone, binary, count, lacks, lacks_root, last_release, millis, previous_binary, quick, skip,
 };
 use nix::sys::stat::{major, minor};
 
 use crate::backup::{admin, client, fill, start};
 use crate::redis::RedisServer;
 
+/// The short form omits the release, because its build is only partly optimized.
 fn builds() -> Result<Vec<(&'static str, PathBuf)>> {
-    let released = previous_binary(last_release())?.map(|path| (last_release(), path));
+    let released = if quick() { None } else { previous_binary(last_release())? };
+    let released = released.map(|path| (last_release(), path));
     Ok([("this build", binary()?)].into_iter().chain(released).collect())
 }
 

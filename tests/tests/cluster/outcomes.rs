@@ -1,8 +1,8 @@
 //! The same workloads on this build, a released build and memcached, compared by their outcomes.
 //!
 //! A test fails if this build is worse than the release. `RELEASED` names the release as a commit
-//! or a binary (default: the newest), and `SEED` draws other sizes and mixes. The short form takes
-//! memcached as its baseline, because its build of the release is slow and would loosen the limits.
+//! or a binary (default: the newest), and `SEED` draws other sizes and mixes. The short form's build
+//! of a release is slow and would loosen the limits, so its baseline is memcached or a named binary.
 
 mod replay;
 mod workloads;
@@ -62,7 +62,7 @@ fn compare(draw: fn(&mut Rng) -> Workload) -> Result<()> {
         return Ok(());
     }
     let mut servers = vec![("this build", Server::Raftcached(binary()?))];
-    if !quick() {
+    if !quick() || std::env::var_os("RELEASED").is_some() {
         let Some(released) = released_binary()? else { return Ok(()) };
         servers.push(("release", Server::Raftcached(released)));
     }
@@ -124,6 +124,7 @@ fn released_binary() -> Result<Option<PathBuf>> {
     if named.starts_with('/') {
         return Ok(Some(named.into()));
     }
+    ensure!(!quick(), "RELEASED is {named:?}: QUICK=1 needs the absolute path of a binary");
     let unknown =
         || format!("RELEASED is {named:?}: name a commit or the absolute path of a binary");
     previous_binary(&named)?.with_context(unknown).map(Some)
