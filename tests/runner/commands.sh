@@ -106,6 +106,22 @@ END
             stage=cluster:failover cluster a_killed_leader
 }
 
+# Kills a leader under the programs that users install: that of the release's package, and that of
+# the manual's `cargo install`, which builds the last commit without .cargo/config.toml.
+as_installed() {
+    local install program
+    read -ra install < <(grep -o 'cargo install [^`]*' docs/install.md) ||
+        { echo "FAILED: docs/install.md shows no cargo install" && return 1; }
+    dist/build --release &&
+        dpkg-deb --extract "$target"/packages/release/*_"$(dpkg --print-architecture)".deb "$scratch/deb" &&
+        env --chdir "$scratch" --unset CARGO_TARGET_DIR CARGO_INSTALL_ROOT="$scratch/cargo" \
+            "${install[@]/#URL/"file://$PWD"}" || return 1
+    for program in "$scratch"/{deb/usr,cargo}/bin/raftcached; do
+        echo "$program"
+        RAFTCACHED_BIN=$program stage=cluster:procedures cluster leader_kill::{untroubled,slow_dns} || return 1
+    done
+}
+
 check_expected_failures() {
     local name text reason status=0
     build_cluster_tests || return 1
