@@ -239,6 +239,34 @@ fn an_address_in_use_is_named_before_anything_starts() -> Result<()> {
 }
 
 #[test]
+fn check_refuses_a_metrics_address_that_the_process_itself_would_hold() -> Result<()> {
+    let cases = [
+        ("server -p 11212", "127.0.0.1:31212", Some("--admin-listen")),
+        ("server -p 11212", "[::]:31212", Some("--admin-listen")),
+        ("server", "0.0.0.0:21211", Some("--peer-listen")),
+        ("server -l *", "127.0.0.2:11211", Some("-p")),
+        ("server --redis-listen localhost:6379", "127.0.0.1:6379", Some("--redis-listen")),
+        ("agent --cluster 127.0.0.1:1", "0.0.0.0:31211", Some("--admin-listen")),
+        ("agent --cluster 127.0.0.1:1", "0.0.0.0:21211", None),
+        ("server", "[::]:31212", None),
+        ("server", "127.0.0.2:31211", None),
+        ("server -l 0.0.0.0", "[::1]:11211", None),
+        ("server --admin-listen 127.0.0.1:0", "127.0.0.1:0", None),
+    ];
+    for (line, metrics, holder) in cases {
+        let words: Vec<_> =
+            line.split(' ').chain(["--check", "--metrics-listen", metrics]).collect();
+        let (status, shown) = raftcached(&words, &[])?;
+        let (want, text) = match holder {
+            Some(option) => (64, format!("{metrics} is also the address of {option}:")),
+            None => (0, "can be used".to_owned()),
+        };
+        ensure!(status == Some(want) && shown.contains(&text), "{words:?}: {status:?}: {shown}");
+    }
+    Ok(())
+}
+
+#[test]
 fn status_and_health_of_nobody() -> Result<()> {
     // The listener is dropped at once, so the port refuses connections.
     let nobody = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
