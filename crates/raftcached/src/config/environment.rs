@@ -75,9 +75,16 @@ pub(crate) fn warn(is_node: bool) {
 /// service links or of the user's scripts.
 fn meant_by<'k>(name: &str, known: &[&'k str]) -> Option<&'k str> {
     let plain = |name: &str| name.replace(['-', '_'], "").to_ascii_uppercase();
-    let distance = |known: &&str| strsim::damerau_levenshtein(&plain(known), &plain(name));
+    let written = plain(name);
+    // A pod may have thousands of service links, and comparing each with every option would delay
+    // its start by seconds. One missing or extra letter shifts the start, which counts as two edits.
+    let start: String = written.chars().take(PREFIX.len()).collect();
+    if 2 < strsim::damerau_levenshtein(&start, PREFIX) {
+        return None;
+    }
+    let distance = |known: &&str| strsim::damerau_levenshtein(&plain(known), &written);
     // Short names of options are only a few edits apart from any other word.
-    let is_near = |known: &&str| distance(known) <= (known.len() - "RAFTCACHED".len()) / 5;
+    let is_near = |known: &&str| distance(known) <= (known.len() - PREFIX.len()) / 5;
     let nearest = known.iter().copied().filter(is_near).min_by_key(distance);
     nearest.filter(|_| !known.contains(&name))
 }
@@ -193,6 +200,7 @@ fn is_link(name: &str, value: &str) -> bool {
     }
 }
 
+const PREFIX: &str = "RAFTCACHED";
 const AGENT_CLUSTER: &str = "RAFTCACHED_AGENT_CLUSTER";
 const OF_OTHER_COMMANDS: [&str; 5] = [
     AGENT_CLUSTER,
@@ -226,6 +234,9 @@ mod tests {
             ("RAFTCACHED_DATADIR", Some(0)),
             ("raftcached_data-dir", Some(0)),
             ("RAFTCACHE_DATA_DIR", Some(0)),
+            ("RAFCACHED_DATA_DIR", Some(0)),
+            ("RAFT_CACHHED_DATA_DIR", Some(0)),
+            ("RAFCTACHED_PORT", Some(2)),
             ("RAFTCACHED_JION", Some(1)),
             ("RAFTCACHED_DATA_DIR", None),
             ("RAFTCACHED_BIN", None),
