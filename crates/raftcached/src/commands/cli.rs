@@ -209,6 +209,11 @@ pub(crate) struct AgentOptions {
     pub(crate) options: Options,
 }
 
+/// The subcommands that the manual describes.
+pub(crate) fn subcommands(command: &clap::Command) -> impl Iterator<Item = &clap::Command> {
+    command.get_subcommands().filter(|it| !it.is_hide_set() && it.get_name() != "help")
+}
+
 /// Adapts an option to the help of `agent`: rewords it, or hides it if it applies only to nodes.
 fn adapt_to_agent(option: Arg) -> Arg {
     let help = match option.get_long() {

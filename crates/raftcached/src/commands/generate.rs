@@ -4,16 +4,16 @@
 mod blocks;
 mod stores;
 
-use std::io::Write as _;
+use std::io::{self, Write as _};
 
 use anyhow::Context as _;
-use clap::CommandFactory as _;
+use clap::{Command, CommandFactory as _};
 use clap_complete::Shell;
 use clap_mangen::Man;
 use replication::status::{ClusterStatus, NodeStatus};
 
 use self::stores::store;
-use crate::commands::cli::{Cli, GenerateOptions, Generated};
+use crate::commands::cli::{Cli, GenerateOptions, Generated, subcommands};
 use crate::commands::status;
 use crate::config::values::HostPort;
 use crate::streams::{print_error, print_line};
@@ -50,14 +50,21 @@ fn manual() -> anyhow::Result<String> {
     man.render_title(&mut page)?;
     man.render_name_section(&mut page)?;
     man.render_synopsis_section(&mut page)?;
-    for command in cli.get_subcommands().filter(|command| command.get_name() != "help") {
-        // Each command is a section of this page.
-        writeln!(page, ".SH \"RAFTCACHED {}\"", command.get_name().to_uppercase())?;
-        let man = Man::new(command.clone());
-        man.render_description_section(&mut page)?;
-        man.render_options_section(&mut page)?;
-    }
+    render_subcommands(&cli, "RAFTCACHED", &mut page)?;
     Ok(String::from_utf8(page)?)
+}
+
+/// Appends a section for each command below `parent`, whose own section is called `heading`.
+fn render_subcommands(parent: &Command, heading: &str, page: &mut Vec<u8>) -> io::Result<()> {
+    for command in subcommands(parent) {
+        let heading = format!("{heading} {}", command.get_name().to_uppercase());
+        writeln!(page, ".SH \"{heading}\"")?;
+        let man = Man::new(command.clone());
+        man.render_description_section(page)?;
+        man.render_options_section(page)?;
+        render_subcommands(command, &heading, page)?;
+    }
+    Ok(())
 }
 
 fn completions(shell: Shell) -> String {
@@ -128,6 +135,19 @@ mod tests {
         };
         let nodes = ["a", "b"].map(node).to_vec();
         ClusterStatus { quorum: true, nodes, ..ClusterStatus::default() }
+    }
+
+    #[test]
+    fn the_man_page_has_nested_commands_with_their_options() {
+        let page = manual().unwrap();
+        let section = |name: &str| {
+            let mut sections = page.split(".SH \"RAFTCACHED ");
+            sections.find_map(|section| section.strip_prefix(name)?.strip_prefix('"'))
+        };
+        assert!(section("SERVER").unwrap().contains("bootstrap"));
+        assert!(section("MEMBER RECOVER").unwrap().contains(r"\-\-yes\-some\-writes"));
+        assert!(section("CERT ISSUE").unwrap().contains(r"\-\-days"));
+        assert_eq!((section("HELP"), section("MEMBER HELP")), (None, None));
     }
 
     #[test]

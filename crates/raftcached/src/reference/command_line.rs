@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use clap::{Arg, Command, CommandFactory as _};
 
 use super::{check, table};
-use crate::commands::cli::Cli;
+use crate::commands::cli::{Cli, subcommands};
 
 #[test]
 fn the_page_of_options_is_up_to_date() {
@@ -31,10 +31,6 @@ fn the_page_of_commands_is_up_to_date() {
     page += &table(["Command", "Purpose"], subcommands(&cli).map(summary));
     subcommands(&cli).for_each(|command| describe(command, "##", &mut page));
     check("reference/commands.md", &page);
-}
-
-fn subcommands(command: &Command) -> impl Iterator<Item = &Command> {
-    command.get_subcommands().filter(|it| !it.is_hide_set() && it.get_name() != "help")
 }
 
 /// Appends the section of a command, and those of its subcommands.
