@@ -28,7 +28,7 @@ check_manual() {
 
 # check_platform CPU DEBIAN_ARCHITECTURE ELF_MACHINE
 check_platform() {
-    local deb=("$release"/*_"$2".deb) tree
+    local deb=("$release"/*_"$2".deb) tree units unit
     mkdir "$scratch/$1"
     tar -xf "$release"/*-"$1"-linux.tar.gz -C "$scratch/$1" --strip-components 1
     dpkg-deb --extract "${deb[@]}" "$scratch/$2"
@@ -39,6 +39,8 @@ check_platform() {
         check_manual "$tree/share/doc/raftcached"
         zgrep -c '^==== ring' "$tree/share/doc/raftcached/notices.gz"
     done
+    units=$(grep -o 'dist/debian/[^ ]*' docs/examples/raftcached-agent.service)
+    for unit in $units; do cmp "$unit" "$scratch/$1/share/doc/raftcached/$unit"; done
     test -s "$scratch/$1/share/zsh/site-functions/_raftcached"
     dpkg --compare-versions 2.31 ge "$(dpkg-deb --field "${deb[@]}" Depends | grep -oP 'libc6 \(>= \K[0-9.]+')"
     lintian --fail-on error,warning "${deb[@]}"
