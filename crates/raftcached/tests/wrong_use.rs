@@ -251,6 +251,8 @@ fn check_refuses_a_metrics_address_that_the_process_itself_would_hold() -> Resul
         ("server", "[::]:31212", None),
         ("server", "127.0.0.2:31211", None),
         ("server -l 0.0.0.0", "[::1]:11211", None),
+        ("server -l ::", "0.0.0.0:11211", None),
+        ("server -l [::]", "[::]:11211", Some("-p")),
         ("server --admin-listen 127.0.0.1:0", "127.0.0.1:0", None),
     ];
     for (line, metrics, holder) in cases {

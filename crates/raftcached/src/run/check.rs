@@ -53,7 +53,13 @@ fn metrics_address(listen: &Listen, is_node: bool) -> anyhow::Result<()> {
     for (option, addresses) in [("-p", &listen.clients), ("--redis-listen", &listen.redis)] {
         for address in addresses {
             if let ClientAddress::Tcp(HostAddress { host, port }, _) = address {
-                others.push((option, HostPort::new(host.as_deref().unwrap_or("::"), *port)));
+                // For clients, `*` includes IPv4 and `::` does not.
+                let host = match host.as_deref() {
+                    None => "::",
+                    Some("::") => "::1",
+                    Some(host) => host,
+                };
+                others.push((option, HostPort::new(host, *port)));
             }
         }
     }
