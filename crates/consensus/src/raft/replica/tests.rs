@@ -1,18 +1,28 @@
-//! Defects of the pinned openraft, against which the replica guards: see `UPGRADING.md`.
+//! Behaviour that rests on details of openraft: see `UPGRADING.md`.
 
 use openraft::entry::RaftEntry;
 use tokio::time::{sleep, timeout};
 use transport::env::world::World;
+use transport::pb;
+use transport::peer::channels::CalledBy;
 use transport::peer::identity::Identity;
 
 use super::*;
 use crate::apply::applier::Applier;
+use crate::raft::convert;
 use crate::raft::lease::Lease;
-use crate::raft::types::{Entry, SnapshotMeta};
+use crate::raft::membership::Change;
+use crate::raft::serve::RaftService;
+use crate::raft::types::{Entry, Membership, SnapshotMeta};
 
-/// Replica 1, which has no peers.
-async fn open(log: ReplicaLog) -> Arc<Replica> {
-    let (World { net, wall, uptime, offload, .. }, timing) = (World::real(), Timing::default());
+mod peer;
+
+use peer::FakePeer;
+
+/// Replica 1, whose peers are all `peer`.
+async fn open(log: ReplicaLog, peer: &FakePeer) -> Arc<Replica> {
+    let (World { wall, uptime, offload, .. }, timing) = (World::real(), Timing::default());
+    let net = Arc::new(peer.clone());
     let identity = Arc::new(Identity::new(1, Member::default(), String::new()));
     let channels = Arc::new(Channels::new(identity, timing, net, None, Arc::default()));
     let (clock, engine) = (Arc::new(ClusterClock::new(wall)), engine::StateMachine::new());
@@ -27,9 +37,117 @@ async fn open(log: ReplicaLog) -> Arc<Replica> {
     )
 }
 
+fn members(ids: &[ReplicaId]) -> BTreeMap<ReplicaId, Member> {
+    let member = |id| Member { peer: format!("n{id}:1"), ..Member::default() };
+    ids.iter().map(|id| (*id, member(id))).collect()
+}
+
+/// Replica 1 as the only voter, with the learner 2.
+async fn lead_learner(peer: &FakePeer) -> Arc<Replica> {
+    let replica = open(ReplicaLog::default(), peer).await;
+    replica.initialize(members(&[1])).await.unwrap();
+    replica.wait_until(|view| view.is_elected() && view.is_settled()).await;
+    let member = members(&[2]).remove(&2).unwrap();
+    let admit = Change::Admit { id: 2, member, stale: [].into() };
+    replica.change_members(replica.view().membership_id(), admit).await.unwrap();
+    replica.wait_until(|view| view.member(2).is_some() && view.is_settled()).await;
+    replica
+}
+
+/// Begins to give the learner of [`lead_learner`] a vote, which cannot be committed.
+async fn promote(replica: &Replica) {
+    let change = Change::Voters([1, 2].into());
+    let change = replica.change_members(replica.view().membership_id(), change);
+    assert!(timeout(LONG, change).await.is_err(), "committed without the new voter");
+}
+
+/// Makes replica 1 a follower of `leader`, with the voters 1 to 3.
+async fn follow(replica: &Replica, leader: Vote) {
+    let voters = Membership::new(vec![[1, 2, 3].into()], members(&[1, 2, 3])).unwrap();
+    let log_id = LogId::new(Vote::new(0, 1).leader_id, 0);
+    let entries = vec![Entry { log_id, payload: openraft::EntryPayload::Membership(voters) }];
+    let append = AppendRequest { vote: leader, prev_log_id: None, entries, leader_commit: None };
+    drop(replica.raft.append_entries(append).await.unwrap());
+    replica.wait_until(|view| view.voters().len() == 3).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_replies_late_gets_every_heartbeat() {
+    let peer = FakePeer::default();
+    let replica = lead_learner(&peer).await;
+    for _ in 0..20 {
+        replica.send_heartbeat().await.unwrap();
+        sleep(replica.timing.heartbeat * 11 / 10).await;
+    }
+    let heartbeats = *peer.heartbeats.lock();
+    assert!(20 <= heartbeats, "{heartbeats} of 20 heartbeats");
+}
+
+#[tokio::test(start_paused = true)]
+async fn votes_and_transfers_are_given_up_at_their_own_deadlines() {
+    let (peer, timing) = (FakePeer::default(), Timing::default());
+    let candidate = open(ReplicaLog::default(), &peer).await;
+    candidate.initialize(members(&[1, 2])).await.unwrap();
+    sleep(LONG).await;
+    candidate.campaign().await.unwrap();
+    let leader = lead_learner(&peer).await;
+    promote(&leader).await;
+    leader.transfer_to(2).await.unwrap();
+    sleep(LONG).await;
+    let want = [
+        (pb::VOTE.path, timing.vote()),
+        (pb::PRE_VOTE.path, timing.late()),
+        (pb::TRANSFER_LEADER.path, timing.late()),
+    ];
+    assert_eq!(*peer.abandoned.lock(), want);
+}
+
+/// A stopping voter of any release recognizes its successor by the joint phase.
+#[tokio::test(start_paused = true)]
+async fn a_single_new_voter_passes_through_the_joint_phase() {
+    let replica = lead_learner(&FakePeer::default()).await;
+    promote(&replica).await;
+    assert_eq!(replica.view().voter_sets(), [[1].into(), [1, 2].into()]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn appends_wake_no_task_that_watches_the_members() {
+    let replica = open(ReplicaLog::default(), &FakePeer::default()).await;
+    follow(&replica, Vote::new_committed(1, 2)).await;
+    let mut changes = replica.watch_members();
+    while timeout(LONG, changes.changed()).await.is_ok() {}
+    follow(&replica, Vote::new_committed(1, 2)).await;
+    assert!(timeout(LONG, changes.changed()).await.is_err(), "woken by an append");
+    follow(&replica, Vote::new_committed(2, 3)).await;
+    assert_eq!(timeout(LONG, changes.changed()).await, Ok(Ok(())));
+}
+
+/// Whether a follower of replica 2 in term 5 grants `request` of replica 3 during the lease.
+async fn grants_during_lease(term: u64, request: pb::VoteRequest) -> bool {
+    let (replica, leader) =
+        (open(ReplicaLog::default(), &FakePeer::default()).await, Vote::new_committed(5, 2));
+    follow(&replica, leader).await;
+    replica.clock.follow(engine::UnixMillis(1_000_000));
+    let mut request = tonic::Request::new(pb::VoteRequest {
+        vote: Some(convert::vote_to(&Vote::new(term, 3))),
+        last_log_id: Some(convert::log_id_to(&LogId::new(leader.leader_id, 9))),
+        ..request
+    });
+    request.extensions_mut().insert(CalledBy(3));
+    RaftService { replica }.vote(request).await.unwrap().granted
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_successor_of_an_earlier_release_is_elected_during_the_lease() {
+    let transfer = pb::VoteRequest { leadership_transfer: true, ..Default::default() };
+    assert!(grants_during_lease(6, transfer).await);
+    assert!(!grants_during_lease(6, pb::VoteRequest::default()).await, "no transfer");
+    assert!(!grants_during_lease(6, pb::VoteRequest { clock: 1, ..transfer }).await, "late");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_leader_whose_successor_never_takes_over_leads_again() {
-    let replica = open(ReplicaLog::default()).await;
+    let replica = open(ReplicaLog::default(), &FakePeer::default()).await;
     replica.allow_elections(true);
     replica.initialize([(1, Member::default())].into()).await.unwrap();
     replica.wait_until(RaftView::is_elected).await;
@@ -46,7 +164,7 @@ async fn a_redundant_snapshot_is_acknowledged_only_when_the_log_is_durable() {
     let config = wal::Config { owner: 1, segment_len: wal::SEGMENT_LEN_MIN, durability, work };
     let wal = wal::Wal::create(Arc::new(wal::testing::SimDisk::new(1)), config).unwrap();
     let log = ReplicaLog::on_disk(wal, wal::Recovered::default(), World::real().offload);
-    let replica = open(log.unwrap()).await;
+    let replica = open(log.unwrap(), &FakePeer::default()).await;
     let run_disk = async || loop {
         steps.write();
         steps.sync();
