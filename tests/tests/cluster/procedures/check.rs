@@ -5,8 +5,7 @@
 //! ask to be repeated, but must succeed once the trouble is over.
 //!
 //! Pages may fail while the trouble costs the quorum, because another node has crashed, or was
-//! drained before the trouble could show, or by the weaker check of a node before 0.4.0.
-//! Afterwards, all users must be back without an operator.
+//! drained before the trouble could show. Afterwards, all users must be back without an operator.
 
 use std::path::PathBuf;
 use std::thread;

@@ -1,13 +1,12 @@
 //! The operator of a site, who types commands, waits as the manual says, and obeys refusals.
 
-use std::fs;
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Bed, Manual, binary, last_release, wait_every};
+use cluster_tests::{Bed, Manual, wait_every};
 
 use super::troubles::{Plan, Trouble};
 use super::users::{Users, lock};
@@ -30,8 +29,6 @@ pub(super) struct Record {
     /// The times from each crash, and each accepted drain, until the node was ready again.
     pub(super) crashes: Vec<Range<Instant>>,
     pub(super) drains: Vec<Range<Instant>>,
-    /// The drains of nodes that ran a release which checks only open connections.
-    pub(super) old_drains: Vec<Range<Instant>>,
 }
 
 impl<'a> Operator<'a> {
@@ -115,7 +112,6 @@ impl<'a> Operator<'a> {
     /// Drains and restarts a node as the page on upgrades does, with the bed in place of systemd.
     pub(super) fn restart(&self, node: usize) -> Result<()> {
         let _machine = self.occupy(node)?;
-        let is_old = self.checks_only_open_connections(node)?;
         let accepted = self.run(node, &strict_drain()?)?;
         self.wait_stopped(node)?;
         if self.plan.trouble == Some(Trouble::SecondOperator) && self.plan.is_trouble_pending() {
@@ -123,20 +119,8 @@ impl<'a> Operator<'a> {
         }
         self.bed.start_node(node)?;
         self.wait_healthy(node)?;
-        let (mut record, absence) = (lock(&self.record), accepted..Instant::now());
-        record.old_drains.extend(is_old.then(|| absence.clone()));
-        record.drains.push(absence);
+        lock(&self.record).drains.push(accepted..Instant::now());
         Ok(())
-    }
-
-    /// Whether a node runs a release whose drains have a documented limit.
-    fn checks_only_open_connections(&self, node: usize) -> Result<bool> {
-        if !self.procedure.starts_released || last_release() != RELEASE_0_3 {
-            return Ok(false);
-        }
-        let limit = "Nodes before 0.4.0 check only open connections";
-        Manual::read("docs/guarantees.md")?.check_says(limit)?;
-        Ok(fs::read_link(format!("/proc/{}/exe", self.bed.nodes.pid(node)?))? != binary()?)
     }
 
     /// Keeps the procedure and the trouble from using the same node at once.
@@ -175,4 +159,3 @@ const ASK_EVERY: Duration = Duration::from_millis(500);
 const REBOOT: Duration = Duration::from_secs(5);
 /// The exit status of a command that is refused as unsafe.
 const REFUSED: i32 = 4;
-const RELEASE_0_3: &str = "d58cc884";

@@ -172,8 +172,7 @@ impl Plan {
     }
 
     /// The times at which the trouble cost the quorum, because a node was down that no guard could
-    /// have kept: one that crashed, one whose drain could not yet see the trouble, or one whose
-    /// drain an old release decided or hid from the others.
+    /// have kept: one that crashed, or one whose drain could not yet see the trouble.
     pub(super) fn outages(
         &self,
         troubled: &Range<Instant>,
@@ -188,14 +187,6 @@ impl Plan {
                 let drains = record.drains.iter().cloned();
                 absences
                     .extend(drains.filter(|drain| drain.start < troubled.start + NOTICED_WITHIN));
-            }
-            (Some(Trouble::BlockedConnections), _) => absences.extend(record.old_drains.clone()),
-            (Some(Trouble::SecondOperator), _) => {
-                // One drain alone costs no quorum.
-                for old in &record.old_drains {
-                    let others = record.drains.iter().filter(|drain| *drain != old);
-                    absences.extend(others.map(|it| it.start.max(old.start)..it.end.min(old.end)));
-                }
             }
             _ => {}
         }
