@@ -24,7 +24,6 @@ pub mod quorum;
 pub mod replica;
 mod responder;
 mod restore;
-mod reversions;
 mod runtime;
 pub mod serve;
 mod snapshots;

@@ -83,6 +83,7 @@ impl Duties {
             if self.keep_leading(&view, is_due, followed_at).await {
                 looks = 0;
             }
+            self.members.replica.allow_elections(self.may_stand(&view));
             lease::renew(&self.members.replica, &view, now);
             leading.catch_ups.watch_commits(&view);
             leading.catch_ups.pace_writers(&view, self.members.replica.log.appended());
@@ -107,12 +108,22 @@ impl Duties {
         if now < overdue { overdue } else { now + timing.heartbeat }
     }
 
-    /// Sends the heartbeat of a leader if it is due and needed, and returns whether it has. A
-    /// follower's election timer runs from when the next heartbeat is overdue.
+    /// Whether raft's timer may begin an election: not before the leader's next heartbeat is
+    /// overdue, and not while this node is patient with a late leader.
+    fn may_stand(&self, view: &RaftView) -> bool {
+        let replica = &self.members.replica;
+        let Replica { contact, patience, vitals, timing, .. } = &**replica;
+        // A node that has been slow lets the timers of the others run out first.
+        let handicap = if vitals.was_slow() { timing.lease * 3 } else { Duration::ZERO };
+        !view.leads()
+            && !self.members.standby.is_waiting()
+            && replica.overdue() <= Instant::now()
+            && patience.limit() + handicap <= contact.heard().elapsed()
+    }
+
+    /// Sends the heartbeat of a leader if it is due and needed, and returns whether it has.
     async fn keep_leading(&self, view: &RaftView, is_due: bool, followed_at: Instant) -> bool {
         let replica = &self.members.replica;
-        let is_overdue = replica.overdue() <= Instant::now() && !self.members.standby.is_waiting();
-        replica.watch_timers(!view.leads() && is_overdue);
         let is_silent = view.leads() && self.is_silent(view, followed_at);
         replica.set_silent(is_silent);
         if !view.leads() || !is_due {

@@ -216,12 +216,15 @@ pub struct VoteRequest {
     pub vote: ::core::option::Option<Vote>,
     #[prost(message, optional, tag = "2")]
     pub last_log_id: ::core::option::Option<LogId>,
-    /// The leader itself asked for this election.
+    /// The leader itself asked for this election. Versions before 0.5 know only this field.
     #[prost(bool, tag = "3")]
     pub leadership_transfer: bool,
     /// Cluster time in milliseconds at which the request was sent; 0: the candidate does not say.
     #[prost(uint64, tag = "4")]
     pub clock: u64,
+    /// The vote of the leader that asked for this election.
+    #[prost(message, optional, tag = "5")]
+    pub transfer_from: ::core::option::Option<Vote>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VoteReply {

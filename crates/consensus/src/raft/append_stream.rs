@@ -6,10 +6,8 @@
 //!       └──────result───────┴◀─────reply──────┘
 //! ```
 //!
-//! openraft's requests hold a lock of openraft's while one waits for the next, and openraft asks
-//! for the same lock before it begins another stream. So the requests must end together with the
-//! stream of results, even if the peer takes nothing any more. Here both are one value:
-//! `crates/sim/regressions/175-stream-not-returned.toml`.
+//! openraft polls a stream to its end, also one that it has closed. So a stream must end by itself
+//! if its follower takes nothing any more: keep-alives and `stall` see to that.
 
 #![expect(clippy::result_large_err, reason = "openraft defines the error type")]
 

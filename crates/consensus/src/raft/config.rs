@@ -24,20 +24,21 @@ pub(crate) fn options(timing: &Timing) -> Result<Options, StartError> {
         election_timeout_min: ms(timing.election_timeout_min),
         election_timeout_max: ms(timing.lease),
         enable_pre_vote: Some(true),
+        // `Duties` sends the heartbeats.
+        enable_tick: false,
         // Elections are enabled only after the check that no successor has replaced this replica's
         // cluster.
         enable_elect: false,
-        // A restarted leader without its log must not lead by its old vote.
+        // A restarted leader would stand for election before that check.
         enable_leader_restore: Some(false),
         // A follower whose disk has lost acknowledged entries gets them again. Otherwise that
         // follower would crash this leader and every later leader.
         allow_log_reversion: Some(true),
         // The first retry is early, so that a recovered follower is found at once (the default
         // waits 200 ms).
-        backoff: "10ms 20ms 40ms ...200ms".to_owned(),
+        backoff: Some("10ms 20ms 40ms ...200ms".to_owned()),
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
-        replication_lag_threshold: u64::MAX,
         max_payload_entries: 1024,
         ..Config::default()
     };

@@ -2,7 +2,7 @@
 
 use engine::UnixMillis;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use openraft::{EntryPayload, StoredMembership as OpenraftStoredMembership};
 use std::collections::BTreeSet;
@@ -11,7 +11,8 @@ use transport::pb;
 use transport::peer::member::{InvalidMessage, members_from, members_to, required, unshare};
 
 use crate::raft::types::{
-    BatchEntry, Entry, LeaderId, LogId, Membership, SnapshotMeta, TypeConfig, Vote, log_index,
+    AppendAnswer, BatchEntry, Entry, LeaderId, LogId, Membership, SnapshotMeta, TypeConfig, Vote,
+    log_index,
 };
 
 type Result<T> = std::result::Result<T, InvalidMessage>;
@@ -122,19 +123,17 @@ pub(crate) fn append_from(from: pb::AppendRequest) -> Result<AppendEntriesReques
     })
 }
 
-type AppendResult = openraft::raft::StreamAppendResult<TypeConfig>;
-
 /// An append result for the wire, which also reports whether this replica's disk is short of space.
 pub(crate) fn append_result_to(
-    from: AppendResult,
+    from: AppendAnswer,
     short_of_space: bool,
     lease: Duration,
 ) -> pb::AppendReply {
     use pb::append_reply::Result as R;
     let result = match from {
         Ok(matched) => R::Matched(pb::Matched { log_id: log_id_option_to(matched.as_ref()) }),
-        Err(StreamAppendError::Conflict(log_id)) => R::Conflict(log_id_to(&log_id)),
-        Err(StreamAppendError::HigherVote(vote)) => R::Higher(vote_to(&vote)),
+        Err(AppendError::Conflict { log_id, .. }) => R::Conflict(log_id_to(&log_id)),
+        Err(AppendError::HigherVote(vote)) => R::Higher(vote_to(&vote)),
     };
     // Clamping is safe, because the leader then assumes a shorter lease than was granted.
     let lease_ms = u32::try_from(lease.as_millis()).unwrap_or(u32::MAX);
@@ -142,12 +141,13 @@ pub(crate) fn append_result_to(
     pb::AppendReply { result, short_of_space, lease_ms, awaits_next: true, ..Default::default() }
 }
 
-pub(crate) fn append_result_from(from: pb::AppendReply) -> Result<AppendResult> {
+pub(crate) fn append_result_from(from: pb::AppendReply) -> Result<AppendAnswer> {
     use pb::append_reply::Result as R;
     Ok(match required(from.result, "result")? {
         R::Matched(matched) => Ok(log_id_option_from(matched.log_id)?),
-        R::Conflict(log_id) => Err(StreamAppendError::Conflict(log_id_from(log_id)?)),
-        R::Higher(vote) => Err(StreamAppendError::HigherVote(vote_from(Some(vote))?)),
+        // `probe` finds the end of a log without hints, which earlier versions do not send.
+        R::Conflict(id) => Err(AppendError::Conflict { log_id: log_id_from(id)?, hint: None }),
+        R::Higher(vote) => Err(AppendError::HigherVote(vote_from(Some(vote))?)),
     })
 }
 
@@ -159,7 +159,8 @@ pub(crate) fn vote_request_to(
         clock: clock.0,
         vote: Some(vote_to(&from.vote)),
         last_log_id: log_id_option_to(from.last_log_id.as_ref()),
-        leadership_transfer: from.leadership_transfer,
+        leadership_transfer: from.leadership_transfer_from.is_some(),
+        transfer_from: from.leadership_transfer_from.as_ref().map(vote_to),
     }
 }
 
@@ -167,7 +168,7 @@ pub(crate) fn vote_request_from(from: pb::VoteRequest) -> Result<VoteRequest<Typ
     Ok(VoteRequest {
         vote: vote_from(from.vote)?,
         last_log_id: log_id_option_from(from.last_log_id)?,
-        leadership_transfer: from.leadership_transfer,
+        leadership_transfer_from: from.transfer_from.map(|it| vote_from(Some(it))).transpose()?,
     })
 }
 

@@ -1,8 +1,9 @@
 //! The stream of heartbeats to one follower.
 //!
-//! openraft abandons a heartbeat after one interval, and refuses writes when no quorum has replied
-//! within a lease. On a full or long link every reply takes longer, so the reply to an earlier
-//! heartbeat stands in for the newest. Reads do not rely on openraft's view: see `confirmations`.
+//! openraft sends no heartbeat while it waits for a reply, so `Link` abandons each after one
+//! interval. openraft also refuses writes when no quorum has replied within a lease. On a full or
+//! long link every reply takes longer, so the reply to an earlier heartbeat stands in for the
+//! newest. Reads do not rely on openraft's view: see `confirmations`.
 
 use std::collections::VecDeque;
 
@@ -14,13 +15,12 @@ use transport::peer::member::ReplicaId;
 
 use crate::raft::confirmations::Message;
 use crate::raft::network::{AppendResult, Closed, Network, refused, unreachable};
-use crate::raft::reversions::note_reversion;
 use crate::raft::types::AppendRequest;
 
 pub(super) struct Heartbeats {
     requests: mpsc::Sender<pb::AppendRequest>,
     replies: Messages<pb::AppendReply>,
-    /// Oldest first; openraft has abandoned all but the last.
+    /// Oldest first; all but the last are abandoned.
     unanswered: VecDeque<Message>,
 }
 
@@ -57,8 +57,7 @@ impl Heartbeats {
             network.vitals.note(round_trip);
             network.leading.catch_ups.hear(target, round_trip, || network.log.appended());
             if self.unanswered.is_empty() {
-                let answer = network.hear(reply, answered, target);
-                return answer.inspect(|answer| note_reversion(&network.peers, target, answer));
+                return network.hear(reply, answered, target);
             }
             is_followed = answered
                 .is_some_and(|message| message.sent_at.elapsed() < timing.proof())

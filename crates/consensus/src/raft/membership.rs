@@ -1,16 +1,22 @@
 //! Changes of the members, each made only if the members have not changed meanwhile.
+//!
+//! Every change of the voters passes through a joint phase. openraft would skip it for a single
+//! voter, but nodes of all versions tell from that phase which voters are coming and going.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use canary::Canary;
-use openraft::ChangeMembers;
-use openraft::errors::{ClientWriteError, ForwardReason, PreconditionFailed};
+use openraft::errors::{
+    ChangeMembershipError, ClientWriteError, ForwardReason, PreconditionFailed, RaftError,
+};
 use openraft::raft::Precondition;
+use openraft::{ChangeMembers, EntryPayload};
 use transport::peer::member::{Member, ReplicaId};
 
 use crate::raft::peers::Removal;
 use crate::raft::replica::Replica;
-use crate::raft::view::MembershipId;
+use crate::raft::types::{LogId, Membership, TypeConfig};
+use crate::raft::view::{MembershipId, RaftView};
 
 /// One change of the members.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,7 +48,8 @@ pub enum NotChanged {
     /// Another change came first: nothing was done, and the change is to be decided anew.
     #[error("another change of the members came first")]
     Stale,
-    /// The lease has lapsed, or leadership is being transferred: nothing was done.
+    /// The leader has yet to commit an entry, its lease has lapsed, or leadership is being
+    /// transferred: nothing was done.
     #[error("the leader accepts no change at the moment")]
     Later,
     /// The change may still happen. The text says what is known.
@@ -78,8 +85,6 @@ impl Replica {
             Change::Admit { .. } | Change::Move(_) => {}
         }
         let change = match change {
-            // openraft's `add_learner` is avoided, because it keeps voters that are being removed
-            // as learners, for ever.
             Change::Admit { id, member, stale } => ChangeMembers::Batch(vec![
                 ChangeMembers::RemoveNodes(stale),
                 ChangeMembers::AddNodes([(id, member)].into()),
@@ -91,21 +96,22 @@ impl Replica {
             }
         };
         let MembershipId(seen) = decided_on;
-        let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: seen };
-        let unchanged = (!Canary::StaleChange.is_planted()).then_some(unchanged);
-        let changed = self.raft.change_membership_if(change, false, unchanged).await;
-        changed.map(|_| ()).map_err(|error| match error.api_error() {
-            // The joint step of a change has a guard of its own, with another expectation.
+        let is_untouched = || self.view().membership_id() == decided_on;
+        let changed = self.append_change(&view, seen, change).await;
+        changed.map_err(|error| match error.api_error() {
+            // The second step of a change has a guard of its own, with another expectation.
             Some(ClientWriteError::PreconditionFailed(
                 PreconditionFailed::LastMembershipLogIdMismatch { expected, .. },
             )) if *expected == seen => NotChanged::Stale,
             // With another membership, the joint step is made and only the second was refused.
             Some(ClientWriteError::ForwardToLeader(refusal))
-                if refusal.reason != ForwardReason::NotLeader
-                    && self.view().membership_id() == MembershipId(seen) =>
+                if refusal.reason != ForwardReason::NotLeader && is_untouched() =>
             {
                 NotChanged::Later
             }
+            Some(ClientWriteError::ChangeMembershipError(
+                ChangeMembershipError::UncommittedLeaderLog(_),
+            )) if is_untouched() => NotChanged::Later,
             Some(ClientWriteError::ForwardToLeader(_)) => NotChanged::Undecided(
                 "this node stopped being the leader during the change: see raftcached member list"
                     .to_owned(),
@@ -113,4 +119,30 @@ impl Replica {
             _ => NotChanged::Undecided(error.to_string()),
         })
     }
+
+    /// Appends the one or two entries of `change`, if the last membership is the entry `seen`.
+    async fn append_change(
+        &self,
+        view: &RaftView,
+        seen: Option<LogId>,
+        change: ChangeMembers<ReplicaId, Member>,
+    ) -> Result<(), RaftError<TypeConfig, ClientWriteError<TypeConfig>>> {
+        let follows = |id| Precondition::LastMembershipLogId { last_membership_log_id: id };
+        let mut unchanged = (!Canary::StaleChange.is_planted()).then(|| follows(seen));
+        if let ChangeMembers::ReplaceAllVoters(voters) = &change
+            && let Some(joint) = joint_phase(view, voters)
+        {
+            let joint = self.raft.append_membership(joint, EntryPayload::Blank, unchanged).await?;
+            unchanged = Some(follows(Some(joint.log_id)));
+        }
+        self.raft.change_membership_if(change, false, unchanged).await.map(drop)
+    }
+}
+
+/// The membership on the way to `voters`. `None` if it is not needed, or if one of them is no
+/// member, which openraft refuses.
+fn joint_phase(view: &RaftView, voters: &BTreeSet<ReplicaId>) -> Option<Membership> {
+    let [now] = view.voter_sets() else { return None };
+    let members: BTreeMap<_, _> = view.members().map(|(id, it)| (id, it.clone())).collect();
+    Membership::new(vec![now.clone(), voters.clone()], members).ok().filter(|_| now != voters)
 }

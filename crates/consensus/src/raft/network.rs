@@ -1,6 +1,7 @@
 //! openraft's calls to a peer, over persistent streams.
 //!
-//! A snapshot starts over as soon as a heartbeat shows that the receiver has restarted.
+//! openraft waits for a call without a limit, so heartbeats, votes and transfers have their
+//! deadlines here. A snapshot starts over as soon as a heartbeat shows that the receiver has restarted.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -14,12 +15,12 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{
-    AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendError, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use openraft::{AnyError, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use tokio::sync::mpsc;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tonic::transport::Channel;
@@ -41,17 +42,16 @@ use crate::raft::lease::Lease;
 use crate::raft::patience::Patience;
 use crate::raft::peers::Peers;
 use crate::raft::probe::{self, Search};
-use crate::raft::reversions::fence;
-use crate::raft::runtime::extend_limit;
 use crate::raft::snapshots;
 use crate::raft::storage::log::ReplicaLog;
-use crate::raft::types::{AppendRequest, Snapshot, SnapshotData, TypeConfig, Vote, log_index};
+use crate::raft::types::{
+    AppendAnswer, AppendRequest, Snapshot, SnapshotData, TypeConfig, Vote, log_index,
+};
 use crate::raft::vitals::Vitals;
 use crate::time::clock::ClusterClock;
 
 pub(super) type RpcError = RPCError<TypeConfig>;
-/// A follower's answer to one append.
-pub(super) type AppendResult = Result<StreamAppendResult<TypeConfig>, RpcError>;
+pub(super) type AppendResult = Result<AppendAnswer, RpcError>;
 
 /// Makes a [`Link`] for each of openraft's purposes.
 #[derive(Clone)]
@@ -102,7 +102,7 @@ impl Network {
         let promise = Promise { lease, awaits_next: reply.awaits_next };
         let result = convert::append_result_from(reply).map_err(invalid)?;
         // A follower whose log does not match yet has accepted the leader all the same.
-        if !matches!(result, Err(StreamAppendError::HigherVote(_)))
+        if !matches!(result, Err(AppendError::HigherVote(_)))
             && let Some(answered) = answered
         {
             let heard = (Some(Instant::now()), Some(is_short), boots);
@@ -205,9 +205,6 @@ impl Link {
     }
 
     /// Opens a stream that lasts as long as openraft replicates on it.
-    ///
-    /// After a peer was unreachable, openraft backs off inside `input`, before the first request.
-    /// Connecting earlier would skip the backoff and retry thousands of times a second.
     async fn replicate<S>(
         &mut self,
         mut input: S,
@@ -218,9 +215,7 @@ impl Link {
         let Some(first) = input.next().await else {
             return Ok(Box::pin(stream::empty()));
         };
-        let fence = fence(&self.network.peers, self.target);
         if let Some(answer) = self.probe(&first).await {
-            fence().map_err(unreachable)?;
             return Ok(Box::pin(stream::iter([Ok(answer)])));
         }
         let (channels, throttle) =
@@ -229,14 +224,11 @@ impl Link {
         let patience = channels.patience;
         let connect = Exchange::open(&pb::APPEND, dial, self.envelope(), patience, patience);
         let open = AppendStream::open(self.network.clone(), self.target, first, input, connect);
-        let replies = stream::unfold(Some(open.await?), AppendStream::next);
-        #[expect(clippy::result_large_err, reason = "openraft defines the error type")]
-        let fenced = move |reply| fence().map_err(|error| unreachable(error).into()).and(reply);
-        Ok(Box::pin(replies.map(fenced)))
+        Ok(Box::pin(stream::unfold(Some(open.await?), AppendStream::next)))
     }
 
     /// The answer to `request`, if its entries need not be sent.
-    async fn probe(&mut self, request: &AppendRequest) -> Option<StreamAppendResult<TypeConfig>> {
+    async fn probe(&mut self, request: &AppendRequest) -> Option<AppendAnswer> {
         let (network, envelope) = (&self.network, self.envelope());
         // Questions share the connection of heartbeats. If that is stuck, they must not delay each
         // new connection.
@@ -250,19 +242,19 @@ impl Link {
 
     /// Sends one heartbeat on the persistent stream.
     async fn heartbeat(&mut self, request: AppendRequest) -> AppendResult {
-        if self.heartbeats.is_none() {
+        let timing = self.network.channels.timing;
+        let mut heartbeats = match self.heartbeats.take() {
+            Some(heartbeats) => heartbeats,
             // Opening may take as long as a pre-vote, so whoever could be elected can also lead.
-            let (timing, began) = (self.network.channels.timing, Instant::now());
-            extend_limit(timing.late());
-            self.heartbeats = Some(self.open_heartbeats().await?);
-            extend_limit(began.elapsed() + timing.heartbeat);
-        }
-        // The stream is kept for the next heartbeat unless the exchange fails.
-        let Some(heartbeats) = &mut self.heartbeats else {
-            return Err(RpcError::Unreachable(unreachable(Closed)));
+            None => within(timing.late(), self.open_heartbeats()).await??,
         };
-        let result = heartbeats.exchange(request, &self.network, self.target).await;
-        result.inspect_err(|_| self.heartbeats = None)
+        let exchange = heartbeats.exchange(request, &self.network, self.target);
+        let result = within(timing.heartbeat, exchange).await;
+        // The stream is kept for the next heartbeat unless the exchange fails.
+        if !matches!(result, Ok(Err(_))) {
+            self.heartbeats = Some(heartbeats);
+        }
+        result?
     }
 
     async fn open_heartbeats(&self) -> Result<Heartbeats, RpcError> {
@@ -281,12 +273,8 @@ impl Link {
 impl RaftNetworkV2<TypeConfig> for Link {
     type SnapshotData = SnapshotData;
 
-    async fn append_entries(
-        &mut self,
-        request: AppendRequest,
-        _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
-        Ok(self.heartbeat(request).await?.into())
+    async fn append_entries(&mut self, request: AppendRequest, _option: RPCOption) -> AppendResult {
+        self.heartbeat(request).await
     }
 
     fn stream_append<'s, S>(
@@ -318,14 +306,14 @@ impl RaftNetworkV2<TypeConfig> for Link {
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         // The voter answers when its vote is durable.
-        if !Canary::VoteNotWaitedFor.is_planted() {
-            extend_limit(self.network.channels.timing.vote());
-        }
+        let timing = self.network.channels.timing;
+        let is_hasty = Canary::VoteNotWaitedFor.is_planted();
+        let limit = if is_hasty { timing.election_timeout_min } else { timing.vote() };
         self.network.patience.note_ballot();
         let request = convert::vote_request_to(&request, self.network.clock.for_peers());
         let request = self.envelope().wrap(request);
         let channel = self.channel(Traffic::Urgent)?;
-        let reply = pb::VOTE.ask(channel, request).await.map_err(refused)?;
+        let reply = within(limit, pb::VOTE.ask(channel, request)).await?.map_err(refused)?;
         self.network.clock.hear_voter(UnixMillis(reply.clock));
         convert::vote_reply_from(reply).map_err(invalid)
     }
@@ -335,13 +323,13 @@ impl RaftNetworkV2<TypeConfig> for Link {
         request: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        extend_limit(self.network.channels.timing.late());
+        let limit = self.network.channels.timing.late();
         self.network.patience.note_ballot();
         let request = self
             .envelope()
             .wrap(convert::vote_request_to(&request, self.network.clock.for_peers()));
         let channel = self.channel(Traffic::Urgent)?;
-        let reply = pb::PRE_VOTE.ask(channel, request).await.map_err(refused)?;
+        let reply = within(limit, pb::PRE_VOTE.ask(channel, request)).await?.map_err(refused)?;
         convert::vote_reply_from(reply).map_err(invalid)
     }
 
@@ -365,7 +353,6 @@ impl RaftNetworkV2<TypeConfig> for Link {
         let catch_up = catch_ups.begin(self.target, Floor::of_snapshot(bytes, limit));
         let offload = self.network.offload.clone();
         let request = self.envelope().wrap(snapshots::parts(header, *frozen, offload));
-        let fence = fence(&self.network.peers, self.target);
         let send = pb::INSTALL_SNAPSHOT.ask_with(channel, request);
         let cancelled = std::pin::pin!(cancel);
         let reply = tokio::select! {
@@ -373,7 +360,6 @@ impl RaftNetworkV2<TypeConfig> for Link {
             closed = cancelled => return Err(closed.into()),
             () = self.network.restarted(self.target) => return Err(unreachable(Closed).into()),
         };
-        fence().map_err(unreachable)?;
         let vote = convert::vote_from(reply.vote).map_err(unreachable)?;
         catch_up.await_log();
         Ok(SnapshotResponse::new(vote))
@@ -385,12 +371,13 @@ impl RaftNetworkV2<TypeConfig> for Link {
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         // The successor answers when its log is durable.
-        extend_limit(self.network.channels.timing.late());
+        let limit = self.network.channels.timing.late();
         let request = convert::transfer_to(&request, self.network.clock.for_peers());
         let slow = self.network.vitals.was_slow();
         let request = self.envelope().wrap(pb::TransferLeaderRequest { slow, ..request });
         let channel = self.channel(Traffic::Urgent)?;
-        let reply = pb::TRANSFER_LEADER.ask(channel, request).await.map_err(refused)?;
+        let reply =
+            within(limit, pb::TRANSFER_LEADER.ask(channel, request)).await?.map_err(refused)?;
         if !reply.refused.is_empty() {
             tracing::warn!(
                 target = self.target,
@@ -400,6 +387,11 @@ impl RaftNetworkV2<TypeConfig> for Link {
         }
         Ok(Ok(()))
     }
+}
+
+/// Gives `call` up after `limit`.
+async fn within<T>(limit: Duration, call: impl Future<Output = T>) -> Result<T, RpcError> {
+    timeout(limit, call).await.map_err(|late| unreachable(late).into())
 }
 
 pub(super) fn unreachable(error: impl std::error::Error + 'static) -> Unreachable<TypeConfig> {

@@ -1,24 +1,21 @@
 //! Finds the end of a follower's log in one round trip.
 //!
-//! A new leader commits nothing before openraft has bisected a follower's log, and each of a dozen
-//! probes would resend entries on a new connection. Instead, a series of empty appends asks for
-//! entries up to the last one of an earlier term. A log that has an entry has all before it, so the
-//! last one that is confirmed answers the probes.
+//! If a follower's log is shorter than that of a new leader, openraft bisects it, and each of a
+//! dozen probes would resend entries on a new connection. Instead, a series of empty appends asks
+//! for entries up to the last one of an earlier term. A log that has an entry has all before it, so
+//! the last one that is confirmed answers the probes.
 //!
 //! Only entries of earlier terms are acknowledged in this way. They never count towards a commit, so
 //! an outdated answer costs one conflict at worst.
 
 use futures_util::stream;
-use openraft::raft::StreamAppendResult;
 use tonic::transport::Channel;
 use transport::pb;
 use transport::peer::channels::Envelope;
 
 use crate::raft::convert;
 use crate::raft::network::Network;
-use crate::raft::types::{AppendRequest, LogId, TypeConfig};
-
-type Answer = StreamAppendResult<TypeConfig>;
+use crate::raft::types::{AppendAnswer as Answer, AppendRequest, LogId};
 
 /// The search of one leader in the log of one follower.
 #[derive(Debug, Default)]
@@ -83,7 +80,7 @@ pub(super) async fn ask(
 mod tests {
     use futures_util::FutureExt;
     use openraft::EntryPayload;
-    use openraft::raft::StreamAppendError::Conflict;
+    use openraft::raft::AppendError::Conflict;
 
     use super::*;
     use crate::raft::types::{Entry, LeaderId, Vote};
@@ -126,7 +123,8 @@ mod tests {
 
     #[test]
     fn entries_that_a_follower_lacks_are_not_acknowledged() {
-        let (search, conflict) = (&mut Search::default(), || Some(Err(Conflict(id(79)))));
+        let search = &mut Search::default();
+        let conflict = || Some(Err(Conflict { log_id: id(79), hint: None }));
         assert_eq!(probe(search, 47, has(68)), (has(55), true));
         assert_eq!(probe(search, 79, conflict()), (conflict(), true));
         assert_eq!(probe(search, 63, has(68)), (has(68), true));

@@ -9,7 +9,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use engine::Applied;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::metrics::RaftServerMetrics;
 use openraft::raft::{ClientWriteResult, VoteRequest};
 use openraft::type_config::alias::WatchReceiverOf;
 use tokio::sync::{oneshot, watch};
@@ -37,10 +36,7 @@ use crate::raft::state_machine::StateMachine;
 use crate::raft::storage::Storage;
 use crate::raft::storage::log::ReplicaLog;
 use crate::raft::storage::snapshot_file::SnapshotStore;
-use crate::raft::types::{
-    AppendRequest, BatchEntry, EntryResult, LogId, Metrics, Snapshot, SnapshotData, TypeConfig,
-    Vote,
-};
+use crate::raft::types::{BatchEntry, EntryResult, LogId, Metrics, SnapshotData, TypeConfig, Vote};
 use crate::raft::view::RaftView;
 use crate::raft::vitals::Vitals;
 use crate::time::clock::ClusterClock;
@@ -62,6 +58,7 @@ pub struct Replica {
     /// Whether there is room for writes.
     pub disk_space: Arc<DiskSpace>,
     is_retiring: AtomicBool,
+    members_changed: watch::Receiver<()>,
     /// The log and the vote.
     pub log: ReplicaLog,
     /// `None` without a data directory.
@@ -121,6 +118,7 @@ impl Replica {
         let (sender, leader) = LeaderWatch::new(view(&raft).current_leader());
         let (contact, fatal) = (Arc::new(LeaderContact::new()), FatalSignal::new());
         let replica = Self {
+            members_changed: watch_members(&raft),
             raft,
             peers,
             leading,
@@ -155,7 +153,7 @@ impl Replica {
 
     /// Follows changes of the leader and of the members.
     pub fn watch_members(&self) -> Watch {
-        Watch(Reports::Members(self.raft.server_metrics()))
+        Watch(Reports::Members(self.members_changed.clone()))
     }
 
     /// Waits until `is_so` is true of the leader and the members. False if raft has stopped before.
@@ -197,10 +195,15 @@ impl Replica {
         self.raft.initialize(members).await.map_err(|error| error.to_string())
     }
 
-    /// Sets whether raft's own timer may make this replica stand for election.
+    /// Sets whether raft's own timer may make this replica stand for election. On a leader, that
+    /// would end a transfer after one election timeout.
     pub fn allow_elections(&self, allowed: bool) {
-        let is_free = !self.is_retiring() && !self.is_electing();
-        self.raft.runtime_config().elect(allowed && is_free);
+        let allowed = allowed && !self.is_retiring() && !self.is_electing();
+        let config = self.raft.runtime_config();
+        // Each call wakes raft.
+        if config.is_elect_enabled() != allowed {
+            config.elect(allowed);
+        }
     }
 
     /// Whether an election that this replica takes part in may still wait for disks or messages.
@@ -217,13 +220,6 @@ impl Replica {
     pub fn needs_heir(&self) -> bool {
         (self.disk_space.is_short() || self.disk_stuck().is_some())
             && self.leader.current() == Leader::Me
-    }
-
-    /// Sets whether raft checks its timers, five times per heartbeat interval. The checks are
-    /// needless while this replica leads, because `Duties` sends the heartbeats, or has just heard
-    /// its leader.
-    pub fn watch_timers(&self, watched: bool) {
-        self.raft.runtime_config().tick(watched);
     }
 
     /// Stands for no election any more and takes no leadership, because this node is about to end.
@@ -265,7 +261,8 @@ impl Replica {
     }
 
     /// Asks the voter `to` to take leadership over. This replica steps down if no other one leads
-    /// in time, because openraft would refuse writes for the rest of the term.
+    /// in time. openraft's own timeout would leave it the leader until it wins a pre-vote, and its
+    /// followers grant no lease any more.
     pub async fn transfer_to(self: &Arc<Self>, to: ReplicaId) -> Result<(), Stopped> {
         let (replica, view) = (Arc::clone(self), self.view());
         // The successor does not take over before it has the whole log.
@@ -290,18 +287,8 @@ impl Replica {
         // and in the same term it disturbs no leader that has been elected meanwhile.
         let vote = Vote::new(term, ReplicaId::MAX);
         let last_log_id = Some(LogId::new(view.leader_id(), view.last_index()));
-        let _ = self.raft.vote(VoteRequest { vote, last_log_id, leadership_transfer: true }).await;
-    }
-
-    /// Installs a leader's snapshot, and returns this replica's vote when the state is durable.
-    pub(super) async fn install(&self, vote: Vote, snapshot: Snapshot) -> Result<Vote, Stopped> {
-        let reply = self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
-        // openraft skips a snapshot of entries that are in the log, even if they are not on the
-        // disk yet. The answer to an empty append waits for them.
-        let empty =
-            AppendRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
-        self.raft.append_entries(empty).await.map_err(stopped)?;
-        Ok(reply.vote)
+        let leadership_transfer_from = Some(view.0.vote);
+        let _ = self.raft.vote(VoteRequest { vote, last_log_id, leadership_transfer_from }).await;
     }
 
     /// Sends a heartbeat to all followers now, unless this leader is silent.
@@ -395,6 +382,24 @@ fn view(raft: &Raft) -> RaftView {
     RaftView(raft.metrics().borrow_watched().clone())
 }
 
+/// Signals changes of the vote, the role, the leader and the members, until raft stops. openraft
+/// reports them together with the time of the last append, which would wake every watcher.
+fn watch_members(raft: &Raft) -> watch::Receiver<()> {
+    let (mut reports, (sender, changes)) = (raft.server_metrics(), watch::channel(()));
+    tokio::spawn(async move {
+        let mut known = None;
+        while reports.changed().await.is_ok() {
+            let mut report = reports.borrow_watched().clone();
+            report.last_leader_contact = None;
+            if known.as_ref() != Some(&report) {
+                known = Some(report);
+                sender.send_replace(());
+            }
+        }
+    });
+    changes
+}
+
 /// A batch that was handed to raft.
 pub(crate) struct Proposed(oneshot::Receiver<ClientWriteResult<TypeConfig>>);
 
@@ -414,7 +419,7 @@ pub struct Watch(Reports);
 
 enum Reports {
     All(WatchReceiverOf<TypeConfig, Metrics>),
-    Members(WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>),
+    Members(watch::Receiver<()>),
 }
 
 impl Watch {
@@ -422,7 +427,7 @@ impl Watch {
     pub async fn changed(&mut self) -> Result<(), Stopped> {
         match &mut self.0 {
             Reports::All(metrics) => metrics.changed().await.map_err(stopped),
-            Reports::Members(metrics) => metrics.changed().await.map_err(stopped),
+            Reports::Members(changes) => changes.changed().await.map_err(stopped),
         }
     }
 }

@@ -12,10 +12,7 @@ use futures_util::stream::{BoxStream, iter, unfold};
 use futures_util::{Stream, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{Fatal as RaftFatal, RaftError};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse as Answer, StreamAppendError, StreamAppendResult,
-    TransferLeaderError,
-};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderError};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 use transport::env::fatal::Fatal;
@@ -28,7 +25,7 @@ use transport::peer::refusals::RefusalKind;
 use crate::raft::convert;
 use crate::raft::replica::Replica;
 use crate::raft::snapshots;
-use crate::raft::types::{Snapshot, TypeConfig, Vote};
+use crate::raft::types::{AppendAnswer, Snapshot, TypeConfig, Vote};
 
 /// The service `Raft` of `proto/peer.proto`; cheap to clone.
 #[derive(Clone)]
@@ -38,9 +35,12 @@ pub struct RaftService {
 }
 
 impl RaftService {
+    fn own_vote(&self) -> Vote {
+        self.replica.raft.server_metrics().borrow_watched().vote
+    }
+
     fn votes_of(&self, from: ReplicaId) -> VoteCheck {
-        let metrics = self.replica.raft.server_metrics();
-        VoteCheck { from, term: metrics.borrow_watched().vote.leader_id.term }
+        VoteCheck { from, term: self.own_vote().leader_id.term }
     }
 
     /// Whether a message has been on its way for much longer than others. `sent_at` is the caller's
@@ -131,12 +131,18 @@ impl RaftService {
     /// Answers a candidate's request for a vote.
     pub async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<pb::VoteReply, Status> {
         let from = caller(&request)?;
-        let is_late = self.is_late(request.get_ref().clock);
+        let pb::VoteRequest { clock, leadership_transfer, .. } = *request.get_ref();
         let mut request = convert::vote_request_from(request.into_inner())?;
         self.votes_of(from).check(&request.vote)?;
+        // Versions before 0.5 do not name the leader that has asked them. It led the term before.
+        let own = self.own_vote();
+        let succeeds = leadership_transfer && own.leader_id.term + 1 == request.vote.leader_id.term;
+        let asked_by = request.leadership_transfer_from.or(succeeds.then_some(own));
         // A late request is treated as that of any other candidate, so the lease counts.
-        request.leadership_transfer &= !is_late;
-        if request.leadership_transfer && !self.replica.view().voters().contains(&from) {
+        request.leadership_transfer_from = asked_by.filter(|_| !self.is_late(clock));
+        if request.leadership_transfer_from.is_some()
+            && !self.replica.view().voters().contains(&from)
+        {
             let why = format!("replica {from} has no vote, so no leader has asked it to take over");
             return Err(Status::permission_denied(why));
         }
@@ -204,8 +210,8 @@ impl RaftService {
         let receive = snapshots::receive(Arc::clone(&self.replica), meta.clone(), items, parts);
         let received = self.replica.offload.run_async("snapshot", receive).await.map_err(fatal)?;
         let snapshot = Snapshot { meta, snapshot: received? };
-        let reply = self.replica.install(vote, snapshot).await.map_err(fatal)?;
-        let vote = Some(convert::vote_to(&reply));
+        let reply = self.replica.raft.install_full_snapshot(vote, snapshot).await.map_err(fatal)?;
+        let vote = Some(convert::vote_to(&reply.vote));
         Ok(Response::new(iter([Ok(pb::SnapshotReply { vote })])))
     }
 }
@@ -216,7 +222,7 @@ enum AppendResults {
     Appends(BoxStream<'static, AppendResult>),
 }
 
-type AppendResult = Result<StreamAppendResult<TypeConfig>, RaftFatal<TypeConfig>>;
+type AppendResult = Result<AppendAnswer, RaftFatal<TypeConfig>>;
 
 impl AppendResults {
     /// Returns the next result, and the rest of the stream.
@@ -245,7 +251,7 @@ impl RaftService {
     /// Answers as soon as raft has accepted the leader. Raft's own answer waits until all earlier
     /// entries are on the disk, and the leader would lose its lease while disks are slow.
     async fn answer_heartbeat(&self, request: AppendEntriesRequest<TypeConfig>) -> AppendResult {
-        let (raft, vote, prev) = (&self.replica.raft, request.vote, request.prev_log_id);
+        let (raft, vote) = (&self.replica.raft, request.vote);
         let answer = raft.append_entries(request);
         let accepted = async {
             if !self.replica.channels.identity.on_disk || Canary::HeartbeatBehindDisk.is_planted() {
@@ -264,12 +270,7 @@ impl RaftService {
             () = accepted => return Ok(Ok(None)),
         };
         match answer {
-            Ok(Answer::Success | Answer::PartialSuccess(_)) => Ok(Ok(None)),
-            Ok(Answer::HigherVote(vote)) => Ok(Err(StreamAppendError::HigherVote(vote))),
-            Ok(Answer::Conflict) => match prev {
-                Some(prev) => Ok(Err(StreamAppendError::Conflict(prev))),
-                None => Ok(Ok(None)),
-            },
+            Ok(answer) => Ok(answer.and(Ok(None))),
             Err(RaftError::Fatal(fatal)) => Err(fatal),
             Err(RaftError::APIError(never)) => match never {},
         }
@@ -296,7 +297,7 @@ impl Incoming {
         let next = Duration::from_millis(request.next_ms.into());
         let is_old = self.is_old(clock.0);
         let service = &self.service;
-        let own = service.replica.raft.server_metrics().borrow_watched().vote;
+        let own = service.own_vote();
         let votes = VoteCheck { from: self.from, term: own.leader_id.term };
         let checked = convert::append_from(request)
             .map_err(|error| self.unreadable(&error))

@@ -51,8 +51,10 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
-    type Payload = openraft::EntryPayload<BatchEntry, ReplicaId, Member>;
-    type Entry = openraft::Entry<Self::LeaderId, Self::Payload>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<ReplicaId, Member>;
+    type Payload = openraft::EntryPayload<BatchEntry, Membership>;
+    type Entry = openraft::impls::Entry<Self::LeaderId, Self::Payload>;
     type AsyncRuntime = crate::raft::runtime::Runtime;
     type Responder<T>
         = crate::raft::responder::StampedResponder<T>
@@ -67,7 +69,7 @@ impl openraft::RaftTypeConfig for TypeConfig {
 
 // These two appear in public signatures. Aliases through `TypeConfig` would make it public, too.
 pub(crate) type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, ReplicaId>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, ReplicaId, Member>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
 
 pub(crate) type LogId = alias::LogIdOf<TypeConfig>;
 pub(crate) type Vote = alias::VoteOf<TypeConfig>;
@@ -76,6 +78,8 @@ pub(crate) type Membership = openraft::Membership<ReplicaId, Member>;
 pub(crate) type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type Snapshot = alias::SnapshotOf<TypeConfig, SnapshotData>;
 pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
+/// A follower's answer to one append.
+pub(crate) type AppendAnswer = openraft::raft::AppendResult<TypeConfig>;
 pub(crate) type Metrics = openraft::RaftMetrics<TypeConfig>;
 
 /// The state that a snapshot carries, on its way out or in.

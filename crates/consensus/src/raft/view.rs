@@ -100,7 +100,7 @@ impl RaftView {
 
     /// The members that do not vote yet.
     pub fn learners(&self) -> impl Iterator<Item = ReplicaId> {
-        self.0.membership_config.membership().learner_ids()
+        self.0.membership_config.membership().non_write_voter_ids()
     }
 
     /// One set of voters, or, between the two steps of a change, the old and the new one.

@@ -1,5 +1,4 @@
-//! Publishes the read lease, and whether a quorum is known; decides whether this node may stand for
-//! election.
+//! Publishes the read lease, and whether a quorum is known.
 //!
 //! While a leader moves messages of 64 KiB or more, it accepts replies up to 500 ms late as proof
 //! of a quorum, and delays writes instead of refusing them.
@@ -10,12 +9,9 @@ use consensus::raft::replica::Replica;
 use consensus::raft::view::RaftView;
 use tokio::time::Instant;
 
-/// Updates the lease, the quorum and the right to stand for election from `view`, taken at `now`.
+/// Updates the lease and the quorum from `view`, taken at `now`.
 pub(super) fn renew(replica: &Replica, view: &RaftView, now: Instant) {
-    let Replica { leading, patience, vitals, contact, timing, .. } = replica;
-    // A node that has been slow lets the timers of the others run out first.
-    let handicap = if vitals.was_slow() { timing.lease * 3 } else { Duration::ZERO };
-    replica.allow_elections(patience.limit() + handicap <= contact.heard().elapsed());
+    let Replica { leading, patience, contact, timing, .. } = replica;
     match replica.confirmed_at(view, now) {
         Some(confirmed) => {
             replica.clock.settle(confirmed);

@@ -54,7 +54,7 @@ impl Members {
             return Err(NotAdmitted::Later);
         }
         if 1 < view.voter_sets().len() {
-            // A change of the voters is between its two steps, and this change would end it.
+            // A change of the voters is between its two steps, and this one would delay its end.
             return Err(NotAdmitted::Later);
         }
         if !member.replaces.is_empty() && !has_voter(&view, &member.replaces) {

@@ -135,7 +135,6 @@ async fn build(mut config: NodeConfig) -> Result<(Node, JoinSet<()>), StartError
     members.standby.begin(std::mem::take(&mut config.standby_of));
     recall_cluster(&members, &storage, &config.join).await;
     let may_vote = !replica.fatal.is_raised();
-    replica.allow_elections(may_vote);
     let (state_sender, state) = watch::channel(NodeState::Starting);
     let (stop, _) = watch::channel(false);
     let node = Node {

@@ -55,8 +55,6 @@ pub struct Record {
     /// has reported as the leader.
     pub(super) stored: (u64, u64),
     pub(super) lag: Option<Lag>,
-    /// How often a heartbeat has found that it lacks entries that it had acknowledged.
-    pub(in crate::raft) reversions: u64,
     /// How often it has been started, as it has told this leader; 0: unknown.
     pub(in crate::raft) boots: u64,
     /// The open streams on which it has answered.

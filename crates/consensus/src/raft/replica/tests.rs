@@ -11,9 +11,9 @@ use super::*;
 use crate::apply::applier::Applier;
 use crate::raft::convert;
 use crate::raft::lease::Lease;
-use crate::raft::membership::Change;
+use crate::raft::membership::{Change, NotChanged};
 use crate::raft::serve::RaftService;
-use crate::raft::types::{Entry, Membership, SnapshotMeta};
+use crate::raft::types::{AppendRequest, Entry, Membership, Snapshot, SnapshotMeta};
 
 mod peer;
 
@@ -111,6 +111,23 @@ async fn a_single_new_voter_passes_through_the_joint_phase() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_change_before_the_leaders_first_commit_may_be_repeated() {
+    let replica =
+        open(ReplicaLog::default(), &FakePeer { follows: true, ..FakePeer::default() }).await;
+    replica.initialize(members(&[1, 2])).await.unwrap();
+    replica.wait_until(RaftView::is_elected).await;
+    replica.send_heartbeat().await.unwrap();
+    let mut reports = replica.watch();
+    while !replica.view().has_quorum_within(replica.timing.lease) {
+        timeout(LONG, reports.changed()).await.unwrap().unwrap();
+    }
+    for change in [Change::Voters([1].into()), Change::Move(members(&[2]))] {
+        let changed = replica.change_members(replica.view().membership_id(), change).await;
+        assert_eq!(changed, Err(NotChanged::Later));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn appends_wake_no_task_that_watches_the_members() {
     let replica = open(ReplicaLog::default(), &FakePeer::default()).await;
     follow(&replica, Vote::new_committed(1, 2)).await;
@@ -143,6 +160,21 @@ async fn a_successor_of_an_earlier_release_is_elected_during_the_lease() {
     assert!(grants_during_lease(6, transfer).await);
     assert!(!grants_during_lease(6, pb::VoteRequest::default()).await, "no transfer");
     assert!(!grants_during_lease(6, pb::VoteRequest { clock: 1, ..transfer }).await, "late");
+    assert!(!grants_during_lease(7, transfer).await, "asked by another leader");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_followed_leader_can_waive_its_lease() {
+    let asked_by = |leader| {
+        let leadership_transfer_from = Some(Vote::new_committed(5, leader));
+        let request =
+            VoteRequest { leadership_transfer_from, ..VoteRequest::new(Vote::new(6, 3), None) };
+        convert::vote_request_to(&request, engine::UnixMillis(0))
+    };
+    assert!(asked_by(2).leadership_transfer, "earlier releases read only this field");
+    assert!(grants_during_lease(6, asked_by(2)).await);
+    assert!(!grants_during_lease(6, asked_by(1)).await, "asked by another leader");
+    assert!(!grants_during_lease(6, pb::VoteRequest { clock: 1, ..asked_by(2) }).await, "late");
 }
 
 #[tokio::test(start_paused = true)]
@@ -187,11 +219,11 @@ async fn a_redundant_snapshot_is_acknowledged_only_when_the_log_is_durable() {
     let last_log_id = Some(LogId::new(vote.leader_id, 0));
     assert!(timeout(LONG, append(last_log_id)).await.is_err(), "the disk stands still");
     let meta = SnapshotMeta { last_log_id, ..SnapshotMeta::default() };
-    let mut install =
-        Box::pin(replica.install(vote, Snapshot { meta, snapshot: SnapshotData::Saved }));
+    let snapshot = Snapshot { meta, snapshot: SnapshotData::Saved };
+    let mut install = Box::pin(replica.raft.install_full_snapshot(vote, snapshot));
     assert!(timeout(LONG, &mut install).await.is_err(), "acknowledged before the sync");
     tokio::select! {
-        answer = install => assert_eq!((answer, replica.log.durable()), (Ok(vote), 1)),
+        answer = install => assert_eq!((answer.unwrap().vote, replica.log.durable()), (vote, 1)),
         () = run_disk() => {}
     }
 }
