@@ -74,7 +74,12 @@ fn follow_again_and_again(data: Option<Durability>) -> Result<()> {
 
 /// Writes until all other nodes have purged the entries that `follower` lacks. One pass suffices in
 /// memory; on disk, the writes go on until the old segments are deleted.
-fn outgrow_the_log(cluster: &Cluster, leader: usize, follower: usize, durable: bool) -> Result<()> {
+pub(crate) fn outgrow_the_log(
+    cluster: &Cluster,
+    leader: usize,
+    follower: usize,
+    durable: bool,
+) -> Result<()> {
     let mut client = TextClient::connect(cluster.client_port(leader))?;
     let others: Vec<_> = (0..cluster.nodes()).filter(|node| *node != follower).collect();
     let segments = || -> Result<Vec<Vec<PathBuf>>> {
@@ -94,7 +99,7 @@ fn outgrow_the_log(cluster: &Cluster, leader: usize, follower: usize, durable: b
     }
 }
 
-fn snapshots_received(cluster: &Cluster, node: usize) -> usize {
+pub(crate) fn snapshots_received(cluster: &Cluster, node: usize) -> usize {
     cluster.log(node).matches("snapshot received").count()
 }
 

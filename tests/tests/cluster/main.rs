@@ -50,6 +50,7 @@ mod membership;
 mod membership_chaos;
 mod memory;
 mod metrics;
+mod mixed_releases;
 mod move_from;
 mod moving_in;
 mod names;

@@ -1,0 +1,129 @@
+//! Nodes of a release and of this build share one cluster, and each version leads the other.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use cluster_tests::{
+    Agent, Cluster, ClusterOptions, Durability, Writers, alone, binary, previous_binary, releases,
+    wait_for,
+};
+
+use crate::follower_snapshot::{outgrow_the_log, snapshots_received};
+use crate::rolling::replace;
+
+#[test]
+#[ignore = "run by tests/run"]
+fn both_versions_lead_and_follow_in_memory() -> Result<()> {
+    with_each_release(None)
+}
+
+#[test]
+#[ignore = "run by tests/run"]
+fn both_versions_lead_and_follow_with_disks() -> Result<()> {
+    with_each_release(Some(Durability::Fsync))
+}
+
+fn with_each_release(data: Option<Durability>) -> Result<()> {
+    let _alone = alone();
+    for commit in releases() {
+        let Some(old) = previous_binary(commit)? else { return Ok(()) };
+        println!("beside {commit}");
+        upgrade_and_roll_back(&old, &binary()?, data)
+            .with_context(|| format!("beside {commit}"))?;
+    }
+    Ok(())
+}
+
+/// Method: clients write and read through an agent, and any error fails the test. A cluster of the
+/// release is upgraded node by node, and then rolled back. On the way, each version has the
+/// majority once, and [`Mixed::exercise`] runs. At the end every write is read.
+fn upgrade_and_roll_back(old: &Path, new: &Path, data: Option<Durability>) -> Result<()> {
+    let binary = Some(old.to_owned());
+    let cluster = Cluster::start_with(ClusterOptions { data, binary, ..Default::default() })?;
+    let agent = Agent::start(&cluster.peers(3), cluster.dir(), "")?;
+    let writers = Writers::new(vec![agent.port()]);
+    writers.during("w", || {
+        for runs @ [first, _] in [[new, old], [old, new]] {
+            let has_disks = data.is_some();
+            let mixed = Mixed { cluster: &cluster, writers: &writers, has_disks, runs };
+            mixed.replace(0, first)?;
+            mixed.exercise().with_context(|| format!("n1 alone runs {first:?}"))?;
+            (1..3).try_for_each(|node| mixed.replace(node, first))?;
+        }
+        Ok(())
+    })?;
+    cluster.wait_equal(SOON)?;
+    println!("{} writes verified", writers.verify()?);
+    cluster.finish()
+}
+
+struct Mixed<'a> {
+    cluster: &'a Cluster,
+    writers: &'a Writers,
+    has_disks: bool,
+    /// The programs of n1 and of the other two nodes.
+    runs: [&'a Path; 2],
+}
+
+impl Mixed<'_> {
+    /// n1 runs another version than n2 and n3. Each side takes leadership from the other, sends it
+    /// a snapshot, and is killed as the leader. Without disks, each restart changes the voters:
+    /// an orderly one removes and adds a voter, and one after a kill replaces it.
+    fn exercise(&self) -> Result<()> {
+        let cluster = self.cluster;
+        for (leader, follower) in [(0, 1), (1, 0)] {
+            self.move_leader(follower)?;
+            self.move_leader(leader)?;
+
+            self.replace(follower, self.program(follower))?;
+
+            self.move_leader(leader)?;
+            cluster.kill(follower)?;
+            let received = snapshots_received(cluster, follower);
+            outgrow_the_log(cluster, leader, follower, self.has_disks)?;
+            self.restart(follower)?;
+            ensure!(received < snapshots_received(cluster, follower), "no snapshot was needed");
+
+            self.move_leader(leader)?;
+            cluster.kill(leader)?;
+            self.writers.wait_more(WRITES)?;
+            self.restart(leader)?;
+        }
+        Ok(())
+    }
+
+    fn move_leader(&self, node: usize) -> Result<()> {
+        self.cluster.move_leader(node)?;
+        wait_for("the successor to lead", SOON, || {
+            let leader = self.cluster.leader()?;
+            ensure!(leader == node, "node {leader} leads instead of node {node}");
+            Ok(())
+        })?;
+        self.writers.wait_more(WRITES)
+    }
+
+    fn program(&self, node: usize) -> &Path {
+        let [first, others] = self.runs;
+        if node == 0 { first } else { others }
+    }
+
+    fn replace(&self, node: usize, program: &Path) -> Result<()> {
+        replace(self.cluster, node, program)?;
+        self.settle()
+    }
+
+    fn restart(&self, node: usize) -> Result<()> {
+        self.cluster.restart_as(node, self.program(node))?;
+        self.cluster.wait_ready(node, SOON)?;
+        self.settle()
+    }
+
+    fn settle(&self) -> Result<()> {
+        self.cluster.wait_healthy(SOON)?;
+        self.writers.wait_more(WRITES)
+    }
+}
+
+const SOON: Duration = Duration::from_secs(30);
+const WRITES: u64 = 100;
