@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use consensus::raft::peers::Event;
 use consensus::raft::replica::Replica;
-use tokio::time::Instant;
 use transport::peer::identity::Identity;
 use transport::peer::member::ReplicaId;
 
@@ -101,7 +101,7 @@ impl Members {
     pub(crate) fn note_caller(&self, replica: ReplicaId) {
         if let Some(member) = self.replica.view().member(replica) {
             self.senders.note_node(replica, &member.name);
-            self.replica.peers.edit(replica, |record| record.called_at = Some(Instant::now()));
+            self.replica.peers.note(replica, Event::Called);
         }
     }
 

@@ -40,7 +40,7 @@ use crate::raft::heartbeats::Heartbeats;
 use crate::raft::leading::Leading;
 use crate::raft::lease::Lease;
 use crate::raft::patience::Patience;
-use crate::raft::peers::Peers;
+use crate::raft::peers::{Event, Peers};
 use crate::raft::probe::{self, Search};
 use crate::raft::snapshots;
 use crate::raft::storage::log::ReplicaLog;
@@ -105,8 +105,10 @@ impl Network {
         if !matches!(result, Err(AppendError::HigherVote(_)))
             && let Some(answered) = answered
         {
-            let heard = (Some(Instant::now()), Some(is_short), boots);
-            self.peers.edit(from, |it| (it.answered_at, it.is_short, it.boots) = heard);
+            self.peers.edit(from, |record| {
+                record.reach.note(Event::Accepted, Instant::now());
+                (record.is_short, record.boots) = (Some(is_short), boots);
+            });
             let ahead = self.clock.hear_follower(clock, answered.sent_at, &self.channels.timing);
             if let Some(ahead) = ahead {
                 tracing::warn!(?ahead, "this node's clock was ahead: adopting a follower's time");

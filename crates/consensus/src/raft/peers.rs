@@ -23,11 +23,13 @@ use transport::peer::member::{Member, ReplicaId};
 use crate::raft::quorum::spare_voters;
 use crate::raft::view::RaftView;
 
+mod reach;
 mod record;
 #[cfg(test)]
 mod tests;
 
-use record::{CallBacks, Standing};
+pub use reach::{Answer, Event, Reach};
+use record::Standing;
 pub use record::{Record, Removal};
 
 /// The records of the members, of this replica too, and of the last former members.
@@ -93,6 +95,11 @@ impl Peers {
     /// Changes the record of `id`.
     pub fn edit<T>(&self, id: ReplicaId, edit: impl FnOnce(&mut Record) -> T) -> T {
         edit(self.table.lock().entry(id))
+    }
+
+    /// Notes `event` in the record of `id`.
+    pub fn note(&self, id: ReplicaId, event: Event) {
+        self.edit(id, |record| record.reach.note(event, Instant::now()));
     }
 
     /// Whether `is_so` is true of any record.
@@ -255,12 +262,12 @@ impl Records {
 
     /// Whether the member `id` has accepted a message of this leader within `limit`.
     pub fn has_answered(&self, id: ReplicaId, limit: Duration) -> bool {
-        self.is(id, |record| record.answered_at.is_some_and(|at| self.at - at < limit))
+        self.is(id, |record| record.reach.has_accepted_within(limit, self.at))
     }
 
     /// Whether a call to the member `id` has succeeded within `limit`.
     pub fn was_reached(&self, id: ReplicaId, limit: Duration) -> bool {
-        self.is(id, |record| record.reached_at.is_some_and(|at| self.at - at < limit))
+        self.is(id, |record| record.reach.was_reached_within(limit, self.at))
     }
 
     /// Whether the member `id` has taken bytes of a catch-up within `limit`.
@@ -270,19 +277,14 @@ impl Records {
 
     /// Whether this replica leads, and has had no answer to calls or appends from `id` for `time`.
     pub fn is_silent_for(&self, id: ReplicaId, time: Duration) -> bool {
-        let has_failed = |it: &Record| it.failure.as_ref().is_some_and(|it| time <= self.at - it.0);
-        self.leads && self.is(id, has_failed) && !self.has_answered(id, time)
+        self.leads && self.is(id, |record| record.reach.is_silent_for(time, self.at))
     }
 
     /// Whether a quorum answers the calls of this replica, and would not without the voters that
     /// have come back within `time`.
     pub fn has_regained_quorum(&self, view: &RaftView, time: Duration) -> bool {
         let is_quorum_for = |least: Duration| {
-            let answers = |record: &Record| match record.call_backs {
-                CallBacks::NeverFailed => true,
-                CallBacks::Failing => false,
-                CallBacks::AnsweredSince(at) => least <= self.at - at,
-            };
+            let answers = |record: &Record| record.reach.is_back_for(least, self.at);
             spare_voters(view.voter_sets(), |id| id == view.id() || self.is(id, answers)).is_some()
         };
         is_quorum_for(Duration::ZERO) && !is_quorum_for(time)

@@ -86,7 +86,7 @@ const CAUGHT_UP_ENTRIES: u64 = 64;
 
 #[cfg(test)]
 mod tests {
-    use consensus::raft::peers::Peers;
+    use consensus::raft::peers::{Event, Peers};
     use consensus::raft::view::testing::{LAST, leading};
     use transport::pb;
     use transport::peer::member::Member;
@@ -102,8 +102,8 @@ mod tests {
     }
 
     fn heard_from(ids: &[ReplicaId]) -> Peers {
-        let (peers, now) = (Peers::default(), Some(tokio::time::Instant::now()));
-        ids.iter().for_each(|id| peers.edit(*id, |record| record.answered_at = now));
+        let peers = Peers::default();
+        ids.iter().for_each(|id| peers.note(*id, Event::Accepted));
         peers
     }
 

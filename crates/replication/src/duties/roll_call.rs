@@ -157,7 +157,7 @@ impl RollCall {
             Errand::AskForRemoval => members.check_removal(&self.join, &self.removed_since).await,
             Errand::AnnounceAddresses => members.announce_addresses(&view, &self.join).await,
             Errand::SeekMoved => members.seek_moved(&view, &self.join).await,
-            Errand::Probe => members.probe_voters(|record| record.failure.is_none()).await,
+            Errand::Probe => members.probe_voters(|record| !record.reach.is_failing()).await,
         }
         errand
     }
@@ -170,7 +170,7 @@ impl RollCall {
         let answers = reporter.ask_members().await;
         let voters =
             answers.iter().filter(|answer| answer.voter && answer.id != channels.identity.id);
-        let round_trip = voters.filter_map(|voter| peers.get(voter.id).round_trip()).max();
+        let round_trip = voters.filter_map(|voter| peers.get(voter.id).reach.round_trip()).max();
         patience.set_round_trip(round_trip.unwrap_or_default().min(timing.round_trip_max()));
         compare_copies(reporter, &answers);
         let clients = answers.iter().filter_map(|it| Some((it.id, it.reply()?.clients?)));

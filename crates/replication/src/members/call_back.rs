@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use canary::Canary;
+use consensus::raft::peers::Event;
 use consensus::raft::view::RaftView;
 use futures_util::future::join_all;
 use transport::env::fatal::Fatal;
@@ -45,7 +46,7 @@ impl Members {
         let hello = self.look(&member.peer, None, self.replica.timing.call_back()).await;
         if !has_left {
             let has_answered = hello.as_ref().is_some_and(|hello| hello.id == id);
-            self.replica.peers.edit(id, |record| record.note_call_back(has_answered));
+            self.replica.peers.note(id, Event::CalledBack(has_answered));
         }
         let Some(hello) = hello else { return };
         let cluster = self.identity().cluster();

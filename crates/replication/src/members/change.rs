@@ -206,7 +206,7 @@ impl Members {
         let (voters, others) = (view.voters(), view.members().filter(|(id, _)| *id != view.id()));
         join_all(others.map(|(id, member)| self.reaches(id, member))).await;
         let fitness = self.fitness().await.at_present();
-        let is_up = |id| self.replica.peers.get(id).failure.is_none();
+        let is_up = |id| !self.replica.peers.get(id).reach.is_failing();
         let may_remove = match goes {
             Some(id) if matches!(change, MemberChange::Remove { .. }) && is_up(id) => {
                 self.check_stop(id, Going::IsRemoved).await

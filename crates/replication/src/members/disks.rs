@@ -13,7 +13,7 @@ impl Members {
     pub(crate) fn are_on_disk(&self) -> bool {
         let voters = self.replica.view().voters();
         let records = voters.iter().map(|id| self.replica.peers.get(*id));
-        let responding = records.filter(|record| record.failure.is_none());
+        let responding = records.filter(|record| !record.reach.is_failing());
         let quorum = majority(voters.len());
         if responding.clone().count() < quorum {
             return self.identity().on_disk;

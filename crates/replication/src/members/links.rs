@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use consensus::raft::peers::{Answer, Event};
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
 use transport::pb;
@@ -22,7 +23,7 @@ impl Members {
     pub(crate) async fn reaches(&self, id: ReplicaId, member: &Member) -> bool {
         let (begun, result) = (Instant::now(), self.call_at(id, member).await);
         let is_alive = result.is_ok();
-        self.replica.peers.edit(id, |record| record.note_call(begun, result));
+        self.replica.peers.note(id, Event::Greeted(begun, result));
         is_alive
     }
 
@@ -40,17 +41,14 @@ impl Members {
             let result = said.result().map(|said| {
                 (record.on_disk, record.said) = (on_disk(said), Some(Arc::clone(said)));
             });
-            // This node itself closes its connection to a paused member, so only a later call is proof.
-            let is_closed = matches!(said, Heard::Unreachable { is_gone: true, .. });
-            let closed_before = record.closed_since.filter(|_| is_closed);
-            record.closed_since = closed_before.or_else(|| is_closed.then(Instant::now));
-            record.has_ended =
-                matches!(said, Heard::Replaced) || closed_before.is_some_and(|at| at < begun);
-            if is_plain || result.is_err() {
-                record.note_call(begun, result);
-            } else {
-                record.failure = None;
-            }
+            let answer = match (result, said) {
+                (Ok(()), _) if is_plain => Answer::Prompt,
+                (Ok(()), _) => Answer::AfterCalls,
+                (Err(cause), Heard::Unreachable { is_gone: true, .. }) => Answer::Closed(cause),
+                (Err(cause), Heard::Replaced) => Answer::Replaced(cause),
+                (Err(cause), _) => Answer::Failed(cause),
+            };
+            record.reach.note(Event::Asked(begun, answer), Instant::now());
         });
     }
 
@@ -101,14 +99,13 @@ impl Members {
     pub(crate) async fn check_own_links(&self) {
         let (view, longest) = (self.replica.view(), self.replica.timing.round_trip_max());
         let bad = view.members().filter(|(id, _)| {
-            let record = self.replica.peers.get(*id);
-            record.failure.is_some() || Some(longest) < record.round_trip()
+            let reach = self.replica.peers.get(*id).reach;
+            reach.is_failing() || Some(longest) < reach.round_trip()
         });
         let calls = join_all(bad.map(|(id, member)| self.reaches(id, member)));
         // Probes also fail for lack of CPU time, so their rate must not grow with that of callers.
-        let is_over = |at: Instant| self.replica.timing.probe() <= at.elapsed();
-        let probes =
-            self.probe_voters(|it| it.probe_failure.is_some() && it.probed_at.is_none_or(is_over));
+        let pause = self.replica.timing.probe();
+        let probes = self.probe_voters(|record| record.reach.needs_probe(pause, Instant::now()));
         // A probe that is cut short leaves the failure in the record.
         let _ = tokio::join!(calls, timeout(self.replica.timing.call(), probes));
     }
@@ -145,9 +142,9 @@ impl Members {
         let voters = view.voters();
         let answer = |(id, member): (ReplicaId, &Member)| {
             let record = self.replica.peers.get(id);
-            let said = match record.failure {
+            let said = match record.reach.failure() {
                 None => Heard::Status(record.said.unwrap_or_default()),
-                Some((_, why)) => Heard::unreachable(why, false),
+                Some(why) => Heard::unreachable(why.to_owned(), false),
             };
             MemberStatus { id, member: member.clone(), voter: voters.contains(&id), said }
         };

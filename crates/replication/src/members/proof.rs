@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use client::agent::report::{AgentStatus, printable};
-use consensus::raft::peers::Record;
+use consensus::raft::peers::{Event, Record};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
@@ -37,9 +37,9 @@ impl Members {
         let mut voters = self.replica.other_voters();
         voters.retain(|voter| due(&peers.get(voter.id)));
         let probe = async |voter: &Peer| {
-            peers.edit(voter.id, |record| record.probed_at = Some(Instant::now()));
-            let failure = self.replica.channels.probe(&voter.member).await.err();
-            peers.edit(voter.id, |record| record.probe_failure = failure);
+            peers.note(voter.id, Event::ProbeBegun);
+            let result = self.replica.channels.probe(&voter.member).await;
+            peers.note(voter.id, Event::Probed(result));
         };
         join_all(voters.iter().map(probe)).await;
     }
@@ -56,10 +56,8 @@ impl Members {
         let records = replica.peers.of(&view);
         // Each agent would wait for a dead voter.
         let mut asked = view.voters();
-        asked.retain(|id| {
-            records.is(*id, |it| it.failure.is_none())
-                || records.has_answered(*id, replica.timing.alive_within())
-        });
+        let (lately, now) = (replica.timing.alive_within(), Instant::now());
+        asked.retain(|id| records.is(*id, |it| !it.reach.is_unresponsive(lately, now)));
         let voters = members_to(asked.iter().filter_map(|id| Some((id, view.member(*id)?))));
         let limit = replica.timing.probe() + replica.timing.call();
         let mut proof = AgentsProof::default();
@@ -114,7 +112,7 @@ impl Members {
         others: &[Peer],
         request: &pb::StatusRequest,
     ) -> Heard {
-        let is_cut = |peer: &Peer| self.replica.peers.get(peer.id).failure.is_some();
+        let is_cut = |peer: &Peer| self.replica.peers.get(peer.id).reach.is_failing();
         let ask = async |at: &Peer| {
             if at.id == voter.id {
                 return Some(self.ask(voter, request.clone()).await);

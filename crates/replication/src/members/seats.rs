@@ -125,7 +125,7 @@ fn presence(
 ) -> Presence {
     let Some(record) = records.get(id) else { return Presence::Here };
     let leaves = record.said.as_ref().is_some_and(|said| said.leaves);
-    match record.failure {
+    match record.reach.failure() {
         None if leaves => Presence::Leaving,
         None => Presence::Here,
         Some(_) if votes && record.on_disk != Some(false) => Presence::Here,
@@ -190,7 +190,7 @@ impl Members {
 
 #[cfg(test)]
 mod tests {
-    use consensus::raft::peers::Peers;
+    use consensus::raft::peers::{Event, Peers};
     use consensus::raft::view::testing::{LAST, leading};
     use tokio::time::{Instant, advance};
     use transport::pb;
@@ -221,9 +221,10 @@ mod tests {
             peers.read_logs(&view, seconds(1));
             peers.edit(2, |record| {
                 record.said = Some(pb::StatusReply { leaves, ..Default::default() }.into());
-                record.failure = silence.map(|_| (Instant::now(), String::new()));
                 record.on_disk = on_disk;
             });
+            let result = silence.map_or(Ok(()), |_| Err(String::new()));
+            peers.note(2, Event::Greeted(Instant::now(), result));
             advance(seconds(silence.unwrap_or(0))).await;
             let have = presence(&peers.of(&view), 2, votes, (seconds(2), seconds(60)));
             assert_eq!(have, want, "{case:?}");

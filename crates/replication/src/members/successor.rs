@@ -149,7 +149,7 @@ impl Field<'_> {
     fn is_silent(&self, id: ReplicaId) -> bool {
         let has_answered =
             self.records.has_answered(id, self.lately) || self.records.was_reached(id, self.lately);
-        id != self.view.id() && (!has_answered || self.records.is(id, |it| it.failure.is_some()))
+        id != self.view.id() && (!has_answered || self.records.is(id, |it| it.reach.is_failing()))
     }
 
     fn are_apart(&self, one: ReplicaId, other: ReplicaId) -> bool {
@@ -183,7 +183,7 @@ pub(crate) const TIMES: u32 = 4;
 
 #[cfg(test)]
 mod tests {
-    use consensus::raft::peers::Peers;
+    use consensus::raft::peers::{Event, Peers};
     use consensus::raft::view::testing::leading;
     use tokio::time::Instant;
     use transport::timing::Timing;
@@ -208,7 +208,9 @@ mod tests {
         for answer in &answers {
             peers.edit(answer.id, |record| {
                 record.said = answer.said.result().ok().cloned();
-                record.answered_at = answer.reply().map(|_| Instant::now());
+                if answer.reply().is_some() {
+                    record.reach.note(Event::Accepted, Instant::now());
+                }
                 record.is_short = answer.reply().map(|said| said.short_of_space);
             });
         }

@@ -33,7 +33,7 @@ impl Members {
         let named = self.candidates()?.into_iter().filter(|voter| voter.member.name == to);
         let unknown = || MemberError::Refused(format!("`{to}` is not a voter of this cluster"));
         // A node that has lost its memory is a voter twice for a moment.
-        let successor = named.max_by_key(|it| self.replica.peers.get(it.id).answered_at);
+        let successor = named.max_by_key(|it| self.replica.peers.get(it.id).reach.accepted_at());
         let successor = successor.ok_or_else(unknown)?;
         if self.is_retiring(&successor).await {
             return Err(MemberError::Refused(format!("{to} is stopping")));
@@ -103,10 +103,8 @@ impl Members {
             return Err(refuse("there is no other voter"));
         }
         let retiring = async |voter: &Peer| {
-            let record = self.replica.peers.get(voter.id);
-            if record.failure.is_some()
-                && !record.answered_within(self.replica.timing.alive_within())
-            {
+            let reach = self.replica.peers.get(voter.id).reach;
+            if reach.is_unresponsive(self.replica.timing.alive_within(), Instant::now()) {
                 return None;
             }
             let status = self.ask(voter, pb::StatusRequest::default());

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use consensus::raft::quorum::{majority, spare_voters};
+use tokio::time::Instant;
 use transport::peer::member::ReplicaId;
 
 use crate::members::Members;
@@ -45,11 +46,7 @@ impl Outlook {
     pub(super) fn of(members: &Members) -> Self {
         let replica = &members.replica;
         let view = replica.view();
-        let lives = |id| {
-            let record = replica.peers.get(id);
-            let Some((since, _)) = record.failure else { return true };
-            !record.has_ended && since.max(record.called_at.unwrap_or(since)).elapsed() < PATIENCE
-        };
+        let lives = |id| !replica.peers.get(id).reach.is_lost(PATIENCE, Instant::now());
         let voters = view.voters();
         let living = voters.iter().copied().filter(|id| lives(*id));
         let is_changing = 1 < view.voter_sets().len() || !view.is_settled();
@@ -92,7 +89,7 @@ pub(super) fn staying(members: &Members) -> BTreeSet<ReplicaId> {
     let view = members.replica.view();
     let stays = |id: &ReplicaId| {
         let record = members.replica.peers.get(*id);
-        *id != view.id() && record.failure.is_none() && record.said.is_some_and(|it| !it.leaves)
+        *id != view.id() && !record.reach.is_failing() && record.said.is_some_and(|it| !it.leaves)
     };
     view.voter_sets().first().into_iter().flatten().copied().filter(stays).collect()
 }

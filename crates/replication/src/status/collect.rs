@@ -176,8 +176,7 @@ fn downtime(answer: &MemberStatus, here: &Members) -> Option<Downtime> {
     let cause = answer.said.result().err().filter(|_| !answer.is_alive())?;
     // A member that has given up its vote has neither an id nor a record.
     let cause = if cause.is_empty() { "it was stopped".to_owned() } else { cause };
-    let record = here.replica.peers.get(answer.id);
-    let since = record.reached_at.or(record.failure.map(|(since, _)| since));
+    let since = here.replica.peers.get(answer.id).reach.down_since();
     Some(Downtime { cause, seconds: since.map(|at| at.elapsed().as_secs()) })
 }
 

@@ -68,11 +68,8 @@ impl Reporter {
     /// Whether `id` lives: it calls this node, or this node follows it.
     fn is_called_by(&self, id: ReplicaId) -> bool {
         let replica = &self.members.replica;
-        let has_called = replica
-            .peers
-            .get(id)
-            .called_at
-            .is_some_and(|at| at.elapsed() < replica.timing.leader_gone());
+        let reach = replica.peers.get(id).reach;
+        let has_called = reach.has_called_within(replica.timing.leader_gone(), Instant::now());
         let is_heard = replica.contact.heard().elapsed() < replica.timing.alive_within();
         has_called || replica.view().leader() == Some(id) && is_heard
     }

@@ -8,6 +8,7 @@ use transport::pb;
 use transport::peer::member::{Member, ReplicaId};
 use transport::timing::micros;
 
+use super::reach::{Event, Reach};
 use crate::raft::catch_up::Pace;
 use crate::raft::types::LeaderId;
 
@@ -29,26 +30,9 @@ pub struct Record {
     pub said: Option<Arc<pb::StatusReply>>,
     /// Whether it has a data directory; `None` until it, or another member, has said.
     pub on_disk: Option<bool>,
-    /// Since when all calls have failed, and the cause of the last failure.
-    pub failure: Option<(Instant, String)>,
-    /// The last questions for its status have proven that its process has ended, not only paused.
-    pub has_ended: bool,
-    /// Since when each such question has met a closed or refused connection.
-    pub closed_since: Option<Instant>,
-    /// When the last call on a new connection began.
-    pub probed_at: Option<Instant>,
-    /// The cause, if the last call on a new connection has failed. It never costs a vote.
-    pub probe_failure: Option<String>,
-    /// When a call last succeeded.
-    pub reached_at: Option<Instant>,
-    /// The durations of the last two calls that succeeded.
-    pub(super) calls: [Option<Duration>; 2],
-    /// When the member last called this replica.
-    pub called_at: Option<Instant>,
-    pub(super) call_backs: CallBacks,
+    /// Whether it is reachable.
+    pub reach: Reach,
 
-    /// When the member last accepted an append or a heartbeat of this replica.
-    pub answered_at: Option<Instant>,
     /// Whether its disk is short of space, as it has told this leader.
     pub is_short: Option<bool>,
     /// The term and index up to which its log is durable: as it has acknowledged to this leader, or
@@ -75,15 +59,6 @@ pub(super) enum Standing {
     None,
 }
 
-/// The results of the frequent calls to a member that does not answer heartbeats.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum CallBacks {
-    #[default]
-    NeverFailed,
-    Failing,
-    AnsweredSince(Instant),
-}
-
 /// Why a replica is no member any more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Removal {
@@ -103,39 +78,9 @@ pub(super) struct Lag {
 }
 
 impl Record {
-    /// Notes the end of a call that began at `begun`. The error is the cause of its failure.
-    pub fn note_call(&mut self, begun: Instant, result: Result<(), String>) {
-        match result {
-            Ok(()) => {
-                let [_, last] = self.calls;
-                (self.failure, self.calls) = (None, [last, Some(begun.elapsed())]);
-                self.reached_at = Some(Instant::now());
-            }
-            Err(cause) => {
-                let since = self.failure.take().map_or(begun, |(since, _)| since);
-                self.failure = Some((since, cause));
-            }
-        }
-    }
-
-    /// Notes whether the member, which does not answer heartbeats, has answered a call.
-    pub fn note_call_back(&mut self, has_answered: bool) {
-        if !has_answered {
-            self.call_backs = CallBacks::Failing;
-        } else if self.call_backs == CallBacks::Failing {
-            self.call_backs = CallBacks::AnsweredSince(Instant::now());
-        }
-    }
-
-    /// The shorter of the last two calls, because one may have opened a connection or been queued.
-    pub fn round_trip(&self) -> Option<Duration> {
-        let [one, other] = self.calls;
-        Some(one?.min(other?))
-    }
-
     /// Whether the member has accepted a message of this leader within `limit`.
     pub fn answered_within(&self, limit: Duration) -> bool {
-        self.answered_at.is_some_and(|at| at.elapsed() < limit)
+        self.reach.has_accepted_within(limit, Instant::now())
     }
 
     /// Whether the member takes entries, even if it stands still now: it has answered `lately`, or
@@ -168,9 +113,8 @@ impl Record {
         self.lag = (stored < overdue).then_some(Lag { since, stored, committed });
     }
 
-    /// Silence before this replica led does not count, because it may have been cut off itself.
     pub(super) fn begin_term(&mut self) {
-        self.failure.iter_mut().for_each(|(since, _)| *since = Instant::now());
+        self.reach.note(Event::TermBegun, Instant::now());
         (self.is_short, self.lag) = (None, None);
     }
 
@@ -184,9 +128,9 @@ impl Record {
             });
         pb::PeerLink {
             id,
-            failure: self.failure.as_ref().map(|(_, cause)| cause.clone()),
-            probe_failure: self.probe_failure.clone(),
-            round_trip_us: self.round_trip().map_or(0, micros),
+            failure: self.reach.failure().map(str::to_owned),
+            probe_failure: self.reach.probe_failure().map(str::to_owned),
+            round_trip_us: self.reach.round_trip().map_or(0, micros),
             on_disk: self.on_disk,
             lag,
         }

@@ -17,7 +17,7 @@ fn named(name: &str) -> Member {
 }
 
 fn fail(peers: &Peers, id: ReplicaId) {
-    peers.edit(id, |record| record.note_call(Instant::now(), Err("refused".to_owned())));
+    peers.note(id, Event::Greeted(Instant::now(), Err("refused".to_owned())));
 }
 
 #[tokio::test(start_paused = true)]
@@ -32,10 +32,10 @@ async fn silence_counts_from_the_first_failure_under_this_leader() {
     advance(SECOND).await;
     fail(&peers, 2);
     assert!(is_silent());
-    peers.edit(2, |record| record.answered_at = Some(Instant::now()));
+    peers.note(2, Event::Accepted);
     assert!(!is_silent(), "it answers appends");
     advance(SECOND).await;
-    peers.edit(2, |record| record.note_call(Instant::now(), Ok(())));
+    peers.note(2, Event::Greeted(Instant::now(), Ok(())));
     fail(&peers, 2);
     assert!(!is_silent());
 }
@@ -57,7 +57,7 @@ async fn a_quorum_is_regained_for_a_while_by_the_voter_that_completes_it() {
         (&[2, 5], true),
     ];
     for (step, (answering, want)) in steps.into_iter().enumerate() {
-        (2..=5).for_each(|id| peers.edit(id, |it| it.note_call_back(answering.contains(&id))));
+        (2..=5).for_each(|id| peers.note(id, Event::CalledBack(answering.contains(&id))));
         assert_eq!(peers.of(&view).has_regained_quorum(&view, 2 * SECOND), want, "step {step}");
         advance(SECOND).await;
     }
@@ -83,18 +83,6 @@ async fn a_member_lags_while_it_lacks_what_was_committed_a_period_ago() {
         assert_eq!(lag.map(|lag| (lag.entries, lag.per_second)), want, "at {committed}");
         advance(SECOND).await;
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn one_slow_call_is_no_long_round_trip() {
-    let (mut record, mut round_trips) = (Record::default(), Vec::new());
-    for seconds in [3, 1, 5, 4] {
-        let begun = Instant::now();
-        advance(seconds * SECOND).await;
-        record.note_call(begun, Ok(()));
-        round_trips.push(record.round_trip().map(|it| it.as_secs()));
-    }
-    assert_eq!(round_trips, [None, Some(1), Some(1), Some(4)]);
 }
 
 #[test]
