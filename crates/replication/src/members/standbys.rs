@@ -10,9 +10,18 @@ use std::time::Duration;
 use consensus::raft::view::RaftView;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use transport::pb;
 
 use crate::members::Members;
+
+/// What a standby says of itself.
+#[derive(Debug, PartialEq)]
+pub(crate) struct StandbyCall {
+    pub(crate) name: String,
+    /// Whether an entry of its `--join` stands for it alone.
+    pub(crate) is_named: bool,
+    /// Whether it is stopping, and wants no vote any more.
+    pub(crate) stops: bool,
+}
 
 /// The time of the last call of each standby, by name.
 #[derive(Debug, Default)]
@@ -45,10 +54,10 @@ impl Standbys {
 
 impl Members {
     /// Notes the call of a standby, and returns whether a vote is free for it.
-    pub(crate) fn has_vote_for(&self, call: &pb::StatusRequest) -> bool {
-        let name = &call.standby;
+    pub(crate) fn has_vote_for(&self, call: &StandbyCall) -> bool {
+        let name = &call.name;
         let view = self.replica.view();
-        if call.standby_stops {
+        if call.stops {
             self.standbys.0.lock().remove(name);
             // Until its snapshot is complete, a learner knows no leader to ask for its removal.
             for id in
@@ -61,11 +70,11 @@ impl Members {
             return false;
         }
         self.standbys.note(name);
-        let free = self.seats(&view).free_for(call.standby_is_named, self.voters_max());
+        let free = self.seats(&view).free_for(call.is_named, self.voters_max());
         let turn = self.standbys.waiting(&view).iter().position(|waiting| waiting == name);
         view.leads()
             && !self.replica.contact.lacks_quorum(&self.replica.timing)
-            && turn.is_some_and(|turn| turn < free || call.standby_is_named && free != 0)
+            && turn.is_some_and(|turn| turn < free || call.is_named && free != 0)
     }
 }
 

@@ -30,6 +30,8 @@ use crate::status::Reporter;
 mod agents;
 pub(crate) mod explain;
 pub(crate) mod forward;
+mod purposes;
+mod status;
 
 /// The service `Cluster` of `proto/peer.proto`; cheap to clone.
 #[derive(Clone)]

@@ -10,7 +10,7 @@ use transport::peer::member::Peer;
 use transport::peer::stream::Caller;
 
 use super::ClusterService;
-use super::agents::json;
+use super::status::json;
 use crate::members::Members;
 use crate::members::senders::Sender;
 use crate::status::Reporter;
@@ -27,8 +27,8 @@ impl ClusterService {
 
     /// Notes the caller as the sender of the batches of `origin`, unless it is a member. The stream
     /// of the batches cannot tell, because a follower may have relayed it.
-    pub(super) fn note_guest<T>(&self, request: &Request<T>, origin: u64, report: &str) {
-        if let Some(Caller::Agent { address: Some(address), .. }) = request.extensions().get() {
+    pub(super) fn note_guest(&self, caller: Option<&Caller>, origin: u64, report: &str) {
+        if let Some(Caller::Agent { address: Some(address), .. }) = caller {
             self.members.senders.note_guest(origin, *address, report);
         }
     }
