@@ -6,8 +6,8 @@
 //!       └──────result───────┴◀─────reply──────┘
 //! ```
 //!
-//! openraft polls a stream to its end, also one that it has closed. So a stream must end by itself
-//! if its follower takes nothing any more: keep-alives and `stall` see to that.
+//! openraft polls a stream that it has closed to its end, and ignores errors meanwhile. So a stream
+//! ends with its first error, and keep-alives and `stall` raise one if the follower takes nothing.
 
 #![expect(clippy::result_large_err, reason = "openraft defines the error type")]
 
@@ -132,11 +132,14 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
             stream.stall.note_progress();
             let answered = stream.window.answered();
             answered.into_iter().for_each(|it| stream.network.vitals.note(it.sent_at.elapsed()));
-            let result = reply
+            let heard = reply
                 .map_err(refused)
-                .and_then(|reply| stream.network.hear(reply, answered, stream.target))
-                .or_else(|error| stream.fail(error));
-            if let Ok(Ok(matched)) = &result {
+                .and_then(|reply| stream.network.hear(reply, answered, stream.target));
+            let answer = match heard {
+                Ok(answer) => answer,
+                Err(error) => return Some((stream.fail(error), None)),
+            };
+            if let Ok(matched) = &answer {
                 stream.lag.answered(*matched);
                 let index = matched.map(|log_id| log_id.index);
                 if let Some(trails) = stream.registration.trails(index, &stream.network.log) {
@@ -144,7 +147,7 @@ impl<S: Stream<Item = AppendRequest> + Unpin> AppendStream<S> {
                 }
                 stream.registration.answered(index);
             }
-            return Some((result, Some(stream)));
+            return Some((Ok(answer), Some(stream)));
         }
     }
 
