@@ -14,6 +14,7 @@
 //! # Invariants
 //!
 //! - An event changes only the evidence of its own kind.
+//! - Signs that the process has ended exist only while calls fail.
 //! - A member has a round trip only if it was reached, and a failed probe only if it was probed.
 
 use std::time::Duration;
@@ -112,7 +113,7 @@ enum CallBacks {
 impl Calls {
     fn succeed(&mut self, begun: Instant, now: Instant) {
         let [_, last] = self.durations;
-        (self.failure, self.reached_at) = (None, Some(now));
+        (self.failure, self.end, self.reached_at) = (None, End::None, Some(now));
         self.durations = [last, Some(now - begun)];
     }
 
@@ -167,7 +168,8 @@ impl Reach {
     }
 
     fn check(&self) {
-        let Calls { reached_at, durations: [earlier, last], .. } = &self.calls;
+        let Calls { failure, end, reached_at, durations: [earlier, last] } = &self.calls;
+        debug_assert!(*end == End::None || failure.is_some(), "{self:?}");
         debug_assert_eq!(reached_at.is_some(), last.is_some(), "{self:?}");
         debug_assert!(earlier.is_none() || last.is_some(), "{self:?}");
         debug_assert!(self.probe.failure.is_none() || self.probe.begun.is_some(), "{self:?}");
@@ -321,6 +323,7 @@ mod tests {
             ("closed closed timeout", "failing unresponsive"),
             ("closed ignored closed", "failing unresponsive lost"),
             ("closed status closed", "failing unresponsive reached"),
+            ("closed closed greeted ignored", "failing unresponsive reached"),
             ("called replaced", "failing unresponsive lost called"),
             ("probing blocked -", ""),
             ("probing blocked - -", "probe"),

@@ -38,7 +38,7 @@ pub(super) struct Purposes {
     pub(super) standby: Option<StandbyCall>,
     /// A shard that has moved, with its new peer addresses.
     pub(super) moved_shard: Option<(u64, Vec<String>)>,
-    /// The peer addresses of a shard that a cluster outside the shard map can ask.
+    /// The peer addresses of the caller's shard, for a cluster that has left the shard map.
     pub(super) calling_shard: Option<Vec<String>>,
     /// The cluster that the caller's shard map has at this address.
     pub(super) expected_shard: Option<u64>,
