@@ -248,32 +248,20 @@ impl AppendResults {
 }
 
 impl RaftService {
-    /// Answers as soon as raft has accepted the leader. Raft's own answer waits until all earlier
-    /// entries are on the disk, and the leader would lose its lease while disks are slow.
+    /// Raft's answer waits for no entry that the leader has not seen acknowledged. Otherwise the
+    /// leader would lose its lease while disks are slow.
     async fn answer_heartbeat(&self, request: AppendEntriesRequest<TypeConfig>) -> AppendResult {
-        let (raft, vote) = (&self.replica.raft, request.vote);
-        let answer = raft.append_entries(request);
-        let accepted = async {
-            if !self.replica.channels.identity.on_disk || Canary::HeartbeatBehindDisk.is_planted() {
-                return std::future::pending().await;
+        let Replica { raft, log, timing, channels, .. } = &*self.replica;
+        if Canary::HeartbeatBehindDisk.is_planted() && channels.identity.on_disk {
+            let last = self.replica.view().last_index();
+            while log.durable() < last.min(self.replica.view().last_index()) {
+                tokio::time::sleep(timing.noticeable()).await;
             }
-            match raft.with_raft_state(move |state| *state.vote_ref() == vote).await {
-                Ok(true) => {}
-                Ok(false) | Err(_) => std::future::pending().await,
-            }
-        };
-        // Raft receives the two requests in this order: first the append, then the check of the
-        // vote.
-        let answer = tokio::select! {
-            biased;
-            answer = answer => answer,
-            () = accepted => return Ok(Ok(None)),
-        };
-        match answer {
-            Ok(answer) => Ok(answer.and(Ok(None))),
-            Err(RaftError::Fatal(fatal)) => Err(fatal),
-            Err(RaftError::APIError(never)) => match never {},
         }
+        raft.append_entries(request).await.map_err(|error| match error {
+            RaftError::Fatal(fatal) => fatal,
+            RaftError::APIError(never) => match never {},
+        })
     }
 }
 
