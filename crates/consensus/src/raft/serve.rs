@@ -278,7 +278,13 @@ struct Incoming {
 impl Incoming {
     /// The next append, and whether the leader only asks if it is followed.
     async fn next(&mut self) -> Option<(AppendEntriesRequest<TypeConfig>, bool)> {
-        let mut request = self.requests.message().await.ok().flatten()?;
+        // A long append may fill the link, so that heartbeats are lost. Its bytes stand in for them.
+        let arrives = || {
+            if self.late_since.is_none() && self.service.own_vote().leader_id.node_id == self.from {
+                self.service.replica.contact.hear();
+            }
+        };
+        let mut request = self.requests.message_with(arrives).await.ok().flatten()?;
         let pb::AppendRequest { only_lease, catch_up, doubts_clock, .. } = request;
         let (clock, closed, common) = (UnixMillis(request.clock), request.closed, request.common);
         let (durable, removed) = (request.durable, take(&mut request.removed));

@@ -4,6 +4,7 @@
 //! For tonic, all calls carry the same messages: bytes. So tonic's generic code is compiled once,
 //! not for each call.
 
+use std::future::poll_fn;
 use std::marker::PhantomData;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -148,17 +149,31 @@ impl<M: Message + Default> Messages<M> {
     pub async fn message(&mut self) -> Result<Option<M>, Status> {
         self.next().await.transpose()
     }
+
+    /// As [`Messages::message`]. On a connection of its own, calls `arrives` for each part of a long
+    /// message.
+    pub async fn message_with(&mut self, arrives: impl Fn()) -> Result<Option<M>, Status> {
+        poll_fn(|context| self.poll_message(context, &arrives)).await.transpose()
+    }
+
+    fn poll_message(
+        &mut self,
+        context: &mut Context<'_>,
+        arrives: &impl Fn(),
+    ) -> Poll<Option<Result<M, Status>>> {
+        let message = match &mut self.received {
+            Received::Http2(messages) => ready!(messages.poll_next_unpin(context)),
+            Received::Own(requests) => ready!(requests.poll_next(context, arrives)).transpose(),
+        };
+        Poll::Ready(message.map(|message| message.and_then(decode)))
+    }
 }
 
 impl<M: Message + Default> Stream for Messages<M> {
     type Item = Result<M, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let message = match &mut self.received {
-            Received::Http2(messages) => ready!(messages.poll_next_unpin(context)),
-            Received::Own(requests) => ready!(requests.poll_next(context)).transpose(),
-        };
-        Poll::Ready(message.map(|message| message.and_then(decode)))
+        self.poll_message(context, &|| ())
     }
 }
 

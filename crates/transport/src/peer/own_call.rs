@@ -205,6 +205,7 @@ impl Requests {
     pub(super) fn poll_next(
         &mut self,
         context: &mut Context<'_>,
+        arrives: &impl Fn(),
     ) -> Poll<Result<Option<Bytes>, Status>> {
         loop {
             match ready!(self.reader.poll_frame(&mut self.stream, context))? {
@@ -212,7 +213,10 @@ impl Requests {
                     self.sign_at = None;
                     return Poll::Ready(Ok(Some(body)));
                 }
-                Some(Frame::Partial) => self.report_progress(),
+                Some(Frame::Partial) => {
+                    arrives();
+                    self.report_progress();
+                }
                 Some(Frame::Metadata(_) | Frame::Progress) => {
                     return Poll::Ready(Err(invalid("metadata after the start of a call")));
                 }

@@ -1,5 +1,6 @@
 //! Behaviour that rests on details of openraft: see `UPGRADING.md`.
 
+use futures_util::FutureExt;
 use openraft::entry::RaftEntry;
 use tokio::time::{sleep, timeout};
 use transport::env::world::World;
@@ -17,7 +18,7 @@ use crate::raft::types::{AppendRequest, Entry, Membership, Snapshot, SnapshotMet
 
 mod peer;
 
-use peer::FakePeer;
+use peer::{FakePeer, narrow_appends};
 
 /// Replica 1, whose peers are all `peer`.
 async fn open(log: ReplicaLog, peer: &FakePeer) -> Arc<Replica> {
@@ -137,6 +138,26 @@ async fn appends_wake_no_task_that_watches_the_members() {
     assert!(timeout(LONG, changes.changed()).await.is_err(), "woken by an append");
     follow(&replica, Vote::new_committed(2, 3)).await;
     assert_eq!(timeout(LONG, changes.changed()).await, Ok(Ok(())));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_parts_of_a_long_append_are_signs_of_life_of_the_leader() {
+    for (from, is_leader) in [(2, true), (3, false)] {
+        let replica = open(ReplicaLog::default(), &FakePeer::default()).await;
+        follow(&replica, Vote::new_committed(1, 2)).await;
+        let mut appends = narrow_appends(Arc::clone(&replica), from).await;
+        let batch = pb::Batch { stamped_at: 0, body: vec![0; 100_000].into() };
+        let entry = pb::Entry { log_id: None, payload: Some(pb::entry::Payload::Batch(batch)) };
+        appends.send(pb::AppendRequest { entries: vec![entry], ..Default::default() });
+        for _ in 0..3 {
+            let pause = replica.timing.lease;
+            sleep(pause).await;
+            let sent = std::future::poll_fn(|context| appends.poll_send(context)).now_or_never();
+            assert!(sent.is_none(), "the link has taken the whole append");
+            sleep(pause / 2).await;
+            assert_eq!(replica.contact.heard().elapsed() < pause, is_leader, "from {from}");
+        }
+    }
 }
 
 /// Whether a follower of replica 2 in term 5 grants `request` of replica 3 during the lease.

@@ -1,19 +1,26 @@
-//! A peer in memory that answers as a test prescribes, and notes the calls that it gets.
+//! Peers in memory: one that answers as a test prescribes, and a leader behind a narrow link.
 
 use std::convert::Infallible;
 use std::future::{pending, ready};
 use std::io;
+use std::net::SocketAddr;
 use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
-use futures_util::{FutureExt, StreamExt, stream};
+use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
+use tokio::io::DuplexStream;
 use tonic::body::Body;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
-use transport::env::world::{Net, Wire};
+use transport::env::world::{Listen, Listener, Net, Wire};
 use transport::pb;
+use transport::peer::accept::PeerAcceptor;
 use transport::peer::call::Messages;
+use transport::peer::channels::Envelope;
+use transport::peer::dial::Dial;
+use transport::peer::exchange::Exchange;
+use transport::peer::own_call::OwnCall;
 
 use super::*;
 use crate::raft::convert;
@@ -95,4 +102,47 @@ impl Net for FakePeer {
     fn sent(&self) -> u64 {
         0
     }
+}
+
+/// The end of a narrow link, for one connection.
+struct Narrow(Mutex<Option<DuplexStream>>);
+
+impl Listen for Narrow {
+    fn accept(&mut self) -> BoxFuture<'_, io::Result<(Wire, SocketAddr)>> {
+        let Some(end) = self.0.lock().take() else { return pending().boxed() };
+        ready(Ok((Wire::Other(Box::new(end)), ([0; 4], 0).into()))).boxed()
+    }
+}
+
+impl Net for Narrow {
+    fn connect(&self, _address: &str) -> BoxFuture<'static, io::Result<Wire>> {
+        ready(Ok(Wire::Other(Box::new(self.0.lock().take().unwrap())))).boxed()
+    }
+
+    fn sent(&self) -> u64 {
+        0
+    }
+}
+
+/// An append stream of the replica `from` to `replica`, on a link that holds one kilobyte.
+pub(super) async fn narrow_appends(
+    replica: Arc<Replica>,
+    from: ReplicaId,
+) -> Exchange<pb::AppendRequest, pb::AppendReply> {
+    let (near, far) = tokio::io::duplex(1024);
+    let [near, far] = [near, far].map(|end| Narrow(Mutex::new(Some(end))));
+    let (listener, openings) = (Listener::Other(Box::new(far)), tokio::sync::mpsc::channel(1).1);
+    let (acceptor, mut accepted) =
+        PeerAcceptor::new(listener, openings, None, Arc::default(), &replica.offload).unwrap();
+    let dial = Dial { net: Arc::new(near), ..replica.channels.dial_to(&Member::default()) };
+    tokio::spawn(acceptor.run());
+    tokio::spawn(async move {
+        let Ok(stream) = accepted.of_nodes.next().await.unwrap();
+        let mut call = OwnCall::accept(stream).await.unwrap();
+        call.extensions.insert(CalledBy(from));
+        let (requests, replies) = call.split(usize::MAX);
+        replies.send_all(RaftService { replica }.append(requests).await).await;
+    });
+    let envelope = Envelope { cluster: 1, from, to: 1 };
+    Exchange::open(&pb::APPEND, dial, envelope, LONG, LONG).await.unwrap()
 }
