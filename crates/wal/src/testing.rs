@@ -393,6 +393,10 @@ impl NameChange {
 
 fn write(to: &mut Vec<u8>, at: usize, bytes: &[u8]) {
     let end = at + bytes.len();
+    if to.capacity() < end {
+        // A simulation counts this memory as that of the node, so a file must not double.
+        to.reserve_exact(end + end / 4 - to.len());
+    }
     if to.len() < end {
         to.resize(end, 0);
     }
