@@ -32,7 +32,7 @@ pub struct Lead {
     given_up: Arc<GivenUp>,
     stamps: Arc<Stamps>,
     log_room: LogRoom,
-    /// Keeps the order of the batches that wait for delayed heartbeats.
+    /// Keeps the order of the batches that wait for delayed heartbeats or the first commit.
     held: Arc<tokio::sync::Mutex<()>>,
     /// Noted when a large batch has been applied.
     progress: Arc<Progress>,

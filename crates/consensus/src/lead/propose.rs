@@ -24,9 +24,7 @@ impl Lead {
             Ok(body) => body,
             Err(refusal) => return refusal,
         };
-        self.await_heartbeats().await;
-        // The log may have a batch of the same origin with a newer epoch, from an earlier leader.
-        if !self.has_applied_past().await || self.replica.clock.is_doubted(&self.replica.timing) {
+        if !self.await_turn().await || self.replica.clock.is_doubted(&self.replica.timing) {
             return Verdict::Retry;
         }
         let Ok(BatchHeader { origin, .. }) = BatchHeader::decode(&body) else {
@@ -53,9 +51,29 @@ impl Lead {
         }
     }
 
+    /// Waits until a batch may enter the log. Returns `false` if this node does not lead.
+    ///
+    /// Batches wait in the order of their arrival. One that overtook an earlier batch of its origin
+    /// would be refused as a gap, and its sender would back off.
+    async fn await_turn(&self) -> bool {
+        let first = self.held.try_lock();
+        // The lease is valid only after an entry of this term has been applied.
+        if first.is_ok() && self.replica.leading.lease.is_valid() {
+            return true;
+        }
+        let until = Instant::now() + self.replica.timing.leader_gone();
+        let _first = match first {
+            Ok(first) => first,
+            Err(_) => self.held.lock().await,
+        };
+        self.await_heartbeats(until).await;
+        // The log may have a batch of the same origin with a newer epoch, from an earlier leader.
+        self.has_applied_past().await
+    }
+
     /// Holds a batch back while a full link delays heartbeats. openraft would refuse the batch, and
     /// its sender would put all bytes in flight on that link again.
-    async fn await_heartbeats(&self) {
+    async fn await_heartbeats(&self, until: Instant) {
         let (leading, timing) = (&self.replica.leading, &self.replica.timing);
         let is_delayed = || {
             !leading.lease.is_valid() && leading.streams.is_loaded() && {
@@ -63,11 +81,6 @@ impl Lead {
                 view.leads() && !view.has_quorum_within(timing.lease * 3 / 4)
             }
         };
-        if self.held.try_lock().is_ok() && !is_delayed() {
-            return;
-        }
-        let until = Instant::now() + timing.leader_gone();
-        let _first = self.held.lock().await;
         while is_delayed() && Instant::now() < until {
             sleep(timing.heartbeat / 10).await;
         }
@@ -76,10 +89,6 @@ impl Lead {
     /// Waits until this leader has applied an entry of its own term, and so all earlier entries.
     /// Returns `false` if this node does not lead.
     async fn has_applied_past(&self) -> bool {
-        // The lease is valid only after an entry of this term has been applied.
-        if self.replica.leading.lease.is_valid() {
-            return true;
-        }
         let mut changes = self.replica.watch();
         let has_applied = |view: &RaftView| view.applied_term() == view.term();
         while self.replica.view().leads() {
