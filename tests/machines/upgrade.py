@@ -143,8 +143,7 @@ class Upgrade:
 
     def build_both_packages(self) -> None:
         self.source.mkdir()
-        files = "dist docs/examples Cargo.lock CHANGELOG.md LICENSE-MIT LICENSE-APACHE"
-        export = f"git archive {os.environ['OLD_COMMIT']} {files} | tar -x -C {self.source}"
+        export = f"git archive {os.environ['OLD_COMMIT']} | tar -x -C {self.source}"
         run("bash", "-o", "pipefail", "-c", export)
         self.packages[self.old] = package(self.source, self.old, "old")
         self.packages[self.new] = package(ROOT, self.new, "new")
