@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::members::Members;
 
-/// What a standby says of itself.
+/// A standby's description of itself.
 #[derive(Debug, PartialEq)]
 pub(crate) struct StandbyCall {
     pub(crate) name: String,

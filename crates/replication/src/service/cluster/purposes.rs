@@ -1,4 +1,4 @@
-//! What a status call asks for, and which of that its caller may ask.
+//! The purposes of a status call, and the rights of its caller.
 //!
 //! Released versions use the call for many things, and often for several at once, so its fields
 //! stay. A new purpose gets a call of its own, as `Explain` has.
@@ -25,7 +25,7 @@ pub(super) enum StatusCall {
     Own(Purposes),
 }
 
-/// What a caller tells this node, and wants of it.
+/// The news and the wishes of a caller.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Purposes {
     /// The `origin.node` of the caller's batches; 0: not reported.
@@ -59,7 +59,7 @@ pub(super) enum Check {
     NewConnections,
 }
 
-/// What the reply has beside this node's own status.
+/// The report that the reply has beside this node's own status.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(super) enum Report {
     #[default]
