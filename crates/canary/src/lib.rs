@@ -67,6 +67,8 @@ pub enum Canary {
     LeaderNeverSilent,
     /// A candidate waits for a vote no longer than the election timeout.
     VoteNotWaitedFor,
+    /// A pre-vote begins the next term while a slow disk still syncs a vote of this one.
+    VoteOvertaken,
     /// A heartbeat is answered only when all entries before it are durable.
     HeartbeatBehindDisk,
     /// After a failed transfer, the leader regains its lease before the leases of other nodes have
@@ -142,7 +144,7 @@ impl Canary {
     ];
 
     /// All other bugs.
-    pub const OF_ONE_CLUSTER: [Self; 48] = [
+    pub const OF_ONE_CLUSTER: [Self; 49] = [
         Self::AckBeforeQuorum,
         Self::AckBeforeFsync,
         Self::VoteNotPersisted,
@@ -171,6 +173,7 @@ impl Canary {
         Self::LateBatchAccepted,
         Self::LeaderNeverSilent,
         Self::VoteNotWaitedFor,
+        Self::VoteOvertaken,
         Self::HeartbeatBehindDisk,
         Self::LeaseBackTooSoon,
         Self::DatesByClusterTime,

@@ -4,7 +4,7 @@ use canary::Canary;
 
 use crate::drawn::{Drawn, Kind, kills_twice};
 use crate::resizer::Aim;
-use crate::scenario::{Drill, Load, Setup};
+use crate::scenario::{Drill, Load, Setup, Storage};
 
 /// Whether `setup` has the faults or the load that `canary` needs. A wrong guess only costs time.
 #[expect(clippy::wildcard_enum_match_arm, reason = "most scenarios can show the other bugs")]
@@ -38,6 +38,7 @@ pub fn is_promising(canary: Canary, setup: &Setup) -> bool {
         Canary::AddressesForgotten => setup.dns.is_some(),
         Canary::OpenConnectionsTrusted => setup.audits && draws(Kind::Block),
         Canary::StopsUnannounced => setup.audits,
+        Canary::VoteOvertaken => setup.audits && setup.storage == Storage::Fsync,
         Canary::LastCopiesGiveUp => is(Drill::LastCopies) && setup.imports,
         Canary::FoundersHurry => is(Drill::NamedNodes),
         Canary::AnyDiskSucceeds => is(Drill::LongSyncs),

@@ -425,7 +425,7 @@ impl Drawn {
             Kind::Move => Vec::new(),
             Kind::SlowDisk => {
                 let usual = pace(node, DiskPace::usual(&cluster.setup));
-                vec![(0, pace(node, SLOW)), (self.ms(100, 3000), usual)]
+                vec![(0, self.slow_disk(node)), (self.ms(100, 3000), usual)]
             }
             Kind::FullDisk => {
                 vec![(0, Fault::FullDisk { node }), (self.ms(100, 3000), Fault::FreeDisk { node })]

@@ -88,6 +88,7 @@ mod sick;
 mod sidecars;
 mod signals;
 mod slow_peers;
+mod slow_voter;
 mod soak;
 mod standbys;
 mod standstill;

@@ -315,7 +315,10 @@ impl RaftNetworkV2<TypeConfig> for Link {
         let request = convert::vote_request_to(&request, self.network.clock.for_peers());
         let request = self.envelope().wrap(request);
         let channel = self.channel(Traffic::Urgent)?;
-        let reply = within(limit, pb::VOTE.ask(channel, request)).await?.map_err(refused)?;
+        self.network.peers.edit(self.target, |record| record.owes_vote = true);
+        let reply = within(limit, pb::VOTE.ask(channel, request)).await;
+        self.network.peers.edit(self.target, |record| record.owes_vote = false);
+        let reply = reply?.map_err(refused)?;
         self.network.clock.hear_voter(UnixMillis(reply.clock));
         convert::vote_reply_from(reply).map_err(invalid)
     }
@@ -325,6 +328,10 @@ impl RaftNetworkV2<TypeConfig> for Link {
         request: VoteRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        // The next term would make that vote worthless. Voters before 0.5 do not refuse by themselves.
+        if self.network.peers.get(self.target).owes_vote && !Canary::VoteOvertaken.is_planted() {
+            return Err(refused(Status::unavailable("its vote is still on its way")));
+        }
         let limit = self.network.channels.timing.late();
         self.network.patience.note_ballot();
         let request = self

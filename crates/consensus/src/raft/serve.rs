@@ -117,6 +117,9 @@ impl RaftService {
     }
 
     /// Answers whether this replica would grant a vote, without changing its term.
+    ///
+    /// It would not while the election of its last vote may be under way. Otherwise a node with a
+    /// faster disk would begin the next term before each vote of this one has arrived.
     pub async fn pre_vote(
         &self,
         request: Request<pb::VoteRequest>,
@@ -124,7 +127,10 @@ impl RaftService {
         let from = caller(&request)?;
         let request = convert::vote_request_from(request.into_inner())?;
         self.votes_of(from).check(&request.vote)?;
-        let reply = self.replica.raft.pre_vote(request).await.map_err(fatal)?;
+        let mut reply = self.replica.raft.pre_vote(request).await.map_err(fatal)?;
+        if !Canary::VoteOvertaken.is_planted() {
+            reply.vote_granted &= !self.replica.log.is_electing(self.replica.timing.vote());
+        }
         Ok(convert::vote_reply_to(&reply, self.replica.clock.as_voter()))
     }
 

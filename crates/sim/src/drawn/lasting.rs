@@ -4,9 +4,10 @@ use super::{Drawn, Kind};
 use crate::cluster::Cluster;
 use crate::host::Host;
 use crate::plan::{Fault, Name, Planned};
+use crate::scenario::Storage;
 
 impl Drawn {
-    /// Draws nothing more, and removes the repairs of some kinds from `planned`.
+    /// Draws nothing more but a slow disk, and removes the repairs of some kinds from `planned`.
     pub fn wane(&mut self, cluster: &Cluster, planned: &mut Vec<Planned>) {
         (self.next_at_us, self.heir, self.doomed, self.freezing) = (u64::MAX, None, None, None);
         let [links, pauses, disks, starts] = [(); 4].map(|()| self.draw.once_in(2));
@@ -18,6 +19,19 @@ impl Drawn {
                 || starts && matches!(fault, Fault::Start { .. });
             !lasts
         });
+        // Each vote of such a disk is late, which shows only when the leader dies.
+        if cluster.setup.storage == Storage::Fsync
+            && self.draw.once_in(3)
+            && let Some(node) = self.draw.pick(&cluster.intact_voters())
+        {
+            planned.push(Planned { ms: cluster.now_ms(), fault: self.slow_disk(Name(node)) });
+        }
+    }
+
+    /// Lets one disk take up to half a second for each sync.
+    pub(super) fn slow_disk(&mut self, node: Name) -> Fault {
+        let most_us = self.draw.between(40_000, 500_000);
+        Fault::DiskPace { node, least_us: most_us * 2 / 3, most_us }
     }
 
     pub(super) fn distance(&mut self) -> Vec<(u64, Fault)> {
