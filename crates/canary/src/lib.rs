@@ -106,6 +106,8 @@ pub enum Canary {
     StopsUnannounced,
     /// The last copies stop waiting for a successor that is still copying.
     LastCopiesGiveUp,
+    /// A stopping voter waits for agents before it gives up its vote.
+    AgentsBeforeVote,
     /// New nodes form a cluster before their old one can call them.
     FoundersHurry,
     /// A leader with a slow disk hands over to a voter with an equally slow one.
@@ -144,7 +146,7 @@ impl Canary {
     ];
 
     /// All other bugs.
-    pub const OF_ONE_CLUSTER: [Self; 49] = [
+    pub const OF_ONE_CLUSTER: [Self; 50] = [
         Self::AckBeforeQuorum,
         Self::AckBeforeFsync,
         Self::VoteNotPersisted,
@@ -191,6 +193,7 @@ impl Canary {
         Self::OpenConnectionsTrusted,
         Self::StopsUnannounced,
         Self::LastCopiesGiveUp,
+        Self::AgentsBeforeVote,
         Self::FoundersHurry,
         Self::AnyDiskSucceeds,
         Self::BulkWritersUnpaced,

@@ -14,6 +14,7 @@ mod old_server;
 mod own_copy;
 mod proof;
 mod redis;
+mod stop;
 
 use std::io;
 use std::sync::Arc;
@@ -31,6 +32,7 @@ pub use connection::{BlockingConnection, Login, Route};
 pub use old_server::OldItem;
 pub use own_copy::OwnCopy;
 pub use redis::RedisReply;
+pub use stop::{stop_node, stop_replica};
 
 /// The memcached or Redis servers that items are moved out of, and how to connect to them.
 #[derive(Debug, Clone, Default)]

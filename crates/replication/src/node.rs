@@ -308,20 +308,6 @@ impl Node {
         let _ = self.on_raft_thread(async {}).await;
     }
 
-    /// Gives up leadership, and without a data directory the vote, then stops raft. Call this after
-    /// [`Node::hand_over`].
-    pub async fn shutdown(&self) {
-        if self.members.replica.leader.current() == Leader::Me
-            && 1 < self.view().voters.len()
-            && let Err(error) = self.transfer(None).await
-        {
-            tracing::info!(%error, "leadership not transferred");
-        }
-        self.client.parts.writer.batcher.drain();
-        self.leave().await;
-        self.halt().await;
-    }
-
     /// Stops raft and all tasks of this node.
     pub async fn halt(&self) {
         let replica = Arc::clone(&self.members.replica);

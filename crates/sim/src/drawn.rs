@@ -36,6 +36,8 @@ pub struct Drawn {
     doomed: Option<Name>,
     /// The process that is to freeze as soon as it sends a large value.
     freezing: Option<Name>,
+    /// Whether the end of a grace period has yet to be planned.
+    kills: bool,
     /// Whether a node has ever answered clients.
     has_served: bool,
 }
@@ -99,7 +101,7 @@ pub enum Kind {
     MoveLeader,
     /// An operator removes a member.
     RemoveMember,
-    /// A process is told to end.
+    /// A process is told to end, and may be killed before it has ended.
     Stop,
     /// Several processes are told to end at the same moment.
     StopTogether,
@@ -289,6 +291,7 @@ impl Drawn {
             heir: None,
             doomed: None,
             freezing: None,
+            kills: setup.kills,
             has_served: false,
         }
     }
@@ -314,7 +317,7 @@ impl Drawn {
             let cuts = self.cut_between(&left, &right).into_iter();
             return cuts.map(|(ms, fault)| Planned { ms: cluster.now_ms() + ms, fault }).collect();
         }
-        if let Some(death) = self.death_in_copy(cluster) {
+        if let Some(death) = self.death_in_copy(cluster).or_else(|| self.end_of_grace(cluster)) {
             return vec![death];
         }
         if let Some(freeze) = self.freeze_in_transfer(cluster) {
@@ -442,7 +445,7 @@ impl Drawn {
             Kind::MoveLeader => self.move_leader(cluster, node, all),
             Kind::RemoveMember if self.is_drill => self.remove_amid_growth(cluster, node),
             Kind::RemoveMember => self.remove_member(&all, &others, node),
-            Kind::Stop => vec![(0, Fault::Stop { node })],
+            Kind::Stop => self.stop(node),
             Kind::Disaster => vec![(0, Fault::Disaster { survivor: node })],
             Kind::Grow | Kind::Replace => self.call_machine(cluster, kind, node, &all),
             Kind::Shrink => {

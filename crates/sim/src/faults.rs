@@ -23,7 +23,6 @@ use crate::host::{DiskPace, Host};
 use crate::network::{HostId, LinkQuality, Network};
 use crate::operator::Operator;
 use crate::plan::{Fault, Name, Planned, Sickness};
-use crate::process::shut_down;
 
 /// Carries out faults, each at its time.
 pub struct Faults {
@@ -268,6 +267,7 @@ impl Faults {
             Fault::Stop { node } => stop(cluster, node),
             Fault::StopTogether { ref nodes } => nodes.iter().for_each(|node| stop(cluster, *node)),
             Fault::StopVoters { for_good } => stop_voters(cluster, for_good),
+            Fault::KillStopping => self.kill_stopping(cluster)?,
             Fault::TornPowerLoss { node, change } => tear(cluster, node, change)?,
             Fault::Start { node } => cluster.start_host(node.0)?,
             Fault::Wipe { node } => wipe(cluster, node)?,
@@ -335,6 +335,12 @@ impl Faults {
             return Ok(());
         }
         self.crash(cluster, node, true)
+    }
+
+    fn kill_stopping(&mut self, cluster: &mut Cluster) -> Result<()> {
+        let stopping = cluster.hosts.iter().filter(|host| host.is_up() && host.is_stopping);
+        let stopping: Vec<_> = stopping.map(|host| Name(host.id)).collect();
+        stopping.into_iter().try_for_each(|node| self.crash(cluster, node, false))
     }
 
     fn set_back(&mut self, cluster: &mut Cluster, node: Name) -> Result<()> {
@@ -509,13 +515,7 @@ fn repair_host(cluster: &mut Cluster, id: HostId) {
 
 /// Shuts a node down, as SIGTERM does.
 fn stop(cluster: &mut Cluster, name: Name) {
-    let Some(host) = cluster.hosts.get_mut(name.0) else { return };
-    let ending = host.ask(|node| async move {
-        node.hand_over(|| ()).await;
-        shut_down(&node).await;
-    });
-    if ending.is_some() {
-        host.is_stopping = true;
+    if cluster.hosts.get_mut(name.0).is_some_and(Host::stop) {
         cluster.excuse(name.0, STOP_EXCUSE_US);
         if cluster.forgets(false) {
             cluster.doom(name.0);

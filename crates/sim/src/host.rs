@@ -333,6 +333,13 @@ impl Host {
         self.process.as_ref()?.process.spawn(work(self.node()?))
     }
 
+    /// Tells the node to end, as SIGTERM does. Returns whether one runs.
+    pub fn stop(&mut self) -> bool {
+        let runs = self.process.as_ref().and_then(NodeProcess::stop).is_some();
+        self.is_stopping |= runs;
+        runs
+    }
+
     /// Serves a client on `stream`; `None` if no node runs.
     pub fn accept(
         &self,

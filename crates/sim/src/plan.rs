@@ -23,6 +23,8 @@ pub enum Fault {
     StopTogether { nodes: Vec<Name> },
     /// All voters of a group are told to end beside its standbys; with `for_good`, their machines go.
     StopVoters { for_good: bool },
+    /// The grace period ends: all processes that were told to end are killed.
+    KillStopping,
     /// The process is started, if it does not run.
     Start { node: Name },
     /// All files are removed.

@@ -11,7 +11,7 @@ use replication::{Fatal, Node, NodeConfig};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, advance, sleep_until, timeout};
+use tokio::time::{Instant, advance, sleep_until};
 
 /// A runtime with a paused clock, for a node or an agent.
 pub struct Process {
@@ -53,6 +53,8 @@ pub struct NodeProcess {
 #[derive(Default)]
 struct Outcome {
     node: Option<Node>,
+    /// Why the process will end, once it has been told to. Being removed then does not end it.
+    ending: Option<&'static str>,
     ended: Option<String>,
 }
 
@@ -72,6 +74,14 @@ impl NodeProcess {
     /// The node, once it has started.
     pub fn node(&self) -> Option<Node> {
         self.outcome.lock().node.clone()
+    }
+
+    /// Stops the node as SIGTERM does; `None` if it has not started.
+    pub fn stop(&self) -> Option<()> {
+        let node = self.node()?;
+        self.outcome.lock().ending.get_or_insert("stopped");
+        let stopping = async move { endpoint::stop_node(&node, || (), async {}).await };
+        self.process.spawn(stopping).map(drop)
     }
 
     /// Why the process has ended by itself, if it has.
@@ -183,13 +193,6 @@ pub fn poll_task<T>(task: &mut JoinHandle<T>) -> Option<Option<T>> {
 /// The reason for the end of a former standby that has given its vote back.
 pub const DISPLACED: &str = "displaced";
 
-/// Ends a node by the steps of the real program.
-pub(crate) async fn shut_down(node: &Node) {
-    // The node ends whether or not leadership has moved.
-    let _ = timeout(Duration::from_secs(1), node.give_up_leadership()).await;
-    node.shutdown().await;
-}
-
 async fn live(config: NodeConfig, outcome: Arc<Mutex<Outcome>>) {
     let (node, life) = match replication::start_here(config).await {
         Ok(started) => started,
@@ -205,13 +208,11 @@ async fn live(config: NodeConfig, outcome: Arc<Mutex<Outcome>>) {
         }
     };
     outcome.lock().node = Some(node.clone());
-    let told = Arc::clone(&outcome);
-    let mut end = "stopped";
     let yielding = async {
         node.turned_away().await;
         node.displaced().await;
-        end = DISPLACED;
-        shut_down(&node).await;
+        outcome.lock().ending = Some(DISPLACED);
+        endpoint::stop_replica(&node).await;
         std::future::pending::<()>().await;
     };
     let watch = async {
@@ -219,13 +220,7 @@ async fn live(config: NodeConfig, outcome: Arc<Mutex<Outcome>>) {
             Err(fatal) => fatal,
             Ok(()) => node.stopped().await,
         };
-        let why =
-            if fatal == Fatal::Removed { "removed".to_owned() } else { format!("died: {fatal}") };
-        // An orderly stop ends the node's tasks one by one, and `life` returns after the last.
-        if !why.ends_with("the raft thread has stopped") {
-            // The cluster ends the process: raft cannot be dropped from within.
-            told.lock().ended = Some(why);
-        }
+        outcome.lock().note(&fatal);
         std::future::pending::<()>().await;
     };
     tokio::select! {
@@ -234,7 +229,22 @@ async fn live(config: NodeConfig, outcome: Arc<Mutex<Outcome>>) {
         () = watch => {}
         () = yielding => {}
     }
-    outcome.lock().ended.get_or_insert_with(|| end.to_owned());
+    let Outcome { ending, ended, .. } = &mut *outcome.lock();
+    ended.get_or_insert_with(|| ending.unwrap_or("stopped").to_owned());
+}
+
+impl Outcome {
+    /// Lets the cluster end the process, because raft cannot be dropped from within.
+    fn note(&mut self, fatal: &Fatal) {
+        match (fatal, self.ending) {
+            (Fatal::Removed, None) => self.ended = Some("removed".to_owned()),
+            (Fatal::Removed, Some(DISPLACED)) => {}
+            (Fatal::Removed, Some(_)) => self.ending = Some("removed"),
+            // An orderly stop ends the node's tasks one by one, and `life` returns after the last.
+            _ if fatal.to_string().ends_with("the raft thread has stopped") => {}
+            _ => self.ended = Some(format!("died: {fatal}")),
+        }
+    }
 }
 
 #[cfg(tokio_unstable)]

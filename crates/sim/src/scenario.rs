@@ -156,6 +156,9 @@ pub struct Setup {
     /// Whether a batch job stores megabytes while a node is away.
     #[serde(default, skip_serializing_if = "is_default")]
     pub imports: bool,
+    /// Whether voters that stop together are killed five seconds after their successors vote.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub kills: bool,
     /// The option `--voters` of a group whose machines are replaced, on `nodes` hosts; 0 if every
     /// node may vote.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -232,7 +235,8 @@ pub enum Drill {
     Sick,
     /// All disks take about a second for each sync. The leader stays.
     LongSyncs,
-    /// All voters of a group are terminated together. Their successors copy slowly, or pause.
+    /// All voters of a group are terminated together. Their successors copy slowly or pause, or
+    /// the agent has just vanished and SIGKILL follows.
     LastCopies,
     /// The nodes that every `--join` names restart beside standbys, in turn or together. They
     /// regain their votes, and form no second cluster.
@@ -450,9 +454,11 @@ impl Setup {
         match plain.drill {
             Some(Drill::LongSyncs) => Self { storage: Storage::Fsync, end_ms: 14_000, ..plain },
             Some(Drill::LastCopies) => {
-                let imports = Draw::new(plain.seed, 0x6c63).once_in(3);
+                let mut draw = Draw::new(plain.seed, 0x6c63);
+                let imports = draw.once_in(3);
+                let kills = !imports && draw.once_in(2);
                 let end_ms = if imports { 40_000 } else { 12_000 };
-                Self { joins: Joins::OneName, imports, end_ms, ..group }
+                Self { joins: Joins::OneName, imports, kills, end_ms, ..group }
             }
             Some(Drill::NamedNodes) => Self { joins: Joins::Voters, end_ms: 20_000, ..group },
             Some(Drill::BulkWriter) => {
@@ -582,13 +588,7 @@ impl Setup {
             drift_ppm.fill_with(|| i64::try_from(draw.between(0, 20_000)).unwrap_or(0) - 10_000);
         }
         let mut draw = Draw::new(seed, 0x6f70);
-        let joins = match draw.between(0, 19) {
-            0..4 => Joins::First,
-            4 | 5 => Joins::Others,
-            6 | 7 => Joins::OneMissing,
-            8 | 9 => Joins::OneName,
-            _ => Joins::All,
-        };
+        let joins = draw_joins(&mut draw);
         // Timeouts differ as they do during a rolling change of the option.
         let periods = [(50, 75), (100, 150), (300, 450), (1000, 1900)];
         let differing = if draw.once_in(5) { nodes } else { 0 };
@@ -624,6 +624,7 @@ impl Setup {
             jitter_us: 0,
             freezes: false,
             imports: false,
+            kills: false,
             voters: 0,
             priorities: draw_priorities(seed, nodes),
             audits: false,
@@ -641,6 +642,16 @@ impl Setup {
             // With a cost for each byte, the fetches would take a minute.
             fetches: nanos_per_byte == 0 && Draw::new(seed, 0x6665).once_in(4),
         }
+    }
+}
+
+fn draw_joins(draw: &mut Draw) -> Joins {
+    match draw.between(0, 19) {
+        0..4 => Joins::First,
+        4 | 5 => Joins::Others,
+        6 | 7 => Joins::OneMissing,
+        8 | 9 => Joins::OneName,
+        _ => Joins::All,
     }
 }
 

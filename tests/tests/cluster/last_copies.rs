@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use cluster_tests::{
-    Agent, Bed, Fleet, Hosts, Link, Rng, TextClient, alone, binary, wait_every, while_clicking,
+    Agent, Bed, Fleet, Hosts, Link, Rng, TextClient, alone, binary, http, wait_every,
+    while_clicking,
 };
 use nix::sys::signal::Signal;
 
@@ -84,6 +85,38 @@ fn a_copy_that_starts_over_extends_no_timeout() -> Result<()> {
         group.hosts.set_link(NEW, Link::LAN)?;
         group.wait_exits()
     })
+}
+
+/// Method: one agent has just been killed, so that the old voters wait for it in vain. Another one
+/// is idle, and knows only the old voters. They get SIGKILL 5 s after their successors vote.
+#[test]
+#[ignore = "run by tests/run"]
+fn the_votes_go_before_sigkill_comes() -> Result<()> {
+    let _alone = alone();
+    let (fleet, new) = (Fleet::new(6)?, [NEW, NEW + 1, NEW + 2]);
+    let options = format!("{} --voters 3", fleet.join(3));
+    for nodes in [OLD, new] {
+        nodes.into_iter().try_for_each(|node| fleet.start(node, &options))?;
+        nodes.into_iter().try_for_each(|node| fleet.wait_ready(node, SOON))?;
+    }
+    fleet.store(0, b"alice")?;
+    let start = |name| Agent::start(&fleet.peers(3), fleet.dir(), &format!("--name {name}"));
+    let (idle, dead) = (start("idle")?, start("dead")?);
+    wait_every(LOOK_EVERY, "status to list the agents", SOON, || {
+        let status = http::get(fleet.admin_port(0), "/v1/status")?.body;
+        ensure!(status.contains(r#""idle""#) && status.contains(r#""dead""#), "{status}");
+        Ok(())
+    })?;
+    drop(dead);
+    OLD.into_iter().try_for_each(|node| fleet.signal(node, Signal::SIGTERM))?;
+    new.into_iter()
+        .try_for_each(|node| fleet.wait_log(node, "has a copy of the items, and votes"))?;
+    // The grace period, not a wait for a condition.
+    thread::sleep(Duration::from_secs(5));
+    OLD.into_iter().filter(|node| fleet.is_up(*node)).try_for_each(|node| fleet.kill(node))?;
+    fleet.wait_members(&new, AT_ONCE)?;
+    ensure!(TextClient::connect(idle.port())?.get("session")?.is_some(), "a logout");
+    fleet.finish()
 }
 
 #[test]

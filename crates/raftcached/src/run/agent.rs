@@ -142,7 +142,8 @@ async fn serve(
                 None => serving.end_after(async {}).await,
             }
         };
-        life.drain(async { tokio::join!(closing, agent.say_goodbye()).0 }).await;
+        let draining = life.draining(async { tokio::join!(closing, agent.say_goodbye()).0 });
+        life.finish(draining).await;
     }
     Ok(life.end().await)
 }

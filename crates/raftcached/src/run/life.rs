@@ -1,8 +1,8 @@
 //! The life of a process that serves clients, which is the same for nodes and agents.
 //!
 //! ```text
-//!   Host::new ──▶ Life::begin ──▶ Life::open ──▶ Life::drain ──▶ Life::end
-//!   runtime,      admin port,     clients,       /readyz fails,  exit status
+//!   Host::new ──▶ Life::begin ──▶ Life::open ──▶ Life::draining ──▶ Life::end
+//!   runtime,      admin port,     clients,       /readyz fails,     exit status
 //!   SIGHUP        signals         ready          clients go
 //! ```
 //!
@@ -192,12 +192,18 @@ impl Life {
         Ok(ending)
     }
 
-    /// Fails health checks, and runs `closing` after `--drain-delay`.
-    pub(crate) async fn drain(&mut self, closing: impl Future<Output = ()>) {
-        self.admin.phase.enter(Phase::DRAINING);
-        service::stopping("closing client connections");
-        self.finish(tokio::time::sleep(self.drain_delay)).await;
-        self.finish(closing).await;
+    /// Returns the step that fails health checks, and runs `closing` after `--drain-delay`.
+    pub(crate) fn draining<F: Future<Output = ()>>(
+        &self,
+        closing: F,
+    ) -> impl Future<Output = ()> + use<F> {
+        let (phase, delay) = (self.admin.phase.clone(), self.drain_delay);
+        async move {
+            phase.enter(Phase::DRAINING);
+            service::stopping("closing client connections");
+            tokio::time::sleep(delay).await;
+            closing.await;
+        }
     }
 
     /// Runs a step of the shutdown, unless a second signal comes or has come.

@@ -7,19 +7,19 @@
 //! ```
 //!
 //! Start: all addresses are bound, the node joins and catches up, and then clients may connect.
-//! End: a standby takes over, health checks fail, leadership is transferred, clients' requests are answered and their
-//! connections closed over `--drain-time`, raft stops, exit status 0.
+//! End: the steps of [`endpoint::stop_node`], and exit status 0.
 
 mod standby;
 mod starter;
 
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::Context as _;
 use frontend::Serving;
+use futures_util::FutureExt as _;
+use futures_util::future::OptionFuture;
 use replication::status::ClientFigures;
-use replication::{DataDir, Fatal, MemberError, Node};
+use replication::{DataDir, Fatal, Node};
 
 use self::starter::{Current, Starter};
 use crate::config::extended::Tuning;
@@ -111,13 +111,20 @@ async fn serve(
     let config = starter.config;
     let mut life = Life::begin(config, current.get(), &clients, admin)?;
     count_clients(&current.get(), &life.server);
-    if let Some(Ending::Request(Request::BeginFrom(path))) =
-        serve_until_stopped(starter, current, &mut life, clients).await?
-    {
+    let (serving, ending) = serve_until_stopped(starter, current, &mut life, clients).await?;
+    if let Some(Ending::Request(Request::BeginFrom(path))) = ending {
+        drop(serving);
         life.close_admin_port().await;
         return Err(restart_recovered(&path));
     }
-    life.finish(stop(config, &current.get())).await;
+    let node = current.get();
+    let closing = serving.map(|serving| life.draining(serving.end_after(async {})));
+    let closing = OptionFuture::from(closing).map(drop);
+    let stopping = endpoint::stop_node(&node, service::extend_stop, closing);
+    match ending {
+        Some(Ending::Signal(_)) => life.finish(stopping).await,
+        Some(_) | None => life.finish_unsignalled(stopping).await,
+    }
     Ok(life.end().await)
 }
 
@@ -140,14 +147,14 @@ fn client_figures(server: &frontend::Server) -> ClientFigures {
     }
 }
 
-/// Waits until the node has joined, serves clients until the node is told to end, and drains them.
-/// Returns `None` if the node was removed from its cluster.
+/// Waits until the node has joined, and serves clients until the node is told to end. Returns its
+/// clients if it was ready, and no ending if it was removed from its cluster.
 async fn serve_until_stopped(
     starter: Starter<'_>,
     current: &Current,
     life: &mut Life,
     clients: Clients,
-) -> anyhow::Result<Option<Ending>> {
+) -> anyhow::Result<(Option<Serving>, Option<Ending>)> {
     let config = starter.config;
     let node = current.get();
     service::status("joining the cluster");
@@ -156,11 +163,11 @@ async fn serve_until_stopped(
         () = node.turned_away() => true,
         joined = node.serving() => match joined {
             Ok(()) => false,
-            Err(fatal) => return end_by(config, fatal),
+            Err(fatal) => return Ok((None, end_by(config, fatal)?)),
         },
         ending = life.next_ending() => {
             tracing::info!("stopping before the node was ready");
-            return ending.map(Some);
+            return Ok((None, Some(ending?)));
         }
     };
     let (serving, ending) = if is_standby {
@@ -171,16 +178,7 @@ async fn serve_until_stopped(
         drop(starter);
         serve_as_voter(config, &node, life, clients).await?
     };
-    let node = current.get();
-    let handing_over = node.hand_over(service::extend_stop);
-    match ending {
-        Some(Ending::Request(Request::BeginFrom(_))) => return Ok(ending),
-        Some(Ending::Signal(_)) => life.finish(handing_over).await,
-        Some(_) | None => life.finish_unsignalled(handing_over).await,
-    }
-    // Transfer leadership first, so that the clients' last requests find a leader.
-    life.drain(serving.end_after(move_leader_away(&node))).await;
-    Ok(ending)
+    Ok((Some(serving), ending))
 }
 
 async fn serve_as_voter(
@@ -255,31 +253,6 @@ fn restart_recovered(path: &Path) -> anyhow::Error {
     ))
 }
 
-async fn move_leader_away(node: &Node) {
-    match tokio::time::timeout(MOVE_LIMIT, node.give_up_leadership()).await {
-        Ok(Ok(())) => tracing::info!("this node is not the leader any more"),
-        // A single node has no other node to transfer leadership to, and still ends in order.
-        Ok(Err(MemberError::Refused(why))) => {
-            tracing::info!(target: "details", "leadership not transferred: {why}");
-        }
-        Ok(Err(_)) if !node.status().await.quorum => {
-            tracing::info!("leadership not transferred: no majority is left");
-        }
-        Ok(Err(error)) => tracing::warn!(%error, "cannot transfer leadership"),
-        Err(_) => {
-            tracing::warn!("leadership not transferred within {} s", MOVE_LIMIT.as_secs());
-        }
-    }
-}
-
-/// Stops replication.
-async fn stop(config: &Config, node: &Node) {
-    let limit = if config.data_dir.is_some() { STOP_LIMIT } else { LEAVE_LIMIT };
-    if tokio::time::timeout(limit, node.shutdown()).await.is_err() {
-        tracing::warn!("replication did not stop within {} s", limit.as_secs());
-    }
-}
-
 fn describe(config: &Config, clients: &Clients, listeners: &Listeners, advertised: &Advertised) {
     tracing::info!(
         name = config.name,
@@ -300,9 +273,3 @@ fn describe(config: &Config, clients: &Clients, listeners: &Listeners, advertise
     open.retain(|(_, address)| !address.ip().is_loopback());
     warn_of_unprotected(open);
 }
-
-const MOVE_LIMIT: Duration = Duration::from_secs(1);
-/// Orchestrators wait for ten seconds or more before they kill a process.
-const STOP_LIMIT: Duration = Duration::from_secs(8);
-/// Without a disk, a node tries for up to 120 s to give up a vote that would cost the quorum.
-const LEAVE_LIMIT: Duration = Duration::from_secs(125);

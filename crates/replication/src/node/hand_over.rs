@@ -3,7 +3,7 @@
 //! The voter extends systemd's timeout only when a copy gets further than any before it, so that a
 //! copy which keeps starting over cannot hold a shutdown up.
 //!
-//! If all voters that stay are new, the voter also waits until every agent has asked for the
+//! If all voters that stay are new, the node later waits until every agent has asked for the
 //! members again. That takes up to 5 s, or 12 s if an agent has just vanished.
 //!
 //! A stopping voter's vote counts as free, so the cluster briefly has one voter more instead of one
@@ -85,13 +85,32 @@ impl Node {
                 members.withdraw_standby().await;
             } else if members.leaves() {
                 await_successor(&reporter, on_progress).await;
-                await_agents(&reporter).await;
             }
         };
         tokio::select! {
             biased;
             _ = self.stopped() => {}
             _ = self.on_raft_thread(wait.boxed()) => {}
+        }
+    }
+
+    /// Since when agents can know a voter that stays; `None` if they have always known one, or this
+    /// node keeps its vote. Ask before [`Node::leave`], after which no member answers this node.
+    pub fn successors_arrived_at(&self) -> Option<Instant> {
+        let members = &self.members;
+        let arrived_at = |id| members.replica.peers.get(id).arrived_at;
+        staying(members).into_iter().map(arrived_at).min().flatten().filter(|_| members.leaves())
+    }
+
+    /// Waits until each agent has asked for the members since `time`. An agent asks only every few
+    /// seconds, and may know no other address. This node answers even after it has left.
+    pub async fn await_agents(&self, time: Instant) {
+        let unaware = || self.reporter().agents.without_call_since(time);
+        if let Some(agent) = unaware() {
+            tracing::info!(agent, "waiting until all agents know the new voters");
+        }
+        while unaware().is_some() {
+            sleep(LOOK_AGAIN).await;
         }
     }
 }
@@ -124,22 +143,6 @@ async fn await_successor(reporter: &Reporter, on_progress: impl Fn()) {
         while waits() {
             sleep(LOOK_AGAIN).await;
         }
-    }
-}
-
-/// Waits until each agent has heard of a voter that stays. An agent asks for the members only
-/// every few seconds, and may know no other address.
-async fn await_agents(Reporter { members, agents, .. }: &Reporter) {
-    let unaware = || {
-        let arrivals =
-            staying(members).into_iter().map(|id| members.replica.peers.get(id).arrived_at);
-        agents.without_call_since(arrivals.min()??)
-    };
-    if let Some(agent) = unaware() {
-        tracing::info!(agent, "waiting until all agents know the new voters");
-    }
-    while unaware().is_some() {
-        sleep(LOOK_AGAIN).await;
     }
 }
 

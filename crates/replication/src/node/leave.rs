@@ -58,12 +58,13 @@ impl Node {
         self.members.stops.decide();
     }
 
-    /// Gives up this replica's vote if its memory ends with the process: its id never comes back,
+    /// Takes no more writes, and gives up this replica's vote if its memory ends with the process: its id never comes back,
     /// and the quorum would have to do without it for ever. The last voter stays.
     ///
     /// Several nodes may leave at the same moment, the leader among them. So a refusal is not
     /// final.
-    pub(super) async fn leave(&self) {
+    pub async fn leave(&self) {
+        self.client.parts.writer.batcher.drain();
         let identity = self.members.identity();
         let is_removed = *self.state.borrow() == NodeState::Dead(Fatal::Removed);
         if is_removed || identity.on_disk {

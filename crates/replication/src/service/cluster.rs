@@ -215,7 +215,7 @@ impl ClusterService {
         let refused = if id != identity.id {
             "the node has restarted meanwhile: try again".to_owned()
         } else if identity.cluster() != 0 {
-            let is_alone = members.replica.view().members().count() == 1;
+            let is_alone = members.replica.view().members().map(|(id, _)| id).eq([identity.id]);
             let succeeds = members.replica.view().member(identity.id).map_or(0, |me| me.succeeds);
             if misses_it != 0 && is_alone && misses_it != succeeds {
                 if members.waiting.has_just_begun_alone() {

@@ -1,4 +1,4 @@
-//! Replaces machines as an autoscaling group does.
+//! Stops and replaces machines as an orchestrator does.
 
 use super::Drawn;
 use crate::cluster::Cluster;
@@ -30,4 +30,24 @@ impl Drawn {
         self.doomed.take_if(|_| leader.learners.contains(&replica))?;
         Some(Planned { ms: cluster.now_ms(), fault: Fault::Terminate { node, gracefully: false } })
     }
+
+    /// Ends the grace period of the voters that stop, once all other machines vote.
+    pub(super) fn end_of_grace(&mut self, cluster: &Cluster) -> Option<Planned> {
+        let running = cluster.hosts.iter().filter(|host| host.is_up());
+        let is_due = self.kills
+            && cluster.turned_away.is_empty()
+            && running.clone().any(|host| host.is_stopping)
+            && running.clone().all(|host| host.is_stopping || host.is_serving());
+        self.kills &= !is_due;
+        is_due.then(|| Planned { ms: cluster.now_ms() + GRACE_MS, fault: Fault::KillStopping })
+    }
+
+    /// Stops a node, and in half of the cases kills it at some step of that.
+    pub(super) fn stop(&mut self, node: Name) -> Vec<(u64, Fault)> {
+        let longest_ms = self.draw.pick(&[5, 50, 500]).filter(|_| self.draw.once_in(2));
+        let kill = longest_ms.map(|ms| (self.ms(0, ms), Fault::Kill { node }));
+        [(0, Fault::Stop { node })].into_iter().chain(kill).collect()
+    }
 }
+
+const GRACE_MS: u64 = 5000;

@@ -64,7 +64,7 @@ pub(super) fn draw(cluster: &Cluster, draw: &mut Draw) -> Option<Vec<Planned>> {
 fn terminate_voters(cluster: &Cluster, leader: Name, draw: &mut Draw) -> Vec<(u64, Fault)> {
     let mut faults =
         Vec::from_iter(cluster.setup.imports.then_some((0, Fault::Import { node: leader })));
-    let pauses = !cluster.setup.imports && draw.once_in(2);
+    let pauses = !cluster.setup.imports && !cluster.setup.kills && draw.once_in(2);
     let stop_ms = draw.between(2000, 3000);
     for (node, _) in cluster.free_hosts().into_iter().map(Name).zip(0..draw.between(1, 3)) {
         faults.push((draw.between(0, 1000), Fault::Launch { node }));
@@ -76,6 +76,10 @@ fn terminate_voters(cluster: &Cluster, leader: Name, draw: &mut Draw) -> Vec<(u6
             faults.push((at, Fault::Pause { node }));
             faults.push((at + draw.between(500, 6000), Fault::Resume { node }));
         }
+    }
+    if cluster.setup.kills {
+        let agent = Name(cluster.setup.nodes);
+        faults.push((stop_ms, Fault::Cut { from: vec![agent], to: cluster.others(agent) }));
     }
     faults.push((stop_ms, Fault::StopVoters { for_good: true }));
     faults

@@ -39,6 +39,7 @@ impl Fault {
                     && !cluster.is_excused(survivor.0);
             }
             Self::Start { .. }
+            | Self::KillStopping
             | Self::TakeImage { .. }
             | Self::Cut { .. }
             | Self::Block { .. }

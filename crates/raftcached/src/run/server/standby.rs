@@ -18,7 +18,7 @@ use replication::world::World;
 use replication::{Agent, AgentConfig, Fatal, Loading, Node};
 
 use super::starter::{Current, Starter};
-use super::{calls_for_new_replica, count_clients, end_by, move_leader_away, stop};
+use super::{calls_for_new_replica, count_clients, end_by};
 use crate::config::Config;
 use crate::run::agent::{reach_cluster, report};
 use crate::run::clients::Clients;
@@ -80,8 +80,7 @@ pub(super) async fn serve(
             End::Displaced => {
                 tracing::info!("a node that --join names has a vote again: serving as a standby");
                 standby.act_as_agent(life)?;
-                move_leader_away(&node).await;
-                stop(config, &node).await;
+                endpoint::stop_replica(&node).await;
             }
         }
         let next = starter.start(Loading::default(), node.peers())?;
