@@ -141,6 +141,35 @@ fn either_of_two_separated_followers_may_stop() -> Result<()> {
     Ok(())
 }
 
+/// Method: three diskless nodes get a strict drain in turn, beginning with the leader or not.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_strict_drain_spares_the_last_copy() -> Result<()> {
+    let _alone = alone();
+    for first in 0..2 {
+        let fleet = Fleet::new(3)?;
+        let start = |node| fleet.start(node, &format!("{} {CALM}", fleet.join(3)));
+        (0..3).try_for_each(start)?;
+        fleet.wait_members(&fleet.all(), SOON)?;
+        fleet.store(0, b"alice")?;
+        let leader = fleet.leader(0)?;
+        let [one, two, last] = [0, 1, 2].map(|turn| (leader + first + turn) % 3);
+        for node in [one, two] {
+            fleet.drain(node, STRICT)?.check(0, "stopped")?;
+            fleet.wait_exit(node, SOON)?;
+        }
+        let said = fleet.drain(last, STRICT)?;
+        said.check(4, "last copy").and(said.check(4, "all running voters are asked to stop"))?;
+        start(one)?;
+        fleet.wait_ready(one, SOON)?;
+        fleet.drain(last, STRICT)?.check(0, "stopped")?;
+        fleet.expect(&[one], b"alice")?;
+        fleet.drain(one, "")?.check(0, "stopped")?;
+        fleet.finish()?;
+    }
+    Ok(())
+}
+
 /// Starts all nodes with data directories, and makes n1 the leader.
 pub(crate) fn form_on_disks(fleet: &Fleet) -> Result<()> {
     fleet.all().into_iter().try_for_each(|node| start_on_disk(fleet, node, ""))?;

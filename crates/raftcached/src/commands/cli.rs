@@ -495,7 +495,7 @@ pub(crate) struct DrainOptions {
 
     /// Refuse to break the quorum even if all items are on disk
     ///
-    /// For rolling restarts.
+    /// For rolling restarts. Without disks, also refuse to stop the last copy of the items.
     #[arg(long, conflicts_with = "force")]
     pub(crate) strict_quorum_check: bool,
 }

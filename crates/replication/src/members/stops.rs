@@ -135,23 +135,33 @@ pub(crate) fn undecided() -> MemberError {
     MemberError::Refused("the voters have not shown in time that they can take over".to_owned())
 }
 
+/// The refusal of the only voter, whose items would end with it.
+pub(crate) fn last_copy() -> MemberError {
+    MemberError::Refused(format!(
+        "this node has the last copy of the items, so start one of the stopped nodes first; \
+         {ALL_ARE_ASKED}"
+    ))
+}
+
 /// The voters other than `id` whose stops are being checked.
 fn rivals(answers: &[MemberStatus], id: ReplicaId) -> BTreeSet<ReplicaId> {
     let stops = answers.iter().filter_map(|answer| answer.reply()?.stops.as_ref());
     stops.flat_map(|stops| &stops.checked).copied().filter(|rival| *rival != id).collect()
 }
 
-/// Adds to a refusal that the whole cluster is being stopped. The preStop hook reads these words.
+/// Adds to a refusal that the whole cluster is being stopped.
 fn with_wishes(refusal: MemberError, answers: &[MemberStatus]) -> MemberError {
     let voters = answers.iter().filter(|answer| answer.voter);
     let mut running = voters.clone().filter_map(MemberStatus::reply);
     if majority(voters.count()) <= running.clone().count()
         && running.all(|said| said.stops.as_ref().is_some_and(|stops| stops.is_asked))
     {
-        return MemberError::Refused(format!("{refusal}; all running voters are asked to stop"));
+        return MemberError::Refused(format!("{refusal}; {ALL_ARE_ASKED}"));
     }
     refusal
 }
 
+/// The preStop hook of each release since 0.4 gives up when it keeps reading these words.
+const ALL_ARE_ASKED: &str = "all running voters are asked to stop";
 /// Longer than the preStop hook pauses between two requests.
 const ASKED_FOR: Duration = Duration::from_secs(5);

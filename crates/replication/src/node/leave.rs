@@ -11,10 +11,11 @@ use futures_util::FutureExt as _;
 use tokio::time::{Instant, sleep, timeout};
 use transport::env::fatal::Fatal;
 
+use crate::members::Members;
 use crate::members::error::MemberError;
 use crate::members::fitness::Going;
 use crate::members::plan::MemberChange;
-use crate::members::stops::undecided;
+use crate::members::stops::{last_copy, undecided};
 use crate::node::Node;
 use crate::node::life::NodeState;
 use crate::node::outlook::Outlook;
@@ -38,6 +39,9 @@ impl Node {
         let reporter = Arc::clone(self.reporter());
         let check = async move {
             reporter.ask_self();
+            if is_strict && has_last_copy(&reporter.members) {
+                return Err(last_copy());
+            }
             reporter.members.check_stop(id, going).await
         };
         let limit = members.replica.timing.stop_check();
@@ -132,6 +136,16 @@ impl Node {
             }
         }
     }
+}
+
+/// Whether the items would end with this node, although other nodes have left that may be back soon.
+fn has_last_copy(members: &Members) -> bool {
+    let (replica, view) = (&members.replica, members.replica.view());
+    !members.identity().on_disk
+        && view.voters() == [view.id()].into()
+        && replica.reader.stats().items != 0
+        && !members.absent.list(&view).is_empty()
+        && !Outlook::of(members).has_successor
 }
 
 const LEAVE_AGAIN: Duration = Duration::from_millis(20);
