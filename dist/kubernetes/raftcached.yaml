@@ -123,7 +123,7 @@ spec:
                 labelSelector:
                   matchLabels: {app: raftcached}
       # The longest time that a node waits in its hook for another node to return.
-      terminationGracePeriodSeconds: 86400
+      terminationGracePeriodSeconds: 3600
       # A service link would set RAFTCACHED_PORT to the address of the service.
       enableServiceLinks: false
       securityContext:

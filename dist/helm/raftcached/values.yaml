@@ -43,7 +43,7 @@ agents: true
 redis: false
 
 # The longest time that a pod waits for other nodes to return, if its end would cost the quorum.
-quorumWaitSeconds: 86400
+quorumWaitSeconds: 3600
 
 backup:
   # When a CronJob saves all items, such as "0 3 * * *". Default: never.

@@ -105,7 +105,7 @@ spec:
           labelSelector:
             matchLabels: {app: {{ $name }}}
         {{- end }}
-      terminationGracePeriodSeconds: {{ $.Values.quorumWaitSeconds | default 86400 | int }}
+      terminationGracePeriodSeconds: {{ $.Values.quorumWaitSeconds | default 3600 | int }}
       {{- $affinity := deepCopy ($.Values.affinity | default dict) }}
       {{- if not (or $.Values.topologySpreadConstraints $affinity.podAntiAffinity) }}
       {{- $_ := set $affinity "podAntiAffinity" (include "raftcached.anti-affinity" $name | fromYaml) }}
