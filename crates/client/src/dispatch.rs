@@ -37,6 +37,7 @@ use transport::pb;
 use transport::peer::identity::Identity;
 use transport::peer::leader::Leader;
 use transport::peer::member::{Peer, ReplicaId};
+use transport::peer::probe::Probed;
 use transport::timing::Timing;
 
 use self::barriers::Barriers;
@@ -81,8 +82,8 @@ pub(crate) enum Event {
     Report(String),
     /// The status of a node, or why there is none.
     Polled(Contact, Result<Box<pb::StatusReply>, String>),
-    /// For each replica: whether a call on a new connection has succeeded, or why not.
-    Probed(Vec<(ReplicaId, Result<(), String>)>, AskedBy),
+    /// For each replica: the result of a call on a new connection.
+    Probed(Vec<(ReplicaId, Probed)>, AskedBy),
     Stream(StreamId, StreamEvent),
 }
 
@@ -105,8 +106,8 @@ pub(crate) enum Action {
     Close(StreamId),
     /// Calls a node for its status, with this timeout.
     Poll(Contact, Box<pb::StatusRequest>, std::time::Duration),
-    /// Calls each of these nodes on a new connection.
-    Probe(Vec<Peer>, AskedBy),
+    /// Calls each of these nodes on a new connection, with this timeout.
+    Probe(Vec<Peer>, AskedBy, std::time::Duration),
     /// Closes the connection for polls.
     Forget(Contact),
     /// Finds the verdict of a batch in this node's own copy, as a reply on the stream.

@@ -16,7 +16,7 @@ pub mod member;
 mod messages;
 pub mod own_call;
 mod plaintext;
-mod probe;
+pub mod probe;
 pub mod refusals;
 pub mod stream;
 pub mod tls;

@@ -25,6 +25,7 @@ mod deployment;
 mod dev;
 mod differential;
 mod disk_faults;
+mod distant_agent;
 mod drain;
 mod drop_in;
 mod eviction;

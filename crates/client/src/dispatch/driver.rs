@@ -150,11 +150,12 @@ impl Driver {
                 };
                 self.sources.push(poll.into_stream().boxed());
             }
-            Action::Probe(peers, asked_by) => {
+            Action::Probe(peers, asked_by, limit) => {
                 let channels = forward().channels;
                 let probe = async move {
-                    let all =
-                        peers.iter().map(|it| channels.probe(&it.member).map(|got| (it.id, got)));
+                    let all = peers.iter().map(|peer| {
+                        channels.probe_as_agent(&peer.member, limit).map(|got| (peer.id, got))
+                    });
                     Event::Probed(join_all(all).await, asked_by)
                 };
                 self.sources.push(probe.into_stream().boxed());

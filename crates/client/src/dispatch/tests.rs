@@ -196,10 +196,13 @@ impl Script {
                 let state = if is_lost { self.advertised } else { self.state(id) };
                 return self.call(state, Event::Polled(contact, Ok(reply)), failure, limit);
             }
-            Action::Probe(peers, asked_by) => {
+            Action::Probe(peers, asked_by, limit) => {
                 self.probes += peers.len();
-                let is_up = |id| matches!(self.state(id), Node::Up | Node::Slow(_));
-                let result = |id| if is_up(id) { Ok(()) } else { Err("no reply".to_owned()) };
+                let result = |id| match self.state(id) {
+                    Node::Slow(delay) if limit <= delay => Probed::Unfinished,
+                    Node::Up | Node::Slow(_) => Probed::Reached,
+                    Node::Killed | Node::Dropped => Probed::Failed("no reply".to_owned()),
+                };
                 let results = peers.iter().map(|peer| (peer.id, result(peer.id)));
                 return Some(Event::Probed(results.collect(), asked_by));
             }

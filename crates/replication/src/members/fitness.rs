@@ -239,7 +239,9 @@ impl Fitness {
         let left = if is_repair { self.connected(|it| it != id) } else { self.counted(Some(id)) };
         let why = match self.spare(&sets, &left, Some(id)) {
             Ok(_) => return Ok(()),
-            Err(Loss::Agent(reliance)) => format!("{}, and would be cut off", reliance.why),
+            Err(Loss::Agent(reliance)) => {
+                format!("{}, and would be cut off: let it connect, or stop it first", reliance.why)
+            }
             Err(Loss::Quorum { voters, up }) => {
                 let doing = if going == Going::IsRemoved { "removing" } else { "stopping" };
                 let cause = self.faults().chain(self.silent.clone()).next();

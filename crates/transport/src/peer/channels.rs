@@ -41,7 +41,7 @@ pub struct Channels {
     /// The timeout for connecting, and for the answer to a keepalive ping. Agents apply it only to
     /// the TCP handshake.
     pub patience: Duration,
-    pub(super) is_of_agent: bool,
+    is_of_agent: bool,
 }
 
 /// The destination of a channel.

@@ -3,12 +3,17 @@
 //! A probe follows a poll that the node has answered in time. So it needs no timer, and its failure
 //! means that only new connections fail. An overloaded node gets no probes, which would fail and be
 //! repeated by every agent. Its last result stands until it recovers, or until the leader asks.
+//!
+//! Only a failure that is reported in time refuses a stop, and the leader listens for 0.9 s. A probe
+//! for which it has asked therefore ends after 0.6 s. If that one is unfinished, the last result
+//! stands too.
 
 use std::time::Duration;
 
 use transport::forward::message::Request;
 use transport::pb;
 use transport::peer::member::{ReplicaId, members_from};
+use transport::peer::probe::Probed;
 
 use super::Lookout;
 use crate::dispatch::health::NodeHealth;
@@ -36,7 +41,7 @@ impl Lookout {
         let due = node.probe_at.get_or_insert(*now + phase);
         if let Some(peer) = node.peer.as_deref().filter(|_| due <= now) {
             *due = *now + PROBE_EVERY;
-            actions.push_back(Action::Probe(vec![peer.clone()], None));
+            actions.push_back(Action::Probe(vec![peer.clone()], None, timing.overloaded_call()));
         }
     }
 
@@ -53,21 +58,22 @@ impl Lookout {
             outside.nodes.doubt();
         }
         let voters = voters.iter().map(|(id, it)| self.view.borrow().peer(*id, it)).collect();
-        outside.actions.push_back(Action::Probe(voters, Some((stream, probe.number))));
+        let asked_by = Some((stream, probe.number));
+        outside.actions.push_back(Action::Probe(voters, asked_by, outside.timing.probe()));
     }
 
     /// Takes the result of a probe for each replica.
     pub(in crate::dispatch) fn note_probes(
         &mut self,
-        results: &[(ReplicaId, Result<(), String>)],
+        results: &[(ReplicaId, Probed)],
         asked_by: AskedBy,
         outside: &mut Outside,
     ) {
         for node in &mut outside.nodes.all {
             let Some(peer) = node.peer.as_deref() else { continue };
             match results.iter().find(|(id, _)| *id == peer.id) {
-                Some((_, Ok(()))) => node.blocked_since = None,
-                Some((_, Err(why))) if node.health() != Some(NodeHealth::Silent) => {
+                Some((_, Probed::Reached)) => node.blocked_since = None,
+                Some((_, Probed::Failed(why))) if node.health() != Some(NodeHealth::Silent) => {
                     if node.blocked_since.is_none() {
                         tracing::warn!(
                             "cannot open a new connection to {}: {why}",
@@ -82,7 +88,18 @@ impl Lookout {
         }
         self.update_health(outside);
         if let Some((stream, number)) = asked_by {
-            let reaches = results.iter().filter(|it| it.1.is_ok()).map(|it| it.0).collect();
+            let is_blocked = |id| {
+                outside
+                    .nodes
+                    .replicas()
+                    .any(|(it, peer)| peer.id == id && it.blocked_since.is_some())
+            };
+            let reached = results.iter().filter(|(id, probed)| match probed {
+                Probed::Reached => true,
+                Probed::Unfinished => !is_blocked(*id),
+                Probed::Failed(_) => false,
+            });
+            let reaches = reached.map(|(id, _)| *id).collect();
             let probed = pb::Probed { number, reaches, agent: self.report.clone() };
             outside.actions.push_back(Action::Forward(stream, Request::Probed(probed)));
         }

@@ -124,6 +124,19 @@ async fn probes_wait_until_an_overloaded_cluster_has_recovered() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_unfinished_probe_repeats_the_last_result() {
+    let (mut script, slow) = (Script::agent(), Node::Slow(ms(700)));
+    let steps = [(slow, &[1, 2, 3][..]), (Node::Dropped, &[1, 3]), (slow, &[1, 3])];
+    for (state, want) in steps {
+        script.set_state(2, state);
+        let probe = pb::Probe { number: 1, voters: script.status.members.clone() };
+        script.reply(script.streams[0].0, Reply::Probe(probe));
+        let Some((.., Request::Probed(probed))) = script.sent.pop() else { panic!("no report") };
+        assert_eq!(probed.reaches, want, "{state:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_write_that_waits_through_an_outage_needs_one_timer() {
     let mut script = Script::agent();
     [1, 2, 3].into_iter().for_each(|id| script.set_state(id, Node::Killed));
