@@ -39,6 +39,7 @@ pub use client::{
 pub use cluster::Cluster;
 pub use cluster_options::{ClusterOptions, Durability};
 pub use control::StockMemcached;
+pub use cpu_quota::CpuQuota;
 pub use descriptors::{limit_descriptors, open_descriptors};
 pub use faults::{Gates, Liveness, Violations};
 pub use figures::{Figures, millis};
@@ -78,6 +79,7 @@ mod client;
 mod cluster;
 mod cluster_options;
 mod control;
+mod cpu_quota;
 pub mod data_files;
 mod descriptors;
 mod faults;

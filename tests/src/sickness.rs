@@ -1,16 +1,14 @@
 //! Faults that leave a node of a [`Bed`] alive, but slow.
 
-use std::fs;
-use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::{Bed, Link};
+use crate::{Bed, CpuQuota, Link};
 
 /// A way to be slow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +37,7 @@ pub struct Sick<'a> {
 enum Cure {
     Link,
     Pauses(Option<(mpsc::Sender<()>, JoinHandle<()>)>),
-    Quota(PathBuf),
+    Quota(Option<CpuQuota>),
     Syncs,
 }
 
@@ -56,7 +54,7 @@ impl Sickness {
             Self::Loss => link(Link { loss: 0.05, ..lan })?,
             Self::Delay => link(Link { delay: lan.delay + Duration::from_millis(15), ..lan })?,
             Self::Pauses => Cure::Pauses(Some(pause_often(Pid::from_raw(pid.cast_signed())))),
-            Self::Quota => Cure::Quota(limit_cpu(pid).context("setting a CPU quota")?),
+            Self::Quota => Cure::Quota(Some(CpuQuota::set(pid, 10)?)),
             Self::Syncs => {
                 bed.delay_syncs(node, Duration::from_millis(100)).map(|()| Cure::Syncs)?
             }
@@ -76,7 +74,10 @@ impl Drop for Sick<'_> {
                 }
                 Ok(())
             }
-            Cure::Quota(group) => remove_group(group),
+            Cure::Quota(quota) => {
+                drop(quota.take());
+                Ok(())
+            }
             Cure::Syncs => self.bed.delay_syncs(self.node, Duration::ZERO),
         };
         if let Err(error) = cured {
@@ -96,25 +97,4 @@ fn pause_often(pid: Pid) -> (mpsc::Sender<()>, JoinHandle<()>) {
         }
     };
     (end, thread::spawn(pauses))
-}
-
-/// Moves a process into a new cgroup of version 1 or 2, and returns its directory.
-fn limit_cpu(pid: u32) -> Result<PathBuf> {
-    let (root, file, quota) = match Path::new("/sys/fs/cgroup/cpu/cpu.cfs_quota_us").exists() {
-        true => ("/sys/fs/cgroup/cpu", "cpu.cfs_quota_us", "10000"),
-        false => ("/sys/fs/cgroup", "cpu.max", "10000 100000"),
-    };
-    let group = Path::new(root).join(format!("raftcached-test-{pid}"));
-    fs::create_dir(&group)?;
-    let limited = fs::write(group.join(file), quota)
-        .and_then(|()| fs::write(group.join("cgroup.procs"), pid.to_string()));
-    limited.inspect_err(|_| drop(fs::remove_dir(&group)))?;
-    Ok(group)
-}
-
-fn remove_group(group: &Path) -> Result<()> {
-    for pid in fs::read_to_string(group.join("cgroup.procs"))?.lines() {
-        fs::write(group.with_file_name("cgroup.procs"), pid)?;
-    }
-    Ok(fs::remove_dir(group)?)
 }

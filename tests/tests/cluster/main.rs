@@ -37,6 +37,7 @@ mod follower_snapshot;
 mod full_disks;
 mod full_link;
 mod growth;
+mod handshake_storm;
 mod headline;
 mod host;
 mod hostile_clients;

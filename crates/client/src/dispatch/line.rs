@@ -91,6 +91,13 @@ impl Line {
         self.close(why, outside);
     }
 
+    /// Closes the stream because of what it has carried. One that is still opening stays.
+    pub(super) fn discard(&mut self, why: &str, outside: &mut Outside) {
+        if self.open().is_some() {
+            self.close(why, outside);
+        }
+    }
+
     /// Logs only a stream that was open, because attempts to open one repeat throughout an outage.
     pub(super) fn close(&mut self, why: &str, outside: &mut Outside) {
         let Some(stream) = self.0.take() else { return };

@@ -65,6 +65,7 @@ struct Script {
     /// The requests that have arrived, and that the test has not taken yet.
     sent: Vec<(StreamId, ReplicaId, Request)>,
     asked: Vec<(StreamId, ReplicaId)>,
+    opened_for_reads: Vec<ReplicaId>,
     /// How often the dispatcher's own timer has woken it.
     wake_ups: usize,
     /// The times at which a new connection was tried, and all polls.
@@ -149,6 +150,7 @@ impl Script {
             later: Vec::new(),
             sent: Vec::new(),
             asked: Vec::new(),
+            opened_for_reads: Vec::new(),
             wake_ups: 0,
             connections: Vec::new(),
             polls: Vec::new(),
@@ -182,7 +184,10 @@ impl Script {
             Action::OpenForward(stream, Route { to: Leader::Peer(to), via }) => {
                 return self.open(stream, via.unwrap_or(to).id);
             }
-            Action::OpenRead(stream, replica) => return self.open(stream, replica.id),
+            Action::OpenRead(stream, replica) => {
+                self.opened_for_reads.push(replica.id);
+                return self.open(stream, replica.id);
+            }
             Action::Forward(stream, request) => self.sent.push((stream, node_of(stream)?, request)),
             Action::Read(stream, _) => self.asked.push((stream, node_of(stream)?)),
             Action::Close(stream) => self.streams.retain(|it| it.0 != stream),

@@ -304,7 +304,7 @@ impl Batches {
         }
         if let Some(large) = self.large.take_if(|large| is_late(large.born)) {
             // The leader drops the parts together with the stream.
-            self.line.close("an upload timed out", outside);
+            self.line.discard("an upload timed out", outside);
             self.batcher.note_failure();
             large.cell.complete(Err(Unavailable::Timeout));
         }
@@ -323,7 +323,7 @@ impl Batches {
         let commands: usize = unanswered.map(|batch| batch.flight.command_count).sum();
         let epoch = self.origin.epoch;
         tracing::info!(target: "details", epoch, commands, "epoch abandoned, so its writes fail with an unknown outcome: {why}");
-        self.line.close("its epoch was abandoned", outside);
+        self.line.discard("its epoch was abandoned", outside);
         self.batcher.unsettle();
         for batch in self.in_flight.drain(..) {
             batch.cell.complete(Err(Unavailable::OutcomeUnknown));

@@ -28,7 +28,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::env::low_priority::Worker;
 use crate::env::world::{Listen, Listener, Offload, Wire, prepare};
 use crate::peer::dial::tls_cause;
-use crate::peer::handshakes::Handshakes;
+use crate::peer::handshakes::{Handshakes, Turns};
 use crate::peer::local_user::LocalUser;
 use crate::peer::plaintext::refuse_other_user;
 use crate::peer::refusals::{RefusalKind, Refusals};
@@ -239,8 +239,9 @@ impl PeerAcceptor {
         let (tls, refusals) = (self.tls.clone(), Arc::clone(&self.refusals));
         let (servers, address) = (self.servers.clone(), opened.address);
         let handshakes = if opened.is_agent { &mut self.of_agents } else { &mut self.of_nodes };
+        let turns = handshakes.turns.clone();
         let admitting = async move {
-            let shaken = handshake(tls.as_deref(), opened, &servers.agents_runtime);
+            let shaken = handshake(tls.as_deref(), opened, &turns, &servers.agents_runtime);
             if let Some(stream) = in_time(shaken, address, &refusals).await {
                 servers.admit(stream, address, tls.is_some(), &refusals).await;
             }
@@ -316,10 +317,13 @@ impl Listen for Sockets {
 async fn handshake(
     tls: Option<&PeerTls>,
     Opened { mut stream, address, is_agent }: Opened,
+    turns: &Turns,
     agents: &Handle,
 ) -> io::Result<PeerStream> {
-    if let (None, Wire::Tcp(stream)) = (tls, &mut stream) {
-        check_user(address, stream).await?;
+    match (tls, &mut stream) {
+        (None, Wire::Tcp(stream)) => check_user(address, stream).await?,
+        (Some(_), Wire::Tcp(stream)) => turns.wait(stream).await?,
+        (_, Wire::Other(_)) => {}
     }
     if is_agent {
         stream.move_to(agents)?;

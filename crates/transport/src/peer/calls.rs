@@ -223,7 +223,7 @@ impl Channels {
     ) -> Result<T, Status> {
         reply.inspect_err(|status| {
             if status.code() == Code::DeadlineExceeded {
-                self.forget(address, name);
+                self.give_up(address, name);
             }
         })
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use engine::UnixMillis;
 use http::HeaderMap;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
@@ -36,8 +37,8 @@ pub struct Channels {
     tls: Mutex<Option<Arc<PeerTls>>>,
     /// Limits the log lines about refused connections.
     pub refusals: Arc<Refusals>,
-    /// The map is ordered, so that a simulation closes the channels in the same order in each run.
-    channels: Mutex<BTreeMap<Target, Channel>>,
+    /// Each with the time of its first use. The map is ordered, so that a simulation closes the channels in the same order in each run.
+    channels: Mutex<BTreeMap<Target, (Channel, Instant)>>,
     /// The timeout for connecting, and for the answer to a keepalive ping. Agents apply it only to
     /// the TCP handshake.
     pub patience: Duration,
@@ -165,12 +166,12 @@ impl Channels {
     ) -> Result<Channel, BadAddress> {
         let mut channels = self.channels.lock();
         let target = Target { address: address.to_owned(), name: name.map(str::to_owned), traffic };
-        if let Some(channel) = channels.get(&target) {
+        if let Some((channel, _)) = channels.get(&target) {
             return Ok(channel.clone());
         }
         let channel =
             self.connect(self.dial(target.address.clone(), target.name.clone()), traffic)?;
-        channels.insert(target, channel.clone());
+        channels.insert(target, (channel.clone(), Instant::now()));
         Ok(channel)
     }
 
@@ -207,8 +208,23 @@ impl Channels {
 
     /// Drops the [`Traffic::Forward`] channel to `address`, so that the next call reconnects.
     pub fn forget(&self, address: &str, name: Option<&str>) {
+        self.forget_older(address, name, Duration::ZERO);
+    }
+
+    /// As [`Channels::forget`], after a timeout. An agent keeps a connection that may still be
+    /// opening, because another handshake would only wait behind this one.
+    pub(super) fn give_up(&self, address: &str, name: Option<&str>) {
+        let age = if self.is_of_agent { self.open_limit() } else { Duration::ZERO };
+        self.forget_older(address, name, age);
+    }
+
+    fn forget_older(&self, address: &str, name: Option<&str>, age: Duration) {
         let (address, name) = (address.to_owned(), name.map(str::to_owned));
-        self.channels.lock().remove(&Target { address, name, traffic: Traffic::Forward });
+        let target = Target { address, name, traffic: Traffic::Forward };
+        let mut channels = self.channels.lock();
+        if channels.get(&target).is_some_and(|(_, since)| age <= since.elapsed()) {
+            channels.remove(&target);
+        }
     }
 }
 
@@ -340,7 +356,7 @@ mod tests {
         let (identity, timing) = (Arc::new(Identity::for_tests()), Timing::default());
         let channels =
             Channels::new(identity, timing, Arc::new(BlackHole), None, Arc::default()).of_agent();
-        let (began, request) = (tokio::time::Instant::now(), crate::pb::StatusRequest::default());
+        let (began, request) = (Instant::now(), crate::pb::StatusRequest::default());
         channels.status_at("n1:1", None, request, timing.overloaded_call()).await.unwrap_err();
         assert_eq!(began.elapsed(), timing.connection());
     }

@@ -3,6 +3,9 @@
 //! A new stream costs three round trips and a TLS handshake, so requests share a stream for as long
 //! as it answers promptly. A replica answers each request of a stream once, in order.
 //!
+//! A stream outlives the request for which it was opened, also while it is still opening. Otherwise
+//! each slow read would cost handshakes, which would make the next read slower still.
+//!
 //! Requests share no stream on a full link, where they must pass each other, or towards nodes
 //! before 0.4, which prove one read of a stream at a time.
 
@@ -24,6 +27,7 @@ pub(super) struct Streams(Vec<Stream>);
 struct Stream {
     id: StreamId,
     to: (NodeKey, ReplicaId),
+    is_open: bool,
     /// Whether the stream is open, and its replica works on several requests at once.
     takes_pipelines: bool,
     /// The requests without a reply, oldest in front.
@@ -34,14 +38,22 @@ struct Stream {
 struct Asked {
     /// The number of the request; `None` if it has ended, so that its reply is dropped.
     number: Option<u64>,
-    /// Until when other requests may queue behind this one.
-    shares_until: Instant,
+    /// Until when other requests may queue behind this one; `None` if its reply may fill the link.
+    shares_until: Option<Instant>,
 }
 
 impl Stream {
     fn is_shared(&self, now: Instant) -> bool {
-        let allows = |asked: &Asked| asked.number.is_some() && now < asked.shares_until;
+        let allows = |asked: &Asked| asked.number.is_some() && Some(now) < asked.shares_until;
         self.takes_pipelines && self.asked.iter().all(allows)
+    }
+
+    fn closes_at(&self, is_last: impl FnOnce() -> bool) -> Option<Instant> {
+        if self.asked.iter().any(|it| it.number.is_some()) || self.asked.is_empty() && is_last() {
+            return None;
+        }
+        let fills_link = self.asked.iter().any(|it| it.shares_until.is_none());
+        Some(if fills_link { self.used_at } else { self.used_at + IDLE_MAX })
     }
 }
 
@@ -65,26 +77,29 @@ impl Streams {
         let mut stream = match self.0.iter().rposition(|it| it.to == to && fits(it)) {
             Some(position) => {
                 let stream = self.0.remove(position);
-                outside.actions.push_back(Action::Read(stream.id, message.clone()));
+                if stream.is_open {
+                    outside.actions.push_back(Action::Read(stream.id, message.clone()));
+                }
                 Stream { used_at: now, ..stream }
             }
             None => {
                 let id = outside.open(node, |id| Action::OpenRead(id, peer));
-                Stream { id, to, takes_pipelines: false, asked: VecDeque::new(), used_at: now }
+                let asked = VecDeque::new();
+                Stream { id, to, is_open: false, takes_pipelines: false, asked, used_at: now }
             }
         };
-        let shares_until = if goes_alone { now } else { now + LATE_AFTER };
+        let shares_until = (!goes_alone).then(|| now + LATE_AFTER);
         stream.asked.push_back(Asked { number: Some(number), shares_until });
         let id = stream.id;
         self.0.push(stream);
         id
     }
 
-    /// Returns the request for which the stream was opened, and which must be sent now.
+    /// Returns the request that has waited for the stream, and must be sent now.
     pub(super) fn opened(&mut self, id: StreamId, takes_pipelines: bool) -> Option<u64> {
         let stream = self.0.iter_mut().find(|stream| stream.id == id)?;
-        debug_assert_eq!(stream.asked.len(), 1, "a stream was shared before it was open");
-        stream.takes_pipelines = takes_pipelines;
+        debug_assert!(stream.asked.len() <= 1, "a stream was shared before it was open");
+        (stream.is_open, stream.takes_pipelines) = (true, takes_pipelines);
         stream.asked.front()?.number
     }
 
@@ -100,8 +115,9 @@ impl Streams {
 
     /// Notes that a request needs no reply any more.
     pub(super) fn withdraw(&mut self, number: u64) {
-        for asked in self.0.iter_mut().flat_map(|stream| &mut stream.asked) {
-            asked.number.take_if(|it| *it == number);
+        for Stream { is_open, asked, .. } in &mut self.0 {
+            asked.iter_mut().for_each(|it| it.number = it.number.filter(|it| *it != number));
+            asked.retain(|it| *is_open || it.number.is_some());
         }
     }
 
@@ -110,21 +126,20 @@ impl Streams {
         outside.close(id);
     }
 
-    /// Closes the streams that owe only unwanted replies, and all long idle streams but the last.
+    /// Closes the streams that no request has needed for a while, except the last one of each node.
+    /// One that owes an unwanted large reply is closed at once, to free the link.
     pub(super) fn close_unused(&mut self, outside: &mut Outside) {
-        let last = self.0.last().map(|stream| stream.id);
-        self.0.retain(|Stream { id, asked, used_at, .. }| {
-            if asked.iter().any(|it| it.number.is_some()) || asked.is_empty() && last == Some(*id) {
-                return true;
+        let mut place = 0;
+        while let Some([stream, later @ ..]) = self.0.get(place..) {
+            let is_last = || later.iter().all(|it| it.to != stream.to);
+            match stream.closes_at(is_last) {
+                Some(at) if at <= outside.now => outside.close(self.0.remove(place).id),
+                closes_at => {
+                    closes_at.into_iter().for_each(|at| outside.timers.wake_at(at));
+                    place += 1;
+                }
             }
-            let stays = asked.is_empty() && outside.now < *used_at + IDLE_MAX;
-            if stays {
-                outside.timers.wake_at(*used_at + IDLE_MAX)
-            } else {
-                outside.close(*id)
-            }
-            stays
-        });
+        }
     }
 }
 

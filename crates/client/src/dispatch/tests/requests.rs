@@ -164,7 +164,22 @@ async fn another_replica_is_asked_unless_a_reply_is_arriving() {
     assert_eq!(replicas(&script), [1, 2, 3], "a refusal ends the wait");
     script.find(script.asked[2].0, true);
     assert!(get.now_or_never().unwrap().is_ok());
-    assert!(script.streams.iter().all(|it| it.0 != script.asked[0].0), "its reply would be stale");
+    let mut next = script.get();
+    script.find(script.asked[0].0, true);
+    assert_eq!((&mut next).now_or_never(), None, "that reply was stale");
+}
+
+#[tokio::test(start_paused = true)]
+async fn streams_that_open_slowly_outlive_their_requests() {
+    let mut script = Script::agent();
+    script.set_state(1, Node::Slow(ms(1500)));
+    for _ in 0..40 {
+        let get = script.get();
+        script.pass(ms(100)).await;
+        std::mem::take(&mut script.asked).iter().rev().for_each(|it| script.find(it.0, true));
+        assert!(get.now_or_never().unwrap().is_ok());
+    }
+    assert_eq!(script.opened_for_reads, [1, 2, 3], "one stream to each node");
 }
 
 #[tokio::test(start_paused = true)]
