@@ -27,6 +27,7 @@ pub mod view;
 mod writes;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::Origin;
 use tokio::time::Instant;
@@ -80,8 +81,8 @@ pub(crate) enum Event {
     Doubt,
     /// An agent's report about itself has changed.
     Report(String),
-    /// The status of a node, or why there is none.
-    Polled(Contact, Result<Box<pb::StatusReply>, String>),
+    /// The status of a node, or why there is none; and whether DNS has confirmed its address first.
+    Polled(Contact, Result<Box<pb::StatusReply>, String>, bool),
     /// For each replica: the result of a call on a new connection.
     Probed(Vec<(ReplicaId, Probed)>, AskedBy),
     Stream(StreamId, StreamEvent),
@@ -104,10 +105,15 @@ pub(crate) enum Action {
     Forward(StreamId, Request),
     Read(StreamId, pb::ReadRequest),
     Close(StreamId),
-    /// Calls a node for its status, with this timeout.
-    Poll(Contact, Box<pb::StatusRequest>, std::time::Duration),
+    /// Calls a node for its status. With `confirms`, first asks DNS whether the address is current.
+    Poll {
+        contact: Contact,
+        request: Box<pb::StatusRequest>,
+        limit: Duration,
+        confirms: bool,
+    },
     /// Calls each of these nodes on a new connection, with this timeout.
-    Probe(Vec<Peer>, AskedBy, std::time::Duration),
+    Probe(Vec<Peer>, AskedBy, Duration),
     /// Closes the connection for polls.
     Forget(Contact),
     /// Finds the verdict of a batch in this node's own copy, as a reply on the stream.
@@ -182,8 +188,8 @@ impl Dispatcher {
             (Event::Allow(cluster), Role::Guest(lookout, _)) => lookout.allow(cluster, outside),
             (Event::Doubt, Role::Guest(..)) => outside.nodes.doubt(),
             (Event::Report(report), Role::Guest(lookout, _)) => lookout.report(report, outside),
-            (Event::Polled(contact, reply), Role::Guest(lookout, _)) => {
-                lookout.hear(&contact, reply, outside);
+            (Event::Polled(contact, reply, is_confirmed), Role::Guest(lookout, _)) => {
+                lookout.hear(&contact, reply, is_confirmed, outside);
             }
             (Event::Probed(results, asked_by), Role::Guest(lookout, _)) => {
                 lookout.note_probes(&results, asked_by, outside);

@@ -262,6 +262,10 @@ impl Net for AgentNet {
         self.0.is_simulated()
     }
 
+    fn confirm(&self, address: &str) -> BoxFuture<'static, bool> {
+        self.0.confirm(address)
+    }
+
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Wire>> {
         let connecting = self.0.connect(address);
         Box::pin(async move {

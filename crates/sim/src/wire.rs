@@ -90,6 +90,11 @@ impl Net for HostNet {
         })
     }
 
+    fn confirm(&self, address: &str) -> BoxFuture<'static, bool> {
+        let (address, names) = (address.to_owned(), Arc::clone(&self.names));
+        Box::pin(async move { address.contains('.') || names.confirm(&address).await })
+    }
+
     fn resolve(&self, name: &str) -> BoxFuture<'static, Vec<String>> {
         let name = name.to_owned();
         let names = Arc::clone(&self.names);

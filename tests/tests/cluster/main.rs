@@ -81,6 +81,7 @@ mod redis;
 mod released;
 mod replacement;
 mod request_log;
+mod reused_addresses;
 mod rolling;
 mod rotation;
 mod secret;

@@ -140,13 +140,15 @@ impl Driver {
                 };
                 self.streams.push((id, Slot::Opening(open.boxed())));
             }
-            Action::Poll(contact, mut request, limit) => {
+            Action::Poll { contact, mut request, limit, confirms } => {
                 let channels = forward().channels;
                 request.origin = channels.identity.id;
                 let poll = async move {
                     let (address, name) = (&contact.0, contact.1.as_deref());
+                    let is_confirmed = confirms && channels.confirms(address, limit).await;
                     let reply = channels.status_at(address, name, *request, limit).await;
-                    Event::Polled(contact, reply.map(Box::new).map_err(|status| why(&status)))
+                    let reply = reply.map(Box::new).map_err(|status| why(&status));
+                    Event::Polled(contact, reply, is_confirmed)
                 };
                 self.sources.push(poll.into_stream().boxed());
             }

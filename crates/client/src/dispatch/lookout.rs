@@ -1,6 +1,6 @@
 //! Finds the members of a cluster and its leader in the replies of its nodes.
 //!
-//! `polls` decides when the nodes are asked.
+//! `polls` decides when the nodes are asked, and `strangers` when another cluster is followed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,6 +23,7 @@ use super::view::{ClusterView, Sought, part_from, stats_of};
 mod aliases;
 mod polls;
 pub(super) mod probes;
+mod strangers;
 
 /// Leader discovery for an endpoint outside of a cluster. Other tasks read `view` and `health`.
 pub(crate) struct Lookout {
@@ -164,6 +165,7 @@ impl Lookout {
         &mut self,
         contact: &Contact,
         reply: Result<Box<pb::StatusReply>, String>,
+        is_confirmed: bool,
         outside: &mut Outside,
     ) {
         let node = outside.nodes.all.iter().find(|it| it.contact == *contact && it.is_asked);
@@ -177,7 +179,8 @@ impl Lookout {
             Ok(reply) => {
                 let why = "it is starting, or waits for a shard map";
                 let (health, why) = (NodeHealth::of(&reply), reply.awaits_map.then_some(why));
-                let view = self.update_view(contact.clone(), *reply, asked_at, outside);
+                let is_meant = self.is_meant(&contact.0, is_confirmed);
+                let view = self.update_view(contact.clone(), *reply, asked_at, is_meant, outside);
                 self.news.notify_one();
                 (view.map_or(NodeHealth::WithoutQuorum, |()| health), why.map(str::to_owned))
             }
@@ -268,6 +271,7 @@ impl Lookout {
         contact: Contact,
         mut reply: pb::StatusReply,
         asked_at: Instant,
+        is_meant: bool,
         outside: &mut Outside,
     ) -> Option<()> {
         let pb::Member { cluster, name, .. } = reply.member.take()?;
@@ -291,7 +295,7 @@ impl Lookout {
         let answer = if is_known_node { cluster } else { 0 };
         let is_news = self.answers.insert(contact, answer) != Some(answer);
         self.answers.retain(|contact, _| contacts.contains(contact));
-        if !self.follows(cluster, &members, &known, outside.now) {
+        if !self.follows(cluster, &members, is_meant, outside.now) {
             if is_news {
                 // The cluster's other nodes may have lost their memory, too.
                 outside.nodes.doubt();
@@ -356,27 +360,6 @@ impl Lookout {
         *is_unmapped |= share.is_none();
         holder.id == share.map_or(cluster, |share| share.id)
     }
-
-    /// Whether `cluster` is the known cluster or replaces it: either an operator has recovered
-    /// `cluster` from a copy of the items, or the known cluster is gone.
-    fn follows(
-        &self,
-        cluster: u64,
-        members: &BTreeMap<ReplicaId, Member>,
-        known: &ClusterView,
-        now: Instant,
-    ) -> bool {
-        let is_replaced = |contact: &Contact| self.answers.get(contact) == Some(&cluster);
-        [0, cluster].contains(&known.cluster)
-            // Its founder was seen only before the first election, and may have died there.
-            || (known.term, known.leader, known.share_at) == (1, 0, 0)
-            || members.values().any(|member| member.succeeds == known.cluster)
-            || self.heard_at + GONE_AFTER <= now
-            // All nodes of the known cluster have lost their memory.
-            || self.witnesses().iter().all(is_replaced)
-    }
 }
 
 const SILENT_AFTER: Duration = Duration::from_secs(2);
-/// A cluster of which no node answers for so long may be forgotten for another one.
-const GONE_AFTER: Duration = Duration::from_secs(15);

@@ -50,6 +50,10 @@ struct Script {
     nodes: [Node; 3],
     /// The fate of polls on their way to the addresses `nN`.
     advertised: Node,
+    /// Whether the name server confirms each address.
+    has_dns: bool,
+    /// The cluster in which the nodes are.
+    cluster: u64,
     takes_pipelines: bool,
     /// The status of each node, apart from its identity.
     status: pb::StatusReply,
@@ -133,6 +137,8 @@ impl Script {
             now,
             nodes: [Node::Up; 3],
             advertised: Node::Up,
+            has_dns: true,
+            cluster: CLUSTER,
             takes_pipelines: true,
             status: pb::StatusReply {
                 term: 1,
@@ -191,15 +197,16 @@ impl Script {
             Action::Forward(stream, request) => self.sent.push((stream, node_of(stream)?, request)),
             Action::Read(stream, _) => self.asked.push((stream, node_of(stream)?)),
             Action::Close(stream) => self.streams.retain(|it| it.0 != stream),
-            Action::Poll(contact, _, limit) => {
-                let id = contact.0[1..].parse().unwrap();
+            Action::Poll { contact, limit, confirms, .. } => {
+                let id = contact.0[contact.0.len() - 1..].parse().unwrap();
                 self.polls.push((self.now, id));
-                let member = Some((&member(id)).into());
+                let member = Some(pb::Member { cluster: self.cluster, ..(&member(id)).into() });
                 let reply = Box::new(pb::StatusReply { id, member, ..self.status.clone() });
-                let failure = Event::Polled(contact.clone(), Err("no reply".to_owned()));
+                let failure = Event::Polled(contact.clone(), Err("no reply".to_owned()), false);
                 let is_lost = contact.0.starts_with('n') && self.advertised != Node::Up;
                 let state = if is_lost { self.advertised } else { self.state(id) };
-                return self.call(state, Event::Polled(contact, Ok(reply)), failure, limit);
+                let success = Event::Polled(contact, Ok(reply), confirms && self.has_dns);
+                return self.call(state, success, failure, limit);
             }
             Action::Probe(peers, asked_by, limit) => {
                 self.probes += peers.len();

@@ -21,6 +21,9 @@ impl Members {
     /// A former member is invited too, but only under its old name, because an operator may have
     /// given its address to another node. A former member that never forms a cluster is left to the
     /// operator, whose invitation may name a voter to replace.
+    ///
+    /// A host name may lead to an address that has passed to another installation, which may even
+    /// have the same node names. So DNS must confirm it, unless the node advertises that very name.
     pub(crate) async fn call_back(&self, view: &RaftView) {
         let (silent, left) = (self.silent(view), self.replica.peers.missed());
         let silent = silent.iter().map(|(id, member)| self.call(*id, member, false));
@@ -60,11 +63,16 @@ impl Members {
             // Another node has the address now, and a cluster of its own.
             return;
         }
+        let is_its_own = hello.member.is_some_and(|it| it.peer == member.peer);
+        let (channels, limit) = (&self.replica.channels, self.replica.timing.call_back());
+        if hello.id != id && !is_its_own && !channels.confirms(&member.peer, limit).await {
+            return;
+        }
         // The node may have stopped while joining: it then has its id, but knows no member.
         let replaces = if hello.id == id { member.replaces.clone() } else { String::new() };
         let (id, peer, join) = (hello.id, member.peer.clone(), String::new());
         let request = pb::InviteRequest { id, join, replaces, peer, misses_it: cluster };
-        let _ = self.invite(request, self.replica.timing.call_back()).await;
+        let _ = self.invite(request, limit).await;
     }
 
     /// Before this replica may help to elect a leader, asks the other members and the nodes in

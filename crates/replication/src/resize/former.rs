@@ -56,9 +56,17 @@ impl MapKeeper {
             ..Default::default()
         };
         let limit = channels.timing.call_back();
-        let calls =
-            holder.peers.iter().map(|it| channels.status_at(it, None, request.clone(), limit));
-        join_all(calls).await.into_iter().flatten().find(|it| it.id == it.leader)
+        let call = async |address: &String| {
+            let ask = async || channels.status_at(address, None, request.clone(), limit).await.ok();
+            let reply = ask().await.filter(|it| it.id == it.leader)?;
+            // The address may have passed to another installation, which must get no map.
+            if !reply.share.is_empty() || reply.member.as_ref()?.peer == *address {
+                return Some(reply);
+            }
+            channels.confirms(address, limit).await.then_some(())?;
+            ask().await.filter(|it| it.id == it.leader)
+        };
+        join_all(holder.peers.iter().map(call)).await.into_iter().flatten().next()
     }
 
     /// Gives the map to the cluster of `leader`, if that is empty or has old addresses.

@@ -7,6 +7,9 @@
 //! No timer refreshes a name. A peer that moves breaks its connections, and each attempt to replace
 //! them asks again.
 //!
+//! A remembered address may have passed to another cluster. So a caller that finds a stranger there
+//! trusts it only after [`Names::confirm`].
+//!
 //! # Source
 //!
 //! RFC 8767 (serving stale data) and RFC 8305 (racing connection attempts).
@@ -70,6 +73,12 @@ impl Names {
         let name = self.name(name);
         name.refresh().await?;
         Ok(name.addresses())
+    }
+
+    /// Whether the name server knows `host:port` now. If it does, every later reply on a connection
+    /// of that name comes from one of its present addresses. The caller limits the time.
+    pub async fn confirm(&self, name: &str) -> bool {
+        self.name(name).verify().await
     }
 
     /// Connects to `host:port`, with `open` for each address. The caller limits the time.

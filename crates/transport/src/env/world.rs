@@ -71,6 +71,11 @@ pub trait Net: Send + Sync {
         let address = address.to_owned();
         Box::pin(async move { vec![address] })
     }
+
+    /// As [`Names::confirm`]. An IP address needs no confirmation.
+    fn confirm(&self, _address: &str) -> BoxFuture<'static, bool> {
+        Box::pin(async { true })
+    }
 }
 
 /// Accepts connections of peers at one address.
@@ -262,6 +267,13 @@ impl Net for RealNet {
             }
             let stream = Names::of_system().connect(&address, open).await?;
             Ok(Wire::Other(Box::new(stream)))
+        })
+    }
+
+    fn confirm(&self, address: &str) -> BoxFuture<'static, bool> {
+        let address = address.to_owned();
+        Box::pin(async move {
+            address.parse::<SocketAddr>().is_ok() || Names::of_system().confirm(&address).await
         })
     }
 

@@ -38,6 +38,12 @@ impl Channels {
         self.forget_silent(address, name, reply)
     }
 
+    /// Whether the name server confirms `address` within `limit`: see
+    /// [`Net::confirm`](crate::env::world::Net::confirm).
+    pub async fn confirms(&self, address: &str, limit: Duration) -> bool {
+        timeout(limit, self.net.confirm(address)).await.unwrap_or(false)
+    }
+
     /// Tells the node at `request.peer` to join this node's cluster.
     pub async fn invite(
         &self,

@@ -103,7 +103,9 @@ impl Lookout {
         let needed = (3 * node.took).min(longest);
         let limit = least.max(outage / 2).min(timing.budget).max(needed).max(timing.call());
         (node.asked_at, node.is_asked, node.is_doubted) = (Some(*now), true, false);
-        actions.push_back(Action::Poll(node.contact.clone(), Box::new(request), limit));
+        let (contact, request) = (node.contact.clone(), Box::new(request));
+        let confirms = self.has_stranger_at(&contact);
+        actions.push_back(Action::Poll { contact, request, limit, confirms });
     }
 }
 

@@ -230,7 +230,7 @@ pub(super) fn answer_at(script: &mut Script, contact: Contact, name: &str, clust
     (node.is_asked, node.asked_at) = (true, Some(script.now));
     let member = Some(pb::Member { name: name.to_owned(), cluster, ..Default::default() });
     let reply = Box::new(pb::StatusReply { member, ..script.status.clone() });
-    script.dispatcher.handle(Event::Polled(contact, Ok(reply)), script.now);
+    script.dispatcher.handle(Event::Polled(contact, Ok(reply), true), script.now);
     script.view.borrow().cluster
 }
 
@@ -251,6 +251,28 @@ async fn another_cluster_is_followed_when_it_has_all_nodes() {
     assert_eq!(hear(2, "n2", 5), 5);
     assert_eq!(hear(2, "n2", 7), 5, "the nodes are in different clusters");
     assert_eq!(hear(2, "n2", 6), 6);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unrelated_cluster_is_followed_only_where_the_operator_means_it() {
+    // The members' host, the given address, whether DNS confirms it, and the cluster in the end.
+    let cases = [
+        ("n", "n2", true, 6),
+        ("n", "n2", false, CLUSTER),
+        ("192.0.2.1:", "192.0.2.1:2", false, 6),
+        ("192.0.2.1:", "n2", false, CLUSTER),
+    ];
+    for (host, given, has_dns, want) in cases {
+        let mut script = Script::idle_agent();
+        script.sought.lock().given = vec![given.to_owned()];
+        for of in &mut script.status.members {
+            of.member.as_mut().unwrap().peer = format!("{host}{}", of.id);
+        }
+        script.tell(Event::Allow(CLUSTER));
+        (script.cluster, script.has_dns) = (6, has_dns);
+        script.pass(ms(60_000)).await;
+        assert_eq!(script.view.borrow().cluster, want, "{host}, {given}, {has_dns}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

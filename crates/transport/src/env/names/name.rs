@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::watch;
 use tokio::time::{Duration, Instant, timeout, timeout_at};
@@ -15,6 +16,8 @@ pub(super) struct Name {
     resolver: Arc<dyn Resolver>,
     /// Receivers are notified at the end of each lookup.
     state: watch::Sender<State>,
+    /// Counts the successes of [`Name::verify`], after each of which connections check their address.
+    verified_count: AtomicU64,
 }
 
 #[derive(Default)]
@@ -35,7 +38,8 @@ struct State {
 
 impl Name {
     pub(super) fn new(text: &str, resolver: Arc<dyn Resolver>) -> Self {
-        Self { text: text.to_owned(), resolver, state: watch::Sender::default() }
+        let (state, verified_count) = Default::default();
+        Self { text: text.to_owned(), resolver, state, verified_count }
     }
 
     /// The last good addresses, in the order in which to try them.
@@ -90,7 +94,26 @@ impl Name {
         while timeout(CONFIRM_EVERY, self.answered(answer_count)).await.is_err() {
             self.ask();
         }
-        if self.state.borrow().addresses.contains(&address) {
+        self.check(&address)
+    }
+
+    /// Asks the name server, and returns whether the next lookup that ends has a good answer.
+    pub(super) async fn verify(self: &Arc<Self>) -> bool {
+        let (mut ended, answer_count) = (self.state.subscribe(), self.answer_count());
+        self.ask();
+        let _ = ended.changed().await;
+        let is_known = answer_count < self.answer_count();
+        self.verified_count.fetch_add(is_known.into(), Ordering::Release);
+        is_known
+    }
+
+    pub(super) fn verified_count(&self) -> u64 {
+        self.verified_count.load(Ordering::Acquire)
+    }
+
+    /// Fails if the last good answer lacks `address`.
+    pub(super) fn check(&self, address: &str) -> io::Result<()> {
+        if self.state.borrow().addresses.iter().any(|it| it == address) {
             return Ok(());
         }
         Err(io::Error::other(format!("{} is no longer at {address}", self.text)))

@@ -19,6 +19,8 @@ pub struct NamedStream<S> {
     address: String,
     /// Set until the name server has confirmed the address, or has not.
     confirmation: Option<Pin<Box<dyn Future<Output = io::Result<()>> + Send + Sync>>>,
+    /// [`Name::verified_count`] when the address was last checked.
+    verified_count: u64,
     /// Whether a byte has arrived; `None` before the first attempt to read.
     has_replied: Option<bool>,
 }
@@ -28,7 +30,9 @@ impl<S> NamedStream<S> {
     pub(super) fn new(stream: S, name: Arc<Name>, address: String, answer_count: u64) -> Self {
         let is_confirmed =
             answer_count < name.answer_count() && name.addresses().contains(&address);
-        let mut named = Self { stream, name, address, confirmation: None, has_replied: None };
+        let (confirmation, has_replied) = (None, None);
+        let mut named =
+            Self { stream, name, address, confirmation, verified_count: 0, has_replied };
         if !is_confirmed {
             let confirm = Arc::clone(&named.name).confirm(named.address.clone(), answer_count);
             named.confirmation = Some(Box::pin(confirm));
@@ -57,6 +61,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for NamedStream<S> {
         {
             self.confirmation = None;
             result?;
+        }
+        let verified_count = self.name.verified_count();
+        if self.verified_count != verified_count {
+            self.name.check(&self.address)?;
+            self.verified_count = verified_count;
         }
         self.has_replied.get_or_insert(false);
         let before_len = buffer.filled().len();

@@ -153,3 +153,15 @@ async fn a_connection_to_a_remembered_address_ends_if_the_name_has_moved() {
         assert_eq!(read.ok().map(|read| read.unwrap_err().to_string()).as_deref(), want);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_confirmed_name_has_no_connection_to_another_address() {
+    let cases = [("a", true, true), ("b", true, false), ("", false, true)];
+    for (addresses, is_confirmed, goes_on) in cases {
+        let site = Site::new("a", 1);
+        let mut stream = site.connect().await.unwrap();
+        site.answer(addresses, 600);
+        assert_eq!(site.names.confirm("peer:1").await, is_confirmed, "{addresses:?}");
+        assert_eq!(stream.read_u8().await.is_ok(), goes_on, "{addresses:?}");
+    }
+}
