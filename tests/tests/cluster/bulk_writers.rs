@@ -1,4 +1,4 @@
-//! A node gets its copy although a bulk writer fills the network, and sessions do not pay for it.
+//! Writers are slowed while that speeds a copy up, and not for a follower that is slow by itself.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -6,45 +6,78 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{
-    Bed, BedOptions, Figures, Link, Rng, alone, in_parallel, wait_every, while_clicking,
+    Bed, BedOptions, Figures, Link, Rng, TextClient, alone, count, in_parallel, wait_every,
+    while_clicking,
 };
 
 use crate::catch_up::status;
 use crate::stops::CALM;
 
+/// Method: a diskless follower of a filled cluster restarts. One agent serves a session and a bulk
+/// writer with four connections.
 #[test]
 #[ignore = "run by tests/run"]
 fn a_copy_completes_while_a_writer_fills_the_link_of_the_leader() -> Result<()> {
-    restart_under_flood(LEADER, 100, 4).map(drop)
+    let _alone = alone();
+    let Some(bed) = start_filled()? else { return Ok(()) };
+    let (nodes, client) = (&bed.nodes, bed.client(0)?);
+    nodes.kill(FOLLOWER)?;
+    bed.hosts.set_link(LEADER, Link::with_mbit(100))?;
+    while_flooding(&bed, 4, || while_clicking([client], || rejoin(&bed)))?;
+    bed.hosts.set_link(LEADER, Link::LAN)?;
+    nodes.wait_equal(&nodes.all(), SOON)?;
+    wait_every(LOOK_EVERY, "the note to go", SOON, || {
+        ensure!(!says_slowed(&bed)?, "{SLOWED}");
+        Ok(())
+    })?;
+    bed.finish()
 }
 
+/// Method: 4 Mbit/s of sessions share one connection. The follower's link has 3 Mbit/s, and breaks
+/// for 6 s.
 #[test]
 #[ignore = "run by tests/run"]
-fn a_writer_that_outruns_a_copy_is_slowed_and_status_says_so() -> Result<()> {
-    let is_shown = restart_under_flood(FOLLOWER, 50, 1)?;
-    ensure!(is_shown != Some(false), "status has never said {SLOWED:?}");
+fn a_follower_that_falls_behind_costs_no_page() -> Result<()> {
+    let _alone = alone();
+    for has_disks in [true, false] {
+        let options = BedOptions { has_disks, server: CALM.to_owned(), ..BedOptions::default() };
+        let Some(bed) = Bed::start_if_possible(&options)? else { return Ok(()) };
+        bed.nodes.move_leader(1, LEADER)?;
+        bed.hosts.set_link(FOLLOWER, Link::CUT)?;
+        let (mend_after, total) = (Duration::from_secs(6), count("SECONDS", 60, 20));
+        let waits = share_connection(&bed, Duration::from_secs(total), mend_after, || {
+            bed.hosts.set_link(FOLLOWER, Link::with_mbit(3))
+        })?;
+        println!("disks {has_disks}: pages take {waits}");
+        ensure!(waits.percentile(100) < PAGE_TIMEOUT, "pages have timed out");
+        let said = status(&bed, 1)?;
+        ensure!(said.starts_with("DEGRADED") && !said.contains(SLOWED), "{said}");
+        bed.hosts.set_link(FOLLOWER, Link::LAN)?;
+        bed.nodes.wait_equal(&bed.nodes.all(), SOON)?;
+        bed.finish()?;
+    }
     Ok(())
 }
 
-/// Method: users log in while the follower receives a snapshot, which lacks their sessions.
+/// Method: users log in while a bulk writer has outrun the follower, which lacks their sessions.
 #[test]
 #[ignore = "run by tests/run"]
-fn sessions_survive_the_leader_while_a_writer_has_outrun_a_follower() -> Result<()> {
+fn a_follower_that_stays_slow_holds_up_no_writer_and_loses_no_session() -> Result<()> {
     let _alone = alone();
     let Some(bed) = start_filled()? else { return Ok(()) };
     let (nodes, mut client) = (&bed.nodes, bed.client(0)?);
-    // On a link of 50 Mbit/s, backpressure alone keeps the follower within the log.
-    bed.hosts.set_link(FOLLOWER, Link::with_mbit(25))?;
+    bed.hosts.set_link(FOLLOWER, Link::with_mbit(50))?;
     let sessions: Vec<_> = (0..200).map(|user| format!("session:{user}")).collect();
     while_flooding(&bed, 1, || {
-        wait_every(LOOK_EVERY, "status to warn of the follower", SOON, || {
+        wait_every(LOOK_EVERY, "the writer to outrun the follower", SOON, || {
+            let log = nodes.log(LEADER);
+            ensure!(log.contains("sending a snapshot") && log.contains("is too slow"), "{log}");
             let said = status(&bed, 1)?;
-            ensure!(said.contains(SLOWED) && said.starts_with("DEGRADED"), "{said}");
+            ensure!(said.starts_with("DEGRADED") && !said.contains(SLOWED), "{said}");
             Ok(())
         })?;
         Ok(sessions.iter().try_for_each(|key| client.set(key, 0, 0, key.as_bytes()))?)
     })?;
-    ensure!(!nodes.log(FOLLOWER).contains("snapshot received"), "the copy has ended too soon");
     nodes.kill(LEADER)?;
     let killed = Instant::now();
     bed.wait_served(0)?;
@@ -56,24 +89,36 @@ fn sessions_survive_the_leader_while_a_writer_has_outrun_a_follower() -> Result<
     bed.finish()
 }
 
-/// Restarts a diskless follower of a filled cluster, while the link of `narrow` has `mbit`. One
-/// agent serves a session and a bulk writer with `connections`. Returns whether `status`
-/// has said that the writer is slowed, or `None` if the test is skipped.
-fn restart_under_flood(narrow: usize, mbit: u32, connections: usize) -> Result<Option<bool>> {
-    let _alone = alone();
-    let Some(bed) = start_filled()? else { return Ok(None) };
-    let (nodes, client) = (&bed.nodes, bed.client(0)?);
-    nodes.kill(FOLLOWER)?;
-    bed.hosts.set_link(narrow, Link::with_mbit(mbit))?;
-    let is_shown =
-        while_flooding(&bed, connections, || while_clicking([client], || rejoin(&bed, narrow)))?;
-    bed.hosts.set_link(narrow, Link::LAN)?;
-    nodes.wait_equal(&nodes.all(), SOON)?;
-    wait_every(LOOK_EVERY, "the note to go", SOON, || {
-        ensure!(!says_slowed(&bed)?, "{SLOWED}");
-        Ok(())
-    })?;
-    bed.finish().map(|()| Some(is_shown))
+/// Stores sessions on one connection for `time`, each when it is due, whether or not the earlier
+/// ones are answered. Runs `event` after `event_after`. Returns the time that each has taken.
+fn share_connection(
+    bed: &Bed,
+    time: Duration,
+    event_after: Duration,
+    event: impl FnOnce() -> Result<()>,
+) -> Result<Figures> {
+    let socket = bed.connect(0)?;
+    let [mut requests, mut replies] = [socket.try_clone()?, socket].map(TextClient::from);
+    let (began, mut event) = (Instant::now(), Some(event));
+    let due = || (0..).map(|page| PAGE_EVERY * page).take_while(|due| *due < time);
+    thread::scope(|scope| {
+        let sender = scope.spawn(move || {
+            let mut rng = Rng::new(3);
+            due().zip((0..500).cycle()).try_for_each(|(due, user)| {
+                thread::sleep(due.saturating_sub(began.elapsed()));
+                let head = format!("set session:{user} 0 0 {SESSION_LEN}\r\n").into_bytes();
+                requests.send(&[head, rng.bytes(SESSION_LEN), b"\r\n".to_vec()].concat())
+            })
+        });
+        let mut waits = Figures::default();
+        for due in due() {
+            replies.all_stored(1)?;
+            waits.push(began.elapsed().saturating_sub(due));
+            event.take_if(|_| event_after <= due).map_or(Ok(()), |event| event())?;
+        }
+        sender.join().ok().context("the sender has panicked")??;
+        Ok(waits)
+    })
 }
 
 /// Starts a diskless cluster that holds 56 MB; `None` if the test is skipped.
@@ -97,26 +142,19 @@ fn while_flooding<T>(bed: &Bed, connections: usize, work: impl FnOnce() -> Resul
     })
 }
 
-/// Starts the follower, and returns whether writers were slowed before it was ready.
-fn rejoin(bed: &Bed, narrow: usize) -> Result<bool> {
-    let times_ready = || bed.nodes.log(FOLLOWER).matches("ready for clients").count();
-    let before = times_ready();
+/// Starts the follower, which must get ready with one snapshot.
+fn rejoin(bed: &Bed) -> Result<()> {
     let (began, mut is_shown) = (Instant::now(), false);
     bed.start_node(FOLLOWER)?;
     let ready = wait_every(LOOK_EVERY, "the follower to be ready", SOON, || {
         is_shown = is_shown || says_slowed(bed)?;
-        // The writer outruns a narrow follower again after the catch-up, as guarantees.md states,
-        // so a poll can miss the time in which it is ready.
-        if narrow == FOLLOWER && before < times_ready() {
-            return Ok(());
-        }
         bed.nodes.check_ready(FOLLOWER)
     });
     let snapshots = bed.nodes.log(FOLLOWER).matches("snapshot received").count();
     println!("{snapshots} snapshots in {:.1?}; writers slowed: {is_shown}", began.elapsed());
     ready?;
     ensure!(snapshots <= 1, "the follower has needed {snapshots} snapshots");
-    Ok(is_shown)
+    Ok(())
 }
 
 /// Writes as fast as the replies come.
@@ -146,5 +184,9 @@ const SLOWED: &str = "bulk writers are slowed";
 /// The writes in one pipeline.
 const DEPTH: usize = 4;
 const VALUE_LEN: usize = 100_000;
+const SESSION_LEN: usize = 10_000;
+const PAGE_EVERY: Duration = Duration::from_millis(20);
+/// That of spymemcached.
+const PAGE_TIMEOUT: Duration = Duration::from_millis(2500);
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 const SOON: Duration = Duration::from_secs(60);

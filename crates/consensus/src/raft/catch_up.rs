@@ -2,7 +2,7 @@
 //!
 //! Heartbeats to that follower pass the same queues as the clients' messages. The rate rises for as
 //! long as they are prompt, and falls as soon as they queue. A floor keeps the catch-up ahead of new
-//! writes, so that it ends. If the link has no room for that, bulk writers are slowed (`arrears`).
+//! writes, so that it ends. If the leader has no room for that, bulk writers are slowed (`arrears`).
 //!
 //! The throttle spares clients only while their writes commit without that follower. Otherwise a
 //! voter has none, so that it can delay a recovery by [`Timing::alive_within`] at most.
@@ -13,6 +13,7 @@
 //! Source: the idea of LEDBAT, RFC 6817, and the jitter of RFC 3550.
 
 mod arrears;
+mod trial;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
@@ -200,11 +201,11 @@ impl Pace {
     }
 
     /// The bytes per second of each writer, if this follower needs a limit.
-    fn write_rate(&mut self, written: u64, lags: bool) -> Option<u32> {
+    fn write_rate(&mut self, written: u64, lags: bool, has_leaver: bool) -> Option<u32> {
         self.awaits_log = self.awaits_log && lags && self.is_behind();
         let rate = self.rate.as_mut().filter(|_| self.under_way != 0 || self.awaits_log)?;
         let totals = Totals { written, copied: self.throttle.sent() };
-        rate.arrears.note(totals, rate.floor, Instant::now())
+        rate.arrears.note(totals, rate.floor, has_leaver && self.is_learner, Instant::now())
     }
 
     /// When the catch-up that is under way last advanced.
@@ -254,9 +255,10 @@ impl CatchUps {
 
     /// Sets [`CatchUps::write_rate`]. `written` are the bytes appended to the log so far.
     pub fn pace_writers(&self, view: &RaftView, written: u64) {
+        let has_leaver = self.peers.any(|it| it.said.as_ref().is_some_and(|said| said.leaves));
         let limit = |(id, matched)| {
             let lags = matched < view.commit_index();
-            self.peers.edit(id, |record| record.catch_up.write_rate(written, lags))
+            self.peers.edit(id, |record| record.catch_up.write_rate(written, lags, has_leaver))
         };
         let lowest = view.replicas().filter_map(limit).min();
         let lowest = lowest.filter(|_| !Canary::BulkWritersUnpaced.is_planted());
@@ -282,7 +284,10 @@ impl CatchUps {
         let sharers = self.under_way.fetch_add(1, Ordering::Relaxed) as u64 + 1;
         self.peers.edit(target, |Record { catch_up: pace, .. }| {
             let kept = pace.rate.take().filter(|_| pace.is_behind());
-            let rate = Rate { floor, ..kept.unwrap_or_else(|| Rate::new(floor)) };
+            let mut rate = Rate { floor, ..kept.unwrap_or_else(|| Rate::new(floor)) };
+            if !pace.awaits_log {
+                rate.arrears.start_over();
+            }
             pace.rate.insert(rate).share_among(sharers);
             pace.under_way += 1;
             pace.awaits_log = false;

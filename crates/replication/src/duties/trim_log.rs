@@ -1,13 +1,16 @@
 //! Keeps the log short: in memory by its length, on disk by snapshots.
 //!
 //! The log in memory keeps up to 7 MiB that every member has, and grows to a tenth of `-m` for a
-//! lagging one. Writers then wait up to 500 ms for live followers.
+//! lagging one. Writers then wait up to 500 ms for live followers, but not again for one that
+//! stays slow.
 //!
 //! On disk, a longer log would save writes but slow restarts. A snapshot that does not fit is
 //! deleted and retried every second, while the log grows and `status` warns.
 
 mod turns;
 
+use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +27,8 @@ use self::turns::Turns;
 ///
 /// While a follower is behind, the log grows. When it has almost reached its limit, writers are
 /// slowed down for a moment, so that a live follower can catch up. After that, the follower needs a
-/// snapshot.
+/// snapshot. A follower that has held writers up noticeably must catch up by itself before they wait
+/// for it again.
 pub(crate) struct MemoryTrimmer {
     pub(crate) replica: Arc<Replica>,
     /// Bytes of the log that stay although all replicas have them.
@@ -32,16 +36,22 @@ pub(crate) struct MemoryTrimmer {
     /// Limit of the log in bytes, unless a follower is catching up.
     pub(crate) bytes_max: usize,
     pub(crate) backpressure: Arc<Backpressure>,
+    /// The followers for which writers do not wait.
+    pub(crate) slow: BTreeSet<ReplicaId>,
 }
 
 impl MemoryTrimmer {
     /// Runs until raft stops.
-    pub(crate) async fn run(self) {
+    pub(crate) async fn run(mut self) {
         loop {
             let room = (self.bytes_usual / 4 * 3).saturating_sub(self.replica.log.bytes());
             self.replica.log.grown(room as u64).await;
             if self.replica.log.bytes() < self.bytes_usual / 4 * 3 {
                 continue;
+            }
+            if !self.slow.is_empty() {
+                let recent = self.replica.log.purge_point(self.bytes_usual / 4).unwrap_or(0);
+                self.slow = &self.slow & &self.laggards(recent);
             }
             let common = self.replica.log.purge_point(self.bytes_usual / 2);
             let common = common.filter(|point| *point <= self.replica.peers.common());
@@ -59,12 +69,13 @@ impl MemoryTrimmer {
             let Some(mut point) = self.replica.log.purge_point(limit - self.bytes_max / 2) else {
                 continue;
             };
-            let waiting = self.wait_for_followers(point);
-            if timeout(self.replica.timing.slow_follower(), waiting).await.is_err() {
+            let (has_ended, late) = self.hold_writers(point).await;
+            self.slow.extend(late);
+            if !has_ended {
                 // The follower starts over, and writers must not wait for it again at once.
                 point = self.replica.log.purge_point(limit / 2).unwrap_or(point);
-                self.report_laggards(&self.replica.view(), point);
             }
+            self.report_laggards(&self.replica.view(), point);
             if self.purge(point).await.is_err() {
                 return;
             }
@@ -90,6 +101,25 @@ impl MemoryTrimmer {
     async fn purge(&self, point: u64) -> Result<(), Stopped> {
         self.replica.make_snapshot().await?;
         self.replica.purge(point).await
+    }
+
+    /// Lets writers wait for the followers that lack `point`, for a limited time. Returns whether
+    /// all have it now, and those for which the wait was noticeable.
+    async fn hold_writers(&self, point: u64) -> (bool, BTreeSet<ReplicaId>) {
+        let timing = &self.replica.timing;
+        let mut waiting = pin!(timeout(timing.slow_follower(), self.wait_for_followers(point)));
+        if let Ok(ended) = timeout(timing.alive_within(), &mut waiting).await {
+            return (ended.is_ok(), BTreeSet::new());
+        }
+        let late = self.laggards(point);
+        (waiting.await.is_ok(), late)
+    }
+
+    /// The followers that lack entries up to `index`.
+    fn laggards(&self, index: u64) -> BTreeSet<ReplicaId> {
+        let view = self.replica.view();
+        let lacking = view.replicas().filter(|(id, matched)| *id != view.id() && *matched < index);
+        lacking.map(|(id, _)| id).collect()
     }
 
     /// Waits until all live followers have the entries up to `point`. Meanwhile, writers are slowed
@@ -118,10 +148,10 @@ impl MemoryTrimmer {
     /// Waits until every follower for which `counts` is true has the entries up to `index`.
     async fn caught_up(&self, index: u64, counts: impl Fn(&RaftView, ReplicaId) -> bool) {
         let mut changes = self.replica.watch();
-        // A follower never asks for the entries that its snapshot covers.
-        let needs_it = |id| self.replica.peers.get(id).snapshot_index < index;
+        let is_awaited = |id| self.needs(id, index) && !self.slow.contains(&id);
         let has_index = |view: &RaftView| {
-            index <= slowest_matched(view, |id| id != view.id() && needs_it(id) && counts(view, id))
+            index
+                <= slowest_matched(view, |id| id != view.id() && is_awaited(id) && counts(view, id))
         };
         while !has_index(&self.replica.view()) {
             if changes.changed().await.is_err() {
@@ -133,13 +163,19 @@ impl MemoryTrimmer {
     /// Logs which followers need entries up to `point`, which are about to be purged.
     fn report_laggards(&self, view: &RaftView, point: u64) {
         let laggards = view.replicas().filter(|(id, matched)| *id != view.id() && *matched < point);
-        for (id, matched) in laggards.filter(|(id, _)| self.is_live(*id)) {
+        for (id, matched) in laggards.filter(|(id, _)| self.is_live(*id) && self.needs(*id, point))
+        {
             let name = view.member(id).map(|member| member.name.as_str()).unwrap_or_default();
             let lag = view.last_index().saturating_sub(matched);
             tracing::warn!(
                 "{name} is {lag} entries behind, more than the log keeps: sending a snapshot"
             );
         }
+    }
+
+    /// Whether `id` will ask for the entry `index`, which it does not if its snapshot covers it.
+    fn needs(&self, id: ReplicaId, index: u64) -> bool {
+        self.replica.peers.get(id).snapshot_index < index
     }
 
     /// Whether `id` receives entries at the moment.

@@ -1,12 +1,14 @@
 //! How far new writes have outrun a catch-up, and the rate to which that limits each writer.
 //!
 //! The limit is the same for every client connection, so it meets the heaviest writers first. It
-//! falls until the copy keeps up, and rises as the copy makes up for the arrears.
+//! falls until the copy keeps up, and rises as the copy makes up for the arrears. It ends if it does
+//! not speed the copy up (`trial`).
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::trial::Trial;
 use super::{Floor, PERCENT_MAX};
 
 /// Running totals, in bytes.
@@ -26,25 +28,43 @@ pub(super) struct Arrears {
     has_limited: bool,
     /// The last time at which the copy advanced, with the totals then.
     advanced: Option<(Instant, Totals)>,
+    trial: Trial,
 }
 
 impl Arrears {
     /// Takes the totals at `now`. Returns the bytes per second of each writer, if there is a limit.
-    pub(super) fn note(&mut self, totals: Totals, floor: Floor, now: Instant) -> Option<u32> {
+    /// A copy that `is_awaited` by a stopping voter gets one even if that only shortens its log.
+    pub(super) fn note(
+        &mut self,
+        totals: Totals,
+        floor: Floor,
+        is_awaited: bool,
+        now: Instant,
+    ) -> Option<u32> {
         let (at, before) = *self.advanced.get_or_insert((now, totals));
-        let copied = totals.copied - before.copied;
+        let (copied, has_stalled) = (totals.copied - before.copied, STALLED_AFTER <= now - at);
         let owed = self.bytes + (totals.written - before.written);
         let percent = if self.has_limited { PERCENT_MAX } else { floor.percent_of_writes };
-        let owed = owed.saturating_sub(copied * 100 / percent);
+        let owed = if has_stalled { 0 } else { owed.saturating_sub(copied * 100 / percent) };
         if ADVANCE_LEN_MIN <= copied {
             self.bytes = owed.min(3 * floor.grace_len);
             self.advanced = Some((now, totals));
-        } else if STALLED_AFTER <= now - at {
-            return None;
+        }
+        if owed == 0 {
+            self.trial.restart((now, totals));
         }
         let halvings = owed.checked_sub(floor.grace_len)? * HALVINGS / floor.grace_len;
         self.has_limited = true;
-        Some(WRITE_RATE_MIN << HALVINGS.saturating_sub(halvings))
+        let limit = WRITE_RATE_MIN << HALVINGS.saturating_sub(halvings);
+        (is_awaited || self.trial.allows(limit, (now, totals))).then_some(limit)
+    }
+
+    /// Forgets the arrears and a failed trial, because the copy starts over. That verdict may have
+    /// been wrong, and the cause.
+    pub(super) fn start_over(&mut self) {
+        if matches!(self.trial, Trial::Failed) {
+            *self = Self::default();
+        }
     }
 
     /// When the copy began, or last advanced.
@@ -62,7 +82,7 @@ impl Arrears {
 const WRITE_RATE_MIN: u32 = 64 * 1024;
 /// The limit falls from 64 MiB/s to its minimum while the arrears grow by another grace.
 const HALVINGS: u64 = 10;
-/// A copy that sends less than this in [`STALLED_AFTER`] slows nobody.
+/// A copy that sends less than this in [`STALLED_AFTER`] slows nobody, and its arrears lapse.
 const ADVANCE_LEN_MIN: u64 = 64 * 1024;
 const STALLED_AFTER: Duration = Duration::from_secs(1);
 
@@ -81,7 +101,7 @@ mod tests {
         let mut now = Instant::now();
         let mut lowest = u64::MAX;
         while totals.copied < 64 * MB {
-            let limit = arrears.note(totals, floor, now).map_or(u64::MAX, u64::from);
+            let limit = arrears.note(totals, floor, false, now).map_or(u64::MAX, u64::from);
             let written = demands.iter().map(|it| limit.min(*it)).sum::<u64>().min(link / 2);
             totals.written += written / 100;
             totals.copied += (link - written) / 100;
@@ -112,6 +132,29 @@ mod tests {
         assert!(MB / 2 < copy(64 * MB, 12 * MB, &[MB / 2, MB / 2, 1000 * MB]).1);
     }
 
+    /// Copies for a minute to a follower whose own link has `link` bytes per second. Returns for how
+    /// many milliseconds a writer with `demand` falls behind.
+    fn copy_to_slow_follower(link: u64, demand: u64, is_awaited: bool) -> u64 {
+        let (mut arrears, mut totals, start) =
+            (Arrears::default(), Totals::default(), Instant::now());
+        for step in 0..6000 {
+            let now = start + Duration::from_millis(10 * step);
+            let limit = arrears.note(totals, Floor::of_snapshot(64 * MB, 64 * MB), is_awaited, now);
+            totals.written += limit.map_or(demand, |it| demand.min(it.into())) / 100;
+            totals.copied += link / 100;
+        }
+        60_000 - totals.written * 1000 / demand
+    }
+
+    #[test]
+    fn a_follower_with_a_slow_link_costs_writers_half_a_second() {
+        for (link, demand) in [(3 * MB / 8, MB / 2), (MB, MB / 2), (6 * MB, 100 * MB)] {
+            let lost_ms = copy_to_slow_follower(link, demand, false);
+            assert!((500..550).contains(&lost_ms), "{lost_ms} ms of {demand} beside {link}");
+            assert!(10_000 < copy_to_slow_follower(link, demand, true), "a voter waits for it");
+        }
+    }
+
     #[test]
     fn a_copy_that_stands_still_slows_nobody() {
         let mut arrears = Arrears::default();
@@ -120,11 +163,13 @@ mod tests {
             arrears.note(
                 Totals { written, copied },
                 Floor::OF_LOG,
+                false,
                 start + Duration::from_millis(ms),
             )
         };
         assert_eq!(note(0, 0, 0), None);
         assert_eq!(note(900 * MB, MB, 100), Some(WRITE_RATE_MIN));
         assert_eq!(note(901 * MB, MB + 100, 1100), None);
+        assert_eq!(note(902 * MB, 2 * MB, 1200), None, "it begins anew");
     }
 }
