@@ -108,6 +108,10 @@ pub enum Canary {
     LastCopiesGiveUp,
     /// A stopping voter waits for agents before it gives up its vote.
     AgentsBeforeVote,
+    /// An agent follows an unrelated cluster at an address that DNS no longer lists.
+    StrangerFollowed,
+    /// A member invites a node of another installation at such an address.
+    StrangerInvited,
     /// New nodes form a cluster before their old one can call them.
     FoundersHurry,
     /// A leader with a slow disk hands over to a voter with an equally slow one.
@@ -146,7 +150,7 @@ impl Canary {
     ];
 
     /// All other bugs.
-    pub const OF_ONE_CLUSTER: [Self; 50] = [
+    pub const OF_ONE_CLUSTER: [Self; 52] = [
         Self::AckBeforeQuorum,
         Self::AckBeforeFsync,
         Self::VoteNotPersisted,
@@ -194,6 +198,8 @@ impl Canary {
         Self::StopsUnannounced,
         Self::LastCopiesGiveUp,
         Self::AgentsBeforeVote,
+        Self::StrangerFollowed,
+        Self::StrangerInvited,
         Self::FoundersHurry,
         Self::AnyDiskSucceeds,
         Self::BulkWritersUnpaced,

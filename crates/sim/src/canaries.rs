@@ -41,6 +41,7 @@ pub fn is_promising(canary: Canary, setup: &Setup) -> bool {
         Canary::VoteOvertaken => setup.audits && setup.storage == Storage::Fsync,
         Canary::LastCopiesGiveUp => is(Drill::LastCopies) && setup.imports,
         Canary::AgentsBeforeVote => is(Drill::LastCopies) && setup.kills,
+        Canary::StrangerFollowed | Canary::StrangerInvited => is(Drill::ReusedAddress),
         Canary::FoundersHurry => is(Drill::NamedNodes),
         Canary::AnyDiskSucceeds => is(Drill::LongSyncs),
         Canary::BulkWritersUnpaced => is(Drill::BulkWriter),

@@ -20,6 +20,8 @@ pub struct Cluster {
     pub hosts: Vec<Host>,
     /// The machine of an application, if it has an agent.
     pub(crate) agent: Option<AgentHost>,
+    /// A node of another installation, on the application's machine.
+    pub(crate) stranger: Option<Host>,
     /// The network between the hosts.
     pub network: Network,
     /// The setup with which the cluster started.
@@ -87,6 +89,7 @@ impl Cluster {
             excused: vec![None; hosts.len()],
             hosts,
             agent: agent.transpose()?,
+            stranger: None,
             network,
             setup,
             now_us: 0,
@@ -122,6 +125,7 @@ impl Cluster {
                 host.run(self.now_us, TICK_US);
             }
         }
+        self.stranger.iter_mut().for_each(|host| host.run(self.now_us, TICK_US));
         if let Some(agent) = &mut self.agent {
             LogTime::set(self.now_us, self.hosts.len());
             agent.run(self.now_us);

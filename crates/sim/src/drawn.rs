@@ -240,6 +240,7 @@ fn kinds_of(drill: Drill) -> Vec<Kind> {
         | Drill::LastCopies
         | Drill::NamedNodes
         | Drill::BulkWriter
+        | Drill::ReusedAddress
         | Drill::Sick => Vec::new(),
     }
 }

@@ -293,6 +293,7 @@ impl Faults {
                 self.crash(cluster, node, false)?;
                 cluster.network.move_host(node.0, place);
             }
+            Fault::PassAddress { node } => cluster.pass_address(node)?,
             Fault::DiskPace { node, least_us, most_us } => {
                 host(cluster, node)?.disk = DiskPace { least_us, most_us };
             }

@@ -48,4 +48,5 @@ pub mod run;
 pub mod scenario;
 mod settling;
 mod site;
+mod stranger;
 mod wire;

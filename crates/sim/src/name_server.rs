@@ -34,7 +34,7 @@ pub(crate) struct NameServer {
     pub(crate) dns: Dns,
     /// The number of nodes, which run on the hosts `0..nodes`.
     pub(crate) nodes: usize,
-    /// Whether [`ALL_HOSTS`] stands only for the nodes that run, as in an autoscaling group.
+    /// Whether only the nodes that run have addresses, as in an autoscaling group or in Kubernetes.
     pub(crate) lists_running: bool,
     /// The last answer for each name.
     pub(crate) told: Mutex<BTreeMap<String, Vec<String>>>,
@@ -42,11 +42,13 @@ pub(crate) struct NameServer {
 
 impl NameServer {
     fn addresses(&self, name: &str) -> Vec<String> {
-        if name != ALL_HOSTS {
-            return self.network.address_of_name(name).into_iter().collect();
-        }
-        let listed = (0..self.nodes).filter(|it| !self.lists_running || self.network.listens(*it));
-        listed.map(|host| self.network.numeric_address(self.network.global(host))).collect()
+        let mut hosts = match name {
+            ALL_HOSTS => (0..self.nodes).map(|host| self.network.global(host)).collect(),
+            _ => Vec::from_iter(Network::host_of_name(name)),
+        };
+        // Such setups have one cluster, so its hosts have the numbers of the whole network.
+        hosts.retain(|host| !self.lists_running || self.network.listens(*host));
+        hosts.into_iter().map(|host| self.network.numeric_address(host)).collect()
     }
 }
 

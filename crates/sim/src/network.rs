@@ -16,7 +16,7 @@
 
 mod bandwidth;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -54,6 +54,8 @@ pub(crate) struct State {
     cuts: BTreeSet<(HostId, HostId)>,
     /// The links that drop only the first packet of a connection.
     blocks: BTreeSet<(HostId, HostId)>,
+    /// The addresses that have passed to a stranger, with its host.
+    pub(crate) passed: BTreeMap<String, HostId>,
     link_quality: LinkQuality,
     /// A hash of the time, length and receiver of all delivered data, equal for equal runs.
     digest: u64,
@@ -153,6 +155,7 @@ impl Network {
             deliveries: 0,
             cuts: BTreeSet::new(),
             blocks: BTreeSet::new(),
+            passed: BTreeMap::new(),
             link_quality: LinkQuality { latency_us: (1000, 1000), loss_per_mille: 0 },
             digest: 0,
         };
@@ -267,6 +270,14 @@ impl Network {
     /// Moves a host to its address number `place`.
     pub fn move_host(&self, host: HostId, place: u32) {
         self.state.lock().host(self.global(host)).place = place;
+    }
+
+    /// Moves the host `from` to its next address, and gives the old one to the host `to`.
+    pub fn pass_address(&self, from: HostId, to: HostId) {
+        let address = self.numeric_address(self.global(from));
+        let mut state = self.state.lock();
+        state.passed.insert(address, self.global(to));
+        state.host(self.global(from)).place += 1;
     }
 
     /// Resets the connections of a host whose process has died. With `power`, the host falls silent

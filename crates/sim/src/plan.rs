@@ -62,6 +62,8 @@ pub enum Fault {
     Rename { node: Name, to: String },
     /// The process is killed, and comes back at its address of this number.
     Move { node: Name, place: u32 },
+    /// The address of a node that is down goes to its namesake in another installation.
+    PassAddress { node: Name },
     /// Syncs take this long from now on.
     DiskPace { node: Name, least_us: u64, most_us: u64 },
     /// No sync returns, until `ResumeSyncs`.

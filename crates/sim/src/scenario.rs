@@ -244,11 +244,14 @@ pub enum Drill {
     /// Bulk writers fill the leader's link while a follower without a disk restarts. It gets its
     /// vote, and no request fails.
     BulkWriter,
+    /// One node or all are down and leave DNS, while a node of another installation has an address
+    /// and a name of theirs. Nobody follows or invites it.
+    ReusedAddress,
 }
 
 impl Drill {
     /// The drills that seeds draw. `StaleMap` has two clusters, and needs `--drill`.
-    const DRAWN: [Self; 20] = [
+    const DRAWN: [Self; 21] = [
         Self::Heir,
         Self::Removal,
         Self::Power,
@@ -269,6 +272,7 @@ impl Drill {
         Self::LastCopies,
         Self::NamedNodes,
         Self::BulkWriter,
+        Self::ReusedAddress,
     ];
 }
 
@@ -387,6 +391,7 @@ impl Setup {
             | Drill::LastCopies
             | Drill::NamedNodes
             | Drill::BulkWriter
+            | Drill::ReusedAddress
             | Drill::Sick => {
                 return self.for_script(drill);
             }
@@ -463,6 +468,9 @@ impl Setup {
             Some(Drill::NamedNodes) => Self { joins: Joins::Voters, end_ms: 20_000, ..group },
             Some(Drill::BulkWriter) => {
                 Self { imports: true, clients: 9, end_ms: 25_000, ..in_memory }
+            }
+            Some(Drill::ReusedAddress) => {
+                Self { storage: Storage::Fsync, dns: Some(Dns::Healthy), end_ms: 23_000, ..plain }
             }
             Some(Drill::NarrowLink) => Self { clients: 9, mbit: 1000, ..plain },
             Some(Drill::Backlog) => Self { clients: 6, end_ms: 14_000, ..plain },

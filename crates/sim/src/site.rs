@@ -260,13 +260,14 @@ impl Site {
     }
 
     /// Checks that a connected majority writes entries again soon after a fault.
-    fn check_service(&self) -> Result<(), String> {
+    fn check_service(&mut self) -> Result<(), String> {
         let gap_us = match self.setup.drill {
             Some(Drill::PartialLinks) => 2_000_000,
             // Two votes and an entry are synced, each behind one sync that is under way.
             Some(Drill::SlowDisks) => 1_000_000 + 6000 * self.setup.disk_ms,
             Some(Drill::Standstill) => 1_000_000,
             Some(Drill::ClockAhead) => return self.check_transfer(),
+            Some(Drill::ReusedAddress) => return self.cluster.check_stranger(),
             Some(Drill::BulkWriter | Drill::NamedNodes) => return self.check_founders(),
             Some(
                 Drill::Heir

@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::name_server::{ALL_HOSTS, Dns, NameServer};
 use crate::network::{EndId, HostId, Network};
-use crate::scenario::Setup;
+use crate::scenario::{Drill, Setup};
 
 /// The network as one host sees it.
 pub(crate) struct HostNet {
@@ -37,10 +37,9 @@ impl Network {
         }
     }
 
-    /// The numeric address for which the name of a host stands now.
-    pub(crate) fn address_of_name(&self, name: &str) -> Option<String> {
-        let number: usize = name.split_once(':')?.0.strip_prefix('n')?.parse().ok()?;
-        Some(self.numeric_address(number.checked_sub(1)?))
+    /// The host with this name, by its number in the whole network.
+    pub(crate) fn host_of_name(name: &str) -> Option<HostId> {
+        name.split_once(':')?.0.strip_prefix('n')?.parse::<usize>().ok()?.checked_sub(1)
     }
 
     /// The address of a host, by its number in the whole network. Unlike a name, it has a dot.
@@ -51,6 +50,9 @@ impl Network {
 
     /// The host that has this address now.
     fn host_at(&self, address: &str) -> Option<HostId> {
+        if let Some(stranger) = self.state.lock().passed.get(address) {
+            return Some(*stranger);
+        }
         let (name, place) = address.split_once(':')?.0.split_once('.')?;
         let host = name.strip_prefix('n')?.parse::<usize>().ok()?.checked_sub(1)?;
         let place: u32 = place.parse().ok()?;
@@ -114,7 +116,7 @@ impl HostNet {
             network: network.clone(),
             dns: setup.dns.unwrap_or(Dns::Healthy),
             nodes: setup.nodes,
-            lists_running: setup.renews(),
+            lists_running: setup.renews() || setup.drill == Some(Drill::ReusedAddress),
             told: Mutex::default(),
         };
         Self { network: network.clone(), host, names: Arc::new(Names::new(Arc::new(server))) }

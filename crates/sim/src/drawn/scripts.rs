@@ -48,6 +48,7 @@ pub(super) fn draw(cluster: &Cluster, draw: &mut Draw) -> Option<Vec<Planned>> {
         }
         Some(Drill::LastCopies) => terminate_voters(cluster, leader, draw),
         Some(Drill::NamedNodes) => restart_named_nodes(cluster, draw),
+        Some(Drill::ReusedAddress) => pass_address(cluster, follower, draw),
         Some(Drill::BulkWriter) => vec![
             (0, Fault::Import { node: leader }),
             (2000, Fault::Bandwidth { node: leader, mbit: 30 }),
@@ -96,6 +97,15 @@ fn restart_named_nodes(cluster: &Cluster, draw: &mut Draw) -> Vec<(u64, Fault)> 
         faults.extend(named.zip([1000, 5000, 9000]).map(|(node, ms)| (ms, Fault::Stop { node })));
     }
     faults
+}
+
+/// An agent gives its cluster up after 15 s without an answer.
+fn pass_address(cluster: &Cluster, node: Name, draw: &mut Draw) -> Vec<(u64, Fault)> {
+    let all = (0..cluster.hosts.len()).map(Name);
+    let (down, ms) = if draw.once_in(2) { (all.collect(), 18_000) } else { (vec![node], 4000) };
+    let outage = |node| [(0, Fault::Kill { node }), (ms, Fault::Start { node })];
+    let passed = (draw.between(1, 1000), Fault::PassAddress { node });
+    down.into_iter().flat_map(outage).chain([passed]).collect()
 }
 
 fn partition(cluster: &Cluster, node: Name, ms: u64) -> Vec<(u64, Fault)> {

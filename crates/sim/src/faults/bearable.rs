@@ -40,6 +40,7 @@ impl Fault {
             }
             Self::Start { .. }
             | Self::KillStopping
+            | Self::PassAddress { .. }
             | Self::TakeImage { .. }
             | Self::Cut { .. }
             | Self::Block { .. }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use canary::Canary;
 use tokio::time::Instant;
 use transport::peer::member::{Member, ReplicaId};
 
@@ -28,7 +29,7 @@ impl Lookout {
         sought.holder.is_some()
             || match address.parse::<SocketAddr>() {
                 Ok(_) => sought.given.contains(address),
-                Err(_) => is_confirmed,
+                Err(_) => is_confirmed || Canary::StrangerFollowed.is_planted(),
             }
     }
 
