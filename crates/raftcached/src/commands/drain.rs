@@ -43,7 +43,12 @@ async fn drain(options: &DrainOptions) -> anyhow::Result<u8> {
             let why = reply.error().unwrap_or_else(|| "the node gave no reason".to_owned());
             print_line(format_args!("{admin}: refused: {why}"));
             if reply.status == 409 {
-                print_line(format_args!("To stop it all the same, add --force."));
+                let instead = if options.strict_quorum_check {
+                    " instead of --strict-quorum-check"
+                } else {
+                    ""
+                };
+                print_line(format_args!("To stop it all the same, add --force{instead}."));
                 return Ok(Exit::Unsafe as u8);
             }
             return Ok(Exit::NotDone as u8);
