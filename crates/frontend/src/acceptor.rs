@@ -48,6 +48,8 @@ impl Placer {
             self.shared.open.get(*thread).map(|open| open.load(Ordering::Relaxed))
         });
         let Some(thread) = fewest else { return };
+        // Not on the listener, because a connection may come from another process.
+        stream.keep_alive();
         let (fd, address) = stream.endpoint();
         let registered = self.shared.registry.add(fd, address, Some(Arc::clone(listener)));
         let context = IoThreadState {

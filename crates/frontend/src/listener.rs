@@ -6,7 +6,7 @@ use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use socket2::{Domain, Protocol, SockAddr, Socket, Type};
+use socket2::{Domain, Protocol, SockAddr, SockRef, Socket, Type};
 
 /// One address, reserved at start and opened when the node is ready.
 ///
@@ -288,6 +288,15 @@ pub(crate) enum Accepted {
 }
 
 impl Accepted {
+    /// Enables TCP keepalive, so that a client whose host has vanished does not count against `-c`
+    /// for ever. The periods are those of the system, as in memcached.
+    pub(crate) fn keep_alive(&self) {
+        if let Self::Tcp(stream, _) = self {
+            // Fails only on a connection that is already gone, which the first read notices.
+            let _ = SockRef::from(stream).set_keepalive(true);
+        }
+    }
+
     /// The descriptor and the client's address.
     pub(crate) fn endpoint(&self) -> (RawFd, Address) {
         match self {

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use frontend::testing::OneNode;
-use frontend::{Address, FrontendConfig, Listener};
+use frontend::{Address, ClientState, FrontendConfig, Listener, OpenConnection};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 const DEADLINE: Duration = Duration::from_secs(20);
 
@@ -90,6 +91,29 @@ fn stat(server: &Server, name: &str) -> anyhow::Result<u64> {
     let prefix = format!("STAT {name} ");
     let line = text.lines().find_map(|line| line.strip_prefix(&prefix));
     Ok(line.with_context(|| format!("no {name} in {text}"))?.parse()?)
+}
+
+/// A process of an earlier release hands over connections that have no keepalive.
+#[tokio::test]
+async fn an_adopted_connection_gets_keepalive() -> anyhow::Result<()> {
+    let mut listener = Listener::bind((Ipv4Addr::LOCALHOST, 0).into())?;
+    let Address::Tcp(address) = *listener.address() else { anyhow::bail!("not TCP") };
+    listener.listen(1)?;
+    let mut client = tokio::net::TcpStream::connect(address).await?;
+    let predecessor = socket2::Socket::from(listener.share()?);
+    let (socket, _) = until("accepted", || predecessor.accept().ok())?;
+    ensure!(!socket.keepalive()?);
+
+    let server = frontend::Server::new(FrontendConfig { threads: 1, ..FrontendConfig::default() });
+    let mut serving = server.open(vec![listener], OneNode::default())?;
+    let (successor, arrivals) = tokio::sync::mpsc::unbounded_channel();
+    serving.adopt(arrivals);
+    let handed = socket.try_clone()?.into();
+    successor.send(OpenConnection { socket: handed, client: ClientState::default() })?;
+    client.write_all(b"version\r\n").await?;
+    tokio::time::timeout(DEADLINE, client.read_u8()).await??;
+    ensure!(socket.keepalive()?);
+    Ok(())
 }
 
 #[test]

@@ -98,5 +98,6 @@ mod standstill;
 mod stops;
 mod stuck_client;
 mod transfers;
+mod vanished_clients;
 mod verdict;
 mod version_skew;
