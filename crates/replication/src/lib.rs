@@ -68,7 +68,7 @@ pub use transport::env::fatal::Fatal;
 pub use transport::env::loading::Loading;
 pub use transport::env::random::seed_thread;
 pub use transport::env::{names, world};
-pub use transport::peer::local_user::LocalUser;
+pub use transport::peer::local_user::{LocalUser, is_this_machine};
 pub use transport::peer::tls;
 pub use transport::timing::Timing;
 pub use wal::SEGMENT_LEN_DEFAULT;

@@ -47,6 +47,7 @@ mod kill_all;
 mod last_copies;
 mod last_release;
 mod leader_priority;
+mod local_addresses;
 mod log_reader;
 mod membership;
 mod membership_chaos;

@@ -9,6 +9,7 @@ use std::net::{
 
 use anyhow::Context as _;
 use frontend::{Address, ListenError, Listener};
+use replication::is_this_machine;
 use socket2::{SockAddr, Type};
 
 use crate::config::listen_address::ListenTls;
@@ -203,11 +204,6 @@ fn own_entry<'a>(
         let mut here = candidates().filter(|entry| resolves_to(entry, &is_this_machine));
         here.next().filter(|_| here.next().is_none())
     })
-}
-
-/// Only an address of this machine can be bound. Port 0 takes a free port.
-fn is_this_machine(ip: IpAddr) -> bool {
-    UdpSocket::bind((ip, 0)).is_ok()
 }
 
 /// The host to advertise if `--join` has no entry for this node. The host name is often unknown to

@@ -13,7 +13,7 @@
 mod container;
 
 use std::io;
-use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -96,8 +96,7 @@ impl LocalUser {
     /// Identifies the user behind a connection from `caller` to `node`, an address of this process,
     /// within microseconds.
     pub fn at(caller: SocketAddr, node: SocketAddr) -> Self {
-        // Only an address of this machine can be bound; port 0 stands for a free one.
-        if UdpSocket::bind((caller.ip(), 0)).is_err() {
+        if !is_this_machine(caller.ip()) {
             return Self::Elsewhere;
         }
         match socket_at(caller, node) {
@@ -108,6 +107,23 @@ impl LocalUser {
             Ok(None) | Err(_) => Self::Unknown,
         }
     }
+}
+
+/// Whether the kernel routes `ip` to this machine. No packet is sent, and no privilege is needed.
+///
+/// A successful `bind` proves nothing, because `ip_nonlocal_bind` lets it succeed for any address.
+/// An IPv6 address counts only if an interface has it, and not if it merely lies in a `local` route.
+pub fn is_this_machine(ip: IpAddr) -> bool {
+    let ip = ip.to_canonical();
+    // Linux finds an IPv4 route only from a local address. It does not check an IPv6 source, but
+    // chooses a local destination as its own source, which it does not for a secondary IPv4 address.
+    let from = if ip.is_ipv4() { ip } else { Ipv6Addr::UNSPECIFIED.into() };
+    let source = || {
+        let socket = UdpSocket::bind((from, 0))?;
+        socket.connect((ip, DISCARD_PORT))?;
+        socket.local_addr()
+    };
+    ip.is_unspecified() || source().is_ok_and(|source| source.ip() == ip)
 }
 
 static ADMITS_ALL: AtomicBool = AtomicBool::new(false);
@@ -207,6 +223,7 @@ fn is_supported() -> bool {
 
 /// The number of threads that search `/proc` at the same time.
 const SEARCHES_MAX: usize = 2;
+const DISCARD_PORT: u16 = 9;
 const LOOPBACK_INTERFACE: u32 = 1;
 const INET_DIAG_CGROUP_ID: u16 = 21;
 const REQUEST_LEN: usize = 72;
@@ -235,6 +252,24 @@ mod tests {
             assert_eq!(LocalUser::at(node, node), LocalUser::Gone, "{address}: no such socket");
             drop(caller);
             assert_eq!(LocalUser::at(from, node), LocalUser::Gone, "{address}: closed");
+        }
+    }
+
+    #[test]
+    fn loopback_and_wildcard_addresses_are_local_in_every_notation() {
+        for (ip, want) in [
+            ("127.0.0.1", true),
+            ("127.0.0.2", true),
+            ("::ffff:127.0.0.2", true),
+            ("0.0.0.0", true),
+            ("::", true),
+            ("192.0.2.1", false),
+            ("::ffff:192.0.2.1", false),
+            ("2001:db8::1", false),
+            // This address can be bound on every machine.
+            ("255.255.255.255", false),
+        ] {
+            assert_eq!(is_this_machine(ip.parse().unwrap()), want, "case: {ip}");
         }
     }
 

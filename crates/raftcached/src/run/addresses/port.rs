@@ -5,9 +5,10 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 
 use anyhow::Context as _;
+use replication::is_this_machine;
 use socket2::{Domain, Protocol, Socket, Type};
 
-use super::{is_missing, is_this_machine, resolve, routed};
+use super::{is_missing, resolve, routed};
 use crate::config::NodeAddress;
 use crate::config::values::HostPort;
 use crate::run::handover::Inherited;
@@ -81,20 +82,21 @@ pub(crate) fn main_address(all: &[SocketAddr], peers: &[HostPort]) -> Option<Soc
     routed(all, peers).or_else(|| outer().or(all.first()).copied())
 }
 
-/// The addresses of a host that this machine has, each once. If it has none, returns the first
-/// address of the host, so that the attempt to bind it reports the cause.
+/// The addresses of a host that this machine has, each once. If it has none, returns all of them:
+/// `ip_nonlocal_bind` may allow a floating address, and otherwise the failed bind reports the cause.
 ///
 /// # Errors
 ///
 /// If the host name does not resolve.
 pub(crate) fn own_addresses(address: &HostPort) -> io::Result<Vec<SocketAddr>> {
-    let (all, mut own) = (resolve(address)?, Vec::new());
-    for address in &all {
-        if !own.contains(address) && is_this_machine(address.ip()) {
-            own.push(*address);
+    let mut all = Vec::new();
+    for address in resolve(address)? {
+        if !all.contains(&address) {
+            all.push(address);
         }
     }
-    Ok(if own.is_empty() { all.into_iter().take(1).collect() } else { own })
+    let own: Vec<_> = all.iter().copied().filter(|it| is_this_machine(it.ip())).collect();
+    Ok(if own.is_empty() { all } else { own })
 }
 
 /// As [`own_addresses`], with an error that names the purpose and the address.

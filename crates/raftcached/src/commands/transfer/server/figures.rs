@@ -1,6 +1,6 @@
 //! The facts that a memcached, a node or an agent reports by `stats`.
 
-use std::net::{ToSocketAddrs as _, UdpSocket};
+use std::net::ToSocketAddrs as _;
 
 use anyhow::{bail, ensure};
 
@@ -113,10 +113,10 @@ impl Server {
     }
 }
 
-/// Whether the host is this machine, which can bind only to its own addresses.
+/// Whether the host is this machine.
 fn is_local(address: &HostPort) -> bool {
     let mut all = address.to_string().to_socket_addrs().into_iter().flatten();
-    all.any(|address| UdpSocket::bind((address.ip(), 0)).is_ok())
+    all.any(|address| replication::is_this_machine(address.ip()))
 }
 
 /// `stats items` has about 30 lines for each of at most 255 classes.
