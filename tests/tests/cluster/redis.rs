@@ -1,6 +1,7 @@
 //! `--redis-listen` with real processes. Stage `cluster:chaos` has Redis clients too, and stage
 //! `stores` has the session stores.
 
+mod balancer;
 mod commands;
 mod differential;
 mod habits;
