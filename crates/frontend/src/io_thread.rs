@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use crate::client_state::OpenConnection;
 use crate::connection::{self, ClientStream, End};
-use crate::handshake::handshake;
+use crate::handshake::{SigningTurns, handshake};
 use crate::listener::Accepted;
 use crate::registry::Registered;
 use crate::slot::ConnectionPermit;
@@ -35,6 +35,7 @@ pub(crate) struct IoThread<B> {
     pub(crate) jobs: mpsc::UnboundedReceiver<Job>,
     pub(crate) backend: B,
     pub(crate) context: IoThreadState,
+    pub(crate) turns: Arc<SigningTurns>,
     /// Dropped when the thread ends; [`crate::Serving::end_after`] waits for the drop.
     pub(crate) _done: mpsc::Sender<()>,
 }
@@ -139,9 +140,11 @@ impl<B: Backend> IoThread<B> {
         tls: Arc<ClientTls>,
     ) -> ConnectionTask {
         let (backend, context, entry) = (self.backend.clone(), slot.context(), slot.entry());
+        let turns = Arc::clone(&self.turns);
         Box::pin(async move {
             // Boxed, so that the memory of the handshake is freed when the handshake ends.
-            let stream = Box::pin(handshake(&tls, stream, entry.address(), &context)).await;
+            let stream =
+                Box::pin(handshake((&tls, &turns), stream, entry.address(), &context)).await;
             if let Some(mut stream) = stream {
                 let served = connection::serve(&mut stream, backend, context.clone(), entry).await;
                 match served {

@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::testing::TestCa;
 use super::*;
 use crate::connection;
-use crate::handshake::{certificate_refusal, handshake};
+use crate::handshake::certificate_refusal;
 use crate::registry::SocketRecord;
 use crate::state::{IoThreadState, ServerState};
 use crate::testing::OneNode;
@@ -159,7 +159,8 @@ async fn the_end_of_a_reply_is_not_kept() {
     let context = IoThreadState::new(&shared, 0);
     let (client, server) = tokio::io::duplex(100);
     let serve = tokio::spawn(async move {
-        let mut stream = handshake(&tls, server, &"client", &context).await.unwrap();
+        let mut stream =
+            tokio_rustls::TlsAcceptor::from(tls.config()).accept(server).await.unwrap();
         let entry = Arc::new(SocketRecord::new(-1, Address::Unix("client".into()), None));
         connection::serve(&mut stream, OneNode::default(), context, entry).await.unwrap();
     });
@@ -200,6 +201,56 @@ fn plain_text_at_a_tls_port_and_the_reverse_are_closed() {
     let mut reply = Vec::new();
     socket.read_to_end(&mut reply).unwrap();
     assert!(reply.is_empty(), "{reply:?}");
+}
+
+/// Method: the server shares the test's thread, so that it finds all hellos waiting. Some clients
+/// have ended their output, half of them after an alert. One more arrives after the first reply.
+#[tokio::test]
+async fn in_a_crowd_the_newest_client_goes_first_and_those_that_left_are_skipped() {
+    let ca = TestCa::new();
+    let listener = Listener::bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap().with_tls();
+    let Address::Tcp(address) = *listener.address() else { panic!("not TCP") };
+    let server = Server::new(FrontendConfig {
+        threads: 1,
+        runtime: Some(tokio::runtime::Handle::current()),
+        tls: Some(ClientTls::load(ca.options()).unwrap()),
+        ..FrontendConfig::default()
+    });
+    let _serving = server.clone().open(vec![listener], OneNode::default()).unwrap();
+    let config = config_of(&ca, BOTH, None);
+    let greet = |has_alert: bool| {
+        let name = "localhost".try_into().unwrap();
+        let mut session = ClientConnection::new(Arc::clone(&config), name).unwrap();
+        let mut socket = connect(address);
+        if has_alert {
+            session.send_close_notify();
+        }
+        session.write_tls(&mut socket).unwrap();
+        socket.set_nonblocking(true).unwrap();
+        socket
+    };
+    let gone: Vec<_> = (0..8).map(|number| greet(number % 2 == 0)).collect();
+    gone.iter().for_each(|socket| socket.shutdown(std::net::Shutdown::Write).unwrap());
+    let crowd: Vec<_> = (0..200).map(|_| greet(false)).collect();
+    let answered = |sockets: &[TcpStream]| {
+        sockets.iter().filter(|socket| socket.peek(&mut [0]).is_ok_and(|len| len == 1)).count()
+    };
+    let until = async |what: &str, condition: &dyn Fn() -> bool| {
+        let start = Instant::now();
+        while !condition() {
+            assert!(start.elapsed() < DEADLINE, "never: {what}");
+            tokio::task::yield_now().await;
+        }
+    };
+
+    until("a first reply", &|| answered(&crowd) != 0).await;
+    let newest = [greet(false)];
+    until("a reply to the newest", &|| answered(&newest) == 1).await;
+    let before = answered(&crowd);
+    until("all replies", &|| answered(&crowd) == crowd.len()).await;
+    until("those that left", &|| server.figures().totals.ssl_handshake_errors == 8).await;
+    assert_eq!(answered(&gone), 0, "replies to clients that have left");
+    assert!(before < 150, "{before} clients went before the newest");
 }
 
 #[test]
