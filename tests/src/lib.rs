@@ -49,7 +49,7 @@ pub use http::HttpReply;
 pub use journal::Journal;
 pub use load::{Mixed, in_parallel};
 pub use loop_disk::{FileSystem, LoopDisk};
-pub use machine::Undisturbed;
+pub use machine::{Stall, Undisturbed};
 pub use manual::Manual;
 pub use oracle::testing::Rng;
 pub use partitions::{Narrow, Partitions, Rule};

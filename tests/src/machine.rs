@@ -58,9 +58,29 @@ impl Undisturbed {
     ///
     /// The event, if the machine has not stalled since [`Self::now`].
     pub fn excuse(self, event: &str) -> Result<()> {
+        self.end().excuse(event)
+    }
+
+    /// Ends the measurement, for an event that is judged later. Takes 0.2 s.
+    pub fn end(self) -> Stall {
         // The sample that covers the event may not be complete yet.
         thread::sleep(2 * PERIOD);
-        let stolen = self.stolen();
+        Stall(self.stolen())
+    }
+}
+
+/// The time that was stolen during a measurement.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Stall(Duration);
+
+impl Stall {
+    /// As [`Undisturbed::excuse`].
+    ///
+    /// # Errors
+    ///
+    /// The event, if the machine did not stall during the measurement.
+    pub fn excuse(self, event: &str) -> Result<()> {
+        let Self(stolen) = self;
         ensure!(STALL <= stolen, "{event}, and the machine lost only {stolen:?}");
         skip(format_args!("the machine stalled for {stolen:?}: {event}"));
         Ok(())

@@ -1,5 +1,7 @@
 //! A bed that is installed with README's own commands: host names, secrets and default ports.
 //!
+//! Nodes also serve other hosts, as they do behind a balancer, and agents have a Redis port.
+//!
 //! The hosts are, in this order: the nodes, two applications, and two name servers.
 
 use std::path::Path;
@@ -34,6 +36,8 @@ impl Site {
     pub const GROUP_NAME: &str = "group.example";
     /// The value of `--join` and `--cluster` in README.
     pub const PEERS: &str = "n1.example:21211,n2.example:21211,n3.example:21211";
+    /// The port of the agents for Redis clients.
+    pub const REDIS_PORT: u16 = 6379;
 
     fn disk_mib(&self) -> Result<usize> {
         let page = Manual::read("docs/planning.md")?;
@@ -52,7 +56,8 @@ impl Site {
             command = substitute(&command, "--data-dir raftcached-data", size)?;
         }
         let metrics = Manual::read("docs/monitoring.md")?.command("--metrics-listen")?;
-        Ok(format!("{command} {metrics} {}", self.server))
+        let listen = Manual::read("docs/sessions.md")?.command("-l 0.0.0.0")?;
+        Ok(format!("{command} {metrics} {listen} {}", self.server))
     }
 
     fn command(&self, part: &str) -> Result<String> {
@@ -89,7 +94,7 @@ impl Bed {
         }
         voters.iter().try_for_each(|node| bed.start_node(*node))?;
         bed.nodes.wait_members(&voters, PATIENCE)?;
-        let command = site.command("raftcached agent")?;
+        let command = with_redis_port(&site.command("raftcached agent")?);
         for application in 0..Site::APPLICATIONS {
             let log = bed.nodes.dir().join(format!("app{application}.log"));
             let process = bed.shell(bed.host_of(application))?.start_logged(&command, &log)?;
@@ -163,7 +168,7 @@ impl Bed {
         self.nodes.start_by(node, |log| self.shell(node)?.start_logged(&line, log))
     }
 
-    /// Replaces an agent of a site by `command`, which gets the option `--take-over`.
+    /// Replaces an agent of a site by `command`, which gets the Redis port and `--take-over`.
     ///
     /// # Errors
     ///
@@ -171,8 +176,13 @@ impl Bed {
     pub fn take_agent_over(&self, application: usize, command: &str) -> Result<()> {
         let shell = self.shell(self.host_of(application))?;
         let agent = self.agents.get(application).context("no such agent")?;
-        agent.replace_by(|log| shell.start_logged(&format!("{command} --take-over"), log))
+        let command = format!("{} --take-over", with_redis_port(command));
+        agent.replace_by(|log| shell.start_logged(&command, log))
     }
+}
+
+fn with_redis_port(agent_command: &str) -> String {
+    format!("{agent_command} --redis-listen 127.0.0.1:{}", Site::REDIS_PORT)
 }
 
 fn substitute(command: &str, old: &str, new: &str) -> Result<String> {

@@ -68,12 +68,7 @@ fn kill_leader_under(dns: Dns) -> Result<()> {
     on_site(Site::SMALL, |bed, users| {
         bed.names.set_dns(dns);
         users.wait_pages(5 * PAGES)?;
-        let leader = bed.nodes.leader(0)?;
-        users.take_longest_pause();
-        bed.nodes.kill(leader)?;
-        users.wait_pages(PAGES)?;
-        println!("the longest pause of pages is {} ms", users.take_longest_pause().as_millis());
-        Ok(())
+        fail_over(bed, users, bed.nodes.leader(0)?)
     })
 }
 
@@ -99,26 +94,36 @@ fn move_follower(old_link: Link) -> Result<()> {
             bed.shell(leader)?.run("raftcached status")?.check(0, "OK: 3 voters")
         })?;
         println!("the verdict is OK after {} ms", began.elapsed().as_millis());
-        bed.nodes.kill(leader)?;
-        users.wait_pages(PAGES)
+        fail_over(bed, users, leader)
     })
+}
+
+fn fail_over(bed: &Bed, users: &Users<'_>, leader: usize) -> Result<()> {
+    users.take_pauses();
+    bed.nodes.kill(leader)?;
+    users.wait_pages(PAGES)?;
+    let pauses = users.take_pauses();
+    println!("the longest pause is {} ms", pauses.longest().as_millis());
+    pauses.check_within(PAUSE_MAX)
 }
 
 /// Runs `events` while users click, none of whom may be harmed.
 fn on_site(site: Site, events: impl FnOnce(&Bed, &Users<'_>) -> Result<()>) -> Result<()> {
     let _alone = alone();
-    if !Bed::is_possible() {
+    if !Users::are_possible() {
         return Ok(());
     }
     let bed = Bed::start_site(&binary()?, &site)?;
     let users = Users::arrive(&bed, seed())?;
     users.click_during(PACE, || events(&bed, &users))?;
-    users.pass_day(0)?;
+    users.pass_day(0);
     users.harm().check_none()?;
     bed.finish()
 }
 
-/// The pace is short, because a pause of pages includes it.
-const PACE: Duration = Duration::from_millis(5);
+/// The pace is short, so that requests meet the start of a failover.
+const PACE: Duration = Duration::from_millis(10);
+/// Twice the promised time of a failover, and less than one slow look-up.
+const PAUSE_MAX: Duration = Duration::from_millis(500);
 const PAGES: usize = 10;
 const PATIENCE: Duration = Duration::from_secs(20);

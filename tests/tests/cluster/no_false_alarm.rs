@@ -22,7 +22,7 @@ use crate::procedures::{say, time_of_day};
 #[ignore = "run by tests/run"]
 fn the_leader_stays_and_no_drain_is_refused_twice() -> Result<()> {
     let _alone = alone();
-    if !Bed::is_possible() {
+    if !Users::are_possible() {
         return Ok(());
     }
     let (bed, seed) = (Bed::start_site(&binary()?, &Site::SMALL)?, seed());
@@ -41,9 +41,9 @@ fn the_leader_stays_and_no_drain_is_refused_twice() -> Result<()> {
             Ok(())
         })
     })?;
-    println!("{} pages, longest pause {:.1?}", users.page_count(), users.take_longest_pause());
+    println!("{} pages, longest pause {:.1?}", users.page_count(), users.take_pauses().longest());
     let verdict = run.judge();
-    users.pass_day(0)?;
+    users.pass_day(0);
     users.harm().check_none().and(verdict)?;
     bed.finish()
 }

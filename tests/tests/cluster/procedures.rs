@@ -3,8 +3,8 @@
 //! A pair is the test `procedures::PROCEDURE::TROUBLE`. [`check`] states when it passes.
 //!
 //! The site is installed with README's commands. It has host names from two name servers, secrets,
-//! the planned disks as tmpfs, two agents, and a small, full cache. After the procedure, new cache
-//! entries arrive, and all users come back.
+//! the planned disks as tmpfs, two agents, a balancer, and a small, full cache. After the procedure,
+//! new cache entries arrive, and all users come back.
 //!
 //! The seed chooses the troubled node, and a start before or during the procedure. Network troubles
 //! always precede a procedure that stops nodes.
@@ -12,16 +12,22 @@
 //! The test stands in for apt and systemd. The full stage also runs Prometheus: no alert may fire
 //! without a trouble, and `outages` must raise the right one.
 
+mod balancer;
 mod check;
+mod client;
+mod connection;
 mod copies;
+mod group;
 mod harm;
 mod nodes;
 mod operator;
 mod outages;
+mod pauses;
 mod prometheus;
 pub(crate) mod rounds;
 mod store;
 mod troubles;
+mod user;
 pub(crate) mod users;
 
 use std::fmt::Display;

@@ -1,9 +1,10 @@
 //! Hours of procedures and troubles on one cluster harm no user, and leak nothing.
 //!
-//! Pages may fail only while a trouble costs the quorum. One node and one agent never restart, so
-//! that their leaks add up. The median of the last quarter may exceed the 90th percentile of the
-//! second by 4 MiB of memory, 4 descriptors, 8 MiB of disk and 10 metric series. Below 320 rounds
-//! (about 40 minutes), this verdict is skipped.
+//! Pages may fail, or pause beyond their bound, only while a trouble costs the quorum.
+//!
+//! One node and one agent never restart, so that their leaks add up. The median of the last quarter
+//! may exceed the 90th percentile of the second by 4 MiB of memory, 4 descriptors, 8 MiB of disk
+//! and 10 metric series. Below 320 rounds (about 40 minutes), this verdict is skipped.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -11,6 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{Bed, Resources, alone, binary, count, http, open_descriptors, seed, skip};
 
+use crate::procedures::users::Users;
 use crate::procedures::{rounds, say};
 
 /// Method: [`rounds`] run for `SOAK_SECONDS`. Each process is measured after each round, when the
@@ -19,7 +21,7 @@ use crate::procedures::{rounds, say};
 #[ignore = "run by tests/run"]
 fn users_stay_logged_in_and_resources_stay_flat() -> Result<()> {
     let _alone = alone();
-    if !Bed::is_possible() {
+    if !Users::are_possible() {
         return Ok(());
     }
     let seconds = count("SOAK_SECONDS", 7200, 60);

@@ -1,11 +1,14 @@
 //! The run of one pair, its control run, and the verdict.
 //!
-//! A pair passes if it has no more logouts, undone logouts, lost clicks and failed pages than the
-//! same seed and trouble without the procedure. A command may refuse with status 4 and a cause, or
-//! ask to be repeated, but must succeed once the trouble is over.
+//! A pair passes if no user is logged out, no logout is undone, no click or lock is lost, no reply
+//! is wrong, and no request pauses beyond the bound. Two kinds of harm may be as frequent as with
+//! the same seed and trouble without the procedure: failed pages, and logouts by a full old server.
+//! A command may refuse with status 4 and a cause, or ask to be repeated, but must succeed once the
+//! trouble is over.
 //!
-//! Pages may fail while the trouble costs the quorum, because another node has crashed, or was
-//! drained before the trouble could show. Afterwards, all users must be back without an operator.
+//! Pages may fail and pause while the trouble costs the quorum, because another node has crashed,
+//! or was drained before the trouble could show. Afterwards, all users must be back without an
+//! operator.
 
 use std::path::PathBuf;
 use std::thread;
@@ -16,9 +19,9 @@ use cluster_tests::{Bed, alone, binary, count, lacks, last_release, previous_bin
 
 use super::harm::Harm;
 use super::operator::Operator;
+use super::pauses::Pauses;
 use super::prometheus::Prometheus;
-use super::store::Store;
-use super::troubles::{Plan, Trouble};
+use super::troubles::{Plan, Trouble, pause_max};
 use super::users::{Users, lock};
 use super::{Procedure, say};
 
@@ -31,6 +34,7 @@ struct Pair {
 
 struct Outcome {
     harm: Harm,
+    pauses: Pauses,
     /// Whether the steps and the trouble came to their end.
     completion: Result<()>,
     /// The users' page count at the start of each day within the steps, and at their end.
@@ -43,7 +47,7 @@ struct Outcome {
 /// Without a trouble, no alert may fire, and the dashboard must be plausible.
 pub(super) fn check(name: &str, procedure: Procedure, trouble: Option<Trouble>) -> Result<()> {
     let _alone = alone();
-    if !Bed::is_possible()
+    if !Users::are_possible()
         || lacks("prometheus")
         || procedure.old_server.is_some_and(|old| lacks(old.program()))
     {
@@ -63,22 +67,29 @@ impl Pair {
     fn judge(&self) -> Result<()> {
         let outcome = self.run(self.procedure.steps)?;
         if !outcome.harm.is_empty() {
+            outcome.harm.check_excusable()?;
             println!("the control run, without the procedure:");
             let control = self.run(|operator| outcome.repeat_traffic(operator))?;
-            control.completion.context("the control run")?;
+            control.harm.check_excusable().and(control.completion).context("the control run")?;
             outcome.harm.check_within(&control.harm)?;
+            println!(
+                "{} incidents, and {} in the control run",
+                outcome.harm.len(),
+                control.harm.len()
+            );
         }
-        outcome.completion.context("the procedure does not complete")
+        outcome.completion.context("the procedure does not complete")?;
+        outcome.pauses.check_within(pause_max(self.trouble))
     }
 
     fn run(&self, steps: impl FnOnce(&Operator<'_>) -> Result<()>) -> Result<Outcome> {
         let Procedure { site, old_server, cache_mib, .. } = self.procedure;
         let bed = Bed::start_site(&self.first_binary, &site)?;
         let _old_server = old_server.map(|old| old.start(&bed, cache_mib)).transpose()?;
-        let store = old_server.map_or_else(Store::agent, |old| old.store(&bed));
-        let users = Users::arrive_at(store, &bed, cache_mib, self.seed)?;
+        let users = Users::arrive_at(old_server, &bed, cache_mib, self.seed)?;
         let outcome = users.click_during(PACE, || self.operate(&bed, &users, steps))?;
-        if outcome.harm.is_empty() && outcome.completion.is_ok() {
+        let is_prompt = outcome.pauses.are_within(pause_max(self.trouble));
+        if outcome.harm.is_empty() && outcome.completion.is_ok() && is_prompt {
             bed.finish()?;
         } else {
             for (application, agent) in bed.agents().iter().enumerate() {
@@ -107,9 +118,11 @@ impl Pair {
             completion.inspect_err(|error| say(format_args!("the steps end: {error:#}")))
         });
         let (record, page_count) = (lock(&operator.record).clone(), users.page_count());
-        if users.are_back() {
-            say(format_args!("longest pause: {} ms", users.take_longest_pause().as_millis()));
-            operator.pass_day()?;
+        let are_back = users.are_back();
+        let mut pauses = users.take_pauses();
+        say(format_args!("longest pause: {} ms", pauses.longest().as_millis()));
+        if are_back {
+            operator.pass_day();
         }
         let mut harm = users.harm();
         let completion = completion.and_then(|()| {
@@ -118,26 +131,32 @@ impl Pair {
         });
         for outage in troubled.iter().flatten().flat_map(|time| plan.outages(time, &record)) {
             println!("{} pages failed while the trouble cost the quorum", harm.excuse(&outage));
+            pauses.excuse(&outage);
         }
         let completion = completion.and(troubled.map(drop).context("the trouble"));
-        Ok(Outcome { harm, completion, days: record.days, page_count })
+        Ok(Outcome { harm, pauses, completion, days: record.days, page_count })
     }
 }
 
 impl Outcome {
     fn repeat_traffic(&self, operator: &Operator<'_>) -> Result<()> {
         let users = operator.users;
-        let wait_for_page = |page: usize| users.wait_pages(page.saturating_sub(users.page_count()));
+        let wait_for_page = |page: usize| {
+            while users.page_count() < page {
+                users.wait_pages(1)?;
+            }
+            Ok(())
+        };
         operator.begin()?;
         for page in &self.days {
             wait_for_page(*page)?;
-            operator.pass_day()?;
+            operator.pass_day();
         }
         wait_for_page(self.page_count)
     }
 }
 
-/// The pages of both applications take a quarter of a narrow link.
+/// The pages of all users take a third of a narrow link.
 pub(super) const PACE: Duration = Duration::from_millis(40);
 /// The pages for which a trouble outlasts the last step.
 pub(super) const PAGES_AFTERWARDS: usize = 10;

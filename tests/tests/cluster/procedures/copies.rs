@@ -1,9 +1,12 @@
 //! The procedures that copy items: backups, restores, and moving in from another server.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
 use cluster_tests::{Manual, Site, wait_every};
 use nix::sys::signal::Signal;
 
+use super::client::{Client, LOCK_TTL};
 use super::nodes::{plain_agent, take_agents_over};
 use super::operator::{LOOK_EVERY, Operator, PATIENCE};
 use super::say;
@@ -28,7 +31,7 @@ fn back_up_nightly(operator: &Operator<'_>, nights: usize, node_count: usize) ->
     let mut completion = Ok(());
     for _ in 0..nights {
         completion = completion.and(run_backup_timers(operator, node_count));
-        operator.pass_day()?;
+        operator.pass_day();
     }
     completion
 }
@@ -48,11 +51,11 @@ fn run_backup_timers(operator: &Operator<'_>, node_count: usize) -> Result<()> {
 /// A mistake deletes the sessions of the idle users, and is repaired before they come back.
 pub(super) fn restore(operator: &Operator<'_>) -> Result<()> {
     let page = Manual::read("docs/backups.md")?;
-    let delete = |keys: Vec<String>| {
-        let mut connection = Store::agent().connect(operator.bed, 0)?;
-        keys.iter().try_for_each(|key| connection.delete(key))
-    };
+    let client = Client::in_background(operator.bed, 0, Store::Agent);
+    let delete = |keys: Vec<String>| keys.iter().try_for_each(|key| client.delete(key));
     operator.run(0, &page.command("backup sessions.items")?)?;
+    // A real backup is older than the locks in it, whose TTLs it keeps to the second.
+    client.let_pass(LOCK_TTL + Duration::from_secs(1))?;
     delete(operator.users.idle_sessions())?;
     operator.run(0, &page.command("restore --check")?)?;
     operator.begin()?;
@@ -80,7 +83,7 @@ pub(super) fn import(operator: &Operator<'_>) -> Result<()> {
     import.wait_until("past its first round", |import| {
         import.output().is_ok_and(|output| output.contains("items copied in"))
     })?;
-    operator.pass_day()?;
+    operator.pass_day();
     let switched = (0..Site::APPLICATIONS).try_for_each(|application| {
         say(format_args!("app{application} restarts"));
         operator.users.switch_to_agent(application, |old| wait_imported(operator, application, old))
@@ -93,8 +96,8 @@ pub(super) fn import(operator: &Operator<'_>) -> Result<()> {
 
 /// Waits for a whole round of the import, which the restart of an application is assumed to take.
 fn wait_imported(operator: &Operator<'_>, application: usize, old: Store) -> Result<()> {
-    let mut old = old.connect(operator.bed, application)?;
-    let mut new = Store::agent().connect(operator.bed, application)?;
+    let old = Client::in_background(operator.bed, application, old);
+    let new = Client::in_background(operator.bed, application, Store::Agent);
     // The second marker shows that the round of the first one has ended.
     (0..2).try_for_each(|number| {
         let marker = format!("marker:{application}:{number}");
@@ -117,6 +120,6 @@ pub(super) fn move_on_demand(operator: &Operator<'_>) -> Result<()> {
         operator.users.switch_to_agent(application, |_| Ok(()))?;
         operator.users.wait_pages(20)?;
     }
-    operator.pass_day()?;
+    operator.pass_day();
     take_agents_over(operator, &plain_agent()?)
 }

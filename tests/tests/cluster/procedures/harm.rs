@@ -4,13 +4,22 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Instant;
 
-use anyhow::{Result, ensure};
+use anyhow::{Error, Result, ensure};
+use cluster_tests::ClientError;
+
+use super::say;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Logout,
     UndoneLogout,
     LostClick,
+    /// A lock has vanished before its TTL.
+    LostLock,
+    /// A corrupt value, or another reply that its request rules out.
+    WrongReply,
+    /// A full old server has lost a session, as it may without the procedure too.
+    OldServerLogout,
     FailedPage,
     /// An application is not served although the procedure and the trouble are over.
     LastingOutage,
@@ -31,8 +40,20 @@ impl Harm {
         self.0.push(Incident { kind, during: began..Instant::now(), cause });
     }
 
+    /// Notes the error that has ended a page.
+    pub(super) fn add_failure(&mut self, began: Instant, error: &Error) {
+        say(format_args!("a page fails: {error:#}"));
+        let is_wrong = matches!(error.downcast_ref(), Some(ClientError::Unexpected(_)));
+        let kind = if is_wrong { Kind::WrongReply } else { Kind::FailedPage };
+        self.add(kind, began, format!("{error:#}"));
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
     }
 
     /// Forgets the pages that failed during `outage`, and returns their number.
@@ -47,18 +68,20 @@ impl Harm {
         self.check_within(&Self::default())
     }
 
-    /// Fails with each kind of harm that is more frequent than in `control`.
+    /// Fails with the harm that no control run can excuse.
+    pub(super) fn check_excusable(&self) -> Result<()> {
+        self.check_within(self)
+    }
+
+    /// Fails with each kind of harm, unless it is excusable, and as frequent in `control`.
     pub(super) fn check_within(&self, control: &Self) -> Result<()> {
         let mut excess = Vec::new();
         for (kind, words) in WORDS {
-            let (count, allowed) = (self.of(kind).count(), control.of(kind).count());
-            // No trouble excuses an outage that outlasts it.
-            let allowed = if kind == Kind::LastingOutage { 0 } else { allowed };
+            let count = self.of(kind).count();
+            let allowed = if EXCUSABLE.contains(&kind) { control.of(kind).count() } else { 0 };
             if allowed < count {
                 excess
                     .push(format!("{words}: {count} instead of {allowed} ({})", self.causes(kind)));
-            } else if 0 < count {
-                println!("{words}: {count}, and {allowed} in the control run");
             }
         }
         ensure!(excess.is_empty(), "{}", excess.join("; "));
@@ -77,11 +100,15 @@ impl Harm {
     }
 }
 
+const EXCUSABLE: [Kind; 2] = [Kind::OldServerLogout, Kind::FailedPage];
 /// `tests/expected-failures.txt` quotes these words.
-const WORDS: [(Kind, &str); 5] = [
+const WORDS: [(Kind, &str); 8] = [
     (Kind::Logout, "users are logged out"),
     (Kind::UndoneLogout, "logouts are undone"),
     (Kind::LostClick, "clicks are lost"),
+    (Kind::LostLock, "locks are lost"),
+    (Kind::WrongReply, "replies are wrong"),
+    (Kind::OldServerLogout, "the full old server logs users out"),
     (Kind::FailedPage, "pages fail"),
     (Kind::LastingOutage, "applications stay without their sessions"),
 ];

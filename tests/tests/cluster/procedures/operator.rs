@@ -51,7 +51,7 @@ impl<'a> Operator<'a> {
             Ok(())
         })?;
         self.wait_ok(0)?;
-        self.users.take_longest_pause();
+        self.users.take_pauses();
         self.plan.admit_trouble()
     }
 
@@ -128,10 +128,10 @@ impl<'a> Operator<'a> {
         self.machines.get(node).map(lock).context("no such voter")
     }
 
-    pub(super) fn pass_day(&self) -> Result<()> {
+    pub(super) fn pass_day(&self) {
         say("a day passes");
         lock(&self.record).days.push(self.users.page_count());
-        self.users.pass_day(self.procedure.daily_mib)
+        self.users.pass_day(self.procedure.daily_mib);
     }
 
     fn host_name(&self, host: usize) -> String {

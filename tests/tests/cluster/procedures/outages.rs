@@ -54,7 +54,7 @@ fn kill_agent(bed: &Bed) -> Result<()> {
 
 fn check(alert: &str, fault: fn(&Bed) -> Result<()>) -> Result<()> {
     let _alone = alone();
-    if !Bed::is_possible() || lacks("prometheus") {
+    if !Users::are_possible() || lacks("prometheus") {
         return Ok(());
     }
     let bed = Bed::start_site(&binary()?, &Site::SMALL)?;

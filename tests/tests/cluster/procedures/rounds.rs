@@ -12,8 +12,8 @@ use super::check::{PACE, PAGES_AFTERWARDS};
 use super::harm::Harm;
 use super::nodes::{self, SPARES};
 use super::operator::Operator;
-use super::store::Store;
-use super::troubles::{Plan, Trouble};
+use super::pauses::Pauses;
+use super::troubles::{Plan, Trouble, pause_max};
 use super::users::{Users, lock};
 use super::{Procedure, copies, say};
 
@@ -24,7 +24,7 @@ pub(crate) const SITE: Site = Site { spare_machines: 3, kept_backups: Some(7), .
 /// A procedure that does not complete ends the run. Harm to users fails it only at its end, so that
 /// one failed page does not cost hours of measurements.
 pub(crate) fn play(bed: &Bed, seed: u64, mut goes_on: impl FnMut() -> Result<bool>) -> Result<()> {
-    let users = Users::arrive_at(Store::agent(), bed, SITE.memory_mib, seed)?;
+    let users = Users::arrive_at(None, bed, SITE.memory_mib, seed)?;
     let mut rng = Rng::new(seed);
     let mut failures = Vec::new();
     users.click_during(PACE, || {
@@ -38,8 +38,11 @@ pub(crate) fn play(bed: &Bed, seed: u64, mut goes_on: impl FnMut() -> Result<boo
                 plan.leader = N3;
                 plan.victim = N2;
             }
-            let harm = play_round(bed, &users, procedure, &plan).with_context(|| round.clone())?;
-            if let Err(error) = harm.check_none() {
+            let (harm, pauses) =
+                play_round(bed, &users, procedure, &plan).with_context(|| round.clone())?;
+            if let Err(error) =
+                harm.check_none().and_then(|()| pauses.check_within(pause_max(trouble)))
+            {
                 say(format_args!("HARM in {round}: {error}"));
                 failures.push(format!("{round}: {error}"));
             }
@@ -53,8 +56,13 @@ pub(crate) fn play(bed: &Bed, seed: u64, mut goes_on: impl FnMut() -> Result<boo
     })
 }
 
-/// Returns the harm that no lost quorum excuses.
-fn play_round(bed: &Bed, users: &Users<'_>, procedure: Procedure, plan: &Plan) -> Result<Harm> {
+/// Returns the harm and the pauses that no lost quorum excuses.
+fn play_round(
+    bed: &Bed,
+    users: &Users<'_>,
+    procedure: Procedure,
+    plan: &Plan,
+) -> Result<(Harm, Pauses)> {
     let operator = Operator::new(bed, users, procedure, plan);
     let mut troubled = Ok(None);
     thread::scope(|scope| {
@@ -66,14 +74,16 @@ fn play_round(bed: &Bed, users: &Users<'_>, procedure: Procedure, plan: &Plan) -
     })?;
     let troubled = troubled.context("the trouble")?;
     ensure!(users.are_back(), "applications stay without their sessions");
+    let mut pauses = users.take_pauses();
     operator.wait_ok(0)?;
-    operator.pass_day()?;
+    operator.pass_day();
     users.forget_old_logouts();
     let mut harm = users.take_harm();
     for outage in troubled.iter().flat_map(|time| plan.outages(time, &lock(&operator.record))) {
         println!("{} pages failed while the trouble cost the quorum", harm.excuse(&outage));
+        pauses.excuse(&outage);
     }
-    Ok(harm)
+    Ok((harm, pauses))
 }
 
 fn procedures() -> [(&'static str, Procedure); 8] {

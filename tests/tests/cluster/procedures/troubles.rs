@@ -210,6 +210,13 @@ impl Plan {
     }
 }
 
+/// The longest time that a request may take, unless the trouble costs the quorum.
+pub(super) fn pause_max(_trouble: Option<Trouble>) -> Duration {
+    PAUSE_MAX
+}
+
+/// Half the operation budget. It covers the balancer, which leaves a silent node after 0.7 s.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 const LEAD_MAX: Duration = Duration::from_secs(1);
 /// `docs/guarantees.md` promises both times.
 const NOTICED_WITHIN: Duration = Duration::from_secs(2);
