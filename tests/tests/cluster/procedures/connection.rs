@@ -13,9 +13,9 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use cluster_tests::{Bed, ClientError, Hosts, Undisturbed, wait_every};
 
-use super::balancer;
 use super::pauses::Pauses;
 use super::users::lock;
+use super::{balancer, say};
 
 /// A connection whose replies are parsed by the client `R`.
 pub(super) struct Connection<R> {
@@ -67,7 +67,11 @@ impl<R: From<TcpStream>> Connection<R> {
             };
             wait_every(RECONNECT_EVERY, "a node behind the balancer", TIMEOUT, || {
                 match exchange() {
-                    Err(error) if is_closed(&error) => Err(error),
+                    Err(error) if is_closed(&error) => {
+                        let line = request.split(|byte| *byte == b'\r').next().unwrap_or_default();
+                        say(format_args!("the balancer drops `{}`", line.escape_ascii()));
+                        Err(error)
+                    }
                     reply => Ok(reply),
                 }
             })

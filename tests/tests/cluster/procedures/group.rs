@@ -12,6 +12,7 @@ use cluster_tests::{Bed, Rng, Site};
 use super::client::Client;
 use super::harm::{Harm, Kind};
 use super::pauses::Pauses;
+use super::say;
 use super::store::{Format, OldServer, Store};
 use super::user::User;
 use super::users::lock;
@@ -242,7 +243,9 @@ impl<'a> Group<'a> {
             Store::Old(_) => (kind, "old server"),
             Store::Agent | Store::Balancer => (kind, "cluster"),
         };
-        lock(&self.harm).add(kind, Instant::now(), format!("{:?} in the {place}", self.habit));
+        let cause = format!("{:?} in the {place}", self.habit);
+        say(format_args!("{kind:?}: {cause}"));
+        lock(&self.harm).add(kind, Instant::now(), cause);
     }
 
     fn routes(&self) -> RwLockReadGuard<'_, Vec<Route>> {

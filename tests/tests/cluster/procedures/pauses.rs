@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use cluster_tests::{Stall, Undisturbed};
 
+use super::time_of_day;
+
 #[derive(Debug, Default)]
 pub(crate) struct Pauses {
     longest: Duration,
@@ -18,7 +20,7 @@ pub(crate) struct Pauses {
 #[derive(Debug)]
 struct Pause {
     during: Range<Instant>,
-    place: String,
+    label: String,
     /// A thread measures the stall, because the detector needs some time after the pause.
     stall: JoinHandle<Stall>,
 }
@@ -30,7 +32,11 @@ impl Pauses {
         self.longest = self.longest.max(during.end - began);
         if BOUND_MIN < during.end - began {
             let stall = thread::spawn(move || steady.end());
-            self.long.push(Pause { during, place: place.to_string(), stall });
+            self.long.push(Pause {
+                during,
+                label: format!("to {place} until {}", time_of_day()),
+                stall,
+            });
         }
     }
 
@@ -57,9 +63,9 @@ impl Pauses {
         let mut stalls = Vec::new();
         for pause in self.long {
             let event = format!(
-                "requests pause for over {bound:?}: {count}, of which one to {} for {:.0?}",
-                pause.place,
-                pause.len()
+                "requests pause for over {bound:?}: {count}, such as one of {} ms {}",
+                pause.len().as_millis(),
+                pause.label
             );
             stalls
                 .push((pause.stall.join().ok().context("the stall detector has panicked")?, event));
