@@ -3,11 +3,11 @@
 //! A pair is the test `procedures::PROCEDURE::TROUBLE`. [`check`] states when it passes.
 //!
 //! The site is installed with README's commands. It has host names from two name servers, secrets,
-//! the planned disks as tmpfs, two agents, a balancer, and a small, full cache. After the procedure,
-//! new cache entries arrive, and all users come back.
+//! the planned disks as tmpfs, two agents, a balancer, and a small, full cache. After the
+//! procedure, new cache entries arrive, and all users come back.
 //!
-//! The seed chooses the troubled node, and a start before or during the procedure. Network troubles
-//! always precede a procedure that stops nodes.
+//! The seed chooses the troubled node, and a start before or during the procedure. Network
+//! troubles, a slow follower and a dead agent always precede a procedure that stops nodes.
 //!
 //! The test stands in for apt and systemd. The full stage also runs Prometheus: no alert may fire
 //! without a trouble, and `outages` must raise the right one.
@@ -137,9 +137,11 @@ macro_rules! table {
                 dead_node: Some(Trouble::DeadNode),
                 paused_node: Some(Trouble::PausedNode),
                 slow_disks: Some(Trouble::SlowDisks),
+                slow_follower: Some(Trouble::SlowFollower),
                 narrow_link: Some(Trouble::NarrowLink),
                 blocked_connections: Some(Trouble::BlockedConnections),
                 second_operator: Some(Trouble::SecondOperator),
+                dead_agent: Some(Trouble::DeadAgent),
             );
         }
     )*};

@@ -5,7 +5,6 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{Manual, Site, binary};
-use nix::sys::signal::Signal;
 
 use super::operator::{Operator, VOTERS};
 use super::say;
@@ -86,14 +85,7 @@ pub(super) fn renew_group(operator: &Operator<'_>) -> Result<()> {
     SPARES.into_iter().try_for_each(|node| operator.wait_healthy(node))?;
     operator.begin()?;
     say("the old machines get SIGTERM");
-    for node in VOTERS {
-        // A trouble may have ended the node.
-        let signalled = bed.nodes.signal(node, Signal::SIGTERM);
-        if bed.nodes.is_up(node) {
-            signalled?;
-        }
-    }
-    VOTERS.into_iter().try_for_each(|node| operator.wait_stopped(node))?;
+    operator.stop_together(VOTERS)?;
     say("the old machines have stopped");
     bed.point_name(Site::GROUP_NAME, &Vec::from_iter(SPARES));
     ensure!(operator.users.are_back(), "the new machines do not serve");
@@ -150,8 +142,7 @@ pub(super) fn grow_and_shrink(operator: &Operator<'_>) -> Result<()> {
     // The cache was full before it grew.
     operator.run(0, &format!("{shrink} {peers} {}", page.command("--allow-eviction")?))?;
     page.check_says("Stop it once no application or agent names it")?;
-    SPARES.into_iter().try_for_each(|node| bed.nodes.signal(node, Signal::SIGTERM))?;
-    SPARES.into_iter().try_for_each(|node| operator.wait_stopped(node))
+    operator.stop_together(SPARES)
 }
 
 pub(super) fn restart_agents(operator: &Operator<'_>) -> Result<()> {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use cluster_tests::{Bed, Manual, wait_every};
+use nix::sys::signal::Signal;
 
 use super::troubles::{Plan, Trouble};
 use super::users::{Users, lock};
@@ -102,7 +103,30 @@ impl<'a> Operator<'a> {
         Ok(())
     }
 
-    pub(super) fn wait_stopped(&self, node: usize) -> Result<()> {
+    /// Sends SIGTERM to all `nodes`, and waits until they have stopped.
+    pub(super) fn stop_together(&self, mut nodes: Range<usize>) -> Result<()> {
+        let fleet = &self.bed.nodes;
+        let signal_all = |signal| {
+            nodes.clone().try_for_each(|node| {
+                // A trouble may have ended the node.
+                let signalled = fleet.signal(node, signal);
+                if fleet.is_up(node) { signalled } else { Ok(()) }
+            })
+        };
+        signal_all(Signal::SIGTERM)?;
+        if self.plan.trouble == Some(Trouble::DeadAgent) {
+            let stopped = wait_every(LOOK_EVERY, "the nodes to stop", GRACE_PERIOD, || {
+                ensure!(!nodes.clone().any(|node| fleet.is_up(node)), "SIGKILL follows");
+                Ok(())
+            });
+            stopped
+                .inspect_err(|why| say(format_args!("{why:#}")))
+                .or_else(|_| signal_all(Signal::SIGKILL))?;
+        }
+        nodes.try_for_each(|node| self.wait_stopped(node))
+    }
+
+    fn wait_stopped(&self, node: usize) -> Result<()> {
         wait_every(LOOK_EVERY, "a node to stop", PATIENCE, || {
             ensure!(!self.bed.nodes.is_up(node), "{} still runs", self.host_name(node));
             Ok(())
@@ -157,5 +181,7 @@ const ASK_EVERY: Duration = Duration::from_millis(500);
 /// The downtime of a node while two operators work. It is well above the operation budget, which
 /// would hide a short loss of the quorum.
 const REBOOT: Duration = Duration::from_secs(5);
+/// The time from SIGTERM to SIGKILL in `docker stop`.
+const GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// The exit status of a command that is refused as unsafe.
 const REFUSED: i32 = 4;

@@ -145,13 +145,15 @@ fn restore(operator: &Operator<'_>) -> Result<()> {
 
 const N2: usize = 1;
 const N3: usize = 2;
-const TROUBLES: [Option<Trouble>; 8] = [
+const TROUBLES: [Option<Trouble>; 10] = [
     None,
     Some(Trouble::SlowDns),
     Some(Trouble::DeadNode),
     Some(Trouble::PausedNode),
     Some(Trouble::SlowDisks),
+    Some(Trouble::SlowFollower),
     Some(Trouble::NarrowLink),
     Some(Trouble::BlockedConnections),
     Some(Trouble::SecondOperator),
+    Some(Trouble::DeadAgent),
 ];

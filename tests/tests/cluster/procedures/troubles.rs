@@ -10,6 +10,7 @@ use anyhow::{Result, ensure};
 use cluster_tests::{Dns, Link, Rng};
 use nix::sys::signal::Signal;
 
+use super::nodes::plain_agent;
 use super::operator::{Operator, PATIENCE, Record, VOTERS, strict_drain};
 use super::users::lock;
 use super::{Procedure, say};
@@ -23,12 +24,16 @@ pub(super) enum Trouble {
     PausedNode,
     /// Each sync of each node takes 50 ms.
     SlowDisks,
+    /// Each sync of one follower takes 80 to 200 ms.
+    SlowFollower,
     /// The link of each node has 20 Mbit/s.
     NarrowLink,
     /// The followers' firewalls keep open connections, and drop new ones.
     BlockedConnections,
     /// A second operator drains and reboots a node. All nodes have a `--drain-delay`.
     SecondOperator,
+    /// A third agent dies for good, and SIGKILL follows each SIGTERM after 10 s.
+    DeadAgent,
 }
 
 /// The choices of a seed, and the progress of one run with them.
@@ -38,6 +43,7 @@ pub(super) struct Plan {
     /// The node that a trouble strikes. It is never n1, where the operator works.
     pub(super) victim: usize,
     timing: Timing,
+    follower_sync: Duration,
     is_group: bool,
     phase: Mutex<Phase>,
     phase_changed: Condvar,
@@ -66,9 +72,13 @@ impl Plan {
         // Some troubles matter only if they meet the leader's stop, which is the first step. They
         // stay close to that step, so that each seed gives a pair the same verdict.
         let timing = match trouble.filter(|_| procedure.stops_nodes) {
-            Some(Trouble::SlowDns | Trouble::NarrowLink | Trouble::BlockedConnections) => {
-                Timing::Before(LEAD_MAX.mul_f64(fraction))
-            }
+            Some(
+                Trouble::SlowDns
+                | Trouble::SlowFollower
+                | Trouble::NarrowLink
+                | Trouble::BlockedConnections
+                | Trouble::DeadAgent,
+            ) => Timing::Before(LEAD_MAX.mul_f64(fraction)),
             _ if is_before => Timing::Before(LEAD_MAX.mul_f64(fraction)),
             Some(Trouble::SecondOperator) => Timing::During(LEAD_MAX.mul_f64(fraction)),
             _ => Timing::During(procedure.span.mul_f64(fraction)),
@@ -78,6 +88,7 @@ impl Plan {
             leader: if procedure.stops_nodes { 0 } else { rng.index(VOTERS.end) },
             victim: rng.pick(&[1, 2]),
             timing,
+            follower_sync: Duration::from_millis(80 + rng.below(121)),
             is_group: procedure.site.is_group,
             phase: Mutex::new(Phase::Preparing),
             phase_changed: Condvar::new(),
@@ -133,6 +144,16 @@ impl Plan {
                 let delay = Duration::from_millis(if is_on { 50 } else { 0 });
                 bed.nodes.all().into_iter().try_for_each(|node| bed.delay_syncs(node, delay))
             }),
+            Trouble::SlowFollower => {
+                let follower = if victim == self.leader { 0 } else { victim };
+                say(format_args!("{} syncs in {:?}", bed.nodes.name(follower), self.follower_sync));
+                self.hold(10, |is_on| {
+                    bed.delay_syncs(
+                        follower,
+                        if is_on { self.follower_sync } else { Duration::ZERO },
+                    )
+                })
+            }
             Trouble::NarrowLink => self.hold(if self.is_group { 40 } else { 10 }, |is_on| {
                 let link = if is_on { Link::with_mbit(20) } else { Link::LAN };
                 bed.nodes.all().into_iter().try_for_each(|node| bed.hosts.set_link(node, link))
@@ -160,6 +181,14 @@ impl Plan {
                 }
                 operator.restart(victim)
             }
+            Trouble::DeadAgent => {
+                let command = format!("{} --name guest -p 11210", plain_agent()?);
+                let mut agent = bed.shell(bed.host_of(0))?.start(&command)?;
+                operator.watch(0, "raftcached status", |status| status.contains("guest"))?;
+                agent.kill()?;
+                self.enter(Phase::Troubled);
+                Ok(())
+            }
         }
     }
 
@@ -180,7 +209,17 @@ impl Plan {
     ) -> Vec<Range<Instant>> {
         let mut absences = record.crashes.clone();
         match (self.trouble, self.timing) {
-            (None | Some(Trouble::SlowDns | Trouble::SlowDisks | Trouble::NarrowLink), _) => {
+            (
+                None
+                | Some(
+                    Trouble::SlowDns
+                    | Trouble::SlowDisks
+                    | Trouble::SlowFollower
+                    | Trouble::NarrowLink
+                    | Trouble::DeadAgent,
+                ),
+                _,
+            ) => {
                 return Vec::new();
             }
             (Some(Trouble::DeadNode | Trouble::PausedNode), Timing::During(_)) => {
@@ -211,8 +250,9 @@ impl Plan {
 }
 
 /// The longest time that a request may take, unless the trouble costs the quorum.
-pub(super) fn pause_max(_trouble: Option<Trouble>) -> Duration {
-    PAUSE_MAX
+pub(super) fn pause_max(trouble: Option<Trouble>) -> Duration {
+    // An election needs several syncs of the slow follower.
+    if trouble == Some(Trouble::SlowFollower) { RECOVERY } else { PAUSE_MAX }
 }
 
 /// Half the operation budget. It covers the balancer, which leaves a silent node after 0.7 s.
