@@ -15,7 +15,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use cluster_tests::{Bed, alone, binary, count, lacks, last_release, previous_binary, seed};
+use cluster_tests::{Bed, alone, binary, count, lacks, last_release, previous_binary, quick, seed};
 
 use super::harm::Harm;
 use super::operator::Operator;
@@ -87,7 +87,9 @@ impl Pair {
         let bed = Bed::start_site(&self.first_binary, &site)?;
         let _old_server = old_server.map(|old| old.start(&bed, cache_mib)).transpose()?;
         let users = Users::arrive_at(old_server, &bed, cache_mib, self.seed)?;
-        let outcome = users.click_during(PACE, || self.operate(&bed, &users, steps))?;
+        // The short form has a partly optimized last release, which serves far fewer pages.
+        let pace = if self.procedure.starts_released && quick() { 2 * PACE } else { PACE };
+        let outcome = users.click_during(pace, || self.operate(&bed, &users, steps))?;
         let is_prompt = outcome.pauses.are_within(pause_max(self.trouble));
         if outcome.harm.is_empty() && outcome.completion.is_ok() && is_prompt {
             bed.finish()?;
