@@ -13,7 +13,9 @@ use crate::stops::STRICT;
 fn a_strict_drain_is_allowed() -> Result<()> {
     let _alone = alone();
     let server = "--detect-slow-nodes=false".to_owned();
-    let options = BedOptions { has_disks: true, server, ..BedOptions::default() };
+    // At this distance, finding the next leader and connecting to it takes most of 2 s.
+    let agent = "--operation-budget 6000".to_owned();
+    let options = BedOptions { has_disks: true, server, agent, ..BedOptions::default() };
     let Some(bed) = Bed::start_if_possible(&options)? else { return Ok(()) };
     bed.hosts.set_link(bed.host_of(0), Link { delay: Duration::from_millis(115), ..Link::LAN })?;
     let leader = bed.nodes.leader(0)?;
