@@ -147,7 +147,7 @@ impl Duties {
     /// leader that is followed goes on although it cannot commit yet, because each election would
     /// cancel the snapshot for which it waits.
     fn is_silent(&self, view: &RaftView, followed_at: Instant) -> bool {
-        let Replica { contact, timing, patience, peers, .. } = &*self.members.replica;
+        let Replica { contact, timing, peers, .. } = &*self.members.replica;
         if Canary::LeaderNeverSilent.is_planted() {
             return false;
         }
@@ -155,7 +155,7 @@ impl Duties {
         let Some(lost) = alone.checked_sub(timing.quorum_lost()) else { return false };
         let call = timing.heartbeat * CALL_HEARTBEATS;
         // The silence must outlast the longest time for which followers wait for a late leader.
-        let silence = patience.most() + timing.quorum_lost();
+        let silence = self.members.replica.longest_patience(view) + timing.quorum_lost();
         lost.as_millis() % (silence + call).as_millis() < silence.as_millis()
             && !peers.of(view).has_regained_quorum(view, timing.stalled())
     }

@@ -81,6 +81,13 @@ impl Confirmations {
         granted.map_or(own, |lease| lease.min(own))
     }
 
+    /// The longest lease that a follower grants.
+    pub(crate) fn longest_lease(&self, metrics: &Metrics) -> Duration {
+        let promises = self.promises.lock();
+        let voters = metrics.membership_config.membership().voter_ids();
+        voters.filter_map(|id| promises.get(&id)).map(|it| it.lease).max().unwrap_or_default()
+    }
+
     /// Whether `follower` waits for the announced heartbeat interval before it begins an election.
     pub(crate) fn awaits_next(&self, follower: ReplicaId) -> bool {
         self.promises.lock().get(&follower).is_some_and(|promise| promise.awaits_next)

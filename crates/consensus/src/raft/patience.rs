@@ -63,7 +63,7 @@ impl Patience {
     pub(crate) fn new(heartbeat: Duration, timeout: Duration) -> Self {
         let (zero, since) = (Duration::ZERO, Instant::now());
         let delays = Delays { heard: None, since, longest: zero, before: zero, of_catch_up: None };
-        let (most, (round_trip, balloted_at)) = (MOST.max(timeout * 2), Default::default());
+        let (most, (round_trip, balloted_at)) = (Self::most_with(timeout), Default::default());
         Self { heartbeat, most, delays: Mutex::new(delays), round_trip, balloted_at }
     }
 
@@ -136,9 +136,9 @@ impl Patience {
         (delays.heard, delays.longest, delays.before) = Default::default();
     }
 
-    /// The upper bound of [`Patience::limit`].
-    pub fn most(&self) -> Duration {
-        self.most
+    /// The upper bound of [`Patience::limit`] on a node whose longest election timeout is `timeout`.
+    pub(crate) fn most_with(timeout: Duration) -> Duration {
+        MOST.max(timeout * 2)
     }
 
     /// How long a leader may be silent before this node stands for election; raft's own timeout

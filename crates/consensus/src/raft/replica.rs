@@ -341,6 +341,13 @@ impl Replica {
         self.leading.confirmations.lease(&view.0, own)
     }
 
+    /// The longest time for which a follower may wait for this leader, by its own options.
+    pub fn longest_patience(&self, view: &RaftView) -> Duration {
+        Patience::most_with(
+            self.leading.confirmations.longest_lease(&view.0).max(self.timing.lease),
+        )
+    }
+
     /// The time from which the leader's next message is overdue.
     pub fn overdue(&self) -> Instant {
         self.contact.heard() + self.patience.next() * 3 / 2
