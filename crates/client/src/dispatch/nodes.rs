@@ -207,7 +207,9 @@ impl Nodes {
     ) -> Option<(Route, &Node)> {
         let leader = self.leader_node()?;
         let blocked_since = leader.blocked_since.filter(|_| in_use != Some(leader.key));
-        let relay = blocked_since.or(leader.unreached_since).and_then(|since| {
+        // The earlier time, or taking the detour could remove the reason for it.
+        let lost_since = blocked_since.into_iter().chain(leader.unreached_since).min();
+        let relay = lost_since.and_then(|since| {
             let follows = |said: &Said| {
                 (said.health, said.term) == (NodeHealth::Follows, self.term)
                     && since + patience <= said.asked_at

@@ -198,6 +198,21 @@ async fn an_agent_that_misses_the_leader_writes_through_a_follower() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_later_failed_probe_does_not_end_a_detour() {
+    let mut script = Script::agent();
+    script.set_state(1, Node::Dropped);
+    let _set = script.set();
+    script.pass(ms(800)).await;
+    let (now, nodes) = (script.now, &mut script.dispatcher.outside.nodes);
+    let leader = nodes.leader_node().unwrap().key;
+    nodes.get(leader).unwrap().blocked_since = Some(now);
+    let first_node = |in_use| nodes.route(Some(in_use), ms(300), now).unwrap().1.key;
+    let relay = first_node(leader);
+    assert_ne!(relay, leader);
+    assert_eq!(first_node(relay), relay);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_old_follower_is_not_asked_to_relay() {
     let mut script = Script::agent();
     script.status.protocol = 0;
