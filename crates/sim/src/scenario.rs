@@ -245,7 +245,7 @@ pub enum Drill {
     /// vote, and no request fails.
     BulkWriter,
     /// One node or all are down and leave DNS, while a node of another installation has an address
-    /// and a name of theirs. Nobody follows or invites it.
+    /// and a name of theirs. The agent must not follow that node, nor a member invite it.
     ReusedAddress,
 }
 

@@ -1,4 +1,4 @@
-//! An address that has passed to another installation leads nobody into the wrong cluster.
+//! Agents and nodes stay in their own cluster when an address passes to another installation.
 //!
 //! Staging and production run without TLS, and have the same node names. Their host names are in a
 //! hosts file, from which a name vanishes with its node, as in Kubernetes.

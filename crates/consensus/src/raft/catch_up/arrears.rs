@@ -82,7 +82,8 @@ impl Arrears {
 const WRITE_RATE_MIN: u32 = 64 * 1024;
 /// The limit falls from 64 MiB/s to its minimum while the arrears grow by another grace.
 const HALVINGS: u64 = 10;
-/// A copy that sends less than this in [`STALLED_AFTER`] slows nobody, and its arrears lapse.
+/// The fewest bytes that a copy must send in [`STALLED_AFTER`]. Otherwise its arrears are reset,
+/// and writers are not slowed.
 const ADVANCE_LEN_MIN: u64 = 64 * 1024;
 const STALLED_AFTER: Duration = Duration::from_secs(1);
 

@@ -18,7 +18,7 @@ pub(super) enum Trial {
     Watching(Mark),
     /// Writers have been slowed since `since`. `before` are the bytes per second without a limit.
     Running { since: Mark, before: Totals },
-    /// This copy slows nobody any more.
+    /// Writers are no longer slowed for this copy.
     Failed,
 }
 
