@@ -1,0 +1,206 @@
+package raftcached.tomcat;
+
+import java.util.ArrayDeque;
+import java.util.Deque;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Set;
+import java.util.function.Predicate;
+
+/**
+ * Finds the parts of a live session that differ from its stored revision, and merges in the
+ * revisions of other Tomcats. The caller holds the lock of the {@link Synchronizer}; pages do not.
+ *
+ * <p>Hash tables change their bytes in a round trip. A local change therefore shows in a digest of
+ * the loaded object, and a remote change in a stamp that travels with the part.
+ */
+final class Changes {
+    private static final int DISPLACED_MAX = 64;
+
+    private final ClusterSession session;
+    /** The parts as last loaded or saved. */
+    private Map<String, Part> base = new HashMap<>();
+    /** Objects that a merge has replaced, while a page may still hold and change them. */
+    private final Deque<Part> displaced = new ArrayDeque<>();
+
+    Changes(ClusterSession session) {
+        this.session = session;
+    }
+
+    /** Tells whether there is anything to save. Only fetched and replaced parts are serialized. */
+    boolean exist(Set<String> fetched) {
+        restoreDisplaced(fetched);
+        return !changed(capture(fetched::contains)).isEmpty();
+    }
+
+    /** Takes the digests of all parts, because a change may reach several by shared references. */
+    Map<String, Part> capture() {
+        return capture(name -> true);
+    }
+
+    /** Tells whether the captured objects still have their digests. */
+    boolean areUnchanged(Map<String, Part> captured) {
+        return captured.values().stream().noneMatch(this::hasChangedInPlace);
+    }
+
+    void markSaved(Map<String, Part> captured) {
+        base = captured;
+    }
+
+    /** Describes decoded values, before any page can change them. */
+    Map<String, Part> describe(Map<String, Object> values, Map<String, Long> stamps) {
+        Map<String, Part> parts = new HashMap<>();
+        values.forEach((name, value) -> {
+            Long digest = session.digest(name, value);
+            if (digest != null) {
+                parts.put(name, new Part(name, value, digest, stamps.getOrDefault(name, digest)));
+            }
+        });
+        return parts;
+    }
+
+    /** Tells whether another Tomcat has logged a user in or out. */
+    boolean hasOtherIdentity(Map<String, Part> remote) {
+        return !hasSameIdentity(base, remote);
+    }
+
+    /** Drops the local changes. Only the attributes that are never stored remain. */
+    void reset(Map<String, Part> remote) {
+        boolean isOtherUser = hasOtherIdentity(remote);
+        Map<String, Object> live = session.parts();
+        for (String name : union(live.keySet(), remote.keySet())) {
+            Object value = live.get(name);
+            if (isOtherUser || remote.containsKey(name) || !staysLocal(name, value)) {
+                session.replacePart(name, value, value(remote.get(name)));
+            }
+        }
+        displaced.clear();
+        base = remote;
+    }
+
+    /** Applies another Tomcat's revision, and returns the number of changes that are lost. */
+    int merge(Map<String, Part> remote, Set<String> fetched) {
+        Map<String, Part> local = capture(fetched::contains);
+        Set<String> ours = changed(local);
+        boolean isSameUser = hasSameIdentity(local, remote);
+        boolean isLogout = Parts.IDENTITY.stream()
+                .anyMatch(name -> ours.contains(name) && !local.containsKey(name));
+        if (!isSameUser && hasOtherIdentity(remote) && !isLogout) {
+            reset(remote);
+            return ours.size();
+        }
+        // Taking every part keeps the references between them, but only if no page holds one.
+        boolean takesAll = ours.isEmpty() && session.usage().pages() == 0;
+        int lost = 0;
+        Map<String, Part> merged = new HashMap<>(remote);
+        for (String name : union(local.keySet(), union(remote.keySet(), base.keySet()))) {
+            Part mine = local.get(name);
+            Part theirs = remote.get(name);
+            if (isSame(base.get(name), theirs) && (!takesAll || theirs == null)) {
+                merged.compute(name, (key, unused) -> base.get(key));
+            } else if (ours.contains(name) || !isSameUser) {
+                lost += isSame(mine, theirs) ? 0 : 1;
+            } else {
+                session.replacePart(name, value(mine), value(theirs));
+                if (mine != null && !takesAll) {
+                    displaced.add(mine);
+                }
+            }
+        }
+        while (displaced.size() > DISPLACED_MAX) {
+            displaced.remove();
+        }
+        base = merged;
+        return lost;
+    }
+
+    private Map<String, Part> capture(Predicate<String> isSuspect) {
+        Map<String, Part> parts = new HashMap<>();
+        session.parts().forEach((name, value) -> {
+            Part known = base.get(name);
+            if (known != null && (isImmutable(value)
+                    ? value.equals(known.value) : value == known.value && !isSuspect.test(name))) {
+                parts.put(name, new Part(name, value, known.digest, known.stamp));
+                return;
+            }
+            Long digest = session.digest(name, value);
+            boolean isUnchanged = known != null && Objects.equals(digest, known.digest);
+            parts.put(name, new Part(name, value, digest, isUnchanged ? known.stamp : digest));
+        });
+        return parts;
+    }
+
+    private Set<String> changed(Map<String, Part> local) {
+        Set<String> names = union(local.keySet(), base.keySet());
+        names.removeIf(name -> isSame(local.get(name), base.get(name)));
+        return names;
+    }
+
+    /** Lets the later save win, also if its page has changed an object that was displaced. */
+    private void restoreDisplaced(Set<String> fetched) {
+        displaced.removeIf(part -> {
+            if (!fetched.contains(part.name)) {
+                return true;
+            }
+            boolean hasChanged = hasChangedInPlace(part);
+            if (hasChanged) {
+                session.replacePart(part.name, value(base.get(part.name)), part.value);
+                session.owner().countConflicts(1);
+            }
+            return hasChanged;
+        });
+    }
+
+    private boolean hasChangedInPlace(Part part) {
+        return !isImmutable(part.value)
+                && !Objects.equals(part.digest, session.digest(part.name, part.value));
+    }
+
+    private static boolean isImmutable(Object value) {
+        return value instanceof String || value instanceof Integer;
+    }
+
+    private boolean staysLocal(String name, Object value) {
+        try {
+            return session.digest(name, value) == null;
+        } catch (StoreException error) {
+            // An attribute whose serialization fails would fail every later page too.
+            return false;
+        }
+    }
+
+    private static boolean hasSameIdentity(Map<String, Part> one, Map<String, Part> other) {
+        return Parts.IDENTITY.stream().allMatch(name -> isSame(one.get(name), other.get(name)));
+    }
+
+    private static boolean isSame(Part one, Part other) {
+        return Objects.equals(one == null ? null : one.stamp, other == null ? null : other.stamp);
+    }
+
+    private static Object value(Part part) {
+        return part == null ? null : part.value;
+    }
+
+    private static Set<String> union(Set<String> one, Set<String> other) {
+        Set<String> names = new HashSet<>(one);
+        names.addAll(other);
+        return names;
+    }
+
+    /** A part at one moment. Digest and stamp are null if it stays on this Tomcat. */
+    static final class Part {
+        final String name;
+        final Object value;
+        final Long digest;
+        final Long stamp;
+
+        Part(String name, Object value, Long digest, Long stamp) {
+            this.name = name;
+            this.value = value;
+            this.digest = digest;
+            this.stamp = stamp;
+        }
+    }
+}

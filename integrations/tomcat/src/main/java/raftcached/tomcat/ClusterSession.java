@@ -1,0 +1,221 @@
+package raftcached.tomcat;
+
+import java.security.Principal;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.Objects;
+import org.apache.catalina.authenticator.Constants;
+import org.apache.catalina.session.StandardSession;
+
+/** The live session that all pages of one user share on this Tomcat. */
+final class ClusterSession extends StandardSession {
+    private static final long serialVersionUID = 1L;
+
+    private final transient SessionManager owner;
+    private final transient Usage usage = new Usage();
+    private final transient Synchronizer synchronizer;
+    /** Whether the cookie has come back, or the session has replaced another or its ID. */
+    private transient volatile boolean isEstablished;
+
+    ClusterSession(SessionManager owner) {
+        super(owner);
+        this.owner = owner;
+        synchronizer = new Synchronizer(this, owner);
+    }
+
+    /** Makes an empty copy of a stored session, without telling any listener. */
+    ClusterSession(SessionManager owner, String id) {
+        this(owner);
+        this.id = id;
+        isValid = true;
+        markEstablished();
+    }
+
+    @Override
+    public Object getAttribute(String name) {
+        noteUse(name);
+        return super.getAttribute(name);
+    }
+
+    @Override
+    public void setAttribute(String name, Object value, boolean notify) {
+        if (name != null && !Parts.isAttribute(name)) {
+            throw new IllegalArgumentException("an attribute's name must not begin with NUL");
+        }
+        super.setAttribute(name, value, notify);
+        noteUse(name);
+    }
+
+    @Override
+    public void removeAttribute(String name, boolean notify) {
+        super.removeAttribute(name, notify);
+        noteUse(name);
+    }
+
+    @Override
+    public void setMaxInactiveInterval(int interval) {
+        super.setMaxInactiveInterval(interval);
+        noteUse(Parts.TIMEOUT);
+    }
+
+    @Override
+    public void setId(String newId, boolean notify) {
+        if (id != null) {
+            markEstablished();
+        }
+        super.setId(newId, notify);
+    }
+
+    /** Ignores local idleness, because the user may be active on another Tomcat. */
+    @Override
+    public boolean isValid() {
+        return isValid;
+    }
+
+    @Override
+    public void access() {
+        super.access();
+        usage.enter();
+        Exchange exchange = Exchange.current();
+        if (exchange != null) {
+            exchange.join(this);
+        }
+    }
+
+    @Override
+    public void endAccess() {
+        try {
+            saveUnattended(true);
+        } finally {
+            usage.leave();
+            super.endAccess();
+        }
+    }
+
+    /** Deletes the item first, so that no listener hears of a logout that has failed. */
+    @Override
+    public void expire(boolean notify) {
+        try {
+            synchronizer.delete();
+        } catch (StoreException error) {
+            Exchange.failCurrent(error);
+            throw error;
+        }
+        super.expire(notify);
+    }
+
+    SessionManager owner() {
+        return owner;
+    }
+
+    Usage usage() {
+        return usage;
+    }
+
+    Synchronizer synchronizer() {
+        return synchronizer;
+    }
+
+    boolean isEstablished() {
+        return isEstablished;
+    }
+
+    void markEstablished() {
+        isEstablished = true;
+        thisAccessedTime = System.currentTimeMillis();
+    }
+
+    /** Saves changes for which no response may be waiting, and tells whether that succeeded. */
+    boolean saveUnattended(boolean isEndOfPage) {
+        try {
+            if (synchronizer.isCurrent()) {
+                synchronizer.save(synchronizer.losses(), isEndOfPage);
+            }
+            return true;
+        } catch (StoreException error) {
+            owner.report("changes outside a page were not saved", error);
+            return false;
+        } finally {
+            expireIfVanished();
+        }
+    }
+
+    /** Tells the listeners. The caller holds no lock, because listeners take the application's. */
+    void expireIfVanished() {
+        if (synchronizer.hasVanished()) {
+            super.expire(true);
+        }
+    }
+
+    void restoreTimes(long createdMs, long accessedMs) {
+        creationTime = createdMs;
+        lastAccessedTime = Math.max(lastAccessedTime, accessedMs);
+    }
+
+    /** Returns the TTL in seconds with which these parts are stored. */
+    long ttl(Map<String, Object> parts) {
+        long full = Expiry.ttl((Integer) parts.get(Parts.TIMEOUT));
+        int brief = owner.getNewSessionTimeout();
+        if (brief == 0 || isEstablished || Parts.hasIdentity(parts)) {
+            return full;
+        }
+        return full == Expiry.NEVER ? brief : Math.min(brief, full);
+    }
+
+    /** Returns the digest of a part, or null if the part stays on this Tomcat. */
+    Long digest(String name, Object value) {
+        boolean isExcluded = Parts.isAttribute(name) && exclude(name, value);
+        return isExcluded ? null : owner.codec().digest(name, value);
+    }
+
+    Map<String, Object> parts() {
+        Map<String, Object> parts = new HashMap<>(attributes);
+        parts.put(Parts.AUTH_TYPE, authType);
+        parts.put(Parts.PRINCIPAL, principal);
+        parts.put(Parts.TIMEOUT, maxInactiveInterval);
+        parts.put(Parts.SAVED_REQUEST, notes.get(Constants.FORM_REQUEST_NOTE));
+        parts.put(Parts.LOGIN_ID, notes.get(Constants.SESSION_ID_NOTE));
+        parts.values().removeIf(Objects::isNull);
+        return parts;
+    }
+
+    /** Replaces a part without telling listeners, unless a page has just set it. Null is none. */
+    void replacePart(String name, Object seen, Object value) {
+        switch (name) {
+            case Parts.AUTH_TYPE:
+                authType = authType == seen ? (String) value : authType;
+                break;
+            case Parts.PRINCIPAL:
+                principal = principal == seen ? (Principal) value : principal;
+                break;
+            case Parts.TIMEOUT:
+                if (seen.equals(maxInactiveInterval)) {
+                    maxInactiveInterval = (Integer) value;
+                }
+                break;
+            case Parts.SAVED_REQUEST:
+                replace(notes, Constants.FORM_REQUEST_NOTE, seen, value);
+                break;
+            case Parts.LOGIN_ID:
+                replace(notes, Constants.SESSION_ID_NOTE, seen, value);
+                break;
+            default:
+                replace(attributes, name, seen, value);
+        }
+    }
+
+    private static void replace(Map<String, Object> map, String name, Object seen, Object value) {
+        map.compute(name, (key, present) -> present == seen ? value : present);
+    }
+
+    private void noteUse(String name) {
+        if (name == null || id == null) {
+            return;
+        }
+        usage.noteFetched(name);
+        Exchange exchange = Exchange.current();
+        if (exchange == null || !exchange.hasJoined(this)) {
+            owner.copies().saveLater(this);
+        }
+    }
+}

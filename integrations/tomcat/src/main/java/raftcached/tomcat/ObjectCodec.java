@@ -1,0 +1,186 @@
+package raftcached.tomcat;
+
+import static java.util.concurrent.TimeUnit.NANOSECONDS;
+
+import java.io.ByteArrayInputStream;
+import java.io.ByteArrayOutputStream;
+import java.io.IOException;
+import java.io.NotSerializableException;
+import java.io.ObjectInputStream;
+import java.io.ObjectOutputStream;
+import java.io.OutputStream;
+import java.nio.ByteBuffer;
+import java.security.MessageDigest;
+import java.security.NoSuchAlgorithmException;
+import java.security.Principal;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.ConcurrentModificationException;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.Predicate;
+import java.util.regex.Pattern;
+import org.apache.catalina.util.CustomObjectInputStream;
+import org.apache.juli.logging.Log;
+import org.apache.juli.logging.LogFactory;
+
+/**
+ * Java serialization of a session's parts, with the thread's context class loader.
+ *
+ * <p>A stream holds an {@code Integer}, and then that many names and values. All attributes share
+ * one stream, so that references between them survive.
+ */
+final class ObjectCodec {
+    private static final long RETRY_MS = 1000;
+    private static final int WARNINGS_MAX = 100;
+    private static final String PRINCIPAL_PROXY =
+            "org.apache.catalina.realm.GenericPrincipal$SerializablePrincipal";
+    private static final String COUNT_CLASSES = "java\\.lang\\.(Integer|Number)";
+    /** The classes of Tomcat's principals and saved requests. */
+    private static final String CONTAINER_CLASSES = String.join("|", COUNT_CLASSES,
+            Pattern.quote(PRINCIPAL_PROXY), "\\[B", "\\[Ljava\\.lang\\.String;",
+            "java\\.lang\\.String\\$CaseInsensitiveComparator",
+            "java\\.util\\.(ArrayList|HashMap|TreeMap|Locale|Collections\\$UnmodifiableMap)",
+            "(javax|jakarta)\\.servlet\\.http\\.Cookie",
+            "org\\.apache\\.catalina\\.authenticator\\.SavedRequest",
+            "org\\.apache\\.tomcat\\.util\\.buf\\.(Byte|Abstract)Chunk");
+
+    private final Log log = LogFactory.getLog(ObjectCodec.class);
+    private final Set<String> warned = ConcurrentHashMap.newKeySet();
+    private final Pattern attributeClasses;
+    private final Pattern containerClasses;
+
+    /** The filter is a regular expression for the classes that may be loaded, or null for all. */
+    ObjectCodec(String filter) {
+        attributeClasses = filter == null ? null : Pattern.compile(COUNT_CLASSES + "|" + filter);
+        containerClasses =
+                filter == null ? null : Pattern.compile(CONTAINER_CLASSES + "|" + filter);
+    }
+
+    static long digest(byte[] bytes) {
+        try {
+            return ByteBuffer.wrap(MessageDigest.getInstance("SHA-256").digest(bytes)).getLong();
+        } catch (NoSuchAlgorithmException error) {
+            throw new AssertionError("every Java platform has SHA-256", error);
+        }
+    }
+
+    /** Returns the digest of a part, or null if the part is not serializable. */
+    Long digest(String name, Object value) {
+        try {
+            return digest(serialize(value));
+        } catch (NotSerializableException error) {
+            if (warned.size() < WARNINGS_MAX && warned.add(String.valueOf(error.getMessage()))) {
+                log.warn("session attribute \"" + name.trim() + "\" stays on this Tomcat, because "
+                        + error.getMessage() + " is not serializable");
+            }
+            return null;
+        } catch (IOException error) {
+            throw new StoreException("cannot serialize attribute \"" + name.trim() + "\"", error);
+        }
+    }
+
+    /** Sets the fields of a stored session that hold its parts. */
+    void encode(Map<String, Object> parts, boolean isForMsm, StoredSession stored)
+            throws IOException {
+        stored.timeout = (Integer) parts.get(Parts.TIMEOUT);
+        stored.attributes = serializeParts(parts, Parts::isAttribute);
+        stored.containerParts = serializeParts(
+                parts, name -> !Parts.isAttribute(name) && !name.equals(Parts.TIMEOUT));
+        if (isForMsm && parts.containsKey(Parts.PRINCIPAL)) {
+            stored.authType = (String) parts.get(Parts.AUTH_TYPE);
+            stored.principal = serialize(parts.get(Parts.PRINCIPAL));
+        }
+    }
+
+    Map<String, Object> decode(StoredSession stored) throws UndecodableException {
+        Map<String, Object> parts = new HashMap<>();
+        try {
+            readParts(open(stored.attributes, attributeClasses), parts);
+            if (!stored.isFromMsm()) {
+                readParts(open(stored.containerParts, containerClasses), parts);
+            } else if (stored.principal.length > 0) {
+                parts.put(Parts.PRINCIPAL, open(stored.principal, containerClasses).readObject());
+                parts.put(Parts.AUTH_TYPE, stored.authType);
+            }
+            Principal.class.cast(parts.get(Parts.PRINCIPAL));
+            String.class.cast(parts.get(Parts.AUTH_TYPE));
+        } catch (IOException | ClassNotFoundException | RuntimeException | LinkageError
+                | StackOverflowError error) {
+            throw new UndecodableException(error);
+        }
+        parts.put(Parts.TIMEOUT, stored.timeout);
+        parts.values().removeIf(Objects::isNull);
+        return parts;
+    }
+
+    private ObjectInputStream open(byte[] stream, Pattern classes) throws IOException {
+        ClassLoader loader = Thread.currentThread().getContextClassLoader();
+        return new CustomObjectInputStream(
+                new ByteArrayInputStream(stream), loader, log, classes, false);
+    }
+
+    private static void readParts(ObjectInputStream in, Map<String, Object> parts)
+            throws IOException, ClassNotFoundException {
+        for (int left = (Integer) in.readObject(); left > 0; left--) {
+            parts.put(Objects.requireNonNull((String) in.readObject()), in.readObject());
+        }
+    }
+
+    private static byte[] serializeParts(Map<String, Object> parts, Predicate<String> isWanted)
+            throws IOException {
+        List<Object> objects = new ArrayList<>();
+        parts.forEach((name, value) -> {
+            if (isWanted.test(name)) {
+                Collections.addAll(objects, name, value);
+            }
+        });
+        objects.add(0, objects.size() / 2);
+        return serialize(objects.toArray());
+    }
+
+    /** Tries again while another page changes a collection, because pages hold no lock. */
+    private static byte[] serialize(Object... objects) throws IOException {
+        long began = System.nanoTime();
+        while (true) {
+            ByteArrayOutputStream stream = new ByteArrayOutputStream();
+            try (ObjectOutputStream out = new PasswordlessStream(stream)) {
+                for (Object object : objects) {
+                    out.writeObject(object);
+                }
+                out.flush();
+                return stream.toByteArray();
+            } catch (ConcurrentModificationException | IndexOutOfBoundsException error) {
+                if (NANOSECONDS.toMillis(System.nanoTime() - began) > RETRY_MS) {
+                    throw new IOException(error);
+                }
+                Thread.yield();
+            } catch (RuntimeException | LinkageError | StackOverflowError error) {
+                throw new IOException(error);
+            }
+        }
+    }
+
+    /** Clears the password in the temporary object that stands for a principal of Tomcat 9. */
+    private static final class PasswordlessStream extends ObjectOutputStream {
+        PasswordlessStream(OutputStream out) throws IOException {
+            super(out);
+            enableReplaceObject(true);
+        }
+
+        @Override
+        protected Object replaceObject(Object object) {
+            if (object != null && object.getClass().getName().equals(PRINCIPAL_PROXY)) {
+                HiddenField password = new HiddenField(object.getClass(), "password");
+                if (password.exists()) {
+                    password.set(object, null);
+                }
+            }
+            return object;
+        }
+    }
+}

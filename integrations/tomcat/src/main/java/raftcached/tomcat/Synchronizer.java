@@ -1,0 +1,366 @@
+package raftcached.tomcat;
+
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
+import static java.util.concurrent.TimeUnit.NANOSECONDS;
+
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.locks.ReentrantLock;
+
+/**
+ * Keeps one live session in step with its item. Its reads and saves queue; its pages do not.
+ *
+ * <pre>
+ * CURRENT --- a save or delete fails ---&gt; STALE --- the next read ---&gt; CURRENT
+ * any ------- the item is missing ------&gt; VANISHED
+ * any ------- a logout on this Tomcat --&gt; DELETED
+ * </pre>
+ *
+ * <p>A stale session drops its changes, because the failed write may have happened, and merging
+ * it twice could undo a newer change. Every page that was using the session then fails.
+ */
+final class Synchronizer {
+    private final ClusterSession session;
+    private final SessionManager manager;
+    private final SessionStore store;
+    private final Changes changes;
+    private final ReentrantLock lock = new ReentrantLock(true);
+
+    // Written under the lock.
+    private volatile State state = State.CURRENT;
+    /** The ID of the item: null before the first save, and the old ID during a rotation. */
+    private volatile String storedId;
+    /** Counts the moments at which changes of running pages may have been dropped. */
+    private volatile int losses;
+
+    // Read and written under the lock.
+    /** Null after a write, whose reply does not have it. */
+    private String casUnique;
+    private long revision;
+    private long ttl;
+    private long ttlSeenAtNs;
+
+    Synchronizer(ClusterSession session, SessionManager manager) {
+        this.session = session;
+        this.manager = manager;
+        store = manager.store();
+        changes = new Changes(session);
+    }
+
+    String storedId() {
+        return storedId;
+    }
+
+    int losses() {
+        return losses;
+    }
+
+    boolean hasVanished() {
+        return state == State.VANISHED;
+    }
+
+    boolean isCurrent() {
+        return state == State.CURRENT;
+    }
+
+    /** Tells whether the item has the session's present ID. */
+    boolean isStored() {
+        return storedId != null && storedId.equals(session.getIdInternal());
+    }
+
+    /** Fills an empty session, and returns the copy that then serves its ID. */
+    ClusterSession load(SessionStore.Found found) throws UndecodableException {
+        Turn turn = new Turn(lock, manager);
+        try {
+            changes.reset(decode(found));
+            remember(found);
+            ClusterSession published = manager.publish(session);
+            if (published == session) {
+                session.activate();
+                refresh(found);
+            }
+            return published;
+        } finally {
+            turn.end();
+        }
+    }
+
+    /** Brings the session up to date for a new page, and tells whether it still has this ID. */
+    boolean revalidate(String id) throws UndecodableException {
+        Turn turn = new Turn(lock, manager);
+        try {
+            if (!hasEnded() && id.equals(storedId) && isStored()) {
+                refresh(pull());
+            }
+            return isCurrent() && id.equals(session.getIdInternal());
+        } finally {
+            turn.end();
+        }
+    }
+
+    /** Stores the changes, or throws if any may have been dropped since {@link #losses}. */
+    void save(int lossesBefore, boolean isEndOfPage) {
+        Turn turn = new Turn(lock, manager);
+        try {
+            if (state == State.STALE || losses != lossesBefore) {
+                throw new StoreException("an earlier write of this session has failed");
+            }
+            if (isCurrent()) {
+                saveChanges(session.usage().fetched(isEndOfPage));
+            }
+            if (isEndOfPage && isCurrent() && isStored()) {
+                refreshAfterPage();
+            }
+        } finally {
+            turn.end();
+        }
+    }
+
+    void delete() {
+        if (hasEnded()) {
+            return;
+        }
+        Turn turn = new Turn(lock, manager);
+        try {
+            if (storedId != null) {
+                store.delete(storedId, null);
+            }
+            state = State.DELETED;
+        } catch (StoreException error) {
+            becomeStale();
+            throw error;
+        } finally {
+            turn.end();
+        }
+    }
+
+    /** Gives up an ID that is not yet stored, because a failed page does not send its cookie. */
+    void abandonNewId() {
+        if (isCurrent() && !isStored()) {
+            // The page's failure may be that it got no turn, so this wait has no timeout.
+            lock.lock();
+            try {
+                if (isCurrent() && !isStored()) {
+                    becomeStale();
+                }
+            } finally {
+                lock.unlock();
+            }
+        }
+    }
+
+    /** Takes note that an ID has no item, which is harmless if the session has left that ID. */
+    void onMissing(String id) {
+        Turn turn = new Turn(lock, manager);
+        try {
+            if (!hasEnded() && id.equals(storedId)) {
+                state = State.VANISHED;
+            }
+        } finally {
+            turn.end();
+        }
+    }
+
+    private void saveChanges(Set<String> fetched) {
+        try {
+            long deadline = deadline();
+            while (isCurrent() && (changes.exist(fetched) || !isStored())) {
+                if (storedId != null && !isStored()) {
+                    rotate();
+                    return;
+                }
+                if (storedId != null && casUnique == null) {
+                    apply(store.read(storedId), fetched);
+                } else if (write(fetched)) {
+                    return;
+                } else {
+                    requireTime(deadline);
+                }
+            }
+        } catch (UndecodableException error) {
+            becomeStale();
+            throw new StoreException("another Tomcat has stored an undecodable session", error);
+        } catch (RuntimeException | Error error) {
+            becomeStale();
+            throw error;
+        }
+    }
+
+    /** Returns false if another Tomcat wrote first, whose revision has then been merged. */
+    private boolean write(Set<String> fetched) throws UndecodableException {
+        String id = storedId == null ? session.getIdInternal() : storedId;
+        Snapshot snapshot = Snapshot.take(id, session, changes);
+        // After a rotation by another page, the parts may hold a login that the old ID must lack.
+        if (!snapshot.id.equals(session.getIdInternal())) {
+            return false;
+        }
+        Client.Outcome outcome = store.write(snapshot.id, snapshot.value, snapshot.ttl, casUnique);
+        if (outcome == Client.Outcome.MISSING || outcome == Client.Outcome.MISSING_ON_REPEAT) {
+            state = State.VANISHED;
+            return true;
+        }
+        SessionStore.Found found = outcome == Client.Outcome.DONE ? null : store.read(snapshot.id);
+        if (outcome == Client.Outcome.DONE || snapshot.matches(found)) {
+            remember(snapshot);
+            return true;
+        }
+        if (outcome == Client.Outcome.EXISTS_ON_REPEAT && found != null
+                && found.stored.revision != revision) {
+            throw new StoreException("a write got no reply, and another Tomcat has written since");
+        }
+        apply(found, fetched);
+        return !isCurrent();
+    }
+
+    /** Adds the new ID and deletes the old one, from which nothing is merged. */
+    private void rotate() throws UndecodableException {
+        Snapshot snapshot = Snapshot.take(session.getIdInternal(), session, changes);
+        if (store.write(snapshot.id, snapshot.value, snapshot.ttl, null) != Client.Outcome.DONE
+                && !snapshot.matches(store.read(snapshot.id))) {
+            throw new StoreException("another session has the new ID");
+        }
+        String oldId = storedId;
+        long deadline = deadline();
+        for (SessionStore.Found old = store.read(oldId); isOurs(old); old = store.read(oldId)) {
+            if (old.stored.revision != revision && changes.hasOtherIdentity(decode(old))) {
+                break;
+            }
+            // If the delete fails, the old ID may be gone, so the user must get the new one.
+            storedId = snapshot.id;
+            Client.Outcome outcome = store.delete(oldId, old.item.casUnique);
+            if (outcome == Client.Outcome.DONE || outcome == Client.Outcome.MISSING_ON_REPEAT) {
+                remember(snapshot);
+                return;
+            }
+            storedId = oldId;
+            requireTime(deadline);
+        }
+        // A logout or another login came first, and the new ID must not undo it.
+        store.delete(snapshot.id, null);
+        state = State.VANISHED;
+    }
+
+    private SessionStore.Found pull() throws UndecodableException {
+        SessionStore.Found found = store.read(storedId);
+        apply(found, session.usage().fetched(false));
+        return isCurrent() ? found : null;
+    }
+
+    private void apply(SessionStore.Found found, Set<String> fetched) throws UndecodableException {
+        if (!isOurs(found)) {
+            state = State.VANISHED;
+            return;
+        }
+        // A page may have rotated the ID meanwhile, and somebody else may know the old one.
+        if (!found.stored.id.equals(session.getIdInternal())) {
+            return;
+        }
+        boolean isReloaded = state == State.STALE || found.stored.revision != revision;
+        if (state == State.STALE) {
+            changes.reset(decode(found));
+            losses++;
+            state = State.CURRENT;
+        } else if (isReloaded) {
+            manager.countConflicts(changes.merge(decode(found), fetched));
+        }
+        remember(found);
+        if (isReloaded) {
+            session.activate();
+        }
+    }
+
+    /** Applications that share a cookie reuse an ID after a logout, but for another session. */
+    private boolean isOurs(SessionStore.Found found) {
+        long createdMs = session.getCreationTimeInternal();
+        return found != null && (storedId == null || found.stored.createdMs == createdMs);
+    }
+
+    private Map<String, Changes.Part> decode(SessionStore.Found found) throws UndecodableException {
+        try {
+            return changes.describe(manager.codec().decode(found.stored), found.stored.stamps);
+        } catch (StoreException error) {
+            throw new UndecodableException(error);
+        }
+    }
+
+    private void remember(SessionStore.Found found) {
+        storedId = found.stored.id;
+        revision = found.stored.revision;
+        casUnique = found.item.casUnique;
+        rememberTtl(found.item.ttl);
+        session.restoreTimes(found.stored.createdMs, found.stored.accessedMs);
+    }
+
+    private void remember(Snapshot saved) {
+        changes.markSaved(saved.parts);
+        storedId = saved.id;
+        revision = saved.revision;
+        casUnique = null;
+        rememberTtl(saved.ttl);
+    }
+
+    private void rememberTtl(long seconds) {
+        ttl = seconds;
+        ttlSeenAtNs = System.nanoTime();
+    }
+
+    /** Rewrites the item, because a touch could shorten a timeout that was raised meanwhile. */
+    private void refresh(SessionStore.Found found) {
+        if (found == null) {
+            return;
+        }
+        long full = Expiry.ttl(found.stored.timeout);
+        boolean hasTtlOfMsm = found.stored.isFromMsm() && found.item.ttl > full;
+        if (hasTtlOfMsm || Expiry.needsRefresh(found.item.ttl, found.stored.timeout)) {
+            byte[] value = StoredSession.withAccess(found.value, System.currentTimeMillis());
+            casUnique = null;
+            // The next page tries again after a failure, so that this one waits only once.
+            rememberTtl(full);
+            try {
+                store.write(found.stored.id, value, full, found.item.casUnique);
+            } catch (StoreException error) {
+                manager.report("the TTL of a session was not refreshed", error);
+            }
+        }
+    }
+
+    /** Idleness counts from the end of a page, which may have outlasted the slack. */
+    private void refreshAfterPage() {
+        long left = Math.max(0, ttl - NANOSECONDS.toSeconds(System.nanoTime() - ttlSeenAtNs));
+        int timeout = session.getMaxInactiveInterval();
+        if (ttl != Expiry.NEVER && Expiry.needsRefresh(left, timeout)
+                && session.ttl(session.parts()) == Expiry.ttl(timeout)) {
+            try {
+                refresh(pull());
+            } catch (StoreException | UndecodableException error) {
+                rememberTtl(Expiry.ttl(timeout));
+                manager.report("the TTL of a session was not refreshed", error);
+            }
+        }
+    }
+
+    private void becomeStale() {
+        losses++;
+        // No browser learns an ID that was not stored. An old ID keeps its item.
+        state = storedId == null ? State.VANISHED : State.STALE;
+        if (storedId != null && !isStored()) {
+            manager.remove(session);
+        }
+    }
+
+    private boolean hasEnded() {
+        return state == State.VANISHED || state == State.DELETED;
+    }
+
+    private long deadline() {
+        return System.nanoTime() + MILLISECONDS.toNanos(manager.getOperationTimeout());
+    }
+
+    private static void requireTime(long deadline) {
+        if (System.nanoTime() - deadline > 0) {
+            throw new StoreException("other Tomcats kept writing first until operationTimeout");
+        }
+    }
+
+    private enum State { CURRENT, STALE, VANISHED, DELETED }
+}

@@ -1,0 +1,27 @@
+/**
+ * A Tomcat session manager that keeps sessions in raftcached.
+ *
+ * <pre>
+ * SessionValve -- Exchange -- ResponseGate       one request: when to load and to save
+ *                    |
+ * SessionManager -- ClusterSession               one live object for each ID, in LocalCopies
+ *                    |
+ *                 Synchronizer -- Changes        what to write, and how to merge
+ *                    |
+ *                 SessionStore -- StoredSession, ObjectCodec, Expiry
+ *                    |
+ *                 Client -- Connection           the memcached protocol
+ * </pre>
+ *
+ * <p>Invariants:
+ *
+ * <ol>
+ *   <li>An error is never a miss, because Tomcat replaces the cookie after a miss.
+ *   <li>A page's changes are stored before its headers leave, and again before its last byte.
+ *   <li>A stored session is only written with {@code cas}, so that a logout is final.
+ *   <li>Only a logout or a new ID deletes an item. Idleness is judged by the cluster.
+ *   <li>No lock is held while a page runs, and none is stored in the cluster.
+ *   <li>No class names a servlet type, so that one jar serves both javax and jakarta.
+ * </ol>
+ */
+package raftcached.tomcat;
