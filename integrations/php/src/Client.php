@@ -1,0 +1,94 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Raftcached\Session;
+
+/**
+ * Connects on demand, and repeats commands whose outcome is unknown.
+ *
+ * @internal
+ */
+final class Client implements Pipeline
+{
+    private const OUTCOME_UNKNOWN = 'SERVER_ERROR timed out, outcome unknown';
+    private const RETRY_PAUSE_US = 50000;
+
+    private Options $options;
+    private ?Connection $idle = null;
+
+    public function __construct(Options $options)
+    {
+        $this->options = $options;
+    }
+
+    /** @return Reply[] */
+    public function run(string ...$commands): array
+    {
+        // Frameworks turn the warnings of sockets into exceptions, which would skip the retry.
+        set_error_handler(static fn (): bool => true, E_WARNING | E_NOTICE);
+        try {
+            return $commands === [] ? [] : $this->runUntilKnown($commands);
+        } finally {
+            restore_error_handler();
+        }
+    }
+
+    /**
+     * @param string[] $commands
+     * @return Reply[]
+     */
+    private function runUntilKnown(array $commands): array
+    {
+        $replies = [];
+        $sendCount = 0;
+        $deadline = null;
+        do {
+            try {
+                $isNew = $this->idle === null || !$this->idle->isOpen();
+                $connection = $isNew ? Connection::open($this->options) : $this->idle;
+                $sendCount++;
+                $rest = array_slice($commands, count($replies));
+                foreach ($this->exchange($connection, $isNew, $rest) as $reply) {
+                    $reply->isRepeated = $sendCount > 1;
+                    $replies[] = $reply;
+                }
+                return $replies;
+            } catch (StoreException $error) {
+                $failure = new Reply("{$this->options->endpoint}: {$error->getMessage()}");
+            }
+            $deadline ??= new Deadline($this->options->retryS);
+        } while ($deadline->pause(self::RETRY_PAUSE_US));
+        return array_pad($replies, count($commands), $failure);
+    }
+
+    /**
+     * Yields replies up to the first unknown outcome, for which it throws.
+     *
+     * @param string[] $commands
+     * @return \Generator<Reply>
+     */
+    private function exchange(Connection $connection, bool $isNew, array $commands): \Generator
+    {
+        // PHP's time limit may end this call anywhere, and the session is saved afterwards.
+        $this->idle = null;
+        $secret = $isNew ? $this->options->credentials : null;
+        // With the exptime -1, a server that needs no password keeps none as an item.
+        $login = $secret === null ? '' : 'set auth 0 -1 ' . strlen($secret) . "\r\n$secret\r\n";
+        $connection->send($login . implode("\r\n", $commands) . "\r\n");
+        $reply = $secret === null ? null : $connection->receive();
+        $isClean = true;
+        for ($left = count($commands); $left > 0; $left--) {
+            // After other errors than SERVER_ERROR, replies no longer correspond to commands.
+            if ($reply === null || !$reply->isError() || $reply->code === 'SERVER_ERROR') {
+                $reply = $connection->receive();
+            }
+            if ($reply->line === self::OUTCOME_UNKNOWN) {
+                throw new StoreException($reply->line);
+            }
+            $isClean = $isClean && !$reply->isError();
+            yield $reply;
+        }
+        $this->idle = $isClean ? $connection : null;
+    }
+}

@@ -1,0 +1,96 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Raftcached\Session;
+
+/** The session handler for applications that call session_start themselves. */
+final class Handler extends NativeHandler
+{
+    private OutputBuffer $buffer;
+
+    private function __construct(string $address)
+    {
+        parent::__construct($address, 'memc.sess.key.');
+        $this->buffer = new OutputBuffer();
+    }
+
+    /** Makes PHP keep its sessions at `$address`, by default that in `session.save_path`. */
+    public static function register(?string $address = null): self
+    {
+        $handler = new self($address ?? (string) ini_get('session.save_path'));
+        if (session_status() === PHP_SESSION_ACTIVE || !session_set_save_handler($handler, false)) {
+            throw new \LogicException(
+                'it is too late for the session handler: turn `session.auto_start` off, '
+                . 'and register the handler before session_start and any output'
+            );
+        }
+        header_register_callback(fn () => $handler->beforeHeaders());
+        PageEnd::schedule(fn () => $handler->finish());
+        return $handler;
+    }
+
+    /** @param string $id */
+    public function read($id): string
+    {
+        $isSecondAttempt = $this->failureStatus === 503;
+        $data = parent::read($id);
+        if ($isSecondAttempt) {
+            http_response_code(200);
+        }
+        $this->buffer->hold($this->options()->bufferLen);
+        return $data;
+    }
+
+    public function close(): bool
+    {
+        parent::close();
+        if (Caller::find()->name !== 'session_regenerate_id') {
+            $this->filterCookies();
+            $this->buffer->release();
+        }
+        return true;
+    }
+
+    protected function fail(int $status): void
+    {
+        parent::fail($status);
+        $this->buffer->discard();
+        $this->showFailure();
+    }
+
+    private function beforeHeaders(): void
+    {
+        if ($this->isOpen && session_status() === PHP_SESSION_ACTIVE) {
+            try {
+                $this->saveEarly((string) session_encode());
+            } catch (\Throwable $error) {
+                // The page may still remove the unserialisable value before its final save.
+                error_log("raftcached: headers leave before the save: {$error->getMessage()}");
+            }
+        }
+        $this->settle();
+        $this->filterCookies();
+        $this->showFailure();
+    }
+
+    private function finish(): void
+    {
+        try {
+            if ($this->isOpen) {
+                session_write_close();
+            }
+        } finally {
+            $this->settle();
+        }
+    }
+
+    private function showFailure(): void
+    {
+        if ($this->failureStatus !== null && !headers_sent()) {
+            header_remove('Location');
+            // Unlike http_response_code, this also replaces a status line that the page has set.
+            header('Cache-Control: no-store', true, $this->failureStatus);
+        }
+    }
+}
