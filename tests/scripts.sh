@@ -16,7 +16,7 @@ OLDER=(
     tests/clients/{checks,driver,memcached_tool,outage,speaker,text,variants}.py
     tests/conformance/{conformance,suite}.py
     tests/docker/{base-images.sh,sessions.py,shop.py}
-    tests/{msm/judge,shared/cluster,shared/forwarder,tomcat/compare}.py
+    tests/{msm/judge,shared/cluster,tomcat/compare}.py
     tests/stores/{apps/django,apps/flask,driver,scenario,stores,users}.py
 )
 
