@@ -92,6 +92,7 @@ class Scenario(scenario.Scenario):
                         for first in range(VISITORS)]
         self.guests = [self.user() for _ in range(GUESTS)]
         self.returned = []
+        self.promises = store.promises | (store.newer_promises if arguments.root else {})
 
     def make_front(self, number, directory):
         """The process between a server and the nodes, if any, and the port that the server uses."""
@@ -130,7 +131,7 @@ class Scenario(scenario.Scenario):
                     raise RuntimeError(f"a login failed: {fault}")
             if self.has_reserve:
                 self.reserve = reserves.check(self.backend, len(self.guests + self.users))
-            self.broken = {claim: play(self.user()) for claim, play in self.store.promises.items()}
+            self.broken = {claim: play(self.user()) for claim, play in self.promises.items()}
             for visitor in self.workers:
                 visitor.start()
             self.go_on()

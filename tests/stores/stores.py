@@ -1,6 +1,5 @@
 """The applications: how each is made of a page under docs/sessions/, and started."""
 
-import concurrent.futures
 import dataclasses
 import os
 import pathlib
@@ -12,6 +11,7 @@ from collections.abc import Callable
 import cluster
 import pages
 import users
+from promises import FINAL_LOGOUT, LOCKS, REPORTS_LOSS
 
 APPS = pathlib.Path(__file__).resolve().parent / "apps"
 PAGES = cluster.ROOT / "docs" / "sessions"
@@ -50,6 +50,8 @@ class Store:
     argv: Callable[[Place], tuple[list, dict]]
     # Further promises of the page, each with a check that returns the fault, if any.
     promises: dict[str, Callable[[users.User], object]] = dataclasses.field(default_factory=dict)
+    # Promises that need the newer libraries of `run.sh --debian`.
+    newer_promises: dict = dataclasses.field(default_factory=dict)
     # A lifetime in seconds that the store can keep.
     short_s: int = 2
     # Whether its sessions have a login, a lifetime and a logout.
@@ -312,23 +314,6 @@ def java(options, class_path, arguments):
             "-cp", class_path, *arguments]
 
 
-def store_too_much(user):
-    """Asks for a session that no node takes; returns what is wrong."""
-    status, _ = user.request("/large")
-    return None if status == 500 else status
-
-
-def click_in_parallel(user):
-    """Requests a page that locks the session several times at once; returns what is wrong."""
-    user.click()
-    tabs = [users.User(user.balancer, user.cookie_name) for _ in range(4)]
-    for tab in tabs:
-        tab.cookies = dict(user.cookies)
-    with concurrent.futures.ThreadPoolExecutor(len(tabs)) as pool:
-        pages = sorted(pool.map(lambda tab: tab.request("/locked")[1], tabs))
-    return None if pages == ["2", "3", "4", "5"] else pages
-
-
 def with_redis(name, page, cookie, argv, promises=None, **fields) -> Store:
     """A store with the Redis client of its page."""
     fields = {"has_short_outage": True, **fields}
@@ -343,8 +328,6 @@ def without_page(name, cookie, argv, promises=None, **fields) -> Store:
 
 # PHP's time limit is also the TTL of a lock that a killed process leaves behind.
 FAST_PAGES = {"max_execution_time": "2"}
-REPORTS_LOSS = {"a session that was not stored is an error": store_too_much}
-LOCKS = {"parallel requests with a lock lose no change": click_in_parallel}
 STORES = (
     Store("tomcat", "tomcat", "JSESSIONID", tomcat9, in_quick=True),
     Store("tomcat7", "tomcat", "JSESSIONID", tomcat7, software="tomcat7"),
@@ -358,12 +341,14 @@ STORES = (
     Store("simplesamlphp", "simplesamlphp", "SimpleSAMLSessionID", simplesamlphp, REPORTS_LOSS,
           short_s=3, renews_on_read=False, has_short_outage=True,
           login_cookie="SimpleSAMLAuthToken", in_other_debian=False),
-    Store("django", "django", "sessionid", django, renews_on_read=False),
+    Store("django", "django", "sessionid", django, FINAL_LOGOUT, renews_on_read=False),
     Store("flask", "flask", "session", flask, REPORTS_LOSS),
     Store("openstack", "openstack", "token", openstack, has_day=False, lacks_gen=True),
-    Store("rails", "rails", "_session_id", lambda place: puma(place, "rails.ru")),
-    Store("rack", "rails", "rack.session", lambda place: puma(place, "rack.ru"), software="rack"),
-    Store("express", "express", "connect.sid", express),
+    Store("rails", "rails", "_session_id", lambda place: puma(place, "rails.ru"), REPORTS_LOSS,
+          newer_promises=FINAL_LOGOUT, has_short_outage=True),
+    Store("rack", "rails", "rack.session", lambda place: puma(place, "rack.ru"), REPORTS_LOSS,
+          newer_promises=FINAL_LOGOUT, has_short_outage=True, software="rack"),
+    Store("express", "express", "connect.sid", express, FINAL_LOGOUT),
     Store("spring", "spring", "SESSION", spring),
     with_redis("tomcat-redis", "tomcat", "JSESSIONID", tomcat9),
     with_redis("php-redis", "php", "PHPSESSID", lambda place: phpredis(place, ["redis"]),
@@ -374,10 +359,11 @@ STORES = (
     with_redis("symfony-redis", "symfony", "PHPSESSID", symfony, has_endless_sessions=False),
     with_redis("laravel-redis", "laravel", "laravel_session", laravel, REPORTS_LOSS | LOCKS,
                short_s=3, in_quick=True),
-    with_redis("django-redis", "django", "sessionid", django, renews_on_read=False),
+    with_redis("django-redis", "django", "sessionid", django, FINAL_LOGOUT, renews_on_read=False),
     with_redis("flask-redis", "flask", "session", flask, REPORTS_LOSS, has_endless_sessions=False),
     with_redis("rails-redis", "rails", "_session_id", lambda place: puma(place, "rails.ru")),
-    with_redis("express-redis", "express", "connect.sid", express, confirming_path="/saved"),
+    with_redis("express-redis", "express", "connect.sid", express, FINAL_LOGOUT,
+               confirming_path="/saved"),
     # For a negative timeout, Spring sends an expiration time in the past.
     with_redis("spring-redis", "spring", "SESSION", spring,
                has_endless_sessions=False, user_class=users.RestlessUser),

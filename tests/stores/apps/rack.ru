@@ -1,6 +1,7 @@
 # A Rack application whose pages count clicks.
 require "rack/session/dalli"
 
+# PAGE guard
 # PAGE rack
 
 run lambda { |env|
@@ -10,6 +11,7 @@ run lambda { |env|
   options[:renew] = true if page == "/login"
   options[:drop] = true if page == "/logout"
   session["clicks"] = (session["clicks"] || 0) + 1 if %w[/ /login].include?(page)
+  session["large"] = Random.bytes(2 << 20) if page == "/large"
   clicks, backend = session["clicks"], Rack::Request.new(env).cookies["backend"]
   TCPSocket.open("127.0.0.1", backend, &:read) if backend
   [200, { "Content-Type" => "text/plain" }, [clicks.to_s]]

@@ -9,6 +9,7 @@ class Shop < Rails::Application
   config.hosts.clear
 end
 
+# PAGE guard
 # PAGE settings
 # REDIS_PAGE redis
 
@@ -30,6 +31,11 @@ class ClicksController < ActionController::Base
     TCPSocket.open("127.0.0.1", cookies[:backend], &:read) if cookies[:backend]
   end
 
+  def large
+    session[:large] = Random.bytes(2 << 20)
+    read
+  end
+
   def login
     request.session_options[:renew] = true
     click
@@ -44,6 +50,6 @@ end
 Shop.initialize!
 Shop.routes.draw do
   root "clicks#click"
-  %w[read login logout].each { |page| get page, to: "clicks##{page}" }
+  %w[read large login logout].each { |page| get page, to: "clicks##{page}" }
 end
 run Shop

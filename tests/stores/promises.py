@@ -1,0 +1,42 @@
+"""Promises that only some pages make, each with a check that returns the fault, if any."""
+
+import concurrent.futures
+
+import users
+from slow.browser import Browser, SlowPage, count
+
+
+def store_too_much(user: users.User) -> object:
+    """Asks for a session that no node takes; returns what is wrong."""
+    status, _ = user.request("/large")
+    return None if status == 500 else status
+
+
+def click_in_parallel(user: users.User) -> object:
+    """Requests a page that locks the session several times at once; returns what is wrong."""
+    user.click()
+    tabs = [users.User(user.balancer, user.cookie_name) for _ in range(4)]
+    for tab in tabs:
+        tab.cookies = dict(user.cookies)
+    with concurrent.futures.ThreadPoolExecutor(len(tabs)) as pool:
+        pages = sorted(pool.map(lambda tab: tab.request("/locked")[1], tabs))
+    return None if pages == ["2", "3", "4", "5"] else pages
+
+
+def log_out_beside_slow_page(user: users.User) -> object:
+    """Logs out while a page changes the session, and then presents the old cookie."""
+    browser, port = Browser(), user.balancer.servers[0].port
+    counts = [count(browser.request(port, "/")) for _ in range(2)]
+    cookies = dict(browser.cookies)
+    slow = SlowPage(browser, port, "/")
+    slow.wait_loaded()
+    browser.request(port, "/logout")
+    slow.finish()
+    browser.cookies = cookies
+    counts.append(count(browser.request(port, "/")))
+    return None if counts == [1, 2, 1] else counts
+
+
+FINAL_LOGOUT = {"a slow page does not undo a logout": log_out_beside_slow_page}
+REPORTS_LOSS = {"a session that was not stored is an error": store_too_much}
+LOCKS = {"parallel requests with a lock lose no change": click_in_parallel}
