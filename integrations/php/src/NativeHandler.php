@@ -42,7 +42,7 @@ abstract class NativeHandler implements
     private ?string $firstVisitId = null;
     /** @var array<string, StoredSession> the sessions that session_regenerate_id began */
     private array $successors = [];
-    /** @var array<string, string> new IDs for malformed IDs and undecodable sessions */
+    /** @var array<string, string> new IDs for those that `load` has refused */
     private array $substitutes = [];
 
     public function __construct(string $address, string $defaultPrefix)
@@ -70,7 +70,8 @@ abstract class NativeHandler implements
      */
     public function open($path, $name): bool
     {
-        $this->options();
+        // A bad address must fail here, because an exception in validateId replaces the cookie.
+        $this->options = $this->options();
         if (Caller::find()->name === 'session_start') {
             $this->abandon();
             $this->postponed = null;
@@ -95,7 +96,7 @@ abstract class NativeHandler implements
             $this->postponed = $error;
             return true;
         }
-        if ($session === null || !($session->exists() || $session->hasEnded())) {
+        if ($session === null || $session->isNew()) {
             $this->abandon();
         }
         return $this->isOpen;
@@ -286,7 +287,12 @@ abstract class NativeHandler implements
             $this->abandon();
             return null;
         }
-        if (!$session->exists() && !isset($this->successors[$id]) && Cookie::received() === null) {
+        if ($session->isNew() && !$this->options()->isLocking && $id === Cookie::received()) {
+            // After a logout, a slow page would overwrite the new item with the old login.
+            $this->abandon();
+            return null;
+        }
+        if ($session->isNew() && !isset($this->successors[$id]) && Cookie::received() === null) {
             $this->firstVisitId = $id;
         }
         return $session;

@@ -39,7 +39,7 @@ final class Options
         $this->endpoint = self::parseEndpoint($parts[0]);
         $this->parseQuery($parts[1] ?? '');
         $this->prefix = $this->given['prefix'] ?? $defaultPrefix;
-        if (preg_match('/^[!-~]{0,100}$/D', $this->prefix) !== 1) {
+        if (preg_match('/^[\x21-\x7e]{0,100}$/D', $this->prefix) !== 1) {
             throw self::invalid('`prefix` must have at most 100 ASCII characters, without spaces');
         }
         $this->credentials = $this->readCredentials();

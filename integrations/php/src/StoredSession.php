@@ -31,6 +31,8 @@ final class StoredSession
     /** Unknown after a write, because `add` and `cas` do not return it. */
     private ?string $casUnique = null;
     private ?Deadline $expiry = null;
+    /** Whether the item existed while this page waited for a lock. */
+    private bool $wasSeen = false;
     private bool $hasEnded = false;
     private bool $isDeletionDue = false;
     private ?StoredSession $predecessor = null;
@@ -59,6 +61,11 @@ final class StoredSession
         return $this->data !== null && !$this->hasEnded;
     }
 
+    public function isNew(): bool
+    {
+        return $this->data === null && !$this->hasEnded;
+    }
+
     /** Whether the session vanished during this page, which then saves nothing. */
     public function hasEnded(): bool
     {
@@ -72,7 +79,8 @@ final class StoredSession
         $read = "mg $this->key v c t f";
         $reply = $locks ? $this->lockAndRead($read) : $this->pipeline->run($read)[0];
         if ($reply->expect('VA', 'EN') === 'EN') {
-            $this->hasEnded = $this->hasEnded || $this->data !== null;
+            // After waiting for a login, a plain miss would replace the cookie of that login.
+            $this->hasEnded = $this->hasEnded || $this->wasSeen || $this->data !== null;
             return;
         }
         $this->data = Codec::decode($reply->value, (int) $reply->flag('f'));
@@ -84,6 +92,12 @@ final class StoredSession
         $this->expiry = $ttl < 0 ? null : new Deadline($ttl);
         // A refresh is free at the end of the page, but an old session might not last until then.
         $this->pipeline->run(...$this->refreshCommands($lifetime, 0.5));
+    }
+
+    /** Lets `load` notice that the session has ended while the page waited for another lock. */
+    public function watch(): void
+    {
+        $this->wasSeen = $this->isInStore();
     }
 
     /** Makes this session the continuation of `$old` under a new ID. */
@@ -146,7 +160,7 @@ final class StoredSession
     public function revalidate(): void
     {
         if ($this->exists()) {
-            $this->hasEnded = $this->pipeline->run("mg $this->key")[0]->expect('HD', 'EN') === 'EN';
+            $this->hasEnded = !$this->isInStore();
         }
     }
 
@@ -160,17 +174,20 @@ final class StoredSession
         }
     }
 
+    private function isInStore(): bool
+    {
+        return $this->pipeline->run("mg $this->key")[0]->expect('HD', 'EN') === 'HD';
+    }
+
     private function lockAndRead(string $read): Reply
     {
         $deadline = new Deadline($this->options->lockWaitS);
         $reply = $this->lock->acquireBefore($this->options->lockTtlS, $read)[0];
-        $existed = $reply->expect('VA', 'EN') === 'VA';
+        $this->wasSeen = $reply->expect('VA', 'EN') === 'VA';
         while (!$this->lock->isHeld()) {
             $this->lock->waitUntilFree($deadline);
             $reply = $this->lock->acquireBefore($this->options->lockTtlS, $read)[0];
         }
-        // After waiting for a login, a plain miss would replace the cookie of that login.
-        $this->hasEnded = $this->hasEnded || ($existed && $reply->code === 'EN');
         return $reply;
     }
 

@@ -14,16 +14,21 @@ use Raftcached\Session\Lock;
 final class BlockLock extends \Illuminate\Cache\Lock
 {
     private Lock $lock;
+    private \Closure $onRefusal;
 
-    public function __construct(Lock $lock, string $name, int $seconds)
+    public function __construct(Lock $lock, string $name, int $seconds, \Closure $onRefusal)
     {
         parent::__construct($name, $seconds);
         $this->lock = $lock;
+        $this->onRefusal = $onRefusal;
     }
 
     public function acquire(): bool
     {
         $this->lock->acquireBefore($this->seconds);
+        if (!$this->lock->isHeld()) {
+            ($this->onRefusal)();
+        }
         return $this->lock->isHeld();
     }
 

@@ -5,6 +5,7 @@ declare(strict_types=1);
 namespace Raftcached\Session\Laravel;
 
 use Illuminate\Contracts\Session\Session;
+use Illuminate\Support\Facades\Log;
 use Raftcached\Session\Client;
 use Raftcached\Session\Lifetime;
 use Raftcached\Session\Lock;
@@ -26,7 +27,7 @@ final class Handler implements \SessionHandlerInterface
     private ?Session $store = null;
     /** Outlasts `end`, because a streamed response may save again. */
     private ?StoredSession $current = null;
-    private bool $hasCookie = true;
+    private ?string $cookie = null;
     private bool $hasStarted = false;
     private bool $wasFound = false;
     private bool $isRotated = false;
@@ -39,11 +40,11 @@ final class Handler implements \SessionHandlerInterface
     }
 
     /** Forgets the last page, because Octane uses one handler for many. */
-    public function begin(Session $store, bool $hasCookie): void
+    public function begin(Session $store, ?string $cookie): void
     {
         $this->store = $store;
         $this->current = null;
-        $this->hasCookie = $hasCookie;
+        $this->cookie = $cookie;
         $this->hasStarted = false;
         $this->wasFound = false;
         $this->isRotated = false;
@@ -83,7 +84,7 @@ final class Handler implements \SessionHandlerInterface
 
     public function leaveUndecodable(Session $store, UndecodableException $error): void
     {
-        app('log')->warning($error->describe($store->getId()));
+        Log::warning($error->describe($store->getId()));
         $this->current = null;
         $this->wasFound = false;
         $store->migrate();
@@ -92,7 +93,12 @@ final class Handler implements \SessionHandlerInterface
     public function lock(string $name, int $seconds): BlockLock
     {
         $lock = new Lock($this->client, $this->options->prefix . $name);
-        return new BlockLock($lock, $name, $seconds);
+        return new BlockLock($lock, $name, $seconds, function (): void {
+            if ($this->store !== null && $this->current === null) {
+                $this->current = $this->create($this->store->getId());
+                $this->current->watch();
+            }
+        });
     }
 
     /** @param string $id */
@@ -111,11 +117,18 @@ final class Handler implements \SessionHandlerInterface
             $this->leaveUndecodable($this->store, $error);
             $session = $this->create($this->store->getId());
         }
+        if ($session->isNew() && $id === $this->cookie && $this->isOwn($id)) {
+            // After a logout, a slow page would overwrite the new item with the old login.
+            $this->store->migrate();
+            $session = $this->create($this->store->getId());
+        }
         if (!$this->isInPage() || $this->isOwn($session->id)) {
             $this->deleteIfDue();
+            if (!$this->hasStarted || $session !== $this->current) {
+                $this->wasFound = $session->exists();
+            }
             $this->current = $session;
             $this->hasStarted = true;
-            $this->wasFound = $session->exists();
         }
         return $session->data();
     }
@@ -215,7 +228,8 @@ final class Handler implements \SessionHandlerInterface
 
     private function isAnonymousFirstVisit(): bool
     {
-        if ($this->store === null || $this->hasCookie || $this->wasFound || $this->isRotated) {
+        $isKnown = $this->cookie !== null || $this->wasFound || $this->isRotated;
+        if ($this->store === null || $isKnown) {
             return false;
         }
         $names = array_keys($this->store->all());

@@ -26,8 +26,8 @@ class StartSession extends \Illuminate\Session\Middleware\StartSession
             return parent::handle($request, $next);
         }
         $store = $this->manager->driver();
-        $receivedId = $request->cookies->get($store->getName());
-        $handler->begin($store, $receivedId !== null);
+        $cookie = $request->cookies->get($store->getName());
+        $handler->begin($store, is_string($cookie) ? $cookie : null);
         try {
             $response = parent::handle($request, $next);
         } catch (StoreException $error) {
@@ -35,11 +35,9 @@ class StartSession extends \Illuminate\Session\Middleware\StartSession
         } finally {
             $handler->end();
         }
-        // In both cases, the browser may meanwhile have the cookie of a newer login.
         if ($handler->hasEnded()) {
+            // The browser may meanwhile have the cookies of a newer login.
             self::withdrawCookies($response, $store->getName(), 'XSRF-TOKEN');
-        } elseif (!$handler->wasFound() && $store->getId() === $receivedId) {
-            self::withdrawCookies($response, $store->getName());
         }
         return $response;
     }
@@ -79,6 +77,7 @@ class StartSession extends \Illuminate\Session\Middleware\StartSession
 
     private function renderFailure(Request $request, Handler $handler, \Throwable $cause): Response
     {
+        /** @var ExceptionHandler $errors */
         $errors = app(ExceptionHandler::class);
         $errors->report($cause);
         // Error pages show the message of an HttpException to the visitor.

@@ -6,6 +6,7 @@ namespace Raftcached\Session\Symfony;
 
 use Raftcached\Session\NativeHandler;
 use Raftcached\Session\PageEnd;
+use Raftcached\Session\StoreException;
 use Symfony\Component\EventDispatcher\EventSubscriberInterface;
 use Symfony\Component\HttpKernel\Event\ExceptionEvent;
 use Symfony\Component\HttpKernel\Event\ResponseEvent;
@@ -19,7 +20,27 @@ final class Handler extends NativeHandler implements EventSubscriberInterface, R
     public function __construct(string $address = '127.0.0.1:11211')
     {
         parent::__construct($address, 'sf2s');
-        PageEnd::schedule(fn () => $this->settle());
+        // A worker that reboots its kernel must not accumulate handlers and their sockets.
+        $reference = \WeakReference::create($this);
+        PageEnd::schedule(static function () use ($reference): void {
+            $handler = $reference->get();
+            if ($handler instanceof self) {
+                $handler->settle();
+            }
+        });
+    }
+
+    /**
+     * @param string $path
+     * @param string $name
+     */
+    public function open($path, $name): bool
+    {
+        if ($this->failureStatus !== null) {
+            // A firewall that could not read its token would now remove it from the session.
+            throw new StoreException('the session store has already failed during this request');
+        }
+        return parent::open($path, $name);
     }
 
     /** @return array<string, array{string, int}> */
@@ -72,7 +93,7 @@ final class Handler extends NativeHandler implements EventSubscriberInterface, R
     protected function save(string $data, bool $isFinal): void
     {
         $session = $this->session;
-        if ($session !== null && empty($_SESSION) && !$session->exists() && !$session->hasEnded()) {
+        if ($session !== null && empty($_SESSION) && $session->isNew()) {
             // Symfony sends no cookie for an empty session, so nobody could ever read the item.
             $session->discard();
         } else {
