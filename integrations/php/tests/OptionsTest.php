@@ -1,0 +1,54 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Raftcached\Session\Tests;
+
+use PHPUnit\Framework\TestCase;
+use Raftcached\Session\Options;
+
+final class OptionsTest extends TestCase
+{
+    /**
+     * @testWith ["localhost", "tcp://localhost:11211"]
+     *           [" tcp://agent.example:7/\r\n", "tcp://agent.example:7"]
+     *           ["[::1]:7?", "tcp://[::1]:7"]
+     *           ["unix:///run/a.sock?retry=0", "unix:///run/a.sock"]
+     */
+    public function testAddressesBecomeEndpoints(string $address, string $endpoint): void
+    {
+        self::assertSame($endpoint, (new Options($address, ''))->endpoint);
+    }
+
+    /**
+     * @testWith ["", "HOST:PORT"]
+     *           ["/var/lib/php/sessions", "unix:///PATH"]
+     *           ["a:1,b:2", "local agent"]
+     *           ["a:65536", "HOST:PORT"]
+     *           ["tcp://ann:secret@a", "user=NAME"]
+     *           ["a?user=ann&password=top&secret", "after `password`"]
+     *           ["a?password=secret", "both"]
+     *           ["a?password_file=/missing", "cannot read"]
+     *           ["a?lock_ttl=0", "from 1 to"]
+     *           ["a?lock_ttl=3s", "`3s`"]
+     *           ["a?prefix=a%20b", "without spaces"]
+     */
+    public function testMistakesAreNamedWithoutThePassword(string $address, string $advice): void
+    {
+        $this->expectExceptionMessage($advice);
+        $this->expectExceptionMessageMatches('/^(?!.*secret)/');
+        new Options($address, '');
+    }
+
+    public function testAPasswordKeepsItsPlusSigns(): void
+    {
+        self::assertSame('a b+&=', (new Options('a?user=a&password=b+%26=', ''))->credentials);
+    }
+
+    public function testAValidIdFitsIntoTheKeyOfItsLock(): void
+    {
+        $ids = ['aZ0,-_', str_repeat('a', 240), str_repeat('a', 241), '', "a\n", 'a b', 'lock.a'];
+        $valid = array_filter($ids, [new Options('a', 'sess:'), 'isValidId']);
+        self::assertSame([0, 1], array_keys($valid));
+    }
+}

@@ -1,0 +1,106 @@
+<?php
+
+declare(strict_types=1);
+
+namespace Raftcached\Session\Tests;
+
+use PHPUnit\Framework\TestCase;
+use Raftcached\Session\Lifetime;
+use Raftcached\Session\Options;
+use Raftcached\Session\StoredSession;
+
+final class StoredSessionTest extends TestCase
+{
+    private const LOCK = 'add lock.a 0 30 32|TOKEN; mg lock.a v c; mg a v c t f => ';
+    private const LOCKED = self::LOCK . 'STORED; VA 32 c1|TOKEN; VA 3 c7 t7260 f0|old';
+    private const READ = 'mg a v c t f => VA 3 c7 t7260 f0|old';
+    private const SAVE = 'cas a 0 7260 3 7|new; mg a c; md lock.a C1 => ';
+
+    private Transcript $transcript;
+
+    public function testAReadSeparatesTheSaveFromTheUnlock(): void
+    {
+        self::save($this->load(self::LOCKED, self::SAVE . 'STORED; HD c8; HD'));
+    }
+
+    public function testTheReadBesideARefusedLockIsDiscarded(): void
+    {
+        $refused = self::LOCK . 'NOT_STORED; VA 1 c1|1; VA 5 c6 t7260 f0|stale';
+        self::assertSame('old', $this->load($refused, 'mg lock.a v => EN', self::LOCKED)->data());
+    }
+
+    /**
+     * @testWith ["SERVER_ERROR no quorum", "no quorum"]
+     *           ["NF", "NF"]
+     *           ["VA 0", "VA 0"]
+     *           ["VA 0 c0 t1 f0", "without -C"]
+     */
+    public function testOnlyEnIsAMiss(string $reply, string $message): void
+    {
+        $this->expectExceptionMessage($message);
+        $this->load("mg a v c t f => $reply");
+    }
+
+    public function testAFailedRefreshFailsNoPage(): void
+    {
+        $read = 'mg a v c t f => VA 3 c7 t7000 f0|new';
+        self::save($this->load($read, 'mg a T7260 => SERVER_ERROR no quorum'));
+    }
+
+    public function testADeletedSessionIsNotCreatedAgain(): void
+    {
+        $session = $this->load(self::READ, 'cas a 0 7260 3 7|new => NOT_FOUND');
+        self::save($session);
+        self::save($session, 'newer');
+        self::assertTrue($session->hasEnded());
+    }
+
+    public function testEqualBytesAreASuccessOnlyAfterALostReply(): void
+    {
+        $reread = 'mg a v c f => VA 3 c8 f0|new';
+        self::save($this->load(self::LOCKED, self::SAVE . 'EXISTS again; HD c8; NF', $reread));
+        $session = $this->load(self::LOCKED, self::SAVE . 'EXISTS; HD c8; NF', $reread);
+        $this->expectExceptionMessage('lock had expired');
+        self::save($session);
+    }
+
+    public function testASecondSaveReadsAgainAndKeepsALargeCasUnique(): void
+    {
+        $session = $this->load(
+            'mg a v c t f => EN',
+            'add a 0 7260 3|new => STORED',
+            'mg a v c f => VA 3 c18446744073709551615 f0|new',
+            'cas a 0 7260 5 18446744073709551615|newer => STORED'
+        );
+        self::save($session);
+        self::save($session, 'newer');
+    }
+
+    public function testANewIdDoesNotOutliveALogout(): void
+    {
+        $old = $this->load(self::READ, 'add b 0 7260 3|new => STORED', 'md a => NF', 'md b => HD');
+        $old->deleteLater();
+        $new = new StoredSession($this->transcript, new Options('agent', ''), 'b');
+        $new->succeed($old);
+        self::save($new);
+        self::assertTrue($new->hasEnded());
+    }
+
+    protected function assertPostConditions(): void
+    {
+        self::assertSame([], $this->transcript->left);
+    }
+
+    private function load(string ...$roundTrips): StoredSession
+    {
+        $this->transcript = new Transcript($roundTrips);
+        $session = new StoredSession($this->transcript, new Options('agent', ''), 'a');
+        $session->load(new Lifetime(7200), strpos($roundTrips[0], 'lock.') !== false);
+        return $session;
+    }
+
+    private static function save(StoredSession $session, string $data = 'new'): void
+    {
+        $session->save($data, new Lifetime(7200));
+    }
+}

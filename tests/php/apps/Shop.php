@@ -1,0 +1,36 @@
+<?php
+
+namespace App;
+
+/** Runs the steps in the parameter `do`, such as `login:ann,add:tea`, and shows the session. */
+final class Shop
+{
+    private const NAMES = ['user', 'cart', 'token', 'verified', 'colour', 'size', 'text'];
+
+    /** @param array<string, \Closure> $session get, set, rotate, logout, and further steps */
+    public static function page(array $session, string $steps): string
+    {
+        ['get' => $get, 'set' => $set] = $session;
+        $actions = $session + [
+            'add' => fn ($item) => $set('cart', [...$get('cart') ?? [], $item]),
+            'login' => fn ($user) => [$session['rotate'](), $set('user', $user)],
+            'fill' => fn ($len) => $set('text', substr(implode(' ', range(0, $len >> 1)), 0, $len)),
+            'prose' => fn ($len) => $set('text', str_pad('', $len, 'a cart full of tea ')),
+            'take' => fn ($name) => [$get($name), $set($name, null)][0],
+            'verify' => fn () => $set('verified', $get('user')),
+            // See SlowPage in tests/stores/slow/browser.py.
+            'wait' => fn () => fread(fsockopen('127.0.0.1', (int) $_COOKIE['backend']), 1),
+            'throw' => fn () => intdiv(1, 0),
+            'closure' => fn () => $set('token', fn () => 0),
+        ];
+        // Symfony starts the session on first use.
+        $get('user');
+        $shown = [];
+        foreach (array_filter(explode(',', $steps)) as $step) {
+            $arguments = explode(':', $step);
+            $name = array_shift($arguments);
+            $shown[$name] = $actions[$name](...$arguments);
+        }
+        return json_encode(array_combine(self::NAMES, array_map($get, self::NAMES)) + $shown);
+    }
+}

@@ -1,0 +1,92 @@
+"""The ways in which plain PHP pages use their session and end."""
+
+import socket
+
+from cluster import HOST, free_ports
+from servers import TIMEOUT_S, Site
+from shopper import COOKIE, Shopper, ask, flag, same, shown
+
+BUFFERS = ("output_buffering = 0", "output_buffering = 4096")
+
+
+def test_each_page_leaves_what_it_leaves_in_a_file(site: Site) -> None:
+    """An orphaned lock would fail the second page, because it does not expire."""
+    scripts = ["exit", "throw", "exhaust", "spin", "abort", "reset,add:b", "shutdown,destructor"]
+    scripts += ["shutdown,throw", "flush,add:b", "flush,take:cart", "print:2000000,add:b", "newid"]
+    scripts += ["logout,start,add:b", "rotate,abort", "rotate,flush,add:b", "close,add:b", "trim"]
+    scripts += ["redirect,exit", "rotate,throw", "abort,start,add:b", "&start[lazy_write]=0"]
+    scripts += ["&start[read_and_close]=1", "rotate&start[use_strict_mode]=0"]
+    servers = site.server("php", options="lock_ttl=999&lock_wait=20"), site.server("php", "files")
+    for steps in scripts:
+        users = [Shopper(server) for server in servers]
+        same(*((steps, user.page(f"add:a,{steps}")[0], user.do()) for user in users))
+    log = servers[0].php.log.read_text()
+    assert not any(word in log for word in ("Warning", "Notice", "Deprecated")), log
+
+
+def test_a_failed_save_is_never_a_success(site: Site) -> None:
+    for ini in BUFFERS:
+        user = Shopper(site.server("php", ini=ini))
+        for steps in ("print:500000,fill:2000000,exit", "redirect,fill:2000000,rotate,exit"):
+            del user.cookies["theme"]
+            same((user.page(steps), user.cookies["theme"]), ((500, ""), "dark"))
+        for steps in ("flush", "print:2000000", "finish", "trim"):
+            same((steps, user.page(f"fill:2000000,{steps}")[0]), (steps, 500))
+        same(user.do()["user"], "ann")
+
+
+def test_streamed_output_follows_the_save(site: Site) -> None:
+    for ini in BUFFERS:
+        user = Shopper(site.server("php", ini=ini))
+        for item, steps in (("tea", "print:1,flush"), ("milk", "close,print:9000,flush")):
+            with (
+                socket.create_server((HOST, 0)) as backend,
+                socket.create_connection((HOST, user.server.port), TIMEOUT_S) as tab,
+            ):
+                cookies = f"{COOKIE}={user.id}; backend={backend.getsockname()[1]}"
+                line = f"GET /?do=add:{item},{steps},wait HTTP/1.0"
+                tab.sendall(f"{line}\r\nCookie: {cookies}\r\n\r\n".encode())
+                assert b" 200 " in tab.recv(100)
+                assert item in ask(site, f"mg {user.key} v")
+
+
+def test_an_expired_lock_overwrites_and_releases_nothing(site: Site) -> None:
+    user = Shopper(site.server("php", options="lock_ttl=1&lock_wait=30"))
+    late = user.slow("add:late,wait")
+    user.server = site.server("php", options="lock_wait=0")
+    user.do("add:newer", site.server("php"))
+    holder = user.slow("wait")
+    same((late.finish()[0], user.page()[0]), (500, 503))
+    same(user.do("&start[read_and_close]=1")["cart"], ["newer"])
+    same(holder.finish()[0], 200)
+
+
+def test_php_memcached_shares_the_locks(site: Site) -> None:
+    ours, stock = site.server("php"), site.server("php", "memcached")
+    user = Shopper(stock)
+    slow = user.slow("add:a,wait")
+    tab = user.beside("add:b", ours)
+    same((slow.finish()[0], shown(tab.result())["cart"]), (200, ["a", "b"]))
+    user.server = ours
+    slow = user.slow("wait")
+    same((user.page("", stock)[0], slow.finish()[0]), (503, 200))
+
+
+def test_a_prefix_serves_the_sessions_of_phpredis(site: Site) -> None:
+    address = f"{HOST}:{free_ports(1)[0]}"
+    site.agent("--redis-listen", address)
+    user = Shopper(site.server("php", "redis", address=address), "add:a,prose:20000,close")
+    user.do("add:b", site.server("php", options="prefix=PHPREDIS_SESSION:"))
+    same(user.do()["cart"], ["a", "b"])
+
+
+def test_long_lifetimes_do_not_expire_at_once(site: Site) -> None:
+    server = site.server("php")
+    for seconds in (30 * 86400, 365 * 86400):
+        user = Shopper(server, f"&lifetime={seconds}")
+        assert seconds < flag(site, user.key, "t") <= seconds + 61
+        ask(site, f"mg {user.key} T100")
+        slow = user.slow(f"wait&lifetime={seconds}")
+        assert flag(site, user.key, "t") > seconds
+        slow.finish()
+    same(flag(site, Shopper(server, "&lifetime=0").key, "t"), -1)

@@ -1,0 +1,74 @@
+#!/bin/bash
+# Tests the session handler in integrations/php. README.md names the stages, which also install
+# the Debian packages.
+#
+# usage: run.sh unit | types | sites [PATTERN] | versions [PATTERN]
+set -euo pipefail
+here=$(cd "$(dirname "$0")" && pwd)
+root=$(cd "$here/../.." && pwd)
+installed=$(realpath -m "${CARGO_TARGET_DIR:-$root/target}/php")
+# shellcheck source=tests/shared/cached.sh
+. "$root/tests/shared/cached.sh"
+cd "$root/integrations/php"
+
+unit() {
+    [ -n "${QUICK-}" ] || export FUZZ_RUNS=${FUZZ_RUNS:-100000}
+    phpcs
+    phpunit
+}
+
+types() {
+    local checker="$installed/noverify" blind
+    [ -x "$checker" ] || GOBIN="$installed" go install github.com/VKCOM/noverify@v0.5.5
+    # These checks overlook comparisons with null, and variadic parameters. The check for old
+    # constructors overlooks namespaces.
+    blind=$("$checker" checkers | grep -oE 'notNullSafety\w+|notSafeCall' | paste -s -d ,)
+    "$checker" check --php7 --exclude-checks "$blind,oldStyleConstructor" \
+        --index-only-files /usr/share/php/Illuminate,/usr/share/php/Symfony src
+}
+
+play() {
+    PYTHONPATH="$root/tests/shared:$root/tests/stores:$root/tests/stores/slow" \
+        python3 -uB "$here/main.py" "$@"
+}
+
+sites() {
+    [ -n "${QUICK-}" ] || "$root/tests/run" --install dbconfig-no-thanks phpmyadmin \
+        mariadb-server-core mariadb-client-core
+    play "$@"
+}
+
+install_php() {
+    rmdir "$1"
+    micromamba create --quiet --yes --prefix "$1" --channel conda-forge "php=$(basename "$1")"
+}
+
+# Unpacks the Symfony and Laravel of Debian 13, with package lists apart from the machine's.
+install_frameworks() {
+    local apt=(apt-get -qq -o "Dir::Etc::sourcelist=$1/sources.list" -o Dir::Etc::sourceparts=-
+        -o "Dir::State::lists=$1/lists" -o Dir::State::status=/dev/null -o "Dir::Cache=$1")
+    mkdir -p "$1"/{lists,archives}/partial
+    echo "deb http://deb.debian.org/debian trixie main" > "$1/sources.list"
+    "${apt[@]}" update
+    "${apt[@]}" install --download-only --no-install-recommends \
+        php-laravel-framework php-symfony-{framework-bundle,security-bundle,yaml}
+    find "$1/archives" -name 'php-*_all.deb' -exec dpkg --extract {} "$1" ';'
+}
+
+versions() {
+    local version status=0
+    for version in 7.4 8.5; do
+        echo "PHP $version"
+        cached "$installed/$version" install_php "$here/run.sh"
+        QUICK=1 PHP_CGI="$installed/$version/bin/php-cgi" play "(/php|plain) .*${1-}" || status=1
+    done
+    echo "Symfony and Laravel of Debian 13"
+    cached "$installed/trixie" install_frameworks "$here/run.sh"
+    QUICK=1 PHP_LIBRARIES="$installed/trixie/usr/share/php" play "(symfony|laravel|worker).*${1-}"
+    return "$status"
+}
+
+case "${1-}" in
+    unit | types | sites | versions) "$@" ;;
+    *) sed -n 's/^# usage/usage/p' "$here/run.sh" >&2; exit 2 ;;
+esac

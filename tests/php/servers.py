@@ -1,0 +1,229 @@
+"""Web servers (nginx and PHP-FPM) with the shop, installed by the blocks of the manual's pages."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import pathlib
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Iterator
+
+import pages
+from cluster import HOST, ROOT, Process, free_ports, listens, wait_until
+from deployment import Deployment
+from text_proxy import TextProxy
+
+APPS = pathlib.Path(__file__).with_name("apps")
+PREFIXES = {"php": "memc.sess.key.", "symfony": "sf2s", "laravel": "laravel.sessions:"}
+IS_QUICK = bool(os.environ.get("QUICK"))
+TIMEOUT_S = 60
+PROJECT = '{"repositories": {"packagist.org": false}, "autoload": {"psr-4": {"App\\\\": ""}}}'
+PHP_INI = """display_errors = 0
+log_errors = 1
+error_reporting = E_ALL
+output_buffering = 4096
+opcache.file_update_protection = 0
+"""
+FPM = """[global]
+error_log = {home}.log
+[shop]
+user = www-data
+listen = {address}
+pm = static
+pm.max_children = 8
+catch_workers_output = yes
+"""
+NGINX = """daemon off; master_process off; pid nginx.pid; events {{}}
+http {{
+    access_log off;
+    client_body_temp_path tmp; fastcgi_temp_path tmp; proxy_temp_path tmp;
+    scgi_temp_path tmp; uwsgi_temp_path tmp;
+    server {{
+        listen {listen};
+        location / {{
+            include /etc/nginx/fastcgi_params;
+            fastcgi_param SCRIPT_FILENAME {script};
+            fastcgi_buffering off;
+            fastcgi_pass {address};
+        }}
+    }}
+}}
+"""
+
+
+def blocks(framework: str) -> dict[str, str]:
+    return pages.blocks(ROOT / f"docs/sessions/{framework}.md")
+
+
+def settings(framework: str, store: str, home: pathlib.Path) -> dict[str, str]:
+    """The files that select a store, by name."""
+    page = blocks(framework)
+    if framework == "php":
+        inis = {
+            "ours": page["handler-settings"],
+            "files": f"session.save_path = {home}/var\n",
+            "memcached": page["settings"],
+            "redis": page["redis"],
+        }
+        return {"php.ini": "session.use_strict_mode = 1\n" + inis[store]}
+    guard = {"Sessions.php": "<?php\n" + page["guard"]}
+    if framework == "symfony":
+        native = "framework: {session: {handler_id: session.handler.native_file}}"
+        return {
+            "ours": {"a.yaml": page["handler-service"], "b.yaml": page["handler-settings"]},
+            "files": {"a.yaml": native},
+            "memcached": guard
+            | {"a.yaml": "services:\n  App\\Sessions: ~", "b.yaml": page["settings"]},
+        }[store]
+    provider = {"provider.php": "<?php\n" + (page["provider"] if store == "memcached" else "")}
+    envs = {
+        "ours": page["handler-settings"],
+        "files": "SESSION_DRIVER=file",
+        "memcached": page["settings"],
+    }
+    return guard | provider | {".env": envs[store]}
+
+
+def launch(process: Process, port: int) -> None:
+    process.start()
+    wait_until(f"{process.name} listens", lambda: process.check() or listens(port), TIMEOUT_S)
+
+
+class Server:
+    """One web server. With our handler, `proxy` sees its traffic to the store."""
+
+    proxy: TextProxy
+
+    def __init__(self, framework: str, store: str, home: pathlib.Path, script: str) -> None:
+        self.framework, self.store, self.home = framework, store, home
+        self.port, self.php_port = free_ports(2)
+        address = f"{HOST}:{self.php_port}"
+        (home / "fpm.conf").write_text(FPM.format(home=home, address=address))
+        (home / "nginx.conf").write_text(
+            NGINX.format(listen=f"{HOST}:{self.port}", script=home / script, address=address)
+        )
+        argv: list[object] = [max(pathlib.Path("/usr/sbin").glob("php-fpm*"))]
+        argv += ["-F", "-y", home / "fpm.conf"]
+        env = None
+        if store == "ours" and (other := os.environ.get("PHP_CGI")):
+            argv, env = [other, "-b", address], {"PHP_FCGI_CHILDREN": "8"}
+        self.php = Process(home.name, [*argv, "-c", home / "php.ini"], home.parent, env)
+        argv = ["/usr/sbin/nginx", "-e", "stderr", "-p", home, "-c", "nginx.conf"]
+        self.nginx = Process(home.name, argv, home.parent)
+
+    def start(self) -> None:
+        launch(self.php, self.php_port)
+        launch(self.nginx, self.port)
+
+    def kill(self) -> None:
+        self.php.kill()
+        self.nginx.kill()
+
+    def wait_logged(self, text: str) -> None:
+        log = self.php.log
+        wait_until(f"the log has {text!r}", lambda: text.encode() in log.read_bytes(), TIMEOUT_S)
+
+
+class Site:
+    """README's deployment with two agents, and the web servers that a test adds."""
+
+    def __init__(self, directory: pathlib.Path) -> None:
+        self.directory = directory
+        self.running = contextlib.ExitStack()
+
+    @contextlib.contextmanager
+    def scope(self) -> Iterator[None]:
+        """Stops at its end whatever was started inside."""
+        outer, self.running = self.running, contextlib.ExitStack()
+        try:
+            with self.running:
+                yield
+        finally:
+            self.running = outer
+
+    def deploy(self, *options: object, secret: pathlib.Path | None = None) -> Deployment:
+        nodes = Deployment(self.home("cluster"), ("--session-reserve", "50%", *options))
+        self.running.callback(nodes.stop)
+        if secret:
+            shutil.copy(secret, nodes.files)
+        for process in nodes.links + nodes.processes:
+            process.start()
+        return nodes
+
+    def start(self, memory_mb: int = 64) -> None:
+        self.nodes = self.deploy("-m", memory_mb)
+        self.nodes.wait_healthy()
+        self.agents = [self.agent(), self.agent()]
+
+    def agent(self, *options: object) -> tuple[Process, int]:
+        agent, port = self.nodes.agent(self.home("agent"))
+        agent.argv += map(str, options)
+        self.running.callback(agent.kill)
+        if "-s" in options:
+            agent.start()
+            path = pathlib.Path(agent.argv[agent.argv.index("-s") + 1])
+            wait_until("the agent listens", path.exists, TIMEOUT_S)
+        else:
+            launch(agent, port)
+        return agent, port
+
+    def home(self, name: str) -> pathlib.Path:
+        home = pathlib.Path(tempfile.mkdtemp(prefix=f"{name}-", dir=self.directory))
+        home.chmod(0o755)
+        return home
+
+    def install(self, framework: str) -> pathlib.Path:
+        """Runs a page's commands on the release files, with a directory in place of /usr/local."""
+        project = self.directory / framework
+        if not project.exists():
+            shutil.copytree(APPS, project)
+            (project / "composer.json").write_text(PROJECT)
+            downloads = project if framework == "php" else project / "packages"
+            subprocess.run([ROOT / "integrations/php/build", downloads], check=True)
+            script = blocks(framework)["handler-install"].replace("sudo ", "")
+            env = {"COMPOSER_DISABLE_NETWORK": "1", "COMPOSER_HOME": str(self.home("composer"))}
+            done = subprocess.run(
+                ["sh", "-ec", script.replace("/usr/local", str(project))],
+                cwd=project,
+                env=os.environ | env | {"COMPOSER_NO_INTERACTION": "1"},
+                capture_output=True,
+                text=True,
+            )
+            assert done.returncode == 0, done.stderr
+        return project
+
+    def server(
+        self,
+        framework: str,
+        store: str = "ours",
+        *,
+        agent: int = 0,
+        address: str = "",
+        options: str = "",
+        ini: str = "",
+        script: str = "",
+    ) -> Server:
+        """Starts a web server, which uses `address` or else one of the two agents."""
+        home = self.home(f"{framework}-{store}")
+        shutil.copytree(self.install(framework), home, dirs_exist_ok=True)
+        for writable in (home / "var", home / "bootstrap/cache"):
+            writable.mkdir(parents=True)
+            writable.chmod(0o777)
+        server = Server(framework, store, home, script or f"{framework}.php")
+        port = self.agents[agent][1]
+        if store == "ours" and not address:
+            server.proxy = self.running.enter_context(TextProxy(port))
+            port = server.proxy.port
+        address = (address or f"{HOST}:{port}") + (options and f"?{options}")
+        files = settings(framework, store, home)
+        libraries = os.environ.get("PHP_LIBRARIES", "/usr/share/php")
+        files["php.ini"] = f"{PHP_INI}include_path = .:{libraries}\n{files.get('php.ini', '')}{ini}"
+        for name, text in files.items():
+            text = text.replace(f"{HOST}:11211", address).replace(f"{HOST}:6379", address)
+            text = text.replace(", 11211)", f", {port})").replace("/usr/local", str(home))
+            (home / name).write_text(text)
+        self.running.callback(server.kill)
+        server.start()
+        return server
