@@ -104,7 +104,8 @@ final class Changes {
                 lost += isSame(mine, theirs) ? 0 : 1;
             } else {
                 session.replacePart(name, value(mine), value(theirs));
-                if (mine != null && !takesAll) {
+                // A page may have begun, and fetched the object, during this merge.
+                if (mine != null && session.usage().pages() > 0) {
                     displaced.add(mine);
                 }
             }
@@ -141,7 +142,7 @@ final class Changes {
     /** Lets the later save win, also if its page has changed an object that was displaced. */
     private void restoreDisplaced(Set<String> fetched) {
         displaced.removeIf(part -> {
-            if (!fetched.contains(part.name)) {
+            if (!fetched.contains(part.name) && !session.usage().isFetched(part.name)) {
                 return true;
             }
             boolean hasChanged = hasChangedInPlace(part);

@@ -78,8 +78,18 @@ final class Client implements Closeable {
 
     /** Uses the classic command, because an oversized {@code ms} would delete the item. */
     Outcome cas(String key, long exptime, byte[] value, String casUnique) {
-        String line = "cas " + key + " 0 " + exptime + " " + value.length + " " + casUnique;
-        return call(encode(line, value), true, this::readOutcome);
+        return call(encodeCas(key, exptime, value, casUnique), true, this::readOutcome);
+    }
+
+    /** Like {@link #cas}, but gives up at the server's first error, and ignores a conflict. */
+    void tryCas(String key, long exptime, byte[] value, String casUnique) {
+        call(encodeCas(key, exptime, value, casUnique), false, (connection, isRepeated) -> {
+            String line = connection.readLine();
+            if (!line.matches("STORED|EXISTS|NOT_FOUND")) {
+                throw refusal(line);
+            }
+            return null;
+        });
     }
 
     /** Deletes the item if it has this cas unique, or in any case if that is null. */
@@ -210,6 +220,10 @@ final class Client implements Closeable {
         for (Connection connection = idle.poll(); connection != null; connection = idle.poll()) {
             connection.close();
         }
+    }
+
+    private static byte[] encodeCas(String key, long exptime, byte[] value, String casUnique) {
+        return encode("cas " + key + " 0 " + exptime + " " + value.length + " " + casUnique, value);
     }
 
     private static byte[] encode(String line, byte[] value) {

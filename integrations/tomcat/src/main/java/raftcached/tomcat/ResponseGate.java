@@ -7,10 +7,15 @@ import java.util.List;
 import org.apache.catalina.Globals;
 import org.apache.catalina.LifecycleException;
 import org.apache.catalina.connector.Request;
+import org.apache.coyote.AbstractProcessor;
 import org.apache.coyote.ActionCode;
 import org.apache.coyote.ActionHook;
 import org.apache.coyote.OutputBuffer;
+import org.apache.coyote.ajp.AjpProcessor;
+import org.apache.coyote.http11.filters.VoidOutputFilter;
+import org.apache.coyote.http2.Http2OutputBuffer;
 import org.apache.tomcat.util.http.MimeHeaders;
+import org.apache.tomcat.util.net.SocketWrapperBase;
 
 /**
  * Holds back a response's headers, and then its last byte, until the sessions are saved.
@@ -24,6 +29,8 @@ final class ResponseGate implements ActionHook, OutputBuffer {
             new HiddenField(org.apache.coyote.Response.class, "hook");
     private static final HiddenField OUTPUT =
             new HiddenField(org.apache.coyote.Response.class, "outputBuffer");
+    private static final HiddenField SOCKET =
+            new HiddenField(AbstractProcessor.class, "socketWrapper");
     private static final String SET_COOKIE = "Set-Cookie";
 
     private final Exchange exchange;
@@ -38,7 +45,6 @@ final class ResponseGate implements ActionHook, OutputBuffer {
     private boolean hasPassedHeaders;
     private boolean hasToldFailure;
     private boolean discardsBody;
-    private boolean isAborted;
 
     ResponseGate(Exchange exchange, Request request) {
         this.exchange = exchange;
@@ -58,6 +64,7 @@ final class ResponseGate implements ActionHook, OutputBuffer {
     static void requireSupport() throws LifecycleException {
         HOOK.require();
         OUTPUT.require();
+        SOCKET.require();
     }
 
     @Override
@@ -71,10 +78,7 @@ final class ResponseGate implements ActionHook, OutputBuffer {
         if (code == ActionCode.CLOSE) {
             remove();
         }
-        // HTTP/2 would end an aborted stream as if it were complete.
-        if (!(sends && isAborted && isActive())) {
-            hook.action(code, parameter);
-        }
+        hook.action(code, parameter);
     }
 
     @Override
@@ -151,13 +155,26 @@ final class ResponseGate implements ActionHook, OutputBuffer {
         if (failureStatus != 0 && !hasToldFailure) {
             hasToldFailure = true;
             discardsBody = true;
-            isAborted = true;
+            // Over HTTP/2 and AJP, Tomcat would still mark the response as complete.
+            if (output instanceof Http2OutputBuffer) {
+                ((Http2OutputBuffer) output).addFilter(new EndlessFilter());
+            }
             hook.action(ActionCode.CLOSE_NOW, null);
+            if (hook instanceof AjpProcessor) {
+                ((SocketWrapperBase<?>) SOCKET.get(hook)).close();
+            }
         }
     }
 
     private void remove() {
         HOOK.set(response, hook);
         response.setOutputBuffer(output);
+    }
+
+    private static final class EndlessFilter extends VoidOutputFilter {
+        @Override
+        public void end() {
+            // Tomcat resets the stream instead.
+        }
     }
 }

@@ -58,6 +58,16 @@ final class SessionStore implements Closeable {
                 : client.cas(key(id), exptime, value, casUnique);
     }
 
+    /**
+     * Gives an item its full TTL. It is rewritten, because a touch could shorten a timeout that was
+     * raised meanwhile, and because MSM judges idleness by the time in the value.
+     */
+    void refresh(Found found) {
+        long nowMs = System.currentTimeMillis();
+        client.tryCas(key(found.stored.id), Expiry.exptime(Expiry.ttl(found.stored.timeout), nowMs),
+                StoredSession.withAccess(found.value, nowMs), found.item.casUnique);
+    }
+
     Client.Outcome delete(String id, String casUnique) {
         return client.delete(key(id), casUnique);
     }

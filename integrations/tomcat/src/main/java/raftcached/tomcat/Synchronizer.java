@@ -304,7 +304,6 @@ final class Synchronizer {
         ttlSeenAtNs = System.nanoTime();
     }
 
-    /** Rewrites the item, because a touch could shorten a timeout that was raised meanwhile. */
     private void refresh(SessionStore.Found found) {
         if (found == null) {
             return;
@@ -312,12 +311,11 @@ final class Synchronizer {
         long full = Expiry.ttl(found.stored.timeout);
         boolean hasTtlOfMsm = found.stored.isFromMsm() && found.item.ttl > full;
         if (hasTtlOfMsm || Expiry.needsRefresh(found.item.ttl, found.stored.timeout)) {
-            byte[] value = StoredSession.withAccess(found.value, System.currentTimeMillis());
             casUnique = null;
             // The next page tries again after a failure, so that this one waits only once.
             rememberTtl(full);
             try {
-                store.write(found.stored.id, value, full, found.item.casUnique);
+                store.refresh(found);
             } catch (StoreException error) {
                 manager.report("the TTL of a session was not refreshed", error);
             }

@@ -24,6 +24,10 @@ final class Usage {
         fetched.add(name);
     }
 
+    synchronized boolean isFetched(String name) {
+        return fetched.contains(name);
+    }
+
     /** Returns the fetched names, and forgets them if the only page is ending. */
     synchronized Set<String> fetched(boolean isEndOfPage) {
         Set<String> names = new HashSet<>(fetched);

@@ -1,0 +1,164 @@
+package raftcached.tomcat;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertSame;
+
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.Collection;
+import java.util.Collections;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicInteger;
+import org.junit.jupiter.api.Test;
+
+class MergeTest extends TwoManagers {
+    private static final String USER = "SPRING_SECURITY_CONTEXT";
+
+    /** Four tabs each own an attribute, and their pages interleave on random managers. */
+    @Test
+    void overlappingChangesOfDifferentAttributesAreAllKept() {
+        Seeds.check(30, random -> {
+            String id = create(one, USER, "ada");
+            Map<String, Page> running = new HashMap<>();
+            Map<String, Collection<Object>> held = new HashMap<>();
+            Map<String, Set<Object>> model = new HashMap<>();
+            for (int step = 0; step < 100; step++) {
+                String name = "tab" + random.nextInt(4);
+                Page page = running.get(name);
+                int action = random.nextInt(8);
+                if (page == null) {
+                    running.put(name, open(random.nextBoolean() ? one : other, id));
+                    held.put(name, running.get(name).collection(name));
+                    assertEquals(model.get(name), held.get(name));
+                } else if (action < 4) {
+                    running.remove(name).end();
+                } else if (action == 4) {
+                    page.set(name, null);
+                    model.remove(name);
+                } else if (model.containsKey(name)) {
+                    held.get(name).add(step);
+                    model.get(name).add(step);
+                } else {
+                    held.put(name, new HashSet<>(1024));
+                    page.set(name, held.get(name));
+                    model.put(name, new HashSet<>());
+                }
+            }
+            assertEquals(0, one.getConflicts() + other.getConflicts());
+        });
+    }
+
+    @Test
+    void aHashTableThatIsOnlyReadIsNotWritten() {
+        String id = create(one, "seen", new HashSet<>(1024));
+        server.verbs.clear();
+        assertSame(read(other, id, "seen"), read(other, id, "seen"));
+        assertEquals(Arrays.asList("mg", "mg"), server.verbs);
+    }
+
+    @Test
+    void theLaterSaveWinsAlsoIfAnotherPageHasReloadedTheAttribute() {
+        String id = create(one, "cart", new ArrayList<>());
+        Page slow = open(one, id);
+        Collection<Object> cart = slow.collection("cart");
+        open(other, id).set("cart", Arrays.asList("jam")).end();
+        assertEquals(Arrays.asList("jam"), read(one, id, "cart"));
+        cart.add("tea");
+        slow.end();
+        assertEquals(Arrays.asList("tea"), read(other, id, "cart"));
+        assertEquals(1, one.getConflicts());
+    }
+
+    @Test
+    void aSecondFactorNeverReachesAnotherUser() {
+        for (boolean isLoginFirst : new boolean[] {true, false}) {
+            String id = create(one, USER, "eve");
+            Page factor = open(one, id).set("verified", true);
+            Page login = open(other, id).set(USER, "ada");
+            (isLoginFirst ? login : factor).end();
+            (isLoginFirst ? factor : login).end();
+            assertEquals("ada", read(one, id, USER));
+            assertNull(read(one, id, "verified"));
+        }
+    }
+
+    @Test
+    void aLogoutWinsAgainstAChangeOfTheSecurityContext() {
+        for (boolean isLogoutFirst : new boolean[] {true, false}) {
+            String id = create(one, USER, "ada");
+            Page change = open(one, id).set(USER, "ada with a new token");
+            Page logout = open(other, id).set(USER, null);
+            (isLogoutFirst ? logout : change).end();
+            (isLogoutFirst ? change : logout).end();
+            assertNull(read(one, id, USER));
+        }
+    }
+
+    @Test
+    void nothingPassesBetweenTheOldIdAndTheNew() {
+        String id = create(one, "a", 1);
+        Page login = open(one, id);
+        String newId = one.rotateSessionId(login.session);
+        login.set(USER, "ada");
+        assertNull(read(one, id, USER));
+        open(other, id).set("planted", true).end();
+        login.end();
+        assertNull(read(other, newId, "planted"));
+        assertEquals(Collections.singleton(PREFIX + newId), server.items.keySet());
+    }
+
+    @Test
+    void aSlowPageDoesNotWriteIntoALaterSessionWithItsId() {
+        String id = create(one, "a", 1);
+        Page slow = open(one, id).set(USER, "ada");
+        open(other, id).session.invalidate();
+        Page later = new Page(other.createSession(id));
+        later.session.setCreationTime(slow.session.getCreationTime() + 1);
+        later.end();
+        slow.end();
+        assertNull(read(one, id, USER));
+    }
+
+    @Test
+    void twoTomcatsMayCreateASessionForASharedCookie() {
+        Page first = new Page(one.createSession("SHARED")).set("a", 1);
+        new Page(other.createSession("SHARED")).set("b", 2).end();
+        first.end();
+        assertEquals(1, read(other, "SHARED", "a"));
+        assertEquals(2, read(one, "SHARED", "b"));
+    }
+
+    /** Each thread changes its manager's map without a lock that the other threads' saves take. */
+    @Test
+    void threadsThatChangeAMapDuringItsSaveLoseNothing() {
+        String id = create(one, "0", new HashMap<>());
+        open(one, id).set("1", new HashMap<>()).end();
+        List<CompletableFuture<Void>> tabs = new ArrayList<>();
+        AtomicInteger keys = new AtomicInteger();
+        for (int tab = 0; tab < 8; tab++) {
+            int side = tab % 2;
+            tabs.add(CompletableFuture.runAsync(() -> {
+                for (int click = 0; click < 50; click++) {
+                    Page page = open(side == 0 ? one : other, id);
+                    synchronized (page.session.getSession()) {
+                        @SuppressWarnings("unchecked")
+                        Map<Integer, String> map =
+                                (Map<Integer, String>) page.session.getAttribute("" + side);
+                        map.put(keys.incrementAndGet(), "x");
+                    }
+                    page.end();
+                }
+            }, task -> new Thread(task).start()));
+        }
+        tabs.forEach(CompletableFuture::join);
+        assertEquals(200, ((Map<?, ?>) read(other, id, "0")).size());
+        assertEquals(200, ((Map<?, ?>) read(one, id, "1")).size());
+        assertEquals(0, one.getConflicts() + other.getConflicts());
+    }
+}

@@ -1,0 +1,208 @@
+package raftcached.tomcat;
+
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
+import static org.junit.jupiter.api.Assertions.assertNotNull;
+import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertSame;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.File;
+import java.io.IOException;
+import java.io.ObjectOutputStream;
+import java.io.Serializable;
+import java.nio.file.Files;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.ConcurrentModificationException;
+import java.util.function.Consumer;
+import org.apache.catalina.LifecycleException;
+import org.apache.catalina.realm.GenericPrincipal;
+import org.junit.jupiter.api.Test;
+
+class SessionManagerTest extends TwoManagers {
+    @Test
+    void aReaderRefreshesOnlyOnceTheSlackIsUsed() {
+        String id = create(one, "a", new ArrayList<>());
+        Object live = read(one, id, "a");
+        for (long[] ttls : new long[][] {{1830, 1830}, {1800, 1860}}) {
+            server.put(PREFIX + id, server.items.get(PREFIX + id).value, ttls[0]);
+            read(other, id, "a");
+            assertEquals(ttls[1], server.items.get(PREFIX + id).ttl);
+        }
+        assertSame(live, read(one, id, "a"));
+    }
+
+    @Test
+    void aFailedRefreshFailsNoPage() {
+        String id = create(one, "a", 1);
+        server.put(PREFIX + id, server.items.get(PREFIX + id).value, 5);
+        server.replies.put("cas", "SERVER_ERROR no quorum\r\n");
+        server.verbs.clear();
+        assertEquals(1, read(one, id, "a"));
+        assertEquals(Arrays.asList("mg", "cas"), server.verbs);
+    }
+
+    @Test
+    void aPrincipalIsStoredWithoutItsPassword() {
+        Page page = new Page(one.createSession(null));
+        page.session.setPrincipal(new GenericPrincipal("ada", "secret", Arrays.asList("member")));
+        page.end();
+        String id = page.session.getId();
+        assertFalse(new String(server.items.get(PREFIX + id).value, UTF_8).contains("secret"));
+        assertTrue(((GenericPrincipal) other.findSession(id).getPrincipal()).hasRole("member"));
+    }
+
+    @Test
+    void filtersKeepAttributesLocalAndRefuseClasses() throws LifecycleException {
+        SessionManager strict = start(manager -> {
+            manager.setSessionAttributeNameFilter("shared");
+            manager.setSessionAttributeValueClassNameFilter("java\\.lang\\.String");
+        });
+        String id = create(strict, "private", "x");
+        assertNull(read(one, id, "private"));
+        open(one, id).set("shared", "y").end();
+        assertEquals("xy", "" + read(strict, id, "private") + read(strict, id, "shared"));
+        assertNull(strict.findSession(create(one, "shared", new ArrayList<>())));
+    }
+
+    @Test
+    void theSerialFilterOfTheJvmApplies() {
+        assertNull(other.findSession(create(one, "a", new byte[1_000_001])));
+    }
+
+    @Test
+    void serializationIsRepeatedAfterAConcurrentModification() {
+        Faulty faulty = new Faulty(3, new ConcurrentModificationException());
+        assertNotNull(read(other, create(one, "a", faulty), "a"));
+    }
+
+    @Test
+    void anAttributeThatThrowsFailsOnlyItsOwnPage() {
+        String id = create(one, "a", 1);
+        Page page = open(one, id).set("b", new Faulty(100, new IllegalStateException()));
+        assertThrows(StoreException.class, page::end);
+        assertNull(read(one, id, "b"));
+    }
+
+    @Test
+    void aSharedCookieGetsAnotherIdIfItsItemIsUndecodable() {
+        server.put(PREFIX + "SHARED", new byte[3], 0);
+        assertNotEquals("SHARED", one.createSession("SHARED").getId());
+    }
+
+    @Test
+    void aCookieCannotSpellTheKeyOfAnotherApplication() throws LifecycleException {
+        SessionManager bare = start(manager -> manager.setMsmCompatible(true));
+        assertNull(bare.findSession(PREFIX + create(one, "a", 1)));
+    }
+
+    @Test
+    void malformedIdsEnterNoCommand() {
+        for (String id : new String[] {null, "", "a b", "a\r\nflush_all", "a\n", "\u00e4"}) {
+            assertNull(one.findSession(id));
+        }
+        assertEquals(0, server.connections.get());
+    }
+
+    @Test
+    void crawlersDoNotDisplaceTheCopiesOfUsers() throws LifecycleException {
+        SessionManager small = start(manager -> manager.setMaxLocalSessions(5));
+        String id = create(small, "local", new Object());
+        Object local = read(small, id, "local");
+        for (int page = 0; page < 20; page++) {
+            create(small, "a", page);
+            assertTrue(small.getActiveSessions() <= 5);
+        }
+        assertSame(local, read(small, id, "local"));
+        assertEquals(21, server.items.size());
+    }
+
+    @Test
+    void aNewSessionIsBriefUntilItReturnsUnlessItHasAUser() throws LifecycleException {
+        SessionManager wary = start(manager -> manager.setNewSessionTimeout(60));
+        String id = create(wary, "a", 1);
+        wary.processExpires();
+        assertEquals(60, server.items.get(PREFIX + id).ttl);
+        read(other, id, "a");
+        assertEquals(1860, server.items.get(PREFIX + id).ttl);
+        String member = create(wary, "SPRING_SECURITY_CONTEXT", "ada");
+        assertEquals(1860, server.items.get(PREFIX + member).ttl);
+    }
+
+    @Test
+    void anInterruptedPageIsSaved() {
+        Page page = open(one, create(one, "a", 1)).set("a", 2);
+        Thread.currentThread().interrupt();
+        page.end();
+        assertTrue(Thread.interrupted());
+        assertEquals(2, read(other, page.session.getId(), "a"));
+    }
+
+    @Test
+    void aStoppedManagerLeavesNoValveAndDeletesNothing() throws LifecycleException {
+        String id = create(one, "a", 1);
+        one.stop();
+        assertEquals(1, one.getContext().getParent().getPipeline().getValves().length);
+        assertEquals(1, one.getContext().getPipeline().getValves().length);
+        one.start();
+        assertEquals(1, read(one, id, "a"));
+    }
+
+    @Test
+    void badOptionsPreventTheStart() {
+        for (String address : new String[] {"", "host", "n1:host:1", "a:1,b:2", "a:65536"}) {
+            assertRefused("address", manager -> manager.setAddress(address));
+        }
+        assertRefused("keyPrefix", manager -> manager.setKeyPrefix("my shop"));
+        assertRefused("username", manager -> manager.setPassword("x"));
+        assertRefused("operationTimeout", manager -> manager.setOperationTimeout(3));
+        assertRefused("maxLocalSessions", manager -> manager.setMaxLocalSessions(0));
+        assertRefused("newSessionTimeout", manager -> manager.setNewSessionTimeout(-1));
+        assertRefused("*.css", manager -> manager.setStaticFiles("*.css"));
+    }
+
+    @Test
+    void aContextPathIsEscapedInKeys() throws LifecycleException {
+        SessionManager odd = start(manager -> manager.getContext().setPath("/a b:\u00e4"));
+        assertEquals("sess:localhost:/a%20b%3A%C3%A4:", odd.getKeyPrefix());
+    }
+
+    @Test
+    void classesAreForJava8AndNameNoServletType() throws IOException {
+        File[] classes = new File("target/classes/raftcached/tomcat").listFiles();
+        assertNotEquals(0, classes.length);
+        for (File file : classes) {
+            byte[] bytes = Files.readAllBytes(file.toPath());
+            assertEquals(52, bytes[7]);
+            assertFalse(new String(bytes, ISO_8859_1).contains("/servlet/"), file.getName());
+        }
+    }
+
+    private void assertRefused(String word, Consumer<SessionManager> options) {
+        String message = assertThrows(LifecycleException.class, () -> start(options)).getMessage();
+        assertTrue(message.contains(word), message);
+    }
+
+    private static final class Faulty implements Serializable {
+        private static final long serialVersionUID = 1L;
+        private final transient RuntimeException error;
+        private transient int failures;
+
+        Faulty(int failures, RuntimeException error) {
+            this.failures = failures;
+            this.error = error;
+        }
+
+        private void writeObject(ObjectOutputStream out) throws IOException {
+            if (failures-- > 0) {
+                throw error;
+            }
+            out.defaultWriteObject();
+        }
+    }
+}
