@@ -1,0 +1,133 @@
+"""Runs suites on two real Tomcats in README's deployment. Start it with run.sh.
+
+By default, all suites run except the benchmark `speed` and the rivals: `standard`, `msm`,
+`redisson` and `redisson-after-request`. With QUICK=1, `contract` runs on Tomcat 10.
+"""
+
+import argparse
+import dataclasses
+import functools
+import os
+import pathlib
+import re
+import shutil
+import signal
+import sys
+import tempfile
+import traceback
+from collections.abc import Callable, Sequence
+
+import applications
+import cluster
+import contract
+import crawlers
+import faults
+import moving
+import responses
+import rivals
+import situations
+import speed
+from sites import Site, block, with_options
+
+MAJORS = (9, 10, 11)
+
+
+@dataclasses.dataclass
+class Suite:
+    start: Callable[[Site], None]
+    cases: Sequence[Callable[[Site], str | None]]
+    # The installation that run.sh provides besides Tomcat.
+    needs: str = "tomcat"
+    majors: Sequence[int] = MAJORS
+    memory_mb: int = 1024
+
+
+def start_contract(site: Site) -> None:
+    for tomcat in site.tomcats:
+        tomcat.use_proxy()
+        tomcat.deploy("webapps/other")
+        tomcat.deploy("second/ROOT")
+    site.start_store()
+    options = {"maxLocalSessions": contract.LOCAL_MAX, "processExpiresFrequency": 1}
+    site.run(with_options(block("manager"), **options), has_route=True)
+
+
+def every_situation_holds_with_affinity(site: Site) -> None:
+    site.b = site.a
+    try:
+        for situation in situations.WITHOUT_FAULTS:
+            situation(site)
+    finally:
+        site.b = site.tomcats[1]
+
+
+OURS = [rivals.observed(case) if case in situations.LIMITS else case for case in situations.ALL]
+TESTS = {
+    "contract": Suite(
+        start_contract, [*OURS, every_situation_holds_with_affinity, *responses.ALL, *contract.ALL]
+    ),
+    "faults": Suite(faults.start, faults.ALL),
+    "examples": Suite(applications.start_examples, applications.EXAMPLES),
+    "moving": Suite(Site.start_store, moving.ALL, "msm"),
+    "spring": Suite(
+        applications.start_spring, [applications.spring_keeps_a_login_and_a_bean], "spring", [11]
+    ),
+    "crawlers": Suite(Site.start_store, crawlers.ALL, majors=[10], memory_mb=crawlers.MEMORY_MB),
+}
+SUITES = TESTS | {
+    "speed": Suite(speed.start, [speed.store_time], "msm", [9]),
+    "standard": Suite(rivals.start_standard, rivals.ALL),
+    "msm": Suite(rivals.start_msm, rivals.ALL, "msm"),
+    "redisson": Suite(functools.partial(rivals.start_redisson, "DEFAULT"), rivals.ALL, "redisson"),
+    "redisson-after-request": Suite(
+        functools.partial(rivals.start_redisson, "AFTER_REQUEST"), rivals.ALL, "redisson"
+    ),
+}
+
+
+def play(report: cluster.Report, name: str, major: int, only: str) -> None:
+    suite, failed_before = SUITES[name], report.failed
+    directory = pathlib.Path(tempfile.mkdtemp(prefix=f"raftcached-{name}-{major}-"))
+    site = Site(directory, major, suite.memory_mb)
+    try:
+        suite.start(site)
+        for case in suite.cases:
+            if re.search(only, case.__name__):
+                claim = f"{name} {major}: {case.__name__.replace('_', ' ')}"
+                try:
+                    report.check(claim, True, case(site) or "yes")
+                except Exception:
+                    report.check(claim, False, traceback.format_exc())
+    except Exception:
+        report.check(f"{name} {major}: starts", False, traceback.format_exc())
+    finally:
+        site.stop()
+    if report.failed == failed_before:
+        shutil.rmtree(directory)
+    else:
+        print(f"     logs kept in {directory}")
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("suites", nargs="*", metavar="SUITE", help=", ".join(SUITES))
+    parser.add_argument("--tomcat", action="append", type=int, choices=MAJORS, help="only this one")
+    parser.add_argument("--only", default="", help="a regular expression for the cases")
+    parser.add_argument("--needs", action="store_true", help="print what run.sh must install")
+    arguments = parser.parse_args()
+    if unknown := set(arguments.suites) - set(SUITES):
+        parser.error(f"there is no suite {unknown.pop()}: choose from {', '.join(SUITES)}")
+    is_quick = bool(os.environ.get("QUICK"))
+    report = cluster.Report()
+    for name in arguments.suites or (["contract"] if is_quick else TESTS):
+        suite = SUITES[name]
+        for major in arguments.tomcat or ([10] if is_quick else suite.majors):
+            if arguments.needs:
+                print(f"tomcat {major}\n{suite.needs} {'' if name == 'spring' else major}")
+            else:
+                play(report, name, major, arguments.only)
+    return 0 if arguments.needs else report.finish()
+
+
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+sys.exit(main())

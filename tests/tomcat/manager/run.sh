@@ -1,0 +1,83 @@
+#!/bin/bash
+# Tests the session manager of integrations/tomcat on real Tomcats.
+#
+# usage: run.sh unit                   its unit tests, fuzzing and lints
+#        run.sh [OPTION]... [SUITE]...  see driver.py --help
+#
+# RAFTCACHED_TOMCAT_JAR names the jar of a release. Otherwise, it is built as for a release.
+set -euo pipefail
+here=$(cd "$(dirname "$0")" && pwd)
+root=$(cd "$here/../../.." && pwd)
+installed="${CARGO_TARGET_DIR:-$root/target}/tomcat-manager"
+library="$root/integrations/tomcat"
+jar="raftcached-tomcat-$(sed -n 's/^version = "\(.*\)"$/\1/p' "$root/Cargo.toml").jar"
+versions=([9]=9.0.117 [10]=10.1.54 [11]=11.0.21)
+redisson=3.52.0
+# shellcheck source=tests/shared/cached.sh
+. "$root/tests/shared/cached.sh"
+
+block() { python3 "$root/tests/stores/pages.py" "$root/docs/sessions/$1.md" "$2"; }
+dependency() { mvn -q -B "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:$1" "${@:2}"; }
+download() { dependency copy "-Dartifact=$2" "-DoutputDirectory=$1"; }
+
+verify() { mvn -B --no-transfer-progress -f "$library/pom.xml" verify; }
+
+build() {
+    mvn -q -B -f "$library/pom.xml" -Dmaven.test.skip package
+    cp "$library/target/$jar" "$1"
+}
+
+install_tomcat() {
+    download "$1" "org.apache.tomcat:tomcat:${versions[major]}:tar.gz"
+    tar xzf "$1"/*.tar.gz -C "$1" --strip-components=1
+}
+
+install_msm() {
+    local name additions=([10]=convert [11]="convert patch")
+    cp -r "$installed/tomcat$major"/{bin,conf,lib} "$1"
+    for name in download ${additions[major]-}; do env -C "$1" sh -ec "$(block tomcat "$name")"; done
+}
+
+install_redisson() {
+    cp -r "$installed/tomcat$major"/{bin,conf,lib} "$1"
+    download "$1/lib" "org.redisson:redisson-all:$redisson"
+    download "$1/lib" "org.redisson:redisson-tomcat-$major:$redisson"
+}
+
+install_spring() {
+    cp "$RAFTCACHED_TOMCAT_JAR" "$1"
+    env -C "$1" sh -ec "$(block spring manager-install)"
+    block spring manager-dependency | sed '/<dependencies>/r /dev/stdin' "$2" > "$1/pom.xml"
+    install -D -t "$1/src/main/java/shop" "$here/spring/Application.java"
+    { echo 'package shop;' && block spring manager; } |
+        sed 's/"127.0.0.1:11211"/System.getProperty("agent")/' \
+            > "$1/src/main/java/shop/ClusterSessions.java"
+    mvn -q -B -f "$1/pom.xml" package
+}
+
+if [ "${1-}" = unit ]; then
+    named=$(block spring manager-dependency | sed -n 's|.*<version>\(.*\)</version>|\1|p')
+    [ "raftcached-tomcat-$named.jar" = "$jar" ] ||
+        { echo "docs/sessions/spring.md names version $named: use that of $jar" >&2; exit 1; }
+    # The tests always run. `cached` only takes the lock of Maven's repository.
+    rm -f "$installed/unit.stamp"
+    cached "$installed/unit" verify /dev/null
+    exit
+fi
+
+if [ -z "${RAFTCACHED_TOMCAT_JAR-}" ]; then
+    cached "$installed/jar" build "$root/Cargo.toml" "$library"/{pom.xml,src/main/java/*/*/*.java}
+    export RAFTCACHED_TOMCAT_JAR="$installed/jar/$jar"
+fi
+export TOMCATS="$installed" PYTHONPATH="$root/tests/shared:$root/tests/stores:$root/tests/stores/slow"
+[[ " $* " != *" --help "* ]] || exec python3 -B "$here/driver.py" --help
+needs=$(python3 -B "$here/driver.py" --needs "$@")
+while read -r name major; do
+    case $name in
+        spring) files=("$here"/spring/{pom.xml,*.java} "$root/docs/sessions/spring.md"
+            "$RAFTCACHED_TOMCAT_JAR") ;;
+        *) files=("$here/run.sh") ;;
+    esac
+    cached "$installed/$name$major" "install_$name" "${files[@]}"
+done <<< "$needs"
+exec python3 -B "$here/driver.py" "$@"

@@ -1,0 +1,31 @@
+<web-app xmlns="http://java.sun.com/xml/ns/javaee" version="3.0" metadata-complete="true">
+  <listener><listener-class>Shop</listener-class></listener>
+  <servlet>
+    <servlet-name>shop</servlet-name>
+    <servlet-class>Shop</servlet-class>
+    <async-supported>true</async-supported>
+  </servlet>
+  <servlet-mapping>
+    <servlet-name>shop</servlet-name>
+    <url-pattern>/do/*</url-pattern>
+    <url-pattern>/members/*</url-pattern>
+  </servlet-mapping>
+  <error-page><error-code>410</error-code><location>/do/set:error:seen</location></error-page>
+  <error-page><error-code>503</error-code><location>/do/say:sorry</location></error-page>
+  <security-constraint>
+    <web-resource-collection>
+      <web-resource-name>members</web-resource-name>
+      <url-pattern>/members/*</url-pattern>
+      <url-pattern>/private.css</url-pattern>
+    </web-resource-collection>
+    <auth-constraint><role-name>member</role-name></auth-constraint>
+  </security-constraint>
+  <login-config>
+    <auth-method>FORM</auth-method>
+    <form-login-config>
+      <form-login-page>/do/say:form</form-login-page>
+      <form-error-page>/do/say:refused</form-error-page>
+    </form-login-config>
+  </login-config>
+  <security-role><role-name>member</role-name></security-role>
+</web-app>

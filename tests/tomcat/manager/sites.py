@@ -1,0 +1,233 @@
+"""Two Tomcats with an agent each, installed by the blocks of docs/sessions/tomcat.md."""
+
+import concurrent.futures
+import contextlib
+import os
+import pathlib
+import shutil
+import socket
+import subprocess
+import urllib.parse
+from collections.abc import Iterator, Sequence
+
+import cluster
+import pages
+from browser import TIMEOUT_S, Browser, Page, SlowPage
+from deployment import Deployment
+from text_proxy import TextProxy
+
+SHOP = pathlib.Path(__file__).with_name("shop")
+INSTALLED = pathlib.Path(os.environ["TOMCATS"])
+JAR = pathlib.Path(os.environ["RAFTCACHED_TOMCAT_JAR"])
+JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m"]
+START_S = 240
+PASSWORD = "for-tests"
+# Tomcat uses sendfile from 48 KiB.
+STYLE = "x" * 60_000
+# The step after which a session exceeds the largest item.
+TOO_LARGE = "fill:large:1100000"
+
+
+def block(name: str) -> str:
+    return pages.block(cluster.ROOT / "docs/sessions/tomcat.md", name)
+
+
+def with_options(manager: str, **options: object) -> str:
+    attributes = "".join(f' {name}="{value}"' for name, value in options.items())
+    return manager.replace("/>", f"{attributes}/>", 1)
+
+
+def expect(found: object, wanted: object) -> None:
+    assert found == wanted, f"{found!r:.300} instead of {wanted!r:.300}"
+
+
+class Tomcat:
+    def __init__(self, site: "Site", name: str) -> None:
+        self.site, self.base = site, site.directory / name
+        self.port, self.ajp_port = cluster.free_ports(2)
+        self.agent, self.agent_port = site.cluster.agent(site.directory, f"{name}-agent")
+        self.proxy = TextProxy(self.agent_port)
+        self.address = f"localhost:{self.agent_port}"
+        self.process = cluster.Process(name, [], site.directory)
+        shutil.copytree(site.home / "conf", self.base / "conf")
+        (self.base / "conf/tomcat-users.xml").write_text(
+            f'<tomcat-users><user username="ada" password="{PASSWORD}" roles="member,tomcat"/>'
+            "</tomcat-users>"
+        )
+        environment = os.environ | {"CATALINA_BASE": str(self.base)}
+        install = ["sh", "-ec", block("manager-install")]
+        subprocess.run(install, cwd=JAR.parent, env=environment, check=True)
+        self.deploy("webapps/ROOT")
+
+    def deploy(self, path: str) -> None:
+        shutil.copytree(self.site.directory / "shop", self.base / path)
+
+    def use_proxy(self) -> None:
+        self.address = f"localhost:{self.proxy.port}"
+
+    def configure(self, context: str, home: str, valves: str = "", has_route: bool = False) -> None:
+        context = context.replace("127.0.0.1:11211", self.address)
+        (self.base / "conf/context.xml").write_text(
+            f'<Context crossContext="true">{context}<JarScanner scanClassPath="false"/>'
+            "<WatchedResource>WEB-INF/web.xml</WatchedResource></Context>"
+        )
+        server = (SHOP / "server.xml").read_text().replace("<!-- valves -->", valves)
+        if has_route:
+            server = server.replace("<Engine", f'<Engine jvmRoute="{self.base.name}"')
+        (self.base / "conf/server.xml").write_text(server)
+        path = INSTALLED / f"{home}{self.site.major}"
+        self.process.argv = [
+            *JAVA,
+            *("-cp", f"{path}/bin/bootstrap.jar:{path}/bin/tomcat-juli.jar"),
+            *(f"-Dcatalina.home={path}", f"-Dcatalina.base={self.base}"),
+            *(f"-Dhttp={self.port}", f"-Dajp={self.ajp_port}", "-Dmsm.maxReconnectDelay=1"),
+            "org.apache.catalina.startup.Bootstrap",
+        ]
+
+    def wait_serving(self, path: str = "/do/say:up") -> None:
+        def serves() -> bool:
+            self.process.check()
+            return cluster.http_get(f"http://{cluster.HOST}:{self.port}{path}")[0] == 200
+
+        cluster.wait_until(f"{self.base.name} serves", serves, START_S)
+
+    def restart(self) -> None:
+        self.process.kill()
+        self.process.start()
+        self.wait_serving()
+
+    def verbs(self) -> list[str]:
+        """The commands since the last call, without the background's search for ended sessions."""
+        commands = self.proxy.take().commands
+        return [line.split()[0] for line in commands if not line.endswith(" u")]
+
+
+class Site:
+    def __init__(self, directory: pathlib.Path, major: int, memory_mb: int) -> None:
+        self.directory, self.major = directory, major
+        self.home = INSTALLED / f"tomcat{major}"
+        self.cluster = Deployment(directory, ("-m", memory_mb, "--session-reserve", "50%"))
+        self.compile_shop()
+        self.a, self.b = self.tomcats = [Tomcat(self, "a"), Tomcat(self, "b")]
+        # The processes to which the Tomcats connect.
+        self.stores = [tomcat.agent for tomcat in self.tomcats]
+
+    def compile_shop(self) -> None:
+        shop, source = self.directory / "shop", self.directory / "Shop.java"
+        package = "javax.servlet" if self.major == 9 else "jakarta.servlet"
+        source.write_text((SHOP / "Shop.java").read_text().replace("javax.servlet", package))
+        javac = ["javac", "-J-XX:TieredStopAtLevel=1", "-cp", f"{self.home}/lib/servlet-api.jar"]
+        subprocess.run([*javac, "-d", shop / "WEB-INF/classes", source], check=True)
+        shutil.copy(SHOP / "web.xml", shop / "WEB-INF")
+        for name in ("style.css", "private.css"):
+            (shop / name).write_text(STYLE)
+
+    def start_store(self) -> None:
+        self.cluster.start()
+        for store in self.stores:
+            store.start()
+
+    def run(
+        self, context: str, home: str = "tomcat", valves: str = "", has_route: bool = False
+    ) -> None:
+        """Restarts the Tomcats with this content of `context.xml`."""
+        for tomcat in {self.a, self.b}:
+            tomcat.process.kill()
+            tomcat.configure(context, home, valves, has_route)
+            tomcat.process.start()
+        for tomcat in {self.a, self.b}:
+            tomcat.wait_serving()
+
+    def run_non_sticky_msm(self) -> None:
+        self.run(block("non-sticky") + block("non-sticky-form"), "msm", block("queue"))
+
+    def stop(self) -> None:
+        for tomcat in self.tomcats:
+            tomcat.process.kill()
+            tomcat.proxy.close()
+        for store in self.stores:
+            store.kill()
+        self.cluster.stop()
+
+    @contextlib.contextmanager
+    def outage(self) -> Iterator[None]:
+        """Kills the agents, or Redis, and afterwards waits until sessions are shared again."""
+        for store in self.stores:
+            store.kill()
+        try:
+            yield
+        finally:
+            for store in self.stores:
+                store.start()
+            cluster.wait_until("the store is back", self.shares_sessions, START_S)
+
+    def shares_sessions(self) -> bool:
+        user = User()
+        user.visit(self.a, "set:a:1")
+        return user.visit(self.b, "get:a") == (200, "1")
+
+    def ask(self, request: str) -> bytes:
+        """Returns a node's replies."""
+        address = (cluster.HOST, self.cluster.client_ports[0])
+        with socket.create_connection(address, TIMEOUT_S) as node, node.makefile("rb") as replies:
+            node.sendall(f"{request}\r\nquit\r\n".encode())
+            return replies.read()
+
+    def ttl(self, key: str) -> int | None:
+        reply = self.ask(f"mg {key} t")
+        return None if reply == b"EN\r\n" else int(reply.removeprefix(b"HD t"))
+
+
+class User(Browser):
+    @property
+    def id(self) -> str:
+        return self.cookies["JSESSIONID"]
+
+    @property
+    def key(self) -> str:
+        return f"sess:localhost:/:{self.id}"
+
+    def copy(self) -> "User":
+        """Another browser with the present cookie."""
+        other = User()
+        other.cookies = dict(self.cookies)
+        return other
+
+    def visit(self, tomcat: Tomcat, steps: str, servlet: str = "/do") -> Page:
+        status, body = self.request(tomcat.port, f"{servlet}/{steps}")
+        return status, body.strip()
+
+    def do(self, tomcat: Tomcat, steps: str, servlet: str = "/do") -> str:
+        """Returns the text of a page that must succeed."""
+        status, body = self.visit(tomcat, steps, servlet)
+        assert status == 200, f"{steps} has status {status}"
+        return body
+
+    def begin(self, tomcat: Tomcat, steps: str) -> SlowPage:
+        """Runs a page up to its step `wait`."""
+        page = SlowPage(self, tomcat.port, f"/do/{steps}")
+        page.wait_loaded()
+        return page
+
+    def at_once(self, tabs: Sequence[tuple[Tomcat, str]]) -> list[str]:
+        with concurrent.futures.ThreadPoolExecutor(len(tabs)) as pool:
+            return list(pool.map(lambda tab: self.do(*tab), tabs))
+
+    def submit_login(self, tomcat: Tomcat, folder: str = "/members") -> str:
+        """Returns the path to which the login leads."""
+        form = f"j_username=ada&j_password={PASSWORD}"
+        status, target = self.request(tomcat.port, f"{folder}/j_security_check", form)
+        expect(status, 303)
+        return urllib.parse.urlsplit(target).path
+
+    def log_in(self, first: Tomcat, second: Tomcat) -> "User":
+        expect(self.do(first, "user", "/members"), "form")
+        expect(self.request(first.port, self.submit_login(second)), (200, "ada "))
+        return self
+
+
+def visitor(tomcat: Tomcat, steps: str = "set:name:ada") -> User:
+    """A user whose first page had these steps."""
+    user = User()
+    user.do(tomcat, steps)
+    return user
