@@ -32,7 +32,8 @@ def test_a_page_costs_two_round_trips(site: Site, framework: str) -> None:
 
 def test_lost_requests_and_replies_are_repeated(site: Site, framework: str) -> None:
     server = site.server(framework, options="lock_wait=0")
-    user, cart = Shopper(server), []
+    user = Shopper(server)
+    cart: list[str] = []
     for lose in (server.proxy.drop_reply, server.proxy.drop_request):
         for pattern, steps in (("mg ", ""), (WRITE, ""), (CREATE, "rotate"), ("", "rotate")):
             old, drop = user.key, lose(pattern or f"md {user.key}")

@@ -32,6 +32,8 @@ def test_a_failed_save_is_never_a_success(site: Site) -> None:
             same((user.page(steps), user.cookies["theme"]), ((500, ""), "dark"))
         for steps in ("flush", "print:2000000", "finish", "trim"):
             same((steps, user.page(f"fill:2000000,{steps}")[0]), (steps, 500))
+        # After the headers, the rest of the page is all that can be withheld.
+        same(user.page("print:1,flush,fill:2000000,exit"), (200, " "))
         same(user.do()["user"], "ann")
 
 

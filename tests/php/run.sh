@@ -53,6 +53,7 @@ install_frameworks() {
     "${apt[@]}" install --download-only --no-install-recommends \
         php-laravel-framework php-symfony-{framework-bundle,security-bundle,yaml}
     find "$1/archives" -name 'php-*_all.deb' -exec dpkg --extract {} "$1" ';'
+    find "$1/usr" -name autoload.php -exec sed -i 's|/usr/share/php/||g' {} +
 }
 
 versions() {

@@ -194,6 +194,13 @@ class Site:
             assert done.returncode == 0, done.stderr
         return project
 
+    def libraries(self) -> pathlib.Path:
+        """Copies other frameworks than the machine's to where PHP's user can read them."""
+        other, copy = os.environ.get("PHP_LIBRARIES"), self.directory / "libraries"
+        if other and not copy.exists():
+            shutil.copytree(other, copy, symlinks=True)
+        return copy if other else pathlib.Path("/usr/share/php")
+
     def server(
         self,
         framework: str,
@@ -218,7 +225,7 @@ class Site:
             port = server.proxy.port
         address = (address or f"{HOST}:{port}") + (options and f"?{options}")
         files = settings(framework, store, home)
-        libraries = os.environ.get("PHP_LIBRARIES", "/usr/share/php")
+        libraries = self.libraries()
         files["php.ini"] = f"{PHP_INI}include_path = .:{libraries}\n{files.get('php.ini', '')}{ini}"
         for name, text in files.items():
             text = text.replace(f"{HOST}:11211", address).replace(f"{HOST}:6379", address)

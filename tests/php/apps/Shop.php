@@ -15,7 +15,7 @@ final class Shop
             'add' => fn ($item) => $set('cart', [...$get('cart') ?? [], $item]),
             'login' => fn ($user) => [$session['rotate'](), $set('user', $user)],
             'fill' => fn ($len) => $set('text', substr(implode(' ', range(0, $len >> 1)), 0, $len)),
-            'prose' => fn ($len) => $set('text', str_pad('', $len, 'a cart full of tea ')),
+            'prose' => fn ($len) => $set('text', self::prose($len)),
             'take' => fn ($name) => [$get($name), $set($name, null)][0],
             'verify' => fn () => $set('verified', $get('user')),
             // See SlowPage in tests/stores/slow/browser.py.
@@ -32,5 +32,13 @@ final class Shop
             $shown[$name] = $actions[$name](...$arguments);
         }
         return json_encode(array_combine(self::NAMES, array_map($get, self::NAMES)) + $shown);
+    }
+
+    /** Repeats words at many distances, so that a compressor uses all of its instructions. */
+    private static function prose(int $len): string
+    {
+        $word = fn ($index) => md5(crc32($index) % intdiv($len, 200));
+        $text = str_repeat('-', 600) . implode(array_map($word, range(0, $len >> 5)));
+        return substr($text, 0, $len);
     }
 }
