@@ -415,6 +415,16 @@ pub(crate) struct GenerateOptions {
 /// The texts that `gen` prints.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Generated {
+    /// Tomcat 9 to 11 with raftcached's jar
+    TomcatManager,
+    /// Spring Boot with raftcached's jar
+    SpringManager,
+    /// PHP with raftcached's session handler
+    PhpHandler,
+    /// Symfony with raftcached's package
+    SymfonyHandler,
+    /// Laravel with raftcached's package
+    LaravelHandler,
     /// Tomcat 7 to 11 with memcached-session-manager
     Tomcat,
     /// Tomcat 7 with memcached-session-manager 1.6

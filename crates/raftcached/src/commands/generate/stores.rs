@@ -21,6 +21,8 @@ fn page(what: Generated) -> (&'static str, Names, Names) {
     const PLAIN: Names = &["settings", "eviction"];
     const GUARDED: Names = &["guard", "settings", "eviction"];
     const REDIS: Names = &["redis", "redis-eviction"];
+    const HANDLER: Names = &["handler-settings", "handler-eviction"];
+    const MANAGER: Names = &["manager", "manager-eviction"];
     macro_rules! page {
         ($name:literal) => {
             include_str!(concat!("../../../../../docs/sessions/", $name, ".md"))
@@ -35,19 +37,26 @@ fn page(what: Generated) -> (&'static str, Names, Names) {
             &["guard", "provider", "settings", "eviction"],
             &["redis-provider", "redis", "redis-eviction"],
         ),
+        Generated::LaravelHandler => (page!("laravel"), HANDLER, &[]),
         Generated::Mediawiki => (page!("mediawiki"), PLAIN, &[]),
         Generated::Php => {
             (page!("php"), PLAIN, &["redis", "redis-locking", "redis-guard", "redis-eviction"])
         }
-        Generated::Rack => (page!("rails"), &["rack", "eviction"], &[]),
-        Generated::Rails => (page!("rails"), PLAIN, REDIS),
+        Generated::PhpHandler => (page!("php"), HANDLER, &[]),
+        Generated::Rack => (page!("rails"), &["guard", "rack", "eviction"], &[]),
+        Generated::Rails => (page!("rails"), GUARDED, REDIS),
         Generated::Simplesamlphp => (page!("simplesamlphp"), GUARDED, &[]),
         Generated::Spring => (page!("spring"), PLAIN, REDIS),
+        Generated::SpringManager => (page!("spring"), MANAGER, &[]),
         Generated::Symfony => {
             (page!("symfony"), GUARDED, &["redis-guard", "settings", "redis-eviction"])
         }
+        Generated::SymfonyHandler => {
+            (page!("symfony"), &["handler-service", "handler-settings", "handler-eviction"], &[])
+        }
         Generated::Tomcat => (page!("tomcat"), PLAIN, REDIS),
         Generated::Tomcat7 => (page!("tomcat"), &["legacy", "legacy-eviction"], &[]),
+        Generated::TomcatManager => (page!("tomcat"), MANAGER, &[]),
         Generated::Bash
         | Generated::Compose
         | Generated::Fish
@@ -169,7 +178,8 @@ mod tests {
     fn every_store_prints_a_reserve_that_a_node_accepts() {
         for (what, _, text) in outputs() {
             let (_, option) = closing(&text);
-            if matches!(what, Generated::Tomcat | Generated::Tomcat7) {
+            let is_manager = matches!(what, Generated::TomcatManager | Generated::SpringManager);
+            if is_manager || matches!(what, Generated::Tomcat | Generated::Tomcat7) {
                 assert_eq!(option, "--session-reserve 50%", "a new prefix would end all sessions");
                 continue;
             }
@@ -200,12 +210,14 @@ mod tests {
         for (what, is_redis, text) in outputs() {
             let (comment, _) = closing(&text);
             let (lines, margin) = match (what, is_redis) {
-                (Generated::Tomcat | Generated::Tomcat7, _) => {
+                (Generated::Tomcat | Generated::Tomcat7 | Generated::TomcatManager, _) => {
                     let inner = comment.strip_prefix("<?raftcached\n").unwrap();
                     (inner.strip_suffix("?>\n").unwrap(), "  ")
                 }
-                (Generated::Express, _) | (Generated::Spring, false) => (comment, "// "),
-                (Generated::Php, false) => (comment, "; "),
+                (Generated::Express | Generated::SpringManager, _) | (Generated::Spring, false) => {
+                    (comment, "// ")
+                }
+                (Generated::Php | Generated::PhpHandler, false) => (comment, "; "),
                 _ => (comment, "# "),
             };
             for line in lines.lines() {
@@ -233,6 +245,11 @@ mod tests {
             (Generated::Simplesamlphp, false, "('10.0.0.7', 11300)"),
             (Generated::Rack, false, "Rack::Session::Dalli, memcache_server: \"10.0.0.7:11300\""),
             (Generated::Spring, false, "(\"10.0.0.7\", 11300)"),
+            (Generated::TomcatManager, false, "address=\"10.0.0.7:11300\""),
+            (Generated::SpringManager, false, "setAddress(\"10.0.0.7:11300\")"),
+            (Generated::PhpHandler, false, "save_path = \"10.0.0.7:11300\""),
+            (Generated::SymfonyHandler, false, "['10.0.0.7:11300']"),
+            (Generated::LaravelHandler, false, "RAFTCACHED_SESSION=10.0.0.7:11300"),
             (Generated::Django, true, "redis://10.0.0.7:11300"),
             (Generated::Express, true, "redis://10.0.0.7:11300"),
             (Generated::Flask, true, "redis://10.0.0.7:11300"),
