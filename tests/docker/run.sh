@@ -1,14 +1,15 @@
 #!/bin/bash
 # Tests the image and the Compose demo on a real engine: the image replaces memcached's (image.py),
 # sessions survive while each container is killed (shop.py, sessions.py), and the agent, the console
-# and the volumes work (demo.py). The commands of the pages are run as they stand.
+# and the volumes work (demo.py). Chromium shops on two Tomcats that are killed (tomcats.py).
+# The commands of the pages are run as they stand.
 #
 # usage: tests/docker/run.sh                                 compiles in the image, as users do
 #        QUICK=1 RAFTCACHED_BIN=FILE tests/docker/run.sh     puts that binary into the image
 #
 # `docker compose` and version 1, `docker-compose`, are both tried where both are there.
 #
-# What it does to the machine: it installs docker.io, docker-compose and debootstrap if they are
+# What it does to the machine: it installs docker.io, docker-compose, chromium and debootstrap if
 # missing; if no engine answers it starts one of its own, with all its data in a temporary folder,
 # and stops it at the end. That engine has its own network namespace, so that it changes neither the
 # firewall nor the bridges of the machine, and reaches no registry.
@@ -146,17 +147,26 @@ on_host() {
         enter=(nsenter --net --target "$engine_pid")
         [ "$(id -u)" = 0 ] || enter=(sudo --preserve-env "${enter[@]}")
     fi
-    "${enter[@]}" python3 "$here/$1" "${@:2}"
+    "${enter[@]}" env PYTHONPATH="$root/tests/console" python3 "$here/$1" "${@:2}"
+}
+
+# Runs those Compose commands of the pages that grep selects with these arguments.
+type_shown() {
+    local words
+    sed -n 's/^.*: docker compose //p' <<< "$shown" | grep -F "$@" | while read -ra words; do
+        "${composer[@]}" "${words[@]}" < /dev/null
+    done
 }
 
 cd "$root"
+tomcats=docs/examples/tomcats/compose.yml
 files=(--file docker-compose.yml --file docker-compose.shop.yml)
 project="raftcached-test-$$"
 export COMPOSE_PROJECT_NAME=$project
 # The classic builder is the one that is always there: Debian ships no buildx.
 if ! docker buildx version > /dev/null 2>&1; then export DOCKER_BUILDKIT=0; fi
 
-"$root/tests/run" --install python3 tar git iproute2 util-linux
+"$root/tests/run" --install python3 tar git iproute2 util-linux chromium=chromium
 shown=$(python3 "$root/tests/machines/shown.py" docker)
 build=$(sed -n 's/^.*: docker build/docker build/p' <<< "$shown" | sort -u)
 command -v dockerd > /dev/null || docker info > /dev/null 2>&1 ||
@@ -177,7 +187,7 @@ if [ -n "${QUICK:-}" ]; then
     printf 'FROM scratch AS builder\nCOPY raftcached /usr/local/bin/\n' > "$context/Dockerfile"
     sed -n '/^FROM debian/,$p' Dockerfile >> "$context/Dockerfile"
 fi
-"$here/base-images.sh" "$made_images" "$context/Dockerfile" docs/examples/shop/Dockerfile
+"$here/base-images.sh" "$made_images" "$context/Dockerfile" docs/examples/*/Dockerfile
 
 read -ra ports < <(on_host sessions.py --free-ports RAFTCACHED_{{N1,N2,N3,AGENT}{,_REDIS},CONSOLE,SHOP}_PORT)
 export "${ports[@]}"
@@ -220,8 +230,14 @@ on_host sessions.py --ports "$RAFTCACHED_N1_PORT" "$RAFTCACHED_N2_PORT" "$RAFTCA
 compose down --timeout 5
 
 files+=(--file docker-compose.volumes.yml --file docker-compose.redis.yml)
-while read -ra words; do
-    "${composer[@]}" "${words[@]}" < /dev/null
-done < <(sed -n 's/^.*: docker compose //p' <<< "$shown")
+type_shown -v "$tomcats"
 compose up -d
 on_host demo.py "${composer[@]}" "${files[@]}"
+compose down --volumes --timeout 5
+
+files=(--file "$tomcats")
+compose build tomcat1
+echo raftcached-tomcats >> "$made_images"
+type_shown "$tomcats"
+compose up -d
+on_host tomcats.py "${composer[@]}" "${files[@]}"

@@ -24,7 +24,7 @@ ELSEWHERE = {
     "../README.md": {
         "cargo ": "developers",
         "tests/": "developers",
-        "docker compose up ": "docker",
+        "docker compose ": "docker",
         "": "cluster:readme",
     },
     "../benches/README.md": {"": "developers"},
@@ -65,7 +65,11 @@ ELSEWHERE = {
     },
     "operating/two-nodes-down.md": {"sudo systemctl ": "packages"},
     "operating/upgrade.md": {"": "cluster:operators_day"},
-    "sessions/tomcat.md": {"": "tomcats"},
+    "sessions/laravel.md": {"composer ": "php:sites"},
+    "sessions/php.md": {"sudo install ": "php:sites"},
+    "sessions/spring.md": {"mvn ": "tomcat-manager:tomcats"},
+    "sessions/symfony.md": {"composer ": "php:sites"},
+    "sessions/tomcat.md": {"install -D ": "tomcat-manager:tomcats", "": "tomcats"},
     "testing.md": {"": "developers"},
 }
 
@@ -75,6 +79,8 @@ SELF_CHECKING = {"cluster:readme", "developers", "docker", "kubectl", "packages"
 COUNTS = {
     ("growing.md", "sudo raftcached grow "): 3,
     ("operating/upgrade.md", ""): 9,
+    ("sessions/laravel.md", "composer "): 2,
+    ("sessions/symfony.md", "composer "): 2,
     ("sessions/tomcat.md", ""): 7,
 }
 

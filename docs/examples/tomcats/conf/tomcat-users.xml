@@ -1,0 +1,3 @@
+<tomcat-users>
+  <user username="demo" password="demo" roles="customer"/>
+</tomcat-users>

@@ -1,0 +1,24 @@
+<web-app xmlns="https://jakarta.ee/xml/ns/jakartaee" version="6.0">
+  <security-constraint>
+    <web-resource-collection>
+      <web-resource-name>shop</web-resource-name>
+      <url-pattern>/index.html</url-pattern>
+    </web-resource-collection>
+    <auth-constraint>
+      <role-name>customer</role-name>
+    </auth-constraint>
+  </security-constraint>
+  <security-role>
+    <role-name>customer</role-name>
+  </security-role>
+  <login-config>
+    <auth-method>FORM</auth-method>
+    <form-login-config>
+      <form-login-page>/WEB-INF/login.jsp</form-login-page>
+      <form-error-page>/WEB-INF/login.jsp?failed</form-error-page>
+    </form-login-config>
+  </login-config>
+  <session-config>
+    <tracking-mode>COOKIE</tracking-mode>
+  </session-config>
+</web-app>
