@@ -34,7 +34,8 @@ jobs:
       - uses: actions/checkout@v4
         with: { persist-credentials: false }
       - uses: ./.github/run
-        with: { command: dist/build --release }
+        with:
+          command: tests/run --install mvn=maven javac=default-jdk-headless && dist/build --release
       - uses: actions/upload-artifact@v4
         with: { name: release, path: target/packages/release, if-no-files-found: error }
 

@@ -46,5 +46,21 @@ check_platform() {
     lintian --fail-on error,warning "${deb[@]}"
 }
 
+# The session libraries have the version of the program, and need nothing from the checkout.
+check_libraries() {
+    local version jar handler
+    version=$(sed -n 's/^appVersion: //p' "$scratch/raftcached/Chart.yaml")
+    jar="$release/raftcached-tomcat-$version.jar" handler="$release/raftcached-session-$version.php"
+    # Class files of version 52 run on Java 8.
+    javap -verbose -classpath "$jar" raftcached.tomcat.SessionManager | grep 'major version: 52$'
+    diff /dev/null <(jar --list --file "$jar" | grep -vE '^(raftcached|META-INF)/')
+    [ "$(php -d "auto_prepend_file=$handler" -d session.save_path="$scratch/socket" \
+        <<< '<?php echo session_module_name();')" = user ]
+    python3 -m zipfile --extract "$release/raftcached-session-php-$version.zip" "$scratch/composer"
+    diff -r integrations/php/src "$scratch/composer/src"
+    grep -F "\"version\": \"$version\"" "$scratch/composer/composer.json"
+}
+
+check_libraries
 check_platform x86_64 amd64 X86-64
 check_platform aarch64 arm64 AArch64
