@@ -2,7 +2,7 @@
 
 from browser import Browser
 from cluster import HOST, free_ports
-from servers import Site
+from servers import IS_QUICK, Site
 from shopper import COOKIE, Shopper, ask, flag, same, shown
 
 WRITE = r"cas "
@@ -136,7 +136,7 @@ def test_only_anonymous_first_visits_get_the_short_ttl(site: Site, framework: st
 
 def test_switching_both_ways_keeps_large_sessions(site: Site, framework: str) -> None:
     ours = site.server(framework)
-    for compression, flags in (("fastlz", 80), ("zlib", 48)):
+    for compression, flags in (("fastlz", 80), ("zlib", 48))[: 1 if IS_QUICK else None]:
         stock = site.server(framework, "memcached", ini=f"memcached.compression_type={compression}")
         for size, mode in ((20_000, ""), (200_000, ""), (20_000, "&encrypt")):
             user = Shopper(stock, f"login:ann,prose:{size}{mode}")
@@ -165,7 +165,7 @@ def test_passwords_host_names_and_sockets_work(site: Site, framework: str) -> No
         (f"{HOST}:{free_ports(1)[0]}", "retry=0", 503, "cannot connect"),
         (address, "lock=1", 500, "`lock` is not an option"),
     ]
-    for address, options, status, advice in mistakes:
+    for address, options, status, advice in mistakes[: 1 if IS_QUICK else None]:
         server = site.server(framework, address=address, options=options)
         same((user.page("", server)[0], user.do()["user"]), (status, "ann"))
         server.wait_logged(advice)

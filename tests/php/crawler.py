@@ -1,4 +1,4 @@
-"""Returning users fill a third of the memory, and pause while a crawler creates twice as much."""
+"""Returning users fill 39 % of the memory, and pause while a crawler creates six times as much."""
 
 import concurrent.futures
 import threading
@@ -10,7 +10,7 @@ from shopper import Shopper
 
 MEMORY_MB = 16
 USER_COUNT = 5000
-# With its key and overhead, a session then takes about 1,120 bytes.
+# With its key and overhead, a session then takes about 1,300 bytes.
 FILL = "prose:950"
 FIRST_TTL_S = 10
 # The sessions of one `first_ttl` must fit into the free memory, also on a fast machine.
