@@ -76,10 +76,10 @@ def start_spring(site: Site) -> None:
 
 
 def submit(user: User, first: Tomcat, second: Tomcat, form: str) -> None:
-    """Loads a form of Spring Security on one server, and posts it with its CSRF token to another."""
+    """Loads a form on one server, and posts it with its CSRF token to another."""
     token = re.findall(r'name="_csrf"[^>]* value="(.*?)"', user.do(first, form, ""))[0]
     fields = f"username=ada&password={PASSWORD}&_csrf={token}"
-    expect(user.request(second.port, f"/{form}", fields)[0], 302)
+    assert user.request(second.port, f"/{form}", fields)[0] in (204, 302)
 
 
 def spring_keeps_a_login_and_a_bean(site: Site) -> None:

@@ -4,8 +4,10 @@ Time is compressed: the option is 2 s, and in that time the crawler fills a fift
 """
 
 import concurrent.futures
+import pathlib
 import time
 
+import cluster
 from sites import Site, User, block, expect, visitor
 
 MEMORY_MB = 64
@@ -15,6 +17,10 @@ CRAWLED = 6 * USERS
 FIRST_PAGE = f"set:a:1/fill:padding:{(MEMORY_MB << 20) // (3 * USERS) - 500}"
 BRIEF_S = 2
 CRAWLED_PER_S = 1500
+
+
+def small_cluster(directory: pathlib.Path) -> cluster.RaftCluster:
+    return cluster.RaftCluster(directory, ("-m", MEMORY_MB, "--session-reserve", "50%"))
 
 
 def count_logouts(site: Site, manager: str) -> int:

@@ -1,7 +1,7 @@
-"""Runs suites on two real Tomcats in README's deployment. Start it with run.sh.
+"""Runs suites on two real Tomcats. Start it with run.sh.
 
 By default, all suites run except the benchmark `speed` and the rivals: `standard`, `msm`,
-`redisson` and `redisson-after-request`. With QUICK=1, `contract` runs on Tomcat 10.
+`redisson` and `redisson-memory`. With QUICK=1, `contract` runs on Tomcat 10.
 """
 
 import argparse
@@ -27,6 +27,7 @@ import responses
 import rivals
 import situations
 import speed
+from deployment import Deployment
 from sites import Site, block, with_options
 
 MAJORS = (9, 10, 11)
@@ -39,7 +40,7 @@ class Suite:
     # The installation that run.sh provides besides Tomcat.
     needs: str = "tomcat"
     majors: Sequence[int] = MAJORS
-    memory_mb: int = 1024
+    nodes: Callable[[pathlib.Path], cluster.RaftCluster] = cluster.RaftCluster
 
 
 def start_contract(site: Site) -> None:
@@ -66,21 +67,26 @@ TESTS = {
     "contract": Suite(
         start_contract, [*OURS, every_situation_holds_with_affinity, *responses.ALL, *contract.ALL]
     ),
-    "faults": Suite(faults.start, faults.ALL),
+    "faults": Suite(faults.start, faults.ALL, nodes=Deployment),
     "examples": Suite(applications.start_examples, applications.EXAMPLES),
     "moving": Suite(Site.start_store, moving.ALL, "msm"),
     "spring": Suite(
         applications.start_spring, [applications.spring_keeps_a_login_and_a_bean], "spring", [11]
     ),
-    "crawlers": Suite(Site.start_store, crawlers.ALL, majors=[10], memory_mb=crawlers.MEMORY_MB),
+    "crawlers": Suite(Site.start_store, crawlers.ALL, majors=[10], nodes=crawlers.small_cluster),
 }
 SUITES = TESTS | {
-    "speed": Suite(speed.start, [speed.store_time], "msm", [9]),
+    "speed": Suite(speed.start, [speed.store_time], "msm", [9], Deployment),
     "standard": Suite(rivals.start_standard, rivals.ALL),
     "msm": Suite(rivals.start_msm, rivals.ALL, "msm"),
-    "redisson": Suite(functools.partial(rivals.start_redisson, "DEFAULT"), rivals.ALL, "redisson"),
-    "redisson-after-request": Suite(
-        functools.partial(rivals.start_redisson, "AFTER_REQUEST"), rivals.ALL, "redisson"
+    "redisson": Suite(
+        functools.partial(rivals.start_redisson, ""), rivals.ALL, "redisson", [9, 10]
+    ),
+    "redisson-memory": Suite(
+        functools.partial(rivals.start_redisson, rivals.REDISSON_IN_MEMORY),
+        rivals.ALL,
+        "redisson",
+        [9, 10],
     ),
 }
 
@@ -88,7 +94,7 @@ SUITES = TESTS | {
 def play(report: cluster.Report, name: str, major: int, only: str) -> None:
     suite, failed_before = SUITES[name], report.failed
     directory = pathlib.Path(tempfile.mkdtemp(prefix=f"raftcached-{name}-{major}-"))
-    site = Site(directory, major, suite.memory_mb)
+    site = Site(directory, major, suite.nodes(directory))
     try:
         suite.start(site)
         for case in suite.cases:

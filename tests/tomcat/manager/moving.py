@@ -9,23 +9,26 @@ from sites import Site, User, block, expect, visitor, with_options
 PADDING_LEN = 20_000
 
 
-def member(site: Site, prefix: str) -> User:
+def member(site: Site, is_sticky: bool) -> User:
     user = User()
     user.do(site.a, "user", "/members")
-    # MSM stores the session only after the form has arrived.
-    cluster.wait_until("a session", lambda: site.ttl(prefix + user.id), TIMEOUT_S)
+    if not is_sticky:
+        # MSM stores the session only after the form has arrived.
+        cluster.wait_until("a session", lambda: site.ttl(user.id), TIMEOUT_S)
     user.request(site.a.port, user.submit_login(site.a))
     user.do(site.a, f"add:cart:tea/fill:padding:{PADDING_LEN}")
     return user
 
 
-def move_and_return(site: Site, run_msm: Callable[[], None], **options: str) -> None:
+def move_and_return(
+    site: Site, run_msm: Callable[[], None], is_sticky: bool, **options: str
+) -> None:
     prefix = options.get("keyPrefix", "")
     run_msm()
-    old, reader, leaver = (member(site, prefix) for _ in range(3))
+    old, reader, leaver = (member(site, is_sticky) for _ in range(3))
 
-    site.run(with_options(block("manager-msm"), **options), has_route=bool(options))
-    new = member(site, prefix)
+    site.run(with_options(block("manager-msm"), **options), has_route=is_sticky)
+    new = member(site, is_sticky)
     for user in (old, new):
         expect(user.do(site.b, "user/add:cart:jam", "/members"), "ada")
     site.ask(f"touch {prefix}{reader.id} 600")
@@ -41,14 +44,18 @@ def move_and_return(site: Site, run_msm: Callable[[], None], **options: str) -> 
 
 
 def from_non_sticky_msm_and_back(site: Site) -> None:
-    move_and_return(site, site.run_non_sticky_msm)
+    move_and_return(site, site.run_non_sticky_msm, is_sticky=False)
 
 
 def from_sticky_msm_with_node_id_prefix_and_route_and_back(site: Site) -> None:
     manager = with_options(block("settings"), storageKeyPrefix="static:shop")
     context = manager.replace('Nodes="', 'Nodes="n1:') + block("form")
     move_and_return(
-        site, lambda: site.run(context, "msm", has_route=True), msmNodeId="n1", keyPrefix="shop_"
+        site,
+        lambda: site.run(context, "msm", has_route=True),
+        is_sticky=True,
+        msmNodeId="n1",
+        keyPrefix="shop_",
     )
 
 
@@ -69,7 +76,7 @@ def a_session_that_msm_takes_for_expired_stays_so(site: Site) -> None:
 
 def a_rolling_move_keeps_sticky_users(site: Site) -> None:
     site.run(block("settings") + block("form"), "msm")
-    user = member(site, "")
+    user = member(site, is_sticky=True)
     site.a.configure(block("manager-msm"), "tomcat")
     site.a.restart()
     user.do(site.b, "add:cart:jam", "/members")

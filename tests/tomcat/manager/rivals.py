@@ -8,6 +8,8 @@ import cluster
 import situations
 from sites import START_S, Site
 
+REDISSON_IN_MEMORY = 'readMode="MEMORY" updateMode="AFTER_REQUEST" broadcastSessionEvents="true"'
+
 
 def deploy_other(site: Site) -> None:
     for tomcat in site.tomcats:
@@ -26,7 +28,7 @@ def start_msm(site: Site) -> None:
     site.run_non_sticky_msm()
 
 
-def start_redisson(update_mode: str, site: Site) -> None:
+def start_redisson(options: str, site: Site) -> None:
     deploy_other(site)
     port = cluster.free_ports(1)[0]
     redis = ["redis-server", "--bind", cluster.HOST, "--port", port, "--dir", site.directory]
@@ -37,7 +39,7 @@ def start_redisson(update_mode: str, site: Site) -> None:
     settings.write_text(f'singleServerConfig:\n  address: "redis://{cluster.HOST}:{port}"\n')
     site.run(
         f'<Manager className="org.redisson.tomcat.RedissonSessionManager" configPath="{settings}"'
-        f' readMode="REDIS" updateMode="{update_mode}"/>',
+        f" {options}/>",
         "redisson",
     )
 

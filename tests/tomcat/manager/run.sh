@@ -12,13 +12,11 @@ installed="${CARGO_TARGET_DIR:-$root/target}/tomcat-manager"
 library="$root/integrations/tomcat"
 jar="raftcached-tomcat-$(sed -n 's/^version = "\(.*\)"$/\1/p' "$root/Cargo.toml").jar"
 versions=([9]=9.0.117 [10]=10.1.54 [11]=11.0.21)
-redisson=3.52.0
 # shellcheck source=tests/shared/cached.sh
 . "$root/tests/shared/cached.sh"
 
 block() { python3 "$root/tests/stores/pages.py" "$root/docs/sessions/$1.md" "$2"; }
 dependency() { mvn -q -B "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:$1" "${@:2}"; }
-download() { dependency copy "-Dartifact=$2" "-DoutputDirectory=$1"; }
 
 verify() { mvn -B --no-transfer-progress -f "$library/pom.xml" verify; }
 
@@ -28,7 +26,8 @@ build() {
 }
 
 install_tomcat() {
-    download "$1" "org.apache.tomcat:tomcat:${versions[major]}:tar.gz"
+    dependency copy "-Dartifact=org.apache.tomcat:tomcat:${versions[major]}:tar.gz" \
+        "-DoutputDirectory=$1"
     tar xzf "$1"/*.tar.gz -C "$1" --strip-components=1
 }
 
@@ -40,8 +39,7 @@ install_msm() {
 
 install_redisson() {
     cp -r "$installed/tomcat$major"/{bin,conf,lib} "$1"
-    download "$1/lib" "org.redisson:redisson-all:$redisson"
-    download "$1/lib" "org.redisson:redisson-tomcat-$major:$redisson"
+    dependency copy-dependencies -f "$2" "-Dmajor=$major" "-DoutputDirectory=$1/lib"
 }
 
 install_spring() {
@@ -69,13 +67,15 @@ if [ -z "${RAFTCACHED_TOMCAT_JAR-}" ]; then
     cached "$installed/jar" build "$root/Cargo.toml" "$library"/{pom.xml,src/main/java/*/*/*.java}
     export RAFTCACHED_TOMCAT_JAR="$installed/jar/$jar"
 fi
-export TOMCATS="$installed" PYTHONPATH="$root/tests/shared:$root/tests/stores:$root/tests/stores/slow"
+export TOMCATS="$installed"
+export PYTHONPATH="$root/tests/shared:$root/tests/stores:$root/tests/stores/slow"
 [[ " $* " != *" --help "* ]] || exec python3 -B "$here/driver.py" --help
 needs=$(python3 -B "$here/driver.py" --needs "$@")
 while read -r name major; do
     case $name in
         spring) files=("$here"/spring/{pom.xml,*.java} "$root/docs/sessions/spring.md"
             "$RAFTCACHED_TOMCAT_JAR") ;;
+        redisson) files=("$here"/{redisson.xml,run.sh}) ;;
         *) files=("$here/run.sh") ;;
     esac
     cached "$installed/$name$major" "install_$name" "${files[@]}"

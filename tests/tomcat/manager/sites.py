@@ -13,7 +13,6 @@ from collections.abc import Iterator, Sequence
 import cluster
 import pages
 from browser import TIMEOUT_S, Browser, Page, SlowPage
-from deployment import Deployment
 from text_proxy import TextProxy
 
 SHOP = pathlib.Path(__file__).with_name("shop")
@@ -103,10 +102,10 @@ class Tomcat:
 
 
 class Site:
-    def __init__(self, directory: pathlib.Path, major: int, memory_mb: int) -> None:
+    def __init__(self, directory: pathlib.Path, major: int, nodes: cluster.RaftCluster) -> None:
         self.directory, self.major = directory, major
         self.home = INSTALLED / f"tomcat{major}"
-        self.cluster = Deployment(directory, ("-m", memory_mb, "--session-reserve", "50%"))
+        self.cluster = nodes
         self.compile_shop()
         self.a, self.b = self.tomcats = [Tomcat(self, "a"), Tomcat(self, "b")]
         # The processes to which the Tomcats connect.

@@ -1,10 +1,11 @@
 """The rows of the comparison in docs/sessions/tomcat-manager.md, which suit any manager."""
 
 import concurrent.futures
+import unittest.mock
 
 import cluster
 from browser import Page, SlowPage
-from sites import Site, Tomcat, User, expect, visitor
+from sites import START_S, Site, Tomcat, User, expect, visitor
 
 # A request that takes this long is waiting for a lock, which lasts 10 s in MSM.
 BLOCKED_S = 5
@@ -137,7 +138,8 @@ def another_application_refuses_the_cookie(site: Site) -> None:
 
 def an_outage_of_the_store_logs_nobody_out(site: Site) -> None:
     user = visitor(site.a)
-    with site.outage():
+    # MSM answers only after several of its timeouts.
+    with site.outage(), unittest.mock.patch("browser.TIMEOUT_S", START_S):
         user.visit(site.b, "set:a:1")
     expect(user.do(site.a, "get:name"), "ada")
 

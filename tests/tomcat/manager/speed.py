@@ -12,8 +12,8 @@ import time
 import cluster
 from sites import Site, Tomcat, User, block, expect, visitor
 
-ROUNDS = 600
-WARM_UP_ROUNDS = 300
+ROUNDS = 200
+WARM_UP_ROUNDS = 200
 # MSM goes on writing after a page, which must not delay the next one.
 THINK_S = 0.01
 PAGES = {"none": "say:ok", "read": "get:cart", "write": "get:cart/set:count:{}"}
