@@ -81,6 +81,12 @@ impl Names {
         self.name(name).verify().await
     }
 
+    /// Whether the last lookup of `host:port` has failed, so that its addresses are only remembered.
+    /// For a caller that looks the name up all the time, and must not wait for a slow name server.
+    pub fn is_stale(&self, name: &str) -> bool {
+        self.name(name).is_stale()
+    }
+
     /// Connects to `host:port`, with `open` for each address. The caller limits the time.
     ///
     /// # Errors

@@ -76,6 +76,11 @@ pub trait Net: Send + Sync {
     fn confirm(&self, _address: &str) -> BoxFuture<'static, bool> {
         Box::pin(async { true })
     }
+
+    /// As [`Names::is_stale`].
+    fn is_stale(&self, _address: &str) -> bool {
+        false
+    }
 }
 
 /// Accepts connections of peers at one address.
@@ -197,6 +202,13 @@ impl Wire {
         }
     }
 
+    pub(crate) fn socket(&self) -> Option<&TcpStream> {
+        match self {
+            Self::Tcp(socket) => Some(socket),
+            Self::Other(_) => None,
+        }
+    }
+
     /// Registers the connection with the runtime of `handle`.
     pub(crate) fn move_to(&mut self, handle: &Handle) -> io::Result<()> {
         *self = match std::mem::replace(self, Self::Other(Box::new(tokio::io::empty()))) {
@@ -275,6 +287,10 @@ impl Net for RealNet {
         Box::pin(async move {
             address.parse::<SocketAddr>().is_ok() || Names::of_system().confirm(&address).await
         })
+    }
+
+    fn is_stale(&self, address: &str) -> bool {
+        Names::of_system().is_stale(address)
     }
 
     /// Counts the addresses of one family only, because a single machine may have both an IPv4 and

@@ -107,6 +107,10 @@ impl Name {
         is_known
     }
 
+    pub(super) fn is_stale(&self) -> bool {
+        self.state.borrow().failure.is_some()
+    }
+
     pub(super) fn verified_count(&self) -> u64 {
         self.verified_count.load(Ordering::Acquire)
     }
