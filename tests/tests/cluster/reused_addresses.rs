@@ -62,6 +62,51 @@ fn a_namesake_is_not_invited() -> Result<()> {
     production.finish()
 }
 
+/// Method: a new node of staging waits for a peer, whose name then vanishes.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_waiting_node_joins_no_stranger() -> Result<()> {
+    let _alone = alone();
+    let Some(site) = Site::new(2)? else { return Ok(()) };
+    site.publish(&[0, 1])?;
+    site.staging.start(1, &format!("--join {} --insecure-peers", site.name_of(0)))?;
+    site.staging.wait_log(1, "no address of --join leads to this node")?;
+    site.publish(&[1])?;
+    site.staging.wait_log(1, "cannot look up")?;
+    let production = site.start_production(0, "")?;
+    site.staging.wait_log(1, "DNS does not confirm this address")?;
+    production.wait_members(&[0], SOON)?;
+    production.finish()
+}
+
+/// Method: the only voter of staging dies, and production starts at its address with free votes.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_standby_joins_no_stranger() -> Result<()> {
+    let _alone = alone();
+    let Some(site) = Site::new(2)? else { return Ok(()) };
+    site.publish(&[0, 1])?;
+    for node in 0..2 {
+        let (first, own) = (site.name_of(0), site.name_of(node));
+        let options = format!("--join {first} --advertise-peer {own} --insecure-peers --voters 1");
+        site.staging.start(node, &options)?;
+        site.staging.wait_ready(node, SOON)?;
+    }
+    let mut client = site.staging.client(1)?;
+    site.publish(&[1])?;
+    site.staging.kill(0)?;
+    let production = site.start_production(0, "")?;
+    production.wait_ready(0, SOON)?;
+    // Each read waits for the operation budget, in which the standby asks for a vote twice.
+    for _ in 0..2 {
+        let got = client.get("session");
+        ensure!(got.is_err(), "the standby has read {got:?}");
+    }
+    let log = site.staging.log(1);
+    ensure!(!log.contains("a vote is free"), "{log}");
+    production.finish()
+}
+
 struct Site {
     staging: Fleet,
     /// The command prefix with which a process sees the hosts file, and no name server.

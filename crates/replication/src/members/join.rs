@@ -197,7 +197,9 @@ impl Members {
             .into_iter()
             .map(|address| async move { (address, self.greet(address).await) });
         let (mut round, mut found) = (Round::default(), BTreeMap::new());
-        for (address, greeted) in join_all(calls).await {
+        let mut greetings = join_all(calls).await;
+        self.refuse_strangers(&entries, &mut greetings);
+        for (address, greeted) in greetings {
             match greeted {
                 Ok(peer) => drop(found.insert(address.as_str(), peer)),
                 Err(refusal) => {
@@ -228,6 +230,35 @@ impl Members {
         round.others = others.into_values().filter(|found| found.id != id).collect();
         self.waiting.meet(round.others.iter().map(|found| found.id).collect());
         round
+    }
+
+    /// Discards the answers at addresses that DNS no longer lists, because those may have passed to
+    /// another installation. A node still counts if it advertises that very name, or is in this
+    /// node's cluster. A name that also leads to this node has not vanished: DNS is in trouble.
+    fn refuse_strangers(
+        &self,
+        entries: &[(&String, Vec<String>)],
+        greetings: &mut [(&String, Result<FoundPeer, Status>)],
+    ) {
+        let (id, cluster) = (self.identity().id, self.identity().cluster());
+        let own = greetings.iter().filter(|(_, it)| it.as_ref().is_ok_and(|it| it.id == id));
+        let own: Vec<_> = own.map(|(address, _)| *address).collect();
+        for (address, greeted) in greetings {
+            let is_known = |entry: &String| match &*greeted {
+                Ok(FoundPeer { member, .. }) => {
+                    member.peer == *entry || cluster != 0 && member.cluster == cluster
+                }
+                Err(refusal) => referred_to(refusal).count() == 0,
+            };
+            let vouches = |(entry, all): &(&String, Vec<String>)| {
+                !self.replica.channels.net.is_stale(entry)
+                    || own.iter().any(|own| all.contains(own))
+                    || is_known(entry)
+            };
+            if !entries.iter().filter(|(_, all)| all.contains(address)).any(vouches) {
+                *greeted = Err(Status::unavailable("DNS does not confirm this address"));
+            }
+        }
     }
 
     /// The addresses of all machines that an entry of `--join` stands for. There are none while

@@ -142,8 +142,8 @@ impl Members {
         replies
             .retain(|(_, it)| it.state != STATE && cluster.is_none_or(|own| own == cluster_of(it)));
         if replies.is_empty() {
-            let given = join_all(join.iter().map(|entry| self.resolve(entry))).await;
-            let found = self.call_as_standby(&given.into_iter().flatten().collect()).await;
+            let found = join_all(join.iter().map(|entry| self.ask_entry(entry, cluster))).await;
+            let found = found.concat();
             let named = found.iter().flat_map(|(at, reply)| peers_in(reply).chain([at.clone()]));
             replies = self.call_as_standby(&named.collect()).await;
             replies.retain(|(_, reply)| reply.state != STATE);
@@ -156,6 +156,20 @@ impl Members {
         let round = Round { at: Instant::now(), answered, newest: newest.clone() };
         *self.standby.last.lock() = Some(round);
         replies.into_iter().find(|(_, reply)| reply.calls_standby_up).map(|(leader, _)| leader)
+    }
+
+    /// Calls the machines of an entry of `--join`. An address that DNS no longer lists may have passed
+    /// to another installation, so only the `known` cluster or its successor counts there.
+    async fn ask_entry(&self, entry: &str, known: Option<u64>) -> Vec<(String, pb::StatusReply)> {
+        let mut found =
+            self.call_as_standby(&self.resolve(entry).await.into_iter().collect()).await;
+        if let Some(known) = known.filter(|_| self.replica.channels.net.is_stale(entry)) {
+            found.retain(|(_, reply)| {
+                let mut members = reply.members.iter().filter_map(|it| it.member.as_ref());
+                members.any(|it| [it.cluster, it.succeeds].contains(&known))
+            });
+        }
+        found
     }
 
     /// Tells the members that this standby is stopping, so that none waits for it.
