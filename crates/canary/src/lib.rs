@@ -118,6 +118,8 @@ pub enum Canary {
     AnyDiskSucceeds,
     /// Bulk writers outrun a replica that catches up.
     BulkWritersUnpaced,
+    /// Agents drop connections that are still opening, and nodes sign for callers that have left.
+    HandshakesWasted,
     /// A giver executes commands for the keys of a closed slice.
     ClosedSliceWritten,
     /// A receiver keeps the copies of an earlier attempt, so that a deleted item comes back.
@@ -150,7 +152,7 @@ impl Canary {
     ];
 
     /// All other bugs.
-    pub const OF_ONE_CLUSTER: [Self; 52] = [
+    pub const OF_ONE_CLUSTER: [Self; 53] = [
         Self::AckBeforeQuorum,
         Self::AckBeforeFsync,
         Self::VoteNotPersisted,
@@ -203,6 +205,7 @@ impl Canary {
         Self::FoundersHurry,
         Self::AnyDiskSucceeds,
         Self::BulkWritersUnpaced,
+        Self::HandshakesWasted,
     ];
 
     /// Whether the calling thread has this bug.

@@ -14,6 +14,7 @@ mod old_server;
 mod own_copy;
 mod proof;
 mod redis;
+mod standby;
 mod stop;
 
 use std::io;
@@ -30,9 +31,9 @@ use crate::old_server::OldServer;
 
 pub use connection::{BlockingConnection, Login, Route};
 pub use old_server::OldItem;
-pub use own_copy::OwnCopy;
 pub use redis::RedisReply;
-pub use stop::{stop_node, stop_replica};
+pub use standby::{Role, Standby, StandbyProcess, calls_for_new_replica};
+pub use stop::stop_node;
 
 /// The memcached or Redis servers that items are moved out of, and how to connect to them.
 #[derive(Debug, Clone, Default)]
@@ -115,7 +116,7 @@ pub fn open_agent(
     server.open(listeners, AgentBackend::new(agent, moving, None))
 }
 
-/// Opens `listeners` for clients of a standby, which reads from `copy` while it has one.
+/// Opens `listeners` for clients of a standby.
 ///
 /// # Errors
 ///
@@ -123,15 +124,19 @@ pub fn open_agent(
 pub fn open_standby(
     server: Server,
     listeners: Vec<Listener>,
-    agent: Agent,
-    copy: OwnCopy,
+    standby: Standby,
 ) -> Result<Serving, RunError> {
-    server.open(listeners, AgentBackend::new(agent, None, Some(copy)))
+    server.open(listeners, standby.backend())
 }
 
 /// Returns the task that serves a simulated client of a node.
 pub fn serve_node(connection: SimulatedConnection, node: Client) -> BoxFuture<'static, ()> {
     connection.serve(node)
+}
+
+/// Returns the task that serves a simulated client of a standby.
+pub fn serve_standby(connection: SimulatedConnection, standby: Standby) -> BoxFuture<'static, ()> {
+    connection.serve(standby.backend())
 }
 
 /// Returns the task that serves a simulated client of an agent.

@@ -12,11 +12,11 @@ use tokio::sync::watch;
 
 /// The node of a standby, while that node serves; cheap to clone.
 #[derive(Clone, Default)]
-pub struct OwnCopy(watch::Sender<Option<Arc<Client>>>);
+pub(crate) struct OwnCopy(watch::Sender<Option<Arc<Client>>>);
 
 impl OwnCopy {
     /// Has all connections read from `node`, or from the cluster again.
-    pub fn set(&self, node: Option<Client>) {
+    pub(crate) fn set(&self, node: Option<Client>) {
         self.0.send_replace(node.map(Arc::new));
     }
 }

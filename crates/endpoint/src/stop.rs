@@ -38,7 +38,7 @@ pub async fn stop_node(
 }
 
 /// Ends the replica of a process that goes on as a standby, and so keeps its clients and agents.
-pub async fn stop_replica(node: &Node) {
+pub(crate) async fn stop_replica(node: &Node) {
     move_leader_away(node, MOVE_LIMIT).await;
     give_up_vote(node).await;
     halt(node).await;

@@ -10,6 +10,7 @@ use replication::{Agent, AgentConfig};
 use tokio::io::DuplexStream;
 use tokio::task::JoinHandle;
 
+use crate::fleet::Fleet;
 use crate::name_server::ALL_HOSTS;
 use crate::network::Network;
 use crate::process::Process;
@@ -21,6 +22,7 @@ pub(crate) struct AgentHost {
     pub(crate) process: Process,
     /// Since when the process is frozen, in microseconds.
     pub(crate) frozen_us: Option<u64>,
+    pub(crate) fleet: Fleet,
     agent: Agent,
     server: SimulatedServer,
 }
@@ -41,16 +43,17 @@ impl AgentHost {
         } else {
             network.address(0)
         };
-        let config = AgentConfig {
-            clusters: vec![vec![first]],
+        let config = || AgentConfig {
+            clusters: vec![vec![first.clone()]],
             tls: None,
             timing: setup.timing(),
             net: Arc::new(HostNet::new(network, host, setup)),
         };
-        let (agent, life) = process.within(|| Agent::start_here(config));
+        let (agent, life) = process.within(|| Agent::start_here(config()));
         process.spawn(life);
-        process.spawn(keep_reporting(agent.clone()));
-        Ok(Self { process, frozen_us: None, agent, server: setup.server() })
+        process.spawn(keep_reporting(agent.clone(), "app".to_owned()));
+        let fleet = Fleet::start(setup.fleet, &process, config);
+        Ok(Self { process, frozen_us: None, fleet, agent, server: setup.server() })
     }
 
     /// Whether the agent follows a map with several clusters.
@@ -106,9 +109,9 @@ impl AgentHost {
 }
 
 /// Reports every second, as the real program does.
-async fn keep_reporting(agent: Agent) {
+pub(crate) async fn keep_reporting(agent: Agent, name: String) {
     loop {
-        agent.report(AgentStatus { name: "app".to_owned(), ..AgentStatus::default() });
+        agent.report(AgentStatus { name: name.clone(), ..AgentStatus::default() });
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }

@@ -42,6 +42,7 @@ pub fn is_promising(canary: Canary, setup: &Setup) -> bool {
         Canary::LastCopiesGiveUp => is(Drill::LastCopies) && setup.imports,
         Canary::AgentsBeforeVote => is(Drill::LastCopies) && setup.kills,
         Canary::StrangerFollowed | Canary::StrangerInvited => is(Drill::ReusedAddress),
+        Canary::HandshakesWasted => is(Drill::Storm),
         Canary::FoundersHurry => is(Drill::NamedNodes),
         Canary::AnyDiskSucceeds => is(Drill::LongSyncs),
         Canary::BulkWritersUnpaced => is(Drill::BulkWriter),

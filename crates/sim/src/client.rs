@@ -208,8 +208,8 @@ impl Client {
             } else if self.has_agent {
                 Some(cluster.setup.nodes)
             } else {
-                let nodes =
-                    cluster.hosts.iter().filter(|it| it.paused_us.is_none() && it.is_serving());
+                let nodes = cluster.hosts.iter().filter(|it| it.paused_us.is_none());
+                let nodes = nodes.filter(|it| it.is_serving() || it.has_agent());
                 self.draw.pick(&nodes.map(|host| host.id).collect::<Vec<_>>())
             };
             let port = if self.workload.is_redis { Port::Redis } else { Port::Memcached };

@@ -370,7 +370,6 @@ impl Cluster {
         let name = format!("m{}-{}", id + 1, self.now_ms());
         if let Some(host) = self.hosts.get_mut(id) {
             host.renamed = Some(name);
-            host.standby_of.clear();
             self.network.move_host(id, u32::try_from(host.starts).unwrap_or(0) + 1);
         }
         self.start_host(id)

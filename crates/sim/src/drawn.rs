@@ -241,6 +241,7 @@ fn kinds_of(drill: Drill) -> Vec<Kind> {
         | Drill::NamedNodes
         | Drill::BulkWriter
         | Drill::ReusedAddress
+        | Drill::Storm
         | Drill::Sick => Vec::new(),
     }
 }

@@ -226,7 +226,8 @@ impl Faults {
     /// Plans the start of a node that is down, whatever ended it.
     pub fn restart_soon(&mut self, cluster: &Cluster, node: Name) {
         self.troubled_ms = cluster.now_ms();
-        if cluster.is_away(node.0) || self.stay_down.contains(&node.0) {
+        let goes_on = cluster.hosts.get(node.0).is_some_and(Host::has_agent);
+        if goes_on || cluster.is_away(node.0) || self.stay_down.contains(&node.0) {
             return;
         }
         let down_ms = match &mut self.drawn {
@@ -278,6 +279,9 @@ impl Faults {
             Fault::FlipBit { node, file, bit } => self.flip_bit(cluster, node, file, bit)?,
             Fault::Cut { ref from, ref to } => sever(cluster, from, to, Network::cut),
             Fault::Block { ref from, ref to } => sever(cluster, from, to, Network::block),
+            Fault::CostlyHandshakes { cost_ms } => {
+                cluster.network.charge_handshakes(cost_ms * 1000)
+            }
             Fault::HealLinks => cluster.network.heal(),
             Fault::Pause { node } => pause(host(cluster, node)?, now_us),
             Fault::Freeze { node, polls } => freeze(cluster, node, polls),

@@ -18,10 +18,10 @@ use wal::Steps;
 use crate::files::HostFiles;
 use crate::name_server::ALL_HOSTS;
 use crate::network::{HostId, Network};
+use crate::node_process::{Ended, NodeProcess};
 use crate::plan::Sickness;
-use crate::process::{DISPLACED, NodeProcess};
 use crate::scenario::{Drill, Joins, Load, Setup};
-use crate::wire::HostNet;
+use crate::wire::{HostNet, Sockets};
 
 /// A machine and the node on it.
 pub struct Host {
@@ -45,8 +45,6 @@ pub struct Host {
     pub renamed: Option<String>,
     /// The name of the node whose disk an operator has copied to this host by mistake.
     pub copy_of: Option<String>,
-    /// The members that a displaced voter has known. The real program stays their standby.
-    pub standby_of: Vec<String>,
     /// Whether the node starts without `--join`, and waits for an operator's `member add`.
     pub waits: bool,
     /// Whether the process has shut down cleanly, so that all its files are synced.
@@ -61,6 +59,8 @@ pub struct Host {
     process: Option<NodeProcess>,
     /// The process while its node waits for a vote, in place of `process`.
     standby: Option<NodeProcess>,
+    /// The connections of the current replica.
+    sockets: Sockets,
     server: SimulatedServer,
     /// How often a process has been started.
     pub starts: u64,
@@ -114,7 +114,6 @@ impl Host {
             drift_ppm: 0,
             renamed: None,
             copy_of: None,
-            standby_of: Vec::new(),
             waits: false,
             rests: false,
             most_taken: 0,
@@ -124,6 +123,7 @@ impl Host {
             slept_us: Arc::default(),
             process: None,
             standby: None,
+            sockets: Sockets::default(),
             server: setup.server(),
             starts: 0,
             started_us: 0,
@@ -170,7 +170,16 @@ impl Host {
         self.effort =
             Effort::new(if setup.uneven && self.id % 2 == 1 { 0 } else { setup.nanos_per_byte });
         self.sync_at_us = None;
+        let config = NodeConfig { begin_from, ..self.next_replica(setup) };
+        let net = Arc::new(HostNet::new(&self.network, self.id, setup));
+        self.process = Some(NodeProcess::start(self.rng.random(), setup.freezes, config, net)?);
+        Ok(())
+    }
+
+    /// Listens for peers, and returns the configuration of a replica.
+    fn next_replica(&mut self, setup: &Setup) -> NodeConfig {
         let net = HostNet::new(&self.network, self.id, setup);
+        self.sockets = net.sockets.clone();
         let wall = Arc::clone(&self.wall_ms);
         let peer_listener = net.listen();
         let node_address = self.network.address(self.id);
@@ -179,7 +188,7 @@ impl Host {
             durability,
             segment_len: if setup.imports { 64 * SEGMENT_LEN } else { SEGMENT_LEN },
         });
-        let config = NodeConfig {
+        NodeConfig {
             name: self.name(),
             peer_listener,
             peer_tls: None,
@@ -190,7 +199,7 @@ impl Host {
             },
             join: self.join(setup),
             bootstrap_expect: self.founders(setup),
-            standby_of: std::mem::take(&mut self.standby_of),
+            standby_of: Vec::new(),
             voters_max: if setup.renews() { setup.voters } else { VOTERS_MAX },
             silent_max: Duration::from_millis(if setup.gives_up { 1000 } else { 60_000 }),
             timing: self.timing(setup),
@@ -211,7 +220,7 @@ impl Host {
             client_options: Vec::new(),
             version: "sim".to_owned(),
             data_dir,
-            begin_from,
+            begin_from: None,
             log_limits: log_limits(setup),
             world: World {
                 net: Arc::new(net),
@@ -220,9 +229,7 @@ impl Host {
                 files: Arc::new(self.files.clone()),
                 offload: Offload::Inline(self.effort.clone()),
             },
-        };
-        self.process = Some(NodeProcess::start(self.rng.random(), setup.freezes, config)?);
-        Ok(())
+        }
     }
 
     /// Nodes disagree, so that the reserves change with the members.
@@ -348,7 +355,12 @@ impl Host {
         is_redis: bool,
     ) -> Option<()> {
         let connection = self.server.accept(stream, wall_clock, is_redis);
-        self.ask(|node| endpoint::serve_node(connection, node.client())).map(drop)
+        self.process.as_ref().or(self.standby.as_ref())?.serve(connection)
+    }
+
+    /// Whether the process is or was a standby, whose clients do not need its replica.
+    pub fn has_agent(&self) -> bool {
+        self.process.iter().chain(&self.standby).any(NodeProcess::has_agent)
     }
 
     /// The node, once it has started.
@@ -379,13 +391,18 @@ impl Host {
         view.is_some_and(|view| view.voters.contains(&view.replica))
     }
 
-    /// Removes a process that has exited by itself, and returns the reason for the exit.
-    pub fn take_end(&mut self) -> Option<String> {
-        let why = self.process.as_ref()?.ended()?;
-        let displaced = self.process.as_ref()?.node().filter(|_| why == DISPLACED);
-        self.standby_of = displaced.map(|node| node.peers()).unwrap_or_default();
-        self.crash(false);
-        self.rests = why == "stopped";
+    /// Returns the reason if the replica has ended by itself. A standby then gets its next replica,
+    /// and any other process is removed.
+    pub fn take_end(&mut self, setup: &Setup) -> Option<String> {
+        let Ended { why, successor } = self.process.as_ref()?.take_end()?;
+        if let Some(successor) = successor {
+            self.sockets.reset(&self.network);
+            // The process is waiting for it.
+            let _ = successor.send(self.next_replica(setup));
+        } else {
+            self.crash(false);
+            self.rests = why == "stopped";
+        }
         Some(why)
     }
 
@@ -475,7 +492,7 @@ impl Host {
             return;
         }
         let until_ms = self.local_ms(now_us);
-        if let Some(NodeProcess { process, .. }) = &mut self.process {
+        if let Some(NodeProcess { process, .. }) = self.process.as_mut().or(self.standby.as_mut()) {
             process.skip(until_ms);
         }
     }
@@ -492,7 +509,7 @@ impl Host {
             self.ahead_us -= i64::try_from(now_us - since_us).unwrap_or(i64::MAX);
         }
         let until_ms = self.local_ms(now_us);
-        if let Some(NodeProcess { process, .. }) = &mut self.process {
+        if let Some(NodeProcess { process, .. }) = self.process.as_mut().or(self.standby.as_mut()) {
             process.skip(until_ms);
         }
     }

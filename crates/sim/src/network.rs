@@ -15,6 +15,7 @@
 //! blocks when the socket buffers are full.
 
 mod bandwidth;
+mod handshakes;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -28,6 +29,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use self::bandwidth::Bandwidth;
+use self::handshakes::Handshakes;
 
 /// A host by its number, from 0.
 pub type HostId = usize;
@@ -57,6 +59,8 @@ pub(crate) struct State {
     /// The addresses that have passed to a stranger, with its host.
     pub(crate) passed: BTreeMap<String, HostId>,
     link_quality: LinkQuality,
+    /// The CPU time that a node needs for each connection of an agent.
+    handshake_us: u64,
     /// A hash of the time, length and receiver of all delivered data, equal for equal runs.
     digest: u64,
 }
@@ -85,6 +89,7 @@ struct Host {
     /// Connections to accept; `None` if no process listens.
     backlog: Option<VecDeque<usize>>,
     acceptor: Option<Waker>,
+    handshakes: Handshakes,
 }
 
 struct Connection {
@@ -107,6 +112,7 @@ struct End {
     host: HostId,
     /// Whether a process has this end open.
     held: bool,
+    awaits_handshake: bool,
     received: BytesMut,
     finished: bool,
     reset: bool,
@@ -157,6 +163,7 @@ impl Network {
             blocks: BTreeSet::new(),
             passed: BTreeMap::new(),
             link_quality: LinkQuality { latency_us: (1000, 1000), loss_per_mille: 0 },
+            handshake_us: 0,
             digest: 0,
         };
         Self { state: Arc::new(Mutex::new(state)), hosts: 0..hosts, has_names: false }
@@ -329,6 +336,7 @@ impl Network {
         while !due.is_empty() {
             due.retain(|(_, to)| state.take_turn(*to, &mut wakers));
         }
+        (0..state.hosts.len()).for_each(|host| state.advance_handshakes(host, &mut wakers));
         drop(state);
         wakers.into_iter().for_each(Waker::wake);
     }
@@ -506,6 +514,7 @@ impl State {
         if let Some(end) = self.end(to) {
             end.held = true;
         }
+        self.queue_handshake(to);
         self.send(to.other(), Packet::Ack);
     }
 
@@ -525,6 +534,7 @@ impl State {
         let end = |host, held| End {
             host,
             held,
+            awaits_handshake: false,
             received: BytesMut::new(),
             finished: false,
             reset: false,
@@ -561,7 +571,7 @@ impl State {
     }
 
     pub(crate) fn listen(&mut self, host: HostId) {
-        self.host(host).backlog = Some(VecDeque::new());
+        self.host(host).backlog.get_or_insert_default();
     }
 
     pub(crate) fn poll_accept(&mut self, host: HostId, cx: &Context<'_>) -> Poll<EndId> {
@@ -585,6 +595,10 @@ impl State {
         let Some(end) = self.end(id) else {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         };
+        if end.awaits_handshake {
+            end.reader = Some(cx.waker().clone());
+            return Poll::Pending;
+        }
         if !end.received.is_empty() {
             let len = end.received.len().min(buffer.remaining());
             buffer.put_slice(end.received.get(..len).unwrap_or_default());
@@ -641,6 +655,12 @@ impl State {
             let rude = !end.received.is_empty();
             self.let_go(id, Some(if rude { Packet::Reset } else { Packet::Fin }));
         }
+    }
+
+    /// Closes an end that a task may still use.
+    pub(crate) fn abort(&mut self, id: EndId) {
+        self.drop_end(id);
+        self.end(id).into_iter().for_each(|end| end.reset = true);
     }
 
     fn let_go(&mut self, id: EndId, last: Option<Packet>) {

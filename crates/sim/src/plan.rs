@@ -46,6 +46,8 @@ pub enum Fault {
     Block { from: Vec<Name>, to: Vec<Name> },
     /// All cuts and blocks end.
     HealLinks,
+    /// From now on, each connection of an agent costs its node this CPU time, as with TLS.
+    CostlyHandshakes { cost_ms: u64 },
     /// The process is paused, as by SIGSTOP.
     Pause { node: Name },
     /// The node or the agent is paused in the middle of its work, after so many polls of its tasks.

@@ -6,8 +6,6 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use parking_lot::Mutex;
-use replication::{Fatal, Node, NodeConfig};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
@@ -41,52 +39,6 @@ impl Countdown {
         {
             self.ended.notify_waiters();
         }
-    }
-}
-
-/// A process that runs a node.
-pub struct NodeProcess {
-    pub(crate) process: Process,
-    outcome: Arc<Mutex<Outcome>>,
-}
-
-#[derive(Default)]
-struct Outcome {
-    node: Option<Node>,
-    /// Why the process will end, once it has been told to. Being removed then does not end it.
-    ending: Option<&'static str>,
-    ended: Option<String>,
-}
-
-impl NodeProcess {
-    /// Starts a node. Nothing runs before [`Process::run`].
-    ///
-    /// # Errors
-    ///
-    /// If the runtime cannot be built.
-    pub fn start(seed: u64, may_freeze: bool, config: NodeConfig) -> std::io::Result<Self> {
-        let process = Process::start(seed, may_freeze)?;
-        let outcome = Arc::new(Mutex::new(Outcome::default()));
-        process.spawn(live(config, Arc::clone(&outcome)));
-        Ok(Self { process, outcome })
-    }
-
-    /// The node, once it has started.
-    pub fn node(&self) -> Option<Node> {
-        self.outcome.lock().node.clone()
-    }
-
-    /// Stops the node as SIGTERM does; `None` if it has not started.
-    pub fn stop(&self) -> Option<()> {
-        let node = self.node()?;
-        self.outcome.lock().ending.get_or_insert("stopped");
-        let stopping = async move { endpoint::stop_node(&node, || (), async {}).await };
-        self.process.spawn(stopping).map(drop)
-    }
-
-    /// Why the process has ended by itself, if it has.
-    pub fn ended(&self) -> Option<String> {
-        self.outcome.lock().ended.clone()
     }
 }
 
@@ -167,13 +119,6 @@ impl Process {
     }
 }
 
-impl Drop for NodeProcess {
-    fn drop(&mut self) {
-        // A remaining handle would keep the node's log open, and its waits would never end.
-        self.outcome.lock().node = None;
-    }
-}
-
 impl Drop for Process {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
@@ -188,63 +133,6 @@ pub fn poll_task<T>(task: &mut JoinHandle<T>) -> Option<Option<T>> {
         return None;
     }
     task.now_or_never().map(Result::ok)
-}
-
-/// The reason for the end of a former standby that has given its vote back.
-pub const DISPLACED: &str = "displaced";
-
-async fn live(config: NodeConfig, outcome: Arc<Mutex<Outcome>>) {
-    let (node, life) = match replication::start_here(config).await {
-        Ok(started) => started,
-        Err(error) => {
-            let mut why = error.to_string();
-            let mut source = std::error::Error::source(&error);
-            while let Some(error) = source {
-                why = format!("{why}: {error}");
-                source = error.source();
-            }
-            outcome.lock().ended = Some(format!("did not start: {why}"));
-            return;
-        }
-    };
-    outcome.lock().node = Some(node.clone());
-    let yielding = async {
-        node.turned_away().await;
-        node.displaced().await;
-        outcome.lock().ending = Some(DISPLACED);
-        endpoint::stop_replica(&node).await;
-        std::future::pending::<()>().await;
-    };
-    let watch = async {
-        let fatal = match node.serving().await {
-            Err(fatal) => fatal,
-            Ok(()) => node.stopped().await,
-        };
-        outcome.lock().note(&fatal);
-        std::future::pending::<()>().await;
-    };
-    tokio::select! {
-        biased;
-        () = life => {}
-        () = watch => {}
-        () = yielding => {}
-    }
-    let Outcome { ending, ended, .. } = &mut *outcome.lock();
-    ended.get_or_insert_with(|| ending.unwrap_or("stopped").to_owned());
-}
-
-impl Outcome {
-    /// Lets the cluster end the process, because raft cannot be dropped from within.
-    fn note(&mut self, fatal: &Fatal) {
-        match (fatal, self.ending) {
-            (Fatal::Removed, None) => self.ended = Some("removed".to_owned()),
-            (Fatal::Removed, Some(DISPLACED)) => {}
-            (Fatal::Removed, Some(_)) => self.ending = Some("removed"),
-            // An orderly stop ends the node's tasks one by one, and `life` returns after the last.
-            _ if fatal.to_string().ends_with("the raft thread has stopped") => {}
-            _ => self.ended = Some(format!("died: {fatal}")),
-        }
-    }
 }
 
 #[cfg(tokio_unstable)]

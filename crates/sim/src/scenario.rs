@@ -126,6 +126,9 @@ pub struct Setup {
     /// Whether all clients ask the agent, if `agent` is set.
     #[serde(default, skip_serializing_if = "is_default")]
     pub only_agent: bool,
+    /// How many further agents there are, each with one user.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub fleet: u32,
     /// Whether the others go on without a node that has no disk and is silent for a second.
     #[serde(default, skip_serializing_if = "is_default")]
     pub gives_up: bool,
@@ -247,11 +250,14 @@ pub enum Drill {
     /// One node or all are down and leave DNS, while a node of another installation has an address
     /// and a name of theirs. The agent must not follow that node, nor a member invite it.
     ReusedAddress,
+    /// The leader or all nodes restart beside a fleet of agents, whose handshakes take seconds of
+    /// CPU time in all. Ten seconds later, no page fails.
+    Storm,
 }
 
 impl Drill {
     /// The drills that seeds draw. `StaleMap` has two clusters, and needs `--drill`.
-    const DRAWN: [Self; 21] = [
+    const DRAWN: [Self; 22] = [
         Self::Heir,
         Self::Removal,
         Self::Power,
@@ -273,6 +279,7 @@ impl Drill {
         Self::NamedNodes,
         Self::BulkWriter,
         Self::ReusedAddress,
+        Self::Storm,
     ];
 }
 
@@ -392,6 +399,7 @@ impl Setup {
             | Drill::NamedNodes
             | Drill::BulkWriter
             | Drill::ReusedAddress
+            | Drill::Storm
             | Drill::Sick => {
                 return self.for_script(drill);
             }
@@ -471,6 +479,9 @@ impl Setup {
             }
             Some(Drill::ReusedAddress) => {
                 Self { storage: Storage::Fsync, dns: Some(Dns::Healthy), end_ms: 23_000, ..plain }
+            }
+            Some(Drill::Storm) => {
+                Self { storage: Storage::Fsync, fleet: 50, clients: 2, end_ms: 21_000, ..plain }
             }
             Some(Drill::NarrowLink) => Self { clients: 9, mbit: 1000, ..plain },
             Some(Drill::Backlog) => Self { clients: 6, end_ms: 14_000, ..plain },
@@ -633,6 +644,7 @@ impl Setup {
             freezes: false,
             imports: false,
             kills: false,
+            fleet: 0,
             voters: 0,
             priorities: draw_priorities(seed, nodes),
             audits: false,

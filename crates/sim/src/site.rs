@@ -1,6 +1,7 @@
 //! One cluster of a run, with its faults, its clients, and the checks of each step.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use oracle::{Input, Operation};
 use replication::View;
@@ -11,8 +12,8 @@ use crate::drawn::Drawn;
 use crate::faults::Faults;
 use crate::invariants::Invariants;
 use crate::network::Network;
+use crate::node_process::DISPLACED;
 use crate::plan::{Fault, Name, Planned};
-use crate::process::DISPLACED;
 use crate::resizer::Aim;
 use crate::scenario::{Drill, Load, Scenario, Setup};
 use crate::settling::Settling;
@@ -179,7 +180,10 @@ impl Site {
     fn watch_processes(&mut self) -> Result<(), String> {
         for id in 0..self.cluster.hosts.len() {
             let Some(host) = self.cluster.hosts.get_mut(id) else { continue };
-            if let Some(why) = host.take_end() {
+            if let Some(why) = host.take_end(&self.setup) {
+                if host.is_up() {
+                    self.invariants.started(id);
+                }
                 self.faults.note(&self.cluster, format!("{:?} {why}", Name(id)));
                 let was_given_up = why.contains("silent for too long");
                 // A command that is still under way names the node, and removes its next replica.
@@ -267,6 +271,7 @@ impl Site {
             Some(Drill::SlowDisks) => 1_000_000 + 6000 * self.setup.disk_ms,
             Some(Drill::Standstill) => 1_000_000,
             Some(Drill::ClockAhead) => return self.check_transfer(),
+            Some(Drill::Storm) => return self.check_fleet(),
             Some(Drill::ReusedAddress) => return self.cluster.check_stranger(),
             Some(Drill::BulkWriter | Drill::NamedNodes) => return self.check_founders(),
             Some(
@@ -324,6 +329,17 @@ impl Site {
         }
         let voters: Vec<_> = voters.into_iter().map(Name).collect();
         Err(format!("the voters that serve are {voters:?}\n{}", self.describe()))
+    }
+
+    /// Checks that all agents got back in soon after the last fault.
+    fn check_fleet(&mut self) -> Result<(), String> {
+        if self.cluster.now_ms() == self.setup.end_ms
+            && let Some((agent, last)) = self.cluster.agent.as_ref().zip(self.faults.done.last())
+        {
+            let outage = agent.fleet.check_back(Duration::from_millis(last.ms))?;
+            self.faults.note(&self.cluster, format!("the fleet's pages failed for {outage:?}"));
+        }
+        Ok(())
     }
 
     /// Checks that no node refuses clients.

@@ -26,6 +26,8 @@ impl Cluster {
         if stranger.node().is_some_and(|node| 1 < node.view().voters.len()) {
             return Err("a node of another installation has joined".to_owned());
         }
-        stranger.take_end().map_or(Ok(()), |why| Err(format!("the stranger has ended: {why}")))
+        stranger
+            .take_end(&self.setup)
+            .map_or(Ok(()), |why| Err(format!("the stranger has ended: {why}")))
     }
 }

@@ -21,6 +21,23 @@ pub(crate) struct HostNet {
     network: Network,
     host: HostId,
     names: Arc<Names>,
+    pub(crate) sockets: Sockets,
+}
+
+/// All connections that one [`HostNet`] has opened or accepted. A clone is the same list.
+#[derive(Clone, Default)]
+pub(crate) struct Sockets(Arc<Mutex<Vec<EndId>>>);
+
+impl Sockets {
+    fn add(&self, network: Network, id: EndId) -> Stream {
+        self.0.lock().push(id);
+        Stream { network, id }
+    }
+
+    /// Ends the connections, as the end of a replica's threads does in a process that goes on.
+    pub(crate) fn reset(&self, network: &Network) {
+        self.0.lock().drain(..).for_each(|id| network.state.lock().abort(id));
+    }
 }
 
 /// The port that all nodes have for peers.
@@ -60,11 +77,11 @@ impl Network {
     }
 
     /// Connects to a numeric address.
-    async fn open(self, from: HostId, address: String) -> io::Result<Wire> {
+    async fn open(self, from: HostId, address: String, sockets: Sockets) -> io::Result<Wire> {
         let to = self.host_at(&address).ok_or(io::ErrorKind::ConnectionRefused)?;
         let id = self.state.lock().connect(from, to);
         // Create the stream before waiting, so that a cancelled connect closes the connection.
-        let stream = Stream { network: self, id };
+        let stream = sockets.add(self, id);
         std::future::poll_fn(|cx| stream.network.state.lock().poll_opened(id, cx)).await?;
         Ok(Wire::Other(Box::new(stream)))
     }
@@ -81,13 +98,14 @@ impl Net for HostNet {
 
     fn connect(&self, address: &str) -> BoxFuture<'static, io::Result<Wire>> {
         let (network, from) = (self.network.clone(), self.network.global(self.host));
-        let address = address.to_owned();
+        let (address, sockets) = (address.to_owned(), self.sockets.clone());
         if address.contains('.') {
-            return Box::pin(network.open(from, address));
+            return Box::pin(network.open(from, address, sockets));
         }
         let names = Arc::clone(&self.names);
         Box::pin(async move {
-            let stream = names.connect(&address, |it| network.clone().open(from, it)).await?;
+            let open = |it| network.clone().open(from, it, sockets.clone());
+            let stream = names.connect(&address, open).await?;
             Ok(Wire::Other(Box::new(stream)))
         })
     }
@@ -95,6 +113,10 @@ impl Net for HostNet {
     fn confirm(&self, address: &str) -> BoxFuture<'static, bool> {
         let (address, names) = (address.to_owned(), Arc::clone(&self.names));
         Box::pin(async move { address.contains('.') || names.confirm(&address).await })
+    }
+
+    fn is_stale(&self, address: &str) -> bool {
+        self.names.is_stale(address)
     }
 
     fn resolve(&self, name: &str) -> BoxFuture<'static, Vec<String>> {
@@ -119,20 +141,22 @@ impl HostNet {
             lists_running: setup.renews() || setup.drill == Some(Drill::ReusedAddress),
             told: Mutex::default(),
         };
-        Self { network: network.clone(), host, names: Arc::new(Names::new(Arc::new(server))) }
+        let names = Arc::new(Names::new(Arc::new(server)));
+        Self { network: network.clone(), host, names, sockets: Sockets::default() }
     }
 
     /// Listens for peers from now on.
     pub(crate) fn listen(&self) -> Listener {
         let (network, host) = (self.network.clone(), self.network.global(self.host));
         network.state.lock().listen(host);
-        Listener::Other(Box::new(Backlog { network, host }))
+        Listener::Other(Box::new(Backlog { network, host, sockets: self.sockets.clone() }))
     }
 }
 
 struct Backlog {
     network: Network,
     host: HostId,
+    sockets: Sockets,
 }
 
 impl Listen for Backlog {
@@ -141,7 +165,7 @@ impl Listen for Backlog {
             let network = self.network.clone();
             let accepted =
                 std::future::poll_fn(|cx| network.state.lock().poll_accept(self.host, cx));
-            let stream = Stream { id: accepted.await, network: self.network.clone() };
+            let stream = self.sockets.add(self.network.clone(), accepted.await);
             let nowhere = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
             Ok((Wire::Other(Box::new(stream)), nowhere))
         })

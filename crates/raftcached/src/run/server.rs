@@ -80,7 +80,7 @@ pub(crate) fn run_until_stopped(
 /// or the failure of the restart.
 fn start_again(config: &Config, error: anyhow::Error) -> Failure {
     match error.downcast_ref() {
-        Some(fatal) if calls_for_new_replica(fatal) => {
+        Some(fatal) if endpoint::calls_for_new_replica(fatal) => {
             match service::busy(|| config.data_dir.as_ref().map(DataDir::put_aside).transpose()) {
                 Ok(None) => tracing::warn!("{fatal}: restarting as a new replica without items"),
                 Ok(Some(aside)) => {
@@ -92,14 +92,6 @@ fn start_again(config: &Config, error: anyhow::Error) -> Failure {
         }
         _ => error.into(),
     }
-}
-
-/// Whether a node that has ended with `fatal` goes on without its items.
-fn calls_for_new_replica(fatal: &Fatal) -> bool {
-    matches!(
-        fatal,
-        Fatal::Missed { .. } | Fatal::Strayed(_) | Fatal::Succeeded { .. } | Fatal::Voted
-    )
 }
 
 async fn serve(

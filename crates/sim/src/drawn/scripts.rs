@@ -49,6 +49,7 @@ pub(super) fn draw(cluster: &Cluster, draw: &mut Draw) -> Option<Vec<Planned>> {
         Some(Drill::LastCopies) => terminate_voters(cluster, leader, draw),
         Some(Drill::NamedNodes) => restart_named_nodes(cluster, draw),
         Some(Drill::ReusedAddress) => pass_address(cluster, follower, draw),
+        Some(Drill::Storm) => restart_beside_fleet(cluster, leader, draw),
         Some(Drill::BulkWriter) => vec![
             (0, Fault::Import { node: leader }),
             (2000, Fault::Bandwidth { node: leader, mbit: 30 }),
@@ -106,6 +107,18 @@ fn pass_address(cluster: &Cluster, node: Name, draw: &mut Draw) -> Vec<(u64, Fau
     let outage = |node| [(0, Fault::Kill { node }), (ms, Fault::Start { node })];
     let passed = (draw.between(1, 1000), Fault::PassAddress { node });
     down.into_iter().flat_map(outage).chain([passed]).collect()
+}
+
+/// One connection of each agent takes a node 2 to 2.5 s in all, which is longer than a request
+/// waits. A shorter queue ends by itself even if handshakes are wasted.
+fn restart_beside_fleet(cluster: &Cluster, leader: Name, draw: &mut Draw) -> Vec<(u64, Fault)> {
+    let all = (0..cluster.hosts.len()).map(Name);
+    let down = if draw.once_in(3) { vec![leader] } else { all.collect() };
+    let cost_ms = draw.between(2000, 2500) / u64::from(cluster.setup.fleet);
+    let restart =
+        |node| [(3000, Fault::Kill { node }), (draw.between(3100, 4000), Fault::Start { node })];
+    let charged = (3000, Fault::CostlyHandshakes { cost_ms });
+    down.into_iter().flat_map(restart).chain([charged]).collect()
 }
 
 fn partition(cluster: &Cluster, node: Name, ms: u64) -> Vec<(u64, Fault)> {

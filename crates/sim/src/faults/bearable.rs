@@ -45,6 +45,7 @@ impl Fault {
             | Self::Cut { .. }
             | Self::Block { .. }
             | Self::HealLinks
+            | Self::CostlyHandshakes { .. }
             | Self::Pause { .. }
             | Self::Freeze { .. }
             | Self::Resume { .. }

@@ -12,6 +12,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use canary::Canary;
 use tokio::time::{Duration, Instant};
 use transport::pb;
 use transport::peer::member::{Peer, ReplicaId};
@@ -49,6 +50,9 @@ impl Stream {
     }
 
     fn closes_at(&self, is_last: impl FnOnce() -> bool) -> Option<Instant> {
+        if Canary::HandshakesWasted.is_planted() && !self.is_open && self.asked.is_empty() {
+            return Some(self.used_at);
+        }
         if self.asked.iter().any(|it| it.number.is_some()) || self.asked.is_empty() && is_last() {
             return None;
         }
