@@ -16,6 +16,7 @@ use crate::dev::Dev;
 const RUN_ELSEWHERE: &[(&str, &str)] = &[
     ("cargo build --profile dist --package raftcached", "tests/machines/developers.py"),
     ("docker compose up -d", "tests/docker/run.sh"),
+    ("docker compose -f docs/examples/tomcats/compose.yml up -d", "tests/docker/run.sh"),
     // `tests/quick` runs this test, so calling it here would recurse.
     ("tests/quick", "tests/quick"),
 ];
