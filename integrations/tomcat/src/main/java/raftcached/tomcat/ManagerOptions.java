@@ -6,14 +6,24 @@ import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.Paths;
+import java.util.Map;
+import java.util.TreeMap;
+import java.util.function.Consumer;
+import java.util.function.IntConsumer;
+import java.util.regex.Pattern;
 import org.apache.catalina.Context;
 import org.apache.catalina.session.ManagerBase;
 
 /**
  * The attributes of the {@code Manager} element. They are checked at the start, because Tomcat
- * only logs an exception from a setter.
+ * only logs an exception from a setter. Numbers and booleans also have a setter for text, which
+ * Tomcat prefers: its own conversion skips a malformed number, and reads "yes" as false.
  */
 public abstract class ManagerOptions extends ManagerBase {
+    private static final String REGEX = "a regular expression";
+
+    /** The message for each option whose text was malformed. */
+    private final Map<String, String> mistakes = new TreeMap<>();
     private String address = "127.0.0.1:11211";
     private String username;
     private String password;
@@ -77,7 +87,8 @@ public abstract class ManagerOptions extends ManagerBase {
 
     /** Sets a regular expression for the paths that load a session only on demand. */
     public void setStaticFiles(String staticFiles) {
-        this.staticFiles = staticFiles;
+        parse("staticFiles", staticFiles, REGEX,
+                () -> this.staticFiles = Pattern.compile(staticFiles).pattern());
     }
 
     public int getOperationTimeout() {
@@ -89,6 +100,10 @@ public abstract class ManagerOptions extends ManagerBase {
         this.operationTimeout = operationTimeout;
     }
 
+    public void setOperationTimeout(String text) {
+        parseNumber("operationTimeout", text, this::setOperationTimeout);
+    }
+
     public int getMaxLocalSessions() {
         return maxLocalSessions;
     }
@@ -96,6 +111,10 @@ public abstract class ManagerOptions extends ManagerBase {
     /** Sets how many sessions stay in the heap between their requests. */
     public void setMaxLocalSessions(int maxLocalSessions) {
         this.maxLocalSessions = maxLocalSessions;
+    }
+
+    public void setMaxLocalSessions(String text) {
+        parseNumber("maxLocalSessions", text, this::setMaxLocalSessions);
     }
 
     public int getNewSessionTimeout() {
@@ -107,6 +126,10 @@ public abstract class ManagerOptions extends ManagerBase {
         this.newSessionTimeout = newSessionTimeout;
     }
 
+    public void setNewSessionTimeout(String text) {
+        parseNumber("newSessionTimeout", text, this::setNewSessionTimeout);
+    }
+
     public boolean getMsmCompatible() {
         return msmCompatible;
     }
@@ -114,6 +137,10 @@ public abstract class ManagerOptions extends ManagerBase {
     /** Chooses the keys of memcached-session-manager, and values that it can read. */
     public void setMsmCompatible(boolean msmCompatible) {
         this.msmCompatible = msmCompatible;
+    }
+
+    public void setMsmCompatible(String text) {
+        parseBoolean("msmCompatible", text, this::setMsmCompatible);
     }
 
     public String getMsmNodeId() {
@@ -125,8 +152,26 @@ public abstract class ManagerOptions extends ManagerBase {
         this.msmNodeId = msmNodeId;
     }
 
+    @Override
+    public void setSessionAttributeNameFilter(String text) {
+        parse("sessionAttributeNameFilter", text, REGEX,
+                () -> super.setSessionAttributeNameFilter(text));
+    }
+
+    @Override
+    public void setSessionAttributeValueClassNameFilter(String text) {
+        parse("sessionAttributeValueClassNameFilter", text, REGEX,
+                () -> super.setSessionAttributeValueClassNameFilter(text));
+    }
+
     /** Checks the options, without connecting, so that Tomcat may start before its agent. */
     SessionStore openStore() {
+        if (!mistakes.isEmpty()) {
+            throw new IllegalArgumentException(String.join("; ", mistakes.values()));
+        }
+        requirePrintable("keyPrefix", getKeyPrefix());
+        requirePrintable("msmNodeId", msmNodeId);
+        requirePrintable("jvmRoute", getJvmRoute());
         requireAtLeast("operationTimeout", operationTimeout, 100);
         requireAtLeast("maxLocalSessions", maxLocalSessions, 1);
         requireAtLeast("newSessionTimeout", newSessionTimeout, 0);
@@ -157,6 +202,44 @@ public abstract class ManagerOptions extends ManagerBase {
             return text.replaceFirst("^\uFEFF", "").split("[\r\n]", 2)[0];
         } catch (IOException error) {
             throw new IllegalArgumentException("cannot read passwordFile: " + error, error);
+        }
+    }
+
+    private void parseNumber(String name, String text, IntConsumer setter) {
+        parse(name, text, "a whole number up to " + Integer.MAX_VALUE,
+                () -> setter.accept(Integer.parseInt(text.trim())));
+    }
+
+    private void parseBoolean(String name, String text, Consumer<Boolean> setter) {
+        parse(name, text, "true or false", () -> {
+            if (!text.trim().matches("(?i)true|false")) {
+                throw new IllegalArgumentException(text);
+            }
+            setter.accept(Boolean.parseBoolean(text.trim()));
+        });
+    }
+
+    /** Keeps the failure of an assignment for the start, unless that is over, as with JMX. */
+    private void parse(String name, String text, String expected, Runnable assignment) {
+        try {
+            assignment.run();
+            mistakes.remove(name);
+        } catch (IllegalArgumentException error) {
+            if (getState().isAvailable()) {
+                throw new IllegalArgumentException(mistake(name, text, expected), error);
+            }
+            mistakes.put(name, mistake(name, text, expected));
+        }
+    }
+
+    private static String mistake(String name, String text, String expected) {
+        return name + " is \"" + text + "\": give " + expected;
+    }
+
+    private static void requirePrintable(String name, String text) {
+        if (text != null && !text.matches("[!-~]*")) {
+            throw new IllegalArgumentException(
+                    mistake(name, text, "printable ASCII characters without spaces"));
         }
     }
 

@@ -2,6 +2,7 @@ package raftcached.tomcat;
 
 import static java.nio.charset.StandardCharsets.ISO_8859_1;
 import static java.nio.charset.StandardCharsets.UTF_8;
+import static org.junit.jupiter.api.Assertions.assertAll;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
@@ -22,6 +23,7 @@ import java.util.ConcurrentModificationException;
 import java.util.function.Consumer;
 import org.apache.catalina.LifecycleException;
 import org.apache.catalina.realm.GenericPrincipal;
+import org.apache.tomcat.util.IntrospectionUtils;
 import org.junit.jupiter.api.Test;
 
 class SessionManagerTest extends TwoManagers {
@@ -158,12 +160,34 @@ class SessionManagerTest extends TwoManagers {
         for (String address : new String[] {"", "host", "n1:host:1", "a:1,b:2", "a:65536"}) {
             assertRefused("address", manager -> manager.setAddress(address));
         }
-        assertRefused("keyPrefix", manager -> manager.setKeyPrefix("my shop"));
+        assertRefused("keyPrefix", manager -> manager.setKeyPrefix(String.format("%0240d", 0)));
         assertRefused("username", manager -> manager.setPassword("x"));
         assertRefused("operationTimeout", manager -> manager.setOperationTimeout(3));
         assertRefused("maxLocalSessions", manager -> manager.setMaxLocalSessions(0));
         assertRefused("newSessionTimeout", manager -> manager.setNewSessionTimeout(-1));
-        assertRefused("*.css", manager -> manager.setStaticFiles("*.css"));
+    }
+
+    @Test
+    void malformedAttributesPreventTheStartAndAreNamed() {
+        String[][] attributes = {
+            {"msmCompatible", "yes"}, {"msmCompatible", ""}, {"operationTimeout", "3s"},
+            {"maxLocalSessions", "10,000"}, {"newSessionTimeout", "9999999999"},
+            {"staticFiles", "*.css"}, {"keyPrefix", "a b"}, {"msmNodeId", "n 1"},
+            {"sessionAttributeNameFilter", "*"}, {"sessionAttributeValueClassNameFilter", "("},
+        };
+        assertAll(Arrays.stream(attributes).map(pair -> () -> assertRefused(
+                pair[0] + " is \"" + pair[1] + "\": give ",
+                manager -> IntrospectionUtils.setProperty(manager, pair[0], pair[1]))));
+    }
+
+    @Test
+    void attributesMayHaveSpacesAroundThem() throws LifecycleException {
+        SessionManager padded = start(manager -> {
+            IntrospectionUtils.setProperty(manager, "msmCompatible", "True ");
+            IntrospectionUtils.setProperty(manager, "operationTimeout", " 4000");
+        });
+        assertTrue(padded.getMsmCompatible());
+        assertEquals(4000, padded.getOperationTimeout());
     }
 
     @Test
