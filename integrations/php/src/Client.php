@@ -72,10 +72,11 @@ final class Client implements Pipeline
     {
         // PHP's time limit may end this call anywhere, and the session is saved afterwards.
         $this->idle = null;
-        $secret = $isNew ? $this->options->credentials : null;
+        $credentials = $this->options->credentials;
+        $secret = $isNew && $credentials !== null ? $credentials->reveal() : null;
         // With the exptime -1, a server that needs no password keeps none as an item.
         $login = $secret === null ? '' : 'set auth 0 -1 ' . strlen($secret) . "\r\n$secret\r\n";
-        $connection->send($login . implode("\r\n", $commands) . "\r\n");
+        $connection->send(new Secret($login . implode("\r\n", $commands) . "\r\n"));
         $reply = $secret === null ? null : $connection->receive();
         $isClean = true;
         for ($left = count($commands); $left > 0; $left--) {

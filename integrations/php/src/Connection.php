@@ -47,8 +47,9 @@ final class Connection
         return is_resource($this->socket) && !feof($this->socket);
     }
 
-    public function send(string $bytes): void
+    public function send(Secret $commands): void
     {
+        $bytes = $commands->reveal();
         while ($bytes !== '') {
             $sentLen = (int) fwrite($this->socket, $bytes);
             if ($sentLen === 0) {

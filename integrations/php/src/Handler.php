@@ -8,8 +8,9 @@ namespace Raftcached\Session;
 final class Handler extends NativeHandler
 {
     private OutputBuffer $buffer;
+    private bool $hasFinished = false;
 
-    private function __construct(string $address)
+    private function __construct(Secret $address)
     {
         parent::__construct($address, 'memc.sess.key.');
         $this->buffer = new OutputBuffer();
@@ -18,7 +19,8 @@ final class Handler extends NativeHandler
     /** Makes PHP keep its sessions at `$address`, by default that in `session.save_path`. */
     public static function register(?string $address = null): self
     {
-        $handler = new self($address ?? (string) ini_get('session.save_path'));
+        $address ??= (string) ini_get('session.save_path');
+        $handler = new self(Secret::take($address));
         if (session_status() === PHP_SESSION_ACTIVE || !session_set_save_handler($handler, false)) {
             throw new \LogicException(
                 'it is too late for the session handler: turn `session.auto_start` off, '
@@ -69,8 +71,11 @@ final class Handler extends NativeHandler
                 error_log("raftcached: headers leave before the save: {$error->getMessage()}");
             }
         }
-        $this->settle();
-        $this->filterCookies();
+        // Without any output, headers leave after PHP has shut down its autoloading and PCRE.
+        if (!$this->hasFinished) {
+            $this->settle();
+            $this->filterCookies();
+        }
         $this->showFailure();
     }
 
@@ -82,6 +87,8 @@ final class Handler extends NativeHandler
             }
         } finally {
             $this->settle();
+            $this->filterCookies();
+            $this->hasFinished = true;
         }
     }
 

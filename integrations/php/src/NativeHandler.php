@@ -31,7 +31,7 @@ abstract class NativeHandler implements
     /** The HTTP status that the page must have, after a failure. */
     protected ?int $failureStatus = null;
 
-    private string $address;
+    private Secret $address;
     private string $defaultPrefix;
     private ?Options $options = null;
     private ?Client $client = null;
@@ -45,7 +45,7 @@ abstract class NativeHandler implements
     /** @var array<string, string> new IDs for those that `load` has refused */
     private array $substitutes = [];
 
-    public function __construct(string $address, string $defaultPrefix)
+    public function __construct(Secret $address, string $defaultPrefix)
     {
         $this->address = $address;
         $this->defaultPrefix = $defaultPrefix;
@@ -70,6 +70,7 @@ abstract class NativeHandler implements
      */
     public function open($path, $name): bool
     {
+        Secret::take($path);
         // A bad address must fail here, because an exception in validateId replaces the cookie.
         $this->options = $this->options();
         if (Caller::find()->name === 'session_start') {
@@ -193,7 +194,7 @@ abstract class NativeHandler implements
     /** Parses the address on first use, so that a mistake spares pages without a session. */
     protected function options(): Options
     {
-        return $this->options ??= new Options($this->address, $this->defaultPrefix);
+        return $this->options ??= new Options($this->address->reveal(), $this->defaultPrefix);
     }
 
     protected function save(string $data, bool $isFinal): void

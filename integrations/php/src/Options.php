@@ -18,7 +18,7 @@ final class Options
     public string $endpoint;
     public string $prefix;
     /** The name, a space and the password. */
-    public ?string $credentials;
+    public ?Secret $credentials;
     public int $timeoutS;
     public int $retryS;
     public bool $isLocking;
@@ -35,9 +35,9 @@ final class Options
     /** @throws \InvalidArgumentException with a message that never contains the password */
     public function __construct(string $address, string $defaultPrefix)
     {
-        $parts = explode('?', trim($address), 2);
-        $this->endpoint = self::parseEndpoint($parts[0]);
-        $this->parseQuery($parts[1] ?? '');
+        $parts = explode('?', trim(Secret::take($address)->reveal()), 2);
+        $this->endpoint = self::parseEndpoint(new Secret($parts[0]));
+        $this->parseQuery(new Secret($parts[1] ?? ''));
         $this->prefix = $this->given['prefix'] ?? $defaultPrefix;
         if (preg_match('/^[\x21-\x7e]{0,100}$/D', $this->prefix) !== 1) {
             throw self::invalid('`prefix` must have at most 100 ASCII characters, without spaces');
@@ -52,6 +52,7 @@ final class Options
         $this->firstTtlS = $this->number('first_ttl', 0, 0, self::DAY_S);
         $this->loginKey = $this->given['login_key'] ?? null;
         $this->bufferLen = $this->number('buffer', 1 << 20, 0, 64 << 20);
+        unset($this->given['password']);
     }
 
     /** An ID has no dot or colon, so that no cookie can name a lock or a longer prefix. */
@@ -67,8 +68,9 @@ final class Options
         return "{$this->prefix}lock.$id";
     }
 
-    private static function parseEndpoint(string $text): string
+    private static function parseEndpoint(Secret $endpoint): string
     {
+        $text = $endpoint->reveal();
         if (preg_match('~^unix:///[^\x00]+$~D', $text) === 1) {
             return $text;
         }
@@ -85,9 +87,9 @@ final class Options
         throw self::invalid("`$text` is not one HOST:PORT or unix:///PATH: name the local agent");
     }
 
-    private function parseQuery(string $query): void
+    private function parseQuery(Secret $query): void
     {
-        foreach (array_filter(explode('&', $query)) as $pair) {
+        foreach (array_filter(explode('&', $query->reveal())) as $pair) {
             $parts = explode('=', $pair, 2);
             if (count($parts) !== 2 || !in_array($parts[0], self::NAMES, true)) {
                 // The text may be the rest of a password with an unescaped ampersand.
@@ -111,7 +113,7 @@ final class Options
         return (int) $text;
     }
 
-    private function readCredentials(): ?string
+    private function readCredentials(): ?Secret
     {
         $user = $this->given['user'] ?? '';
         $password = $this->given['password'] ?? '';
@@ -120,7 +122,7 @@ final class Options
             if (($user === '') !== ($password === '')) {
                 throw self::invalid('give both `user` and `password`');
             }
-            return $user === '' ? null : "$user $password";
+            return $user === '' ? null : new Secret("$user $password");
         }
         if ($user !== '' || $password !== '') {
             throw self::invalid('give either `password_file`, or `user` and `password`');
@@ -132,11 +134,13 @@ final class Options
         if (preg_match($pattern, (string) file_get_contents($file), $match) !== 1) {
             throw self::invalid("`$file` must begin with a line NAME:PASSWORD");
         }
-        return "$match[1] $match[2]";
+        return new Secret("$match[1] $match[2]");
     }
 
     private static function invalid(string $reason): \InvalidArgumentException
     {
-        return new \InvalidArgumentException("invalid address of the session store: $reason");
+        // After a mistyped separator, the password is part of the text that the reason quotes.
+        $shown = preg_replace('/(password[=: ]).*`/is', '$1...`', Secret::take($reason)->reveal());
+        return new \InvalidArgumentException("invalid address of the session store: $shown");
     }
 }

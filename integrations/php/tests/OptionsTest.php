@@ -42,7 +42,8 @@ final class OptionsTest extends TestCase
 
     public function testAPasswordKeepsItsPlusSigns(): void
     {
-        self::assertSame('a b+&=', (new Options('a?user=a&password=b+%26=', ''))->credentials);
+        $options = new Options('a?user=a&password=b+%26=', '');
+        self::assertSame('a b+&=', $options->credentials->reveal());
     }
 
     public function testAValidIdFitsIntoTheKeyOfItsLock(): void

@@ -6,6 +6,7 @@ namespace Raftcached\Session\Symfony;
 
 use Raftcached\Session\NativeHandler;
 use Raftcached\Session\PageEnd;
+use Raftcached\Session\Secret;
 use Raftcached\Session\StoreException;
 use Symfony\Component\EventDispatcher\EventSubscriberInterface;
 use Symfony\Component\HttpKernel\Event\ExceptionEvent;
@@ -19,7 +20,7 @@ final class Handler extends NativeHandler implements EventSubscriberInterface, R
 {
     public function __construct(string $address = '127.0.0.1:11211')
     {
-        parent::__construct($address, 'sf2s');
+        parent::__construct(Secret::take($address), 'sf2s');
         // A worker that reboots its kernel must not accumulate handlers and their sockets.
         $reference = \WeakReference::create($this);
         PageEnd::schedule(static function () use ($reference): void {
@@ -36,6 +37,7 @@ final class Handler extends NativeHandler implements EventSubscriberInterface, R
      */
     public function open($path, $name): bool
     {
+        Secret::take($path);
         if ($this->failureStatus !== null) {
             // A firewall that could not read its token would now remove it from the session.
             throw new StoreException('the session store has already failed during this request');
