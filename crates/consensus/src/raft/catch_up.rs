@@ -72,7 +72,7 @@ pub(super) struct Floor {
 struct Rate {
     bytes_per_second: u64,
     floor: Floor,
-    /// The catch-ups that share the leader's link, and so [`Floor::bytes_per_second`].
+    /// The catch-ups that share the leader's link, and so the floor.
     sharers: u64,
     /// The heartbeats in a row that have found the rate at its floor.
     beats_at_floor: u32,
@@ -148,16 +148,22 @@ impl Rate {
         before < sharers
     }
 
+    /// The bytes per second that this copy sends even into a queue. Copies share the floor, because
+    /// several whole ones would overflow a link that has room for one. Each still outruns the writes.
+    fn lowest(&self) -> u64 {
+        let of_writes = |floor: Floor| self.writes_per_second * floor.percent_of_writes / 100;
+        let haste = if self.arrears.are_high(self.floor) { 2 } else { 1 };
+        let of_all = self.floor.bytes_per_second.max(haste * of_writes(self.floor));
+        (of_all / self.sharers).max(of_writes(Floor::OF_LOG))
+    }
+
     /// Takes the round trip of a heartbeat. A queue makes two in a row longer than the fastest, by
     /// more than `queue_max` and the jitter explain. The jitter of a busy machine or of lost packets
     /// would explain even a full queue, but it lets some heartbeats pass in time.
     fn hear(&mut self, round_trip: Duration, queue_max: Duration, is_used_up: bool) {
         let last = self.last.replace(round_trip).unwrap_or(round_trip);
         self.jitter = (self.jitter * 7 + round_trip.abs_diff(last)) / 8;
-        let Floor { bytes_per_second, percent_of_writes, .. } = self.floor;
-        let floor =
-            (bytes_per_second / self.sharers).max(self.writes_per_second * percent_of_writes / 100);
-        let floor = if self.arrears.are_high(self.floor) { 2 * floor } else { floor };
+        let floor = self.lowest();
         let is_at_floor = self.bytes_per_second <= floor;
         self.beats_at_floor = if is_at_floor { self.beats_at_floor.saturating_add(1) } else { 0 };
         if DRAIN_BEATS < self.beats_at_floor {
@@ -488,8 +494,11 @@ mod tests {
     #[test]
     fn copies_that_share_a_narrow_link_share_the_floor() {
         let third = Rate { sharers: 3, bytes_per_second: MB / 3, ..Rate::new(Floor::OF_LOG) };
-        let (_, queue_us) = run(third, 2 * MB / 3, |_| Duration::ZERO);
-        assert!(queue_us < 8000, "{queue_us} us");
+        let floor = Floor::of_snapshot(32 * MB, 32 * MB);
+        for rate in [Rate { floor, writes_per_second: MB / 4, ..third.clone() }, third] {
+            let (_, queue_us) = run(rate, 2 * MB / 3, |_| Duration::ZERO);
+            assert!(queue_us < 8000, "{queue_us} us");
+        }
     }
 
     /// Method: three copies begin in turn on a link with little room, and clients send bursts.
