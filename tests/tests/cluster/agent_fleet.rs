@@ -8,11 +8,13 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use cluster_tests::{
-    Agent, ClientError, Cluster, ClusterOptions, Durability, Figures, Hosts, TextClient, alone,
-    count, http, in_parallel, wait_for,
+    Agent, ClientError, Cluster, ClusterOptions, Durability, Figures, Fleet, Hosts, TextClient,
+    alone, count, http, in_parallel, wait_for,
 };
 use nix::sys::signal::Signal;
 use serde_json::Value;
+
+use crate::handshake_storm::start_fleet;
 
 #[test]
 #[ignore = "run by tests/run"]
@@ -85,10 +87,8 @@ fn listed(cluster: &Cluster, node: usize) -> Result<Vec<Value>> {
 fn a_fleet_rides_out_the_death_of_the_leader() -> Result<()> {
     let _alone = alone();
     let size = usize::try_from(count("AGENTS", 500, 50))?;
-    let cluster = Cluster::start(3)?;
-    let agents = (0..size)
-        .map(|_| join_fleet(&cluster.peers(3), cluster.dir()))
-        .collect::<Result<Vec<_>>>()?;
+    let cluster = Cluster::start_with(ClusterOptions { peer_tls: true, ..Default::default() })?;
+    let agents = start_fleet(&cluster, size.try_into()?)?;
     let (stop, clicks) = (AtomicBool::new(false), AtomicU64::new(0));
     let play_round = || {
         let goal = clicks.load(Ordering::SeqCst) + u64::try_from(size)?;
@@ -158,15 +158,20 @@ fn a_fleet_rides_out_the_death_of_the_leader() -> Result<()> {
 fn a_fleet_is_served_soon_after_a_loss_of_the_quorum() -> Result<()> {
     let _alone = alone();
     let (size, outage) = (count("AGENTS", 500, 20), Duration::from_secs(count("SECONDS", 30, 1)));
+    let tools = Fleet::new(1)?;
+    let secrets = tools.dir().join("secrets").display().to_string();
+    tools.run(&format!("secret --dir {secrets}"))?.check(0, "")?;
     for shard_count in 1..=2 {
         let start = |_| {
-            Cluster::start_with(ClusterOptions { data: Some(Durability::Os), ..Default::default() })
+            let (data, args) =
+                (Some(Durability::Os), format!("--secret-file {secrets}/node.secret"));
+            Cluster::start_with(ClusterOptions { data, args, ..Default::default() })
         };
         let shards = (0..shard_count).map(start).collect::<Result<Vec<_>>>()?;
         let (cluster, peers) =
             (shards.first().context("no shard")?, shards.iter().map(|it| it.peers(3)));
         let peers = peers.collect::<Vec<_>>().join(";");
-        let agents = (0..size).map(|_| join_fleet(&peers, cluster.dir()));
+        let agents = (0..size).map(|_| join_fleet(&peers, cluster.dir(), &secrets));
         let agents = agents.collect::<Result<Vec<_>>>()?;
         // Some of these keys are in each shard.
         let keys: Vec<_> = (0..8).map(|number| format!("session:{number}")).collect();
@@ -207,7 +212,7 @@ fn a_fleet_is_served_soon_after_a_loss_of_the_quorum() -> Result<()> {
         );
         shards.into_iter().try_for_each(Cluster::finish)?;
     }
-    Ok(())
+    tools.finish()
 }
 
 /// Method: `AGENTS` idle agents use TLS. The nodes are measured for 45 s, in which each agent tries
@@ -218,14 +223,7 @@ fn idle_agents_with_tls_hold_up_no_drain() -> Result<()> {
     let _alone = alone();
     let size = usize::try_from(count("AGENTS", 500, 50))?;
     let cluster = Cluster::start_with(ClusterOptions { peer_tls: true, ..Default::default() })?;
-    let certificates = cluster.certificates()?;
-    certificates.issue_to_agent("shop")?;
-    let start = |_| {
-        let agent = Agent::start(&cluster.peers(3), cluster.dir(), &certificates.options("shop"))?;
-        wait_for("a new agent", SOON, || Ok(TextClient::connect(agent.port())?.get("first")?))?;
-        Ok(agent)
-    };
-    let agents = (0..size).map(start).collect::<Result<Vec<_>>>()?;
+    let agents = start_fleet(&cluster, size.try_into()?)?;
     let leader = wait_for("the list of agents", SOON, || {
         let leader = cluster.leader()?;
         let count = listed(&cluster, leader)?.len();
@@ -257,8 +255,8 @@ fn idle_agents_with_tls_hold_up_no_drain() -> Result<()> {
 }
 
 /// Starts one agent of a fleet, and waits until it serves.
-fn join_fleet(peers: &str, dir: &Path) -> Result<Agent> {
-    let agent = Agent::start(peers, dir, "")?;
+fn join_fleet(peers: &str, dir: &Path, secrets: &str) -> Result<Agent> {
+    let agent = Agent::start(peers, dir, &format!("--secret-file {secrets}/agent.secret"))?;
     TextClient::connect(agent.port())?.get("first")?;
     Ok(agent)
 }
@@ -270,7 +268,7 @@ fn click(
     clicks: &AtomicU64,
     stop: &AtomicBool,
 ) -> Result<(Figures, Vec<ClientError>)> {
-    let (mut client, key) = (TextClient::connect(port)?, format!("session:{port}"));
+    let (mut client, key) = (TextClient::connect(port)?, format!("user:{port}"));
     let (mut waits, mut errors, mut stored) = (Figures::default(), Vec::new(), None);
     let mut pause = first;
     while !stop.load(Ordering::SeqCst) {

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use cluster_tests::{
     Cluster, Figures, TextClient, Undisturbed, Writers, alone, count, pause, wait_for,
 };
+use nix::sys::signal::Signal;
 
 /// Method: open-loop writers at each node, so that the load does not slow down with the cluster.
 /// In each round the leader is killed with SIGKILL, and the time is taken from before the kill to
@@ -17,17 +18,33 @@ use cluster_tests::{
 #[test]
 #[ignore = "run by tests/run"]
 fn a_killed_leader_loses_no_write() -> Result<()> {
+    lose_leaders(count("ROUNDS", 100, 10), Loss::Killed)
+}
+
+/// Method: the same, but the leader gets SIGSTOP, so that no closed connection gives its end away.
+#[test]
+#[ignore = "run by tests/run"]
+fn a_silent_leader_loses_no_write() -> Result<()> {
+    lose_leaders(count("ROUNDS", 100, 3), Loss::Silent)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Loss {
+    Killed,
+    Silent,
+}
+
+fn lose_leaders(rounds: u64, loss: Loss) -> Result<()> {
     let _alone = alone();
-    let rounds = count("ROUNDS", 100, 10);
     let cluster = Cluster::start(3)?;
     let writers = Writers::new(cluster.client_ports());
     let journal = &writers.journal;
     let started = Instant::now();
     let (figures, pauses, returns) =
-        writers.during("w", || kill_leaders(&cluster, rounds, &writers))?;
+        writers.during("w", || kill_leaders(&cluster, rounds, loss, &writers))?;
 
     let rate = journal.acknowledged() as f64 / started.elapsed().as_secs_f64();
-    println!("kill to first write:       {figures}");
+    println!("kill to first write:       {figures}, p95 {:.1?}", figures.percentile(95));
     println!("longest write per round:   {pauses}");
     println!("restart to healthy:        {returns}");
     println!("acknowledged: {} ({rate:.0}/s)", journal.acknowledged());
@@ -40,6 +57,7 @@ fn a_killed_leader_loses_no_write() -> Result<()> {
 fn kill_leaders(
     cluster: &Cluster,
     rounds: u64,
+    loss: Loss,
     writers: &Writers,
 ) -> Result<(Figures, Figures, Figures)> {
     let Writers { journal, liveness, violations, .. } = writers;
@@ -49,7 +67,10 @@ fn kill_leaders(
         journal.take_longest();
         liveness.down(leader);
         let killed_at = Instant::now();
-        cluster.kill(leader)?;
+        match loss {
+            Loss::Killed => cluster.kill(leader)?,
+            Loss::Silent => cluster.signal(leader, Signal::SIGSTOP)?,
+        }
         journal.watch();
         let first = wait_for("the first write after the kill", Duration::from_secs(20), || {
             let first = journal.watched();
@@ -59,6 +80,9 @@ fn kill_leaders(
         })?;
         violations.check()?;
         figures.push(first.context("none acknowledged")? - killed_at);
+        if loss == Loss::Silent {
+            cluster.kill(leader)?;
+        }
 
         let restarted_at = Instant::now();
         cluster.restart(leader)?;

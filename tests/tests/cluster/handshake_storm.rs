@@ -37,7 +37,9 @@ fn small_nodes_restart() -> Result<()> {
 #[test]
 #[ignore = "run by tests/run"]
 fn all_nodes_restart() -> Result<()> {
-    play(count("AGENTS", 500, 50), Cluster::restart_all)
+    play(count("AGENTS", 500, 50), |cluster| {
+        cluster.kill_all().and_then(|()| cluster.restart_all())
+    })
 }
 
 #[test]
@@ -86,7 +88,8 @@ fn play(size: u64, fault: impl FnOnce(&Cluster) -> Result<()>) -> Result<()> {
     cluster.finish()
 }
 
-fn start_fleet(cluster: &Cluster, size: u64) -> Result<Vec<Agent>> {
+/// Starts agents with TLS, each of which stores one session.
+pub(crate) fn start_fleet(cluster: &Cluster, size: u64) -> Result<Vec<Agent>> {
     let program = env::var_os("AGENT_BIN").map(PathBuf::from).map_or_else(binary, Ok)?;
     let certificates = cluster.certificates()?;
     certificates.issue_to_agent("shop")?;

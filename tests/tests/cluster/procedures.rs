@@ -182,3 +182,11 @@ table! {
 fn month_of_backups() -> Result<()> {
     check("month_of_backups", Procedure::of(copies::back_up_a_month, 5000).keeping_backups(), None)
 }
+
+/// This trouble takes longer to show than any procedure lasts.
+#[test]
+#[ignore = "run by tests/run"]
+fn narrow_follower() -> Result<()> {
+    let nothing = Procedure::of(|operator| operator.sit_out(), 0);
+    check("narrow_follower", nothing, Some(Trouble::NarrowFollower))
+}

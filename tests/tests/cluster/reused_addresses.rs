@@ -103,7 +103,7 @@ fn a_standby_joins_no_stranger() -> Result<()> {
         ensure!(got.is_err(), "the standby has read {got:?}");
     }
     let log = site.staging.log(1);
-    ensure!(!log.contains("a vote is free"), "{log}");
+    ensure!(!log.contains("copying the items"), "{log}");
     production.finish()
 }
 

@@ -56,6 +56,16 @@ impl<'a> Operator<'a> {
         self.plan.admit_trouble()
     }
 
+    /// Does nothing until the trouble is over, after which the cluster must be healthy.
+    pub(super) fn sit_out(&self) -> Result<()> {
+        self.begin()?;
+        wait_every(LOOK_EVERY, "the trouble to end", 2 * PATIENCE, || {
+            ensure!(!self.plan.is_trouble_pending(), "it goes on");
+            Ok(())
+        })?;
+        self.wait_ok(0)
+    }
+
     /// Types a command, which must succeed in the end. A refusal must name its cause, and the
     /// operator then waits for the cause to pass. A command that a trouble has interrupted may ask
     /// to be repeated too. Returns the time at which the accepted command was typed.

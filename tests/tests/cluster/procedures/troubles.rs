@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Dns, Link, Rng};
+use cluster_tests::{Bed, Dns, Link, Rng};
 use nix::sys::signal::Signal;
 
 use super::nodes::plain_agent;
@@ -28,6 +28,8 @@ pub(super) enum Trouble {
     SlowFollower,
     /// The link of each node has 20 Mbit/s.
     NarrowLink,
+    /// The link of one follower breaks for 6 s, and then carries only half of the writes.
+    NarrowFollower,
     /// The followers' firewalls keep open connections, and drop new ones.
     BlockedConnections,
     /// A second operator drains and reboots a node. All nodes have a `--drain-delay`.
@@ -158,6 +160,7 @@ impl Plan {
                 let link = if is_on { Link::with_mbit(20) } else { Link::LAN };
                 bed.nodes.all().into_iter().try_for_each(|node| bed.hosts.set_link(node, link))
             }),
+            Trouble::NarrowFollower => self.narrow_follower(bed),
             Trouble::BlockedConnections => self.hold(8, |is_on| {
                 let action = if is_on { "--append" } else { "--delete" };
                 let rule = format!("iptables -w {action} INPUT -i wire -p tcp --syn -j DROP");
@@ -192,6 +195,14 @@ impl Plan {
         }
     }
 
+    /// The follower is not n1, to which the balancer sends its users.
+    fn narrow_follower(&self, bed: &Bed) -> Result<()> {
+        let follower = if self.leader == 1 { 2 } else { 1 };
+        let set = |link| bed.hosts.set_link(follower, link);
+        self.hold(6, |is_on| set(if is_on { Link::CUT } else { Link::with_mbit(1) }))?;
+        self.hold(50, |is_on| if is_on { Ok(()) } else { set(Link::LAN) })
+    }
+
     /// Switches a trouble on until the procedure is done, but for at most `seconds`.
     fn hold(&self, seconds: u64, switch: impl Fn(bool) -> Result<()>) -> Result<()> {
         switch(true)?;
@@ -216,6 +227,7 @@ impl Plan {
                     | Trouble::SlowDisks
                     | Trouble::SlowFollower
                     | Trouble::NarrowLink
+                    | Trouble::NarrowFollower
                     | Trouble::DeadAgent,
                 ),
                 _,
